@@ -170,11 +170,11 @@ impl Drop for WorkerProcess {
 fn exit_status_of(child: &mut Child) -> Option<ExitStatus> {
     // This leaves the id of the group to the child. After `try_wait`, the system may give it to another process.
     let ended = WaitIdOptions::EXITED | WaitIdOptions::NOHANG | WaitIdOptions::NOWAIT;
-    let ended = waitid(WaitId::Pid(Pid::from_child(child)), ended);
-    if let Ok(Some(ended)) = ended
-        && ended.exit_status() != Some(0)
-    {
-        kill_group(child);
+    match waitid(WaitId::Pid(Pid::from_child(child)), ended) {
+        // No `try_wait` here: it would reap a child that fails just now, and its group would survive.
+        Ok(None) => return None,
+        Ok(Some(ended)) if ended.exit_status() != Some(0) => kill_group(child),
+        _ => {}
     }
     child.try_wait().ok().flatten()
 }
@@ -249,6 +249,9 @@ mod tests {
         let runs = format!("{started} wait");
         assert!(ends_with_worker(&runs, WorkerProcess::kill));
         let fails = format!("{started} exit 1");
-        assert!(ends_with_worker(&fails, wait_for_exit));
+        // The worker may exit between any two system calls of a check.
+        for _ in 0..200 {
+            assert!(ends_with_worker(&fails, wait_for_exit));
+        }
     }
 }
