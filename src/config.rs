@@ -14,7 +14,9 @@
 //! variable: `parallelism.default` is `TIDEGATE__PARALLELISM__DEFAULT`.
 
 mod errors;
+mod key;
 mod keys;
+mod limits;
 mod security;
 #[cfg(test)]
 mod tests;
@@ -23,10 +25,12 @@ mod values;
 mod variables;
 
 pub use errors::ConfigError;
-pub use keys::{KEYS, Key, Kind};
+pub use key::{Key, Kind};
+pub use keys::KEYS;
 pub use tidegate_actors::jobmanager::JobManagers;
 pub use tidegate_actors::tls::{TlsFiles, TlsSettings};
 
+use limits::check_limits;
 use serde_json::Value;
 use std::collections::BTreeMap;
 use std::ffi::OsString;
@@ -35,7 +39,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 use text::find_missing_space;
 use tidegate_actors::jobmanager::SETTINGS_VARIABLE;
-use values::{check, flatten, time};
+use values::{bytes, check, flatten, time};
 use variables::find_misspelled;
 
 /// Environment variable with the path of the configuration file.
@@ -114,6 +118,15 @@ impl Config {
         let text = std::env::var(SETTINGS_VARIABLE).unwrap_or_default();
         let values: BTreeMap<String, String> = serde_json::from_str(&text).unwrap_or_default();
         let mut config = Config::default();
+        // A TaskManager names its volume for state in this way.
+        let origin = "ROCKSDB_DATA_DIR";
+        if let Ok(folder) = std::env::var(origin) {
+            config.set(
+                find("state.backend.rocksdb.localdir", origin)?,
+                &folder,
+                origin,
+            )?;
+        }
         for (name, value) in values {
             config.set(find(&name, SETTINGS_VARIABLE)?, &value, SETTINGS_VARIABLE)?;
         }
@@ -223,7 +236,12 @@ impl Config {
         {
             value = path.to_string_lossy().into_owned();
         }
-        if let Err(reason) = check(key.kind, &value) {
+        if let Kind::OneOf(words) = key.kind
+            && let Some(word) = words.iter().find(|word| word.eq_ignore_ascii_case(&value))
+        {
+            value = (*word).to_owned();
+        }
+        if let Err(reason) = check(key.kind, &value).and_then(|()| check_limits(key.name, &value)) {
             return Err(ConfigError::Value {
                 origin: origin.to_owned(),
                 name: key.name.to_owned(),
@@ -291,6 +309,36 @@ impl Config {
     /// ```
     pub fn time(&self, name: &str) -> Option<Duration> {
         time(self.text(name)?)
+    }
+
+    /// Returns the size of a setting in bytes, or `None` if it isn't set.
+    ///
+    /// ```
+    /// use tidegate::config::Config;
+    ///
+    /// let config = Config::default().with_defaults();
+    /// assert_eq!(config.bytes("taskmanager.memory.process.size"), Some(2 << 30));
+    /// ```
+    pub fn bytes(&self, name: &str) -> Option<u64> {
+        bytes(self.text(name)?)
+    }
+
+    /// Returns these settings, and the defaults of all others.
+    ///
+    /// ```
+    /// use tidegate::config::Config;
+    ///
+    /// assert_eq!(Config::default().with_defaults().number("rest.port"), Some(8081));
+    /// ```
+    pub fn with_defaults(&self) -> Self {
+        let mut all = self.clone();
+        for key in KEYS.iter().filter(|key| !key.default.is_empty()) {
+            all.0.entry(key.name).or_insert_with(|| Setting {
+                value: key.default.to_owned(),
+                origin: "the defaults".to_owned(),
+            });
+        }
+        all
     }
 
     /// Returns the flag of a setting, or `None` if it isn't set.

@@ -37,6 +37,8 @@ pub(crate) fn run(command: &ConfigCommand) -> Result<String, String> {
     if let Some(tls) = tls {
         tls.check().map_err(|error| error.to_string())?;
     }
+    #[cfg(feature = "cluster")]
+    crate::cluster::processes::check_config(&config)?;
     let name = match &file {
         Some(file) => file.display().to_string(),
         None => format!("no file ({FILE_VARIABLE} is not set)"),

@@ -74,23 +74,29 @@ impl CertificateAuthority {
             path: path.display().to_string(),
             cause,
         };
-        let invalid = |cause| AuthorityError::Certificate {
-            name: "the CA".to_owned(),
-            cause,
-        };
         // A CA without `ca.key` is kept, because its key may be stored at a safer place.
         if !certificate.exists() {
-            let new = KeyPair::generate().map_err(invalid)?;
-            let made = parameters().self_signed(&new).map_err(invalid)?;
-            let written = private_file::write(key, new.serialize_pem().as_bytes());
+            let (new_certificate, new_key) = Self::generate()?;
+            let written = private_file::write(key, new_key.as_bytes());
             written.map_err(|cause| failed(key, cause))?;
             // The certificate is written last, because its presence marks the CA as complete.
-            let written = private_file::write(certificate, made.pem().as_bytes());
+            let written = private_file::write(certificate, new_certificate.as_bytes());
             written.map_err(|cause| failed(certificate, cause))?;
         }
         let read = |path: &Path| fs::read_to_string(path).map_err(|cause| failed(path, cause));
-        let (certificate, key) = (read(certificate)?, read(key)?);
-        let key = KeyPair::from_pem(&key).map_err(invalid)?;
+        Self::from_pem(read(certificate)?, &read(key)?)
+    }
+
+    /// Returns the certificate and the key of a new CA, as PEM.
+    pub fn generate() -> Result<(String, String), AuthorityError> {
+        let key = KeyPair::generate().map_err(invalid_authority)?;
+        let certificate = parameters().self_signed(&key).map_err(invalid_authority)?;
+        Ok((certificate.pem(), key.serialize_pem()))
+    }
+
+    /// Opens the CA with a certificate and a key from [`CertificateAuthority::generate`].
+    pub fn from_pem(certificate: String, key: &str) -> Result<Self, AuthorityError> {
+        let key = KeyPair::from_pem(key).map_err(invalid_authority)?;
         Ok(CertificateAuthority {
             issuer: Issuer::new(parameters(), key),
             certificate,
@@ -121,6 +127,11 @@ impl CertificateAuthority {
         let made = parameters.signed_by(&key, &self.issuer).map_err(invalid)?;
         Ok(format!("{}{}", made.pem(), key.serialize_pem()))
     }
+}
+
+fn invalid_authority(cause: rcgen::Error) -> AuthorityError {
+    let name = "the CA".to_owned();
+    AuthorityError::Certificate { name, cause }
 }
 
 /// Returns the parameters of the CA. They never change, so they aren't read from its certificate.

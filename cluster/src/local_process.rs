@@ -27,12 +27,13 @@ impl LocalProcess {
         command.split('\0').skip(1).eq(arguments.chain([""]))
     }
 
-    /// Starts or restarts the process. Its output is appended to a log.
-    pub fn start(&mut self, log: &Path) -> io::Result<Child> {
+    /// Starts or restarts the process, with one more environment variable if given. Its output is appended to a log.
+    pub fn start(&mut self, log: &Path, variable: Option<(&str, String)>) -> io::Result<Child> {
         let log = private_file::open(log, fs::OpenOptions::new().create(true).append(true))?;
         // A separate process group keeps Ctrl-C in the terminal from ending the cluster.
         let child = Command::new(std::env::current_exe()?)
             .args(&self.arguments)
+            .envs(variable)
             .process_group(0)
             .stdin(Stdio::null())
             .stdout(log.try_clone()?)

@@ -1,167 +1,176 @@
-//! Starts and stops TaskManagers as processes of this machine. Each has a file with its process, and a folder, both named
-//! after it. All JobManagers of the machine share them.
+//! Starts and stops TaskManagers: as processes, Docker containers or Kubernetes pods.
+//!
+//! Each call is idempotent, so a new leader can repeat the calls of its predecessor.
 
-use crate::local_process::LocalProcess;
-use rustix::process::Signal;
-use std::collections::BTreeMap;
-use std::fs::{self, File};
-use std::io;
-use std::path::{Path, PathBuf};
-use std::process::Child;
-use std::sync::{Mutex, PoisonError};
-use std::time::Duration;
-use tidegate_actors::private_file;
+mod docker;
+mod http;
+mod kubernetes;
+mod kubernetes_api;
+mod pod;
+mod process;
+mod secrets;
+#[cfg(test)]
+mod tests;
 
-/// The time after which a TaskManager without a process counts as ended: its JobManager died while it started it.
-const START_TIMEOUT: Duration = Duration::from_secs(5);
+pub use docker::{DockerSettings, remove_containers};
+pub use kubernetes::KubernetesSettings;
+pub use kubernetes_api::KubernetesApi;
+pub use pod::PodTemplate;
+pub use process::{ProcessSettings, processes};
+pub use secrets::{Secret, Secrets};
+
+use futures_util::future::LocalBoxFuture;
+use serde_json::Value;
+use sha2::{Digest, Sha256};
+use tidegate_actors::hex::hex;
 
 /// The settings of the TaskManagers that a cluster starts itself.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug)]
 pub struct OrchestratorSettings {
-    /// The folder for their files.
-    pub folder: PathBuf,
-    /// The arguments of `tidegate taskmanager` that all of them have.
-    pub arguments: Vec<String>,
-    /// The highest number of them.
+    /// The platform that runs them.
+    pub deployment: TaskManagerDeploymentType,
+    /// The lowest number of them, also without jobs.
+    pub min_instances: u32,
+    /// The highest number of them, including those that are about to stop.
     pub max_instances: u32,
+    /// The size and the arguments of each.
+    pub instance: InstanceSettings,
 }
 
-/// The state of a TaskManager.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+/// The platform that runs TaskManagers.
+#[derive(Clone, Debug)]
+pub enum TaskManagerDeploymentType {
+    /// Processes on the machine of the JobManagers.
+    Process(ProcessSettings),
+    /// Containers of the Docker engine on the machine of the JobManagers.
+    Container(DockerSettings),
+    /// Pods of a Kubernetes cluster.
+    Kubernetes(Box<KubernetesSettings>),
+}
+
+/// The settings that all TaskManagers of an orchestrator share.
+#[derive(Clone, Debug, Default)]
+pub struct InstanceSettings {
+    /// Options of `tidegate taskmanager`.
+    pub arguments: Vec<String>,
+    /// The memory limit in bytes; `None` for the whole machine.
+    pub memory: Option<u64>,
+    /// The processor limit in thousandths of a core. Processes have no such limit.
+    pub millicores: u64,
+}
+
+impl InstanceSettings {
+    /// Returns the arguments of `tidegate` for a TaskManager that keeps its files in `directory`.
+    fn command(&self, spec: &InstanceSpec, directory: &str) -> Vec<String> {
+        let jobmanagers = spec.jobmanagers.join(",");
+        let mut command = vec!["taskmanager", "--instance", &spec.name];
+        command.extend(["--jobmanager", &jobmanagers, "--directory", directory]);
+        command.extend(self.arguments.iter().map(String::as_str));
+        command.into_iter().map(str::to_owned).collect()
+    }
+}
+
+/// The order for one TaskManager.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct InstanceSpec {
+    pub name: String,
+    /// The URLs to which it reports.
+    pub jobmanagers: Vec<String>,
+    /// Machines that have lost a TaskManager. Kubernetes needs a minute to notice a lost node, and uses it until then.
+    pub avoided_machines: Vec<String>,
+}
+
+/// The phase of a TaskManager, according to its platform.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) enum InstancePhase {
+    /// Its creation was interrupted, and has to be repeated.
+    Incomplete,
+    /// It waits for a machine or its image.
+    #[default]
+    Pending,
     Running,
-    Ended,
+    /// It has exited without an error.
+    Stopped,
+    /// It has crashed, or can't start.
+    Failed,
 }
 
-/// Starts and stops TaskManagers.
-pub struct Orchestrator {
-    settings: OrchestratorSettings,
-    /// The processes that this one has started. Somebody has to wait for their end.
-    children: Mutex<Vec<Child>>,
+/// The state of a TaskManager, according to its platform.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(crate) struct InstanceStatus {
+    pub name: String,
+    pub phase: InstancePhase,
+    /// The platform's reason for the phase, for users.
+    pub message: String,
+    /// The result of [`Orchestrator::template_hash`] at its creation.
+    pub template_hash: String,
+    /// Its node; empty if the platform has only one.
+    pub machine: String,
 }
 
-impl Orchestrator {
-    /// Creates an orchestrator.
-    pub fn new(settings: OrchestratorSettings) -> Self {
-        Orchestrator {
-            settings,
-            children: Mutex::default(),
-        }
-    }
+/// The reasons for which a request to a platform fails.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum OrchestratorError {
+    /// A quota, a missing permission or an invalid setting: a retry only helps after a change.
+    #[error("{0}")]
+    Rejected(String),
+    /// A timeout, an incomplete response, status 429 or 5xx.
+    #[error("{0}")]
+    Unavailable(String),
+}
 
-    pub(crate) fn max_instances(&self) -> u32 {
-        self.settings.max_instances
-    }
+/// A call of an orchestrator.
+type Call<'a, T> = LocalBoxFuture<'a, Result<T, OrchestratorError>>;
 
-    fn file(&self, name: &str) -> PathBuf {
-        self.settings.folder.join(format!("{name}.json"))
-    }
+/// A platform that runs TaskManagers.
+pub(crate) trait Orchestrator {
+    /// Returns the hash of the image and the settings of new TaskManagers. Others are replaced.
+    fn template_hash(&self) -> Call<'_, String>;
 
-    /// Returns all TaskManagers that were started and not deleted, by name.
-    pub(crate) fn list(&self) -> BTreeMap<String, InstancePhase> {
-        let mut children = self.children.lock().unwrap_or_else(PoisonError::into_inner);
-        children.retain_mut(|child| !matches!(child.try_wait(), Ok(Some(_))));
-        let all = processes(&self.settings.folder).into_iter();
-        all.map(|(name, process)| {
-            let is_starting = || process.pid == 0 && is_recent(&self.file(&name));
-            let phase = if process.is_alive() || is_starting() {
-                InstancePhase::Running
-            } else {
-                InstancePhase::Ended
-            };
-            (name, phase)
-        })
-        .collect()
-    }
+    /// Returns the TaskManagers of this cluster that were created and not deleted.
+    fn list_instances(&self) -> Call<'_, Vec<InstanceStatus>>;
 
-    /// Starts a TaskManager, unless it was started before.
-    pub(crate) fn create(&self, name: &str, jobmanagers: &[String]) -> io::Result<()> {
-        private_file::create_private_dir_all(&self.settings.folder)?;
-        // A replaced leader may do the same at this moment.
-        match File::create_new(self.file(name)) {
-            Err(error) if error.kind() == io::ErrorKind::AlreadyExists => return Ok(()),
-            created => created?,
-        };
-        let directory = self.settings.folder.join(name).display().to_string();
-        let mut arguments = vec!["taskmanager".to_owned()];
-        arguments.extend(self.settings.arguments.clone());
-        for (option, value) in [
-            ("--jobmanager", jobmanagers.join(",")),
-            ("--directory", directory),
-            ("--instance", name.to_owned()),
-        ] {
-            arguments.extend([option.to_owned(), value]);
-        }
-        let mut process = LocalProcess { pid: 0, arguments };
-        let child = process.start(&self.settings.folder.join(format!("{name}.log")))?;
-        let mut children = self.children.lock().unwrap_or_else(PoisonError::into_inner);
-        children.push(child);
-        private_file::write(&self.file(name), &serde_json::to_vec(&process)?)
-    }
+    /// Starts a TaskManager, unless one with this name exists.
+    fn create_instance<'a>(&'a self, spec: &'a InstanceSpec) -> Call<'a, ()>;
 
-    /// Ends a TaskManager if it still runs, and deletes its files. JobManagers have the end of its log.
-    pub(crate) fn delete(&self, name: &str) -> io::Result<()> {
-        if let Some(process) = processes(&self.settings.folder).remove(name) {
-            process.signal(Signal::KILL);
-        }
-        // Its file goes last: without it, nobody would delete the others.
-        let folder = &self.settings.folder;
-        for path in [format!("{name}.log"), format!("{name}.json")] {
-            if path.ends_with(".json") {
-                ignore_missing(fs::remove_dir_all(folder.join(name)))?;
+    /// Kills a TaskManager and deletes its files, unless they are gone already.
+    fn delete_instance<'a>(&'a self, name: &'a str) -> Call<'a, ()>;
+}
+
+impl OrchestratorSettings {
+    /// Creates the orchestrator of the cluster with this token. Sends no request yet.
+    pub(crate) fn open(&self, token: &str) -> Result<Box<dyn Orchestrator>, OrchestratorError> {
+        let instance = self.instance.clone();
+        Ok(match self.deployment.clone() {
+            TaskManagerDeploymentType::Process(settings) => {
+                Box::new(process::Processes::new(settings, instance))
             }
-            ignore_missing(fs::remove_file(folder.join(path)))?;
-        }
-        Ok(())
+            TaskManagerDeploymentType::Container(settings) => {
+                Box::new(docker::Docker::new(settings, instance, token)?)
+            }
+            TaskManagerDeploymentType::Kubernetes(settings) => {
+                Box::new(kubernetes::Kubernetes::new(*settings, instance)?)
+            }
+        })
     }
 }
 
-fn ignore_missing(deleted: io::Result<()>) -> io::Result<()> {
-    match deleted {
-        Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
-        _ => Ok(()),
-    }
+/// Returns a hash that fits into names and labels.
+fn short_hash(text: &str) -> String {
+    hex(&Sha256::digest(text)[..6])
 }
 
-fn is_recent(file: &Path) -> bool {
-    let changed = fs::metadata(file).and_then(|data| data.modified());
-    changed.is_ok_and(|at| at.elapsed().is_ok_and(|age| age < START_TIMEOUT))
+/// Returns a text in a response; empty if it is missing.
+fn text(value: &Value) -> &str {
+    value.as_str().unwrap_or_default()
 }
 
-/// Returns the processes of all TaskManagers in this folder, by name. One that is just being started has the id 0.
-pub fn processes(folder: &Path) -> BTreeMap<String, LocalProcess> {
-    let files = fs::read_dir(folder).into_iter().flatten().flatten();
-    let processes = files.filter_map(|file| {
-        let name = file.file_name().to_string_lossy().into_owned();
-        let name = name.strip_suffix(".json")?.to_owned();
-        let text = fs::read(file.path()).ok()?;
-        Some((name, serde_json::from_slice(&text).unwrap_or_default()))
-    });
-    processes.collect()
+/// Returns the elements of a list in a response; none if it is missing.
+fn elements(value: &Value) -> &[Value] {
+    value.as_array().map_or(&[], Vec::as_slice)
 }
 
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use std::time::SystemTime;
-
-    #[test]
-    fn a_taskmanager_that_was_never_started_counts_as_ended_after_a_while() {
-        let folder = tempfile::tempdir().expect("a folder");
-        let orchestrator = Orchestrator::new(OrchestratorSettings {
-            folder: folder.path().to_owned(),
-            arguments: Vec::new(),
-            max_instances: 1,
-        });
-        let file = File::create_new(folder.path().join("tm-1.json")).expect("a file");
-        let phase = || orchestrator.list().get("tm-1").copied();
-        assert_eq!(phase(), Some(InstancePhase::Running));
-        // Another JobManager is starting it, so this one must not.
-        orchestrator.create("tm-1", &[]).expect("nothing to do");
-        let earlier = SystemTime::now() - 2 * START_TIMEOUT;
-        file.set_modified(earlier).expect("sets the time");
-        assert_eq!(phase(), Some(InstancePhase::Ended));
-        orchestrator.delete("tm-1").expect("deletes");
-        assert_eq!(phase(), None);
-    }
+/// Runs the requests of a command, which has no runtime.
+fn block_on<T>(call: impl Future<Output = T>) -> T {
+    actix_rt::System::new().block_on(call)
 }

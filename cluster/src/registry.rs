@@ -93,7 +93,7 @@ impl Registry {
             Command::Order { job, order, at } => self.add_order(&job, order, at)?,
             Command::Forget { jobs } => self.forget_jobs(&jobs),
             Command::Lead { member, term, at } => self.add_leader(LeaderChange { member, term, at }),
-            Command::Enlist { taskmanager, host, folder, at } => self.add_taskmanager(taskmanager, host, folder, at),
+            Command::Enlist { taskmanager, host, folder, instance, at } => self.add_taskmanager(taskmanager, host, folder, instance, at),
             Command::Release { taskmanager, loss, at } => self.remove_taskmanager(&taskmanager, loss, at),
             Command::Resize { last_instance, add, drain, at } => self.resize_pool(last_instance, add, &drain, at)?,
             Command::Dismiss { instance } => self.remove_instance(&instance),

@@ -93,8 +93,10 @@ impl TaskManagerSettings {
 enum Event {
     /// The answer to a report.
     Answered(Result<TaskManagerOrders, CallError>),
-    /// SIGTERM or SIGINT.
-    Signalled,
+    /// SIGTERM.
+    Terminated,
+    /// SIGINT.
+    Interrupted,
 }
 
 /// Runs a TaskManager until the process receives SIGTERM or SIGINT. Then its jobs resume on other TaskManagers.
@@ -120,7 +122,8 @@ pub fn run(settings: TaskManagerSettings) -> io::Result<()> {
         programs: Programs::default(),
         term: 0,
         logs: Vec::new(),
-        is_alone: false,
+        alone_since: None,
+        draining_since: None,
         must_exit: false,
         is_leaving: false,
         usage: Usage::default(),
@@ -132,13 +135,11 @@ pub fn run(settings: TaskManagerSettings) -> io::Result<()> {
     loop {
         match events.recv_timeout(POLL_INTERVAL) {
             Ok(Event::Answered(answer)) => taskmanager.receive(answer),
-            Ok(Event::Signalled) => {
-                taskmanager.leave(&events);
-                return Ok(());
-            }
+            Ok(Event::Terminated) => taskmanager.start_draining(),
+            Ok(Event::Interrupted) => taskmanager.must_exit = true,
             Err(_) => {}
         }
-        if taskmanager.must_exit {
+        if taskmanager.must_exit || taskmanager.has_drained() {
             taskmanager.leave(&events);
             return Ok(());
         }
@@ -158,8 +159,10 @@ struct TaskManager {
     term: u64,
     /// The requested ends of logs, which the next report contains.
     logs: Vec<(String, String)>,
-    /// `true` while no JobManager answers.
-    is_alone: bool,
+    /// The time since which no JobManager answers.
+    alone_since: Option<Instant>,
+    /// The time of SIGTERM, after which this TaskManager waits until its jobs have moved.
+    draining_since: Option<Instant>,
     /// `true` once the cluster needs this TaskManager no longer.
     must_exit: bool,
     /// `true` after a signal to stop: no process is started any more.
@@ -250,6 +253,7 @@ impl TaskManager {
             usage: self.usage,
             folder: self.settings.folder.display().to_string(),
             instance: self.settings.instance.clone(),
+            is_stopping: self.draining_since.is_some(),
             processes: processes.collect(),
             logs: Vec::new(),
         }
@@ -260,13 +264,14 @@ impl TaskManager {
         self.reporter.receive(answer.is_ok());
         match answer {
             Ok(orders) => {
-                if std::mem::take(&mut self.is_alone) {
+                if self.alone_since.take().is_some() {
                     tracing::info!("a JobManager answers again");
                 }
                 self.reconcile(orders);
             }
             Err(error) => {
-                if !std::mem::replace(&mut self.is_alone, true) {
+                if self.alone_since.is_none() {
+                    self.alone_since = Some(Instant::now());
                     tracing::warn!("{error}; its jobs keep running");
                 }
             }

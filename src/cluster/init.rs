@@ -1,5 +1,7 @@
 //! `tidegate cluster init`: creates the certificates with which the processes of a cluster authenticate each other.
 
+mod secrets;
+
 use super::processes::{DirectoryArgs, token_of};
 use crate::table::Table;
 use clap::Args;
@@ -31,6 +33,14 @@ pub struct InitArgs {
     /// Replace existing certificates, which are valid for a year. Processes use the new ones without a restart
     #[arg(long)]
     renew: bool,
+    /// Write Kubernetes Secrets instead of folders: NAME-authority, NAME-jobmanager, NAME-taskmanager and NAME-client
+    #[arg(
+        long,
+        value_name = "NAME",
+        requires = "host",
+        conflicts_with = "directory"
+    )]
+    secret: Option<String>,
 }
 
 /// The certificates and configurations of a cluster, in a folder for each role.
@@ -151,6 +161,9 @@ impl Issuer<'_> {
 pub(super) fn run(arguments: &InitArgs) -> Result<String, String> {
     let mut new_hosts = arguments.host.iter();
     new_hosts.try_for_each(|host| check_host(host))?;
+    if let Some(name) = &arguments.secret {
+        return secrets::write(name, &arguments.host, arguments.renew);
+    }
     let directory = arguments.directory.path()?;
     let failed = |error: io::Error| format!("could not use {}: {error}", directory.display());
     let token = token_of(&directory.join("token")).map_err(failed)?;

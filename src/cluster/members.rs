@@ -40,6 +40,8 @@ struct TaskManager {
     pid: u32,
     slots: u32,
     free: u32,
+    #[serde(default)]
+    instance: String,
 }
 
 /// The history of the cluster's processes.
@@ -89,8 +91,10 @@ pub(crate) fn members(arguments: &MembersArgs) -> Outcome {
     let taskmanagers: Vec<TaskManager> = managers.get("/tidegate/v1/taskmanagers")?;
     // An older cluster has no such route.
     let history: History = managers.get("/tidegate/v1/history").unwrap_or_default();
+    let problems = super::scale::problems(&managers).into_iter();
+    let problems: String = problems.map(|problem| format!("{problem}\n")).collect();
     Ok(format!(
-        "{}{}\n{}",
+        "{}{}\n{}{problems}",
         jobmanager_table(members),
         leader_changes(&history.leaders),
         taskmanager_table(taskmanagers, history.lost)
@@ -161,7 +165,10 @@ fn taskmanager_table(taskmanagers: Vec<TaskManager>, lost: Vec<LostTaskManager>)
             taskmanager.pid.to_string(),
             taskmanager.slots.to_string(),
             taskmanager.free.to_string(),
-            "reports".to_owned(),
+            match taskmanager.instance.as_str() {
+                "" => "reports".to_owned(),
+                name => format!("reports as {name}"),
+            },
         ]);
     }
     let now = Clock::System.now().0;

@@ -1,12 +1,17 @@
 //! The commands that run a cluster: `tidegate jobmanager`, `taskmanager` and `cluster start`.
 
+mod availability;
+mod host;
 mod instances;
+pub(super) mod kubernetes;
 mod local;
 mod log;
 
 use super::init::{self, InitArgs};
 use crate::show_default::ShowDefault;
 use clap::{Args, Subcommand};
+use host::Host;
+use instances::InstanceOptions;
 use std::fs::{self, OpenOptions};
 use std::io::{self, Write};
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
@@ -65,12 +70,27 @@ impl ConfigArgs {
     }
 }
 
-/// Returns URLs that are separated by commas.
-fn urls(text: Option<&str>) -> Vec<String> {
-    let urls = text.unwrap_or_default().split(',').map(str::trim);
-    urls.filter(|url| !url.is_empty())
+/// Returns values that are separated by commas.
+fn list(text: Option<&str>) -> Vec<String> {
+    let values = text.unwrap_or_default().split(',').map(str::trim);
+    values
+        .filter(|value| !value.is_empty())
         .map(str::to_owned)
         .collect()
+}
+
+/// Fails if the settings of a JobManager contradict each other, or name something that is missing.
+pub(crate) fn check_config(config: &Config) -> Result<(), String> {
+    let options = InstanceOptions {
+        members: list(config.text("jobmanager.members")),
+        // This is an option of the command line.
+        shared_folder: config
+            .text("taskmanager.orchestrator")
+            .map(|_| PathBuf::new()),
+        ..InstanceOptions::default()
+    };
+    availability::settings(config, options.members.len())?;
+    instances::settings(config, &options).map(drop)
 }
 
 /// Returns the IP address in a setting, or `None` if the setting isn't set.
@@ -149,9 +169,9 @@ pub struct TaskManagerArgs {
     /// Maximum number of subtasks of each task that this TaskManager runs
     #[arg(long, value_name = "N", show_default("the machine's cores"))]
     slots: Option<u32>,
-    /// Address at which other machines reach this one
+    /// Address at which other machines reach this one; `auto` is the one from which it reaches a JobManager
     #[arg(long, value_name = "IP", show_default(Ipv4Addr::LOCALHOST))]
-    host: Option<IpAddr>,
+    host: Option<Host>,
     /// Folder for logs and programs
     #[arg(long, value_name = "DIR")]
     directory: PathBuf,
@@ -203,8 +223,8 @@ pub struct StartArgs {
     /// Number of JobManagers; three tolerate the loss of one
     #[arg(long, value_name = "N", default_value_t = 3, value_parser = clap::value_parser!(u16).range(1..=9))]
     jobmanagers: u16,
-    /// Number of TaskManagers
-    #[arg(long, value_name = "N", default_value_t = 2, value_parser = clap::value_parser!(u16).range(1..=100))]
+    /// Number of TaskManagers, besides those that taskmanager.orchestrator starts
+    #[arg(long, value_name = "N", default_value_t = 2, value_parser = clap::value_parser!(u16).range(0..=100))]
     taskmanagers: u16,
     /// Slots of each TaskManager
     #[arg(long, value_name = "N", show_default("the machine's cores"))]
@@ -281,6 +301,16 @@ fn unreadable(file: &Path, error: &io::Error) -> String {
     format!("could not read the token in {}: {error}", file.display())
 }
 
+fn listen_address(config: &Config) -> Result<SocketAddr, String> {
+    let ip = address(config, "rest.bind-address")?.unwrap_or(IpAddr::V4(Ipv4Addr::LOCALHOST));
+    let port = match config.number("rest.port") {
+        Some(port) => u16::try_from(port)
+            .map_err(|_| format!("invalid rest.port '{port}': expected at most 65535"))?,
+        None => JOB_MANAGER_HTTP_PORT,
+    };
+    Ok(SocketAddr::new(ip, port))
+}
+
 /// Runs a JobManager.
 pub(crate) fn run_jobmanager(mut arguments: JobManagerArgs) -> Result<(), String> {
     // The record contains the environment variables of jobs, and RocksDB would let other users read its files.
@@ -288,15 +318,9 @@ pub(crate) fn run_jobmanager(mut arguments: JobManagerArgs) -> Result<(), String
     let config = arguments.config.read()?;
     log::install(&config, &arguments.directory.join("jobmanager.log"))?;
     restrict_created_files(&arguments.directory);
-    let ip = address(&config, "rest.bind-address")?.unwrap_or(IpAddr::V4(Ipv4Addr::LOCALHOST));
-    let port = match config.number("rest.port") {
-        Some(port) => u16::try_from(port)
-            .map_err(|_| format!("invalid rest.port '{port}': expected at most 65535"))?,
-        None => JOB_MANAGER_HTTP_PORT,
-    };
-    let listen = arguments.listen.unwrap_or(SocketAddr::new(ip, port));
+    let listen = arguments.listen.unwrap_or(listen_address(&config)?);
     if arguments.members.is_empty() {
-        arguments.members = urls(config.text("jobmanager.members"));
+        arguments.members = list(config.text("jobmanager.members"));
     }
     let region = config.text("jobmanager.region").unwrap_or_default();
     let timeout = config
@@ -318,12 +342,18 @@ pub(crate) fn run_jobmanager(mut arguments: JobManagerArgs) -> Result<(), String
     let artifacts = arguments
         .programs
         .unwrap_or_else(|| directory.join("programs"));
-    let orchestrator = arguments.instances.map(|folder| {
-        let slots = arguments.instance_slots;
-        instances::settings(folder, slots, [&artifacts, &token_file], &config)
-    });
+    let options = InstanceOptions {
+        shared_folder: arguments.instances,
+        directory: directory.clone(),
+        slots: arguments.instance_slots,
+        programs: artifacts.clone(),
+        token_file,
+        members: arguments.members.clone(),
+    };
+    availability::log_unused(&config);
     let settings = JobManagerSettings {
-        orchestrator,
+        orchestrator: instances::settings(&config, &options)?,
+        availability: availability::settings(&config, arguments.members.len())?,
         listen,
         url: arguments
             .url
@@ -356,7 +386,7 @@ pub(crate) fn run_taskmanager(mut arguments: TaskManagerArgs) -> Result<(), Stri
     let logs_output = log::install(&config, &arguments.directory.join("taskmanager.log"))?;
     restrict_created_files(&arguments.directory);
     if arguments.jobmanager.is_empty() {
-        arguments.jobmanager = urls(config.text("jobmanager.members"));
+        arguments.jobmanager = list(config.text("jobmanager.members"));
     }
     let tls = certificates(&config)?;
     if arguments.jobmanager.is_empty() {
@@ -366,11 +396,15 @@ pub(crate) fn run_taskmanager(mut arguments: TaskManagerArgs) -> Result<(), Stri
         };
         arguments.jobmanager.push(url);
     }
-    let host = address(&config, "taskmanager.host")?.unwrap_or(IpAddr::V4(Ipv4Addr::LOCALHOST));
+    let host =
+        address(&config, "taskmanager.host")?.unwrap_or(Host::Fixed(Ipv4Addr::LOCALHOST.into()));
     let slots = arguments
         .slots
         .or(config.number("taskmanager.numberOfTaskSlots"));
-    let host = arguments.host.unwrap_or(host);
+    let host = arguments
+        .host
+        .unwrap_or(host)
+        .resolve(&arguments.jobmanager)?;
     let is_encrypted = tls.as_ref().is_some_and(|tls| tls.internal.is_some());
     check_exposure(&config, host, is_encrypted)?;
     let token_file = config.text("security.token-file").map(PathBuf::from);

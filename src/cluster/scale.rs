@@ -3,7 +3,9 @@
 use super::args::ScaleArgs;
 use super::{Outcome, POLL_INTERVAL, failed};
 use serde::Deserialize;
+use std::fmt;
 use std::time::{Duration, Instant};
+use tidegate::actors::jobmanager::JobManagers;
 use tidegate::actors::pause::pause;
 
 /// Timeout for the change. After it, jobs may still keep TaskManagers from stopping.
@@ -18,6 +20,30 @@ struct PoolSize {
 #[derive(Deserialize)]
 struct TaskManager {
     slots: u32,
+}
+
+/// The reason why a desired TaskManager is missing.
+#[derive(Deserialize)]
+pub(super) struct Problem {
+    instance: String,
+    reason: String,
+    is_lasting: bool,
+}
+
+impl fmt::Display for Problem {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self.instance.as_str() {
+            "" => write!(f, "could not manage TaskManagers: {}", self.reason),
+            name => write!(f, "{name}: {}", self.reason),
+        }
+    }
+}
+
+/// Returns the reasons why desired TaskManagers are missing. An older cluster names none.
+pub(super) fn problems(managers: &JobManagers) -> Vec<Problem> {
+    managers
+        .get("/tidegate/v1/taskmanagers/problems")
+        .unwrap_or_default()
 }
 
 /// Changes the number of TaskManagers, and waits until that many report.
@@ -39,11 +65,22 @@ pub(crate) fn scale(arguments: &ScaleArgs) -> Outcome {
             };
             return Ok(format!("{wanted} TaskManagers, {slots} slots{kept}\n"));
         }
-        if began.elapsed() > TIMEOUT {
+        let problems = problems(&managers);
+        let problem = problems
+            .iter()
+            .max_by_key(|problem| problem.is_lasting)
+            .filter(|_| reporting < wanted);
+        if began.elapsed() > TIMEOUT || problem.is_some_and(|problem| problem.is_lasting) {
+            let reason = match problem {
+                Some(problem) => problem.to_string(),
+                None if reporting < wanted => "`tidegate members` shows the progress".to_owned(),
+                None => {
+                    "the others wait for jobs that have no checkpoints, or no free slots elsewhere"
+                        .to_owned()
+                }
+            };
             return Err(failed(format_args!(
-                "{reporting} TaskManagers report, and not {wanted}, after {} s; those that are to stop wait for jobs that have \
-                 no checkpoints, or no free slots elsewhere",
-                TIMEOUT.as_secs()
+                "{reporting} TaskManagers report instead of {wanted}, and the cluster keeps trying; {reason}"
             )));
         }
         pause(POLL_INTERVAL);

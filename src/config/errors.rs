@@ -1,6 +1,7 @@
 //! Errors of the configuration, each with the setting and what it expects.
 
-use super::keys::{KEYS, Key};
+use super::key::Key;
+use super::keys::KEYS;
 
 /// Start of all environment variables of Tidegate.
 const VARIABLES: &str = "TIDEGATE_";

@@ -1,5 +1,6 @@
 //! All settings of the configuration: names, defaults, kinds of values and meaning.
 
+use super::key::{Key, Kind, NumberText, key};
 use tidegate_engine::constants::{
     DEFAULT_CHECKPOINT_INTERVAL, DEFAULT_CHECKPOINT_TIMEOUT, DEFAULT_FLUSH_INTERVAL_MS,
     DEFAULT_JOB_RETENTION, DEFAULT_LOG_RETENTION, DEFAULT_MAX_LOG_MEGABYTES,
@@ -9,97 +10,6 @@ use tidegate_engine::constants::{
 
 /// Days are the unit of long times.
 const SECONDS_PER_DAY: u64 = 24 * 60 * 60;
-
-/// The kind of a setting's value.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Kind {
-    /// Any text.
-    Text,
-    /// A whole number from 1 on.
-    Number,
-    /// A time, such as `10 s`, `500 ms` or `1 h 30 min`. A number alone counts milliseconds.
-    Time,
-    /// `true` or `false`.
-    Flag,
-    /// One of these words.
-    OneOf(&'static [&'static str]),
-    /// The path of a file, relative to the folder of the configuration.
-    File,
-}
-
-/// A setting.
-#[derive(Clone, Copy, Debug)]
-pub struct Key {
-    /// Name in the file, with dots.
-    pub name: &'static str,
-    /// Value without any configuration; empty for none.
-    pub default: &'static str,
-    /// Kind of its value.
-    pub kind: Kind,
-    /// Environment variable that sets it, too, because other programs know that name.
-    pub variable: Option<&'static str>,
-    /// Meaning, as `tidegate config show` prints it.
-    pub about: &'static str,
-}
-
-const fn key(name: &'static str, default: &'static str, kind: Kind, about: &'static str) -> Key {
-    Key {
-        name,
-        default,
-        kind,
-        variable: None,
-        about,
-    }
-}
-
-impl Key {
-    const fn or(self, variable: &'static str) -> Key {
-        Key {
-            variable: Some(variable),
-            ..self
-        }
-    }
-
-    /// Returns the environment variable that is named after this setting.
-    pub(super) fn environment_variable(&self) -> String {
-        let name = self.name.to_uppercase().replace('-', "_");
-        format!("TIDEGATE__{}", name.replace('.', "__"))
-    }
-}
-
-/// A number with its unit, as text in a constant.
-struct NumberText {
-    bytes: [u8; 24],
-    start: usize,
-}
-
-impl NumberText {
-    const fn new(mut number: u64, unit: &str) -> Self {
-        let mut bytes = [0; 24];
-        let mut start = bytes.len();
-        let mut left = unit.len();
-        while left > 0 {
-            left -= 1;
-            start -= 1;
-            bytes[start] = unit.as_bytes()[left];
-        }
-        loop {
-            start -= 1;
-            bytes[start] = b'0' + (number % 10) as u8;
-            number /= 10;
-            if number == 0 {
-                return NumberText { bytes, start };
-            }
-        }
-    }
-
-    const fn as_str(&self) -> &str {
-        match std::str::from_utf8(self.bytes.split_at(self.start).1) {
-            Ok(text) => text,
-            Err(_) => panic!("digits and units are UTF-8"),
-        }
-    }
-}
 
 /// Makes the text of a default from its constant, because `format!` doesn't work in constants.
 macro_rules! text {
@@ -289,7 +199,7 @@ pub const KEYS: &[Key] = &[
         "taskmanager.host",
         "127.0.0.1",
         Kind::Text,
-        "Address at which other machines reach this TaskManager",
+        "Address at which other machines reach this TaskManager; auto is the one from which it reaches a JobManager",
     ),
     key(
         "taskmanager.numberOfTaskSlots",
@@ -298,11 +208,195 @@ pub const KEYS: &[Key] = &[
         "Number of subtasks of each task that a TaskManager may run; if empty, the number of cores",
     ),
     key(
+        "taskmanager.orchestrator",
+        "",
+        Kind::OneOf(&["Process", "Container", "Kubernetes"]),
+        "Platform on which the cluster starts and stops its own TaskManagers",
+    )
+    .or("TASKMANAGER_DEPLOYMENT_TYPE"),
+    key(
+        "taskmanager.instances.min",
+        "1",
+        Kind::Number,
+        "Lowest number of TaskManagers that taskmanager.orchestrator keeps, also without jobs",
+    )
+    .or("TASKMANAGER_MIN_INSTANCES"),
+    key(
         "taskmanager.instances.max",
         "10",
         Kind::Number,
-        "Highest number of TaskManagers that the cluster starts itself for `tidegate scale`",
+        "Highest number of TaskManagers that the cluster starts itself, replacements included",
+    )
+    .or("TASKMANAGER_MAX_INSTANCES"),
+    key(
+        "taskmanager.memory.process.size",
+        "2048 MB",
+        Kind::Text,
+        "Memory of each TaskManager that taskmanager.orchestrator starts, with all its jobs",
     ),
+    key(
+        "taskmanager.cpu.cores",
+        "1",
+        Kind::Text,
+        "Cores of each TaskManager that taskmanager.orchestrator starts; by default, it has a slot for each",
+    ),
+    key(
+        "docker.socket",
+        "/var/run/docker.sock",
+        Kind::File,
+        "Socket of the Docker engine",
+    ),
+    key(
+        "docker.image",
+        "",
+        Kind::Text,
+        "Image of TaskManagers in Docker; if empty, tidegate with the version of the JobManager as its tag",
+    ),
+    key(
+        "docker.volumes",
+        "",
+        Kind::Text,
+        "Folders that TaskManagers in Docker share with their machine, as PATH or FROM:TO, separated by commas",
+    ),
+    key(
+        "kubernetes.cluster-id",
+        "tidegate",
+        Kind::Text,
+        "Start of the names of pods and Secrets; each cluster in a namespace needs another one",
+    ),
+    key(
+        "kubernetes.namespace",
+        "",
+        Kind::Text,
+        "Namespace of TaskManagers; if empty, that of the JobManager's pod, or else flink-cluster",
+    ),
+    key(
+        "kubernetes.container.image.ref",
+        "",
+        Kind::Text,
+        "Image of TaskManagers in Kubernetes; if empty, that of the template, or else of the JobManager's pod",
+    ),
+    key(
+        "kubernetes.pod-template-file.taskmanager",
+        "",
+        Kind::File,
+        "File with a pod that overrides the defaults for TaskManagers; their container is named taskmanager",
+    ),
+    key(
+        "kubernetes.api",
+        "",
+        Kind::Text,
+        "URL of the API server, for a JobManager outside of Kubernetes",
+    ),
+    key(
+        "kubernetes.token-file",
+        "",
+        Kind::File,
+        "File with the token for kubernetes.api",
+    ),
+    key(
+        "kubernetes.ca-file",
+        "",
+        Kind::File,
+        "File with the CA of kubernetes.api, as PEM; if empty, the system's authorities",
+    ),
+    key(
+        "jobmanager.role",
+        "primary",
+        Kind::OneOf(&["primary", "standby", "standby-region"]),
+        "Role of this JobManager; a standby returns the leadership to a primary",
+    )
+    .or("JOBMANAGER_ROLE"),
+    key(
+        "high-availability.enabled",
+        "false",
+        Kind::Flag,
+        "Refuses to start with fewer than 3 JobManagers in jobmanager.members",
+    )
+    .or("HA_ENABLED"),
+    key(
+        "high-availability.min-instances-for-election",
+        "",
+        Kind::Number,
+        "JobManagers that elect a leader: only the majority of the members is valid, and 1 allows a single member",
+    ),
+    key(
+        "high-availability.heartbeat-interval",
+        "5 s",
+        Kind::Time,
+        "Time between two health checks of all JobManagers; elections are faster",
+    )
+    .or("HA_HEARTBEAT_INTERVAL"),
+    key(
+        "high-availability.leader-election-interval",
+        "10 s",
+        Kind::Time,
+        "Time without a leader after which each JobManager logs an error",
+    )
+    .or("HA_LEADER_ELECTION_INTERVAL"),
+    key(
+        "high-availability.instance-timeout",
+        "30 s",
+        Kind::Time,
+        "Silence after which a JobManager is logged as lost, and a TaskManager that the cluster has started is deleted",
+    )
+    .or("HA_INSTANCE_TIMEOUT"),
+    key(
+        "job.autoscaler.utilization.max",
+        "0.8",
+        Kind::Text,
+        "No effect yet. Utilization above which a job is scaled up",
+    )
+    .or("BACKPRESSURE_SCALE_UP_THRESHOLD"),
+    key(
+        "job.autoscaler.utilization.min",
+        "0.3",
+        Kind::Text,
+        "No effect yet. Utilization below which a job is scaled down",
+    )
+    .or("BACKPRESSURE_SCALE_DOWN_THRESHOLD"),
+    key(
+        "cross-region.enabled",
+        "false",
+        Kind::Flag,
+        "No effect yet. Copies checkpoints to a standby region",
+    )
+    .or("CROSS_REGION_ENABLED"),
+    key(
+        "cross-region.primary-region",
+        "",
+        Kind::Text,
+        "No effect yet. Region that runs jobs at first",
+    )
+    .or("CROSS_REGION_PRIMARY"),
+    key(
+        "cross-region.known-regions",
+        "",
+        Kind::Text,
+        "No effect yet. Regions in the order in which they take over, separated by commas",
+    )
+    .or("CROSS_REGION_KNOWN_REGIONS"),
+    key(
+        "cross-region.auto-failover",
+        "true",
+        Kind::Flag,
+        "No effect yet. Moves the jobs of a lost region without a command",
+    )
+    .or("CROSS_REGION_AUTO_FAILOVER"),
+    key(
+        "cross-region.health-check-interval",
+        "30 s",
+        Kind::Time,
+        "No effect yet. Time between two checks of the endpoints of regions",
+    )
+    .or("CROSS_REGION_HEALTH_CHECK_INTERVAL"),
+    key(
+        "cross-region.replication-interval",
+        "60 s",
+        Kind::Time,
+        "No effect yet. Time between two copies of a job's checkpoint",
+    )
+    .or("CROSS_REGION_REPLICATION_INTERVAL"),
     key(
         "security.token-file",
         "",

@@ -1,6 +1,6 @@
 //! Values of settings: how a file becomes names and texts, and which texts fit a setting.
 
-use super::keys::Kind;
+use super::key::Kind;
 use serde_json::Value;
 use std::time::Duration;
 
@@ -85,7 +85,39 @@ pub(super) fn check(kind: Kind, value: &str) -> Result<(), String> {
         Kind::Number => "expected a whole number from 1 on".to_owned(),
         Kind::Time => "expected a time such as 10 s, 500 ms, 1 h 30 min or 1 d".to_owned(),
         Kind::Flag => "expected true or false".to_owned(),
-        Kind::OneOf(words) => format!("expected one of {}", words.join(", ")),
+        Kind::OneOf(words) => format!(
+            "expected one of {}{}",
+            words.join(", "),
+            suggest(value, words)
+        ),
     };
     fits.then_some(()).ok_or_else(expected)
+}
+
+/// Returns the most similar word as advice; nothing if none is similar.
+fn suggest(value: &str, words: &[&str]) -> String {
+    let distance =
+        |word: &&&str| strsim::damerau_levenshtein(&word.to_lowercase(), &value.to_lowercase());
+    let nearest = words
+        .iter()
+        .min_by_key(distance)
+        .filter(|word| distance(word) <= word.len() / 3);
+    nearest.map_or_else(String::new, |word| format!("; did you mean '{word}'?"))
+}
+
+/// Parses a size with a unit of Flink or Kubernetes, such as `2048m` or `2 Gi`. As in Flink, all units are powers of 1,024.
+pub(super) fn bytes(text: &str) -> Option<u64> {
+    let (number, unit) = text.split_at(text.find(char::is_alphabetic)?);
+    let shift = match unit.to_lowercase().as_str() {
+        "b" | "bytes" => 0,
+        "k" | "kb" | "ki" | "kib" => 10,
+        "m" | "mb" | "mi" | "mib" => 20,
+        "g" | "gb" | "gi" | "gib" => 30,
+        "t" | "tb" | "ti" | "tib" => 40,
+        _ => return None,
+    };
+    let bytes = number.trim().parse::<f64>().ok()? * (1_u64 << shift) as f64;
+    (0.0..i64::MAX as f64)
+        .contains(&bytes)
+        .then_some(bytes as u64)
 }

@@ -233,6 +233,7 @@ impl Session {
                 Ok(orders) => {
                     last = Some(report);
                     self.calls.report(orders.ends);
+                    self.calls.set_unreachable(orders.unreachable);
                     self.orders.carry_out(orders.orders);
                 }
                 // The job keeps running. `send` has tried all JobManagers for some seconds.

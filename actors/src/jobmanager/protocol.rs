@@ -152,6 +152,9 @@ pub struct MasterOrders {
     pub orders: Vec<JobOrder>,
     /// Workers whose process has ended.
     pub ends: Vec<WorkerEnd>,
+    /// Workers whose TaskManager is lost.
+    #[serde(default)]
+    pub unreachable: Vec<u32>,
     /// The URLs of all JobManagers.
     pub jobmanagers: Vec<String>,
 }
@@ -208,6 +211,9 @@ pub struct TaskManagerReport {
     /// Its name, if the cluster has started it; otherwise empty.
     #[serde(default)]
     pub instance: String,
+    /// `true` if it has received SIGTERM, and waits until its jobs have moved.
+    #[serde(default)]
+    pub is_stopping: bool,
     /// Its processes.
     pub processes: Vec<ProcessReport>,
     /// The last lines of requested logs, by the key of the process.

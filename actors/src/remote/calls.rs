@@ -40,6 +40,7 @@ pub struct WorkerCalls(Arc<Mutex<State>>);
 struct State {
     call: Option<WorkerCall>,
     ends: HashMap<(u32, u32), WorkerEnd>,
+    unreachable: Vec<u32>,
 }
 
 impl PartialEq for WorkerCalls {
@@ -66,6 +67,16 @@ impl WorkerCalls {
         for end in ends {
             state.ends.insert((end.worker, end.life), end);
         }
+    }
+
+    /// Sets the workers whose TaskManager is lost.
+    pub(crate) fn set_unreachable(&self, workers: Vec<u32>) {
+        self.lock().unreachable = workers;
+    }
+
+    /// Returns `true` if the TaskManager of a worker is lost.
+    pub(super) fn is_unreachable(&self, worker: u32) -> bool {
+        self.lock().unreachable.contains(&worker)
     }
 
     /// Requests a new process for a worker, which connects to `master`. Returns the number of the process.

@@ -100,6 +100,11 @@ impl WorkerProcess {
         matches!(self.process, Process::InCluster { .. })
     }
 
+    /// Returns `true` if the cluster has lost the TaskManager of the process.
+    pub fn is_unreachable(&self) -> bool {
+        matches!(&self.process, Process::InCluster { calls, .. } if calls.is_unreachable(self.number))
+    }
+
     /// Informs the cluster that the worker has connected to its master, or is no longer connected.
     pub fn set_connected(&self, connected: bool) {
         if let Process::InCluster { calls, .. } = &self.process {

@@ -9,13 +9,14 @@ use super::log_store::LogStore;
 use super::report_cache::Reports;
 use super::sessions::Sessions;
 use super::settings::JobManagerSettings;
-use crate::orchestrator::Orchestrator;
 use crate::raft::Replica;
 use crate::registry::{Command, Member, Registry};
+use schemars::JsonSchema;
+use serde::Serialize;
 use std::collections::{BTreeMap, HashMap};
 use std::io;
 use std::net::SocketAddr;
-use std::sync::{Arc, Mutex};
+use std::sync::{Mutex, OnceLock, PoisonError};
 use tokio::sync::{Mutex as AsyncMutex, Notify};
 
 /// The shared state of a JobManager that is a member of its cluster.
@@ -37,8 +38,20 @@ pub(super) struct Manager {
     /// The latest version of the record that each other member supports, from its Raft messages.
     pub versions: Mutex<HashMap<u64, u32>>,
     pub reports: Reports,
-    /// Starts and stops TaskManagers; `None` if this JobManager must not.
-    pub orchestrator: Option<Arc<Orchestrator>>,
+    /// The hash of the image and the settings that this JobManager gives new TaskManagers.
+    pub template_hash: OnceLock<String>,
+    pool_problems: Mutex<Vec<PoolProblem>>,
+}
+
+/// The reason why a desired TaskManager is missing.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, JsonSchema)]
+pub(super) struct PoolProblem {
+    /// The name of the TaskManager; empty if the problem concerns all.
+    pub instance: String,
+    /// The reason, in the words of Docker or Kubernetes.
+    pub reason: String,
+    /// `true` if it needs a change, such as a higher quota or another image.
+    pub is_lasting: bool,
 }
 
 impl Manager {
@@ -62,10 +75,8 @@ impl Manager {
             removed: Notify::new(),
             versions: Mutex::default(),
             reports: Reports::default(),
-            orchestrator: settings
-                .orchestrator
-                .clone()
-                .map(|settings| Arc::new(Orchestrator::new(settings))),
+            template_hash: OnceLock::new(),
+            pool_problems: Mutex::default(),
         })
     }
 
@@ -101,10 +112,46 @@ impl Manager {
         Ok(self.replica.propose(command).await??)
     }
 
-    /// Returns the URLs of all members.
+    /// Returns the URLs of all members. This one comes first, so that a new process doesn't wait for a lost machine.
     pub fn urls(&self) -> Vec<String> {
         let url = |member: &Member| self.settings.url_of(member);
+        let mut urls: Vec<String> = self
+            .replica
+            .read(|registry| registry.members.values().map(url).collect());
+        urls.sort_by_key(|url| *url != self.settings.url);
+        urls
+    }
+
+    /// Returns the reasons why desired TaskManagers are missing.
+    pub fn pool_problems(&self) -> Vec<PoolProblem> {
+        let mut problems = self
+            .pool_problems
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
+            .clone();
         self.replica
-            .read(|registry| registry.members.values().map(url).collect())
+            .read(|registry| problems.retain(|one| !registry.pool.is_leaving(&one.instance)));
+        problems
+    }
+
+    /// Replaces these reasons, and logs new ones.
+    pub fn set_pool_problems(&self, problems: Vec<PoolProblem>) {
+        let mut known = self
+            .pool_problems
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner);
+        for PoolProblem {
+            instance,
+            reason,
+            is_lasting,
+        } in problems.iter().filter(|one| !known.contains(one))
+        {
+            match (instance.as_str(), is_lasting) {
+                ("", _) => tracing::warn!("could not manage TaskManagers, retrying: {reason}"),
+                (_, true) => tracing::warn!("TaskManager {instance}: {reason}"),
+                (_, false) => tracing::info!("TaskManager {instance}: {reason}"),
+            }
+        }
+        *known = problems;
     }
 }

@@ -2,12 +2,17 @@
 
 use super::health;
 use super::manager::Manager;
+use crate::root_cause::root_cause;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use std::time::Duration;
 
 /// The longest wait for the status of another JobManager.
 const REQUEST_TIMEOUT: Duration = Duration::from_millis(500);
+
+/// The longest delay of an exit by the transfer of the leadership, and the time between two checks of it.
+const RESIGNATION_TIMEOUT: Duration = Duration::from_millis(1500);
+const POLL_INTERVAL: Duration = Duration::from_millis(10);
 
 /// The remaining validity of a certificate at which it must be renewed.
 const RENEWAL_NOTICE_TIME: Duration = Duration::from_secs(30 * 24 * 60 * 60);
@@ -41,6 +46,19 @@ pub struct MemberStatus {
     /// A problem that will stop it soon, such as a certificate that must be renewed.
     #[serde(default)]
     pub warning: Option<String>,
+    /// `true` if it leads only while no primary can.
+    #[serde(default)]
+    pub standby: bool,
+    /// The hash of the image and the settings that it gives new TaskManagers.
+    #[serde(default)]
+    pub template_hash: Option<String>,
+}
+
+impl MemberStatus {
+    /// Returns `true` for a follower that can take over. The leader accepts no changes during a transfer.
+    pub(super) fn can_lead(&self) -> bool {
+        !self.leader && self.votes && self.alive && self.obstacle.is_none()
+    }
 }
 
 /// Returns the status of this JobManager.
@@ -66,6 +84,8 @@ pub(super) fn own_status(manager: &Manager) -> MemberStatus {
         pid: Some(std::process::id()),
         obstacle: health::obstacle(manager).map(str::to_owned),
         warning: certificate_warning(manager),
+        standby: manager.settings.availability.is_standby,
+        template_hash: manager.template_hash.get().cloned(),
     }
 }
 
@@ -76,15 +96,6 @@ fn certificate_warning(manager: &Manager) -> Option<String> {
     Some(format!(
         "{problem}; `tidegate cluster init --renew` creates new certificates"
     ))
-}
-
-/// Returns an error with its cause, which the error of a request leaves out.
-fn with_cause(error: &reqwest::Error) -> String {
-    let mut cause: &dyn std::error::Error = error;
-    while let Some(next) = cause.source() {
-        cause = next;
-    }
-    cause.to_string()
 }
 
 /// Requests the status of all JobManagers. Only the leader calls this, because it knows the voters.
@@ -106,7 +117,7 @@ pub(super) async fn statuses(manager: &Manager) -> Vec<MemberStatus> {
         let answer = request.bearer_auth(&manager.settings.token).send().await;
         let (text, problem) = match answer {
             Ok(answer) => (answer.text().await.unwrap_or_default(), None),
-            Err(error) => (String::new(), Some(with_cause(&error))),
+            Err(error) => (String::new(), Some(root_cause(&error))),
         };
         let status: Option<MemberStatus> = serde_json::from_str(&text).ok();
         // After the loss of a disk, a JobManager with a new number may answer at the same address.
@@ -124,19 +135,41 @@ pub(super) async fn statuses(manager: &Manager) -> Vec<MemberStatus> {
             pid: alive.and_then(|status| status.pid),
             obstacle: problem.or_else(|| alive.and_then(|status| status.obstacle.clone())),
             warning: alive.and_then(|status| status.warning.clone()),
+            standby: alive.is_some_and(|status| status.standby),
+            template_hash: alive.and_then(|status| status.template_hash.clone()),
         });
     }
     found
 }
 
-/// Transfers the leadership to a voter that answers.
-pub(super) async fn transfer_leadership(manager: &Manager) {
-    let me = manager.replica.id();
-    let others = statuses(manager).await;
-    // The leader accepts no changes during a transfer, so the new one must be able to answer.
-    let mut candidates = others.iter().filter(|m| m.id != me && m.votes && m.alive);
-    if let Some(next) = candidates.next() {
-        tracing::debug!(member = next.id, "transferring the leadership");
-        manager.replica.transfer(next.id);
-    }
+/// Transfers the leadership to a voter that answers, if possible to a primary. Returns `false` if there is none.
+pub(super) async fn transfer_leadership(manager: &Manager) -> bool {
+    let candidates = statuses(manager)
+        .await
+        .into_iter()
+        .filter(MemberStatus::can_lead);
+    let Some(next) = candidates.min_by_key(|member| member.standby) else {
+        return false;
+    };
+    tracing::debug!(member = next.id, "transferring the leadership");
+    manager.replica.transfer(next.id);
+    true
+}
+
+/// Hands the leadership over before this process exits, so that the others don't wait for an election timeout.
+pub(super) async fn resign(manager: &Manager) {
+    let replica = &manager.replica;
+    let transfer = async {
+        if replica.leadership().leads && transfer_leadership(manager).await {
+            // The successor may need this JobManager's vote.
+            while [0, replica.id()].contains(&replica.leadership().leader) {
+                tokio::time::sleep(POLL_INTERVAL).await;
+            }
+            tracing::info!(
+                "JobManager {} has taken over the leadership",
+                replica.leadership().leader
+            );
+        }
+    };
+    let _ = tokio::time::timeout(RESIGNATION_TIMEOUT, transfer).await;
 }

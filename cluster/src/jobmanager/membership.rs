@@ -51,7 +51,9 @@ pub(super) async fn run(manager: Arc<Manager>) {
         }
         match next {
             Some(Step::Change(change)) => manager.replica.change_member(change),
-            Some(Step::TransferLeadership) => transfer_leadership(&manager).await,
+            Some(Step::TransferLeadership) => {
+                transfer_leadership(&manager).await;
+            }
             Some(Step::Forget(id)) => {
                 let _ = manager.replica.propose(Command::Leave { id }).await;
             }

@@ -7,6 +7,7 @@ mod admission;
 mod artifact_store;
 mod artifacts;
 mod audit;
+mod availability;
 mod certificates;
 mod failure;
 mod flink;
@@ -54,7 +55,7 @@ pub use jobs::JobSummary;
 pub use member_status::MemberStatus;
 pub use pool::PoolSize;
 pub use routes::routes;
-pub use settings::{JobManagerError, JobManagerSettings};
+pub use settings::{AvailabilitySettings, JobManagerError, JobManagerSettings};
 pub use taskmanagers::TaskManagerStatus;
 
 use crate::raft::{Birth, RaftSettings, Replica, WireMessage};
@@ -173,16 +174,28 @@ async fn run_tasks(
     tasks.spawn_local(peers::send_all(manager.clone(), outgoing));
     tasks.spawn_local(program_keeper::run(manager.clone()));
     logs::start_sender(manager)?;
-    // These three only act while this JobManager leads.
+    tasks.spawn_local(availability::run(manager.clone()));
+    // These only act while this JobManager leads.
     tasks.spawn_local(scheduler::run(manager.clone()));
     tasks.spawn_local(membership::run(manager.clone()));
-    tasks.spawn_local(pool::run(manager.clone()));
+    if let Some(settings) = manager.settings.orchestrator.clone() {
+        let orchestrator = settings.open(&manager.settings.token)?;
+        tasks.spawn_local(pool::reconciler::run(
+            manager.clone(),
+            settings,
+            orchestrator,
+        ));
+        tasks.spawn_local(pool::draining::run(manager.clone()));
+    }
     let server = serve_api(manager, listener.try_clone()?)?;
     let handle = server.handle();
     let mut server = actix_rt::spawn(server);
     let ended = tokio::select! {
         ended = &mut server => return Ok(ended.map_err(io::Error::other)??),
-        () = signals.next() => Ok(()),
+        () = signals.next() => {
+            member_status::resign(manager).await;
+            Ok(())
+        }
         () = manager.removed.notified() => Err(JobManagerError::Removed),
         // A JobManager without one of its tasks would answer requests and not do its work.
         ended = tasks.join_next() => Err(task_error(ended)),

@@ -5,7 +5,7 @@ use super::failure::{Answer, Failure};
 use super::manager::Manager;
 use super::peers;
 use super::permission::Permission::{Internal, JobManager};
-use super::pool::must_exit;
+use super::pool::draining::must_exit;
 use super::process_key::{master_key, worker_key};
 use super::route::{Entry, post};
 use super::scheduler::{log_decision, orders_for};
@@ -105,9 +105,7 @@ async fn taskmanager(
         .replica
         .read(|registry| orders_for(&id, &report, registry, (&urls, token)));
     processes.extend(manager.sessions.errands_of(&id));
-    let exit = manager
-        .replica
-        .read(|registry| must_exit(registry, &id, &report.instance));
+    let exit = must_exit(&manager, &id, &report);
     let logs = manager.sessions.report(&id, report);
     HttpResponse::Ok().json(TaskManagerOrders {
         term: leadership.term,
@@ -198,6 +196,7 @@ async fn master(job: Path<String>, report: Json<MasterReport>, manager: Data<Man
         ended: false,
         orders: open.map(|order| order.order.clone()).collect(),
         ends: worker_ends(&manager, &job, &report),
+        unreachable: unreachable_workers(&manager, &record),
         jobmanagers: manager.urls(),
     }))
 }
@@ -257,4 +256,20 @@ fn worker_ends(manager: &Manager, job: &str, report: &MasterReport) -> Vec<Worke
         })
     });
     ends.collect()
+}
+
+/// Returns the workers whose TaskManager is lost.
+fn unreachable_workers(manager: &Manager, job: &JobRecord) -> Vec<u32> {
+    manager.replica.read(|registry| {
+        let is_lost = |id| {
+            registry
+                .taskmanagers
+                .get(id)
+                .is_some_and(|one| one.lost.is_some())
+        };
+        let workers = (0..).zip(&job.workers);
+        workers
+            .filter_map(|(worker, site)| is_lost(&site.taskmanager).then_some(worker))
+            .collect()
+    })
 }

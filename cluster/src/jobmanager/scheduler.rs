@@ -61,7 +61,7 @@ pub(super) async fn run(manager: Arc<Manager>) {
             let slots = alive
                 .iter()
                 // One that is to stop gets no new work.
-                .filter(|(_, (_, report))| registry.pool.draining_since(&report.instance).is_none())
+                .filter(|(_, (_, report))| !registry.pool.is_leaving(&report.instance))
                 .map(|(id, (_, report))| (id.as_str(), report.slots))
                 // A TaskManager without slots is leaving, so its workers move immediately.
                 .filter(|(_, slots)| *slots > 0);

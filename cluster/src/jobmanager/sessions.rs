@@ -302,6 +302,7 @@ mod tests {
             usage: Usage::default(),
             folder: String::new(),
             instance: String::new(),
+            is_stopping: false,
             processes: keys.iter().map(process).collect(),
             logs: Vec::new(),
         }

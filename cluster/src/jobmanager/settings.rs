@@ -1,7 +1,7 @@
 //! The settings of a JobManager, and the reasons for which one can't run.
 
 use crate::log_retention::LogRetention;
-use crate::orchestrator::OrchestratorSettings;
+use crate::orchestrator::{OrchestratorError, OrchestratorSettings};
 use crate::raft::{LogError, Replica};
 use crate::registry::Member;
 use std::io;
@@ -41,6 +41,21 @@ pub struct JobManagerSettings {
     pub log_retention: LogRetention,
     /// The settings of TaskManagers that it may start; `None` if it must not.
     pub orchestrator: Option<OrchestratorSettings>,
+    /// Its role, and the times of its health reports.
+    pub availability: AvailabilitySettings,
+}
+
+/// The role of a JobManager, and the times of its health reports.
+#[derive(Clone, Copy, Debug)]
+pub struct AvailabilitySettings {
+    /// `true` if it leads only while no primary can.
+    pub is_standby: bool,
+    /// The time between two checks of all JobManagers.
+    pub heartbeat_interval: Duration,
+    /// The time without a leader after which an error is logged.
+    pub leader_alarm_delay: Duration,
+    /// The silence after which a JobManager is reported as lost, and a TaskManager is deleted.
+    pub instance_timeout: Duration,
 }
 
 /// The reasons for which a JobManager can't run.
@@ -88,6 +103,9 @@ pub enum JobManagerError {
     /// Its certificates can't be read, or don't fit together.
     #[error(transparent)]
     Tls(#[from] TlsError),
+    /// The credentials for Docker or Kubernetes can't be used.
+    #[error(transparent)]
+    Orchestrator(#[from] OrchestratorError),
     /// The HTTP client can't be created.
     #[error("could not prepare requests to other JobManagers: {0}")]
     Client(#[from] reqwest::Error),

@@ -207,6 +207,9 @@ pub enum Command {
         host: IpAddr,
         /// The folder of its logs, which another TaskManager uses after a restart.
         folder: String,
+        /// Its name, if the cluster has started it; otherwise empty.
+        #[serde(default, skip_serializing_if = "String::is_empty")]
+        instance: String,
         /// Time of the report.
         at: i64,
     },

@@ -36,9 +36,22 @@ impl TaskManagerPool {
             .map(|(name, _)| name)
     }
 
-    /// Returns the time since which an instance is to stop; `None` for all other TaskManagers.
-    pub fn draining_since(&self, instance: &str) -> Option<i64> {
-        self.instances.get(instance)?.draining
+    /// Returns `true` for an instance that gets no new work, because it is to stop.
+    pub fn is_leaving(&self, name: &str) -> bool {
+        let instance = self.instances.get(name);
+        instance.is_some_and(|instance| instance.draining.is_some()) || self.has_removed(name)
+    }
+
+    /// Returns `true` for an instance that this record once had.
+    pub fn has_removed(&self, name: &str) -> bool {
+        let number = Self::number_of(name);
+        !self.instances.contains_key(name)
+            && number.is_some_and(|number| number <= self.last_instance)
+    }
+
+    /// Returns the name of the instance with this number.
+    pub fn name_of(number: u64) -> String {
+        format!("{PREFIX}{number}")
     }
 
     /// Returns the number in the name of an instance.
@@ -51,6 +64,13 @@ impl TaskManagerPool {
 const PREFIX: &str = "tm-";
 
 impl Registry {
+    /// Returns `true` if a job waits, as it does without enough slots.
+    pub fn lacks_slots(&self) -> bool {
+        self.jobs
+            .values()
+            .any(|job| job.end.is_none() && job.waits.is_some())
+    }
+
     /// Adds instances, and drains others. `last_instance` is the latest one that the proposer knew.
     pub(super) fn resize_pool(
         &mut self,
@@ -60,8 +80,9 @@ impl Registry {
         at: i64,
     ) -> Result<(), Refused> {
         let pool = &mut self.pool;
-        // The proposer repeats the command if it gets no answer, and must not add instances twice.
-        if pool.last_instance != last_instance {
+        // The proposer repeats the command if it gets no answer, and must not add instances twice. Nor may it replace
+        // an instance that a user has just removed.
+        if pool.last_instance != last_instance || drain.iter().any(|name| pool.is_leaving(name)) {
             return Err(Refused::Resized);
         }
         for _ in 0..add {
@@ -70,7 +91,7 @@ impl Registry {
                 created: at,
                 draining: None,
             };
-            let name = format!("{PREFIX}{}", pool.last_instance);
+            let name = TaskManagerPool::name_of(pool.last_instance);
             pool.instances.insert(name, instance);
         }
         for name in drain {

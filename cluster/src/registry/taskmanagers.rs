@@ -14,6 +14,9 @@ pub struct TaskManagerRecord {
     pub host: IpAddr,
     /// The folder of its logs.
     pub folder: String,
+    /// Its name, if the cluster has started it; otherwise empty.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub instance: String,
     /// Time of its first report, in milliseconds since 1970.
     pub since: i64,
     /// Its loss; `None` while it reports.
@@ -38,13 +41,21 @@ pub struct TaskManagerLoss {
 }
 
 impl Registry {
-    pub(super) fn add_taskmanager(&mut self, id: String, host: IpAddr, folder: String, at: i64) {
+    pub(super) fn add_taskmanager(
+        &mut self,
+        id: String,
+        host: IpAddr,
+        folder: String,
+        instance: String,
+        at: i64,
+    ) {
         // A lost TaskManager that was started again has another id, and the same folder.
         self.taskmanagers
             .retain(|_, known| known.lost.is_none() || !known.is_at(host, &folder));
         let known = self.taskmanagers.entry(id).or_insert(TaskManagerRecord {
             host,
             folder,
+            instance,
             since: at,
             lost: None,
         });

@@ -13,7 +13,37 @@ const REPORT_TIMEOUT: Duration = Duration::from_secs(4);
 /// The longest such wait of a TaskManager without processes. No job waits for its report.
 const IDLE_REPORT_TIMEOUT: Duration = Duration::from_millis(500);
 
+/// The longest wait for jobs to move. The pods and containers that a cluster creates have a grace period of 120 s.
+const DRAIN_TIMEOUT: Duration = Duration::from_secs(100);
+
+/// The time without an answer of a JobManager after which jobs are not expected to move.
+const DRAIN_SILENCE_TIMEOUT: Duration = Duration::from_secs(5);
+
 impl TaskManager {
+    /// Handles SIGTERM. The cluster replaces a TaskManager that it has started, so its jobs keep running until then.
+    pub(super) fn start_draining(&mut self) {
+        if self.settings.instance.is_empty() {
+            self.must_exit = true;
+        } else if self.draining_since.is_none() {
+            tracing::info!("this TaskManager stops as soon as its jobs have moved");
+            self.draining_since = Some(Instant::now());
+        }
+    }
+
+    /// Returns `true` if the wait after SIGTERM is over.
+    pub(super) fn has_drained(&self) -> bool {
+        self.draining_since.is_some_and(|since| {
+            let is_idle = self
+                .processes
+                .values()
+                .all(|process| process.pid().is_none());
+            let is_alone = self
+                .alone_since
+                .is_some_and(|since| since.elapsed() > DRAIN_SILENCE_TIMEOUT);
+            is_idle || is_alone || since.elapsed() > DRAIN_TIMEOUT
+        })
+    }
+
     /// Ends all processes, and waits until a JobManager has received the report of that. A second signal ends the wait.
     pub(super) fn leave(&mut self, events: &Receiver<Event>) {
         self.is_leaving = true;
@@ -48,7 +78,7 @@ impl TaskManager {
                         break;
                     }
                 }
-                Ok(Event::Signalled) => return,
+                Ok(Event::Terminated | Event::Interrupted) => return,
                 Err(_) => {}
             }
         }

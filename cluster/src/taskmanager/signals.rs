@@ -17,11 +17,11 @@ pub(super) fn catch(events: Sender<Event>) -> io::Result<()> {
     let wait = move || {
         runtime.block_on(async {
             loop {
-                tokio::select! {
-                    _ = terminate.recv() => {}
-                    _ = interrupt.recv() => {}
-                }
-                if events.send(Event::Signalled).is_err() {
+                let event = tokio::select! {
+                    _ = terminate.recv() => Event::Terminated,
+                    _ = interrupt.recv() => Event::Interrupted,
+                };
+                if events.send(event).is_err() {
                     return;
                 }
             }

@@ -119,3 +119,22 @@ fn a_job_whose_master_crashes_again_and_again_ends_with_the_signal_and_advice() 
         assert!(error.contains(text), "no {text:?} in {ended}");
     }
 }
+
+#[test]
+fn a_worker_is_replaced_before_its_timeout_if_its_taskmanager_is_silent_too() {
+    let cluster = Cluster::start(["--jobmanagers", "1", "--taskmanagers", "3", "--slots", "1"]);
+    let job = Flights::submit(&cluster, &["--source-rate", "2000"]).flows();
+    let mut machines = super::taskmanagers(&cluster)
+        .into_iter()
+        .map(|one| (one, integration_tests::processes::children(one as u32)));
+    let (taskmanager, worker) = machines
+        .find(|(_, processes)| processes.len() == 1)
+        .expect("one has only a worker");
+    let frozen = [taskmanager, worker[0].into()];
+    frozen
+        .iter()
+        .for_each(|process| signal(*process, Signal::STOP));
+    assert_eq!(job.ends_well(), (2, 1));
+    signal(taskmanager, Signal::CONT);
+    super::assert_names(&job, "it is unreachable, and so is its TaskManager");
+}

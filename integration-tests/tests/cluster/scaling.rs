@@ -125,3 +125,25 @@ fn taskmanagers_that_crash_are_replaced_and_all_stop_with_the_cluster() {
         "{refused:#?}"
     );
 }
+
+#[test]
+fn a_frozen_leader_changes_no_taskmanager_when_it_wakes_up() {
+    let cluster = Cluster::start(["--taskmanagers", "0", "--slots", "1"]);
+    scale(&cluster, 3);
+    let frozen = cluster.leader();
+    let requested = cluster
+        .managers()
+        .post::<_, Value>("/tidegate/v1/taskmanagers/count", &1);
+    requested.expect("it leads");
+    signal(frozen, Signal::STOP);
+    scale(&cluster, 4);
+    until("the new ones report", || {
+        instances(&cluster)
+            .iter()
+            .eq(["tm-1", "tm-4", "tm-5", "tm-6"])
+    });
+    let before = taskmanagers(&cluster);
+    signal(frozen, Signal::CONT);
+    settles(&cluster, 4);
+    assert_eq!(taskmanagers(&cluster), before);
+}

@@ -85,6 +85,7 @@ const JOBMANAGER: Layers = Layers {
         "founding",
         "peers",
         "member_status",
+        "availability",
         "leaving",
         "membership",
         "taskmanagers",

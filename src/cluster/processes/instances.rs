@@ -1,39 +1,161 @@
-//! The options of the TaskManagers that JobManagers start for `tidegate scale`.
+//! The settings of the TaskManagers that JobManagers start.
 
+use super::{host, kubernetes, list};
+use std::os::unix::fs::FileTypeExt;
 use std::path::{Path, PathBuf};
 use tidegate::config::Config;
-use tidegate_cluster::orchestrator::OrchestratorSettings;
+use tidegate_cluster::orchestrator::{
+    DockerSettings, InstanceSettings, OrchestratorSettings, ProcessSettings,
+    TaskManagerDeploymentType,
+};
 
-/// The most TaskManagers that a cluster starts, unless the configuration allows others.
-const DEFAULT_MAX_INSTANCES: u32 = 10;
+/// The options of a JobManager that concern its TaskManagers.
+#[derive(Default)]
+pub(super) struct InstanceOptions {
+    /// The folder of `--instances`.
+    pub shared_folder: Option<PathBuf>,
+    /// The folder of the JobManager.
+    pub directory: PathBuf,
+    pub slots: Option<u32>,
+    pub programs: PathBuf,
+    pub token_file: PathBuf,
+    /// The URLs of all JobManagers.
+    pub members: Vec<String>,
+}
 
-/// Returns the settings of TaskManagers in this folder, with the folder of programs and the token file of their JobManager.
-pub(super) fn settings(
-    folder: PathBuf,
-    slots: Option<u32>,
-    [programs, token_file]: [&Path; 2],
-    config: &Config,
-) -> OrchestratorSettings {
-    let text = |path: &Path| path.to_string_lossy().into_owned();
-    let slots = slots.map(|slots| ("--slots", slots.to_string()));
-    let own_config = taskmanager_config(&folder).map(|path| ("--config", text(&path)));
-    let options = [
-        ("--programs", text(programs)),
-        ("--token-file", text(token_file)),
-    ];
-    let options = options.into_iter().chain(slots).chain(own_config);
-    let arguments = options.flat_map(|(option, value)| [option.to_owned(), value]);
-    OrchestratorSettings {
-        arguments: arguments.collect(),
-        max_instances: config
-            .number("taskmanager.instances.max")
-            .unwrap_or(DEFAULT_MAX_INSTANCES),
-        folder,
+impl InstanceOptions {
+    fn folder(&self) -> PathBuf {
+        self.shared_folder
+            .clone()
+            .unwrap_or_else(|| self.directory.join("instances"))
+    }
+
+    /// Returns the folder with the certificates of TaskManagers, if `tidegate cluster init` has written it.
+    fn security_folder(&self) -> Option<PathBuf> {
+        let folder = self.folder().parent()?.join("security/taskmanager");
+        folder.is_dir().then_some(folder)
+    }
+
+    /// Returns the options with which a TaskManager on this machine authenticates.
+    fn credentials(&self) -> Result<Vec<String>, String> {
+        if !host::is_one_machine(&self.members) {
+            return Err("processes and containers run on the leader's machine, and the JobManagers have several; set \
+                 taskmanager.orchestrator to Kubernetes, or start TaskManagers yourself".to_owned());
+        }
+        let mut arguments = vec!["--token-file".to_owned(), absolute(&self.token_file)];
+        if let Some(folder) = self.security_folder() {
+            arguments.extend(["--config".to_owned(), absolute(&folder.join("config.yaml"))]);
+        }
+        Ok(arguments)
     }
 }
 
-/// Returns the configuration of TaskManagers that `tidegate cluster init` has written beside this folder.
-fn taskmanager_config(folder: &Path) -> Option<PathBuf> {
-    let config = folder.parent()?.join("security/taskmanager/config.yaml");
-    config.is_file().then_some(config)
+fn absolute(path: &Path) -> String {
+    let absolute = std::path::absolute(path).unwrap_or_else(|_| path.to_owned());
+    absolute.to_string_lossy().into_owned()
+}
+
+/// Returns the value of a setting that has a default.
+fn decimal(config: &Config, name: &str) -> f64 {
+    config
+        .text(name)
+        .and_then(|text| text.parse().ok())
+        .unwrap_or_default()
+}
+
+/// Returns the settings of the orchestrator; `None` if the cluster starts no TaskManagers.
+pub(super) fn settings(
+    config: &Config,
+    options: &InstanceOptions,
+) -> Result<Option<OrchestratorSettings>, String> {
+    let config = &config.with_defaults();
+    let (min_instances, max_instances) = limits(config)?;
+    let platform = config.text("taskmanager.orchestrator");
+    let (deployment, mut arguments) = match platform {
+        Some("Kubernetes") => (
+            TaskManagerDeploymentType::Kubernetes(Box::new(kubernetes::settings(config)?)),
+            Vec::new(),
+        ),
+        Some("Container") => (
+            TaskManagerDeploymentType::Container(docker(config, options)?),
+            options.credentials()?,
+        ),
+        None if options.shared_folder.is_none() => return Ok(None),
+        _ => {
+            let mut arguments = options.credentials()?;
+            if options.shared_folder.is_none() && options.members.len() > 1 {
+                return Err("several JobManagers must share the files of their processes; give all the same --instances DIR".to_owned());
+            }
+            arguments.extend(["--programs".to_owned(), absolute(&options.programs)]);
+            (
+                TaskManagerDeploymentType::Process(ProcessSettings {
+                    folder: options.folder(),
+                }),
+                arguments,
+            )
+        }
+    };
+    // Without a platform, new TaskManagers are like those of `tidegate cluster start`: each may use the whole machine.
+    let cores = decimal(config, "taskmanager.cpu.cores");
+    let slots = options
+        .slots
+        .or(config.number("taskmanager.numberOfTaskSlots"));
+    if let Some(slots) = slots.or(platform.map(|_| cores.ceil() as u32)) {
+        arguments.extend(["--slots".to_owned(), slots.to_string()]);
+    }
+    Ok(Some(OrchestratorSettings {
+        deployment,
+        min_instances: platform.map_or(0, |_| min_instances),
+        max_instances,
+        instance: InstanceSettings {
+            arguments,
+            memory: platform.and(config.bytes("taskmanager.memory.process.size")),
+            millicores: (cores * 1000.0).round() as u64,
+        },
+    }))
+}
+
+/// Returns the lowest and the highest number of TaskManagers. Fails if any lower limit is above its upper one.
+fn limits(config: &Config) -> Result<(u32, u32), String> {
+    let range = |name| ["min", "max"].map(|end| decimal(config, &format!("{name}.{end}")));
+    let [down, up] = range("job.autoscaler.utilization");
+    if down >= up {
+        return Err(format!(
+            "invalid job.autoscaler.utilization.min '{down}': expected less than job.autoscaler.utilization.max, which is {up}"
+        ));
+    }
+    let [min, max] = range("taskmanager.instances");
+    if min > max {
+        return Err(format!(
+            "invalid taskmanager.instances.min '{min}': expected at most taskmanager.instances.max, which is {max}"
+        ));
+    }
+    Ok((min as u32, max as u32))
+}
+
+fn docker(config: &Config, options: &InstanceOptions) -> Result<DockerSettings, String> {
+    let socket = config.text("docker.socket").unwrap_or_default();
+    if !std::fs::metadata(socket).is_ok_and(|file| file.file_type().is_socket()) {
+        return Err(format!(
+            "socket of Docker not found at {socket}; start Docker, or set docker.socket"
+        ));
+    }
+    let mut volumes = list(config.text("docker.volumes"));
+    for volume in volumes.iter_mut().filter(|volume| !volume.contains(':')) {
+        *volume = format!("{0}:{0}", absolute(Path::new(volume)));
+    }
+    let credentials = options
+        .security_folder()
+        .into_iter()
+        .chain([options.token_file.clone()]);
+    volumes.extend(credentials.map(|path| format!("{0}:{0}:ro", absolute(&path))));
+    let image = config
+        .text("docker.image")
+        .unwrap_or(concat!("tidegate:", env!("CARGO_PKG_VERSION")));
+    Ok(DockerSettings {
+        socket: socket.into(),
+        image: image.to_owned(),
+        volumes,
+        folder: options.folder(),
+    })
 }

@@ -15,7 +15,7 @@ use tidegate::actors::pause::pause;
 use tidegate::actors::private_file;
 use tidegate_cluster::jobmanager::JobManagerError;
 use tidegate_cluster::local_process::LocalProcess;
-use tidegate_cluster::orchestrator::processes;
+use tidegate_cluster::orchestrator::{processes, remove_containers};
 
 /// Timeout for the processes of a cluster to become ready.
 const START_TIMEOUT: Duration = Duration::from_secs(30);
@@ -81,7 +81,7 @@ impl Process {
     fn start(&mut self, directory: &Path) -> io::Result<Child> {
         private_file::create_private_dir_all(&directory.join(&self.name))?;
         self.process
-            .start(&directory.join(format!("{}.log", self.name)))
+            .start(&directory.join(format!("{}.log", self.name)), None)
     }
 }
 
@@ -372,7 +372,18 @@ pub(super) fn stop(directory: &Path) -> Result<String, String> {
         .urls
         .iter()
         .for_each(|url| KnownCluster::forget(url));
-    Ok(format!("stopped {count} processes\n"))
+    Ok(format!(
+        "stopped {} processes\n",
+        count + stop_containers(directory)?
+    ))
+}
+
+/// Removes the containers that JobManagers have started, and returns their number.
+fn stop_containers(directory: &Path) -> Result<usize, String> {
+    let token = fs::read_to_string(directory.join("token")).unwrap_or_default();
+    remove_containers(&directory.join(INSTANCES), token.trim()).map_err(|error| {
+        format!("could not remove the cluster's containers: {error}; `docker ps --filter label=tidegate.cluster` lists them")
+    })
 }
 
 /// Stops the TaskManagers that JobManagers have started, and returns their number. The next start of the cluster starts them
@@ -382,9 +393,10 @@ fn stop_instances(directory: &Path) -> usize {
     let mut alive = processes(&folder);
     alive.retain(|_, process| process.is_alive());
     let count = alive.len();
+    // After SIGTERM, they would wait for their replacements.
     alive
         .values()
-        .for_each(|process| process.signal(Signal::TERM));
+        .for_each(|process| process.signal(Signal::INT));
     let began = Instant::now();
     while !alive.is_empty() {
         pause(POLL_INTERVAL);

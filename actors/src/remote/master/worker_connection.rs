@@ -33,6 +33,9 @@ const OUTPUT_TIMEOUT: Duration = Duration::from_millis(200);
 /// The delay of a timeout that shows that the master itself was suspended.
 const MIN_SUSPENDED_TIME: Duration = Duration::from_millis(100);
 
+/// The time without a report after which the worker of a lost TaskManager is lost, too.
+const LOST_MACHINE_TIMEOUT: Duration = Duration::from_secs(2);
+
 /// The connection of one worker.
 pub(super) struct WorkerConnection {
     pub worker: u32,
@@ -50,7 +53,12 @@ impl WorkerConnection {
         let mut is_closed = false;
         let reason = loop {
             let began = Instant::now();
-            match timeout(report_timeout, frames.next()).await {
+            let next = tokio::select! {
+                biased;
+                next = timeout(report_timeout, frames.next()) => next,
+                () = self.wait_for_lost_machine() => break Error::killed("it is unreachable, and so is its TaskManager"),
+            };
+            match next {
                 Ok(Some(Ok(frame))) => {
                     if let Err(error) = decode_control(&frame).and_then(|m| self.handle(m)) {
                         break error;
@@ -85,6 +93,14 @@ impl WorkerConnection {
         let Some(current) = &mut *current else { return };
         tracing::warn!("{error}");
         current.fail_worker(self.worker, &self.ranges, error);
+    }
+
+    /// Waits until the cluster has lost the TaskManager of this silent worker. Two such signs justify a shorter timeout.
+    async fn wait_for_lost_machine(&self) {
+        sleep(LOST_MACHINE_TIMEOUT).await;
+        while !self.process.borrow().is_unreachable() {
+            sleep(PROCESS_POLL_INTERVAL).await;
+        }
     }
 
     fn log_loss(&self, reason: &Error) {

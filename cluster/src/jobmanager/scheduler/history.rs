@@ -55,6 +55,7 @@ impl ClusterView<'_> {
             taskmanager: id.clone(),
             host: report.host,
             folder: report.folder.clone(),
+            instance: report.instance.clone(),
             at: self.now,
         }));
         for id in registry.taskmanagers.keys().filter(|id| is_listed(id)) {
@@ -111,6 +112,7 @@ mod tests {
                 usage: Usage::default(),
                 folder: id[..1].to_owned(),
                 instance: String::new(),
+                is_stopping: false,
                 processes: Vec::new(),
                 logs: Vec::new(),
             };

@@ -222,6 +222,7 @@ fn report(sessions: &Sessions, processes: &[(String, Option<&str>)]) {
         usage: Usage::default(),
         folder: String::new(),
         instance: String::new(),
+        is_stopping: false,
         processes: processes.iter().map(process).collect(),
         logs: Vec::new(),
     };

@@ -1,0 +1,289 @@
+//! The leader's loop that creates and deletes TaskManagers. A new leader needs only the record to continue it.
+
+use super::plan::{MAX_ATTEMPTS, Step, View};
+use super::{now, used_slots};
+use crate::jobmanager::manager::{Manager, PoolProblem};
+use crate::jobmanager::member_status::statuses;
+use crate::orchestrator::{
+    InstancePhase, InstanceSpec, InstanceStatus, Orchestrator, OrchestratorError,
+    OrchestratorSettings,
+};
+use crate::registry::{Command, TaskManagerPool};
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+/// The time between two checks whether the record has changed.
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
+
+/// The time between two comparisons while the record stays the same.
+const LIST_INTERVAL: Duration = Duration::from_secs(1);
+
+/// The delay after the platform has rejected a TaskManager, for example because of a quota.
+const REJECTION_DELAY: Duration = Duration::from_secs(60);
+
+/// The time for which new TaskManagers avoid a machine that has lost one.
+const AVOIDANCE_TIME: Duration = Duration::from_secs(120);
+
+/// Starts and stops TaskManagers while this JobManager leads.
+pub(in crate::jobmanager) async fn run(
+    manager: Arc<Manager>,
+    settings: OrchestratorSettings,
+    orchestrator: Box<dyn Orchestrator>,
+) {
+    let mut reconciler = Reconciler {
+        manager: &manager,
+        settings,
+        orchestrator,
+        memory: Memory::default(),
+    };
+    let inputs = || {
+        let leads = manager.replica.leadership().leads;
+        manager
+            .replica
+            .read(|registry| (leads, registry.pool.clone(), registry.lacks_slots()))
+    };
+    loop {
+        let before = inputs();
+        let problems = reconciler
+            .reconcile()
+            .await
+            .unwrap_or_else(|error| vec![problem("", &error)]);
+        manager.set_pool_problems(problems);
+        let ended = Instant::now();
+        loop {
+            tokio::time::sleep(POLL_INTERVAL).await;
+            if ended.elapsed() >= LIST_INTERVAL || inputs() != before {
+                break;
+            }
+        }
+    }
+}
+
+fn problem(instance: &str, error: &OrchestratorError) -> PoolProblem {
+    PoolProblem {
+        instance: instance.to_owned(),
+        reason: error.to_string(),
+        is_lasting: matches!(error, OrchestratorError::Rejected(_)),
+    }
+}
+
+/// The observations of a leader that the record doesn't have.
+#[derive(Default)]
+struct Memory {
+    /// The time since which each instance runs without a report.
+    silent: BTreeMap<String, Instant>,
+    /// The failed attempts before each instance.
+    failures: BTreeMap<String, u32>,
+    /// The latest rejection of each instance.
+    rejections: BTreeMap<String, (Instant, OrchestratorError)>,
+    /// The last time at which each machine had a lost instance.
+    lost_machines: BTreeMap<String, Instant>,
+}
+
+struct Reconciler<'a> {
+    manager: &'a Manager,
+    settings: OrchestratorSettings,
+    orchestrator: Box<dyn Orchestrator>,
+    memory: Memory,
+}
+
+impl Reconciler<'_> {
+    /// Performs the next steps. Returns the reasons why TaskManagers are missing.
+    async fn reconcile(&mut self) -> Result<Vec<PoolProblem>, OrchestratorError> {
+        let replica = &self.manager.replica;
+        // Followers need it, too: the leader compares the hashes of all JobManagers.
+        if self.manager.template_hash.get().is_none() {
+            let _ = self
+                .manager
+                .template_hash
+                .set(self.orchestrator.template_hash().await?);
+        }
+        let may_act =
+            replica.leadership().leads && replica.read(|registry| registry.keeps_history());
+        if !may_act || replica.confirm().await.is_err() {
+            self.memory = Memory::default();
+            return Ok(Vec::new());
+        }
+        let mut view = self.observe(self.orchestrator.list_instances().await?);
+        view.template_hash = self.agreed_template(&view).await;
+        let mut problems = describe_problems(&view);
+        let mut last_instance = view.pool.last_instance;
+        for step in view.next_steps() {
+            match (self.perform(&step, &view, &mut last_instance).await, &step) {
+                (
+                    Err(error @ OrchestratorError::Rejected(_)),
+                    Step::Create(name) | Step::Delete(name),
+                ) => problems.push(problem(name, &error)),
+                (done, _) => done?,
+            }
+        }
+        Ok(problems)
+    }
+
+    fn observe(&mut self, actual: Vec<InstanceStatus>) -> View {
+        let reporting = used_slots(self.manager);
+        let (pool, lacks_slots, lost) = self.manager.replica.read(|registry| {
+            let lost = registry
+                .taskmanagers
+                .values()
+                .filter(|one| one.lost.is_some() && !reporting.contains_key(&one.instance));
+            let lost: BTreeSet<String> = lost.map(|one| one.instance.clone()).collect();
+            (registry.pool.clone(), registry.lacks_slots(), lost)
+        });
+        let memory = &mut self.memory;
+        let silent_before = std::mem::take(&mut memory.silent);
+        let is_silent = |one: &&InstanceStatus| {
+            one.phase == InstancePhase::Running && !reporting.contains_key(&one.name)
+        };
+        for one in actual.iter().filter(is_silent) {
+            let since = silent_before.get(&one.name).copied();
+            memory
+                .silent
+                .insert(one.name.clone(), since.unwrap_or_else(Instant::now));
+            if lost.contains(&one.name) && !one.machine.is_empty() {
+                memory
+                    .lost_machines
+                    .insert(one.machine.clone(), Instant::now());
+            }
+        }
+        memory
+            .lost_machines
+            .retain(|_, at| at.elapsed() < AVOIDANCE_TIME);
+        memory
+            .rejections
+            .retain(|_, (at, _)| at.elapsed() < REJECTION_DELAY);
+        memory
+            .failures
+            .retain(|name, _| pool.instances.contains_key(name));
+        let timeout = self.manager.settings.availability.instance_timeout;
+        let abandoned = memory
+            .silent
+            .iter()
+            .filter(|(_, since)| since.elapsed() > timeout);
+        let reports = self.manager.sessions.alive().into_values();
+        View {
+            min: self.settings.min_instances as usize,
+            max: self.settings.max_instances as usize,
+            stopping: reports
+                .filter_map(|(_, report)| report.is_stopping.then_some(report.instance))
+                .collect(),
+            abandoned: abandoned.map(|(name, _)| name.clone()).collect(),
+            actual: actual
+                .into_iter()
+                .map(|one| (one.name.clone(), one))
+                .collect(),
+            failures: memory.failures.clone(),
+            template_hash: None,
+            now: now(),
+            pool,
+            reporting,
+            lost,
+            lacks_slots,
+        }
+    }
+
+    /// Returns the hash of the template if an instance has another one, and no JobManager has. During a rolling update, each
+    /// change of the leader would otherwise replace all TaskManagers.
+    async fn agreed_template(&self, view: &View) -> Option<String> {
+        let hash = self.manager.template_hash.get()?;
+        view.actual
+            .values()
+            .find(|one| one.template_hash != *hash)?;
+        let members = statuses(self.manager).await;
+        let all_agree = members
+            .iter()
+            .all(|member| member.template_hash.as_ref() == Some(hash));
+        all_agree.then(|| hash.clone())
+    }
+
+    /// Performs a step. If the record doesn't accept a change, the next comparison finds the same difference.
+    async fn perform(
+        &mut self,
+        step: &Step,
+        view: &View,
+        last_instance: &mut u64,
+    ) -> Result<(), OrchestratorError> {
+        let (add, drain) = match step {
+            Step::Create(name) => return self.create(name).await,
+            Step::Delete(name) => {
+                // Its resources may be enough for one that was rejected.
+                self.memory.rejections.clear();
+                return self.orchestrator.delete_instance(name).await;
+            }
+            Step::Dismiss(name) => {
+                tracing::info!("removing TaskManager {name}");
+                let _ = self
+                    .manager
+                    .change(Command::Dismiss {
+                        instance: name.clone(),
+                    })
+                    .await;
+                return Ok(());
+            }
+            Step::Replace { name, reason } => {
+                let next = TaskManagerPool::name_of(*last_instance + 1);
+                tracing::warn!("replacing TaskManager {name} with {next}: {reason}");
+                self.memory
+                    .failures
+                    .insert(next, view.failed_attempts(name));
+                (1, vec![name.clone()])
+            }
+            Step::Add(count) => (*count, Vec::new()),
+            Step::Drain(names) => (0, names.clone()),
+        };
+        let resize = Command::Resize {
+            last_instance: *last_instance,
+            add,
+            drain,
+            at: now(),
+        };
+        if self.manager.change(resize).await.is_ok() {
+            *last_instance += u64::from(add);
+        }
+        Ok(())
+    }
+
+    async fn create(&mut self, name: &str) -> Result<(), OrchestratorError> {
+        if let Some((_, error)) = self.memory.rejections.get(name) {
+            return Err(error.clone());
+        }
+        let spec = InstanceSpec {
+            name: name.to_owned(),
+            jobmanagers: self.manager.urls(),
+            avoided_machines: self.memory.lost_machines.keys().cloned().collect(),
+        };
+        let created = self.orchestrator.create_instance(&spec).await;
+        match &created {
+            Ok(()) => tracing::info!("created TaskManager {name}"),
+            Err(error @ OrchestratorError::Rejected(_)) => {
+                self.memory
+                    .rejections
+                    .insert(spec.name, (Instant::now(), error.clone()));
+            }
+            Err(OrchestratorError::Unavailable(_)) => {}
+        }
+        created
+    }
+}
+
+/// Returns the reasons why instances that exist are not as desired.
+fn describe_problems(view: &View) -> Vec<PoolProblem> {
+    let kept = view.pool.kept().filter_map(|name| view.actual.get(name));
+    let problems = kept.filter_map(|InstanceStatus { name, phase, message, .. }| {
+        let is_lasting = view.must_back_off(name);
+        let reason = match phase {
+            _ if is_lasting => {
+                let cause = if *phase == InstancePhase::Failed { message } else { "it runs, and does not report" };
+                format!("{MAX_ATTEMPTS} attempts have failed, and the next one follows after 5 min: {cause}")
+            }
+            InstancePhase::Pending if !message.is_empty() && !view.reporting.contains_key(name) => format!("it has not started yet: {message}"),
+            _ if view.is_outdated(name) && view.pool.kept().count() >= view.max => {
+                "it is outdated, and its replacement needs room; raise taskmanager.instances.max".to_owned()
+            }
+            _ => return None,
+        };
+        Some(PoolProblem { instance: name.clone(), reason, is_lasting })
+    });
+    problems.collect()
+}

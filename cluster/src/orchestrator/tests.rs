@@ -1,0 +1,270 @@
+//! Tests of both APIs against a server with prepared responses, for faults that real ones can't be made to have.
+
+use super::OrchestratorError::{Rejected, Unavailable};
+use super::*;
+use serde_json::json;
+use std::io::{BufRead, BufReader, Read, Write};
+use std::net::TcpListener;
+use std::os::unix::net::UnixListener;
+use std::sync::mpsc::{Receiver, channel};
+use std::thread;
+use tempfile::TempDir;
+
+fn response(status: u16, body: impl ToString) -> String {
+    let body = body.to_string();
+    format!(
+        "HTTP/1.1 {status} X\r\napi-version: 1.52\r\ncontent-length: {}\r\n\r\n{body}",
+        body.len()
+    )
+}
+
+/// Answers requests with these responses. Returns the head and the content of each request but Docker's pings.
+fn serve<S: Read + Write>(
+    accept: impl Fn() -> S + Send + 'static,
+    mut responses: Vec<String>,
+) -> Receiver<(String, Value)> {
+    let (sender, requests) = channel();
+    thread::spawn(move || {
+        while !responses.is_empty() {
+            let mut connection = BufReader::new(accept());
+            let mut head = String::new();
+            while connection.read_line(&mut head).expect("a line") > 2 {}
+            let length = head
+                .lines()
+                .find_map(|line| line.strip_prefix("content-length: ")?.parse().ok());
+            let content = serde_json::from_reader((&mut connection).take(length.unwrap_or(0)))
+                .unwrap_or_default();
+            let next = if head.starts_with("GET /_ping") {
+                response(200, "OK")
+            } else {
+                let _ = sender.send((head, content));
+                responses.remove(0)
+            };
+            let _ = connection.get_mut().write_all(next.as_bytes());
+        }
+    });
+    requests
+}
+
+struct Platform {
+    orchestrator: Box<dyn Orchestrator>,
+    requests: Receiver<(String, Value)>,
+    folder: TempDir,
+}
+
+fn instance() -> InstanceSettings {
+    InstanceSettings {
+        arguments: Vec::new(),
+        memory: Some(2 << 30),
+        millicores: 1500,
+    }
+}
+
+fn docker(responses: Vec<String>) -> Platform {
+    let folder = tempfile::tempdir().expect("a folder");
+    let socket = folder.path().join("socket");
+    let server = UnixListener::bind(&socket).expect("a socket");
+    let settings = DockerSettings {
+        socket,
+        folder: folder.path().to_owned(),
+        ..DockerSettings::default()
+    };
+    Platform {
+        orchestrator: Box::new(
+            docker::Docker::new(settings, instance(), "token").expect("a client"),
+        ),
+        requests: serve(move || server.accept().expect("a request").0, responses),
+        folder,
+    }
+}
+
+fn kubernetes(responses: Vec<String>) -> Platform {
+    let folder = tempfile::tempdir().expect("a folder");
+    let token_file = folder.path().join("token");
+    std::fs::write(&token_file, "first\n").expect("there is room");
+    let server = TcpListener::bind("127.0.0.1:0").expect("a port");
+    let url = format!("http://{}", server.local_addr().expect("it has one"));
+    let template = json!({ "kind": "Pod", "metadata": { "name": "template" }, "spec": {
+        "futureField": 1,
+        "securityContext": { "runAsUser": null },
+        "volumes": [{ "name": "state", "hostPath": { "path": "/ssd" } }],
+        "containers": [{ "name": "sidecar" }, { "name": "taskmanager", "env": [{ "name": "PASSWORD", "value": "hunter2" }] }],
+    }});
+    let settings = KubernetesSettings {
+        api: KubernetesApi {
+            url,
+            token_file,
+            ca_file: None,
+            namespace: "shop".to_owned(),
+        },
+        cluster_id: "orders".to_owned(),
+        own_pod: None,
+        image: Some("tidegate:1".to_owned()),
+        template: PodTemplate::new(template).expect("it is a pod"),
+        state_folder: "/state".to_owned(),
+    };
+    Platform {
+        orchestrator: Box::new(
+            kubernetes::Kubernetes::new(settings, instance()).expect("a client"),
+        ),
+        requests: serve(move || server.accept().expect("a request").0, responses),
+        folder,
+    }
+}
+
+impl Platform {
+    fn create(&self) -> Result<(), OrchestratorError> {
+        let spec = InstanceSpec {
+            name: "tm-1".to_owned(),
+            ..InstanceSpec::default()
+        };
+        block_on(self.orchestrator.create_instance(&spec))
+    }
+
+    fn next_request(&self) -> (String, Value) {
+        self.requests.try_recv().expect("a request")
+    }
+}
+
+#[test]
+fn a_broken_response_is_never_an_empty_list() {
+    let half = "HTTP/1.1 200 OK\r\ncontent-length: 100\r\n\r\n[".to_owned();
+    for (broken, expected) in [
+        (response(429, "later"), "answers 429: later"),
+        (
+            response(500, json!({ "message": "no\n\u{1b}[2Jleader" })),
+            "answers 500: no  [2Jleader",
+        ),
+        (response(200, "<html>"), "expected a list"),
+        (
+            response(200, " ".repeat(100 << 20)),
+            "expected at most 16 MB",
+        ),
+        (half, "does not answer"),
+        (String::new(), "does not answer"),
+    ] {
+        for platform in [docker, kubernetes] {
+            let listed = block_on(platform(vec![broken.clone()]).orchestrator.list_instances());
+            assert!(
+                matches!(&listed, Err(Unavailable(reason)) if reason.contains(expected)),
+                "{listed:?}"
+            );
+        }
+    }
+}
+
+#[test]
+fn the_calls_of_an_earlier_leader_can_be_repeated() {
+    let engine = docker(vec![
+        response(409, ""),
+        response(304, ""),
+        response(404, ""),
+    ]);
+    for platform in [
+        &engine,
+        &kubernetes(vec![response(409, ""), response(404, "")]),
+    ] {
+        assert_eq!(platform.create(), Ok(()));
+        assert_eq!(
+            block_on(platform.orchestrator.delete_instance("tm-1")),
+            Ok(())
+        );
+    }
+    assert!(
+        engine
+            .next_request()
+            .0
+            .starts_with("POST /v1.52/containers/create?name=tidegate-")
+    );
+    assert!(
+        engine.next_request().0.contains("-tm-1/start"),
+        "its creator may have died before"
+    );
+}
+
+#[test]
+fn rejections_have_their_reason_without_the_secrets_of_the_template() {
+    for status in [403, 422] {
+        let created = kubernetes(vec![response(
+            status,
+            json!({ "message": "invalid value hunter2" }),
+        )])
+        .create();
+        assert!(
+            matches!(&created, Err(Rejected(reason)) if reason.ends_with("invalid value ******")),
+            "{created:?}"
+        );
+    }
+}
+
+#[test]
+fn a_pod_has_all_fields_of_its_template_and_each_request_the_latest_token() {
+    let platform = kubernetes(vec![response(201, "{}")]);
+    std::fs::write(platform.folder.path().join("token"), "second").expect("there is room");
+    assert_eq!(platform.create(), Ok(()));
+    let (head, pod) = platform.next_request();
+    assert!(
+        head.contains("/namespaces/shop/pods") && head.contains("Bearer second"),
+        "{head}"
+    );
+    for (path, expected) in [
+        ("/metadata/name", json!("orders-tm-1")),
+        ("/spec/futureField", json!(1)),
+        ("/spec/automountServiceAccountToken", json!(false)),
+        (
+            "/spec/volumes/3",
+            json!({ "name": "state", "hostPath": { "path": "/ssd" } }),
+        ),
+        (
+            "/spec/containers/0/resources/limits",
+            json!({ "cpu": "1500m", "memory": "2048Mi" }),
+        ),
+        ("/spec/containers/0/env/2/name", json!("PASSWORD")),
+        ("/spec/containers/1", json!({ "name": "sidecar" })),
+    ] {
+        assert_eq!(pod.pointer(path), Some(&expected), "{path}");
+    }
+    assert_eq!(pod.pointer("/spec/securityContext/runAsUser"), None);
+}
+
+#[test]
+fn the_phase_of_a_pod_is_that_of_its_taskmanager() {
+    use InstancePhase::{Failed, Pending, Running, Stopped};
+    let state = |state| json!({ "phase": "Running", "containerStatuses": [{ "name": "taskmanager", "state": state }] });
+    let full = json!({ "type": "PodScheduled", "status": "False", "reason": "Unschedulable", "message": "Insufficient cpu" });
+    for (status, phase, message) in [
+        (
+            json!({ "conditions": [full] }),
+            Pending,
+            "Unschedulable: Insufficient cpu",
+        ),
+        (
+            json!({ "phase": "Failed", "reason": "Evicted" }),
+            Failed,
+            "Evicted",
+        ),
+        (state(json!({ "running": {} })), Running, ""),
+        (
+            state(json!({ "waiting": { "reason": "ErrImagePull" } })),
+            Failed,
+            "ErrImagePull",
+        ),
+        (
+            state(json!({ "terminated": { "exitCode": 0 } })),
+            Stopped,
+            "exit code 0",
+        ),
+        (
+            state(json!({ "terminated": { "exitCode": 1, "message": "a\nerror: b\n" } })),
+            Failed,
+            "exit code 1: error: b",
+        ),
+    ] {
+        let platform = kubernetes(vec![response(
+            200,
+            json!({ "kind": "PodList", "items": [{ "status": status }] }),
+        )]);
+        let listed = block_on(platform.orchestrator.list_instances()).expect("a list");
+        assert_eq!((listed[0].phase, &*listed[0].message), (phase, message));
+    }
+}

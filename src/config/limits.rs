@@ -1,0 +1,47 @@
+//! The limits of single settings, beyond their kind. Programs may match all variants of `Kind`, so it can't get more.
+
+use super::values::{bytes, time};
+use std::ops::RangeInclusive;
+
+/// Fails if a value is outside the limits of its setting. The error says what is expected.
+pub(super) fn check_limits(name: &str, value: &str) -> Result<(), String> {
+    let is_within =
+        |range: RangeInclusive<f64>| value.parse().is_ok_and(|number| range.contains(&number));
+    let (fits, expected) = match name {
+        _ if value.is_empty() => return Ok(()),
+        "taskmanager.memory.process.size" => (
+            bytes(value).is_some_and(|bytes| bytes >= 256 << 20),
+            "at least 256 MB, with a unit, such as 2048m or 2 Gi",
+        ),
+        "taskmanager.cpu.cores" => (is_within(0.01..=4096.0), "a number from 0.01 to 4096"),
+        "taskmanager.instances.max" => (is_within(1.0..=1000.0), "at most 1000"),
+        "job.autoscaler.utilization.max" | "job.autoscaler.utilization.min" => {
+            (is_within(0.0..=1.0), "a number from 0 to 1")
+        }
+        "kubernetes.namespace" => (
+            is_label(value, 63),
+            "at most 63 lower-case letters, digits and inner hyphens",
+        ),
+        "kubernetes.cluster-id" => (
+            is_label(value, 45),
+            "at most 45 lower-case letters, digits and inner hyphens, so that pods have names of at most 63",
+        ),
+        "kubernetes.api" => (
+            value.starts_with("https://") || value.starts_with("http://"),
+            "a URL such as https://node1:6443",
+        ),
+        "high-availability.heartbeat-interval" | "high-availability.instance-timeout" => (
+            time(value).is_some_and(|time| time.as_millis() >= 100),
+            "at least 100 ms",
+        ),
+        _ => return Ok(()),
+    };
+    fits.then_some(())
+        .ok_or_else(|| format!("expected {expected}"))
+}
+
+/// Returns `true` for a name that Kubernetes accepts.
+fn is_label(name: &str, max_bytes: usize) -> bool {
+    let is_allowed = |c: char| c.is_ascii_lowercase() || c.is_ascii_digit() || c == '-';
+    name.len() <= max_bytes && name.chars().all(is_allowed) && name.trim_matches('-') == name
+}
