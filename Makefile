@@ -3,7 +3,7 @@
 # Builds with all features go to a cache outside the checkout, so that a fresh clone need not compile RocksDB again.
 # `make demo` and `cargo` by hand share ./target instead. A CARGO_TARGET_DIR of your own wins everywhere.
 CACHE := $(or $(XDG_CACHE_HOME),$(HOME)/.cache)
-ALL_FEATURES := test sim chaos chaos-kafka chaos-cluster failover flink-clients rest-latency state-speed s3 golden bench bench-flink bench-workers lint docs format clippy page tests house-rules deny advisories package semver dist dist-check dist-test
+ALL_FEATURES := test sim chaos chaos-kafka chaos-cluster failover flink-clients rest-latency state-speed s3 platforms golden bench bench-flink bench-workers lint docs format clippy page tests house-rules deny advisories package semver dist dist-check dist-test
 $(ALL_FEATURES): export CARGO_TARGET_DIR := $(or $(CARGO_TARGET_DIR),$(CACHE)/tidegate/target)
 
 # RocksDB is linked as its project has compiled it, where that can be had; otherwise cargo compiles it.
@@ -45,7 +45,7 @@ ifdef TEST
 test: setup
 	@RELEASE='$(RELEASE)' .ci/test '$(TEST)'
 else
-test: setup format page clippy package deny docs s3 tests dist-check ## Everything CI checks; TEST=name runs only the tests with that in their name
+test: setup format page clippy package deny docs s3 tests platforms dist-check ## Everything CI checks; TEST=name runs only the tests with that in their name
 endif
 
 sim: setup ## Simulate checkpoints and recovery under crashes: SEEDS=n of them, from SEED=s on
@@ -126,6 +126,9 @@ advisories: setup ## Look for known vulnerabilities of the dependencies; needs t
 
 s3: setup ## Test checkpoints in S3 against a server of this machine (moto, installed into the cache)
 	@.ci/s3
+
+platforms: setup ## Test TaskManagers in a real Docker and a real Kubernetes, isolated from this machine's network; needs root
+	@.ci/platforms
 
 golden: setup ## Make a golden savepoint of today's format, NAME=n; see integration-tests/tests/golden/README.md
 	TIDEGATE_GOLDEN_KIND='$(KIND)' TIDEGATE_GOLDEN='$(or $(NAME),$(error name it: make golden NAME=0.2.0))' cargo test $(ALL) --test savepoints -- --ignored make_golden

@@ -17,7 +17,7 @@ fn main() -> Result<()> {
     let arguments = Arguments::parse();
     let env = StreamEnv::new(arguments.env);
     env.source("numbers", Generator::unbounded(|n| n).per_second(1000.0))
-        .key_by(|n| n % 16)
+        .key_by(|n| n % 256)
         .reduce(|_, n| n)
         .map(|n| n.to_string())
         .sink("server", SocketSink::connect(arguments.server));

@@ -8,12 +8,18 @@ mod commands;
 mod containers;
 #[path = "cluster/disks.rs"]
 mod disks;
+#[path = "cluster/docker.rs"]
+mod docker;
 #[path = "cluster/faults.rs"]
 mod faults;
 #[path = "cluster/flink_api.rs"]
 mod flink_api;
+#[path = "cluster/gaps.rs"]
+mod gaps;
 #[path = "cluster/hangs.rs"]
 mod hangs;
+#[path = "cluster/kubernetes.rs"]
+mod kubernetes;
 #[path = "cluster/links.rs"]
 mod links;
 #[path = "cluster/membership.rs"]
@@ -22,6 +28,8 @@ mod membership;
 mod monitoring;
 #[path = "cluster/on_call.rs"]
 mod on_call;
+#[path = "cluster/orchestrators.rs"]
+mod orchestrators;
 #[path = "cluster/recording.rs"]
 mod recording;
 #[path = "cluster/requests.rs"]

@@ -2,6 +2,7 @@
 //!
 //! `make failover KILLS=100` and `make chaos-cluster MINUTES=60` do more of it than `make test`.
 
+use super::gaps::Gaps;
 use super::witness::Witness;
 use super::{Flights, pids, taskmanagers, wait};
 use integration_tests::cluster::{Cluster, signal};
@@ -11,49 +12,11 @@ use integration_tests::processes::example;
 use integration_tests::until;
 use rustix::process::{Pid, Signal, kill_process};
 use std::fs;
-use std::io::Read;
-use std::net::TcpListener;
 use std::process::Command;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
-use std::sync::{Arc, Mutex, PoisonError};
 use std::thread;
 use std::time::{Duration, Instant};
 use tidegate::actors::jobmanager::JobManagers;
-
-/// The longest silence between two records at a server.
-#[derive(Clone)]
-struct Gaps(Arc<Mutex<(Instant, Duration)>>);
-
-impl Gaps {
-    /// Starts a server, and returns its address.
-    fn watch() -> (String, Self) {
-        let server = TcpListener::bind("127.0.0.1:0").expect("a free port");
-        let address = server.local_addr().expect("it has one").to_string();
-        let gaps = Gaps(Arc::new(Mutex::new((Instant::now(), Duration::ZERO))));
-        let seen = gaps.clone();
-        thread::spawn(move || {
-            for mut connection in server.incoming().flatten() {
-                let seen = seen.clone();
-                thread::spawn(move || {
-                    let mut buffer = [0; 4096];
-                    while connection.read(&mut buffer).is_ok_and(|read| read > 0) {
-                        let mut gap = seen.0.lock().unwrap_or_else(PoisonError::into_inner);
-                        let now = Instant::now();
-                        *gap = (now, gap.1.max(now - gap.0));
-                    }
-                });
-            }
-        });
-        (address, gaps)
-    }
-
-    /// Returns the longest silence since the last call.
-    fn take(&self) -> Duration {
-        let mut gap = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        let open = gap.0.elapsed();
-        std::mem::take(&mut gap.1).max(open)
-    }
-}
 
 /// Returns the time below which this share of all times is.
 pub(super) fn quantile(times: &mut [Duration], share: f64) -> Duration {
@@ -65,7 +28,7 @@ pub(super) fn quantile(times: &mut [Duration], share: f64) -> Duration {
 fn another_jobmanager_leads_within_a_second_and_records_flow_meanwhile() {
     let kills = number("TIDEGATE_KILLS").unwrap_or(3);
     let cluster = Cluster::start(["--taskmanagers", "1", "--slots", "2"]);
-    let (server, gaps) = Gaps::watch();
+    let (server, gaps) = Gaps::watch("127.0.0.1:0");
     let mut job = Command::new(example("ticks"));
     job.args(["--server", &server, "--parallelism", "2"]);
     let id = cluster.submit(&mut job);

@@ -1,0 +1,18 @@
+# A cluster with one JobManager, which starts its own TaskManagers. ../README.md explains it.
+apiVersion: kustomize.config.k8s.io/v1beta1
+kind: Kustomization
+namespace: tidegate
+resources:
+  - namespace.yaml
+  - certificates.yaml
+  - jobmanager.yaml
+  - services.yaml
+labels:
+  - pairs: { app.kubernetes.io/name: tidegate }
+    includeTemplates: true
+images:
+  - { name: tidegate, newTag: 0.1.0 }
+# The name gets a hash of the files, so each change starts a rolling update.
+configMapGenerator:
+  - name: tidegate-config
+    files: [config.yaml, taskmanager.yaml]

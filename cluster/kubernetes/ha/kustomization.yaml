@@ -1,0 +1,9 @@
+# A highly available cluster: three JobManagers on three nodes. ../README.md explains it.
+apiVersion: kustomize.config.k8s.io/v1beta1
+kind: Kustomization
+namespace: tidegate
+resources:
+  - ../base
+  - disruption.yaml
+patches:
+  - path: jobmanager.yaml

@@ -1,0 +1,3 @@
+namespace: tidegate
+resources: [../../../cluster/kubernetes/ha]
+components: [../small]

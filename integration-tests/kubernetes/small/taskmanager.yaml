@@ -1,0 +1,19 @@
+apiVersion: v1
+kind: Pod
+spec:
+  securityContext: { fsGroupChangePolicy: OnRootMismatch }
+  topologySpreadConstraints:
+    - topologyKey: kubernetes.io/hostname
+      maxSkew: 1
+      whenUnsatisfiable: ScheduleAnyway
+      labelSelector:
+        matchLabels: { app: tidegate-taskmanager }
+  containers:
+    - name: taskmanager
+      resources:
+        requests: { cpu: 200m }
+      volumeMounts:
+        - { name: checkpoints, mountPath: /checkpoints }
+  volumes:
+    - name: checkpoints
+      persistentVolumeClaim: { claimName: checkpoints }
