@@ -57,19 +57,7 @@ pub(super) fn write(name: &str, hosts: &[String], renew: bool) -> Result<String,
             )
         })
     })?;
-    let client = format!(
-        "jobmanager.members: {}\n{}",
-        url(&service[1]),
-        INTERNAL_SETTINGS.replace("internal", "rest")
-    );
-    for (kind, role, settings) in [
-        (
-            "taskmanager",
-            CertificateRole::TaskManager,
-            format!("log.format: json\n{INTERNAL_SETTINGS}"),
-        ),
-        ("client", CertificateRole::Client, client),
-    ] {
+    for (kind, role, settings) in other_roles(&service[1]) {
         secrets.update(&format!("{name}-{kind}"), |secret| {
             secret
                 .entry("config.yaml".to_owned())
@@ -80,6 +68,23 @@ pub(super) fn write(name: &str, hosts: &[String], renew: bool) -> Result<String,
     Ok(format!(
         "the Secrets {name}-jobmanager, {name}-taskmanager and {name}-client in {namespace} have their certificates\n"
     ))
+}
+
+/// Returns the name, the role and the settings of TaskManagers and clients.
+fn other_roles(service: &str) -> [(&'static str, CertificateRole, String); 2] {
+    let client = format!(
+        "jobmanager.members: {}\n{}",
+        url(service),
+        INTERNAL_SETTINGS.replace("internal", "rest")
+    );
+    [
+        (
+            "taskmanager",
+            CertificateRole::TaskManager,
+            format!("log.format: json\n{INTERNAL_SETTINGS}"),
+        ),
+        ("client", CertificateRole::Client, client),
+    ]
 }
 
 /// Returns the CA and the token of a cluster. Creates them if their Secret is missing.
