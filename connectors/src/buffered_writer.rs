@@ -23,6 +23,9 @@ pub trait FillBuffer<T, I = u8>: 'static {
     /// Appends a record to the buffer.
     fn write(&mut self, record: T, buffer: &mut ThreadBuffer<I>) -> Result;
 
+    /// Appends the last items.
+    fn end_input(&mut self, _items: &mut Vec<I>) {}
+
     /// Ends a turn of the subtask. Returns the latest time at which it needs another one.
     fn end_turn(&mut self, _now: Timestamp, buffer: &mut ThreadBuffer<I>) -> Result<Timestamp>
     where
@@ -70,7 +73,7 @@ impl<I: Send + 'static> ThreadBuffer<I> {
 pub struct BufferedWriter<F, I = u8> {
     fill: F,
     /// Runs at each barrier. `None` if the output doesn't take part in two-phase commits.
-    at_barrier: Option<fn(&mut F)>,
+    at_barrier: Option<fn(&mut F, &mut Vec<I>)>,
     /// Declared before the buffer, so that it is dropped first: dropping the buffer waits for the thread.
     _interrupt: Option<Sender<Infallible>>,
     pub(crate) buffer: ThreadBuffer<I>,
@@ -90,7 +93,7 @@ impl<F, I> BufferedWriter<F, I> {
     }
 
     /// Lets the output take part in two-phase commits. `at_barrier` runs before the thread prepares a commit.
-    pub(crate) fn with_two_phase(mut self, at_barrier: fn(&mut F)) -> Self {
+    pub(crate) fn with_two_phase(mut self, at_barrier: fn(&mut F, &mut Vec<I>)) -> Self {
         self.at_barrier = Some(at_barrier);
         self
     }
@@ -139,6 +142,7 @@ impl<T: 'static, I: Send + 'static, F: FillBuffer<T, I>> SinkWriter<T> for Buffe
     }
 
     fn close(&mut self) -> Result {
+        self.fill.end_input(&mut self.buffer.items);
         self.buffer.hand_over()?;
         self.buffer.thread.end()
     }
@@ -151,7 +155,7 @@ impl<T: 'static, I: Send + 'static, F: FillBuffer<T, I>> SinkWriter<T> for Buffe
 impl<F: 'static, I: Send + 'static> TwoPhaseCommit for BufferedWriter<F, I> {
     fn prepare_commit(&mut self, _checkpoint: CheckpointId) -> Result {
         if let Some(at_barrier) = self.at_barrier {
-            at_barrier(&mut self.fill);
+            at_barrier(&mut self.fill, &mut self.buffer.items);
         }
         self.buffer.hand_over()?;
         self.buffer.thread.prepare()

@@ -204,12 +204,18 @@ impl Appender {
         Ok(thread.has_room())
     }
 
-    /// Hands the buffered lines to the thread. Returns the number of the flush that covers them.
-    fn flush(&self) -> Result<u64> {
+    fn write_buffered(&self) -> Result {
         let (thread, buffer) = &mut *lock(&self.0);
         if !buffer.is_empty() {
             thread.write(std::mem::take(buffer))?;
         }
+        Ok(())
+    }
+
+    /// Hands the buffered lines to the thread. Returns the number of the flush that covers them.
+    fn flush(&self) -> Result<u64> {
+        self.write_buffered()?;
+        let (thread, _) = &mut *lock(&self.0);
         thread.flush()?;
         Ok(thread.flushes())
     }
@@ -369,6 +375,14 @@ impl BadRecords {
         self.appender
             .as_ref()
             .map_or(Ok(true), |appender| appender.has_room())
+    }
+
+    /// Starts to write the buffered dead letters. Without checkpoints, those of a quiet source would stay invisible.
+    #[cfg(any(feature = "kafka", feature = "socket"))]
+    pub(crate) fn write_buffered(&self) -> Result {
+        self.appender
+            .iter()
+            .try_for_each(|appender| appender.write_buffered())
     }
 
     /// Returns the number of bad records.

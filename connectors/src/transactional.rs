@@ -206,7 +206,7 @@ impl<T: Send + 'static, S: TransactionalSink<T>> Sink<T> for Transactional<S> {
         let writer = BufferedWriter::new(Batches, thread);
         // Without checkpoints, `Transactions::end` commits.
         Ok(if checkpointed {
-            writer.with_two_phase(|_| ())
+            writer.with_two_phase(|_, _| ())
         } else {
             writer
         })

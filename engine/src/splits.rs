@@ -23,6 +23,7 @@ struct Inner {
     /// `true` if any split is too far ahead of others.
     holds: AtomicBool,
     held: Mutex<Vec<bool>>,
+    is_stalled: AtomicBool,
 }
 
 /// The splits that a source has reported.
@@ -60,6 +61,15 @@ impl SplitTracker {
     #[inline(always)]
     pub fn enter(&self, split: usize) {
         self.0.current.store(split, Relaxed);
+    }
+
+    /// Reports that a split has records that can't be read yet. No split is idle meanwhile, or they would be late.
+    pub fn set_stalled(&self, is_stalled: bool) {
+        self.0.is_stalled.store(is_stalled, Relaxed);
+    }
+
+    pub(crate) fn is_stalled(&self) -> bool {
+        self.0.is_stalled.load(Relaxed)
     }
 
     /// Marks a split as ended: no record of it follows.

@@ -1,6 +1,6 @@
 //! Event time and processing time as one type: milliseconds since the epoch, UTC.
 
-use serde::{Deserialize, Serialize};
+use serde::{Deserialize, Deserializer, Serialize, de};
 use std::fmt;
 use std::ops::{Add, Sub};
 use std::time::{Duration, SystemTime};
@@ -21,11 +21,37 @@ use std::time::{Duration, SystemTime};
 /// assert_eq!(Timestamp::from(SystemTime::from(noon)), noon);
 /// assert_eq!(Timestamp::from(jiff::Timestamp::from(noon)), noon);
 /// ```
-#[derive(
-    Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize,
-)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize)]
 #[serde(transparent)]
 pub struct Timestamp(pub i64);
+
+/// Reads a bare `i64`. Formats with other units than milliseconds, such as Avro, recognize a timestamp by its visitor.
+impl<'de> Deserialize<'de> for Timestamp {
+    #[inline]
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        deserializer.deserialize_i64(MillisVisitor)
+    }
+}
+
+struct MillisVisitor;
+
+impl de::Visitor<'_> for MillisVisitor {
+    type Value = Timestamp;
+
+    fn expecting(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str("i64")
+    }
+
+    #[inline]
+    fn visit_i64<E: de::Error>(self, millis: i64) -> Result<Timestamp, E> {
+        Ok(Timestamp(millis))
+    }
+
+    #[inline]
+    fn visit_u64<E: de::Error>(self, millis: u64) -> Result<Timestamp, E> {
+        i64::deserialize(de::value::U64Deserializer::new(millis)).map(Timestamp)
+    }
+}
 
 impl Timestamp {
     /// Before everything: the timestamp of a record that was given none.

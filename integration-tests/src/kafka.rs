@@ -51,7 +51,9 @@ pub fn broker() -> Option<&'static str> {
 /// sum.
 pub fn shown(metrics: &MetricRegistry, name: &str) -> Vec<(Vec<(String, String)>, f64)> {
     let all = metrics.snapshot(0).into_iter();
-    let named = all.filter(|sample| sample.name == name && sample.scope == ["kafka"]);
+    let named = all.filter(|sample| {
+        sample.name == name && (sample.scope == ["kafka"] || sample.scope == ["registry"])
+    });
     let number = |value| match value {
         MetricValue::Counter(n) => n as f64,
         MetricValue::Gauge(value) | MetricValue::Total(value) => value,

@@ -4,6 +4,7 @@
 //! whole records (`fetch`); the subtask only parses these blocks. Each writer has a thread that writes, syncs and
 //! renames.
 
+pub(crate) mod blocks;
 mod csv_options;
 mod cutter;
 mod decoded;
@@ -20,6 +21,7 @@ mod input;
 mod line_end;
 mod line_numbers;
 mod lock;
+mod messages;
 mod open_file;
 mod part_files;
 mod pattern;
@@ -35,7 +37,11 @@ mod source;
 mod staged;
 mod writer;
 
+#[cfg(feature = "avro")]
+pub use crate::format::avro::{AvroFile, AvroFileOut};
+pub use blocks::{BlockFileSource, BlockReader};
 pub use format::{Csv, CsvOut, Encode, Format, Framing, JsonLines, JsonLinesOut, Lines, LinesOut};
+pub use messages::Messages;
 pub use reader::FileReader;
 pub use sink::FileSink;
 pub use source::{FileSource, Paths};

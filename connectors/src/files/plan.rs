@@ -102,11 +102,29 @@ pub(crate) struct Inputs {
 }
 
 impl Inputs {
+    /// Returns the files of a bounded source. Fails if there are none.
+    pub(crate) fn list_some(&self) -> Result<Vec<Arc<Path>>> {
+        let files = self.list(false)?;
+        if !files.is_empty() {
+            return Ok(files);
+        }
+        let names: Vec<_> = self
+            .paths
+            .iter()
+            .map(|path| path.display().to_string())
+            .collect();
+        Err(Error::user(match names.as_slice() {
+            [] => "no path was given; name a file or a folder to read".to_owned(),
+            names => format!("no files found in {}; check the path", names.join(", ")),
+        }))
+    }
+
     /// Returns the present files, each once; those of a folder are in the order of their paths. Fails if a pattern has no
     /// match, unless files are followed.
     pub(crate) fn list(&self, is_followed: bool) -> Result<Vec<Arc<Path>>> {
         let (mut files, mut paths) = (Vec::new(), Vec::new());
         for path in &self.paths {
+            check_local(path)?;
             if !pattern::is_pattern(path) {
                 paths.push(path.clone());
                 continue;
@@ -130,6 +148,17 @@ impl Inputs {
         }
         Ok(remove_repetitions(files))
     }
+}
+
+/// Fails for the URL of an object, which the file system would treat as a folder with the name `s3:`.
+pub(super) fn check_local(path: &Path) -> Result {
+    if path.as_os_str().as_encoded_bytes().starts_with(b"s3://") {
+        return Err(Error::user(format_args!(
+            "could not use {}: only checkpoints can be in S3; name a local path",
+            path.display()
+        )));
+    }
+    Ok(())
 }
 
 /// Keeps one path of each file that is listed several times: by links, by hard links, or because its path or folder was

@@ -6,6 +6,7 @@ use super::part_files::{
     PartFiles, Target, file_error, folder_of, is_checkpointed, is_hidden, is_part_name, remove,
     sync_folder,
 };
+use super::plan::check_local;
 use super::staged::{
     Committable, SingleFileState, StagedFile, StagedParts, commit_part_files, wrong_output_kind,
 };
@@ -311,8 +312,13 @@ impl<E> FileSink<E> {
         Ok(())
     }
 
-    /// Starts the thread of a writer. Returns it with the length of the single file that it continues.
-    fn start(&self, context: &OpenContext<'_>, staged: bool) -> Result<(WriterThread, u64)> {
+    /// Starts the thread of a writer.
+    fn start(
+        &self,
+        context: &OpenContext<'_>,
+        staged: bool,
+        begun: SingleFileState,
+    ) -> Result<WriterThread> {
         let (path, sync, waker) = (self.path.clone(), self.sync, context.waker());
         let (subtask, attempt) = (context.subtask(), context.restored_from());
         if !self.single {
@@ -326,22 +332,15 @@ impl<E> FileSink<E> {
                 };
                 WriterThread::start(PartFiles::new(target, sync), waker)?
             };
-            return Ok((thread, 0));
+            return Ok(thread);
         }
         check_parallelism(context.parallelism(), &self.path)?;
-        let begun = context.begun().map(decode).transpose()?.unwrap_or_default();
-        let length = match begun {
-            SingleFileState::New if !staged => {
-                let thread =
-                    WriterThread::start(PartFiles::new(Target::Single(path), sync), waker)?;
-                return Ok((thread, 0));
-            }
-            SingleFileState::GoesOn(length) => length,
-            SingleFileState::New | SingleFileState::Finished(_) => 0,
-        };
+        if matches!(begun, SingleFileState::New) && !staged {
+            return WriterThread::start(PartFiles::new(Target::Single(path), sync), waker);
+        }
         let file = StagedFile::new(path, begun, sync);
         let file = if staged { file } else { file.shown_at_end() };
-        Ok((WriterThread::start(file, waker)?, length))
+        WriterThread::start(file, waker)
     }
 }
 
@@ -349,6 +348,7 @@ impl<T: 'static, E: Encode<T>> Sink<T> for FileSink<E> {
     type Writer = FileWriter<E>;
 
     fn check(&self) -> Result {
+        check_local(&self.path)?;
         if self.single {
             self.check_single()
         } else {
@@ -379,29 +379,34 @@ impl<T: 'static, E: Encode<T>> Sink<T> for FileSink<E> {
         _: &RecoveryContext<'_>,
         committables: Option<Vec<Vec<u8>>>,
     ) -> Result<Vec<u8>> {
+        let format = self.encode.begin_attempt()?;
         if !self.single {
-            return self.recover_parts(committables).map(|()| Vec::new());
+            self.recover_parts(committables)?;
+            return encode(&(SingleFileState::New, format));
         }
         let newest = committables.as_ref().and_then(|all| all.last());
         let taken_over = self.taken_over.load(SeqCst);
         let begun = SingleFileState::recover(&self.path, newest.map(Vec::as_slice), taken_over)?;
         // The older run can't write to the new file, so later attempts need no further copy.
         self.taken_over.store(false, SeqCst);
-        encode(&begun)
+        encode(&(begun, format))
     }
 
     fn open(&self, context: &mut OpenContext<'_>) -> Result<FileWriter<E>> {
         let staged = context.checkpointed();
-        let (thread, length) = self.start(context, staged)?;
-        let (encode, clock) = (self.encode.clone(), context.clock());
+        let (begun, format): (SingleFileState, Vec<u8>) =
+            context.begun().map(decode).transpose()?.unwrap_or_default();
+        let thread = self.start(context, staged, begun)?;
+        let (mut encode, clock) = (self.encode.clone(), context.clock());
+        encode.open_writer(&format)?;
         let encoder = if self.single {
-            RollingEncoder::single::<T>(encode, length, clock)
+            RollingEncoder::single::<T>(encode, begun, clock)
         } else {
             RollingEncoder::new(encode, self.rolling, clock)
         };
         let writer = BufferedWriter::new(encoder, thread);
         Ok(if staged {
-            writer.with_two_phase(RollingEncoder::end_part)
+            writer.with_two_phase(RollingEncoder::at_barrier::<T>)
         } else {
             writer
         })

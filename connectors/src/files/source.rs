@@ -13,7 +13,7 @@ use std::time::Duration;
 
 /// Files and folders to read: one path or several.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Paths(Vec<PathBuf>);
+pub struct Paths(pub(super) Vec<PathBuf>);
 
 impl<P: AsRef<Path>> From<P> for Paths {
     fn from(path: P) -> Self {

@@ -1,6 +1,7 @@
 //! Encodes records for the current part file, and decides when to begin a new one.
 
 use super::format::Encode;
+use super::staged::SingleFileState;
 use crate::buffered_writer::{BufferedWriter, FillBuffer, ThreadBuffer};
 use std::time::Duration;
 use tidegate_engine::clock::Clock;
@@ -59,35 +60,55 @@ impl<E> RollingEncoder<E> {
         }
     }
 
-    /// Creates an encoder for a single file that already has `length` bytes.
-    pub(crate) fn single<T>(encode: E, length: u64, clock: Clock) -> Self
+    /// Creates an encoder for a single file.
+    pub(crate) fn single<T>(encode: E, state: SingleFileState, clock: Clock) -> Self
     where
         E: Encode<T>,
     {
         let mut encoder = RollingEncoder::new(encode, Rolling::default(), clock);
         encoder.single = true;
-        // An empty file still needs its header.
-        if length > 0 {
-            encoder.encode.go_on();
-            encoder.current = Some(RollingFile {
-                bytes: length,
-                records: 0,
-                due: Timestamp::MAX,
-            });
+        match state {
+            SingleFileState::Finished(_) => return encoder,
+            // An empty file still needs its header.
+            SingleFileState::New | SingleFileState::GoesOn(0) => encoder.encode.begin(),
+            SingleFileState::GoesOn(_) => encoder.encode.go_on(),
         }
+        encoder.current = Some(RollingFile {
+            bytes: 0,
+            records: 0,
+            due: Timestamp::MAX,
+        });
         encoder
     }
 
-    /// Lets the next record begin a new part, because the thread finishes the current one at the barrier.
-    pub(crate) fn end_part(&mut self) {
+    /// Appends all that a checkpoint covers. The thread finishes the current part, and a single file continues.
+    pub(crate) fn at_barrier<T>(&mut self, out: &mut Vec<u8>)
+    where
+        E: Encode<T>,
+    {
         if !self.single {
-            self.current = None;
+            self.end_file(out);
+        } else if self.current.is_some() {
+            self.encode.flush_records(out);
+        }
+    }
+
+    fn end_file<T>(&mut self, out: &mut Vec<u8>)
+    where
+        E: Encode<T>,
+    {
+        if self.current.take().is_some() {
+            self.encode.flush_records(out);
+            self.encode.end(out);
         }
     }
 
     #[cold]
-    fn roll(&mut self, buffer: &mut ThreadBuffer) -> Result {
-        self.current = None;
+    fn roll<T>(&mut self, buffer: &mut ThreadBuffer) -> Result
+    where
+        E: Encode<T>,
+    {
+        self.end_file(&mut buffer.items);
         buffer.roll()
     }
 }
@@ -121,6 +142,10 @@ impl<T: 'static, E: Encode<T>> FillBuffer<T> for RollingEncoder<E> {
             return self.roll(buffer);
         }
         Ok(())
+    }
+
+    fn end_input(&mut self, items: &mut Vec<u8>) {
+        self.end_file(items);
     }
 
     /// Rolls a part that has reached its age. Other records stay in the buffer, because readers see whole parts only.

@@ -16,7 +16,7 @@ type Field = Vec<&'static str>;
 
 /// The fields of a struct.
 #[derive(Clone, Debug)]
-pub(crate) struct FieldNames(Vec<Field>);
+pub(crate) struct FieldNames(pub(crate) Vec<Field>);
 
 /// The names in the input that differ from those of their fields, and the fields without a name.
 #[derive(Debug, Default, PartialEq, Eq)]

@@ -4,14 +4,15 @@
 
 use super::deadline::{self, StatementTimer};
 use super::failure::{Failure, address, explain};
+use super::server::Server;
 use super::statements::{insert, quote_all, quote_table};
 use super::table::{Column, describe};
 use super::transactions::Target;
 use crate::outage::{ExternalSystem, Outage};
 use crossbeam_channel::{Receiver, RecvTimeoutError, TryRecvError, bounded};
+use postgres::Client;
 use postgres::error::SqlState;
 use postgres::types::{ToSql, Type};
-use postgres::{Client, Config, NoTls};
 use std::convert::Infallible;
 use std::fmt::Display;
 use std::sync::Arc;
@@ -77,7 +78,7 @@ impl Session {
 }
 
 pub(super) struct Connection {
-    config: Config,
+    server: Server,
     timeout: Duration,
     statement_timeout: Duration,
     /// Disconnected once the sink is dropped.
@@ -90,18 +91,23 @@ impl Clone for Connection {
     fn clone(&self) -> Self {
         Connection {
             outage: self.outage.clone(),
-            ..Connection::new(self.config.clone(), self.timeout, self.closed.clone())
+            ..Connection::new(self.server.clone(), self.timeout, self.closed.clone())
         }
     }
 }
 
 impl Connection {
-    pub(super) fn new(config: Config, timeout: Duration, closed: Receiver<Infallible>) -> Self {
+    pub(super) fn new(server: Server, timeout: Duration, closed: Receiver<Infallible>) -> Self {
         // Before there are subtasks, only the log shows an outage.
-        let outage =
-            Outage::with_system(POSTGRES, &address(&config), timeout, Gauge::default(), None);
+        let outage = Outage::with_system(
+            POSTGRES,
+            &address(&server.config),
+            timeout,
+            Gauge::default(),
+            None,
+        );
         Connection {
-            config,
+            server,
             timeout,
             outage,
             statement_timeout: timeout
@@ -116,7 +122,7 @@ impl Connection {
     pub(super) fn show_outages(&mut self, context: &OpenContext<'_>) {
         let gauge = context.metrics().add_group("postgres");
         let gauge = gauge.gauge("silence.seconds");
-        let (address, stats) = (address(&self.config), context.stats());
+        let (address, stats) = (address(&self.server.config), context.stats());
         self.outage = Outage::with_system(POSTGRES, &address, self.timeout, gauge, Some(stats));
     }
 
@@ -135,14 +141,14 @@ impl Connection {
         &mut self,
         work: impl FnOnce(&mut Session) -> Result<R, Failure> + Send + 'static,
     ) -> Result<R, Failure> {
-        let (open, config) = (self.session.take(), self.config.clone());
+        let (open, server) = (self.session.take(), self.server.clone());
         let (lock_timeout, statement_timeout) = (self.timeout, self.statement_timeout);
         let answer_timeout = statement_timeout.saturating_add(TIMEOUT_STEP);
         let worked = deadline::run(answer_timeout, &self.closed, &self.outage, move |timer| {
             let mut session = match open {
                 Some(session) => Session { timer, ..session },
                 None => Session {
-                    client: config.connect(NoTls)?,
+                    client: server.connect()?,
                     timer,
                     lock_timeout,
                     statement_timeout,
@@ -193,7 +199,7 @@ impl Connection {
                 }
                 Err(failure) if failure.is_conflict() && began.elapsed() < self.timeout => {
                     if pause == FIRST_RETRY_DELAY && matches!(failure, Failure::Database(_)) {
-                        let (address, cause) = (address(&self.config), failure.cause());
+                        let (address, cause) = (address(&self.server.config), failure.cause());
                         tracing::warn!(%address, "could not {action}, retrying: {cause}");
                     }
                     failure
@@ -218,25 +224,25 @@ impl Connection {
 
     /// Returns the error for the user.
     pub(super) fn explain(&self, action: impl Display, failure: Failure) -> Error {
-        explain(&self.config, action, failure)
+        explain(&self.server.config, action, failure)
     }
 }
 
 /// Checks before the job starts that the database takes its rows.
-pub(super) fn check(config: &Config, target: &Target, timeout: Duration) -> Result {
+pub(super) fn check(server: &Server, target: &Target, timeout: Duration) -> Result {
     // Lives until the end, because dropping it stops the work.
     let (_open, closed) = bounded(0);
-    let mut connection = Connection::new(config.clone(), timeout, closed);
+    let mut connection = Connection::new(server.clone(), timeout, closed);
     let table = &target.table;
     connection
         .run_once(|_| Ok(()))
-        .map_err(|failure| explain(config, "connect to the database", failure))?;
+        .map_err(|failure| explain(&server.config, "connect to the database", failure))?;
     let described = target.clone();
     connection
         .run_once(move |session| session.columns(&described))
         .map_err(|failure| {
             let action = format_args!("read the columns of '{table}'");
-            explain(config, action, failure)
+            explain(&server.config, action, failure)
         })?;
     let tried = target.clone();
     let inserted = connection.run_once(move |session| insert_nothing(session, &tried));
@@ -248,7 +254,7 @@ pub(super) fn check(config: &Config, target: &Target, timeout: Duration) -> Resu
                  CREATE UNIQUE INDEX ON {quoted} ({key})"
             ))
         }
-        failure => explain(config, format_args!("write to table '{table}'"), failure),
+        failure => explain(&server.config, format_args!("write to table '{table}'"), failure),
     })
 }
 
@@ -278,12 +284,12 @@ mod tests {
         let Some(url) = real_server() else { return };
         let (_open, closed) = bounded(0);
         let name = format!("idle {}", std::process::id());
-        let mut config: Config = url.parse().unwrap();
-        config.application_name(&name);
-        let mut connection = Connection::new(config, Duration::ZERO, closed);
+        let mut server = Server::parse(&url).unwrap();
+        server.config.application_name(&name);
+        let mut connection = Connection::new(server, Duration::ZERO, closed);
         let idle = "SET LOCAL idle_in_transaction_session_timeout = 1";
         connection.run_once(|session| session.begin(idle)).unwrap();
-        let mut client = Client::connect(&url, NoTls).unwrap();
+        let mut client = Client::connect(&url, postgres::NoTls).unwrap();
         let sessions = "SELECT 1 FROM pg_stat_activity WHERE application_name = $1";
         while !client.query(sessions, &[&name]).unwrap().is_empty() {}
         let failure = connection.run_once(|session| session.begin(""));
@@ -300,7 +306,8 @@ mod tests {
         let (done, result) = bounded(1);
         thread::spawn(move || {
             let (_open, closed) = bounded(0);
-            let mut connection = Connection::new(url.parse().unwrap(), Duration::ZERO, closed);
+            let mut connection =
+                Connection::new(Server::parse(&url).unwrap(), Duration::ZERO, closed);
             connection.statement_timeout = Duration::ZERO;
             done.send(connection.run("write rows", |session| session.begin("")))
         });

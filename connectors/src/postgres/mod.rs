@@ -10,11 +10,14 @@ mod epoch;
 mod failure;
 mod recovery;
 mod row;
+mod server;
 mod siblings;
 mod statements;
 mod table;
 #[cfg(test)]
 mod tests;
+#[cfg(feature = "tls")]
+mod tls;
 mod transactions;
 mod trial;
 mod value;
@@ -26,6 +29,7 @@ use postgres::Config;
 use recovery::{Attempt, Begun, commit_restored, decode};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
+use server::Server;
 use siblings::{Sibling, siblings_of};
 use std::marker::PhantomData;
 use std::sync::{Mutex, MutexGuard, PoisonError};
@@ -162,7 +166,7 @@ impl<T: Serialize + DeserializeOwned> PostgresSink<T> {
         self
     }
 
-    fn config(&self) -> Result<Config> {
+    fn server(&self) -> Result<Server> {
         let wrong = |cause: &dyn std::fmt::Display| {
             Error::user(format_args!(
                 "could not read the URL of the database: {cause}; call .url(\"postgres://user:password@host/database\")"
@@ -171,12 +175,13 @@ impl<T: Serialize + DeserializeOwned> PostgresSink<T> {
         if self.url.is_empty() {
             return Err(wrong(&"none was set"));
         }
-        let mut config: Config = self.url.parse().map_err(|error| wrong(&error))?;
+        let mut server = Server::parse(&self.url).map_err(|error| wrong(&error))?;
+        let config = &mut server.config;
         if config.get_application_name().is_none() {
             config.application_name("tidegate");
         }
-        set_timeouts(&mut config);
-        Ok(config)
+        set_timeouts(config);
+        Ok(server)
     }
 
     fn target(&self) -> Result<Target> {
@@ -239,8 +244,8 @@ impl<T: Serialize + DeserializeOwned + Send + 'static> Sink<T> for PostgresSink<
     type Writer = PostgresWriter<T>;
 
     fn check(&self) -> Result {
-        let (config, target) = (self.config()?, self.target()?);
-        on_thread(|| connection::check(&config, &target, self.commit_timeout))
+        let (server, target) = (self.server()?, self.target()?);
+        on_thread(|| connection::check(&server, &target, self.commit_timeout))
     }
 
     fn lock(&self, context: &LockContext<'_>) -> Result<Option<OutputLock>> {
@@ -249,7 +254,7 @@ impl<T: Serialize + DeserializeOwned + Send + 'static> Sink<T> for PostgresSink<
         let sink = Sibling {
             run: context.run().id,
             uid: context.uid(),
-            config: self.config()?,
+            server: self.server()?,
             target: self.target()?,
         };
         Ok(Some(Box::new(sink.enter())))
@@ -265,11 +270,11 @@ impl<T: Serialize + DeserializeOwned + Send + 'static> Sink<T> for PostgresSink<
         let siblings = siblings.unwrap_or_default();
         // Lives until the end, because dropping it stops the wait for a database that is down.
         let (_open, closed) = bounded(0);
-        let rows = |config: Config, target: Target| {
-            let connection = Connection::new(config, self.commit_timeout, closed.clone());
+        let rows = |server: Server, target: Target| {
+            let connection = Connection::new(server, self.commit_timeout, closed.clone());
             Rows::<T>::new(target, Begun::default(), connection)
         };
-        let mut restored = rows(self.config()?, self.target()?);
+        let mut restored = rows(self.server()?, self.target()?);
         let epochs = decode(&committables.unwrap_or_default())?;
         let blocked = on_thread(|| {
             restored.create_markers()?;
@@ -279,7 +284,7 @@ impl<T: Serialize + DeserializeOwned + Send + 'static> Sink<T> for PostgresSink<
             let mut all = vec![(restored, blocked)];
             for sibling in &siblings {
                 let epochs = decode(&context.committables_of(&sibling.uid)?)?;
-                all.push((rows(sibling.config.clone(), sibling.target.clone()), epochs));
+                all.push((rows(sibling.server.clone(), sibling.target.clone()), epochs));
             }
             on_thread(move || commit_restored(all))?;
         }
@@ -294,7 +299,7 @@ impl<T: Serialize + DeserializeOwned + Send + 'static> Sink<T> for PostgresSink<
     fn open(&self, context: &mut OpenContext<'_>) -> Result<PostgresWriter<T>> {
         let begun = context.begun().map(codec::decode).transpose()?;
         let (open, closed) = bounded(0);
-        let mut connection = Connection::new(self.config()?, self.commit_timeout, closed);
+        let mut connection = Connection::new(self.server()?, self.commit_timeout, closed);
         connection.show_outages(context);
         let mut rows = Rows::<T>::new(self.target()?, begun.unwrap_or_default(), connection);
         rows.selected = self.columns.is_some();

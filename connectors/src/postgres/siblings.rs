@@ -1,8 +1,8 @@
 //! The sinks of a job that write into PostgreSQL. Foreign keys may connect their tables, and nothing orders their
 //! commits.
 
+use super::server::Server;
 use super::transactions::Target;
-use postgres::Config;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
 /// The sinks of all jobs that this process leads.
@@ -13,7 +13,7 @@ static SINKS: Mutex<Vec<Sibling>> = Mutex::new(Vec::new());
 pub(super) struct Sibling {
     pub(super) run: u64,
     pub(super) uid: String,
-    pub(super) config: Config,
+    pub(super) server: Server,
     pub(super) target: Target,
 }
 

@@ -5,7 +5,7 @@ mod read;
 mod sink;
 mod source;
 
-pub use sink::{SocketSink, SocketWriter};
+pub use sink::{EncodedSocketSink, SocketSink, SocketWriter};
 pub use source::{Reconnect, SocketLines, SocketReader};
 
 #[cfg(test)]

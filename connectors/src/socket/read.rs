@@ -2,6 +2,7 @@
 
 use super::lines::Lines;
 use super::source::Reconnect;
+use crate::format::frames;
 use crossbeam_channel::{Receiver, Sender};
 use socket2::{SockRef, TcpKeepalive};
 use std::io::{self, Read};
@@ -25,7 +26,7 @@ pub(super) const BLOCK: usize = 64 * 1024;
 
 /// A message from the thread to its subtask.
 pub(crate) enum Event {
-    /// Whole lines with their newlines. Only the last line of a connection may have none.
+    /// Whole frames, or lines with their newlines. Only the last line of a connection may have none.
     Lines(Vec<u8>),
     /// The beginning of a line that is too long, and the length of the line.
     TooLong(Vec<u8>, u64),
@@ -71,6 +72,8 @@ pub(crate) struct Thread {
     pub(crate) address: String,
     pub(crate) reconnect: Reconnect,
     pub(crate) max_line_bytes: usize,
+    /// `false` if each message follows its length.
+    pub(crate) is_text: bool,
     pub(crate) events: Sender<Event>,
     /// Closed when the subtask is dropped.
     pub(crate) gone: Receiver<()>,
@@ -140,8 +143,38 @@ impl Thread {
         ))
     }
 
+    /// Forgets a connection that has ended. Returns `true` if `stop` has closed it, which must not look like the end of the input.
+    fn release_connection(&self) -> bool {
+        *self
+            .shared
+            .connection
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner) = None;
+        self.shared.stopped.load(SeqCst)
+    }
+
+    fn read_frames(&self, stream: TcpStream) -> Ended {
+        let mut input = io::BufReader::with_capacity(BLOCK, stream);
+        let error = loop {
+            match frames::read(&mut input, false, self.max_line_bytes) {
+                Ok(frames) if !frames.is_empty() => {
+                    if !self.send(Event::Lines(frames)) {
+                        return Ended::Gone;
+                    }
+                }
+                ended => break ended.err(),
+            }
+        };
+        if self.release_connection() {
+            Ended::Gone
+        } else {
+            Ended::Closed(error)
+        }
+    }
+
     fn read_connection(&self, mut stream: TcpStream) -> Ended {
         match self.shared.keep(&stream) {
+            Ok(true) if !self.is_text => return self.read_frames(stream),
             Ok(true) => {}
             Ok(false) => return Ended::Gone,
             Err(error) => return Ended::Closed(Some(error)),
@@ -173,13 +206,7 @@ impl Thread {
                 Err(error) => break Some(error),
             }
         };
-        *self
-            .shared
-            .connection
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner) = None;
-        // `stop` closes the connection too, and that must not look like the end of the input.
-        if self.shared.stopped.load(SeqCst) {
+        if self.release_connection() {
             return Ended::Gone;
         }
         // No newline can come any more.

@@ -2,13 +2,14 @@
 
 use super::read::connect;
 use crate::buffered_writer::{BufferedWriter, FillBuffer, ThreadBuffer};
+use crate::format::{Encoder, FormatContext, frames};
 use crate::writer_thread::{BlockingWriter, WriterThread};
 use std::fmt::Display;
 use std::io::Write;
 use std::net::{Shutdown, TcpStream};
 use tidegate_engine::build::OpenContext;
 use tidegate_engine::error::{Error, Result};
-use tidegate_engine::sink::Sink;
+use tidegate_engine::sink::{RecoveryContext, Sink};
 
 /// Sends each record as a line to a TCP server, formatted with `{}`. Each subtask has its own connection.
 ///
@@ -42,19 +43,72 @@ impl SocketSink {
             address: address.into(),
         }
     }
+
+    /// Sends records in a [message format](crate::format).
+    ///
+    /// ```
+    /// use tidegate::connectors::{SocketSink, format::CsvRow};
+    ///
+    /// let points = SocketSink::connect("localhost:9000").encoder(CsvRow::<(u32, u32)>::new(["x", "y"]));
+    /// ```
+    pub fn encoder<E>(self, encoder: E) -> EncodedSocketSink<E> {
+        EncodedSocketSink {
+            socket: self,
+            encoder,
+        }
+    }
+
+    fn start(&self, context: &OpenContext<'_>) -> Result<WriterThread> {
+        let connection = Connection {
+            address: self.address.clone(),
+            stream: None,
+        };
+        // A server that doesn't read blocks this thread for ever, and the job must still be able to end.
+        Ok(WriterThread::start(connection, context.waker())?.detached())
+    }
 }
 
 impl<T: Display + 'static> Sink<T> for SocketSink {
     type Writer = SocketWriter;
 
     fn open(&self, context: &mut OpenContext<'_>) -> Result<SocketWriter> {
-        let connection = Connection {
-            address: self.address.clone(),
-            stream: None,
-        };
-        // A server that doesn't read blocks this thread for ever, and the job must still be able to end.
-        let thread = WriterThread::start(connection, context.waker())?.detached();
-        Ok(BufferedWriter::new(SocketText, thread))
+        Ok(BufferedWriter::new(SocketText, self.start(context)?))
+    }
+}
+
+/// A [`SocketSink`] with a message format.
+#[derive(Clone, Debug)]
+pub struct EncodedSocketSink<E> {
+    socket: SocketSink,
+    encoder: E,
+}
+
+impl<T: 'static, E: Encoder<T>> Sink<T> for EncodedSocketSink<E> {
+    type Writer = BufferedWriter<SocketFrames<E>>;
+
+    fn recover_in(&self, _: &RecoveryContext<'_>, _: Option<Vec<Vec<u8>>>) -> Result<Vec<u8>> {
+        self.encoder.begin(&FormatContext::default())
+    }
+
+    fn open(&self, context: &mut OpenContext<'_>) -> Result<Self::Writer> {
+        let mut encoder = self.encoder.clone();
+        encoder.open(context.begun().unwrap_or_default())?;
+        Ok(BufferedWriter::new(
+            SocketFrames(encoder),
+            self.socket.start(context)?,
+        ))
+    }
+}
+
+/// Encodes records as frames.
+pub struct SocketFrames<E>(E);
+
+impl<T, E: Encoder<T>> FillBuffer<T> for SocketFrames<E> {
+    const BUFFER_ITEMS: usize = 64 * 1024;
+
+    fn write(&mut self, record: T, buffer: &mut ThreadBuffer) -> Result {
+        let appended = frames::append(&mut self.0, &record, &mut buffer.items);
+        appended.map_err(|reason| Error::user(format_args!("could not encode a record: {reason}")))
     }
 }
 

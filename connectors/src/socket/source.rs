@@ -2,8 +2,8 @@
 
 use super::read::{Event, Shared, Thread};
 use crate::dead_letters::{BadRecords, OnError};
+use crate::format::{Decoded, Decoder, FormatContext, Message, RETRY_DELAY, Text, frames};
 use crossbeam_channel::{Receiver, Sender, bounded};
-use memchr::memchr;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::SeqCst;
 use std::thread::{self, JoinHandle};
@@ -52,7 +52,8 @@ impl Reconnect {
 /// The source can't be replayed. After a recovery, the lines that it read after the checkpoint are lost, as are lines
 /// that the server sends without a connection.
 #[derive(Clone, Debug)]
-pub struct SocketLines {
+pub struct SocketLines<D = Text> {
+    decoder: D,
     address: String,
     reconnect: Reconnect,
     max_line_bytes: usize,
@@ -77,10 +78,30 @@ impl SocketLines {
     pub fn connect(address: impl Into<String>) -> Self {
         let (reconnect, on_error) = (Reconnect::Never, OnError::Fail);
         SocketLines {
+            decoder: Text,
             address: address.into(),
             reconnect,
             max_line_bytes: 1 << 20,
             on_error,
+        }
+    }
+}
+
+impl<D> SocketLines<D> {
+    /// Reads a [message format](crate::format). A binary message above [`SocketLines::max_line_bytes`] breaks the connection.
+    ///
+    /// ```
+    /// use tidegate::connectors::{SocketLines, format::CsvRow};
+    ///
+    /// let points = SocketLines::connect("localhost:9000").decoder(CsvRow::<(u32, u32)>::new(["x", "y"]));
+    /// ```
+    pub fn decoder<N: Decoder>(self, decoder: N) -> SocketLines<N> {
+        SocketLines {
+            decoder,
+            address: self.address,
+            reconnect: self.reconnect,
+            max_line_bytes: self.max_line_bytes,
+            on_error: self.on_error,
         }
     }
 
@@ -140,9 +161,9 @@ impl SocketLines {
     }
 }
 
-impl Source for SocketLines {
-    type Item = String;
-    type Reader = SocketReader;
+impl<D: Decoder> Source for SocketLines<D> {
+    type Item = D::Item;
+    type Reader = SocketReader<D>;
 
     fn check(&self) -> Result {
         let port = self
@@ -157,7 +178,13 @@ impl Source for SocketLines {
         self.on_error.check()
     }
 
-    fn open(&self, context: &mut OpenContext<'_>) -> Result<SocketReader> {
+    fn begin(&self) -> Result<Vec<u8>> {
+        self.decoder.check().map(|()| Vec::new())
+    }
+
+    fn open(&self, context: &mut OpenContext<'_>) -> Result<SocketReader<D>> {
+        let mut decoder = self.decoder.clone();
+        decoder.open(&FormatContext::default(), context)?;
         let bad = self.on_error.open(context.name())?;
         let shared = Arc::new(Shared::default());
         let (events_in, events) = bounded(MAX_QUEUED_EVENTS);
@@ -168,6 +195,7 @@ impl Source for SocketLines {
                 address: self.address.clone(),
                 reconnect: self.reconnect,
                 max_line_bytes: self.max_line_bytes,
+                is_text: D::IS_TEXT,
                 events: events_in,
                 gone,
                 shared: shared.clone(),
@@ -182,6 +210,7 @@ impl Source for SocketLines {
             })?);
         }
         Ok(SocketReader {
+            decoder,
             address: self.address.clone(),
             max_line_bytes: self.max_line_bytes,
             events: thread.is_some().then_some(events),
@@ -201,7 +230,8 @@ impl Source for SocketLines {
 }
 
 /// Reads lines for one subtask.
-pub struct SocketReader {
+pub struct SocketReader<D = Text> {
+    decoder: D,
     address: String,
     max_line_bytes: usize,
     /// `None` if this subtask has nothing to read.
@@ -215,7 +245,7 @@ pub struct SocketReader {
     line: u64,
 }
 
-impl SocketReader {
+impl<D> SocketReader<D> {
     /// Receives the next lines. Returns the result of the poll if there are none.
     fn receive(&mut self) -> Result<Option<Poll>> {
         let Some(events) = &self.events else {
@@ -236,7 +266,7 @@ impl SocketReader {
             Ok(Event::Failed(error)) => Err(error),
             Ok(Event::TooLong(raw, length)) => {
                 self.line += 1;
-                self.reject(&raw, length)?;
+                self.reject(&self.too_long(length), &raw, length)?;
                 Ok(None)
             }
             Ok(Event::Lines(lines)) => {
@@ -247,23 +277,25 @@ impl SocketReader {
     }
 
     #[cold]
-    fn reject(&mut self, raw: &[u8], length: u64) -> Result {
-        let max = self.max_line_bytes;
-        let reason = if length > max as u64 {
-            format!("it has {length} bytes, more than the {max} of .max_line_bytes(..)")
-        } else {
-            "it is not UTF-8 text".to_owned()
-        };
+    fn too_long(&self, length: u64) -> String {
+        format!(
+            "it has {length} bytes, more than the {} of .max_line_bytes(..)",
+            self.max_line_bytes
+        )
+    }
+
+    #[cold]
+    fn reject(&mut self, reason: &str, raw: &[u8], length: u64) -> Result {
         let (address, line) = (&self.address, self.line);
         self.bad
-            .add(&reason, raw, length, || format!("{address}:{line}"))
+            .add(reason, raw, length, || format!("{address}:{line}"))
     }
 }
 
-impl SourceReader for SocketReader {
-    type Item = String;
+impl<D: Decoder> SourceReader for SocketReader<D> {
+    type Item = D::Item;
 
-    fn poll<C: Collector<String>>(&mut self, budget: usize, out: &mut C) -> Result<Poll> {
+    fn poll<C: Collector<D::Item>>(&mut self, budget: usize, out: &mut C) -> Result<Poll> {
         if !self.bad.has_room()? {
             // The thread that writes dead letters doesn't wake the subtask.
             return Ok(Poll::Wait(Duration::from_millis(1)));
@@ -274,26 +306,37 @@ impl SourceReader for SocketReader {
                 match self.receive()? {
                     None => continue,
                     Some(_) if emitted > 0 => break,
-                    Some(other) => return Ok(other),
+                    Some(other) => return self.bad.write_buffered().map(|()| other),
                 }
             }
-            let rest = &self.lines[self.at..];
-            let end = memchr(b'\n', rest).unwrap_or(rest.len());
-            let line = rest[..end].strip_suffix(b"\r").unwrap_or(&rest[..end]);
-            // The last line of a connection may have no newline.
-            self.at += (end + 1).min(rest.len());
+            let (line, length) = frames::first(&self.lines[self.at..], D::IS_TEXT);
             self.line += 1;
-            match str::from_utf8(line) {
-                Ok(text) if text.len() <= self.max_line_bytes => {
-                    let text = text.to_owned();
-                    out.collect(Timestamp::MIN, text)?;
+            let decoded = if line.len() > self.max_line_bytes {
+                Decoded::Invalid(self.too_long(line.len() as u64))
+            } else {
+                self.decoder.decode(&Message::new(line))
+            };
+            match decoded {
+                Decoded::Record(record) => {
+                    out.collect(Timestamp::MIN, record)?;
                     emitted += 1;
                 }
-                _ => {
+                Decoded::Skip => {}
+                Decoded::Invalid(reason) => {
                     let line = line.to_vec();
-                    self.reject(&line, line.len() as u64)?;
+                    self.reject(&reason, &line, line.len() as u64)?;
                 }
+                Decoded::Pending => {
+                    self.line -= 1;
+                    return Ok(if emitted > 0 {
+                        Poll::Read(emitted)
+                    } else {
+                        Poll::Wait(RETRY_DELAY)
+                    });
+                }
+                Decoded::Failed(error) => return Err(error),
             }
+            self.at += length;
         }
         Ok(Poll::Read(emitted))
     }
@@ -321,7 +364,7 @@ impl SourceReader for SocketReader {
     }
 }
 
-impl Drop for SocketReader {
+impl<D> Drop for SocketReader<D> {
     fn drop(&mut self) {
         // The thread may be waiting for room in the channel, or between two connections.
         self.events = None;

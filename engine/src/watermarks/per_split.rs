@@ -155,7 +155,11 @@ impl<T, G: WatermarkGenerator<T>> PerSplit<T, G> {
                 split.active_since = now;
             }
         }
-        if let Some(timeout) = idle_after {
+        if self.track.is_stalled() {
+            for split in &mut self.splits {
+                (split.active_since, split.idle) = (now, false);
+            }
+        } else if let Some(timeout) = idle_after {
             self.find_idle(now, timeout);
         }
         if self.published_at + PUBLISH_INTERVAL <= now {
@@ -286,6 +290,12 @@ mod tests {
         assert_eq!(advance(&mut splits, 1001), greatest, "after a pause");
         read(&mut splits, &fresh, b, 4000);
         assert_eq!(advance(&mut splits, 1002), Combined::At(Timestamp(3999)));
+        track.set_stalled(true);
+        assert_eq!(
+            advance(&mut splits, 5000),
+            Combined::Waiting,
+            "c may have records that wait for their schema"
+        );
     }
 
     #[test]

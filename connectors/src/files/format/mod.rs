@@ -18,6 +18,8 @@ pub use csv_out::CsvOut;
 pub use json::{JsonLines, JsonLinesOut};
 pub use lines::{Lines, LinesOut};
 
+use tidegate_engine::error::Result;
+
 /// The rule that separates records.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Framing {
@@ -139,6 +141,16 @@ pub trait Format: Clone + Send + Sync + 'static {
 /// # Ok::<(), Error>(())
 /// ```
 pub trait Encode<T>: Clone + Send + Sync + 'static {
+    /// Returns the data that all subtasks need, such as a schema. It runs once in each attempt, and may block.
+    fn begin_attempt(&self) -> Result<Vec<u8>> {
+        Ok(Vec::new())
+    }
+
+    /// Prepares the clone of a subtask with the result of [`Encode::begin_attempt`].
+    fn open_writer(&mut self, _begun: &[u8]) -> Result {
+        Ok(())
+    }
+
     /// Prepares for a new file.
     fn begin(&mut self) {}
 
@@ -147,6 +159,12 @@ pub trait Encode<T>: Clone + Send + Sync + 'static {
 
     /// Appends one record with its newline.
     fn encode(&mut self, value: &T, out: &mut Vec<u8>) -> Result<(), String>;
+
+    /// Appends the records that the encoding has held back: at each checkpoint, and before [`Encode::end`].
+    fn flush_records(&mut self, _out: &mut Vec<u8>) {}
+
+    /// Appends the last bytes of a file, such as a footer.
+    fn end(&mut self, _out: &mut Vec<u8>) {}
 }
 
 /// Returns the bytes as text, or the reason why they are not text.

@@ -30,21 +30,10 @@ impl<F: Format> FileSource<F> {
     }
 
     fn make_plan(&self) -> Result<Arc<Vec<Split>>> {
-        let files = self.inputs.list(self.follow.is_some())?;
-        if files.is_empty() && self.follow.is_none() {
-            let names: Vec<_> = self
-                .inputs
-                .paths
-                .iter()
-                .map(|p| p.display().to_string())
-                .collect();
-            return Err(Error::user(match names.as_slice() {
-                [] => "no path was given; name a file or a folder to read".to_owned(),
-                names => {
-                    format!("no files found in {}; check the path", names.join(", "))
-                }
-            }));
-        }
+        let files = match self.follow {
+            Some(_) => self.inputs.list(true)?,
+            None => self.inputs.list_some()?,
+        };
         // Opening a pipe would block until another process writes to it.
         for path in files.iter().filter(|path| path.is_file()) {
             File::open(path).map_err(|error| unreadable(path, &error))?;

@@ -1,6 +1,7 @@
 //! Builder of the Kafka sink. `build()` checks all settings.
 
 use super::KafkaSink;
+use super::formats::FieldFormat;
 use super::record::KafkaRecord;
 use super::serializer::{
     Choose, Condition, FieldWriter, KafkaSerializer, MessageWriter, RecordSerializer,
@@ -18,6 +19,7 @@ pub struct KafkaSinkBuilder<T> {
     fields: Vec<FieldWriter<T>>,
     choose: Option<Choose<T>>,
     pub(super) record: Option<Arc<dyn RecordSerializer<T>>>,
+    pub(super) formats: Vec<Box<dyn FieldFormat<T>>>,
     dynamic_topic: bool,
     settings: SinkSettings,
 }
@@ -30,6 +32,7 @@ impl<T: 'static> KafkaSinkBuilder<T> {
             fields: Vec::new(),
             choose: None,
             record: None,
+            formats: Vec::new(),
             dynamic_topic: false,
             settings: SinkSettings::default(),
         }
@@ -434,7 +437,12 @@ impl<T: 'static> KafkaSinkBuilder<T> {
                 others: self.fields,
             })
         });
-        Ok(KafkaSink::new(serializer, self.choose, self.settings))
+        Ok(KafkaSink::new(
+            serializer,
+            self.formats,
+            self.choose,
+            self.settings,
+        ))
     }
 }
 

@@ -12,6 +12,7 @@ mod committable;
 mod committer;
 mod constructors;
 mod delivery;
+mod formats;
 mod plain;
 mod progress;
 mod protocol;
@@ -43,6 +44,7 @@ use broker::KafkaBroker;
 use committable::{Committable, Owner, Segments};
 use committer::Committer;
 use delivery::Delivery;
+use formats::FieldFormat;
 use plain::PlainProducer;
 use progress::Progress;
 use rdkafka::producer::{BaseProducer, ThreadedProducer};
@@ -90,6 +92,7 @@ use writer::{Closing, Commits, DeliveryMode, Plain};
 /// the first one stops.
 pub struct KafkaSink<T> {
     serializer: Arc<dyn RecordSerializer<T>>,
+    formats: Vec<Box<dyn FieldFormat<T>>>,
     choose: Option<Choose<T>>,
     settings: SinkSettings,
     /// The broker of the latest attempt, which the writers of this process share.
@@ -113,16 +116,20 @@ struct Session {
     max_message_bytes: Option<usize>,
     /// The id of the transactions and the attempt's number; `None` without transactions.
     transactions: Option<(String, u64)>,
+    /// The data that each format needs, such as its schema.
+    formats: Vec<Vec<u8>>,
 }
 
 impl<T: 'static> KafkaSink<T> {
     fn new(
         serializer: Arc<dyn RecordSerializer<T>>,
+        formats: Vec<Box<dyn FieldFormat<T>>>,
         choose: Option<Choose<T>>,
         settings: SinkSettings,
     ) -> Self {
         KafkaSink {
             serializer,
+            formats,
             choose,
             settings,
             broker: Mutex::default(),
@@ -146,6 +153,10 @@ impl<T: 'static> KafkaSink<T> {
         if !self.settings.topic.is_empty() {
             session.partitions = partitions(&self.settings.topic)?;
             session.max_message_bytes = topic::max_message_bytes(&admin, &self.settings.topic);
+        }
+        for format in &self.formats {
+            let topic = Some(&*self.settings.topic).filter(|topic| !topic.is_empty());
+            session.formats.push(format.begin(topic)?);
         }
         if self.settings.guarantee != DeliveryGuarantee::ExactlyOnce {
             return Ok(session);
@@ -265,7 +276,10 @@ impl<T: 'static> Sink<T> for KafkaSink<T> {
             .clone()
             .map(|choose| (choose, session.partitions));
         let settings = self.settings_for(&session);
-        let encoder = Encoder::new(self.serializer.clone(), choose, &settings);
+        let mut encoder = Encoder::new(self.serializer.clone(), choose, &settings);
+        for (format, begun) in self.formats.iter().zip(&session.formats) {
+            encoder.formats.push(format.open(begun)?);
+        }
         let closing = Closing(Arc::default());
         let Some((id, owner)) = session.transactions else {
             let (thread, way) = self.open_plain(&settings, context, &closing)?;

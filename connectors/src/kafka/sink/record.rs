@@ -41,6 +41,10 @@ impl KafkaRecord {
         self.value.get_or_insert_default()
     }
 
+    pub(super) fn is_tombstone(&self) -> bool {
+        self.value.is_none()
+    }
+
     /// Removes the value. Such a tombstone deletes its key from a compacted topic.
     ///
     /// ```

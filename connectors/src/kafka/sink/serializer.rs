@@ -1,5 +1,6 @@
 //! Serializers: from values to keys and values, and from records to messages.
 
+use super::formats::FieldEncoder;
 use super::record::{KafkaRecord, MAX_HEADERS};
 use super::settings::SinkSettings;
 use std::sync::Arc;
@@ -62,6 +63,8 @@ impl<T: 'static> RecordSerializer<T> for MessageWriter<T> {
 pub(super) struct Encoder<T> {
     serializer: Arc<dyn RecordSerializer<T>>,
     choose: Option<(Choose<T>, i32)>,
+    /// These run after the serializer.
+    pub(super) formats: Vec<FieldEncoder<T>>,
     record: KafkaRecord,
     longest: usize,
     max_value_bytes: usize,
@@ -91,6 +94,7 @@ impl<T: 'static> Encoder<T> {
         Encoder {
             serializer,
             choose,
+            formats: Vec::new(),
             record: KafkaRecord::default(),
             longest: settings
                 .message_max_bytes()
@@ -115,6 +119,9 @@ impl<T: 'static> Encoder<T> {
             self.record.timestamp(at.0);
         }
         self.serializer.serialize(value, at, &mut self.record)?;
+        for format in &mut self.formats {
+            format(value, &mut self.record)?;
+        }
         if let Some(early) = self.record.timestamp_before(MIN_TIMESTAMP) {
             if !self.clamps_timestamps {
                 return Err(unsendable(early));

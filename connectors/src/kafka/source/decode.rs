@@ -1,12 +1,14 @@
 //! Turns messages into records of the stream, and counts them.
 
 use super::deserialize::Deserializer;
-use super::record::ConsumerRecord;
+use super::record::{ConsumerRecord, Received};
 use super::settings::EventTime;
 use super::split::Split;
 use crate::dead_letters::BadRecords;
+use crate::format::Decoded;
 use crate::letter_line::RawRecord;
-use rdkafka::message::{BorrowedMessage, Message};
+use rdkafka::message::OwnedMessage;
+use std::collections::VecDeque;
 use tidegate_engine::clock::Clock;
 use tidegate_engine::error::Result;
 use tidegate_engine::metrics::{Counter, Histogram, Meter, MetricGroup};
@@ -65,31 +67,58 @@ impl Meters {
 }
 
 impl<D: Deserializer> Decoding<D> {
-    /// Emits the record of a message unless it was read before. Returns `true` if it was emitted.
+    /// Emits the record of a message unless it was read before. Returns `true` if it was emitted, and `None` if it has to
+    /// wait: the position stays before it.
     #[inline(always)]
     pub(super) fn emit_message<C: Collector<D::Item>>(
         &mut self,
         split: &mut Split,
-        message: &BorrowedMessage<'_>,
+        message: &impl Received,
         out: &mut C,
-    ) -> Result<bool> {
+    ) -> Result<Option<bool>> {
         let offset = message.offset();
         if offset < split.next && !self.was_reset(split, offset) {
-            return Ok(false);
+            return Ok(Some(false));
         }
         self.origin.set(offset as u64, 0);
         // `message.topic()` would check the name for valid UTF-8 with every record.
         let record = ConsumerRecord::of(&split.topic, message);
-        self.turn.records += 1;
-        self.turn.newest = record.timestamp();
-        let at = self.event_time.of(&record);
-        let item = at.and_then(|at| Ok((at, self.deserializer.deserialize(&record)?)));
+        let at = Decoded::from(self.event_time.of(&record));
+        let decoded = at.and_then(|at| {
+            self.deserializer
+                .decode_record(&record)
+                .map(|item| (at, item))
+        });
+        let is_emitted = match decoded {
+            Decoded::Record((at, item)) => out.collect(at, item).map(|()| true)?,
+            Decoded::Skip => false,
+            Decoded::Invalid(reason) => self.reject(&reason, split, &record).map(|()| false)?,
+            Decoded::Pending => return Ok(None),
+            Decoded::Failed(error) => return Err(error),
+        };
         // A bad record counts as read too, or it would come again after a recovery.
         split.next = offset + 1;
-        match item {
-            Ok((at, item)) => out.collect(at, item).map(|()| true),
-            Err(reason) => self.reject(&reason, split, &record).map(|()| false),
+        self.turn.records += 1;
+        self.turn.newest = record.timestamp();
+        Ok(Some(is_emitted))
+    }
+
+    /// Emits the messages that had to wait, as far as possible. Returns the number of emitted records.
+    #[cold]
+    pub(super) fn emit_pending<C: Collector<D::Item>>(
+        &mut self,
+        split: &mut Split,
+        pending: &mut VecDeque<OwnedMessage>,
+        out: &mut C,
+    ) -> Result<usize> {
+        let mut emitted = 0;
+        while let Some(message) = pending.front()
+            && let Some(is_emitted) = self.emit_message(split, message, out)?
+        {
+            emitted += usize::from(is_emitted);
+            pending.pop_front();
         }
+        Ok(emitted)
     }
 
     /// Returns `true` if a record before the read position must be emitted, because librdkafka has reset the

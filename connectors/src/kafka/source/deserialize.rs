@@ -1,9 +1,12 @@
 //! Deserializers of Kafka records.
 
 use super::record::ConsumerRecord;
+use crate::format::Decoded;
 use serde::de::DeserializeOwned;
 use std::fmt::Display;
 use std::marker::PhantomData;
+use tidegate_engine::build::OpenContext;
+use tidegate_engine::error::Result;
 
 /// Turns a Kafka record into a record of the stream. An error makes it a bad record, which the source's
 /// [`OnError`](crate::OnError) policy handles.
@@ -13,6 +16,22 @@ pub trait Deserializer: Clone + Send + Sync + 'static {
 
     /// Deserializes one record, or says why it can't.
     fn deserialize(&self, record: &ConsumerRecord<'_>) -> Result<Self::Item, String>;
+
+    /// Checks settings and external systems, once in each attempt. It may block.
+    fn check_format(&self) -> Result {
+        Ok(())
+    }
+
+    /// Prepares the clone of a subtask.
+    fn open_reader(&mut self, _subtask: &OpenContext<'_>) -> Result {
+        Ok(())
+    }
+
+    /// Deserializes a record, skips it, or lets its partition wait. The source calls only this.
+    #[inline(always)]
+    fn decode_record(&mut self, record: &ConsumerRecord<'_>) -> Decoded<Self::Item> {
+        self.deserialize(record).into()
+    }
 }
 
 #[cold]
@@ -21,7 +40,7 @@ fn null() -> String {
 }
 
 #[inline(always)]
-fn value<'a>(record: &ConsumerRecord<'a>) -> Result<&'a [u8], String> {
+pub(super) fn value<'a>(record: &ConsumerRecord<'a>) -> Result<&'a [u8], String> {
     record.value().ok_or_else(null)
 }
 
@@ -47,7 +66,10 @@ impl<T: DeserializeOwned + 'static> Deserializer for Json<T> {
     #[inline(always)]
     fn deserialize(&self, record: &ConsumerRecord<'_>) -> Result<T, String> {
         crate::names::json::read(value(record)?)
-            .map_err(|error| format!("it is not the JSON expected: {error}"))
+            .map_err(|error| match record.value() {
+Some([0, _, _, _, _, ..]) => "it starts with a schema id, not with JSON; use KafkaSource::avro, protobuf or json_schema".to_owned(),
+_ => format!("it is not the JSON expected: {error}"),
+})
     }
 }
 
@@ -134,6 +156,22 @@ impl<D: Deserializer> Deserializer for Nullable<D> {
         match record.value() {
             None => Ok(None),
             Some(_) => self.0.deserialize(record).map(Some),
+        }
+    }
+
+    fn check_format(&self) -> Result {
+        self.0.check_format()
+    }
+
+    fn open_reader(&mut self, subtask: &OpenContext<'_>) -> Result {
+        self.0.open_reader(subtask)
+    }
+
+    #[inline(always)]
+    fn decode_record(&mut self, record: &ConsumerRecord<'_>) -> Decoded<Self::Item> {
+        match record.value() {
+            None => Decoded::Record(None),
+            Some(_) => self.0.decode_record(record).map(Some),
         }
     }
 }

@@ -11,9 +11,11 @@ mod builder;
 mod decode;
 mod deserialize;
 mod enumerate;
+mod formats;
 mod group_offsets;
 mod lag;
 mod listen;
+mod partition;
 mod read_error;
 mod reader;
 mod record;
@@ -22,6 +24,7 @@ mod split;
 
 pub use builder::KafkaSourceBuilder;
 pub use deserialize::{Bytes, Deserializer, Json, Nullable, Number, Text, With};
+pub use formats::{KeyValue, ValueOnly};
 pub use reader::KafkaReader;
 pub use record::ConsumerRecord;
 pub use settings::{ConsumerPreset, EventTime, StartingOffsets};
@@ -34,7 +37,7 @@ use lag::Lag;
 use listen::{Clients, Listener};
 use rdkafka::config::ClientConfig;
 use serde::de::DeserializeOwned;
-use split::{Restored, owner};
+use split::{Restored, Split, owner};
 use std::fmt::Display;
 use std::sync::Arc;
 use std::time::Duration;
@@ -202,22 +205,9 @@ impl KafkaSource {
     }
 }
 
-impl<D: Deserializer> Source for KafkaSource<D> {
-    type Item = D::Item;
-    type Reader = KafkaReader<D>;
-
-    fn check(&self) -> Result {
-        self.on_error.check()
-    }
-
-    fn open(&self, context: &mut OpenContext<'_>) -> Result<KafkaReader<D>> {
-        let share = (context.subtask(), context.parallelism());
-        // All splits, because each subtask picks its partitions by the rule in `owner`.
-        let restored = context.all_restored_splits();
-        let restored = restored.map(|saved| Restored::decode(&saved)).transpose()?;
-        let splits = restored
-            .as_ref()
-            .map_or(&[][..], |restored| &restored.splits);
+impl<D> KafkaSource<D> {
+    /// Fails if the splits of a checkpoint contradict the settings.
+    fn check_restored(&self, splits: &[Split]) -> Result {
         if let Some(split) = splits
             .iter()
             .find(|s| !self.search.topics.contains(&s.topic))
@@ -234,7 +224,34 @@ impl<D: Deserializer> Source for KafkaSource<D> {
                  there: keep .bounded(true), or start without the checkpoint",
             ));
         }
+        Ok(())
+    }
+}
+
+impl<D: Deserializer> Source for KafkaSource<D> {
+    type Item = D::Item;
+    type Reader = KafkaReader<D>;
+
+    fn check(&self) -> Result {
+        self.on_error.check()
+    }
+
+    fn begin(&self) -> Result<Vec<u8>> {
+        self.deserializer.check_format().map(|()| Vec::new())
+    }
+
+    fn open(&self, context: &mut OpenContext<'_>) -> Result<KafkaReader<D>> {
+        let share = (context.subtask(), context.parallelism());
+        // All splits, because each subtask picks its partitions by the rule in `owner`.
+        let restored = context.all_restored_splits();
+        let restored = restored.map(|saved| Restored::decode(&saved)).transpose()?;
+        let splits = restored
+            .as_ref()
+            .map_or(&[][..], |restored| &restored.splits);
+        self.check_restored(splits)?;
         let bad = self.on_error.open(context.name())?;
+        let mut deserializer = self.deserializer.clone();
+        deserializer.open_reader(context)?;
         let metrics = context.metrics().add_group("kafka");
         let outage = Outage::new(
             &self.servers,
@@ -270,7 +287,14 @@ impl<D: Deserializer> Source for KafkaSource<D> {
             lag: lag.clone(),
         };
         let searching = enumerator.start(context.waker())?;
-        let reader = KafkaReader::new(self, context, (clients, consumer), searching, bad, lag);
+        let reader = KafkaReader::new(
+            self,
+            context,
+            (clients, consumer),
+            searching,
+            (deserializer, bad),
+            lag,
+        );
         let mut reader = reader.until_found(unsearched, waiting);
         reader.assign(mine)?;
         Ok(reader)

@@ -5,16 +5,17 @@ use super::decode::{Decoding, Meters, Turn};
 use super::deserialize::Deserializer;
 use super::enumerate::{DiscoveryEvent, Searching};
 use super::group_offsets::GroupOffsets;
-use super::lag::{Lag, Reading};
-use super::listen::{Clients, Consumer, Listener, MAX_LARGE_BUFFERS, wake_callback};
+use super::lag::Lag;
+use super::listen::{Clients, Consumer, MAX_LARGE_BUFFERS, wake_callback};
+use super::partition::{Partition, ReadState};
 use super::read_error::{self, refused};
 use super::split::{BEGINNING, Region, Saved, Split};
 use crate::dead_letters::BadRecords;
-use rdkafka::consumer::base_consumer::PartitionQueue;
 use rdkafka::consumer::{CommitMode, Consumer as _};
 use rdkafka::error::KafkaError;
 use rdkafka::message::{BorrowedMessage, Message};
 use rdkafka::{Offset, TopicPartitionList};
+use std::collections::VecDeque;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::SeqCst;
 use std::time::Duration;
@@ -57,33 +58,13 @@ pub struct KafkaReader<D: Deserializer> {
     group_offsets: GroupOffsets,
 }
 
-struct Partition {
-    split: Split,
-    /// The number of the split in the tracker.
-    number: usize,
-    /// `None` after the end of the partition.
-    queue: Option<PartitionQueue<Listener>>,
-    reading: Arc<Reading>,
-    consumer: Arc<Consumer>,
-}
-
-/// State of a partition after a read.
-enum ReadState {
-    /// It may have more records.
-    Open,
-    /// All records up to its present end were read.
-    AtEnd,
-    /// The bounded source has reached the end of the partition.
-    Over,
-}
-
 impl<D: Deserializer> KafkaReader<D> {
     pub(super) fn new(
         source: &KafkaSource<D>,
         context: &OpenContext<'_>,
         (clients, consumer): (Clients, Arc<Consumer>),
         searching: Searching,
-        bad: BadRecords,
+        (deserializer, bad): (D, BadRecords),
         lag: Lag,
     ) -> Self {
         let track = context.split_tracker();
@@ -94,7 +75,7 @@ impl<D: Deserializer> KafkaReader<D> {
             partitions: Vec::new(),
             cursor: 0,
             decoding: Decoding {
-                deserializer: source.deserializer.clone(),
+                deserializer,
                 event_time: source.event_time.clone(),
                 bad,
                 origin,
@@ -160,6 +141,7 @@ impl<D: Deserializer> KafkaReader<D> {
             self.partitions.push(Partition {
                 number: self.track.add(split.name()),
                 queue: Some(queue),
+                pending: VecDeque::new(),
                 reading: self.lag.of(&split),
                 consumer: consumer.clone(),
                 split,
@@ -229,13 +211,12 @@ impl<D: Deserializer> KafkaReader<D> {
     }
 
     /// Polls the consumers' main queues, which have errors, commit results and statistics.
-    fn poll_consumers<C: Collector<D::Item>>(&mut self, out: &mut C) -> Result<usize> {
-        let mut taken = 0;
+    fn poll_consumers(&mut self) -> Result {
         for n in 0..self.consumers.len() {
             let consumer = self.consumers[n].clone();
             loop {
                 match consumer.poll(Duration::ZERO) {
-                    Some(Ok(message)) => taken += usize::from(self.emit_stray(&message, out)?),
+                    Some(Ok(message)) => self.keep_stray(&message),
                     Some(Err(error)) => self.handle_error(None, &error)?,
                     // `poll` also returns `None` after statistics. They pile up while the job has no room, and only
                     // the last ones tell whether brokers answer now.
@@ -244,27 +225,20 @@ impl<D: Deserializer> KafkaReader<D> {
                 }
             }
         }
-        Ok(taken)
+        Ok(())
     }
 
-    /// Emits a message that came through the main queue. Returns `true` if its partition is being read.
+    /// Hands a message that came through the main queue to its partition, if that is being read.
     #[cold]
-    fn emit_stray<C: Collector<D::Item>>(
-        &mut self,
-        message: &BorrowedMessage<'_>,
-        out: &mut C,
-    ) -> Result<bool> {
+    fn keep_stray(&mut self, message: &BorrowedMessage<'_>) {
         let is_it = |s: &Split| s.partition == message.partition() && *s.topic == *message.topic();
-        let reads = |p: &Partition| p.queue.is_some() && is_it(&p.split);
-        let Some(index) = self.partitions.iter().position(reads) else {
-            return Ok(false);
-        };
-        let partition = &mut self.partitions[index];
-        self.track.enter(partition.number);
-        self.decoding
-            .emit_message(&mut partition.split, message, out)?;
-        partition.reading.reached(partition.split.next);
-        Ok(true)
+        if let Some(partition) = self
+            .partitions
+            .iter_mut()
+            .find(|p| p.queue.is_some() && is_it(&p.split))
+        {
+            partition.pending.push_back(message.detach());
+        }
     }
 
     /// Reads at most `most` messages of a partition. Returns how many were read, and how many of them were emitted.
@@ -275,64 +249,23 @@ impl<D: Deserializer> KafkaReader<D> {
         out: &mut C,
     ) -> Result<(usize, usize)> {
         let (mut taken, mut emitted) = (0, 0);
-        let state = self.read_queue(index, most, (&mut taken, &mut emitted), out)?;
+        let partition = &mut self.partitions[index];
+        if partition.queue.is_some() {
+            self.track.enter(partition.number);
+        }
+        let state = partition.read(&mut self.decoding, most, (&mut taken, &mut emitted), out)?;
         let Partition { split, reading, .. } = &self.partitions[index];
         if taken > 0 {
             reading.reached(split.next);
         }
         match state {
             ReadState::Open => {}
-            ReadState::AtEnd => reading.at_end(),
-            ReadState::Over => self.finish(index)?,
+            ReadState::AtEnd if !self.bounded => reading.at_end(),
+            // The last offsets can be transaction markers, which are never delivered, so `next` may stay below the end.
+            ReadState::AtEnd | ReadState::Over => self.finish(index)?,
+            ReadState::Failed(error) => self.handle_error(Some(index), &error)?,
         }
         Ok((taken, emitted))
-    }
-
-    fn read_queue<C: Collector<D::Item>>(
-        &mut self,
-        index: usize,
-        most: usize,
-        (taken, emitted): (&mut usize, &mut usize),
-        out: &mut C,
-    ) -> Result<ReadState> {
-        let Partition {
-            split,
-            number,
-            queue,
-            ..
-        } = &mut self.partitions[index];
-        let Some(queue) = queue else {
-            return Ok(ReadState::Open);
-        };
-        self.track.enter(*number);
-        let end = split.end.unwrap_or(i64::MAX);
-        while *taken < most {
-            match queue.poll(Duration::ZERO) {
-                None => break,
-                Some(Ok(message)) => {
-                    *taken += 1;
-                    if message.offset() >= end {
-                        return Ok(ReadState::Over);
-                    }
-                    *emitted += usize::from(self.decoding.emit_message(split, &message, out)?);
-                    // Stop immediately: the next message or end-of-partition event may take long.
-                    if split.next >= end {
-                        return Ok(ReadState::Over);
-                    }
-                }
-                // The last offsets can be transaction markers, which are never delivered, so `next` may stay below
-                // `end`.
-                Some(Err(KafkaError::PartitionEOF(_))) if self.bounded => {
-                    return Ok(ReadState::Over);
-                }
-                Some(Err(KafkaError::PartitionEOF(_))) => return Ok(ReadState::AtEnd),
-                Some(Err(error)) => {
-                    self.handle_error(Some(index), &error)?;
-                    break;
-                }
-            }
-        }
-        Ok(ReadState::Open)
     }
 
     /// Handles an error of librdkafka. Most errors are temporary. The discovery reports deleted topics.
@@ -364,7 +297,8 @@ impl<D: Deserializer> KafkaReader<D> {
         budget: usize,
         out: &mut C,
     ) -> Result<(usize, usize)> {
-        let (mut taken, mut emitted) = (self.poll_consumers(out)?, 0);
+        self.poll_consumers()?;
+        let (mut taken, mut emitted) = (0, 0);
         let (mut empty, partitions) = (0, self.partitions.len());
         while taken < budget && empty < partitions {
             self.cursor = (self.cursor + 1) % partitions;
@@ -384,6 +318,8 @@ impl<D: Deserializer> KafkaReader<D> {
                 break;
             }
         }
+        self.track
+            .set_stalled(self.partitions.iter().any(|p| !p.pending.is_empty()));
         Ok((taken, emitted))
     }
 }
@@ -411,6 +347,7 @@ impl<D: Deserializer> SourceReader for KafkaReader<D> {
             self.clients.is_waiting.store(true, SeqCst);
             (taken, emitted) = self.read_partitions(budget, out)?;
             if taken == 0 {
+                self.decoding.bad.write_buffered()?;
                 // The watermark strategy doesn't wake the reader when it releases a split.
                 let rest = if self.track.holds() {
                     LOOK_INTERVAL

@@ -1,6 +1,7 @@
 //! A record as it is stored in Kafka, for deserializers.
 
-use rdkafka::message::{BorrowedMessage, Headers, Message};
+use crate::format;
+use rdkafka::message::{BorrowedHeaders, BorrowedMessage, Message, OwnedHeaders, OwnedMessage};
 use tidegate_engine::time::Timestamp;
 
 /// A record of a partition. It borrows librdkafka's buffer, so a deserializer copies what it keeps.
@@ -12,7 +13,32 @@ pub struct ConsumerRecord<'a> {
     timestamp: Option<Timestamp>,
     key: Option<&'a [u8]>,
     value: Option<&'a [u8]>,
-    message: Option<&'a BorrowedMessage<'a>>,
+    message: Option<Fetched<'a>>,
+}
+
+/// The message of a record. librdkafka parses its headers only when they are needed.
+#[derive(Clone, Copy, Debug)]
+pub(super) enum Fetched<'a> {
+    Borrowed(&'a BorrowedMessage<'a>),
+    Owned(&'a OwnedMessage),
+}
+
+/// A message in librdkafka's buffer, or the copy of one that had to wait.
+pub(super) trait Received: Message {
+    fn as_fetched(&self) -> Fetched<'_>;
+}
+
+impl Received for BorrowedMessage<'_> {
+    #[inline(always)]
+    fn as_fetched(&self) -> Fetched<'_> {
+        Fetched::Borrowed(self)
+    }
+}
+
+impl Received for OwnedMessage {
+    fn as_fetched(&self) -> Fetched<'_> {
+        Fetched::Owned(self)
+    }
 }
 
 impl<'a> ConsumerRecord<'a> {
@@ -37,7 +63,7 @@ impl<'a> ConsumerRecord<'a> {
     }
 
     #[inline(always)]
-    pub(crate) fn of(topic: &'a str, message: &'a BorrowedMessage<'a>) -> Self {
+    pub(super) fn of(topic: &'a str, message: &'a impl Received) -> Self {
         ConsumerRecord {
             topic,
             partition: message.partition(),
@@ -45,7 +71,23 @@ impl<'a> ConsumerRecord<'a> {
             timestamp: message.timestamp().to_millis().map(Timestamp),
             key: message.key(),
             value: message.payload(),
-            message: Some(message),
+            message: Some(message.as_fetched()),
+        }
+    }
+
+    /// Returns the key or the value as a message with this record's headers.
+    #[inline(always)]
+    pub(super) fn message(&self, bytes: &'a [u8]) -> format::Message<'a> {
+        let mut message = format::Message::new(bytes);
+        message.headers = self.raw_headers();
+        message
+    }
+
+    #[inline(always)]
+    fn raw_headers(&self) -> Option<&'a BorrowedHeaders> {
+        match self.message? {
+            Fetched::Borrowed(message) => message.headers(),
+            Fetched::Owned(message) => message.headers().map(OwnedHeaders::as_borrowed),
         }
     }
 
@@ -132,9 +174,9 @@ impl<'a> ConsumerRecord<'a> {
     /// });
     /// ```
     pub fn headers(&self) -> impl Iterator<Item = (&'a str, Option<&'a [u8]>)> {
-        let headers = self.message.and_then(Message::headers);
-        let headers = headers.into_iter().flat_map(Headers::iter);
-        headers.map(|header| (header.key, header.value))
+        self.raw_headers()
+            .into_iter()
+            .flat_map(format::list_headers)
     }
 
     /// Returns the value of the last header with this name, or `None` if there is none or it is null.

@@ -1,0 +1,186 @@
+//! The source for files that are not lines of text. A thread reads their blocks, and the subtask turns them into records.
+
+mod reader;
+mod thread;
+
+pub use reader::BlockReader;
+
+use super::plan::{Inputs, unreadable};
+use super::source::Paths;
+use crate::dead_letters::OnError;
+use crate::format::Decoded;
+use serde::{Deserialize, Serialize};
+use std::ffi::OsStr;
+use std::fs::{self, File};
+use std::io::{self, BufReader};
+use std::os::unix::ffi::OsStrExt;
+use std::path::Path;
+use std::sync::Arc;
+use tidegate_engine::build::OpenContext;
+use tidegate_engine::checkpoint::codec;
+use tidegate_engine::error::{Error, Result};
+use tidegate_engine::source::Source;
+
+/// The size limit of a block or a message, also after decompression.
+pub(crate) const MAX_BLOCK_BYTES: usize = 64 << 20;
+
+pub type FileInput = BufReader<File>;
+
+/// Whole records.
+pub struct Block {
+    pub(crate) bytes: Vec<u8>,
+    /// Their number, if the file stores it. Without it, `bytes` are those of the file, and a block may start at any record.
+    pub(crate) count: Option<u64>,
+}
+
+/// The first record of some bytes.
+pub struct Parsed<'a, T> {
+    pub(crate) decoded: Decoded<T>,
+    /// The bytes for its dead letter.
+    pub(crate) raw: &'a [u8],
+    /// The distance to the next record.
+    pub(crate) length: usize,
+}
+
+/// A file format that consists of blocks.
+pub trait BlockFormat: Clone + Send + Sync + 'static {
+    type Item: 'static;
+    type Header: Send + Sync + 'static;
+
+    fn check(&self) -> Result {
+        Ok(())
+    }
+
+    fn open(&mut self, _subtask: &OpenContext<'_>) -> Result {
+        Ok(())
+    }
+
+    fn read_header(input: &mut FileInput) -> io::Result<Self::Header>;
+
+    fn read_block(header: &Self::Header, input: &mut FileInput) -> io::Result<Block>;
+
+    /// Parses the first record. An error means that the block is damaged.
+    fn parse<'a>(
+        &mut self,
+        header: &'a Self::Header,
+        bytes: &'a [u8],
+    ) -> Result<Parsed<'a, Self::Item>, String>;
+}
+
+/// A file, and the position of its next record. Checkpoints store it.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+struct Split {
+    path: Vec<u8>,
+    /// The size of the file, which must not change.
+    length: u64,
+    /// The offset of the record's block in the file, and of the record in the decompressed block.
+    block: u64,
+    offset: u64,
+    /// The earlier records in the block, and in the file.
+    in_block: u64,
+    in_file: u64,
+    has_good_record: bool,
+}
+
+impl Split {
+    fn path(&self) -> &Path {
+        Path::new(OsStr::from_bytes(&self.path))
+    }
+
+    #[cold]
+    fn damaged(&self, block: u64, reason: impl std::fmt::Display) -> Error {
+        Error::user(format_args!(
+            "could not read {} at byte {block}: {reason}; check its format, or replace it",
+            self.path().display()
+        ))
+    }
+}
+
+/// Reads Avro files, or files of messages: see [`FileSource::decoder`](super::FileSource::decoder).
+///
+/// Each file is read once, by one subtask. A job resumes after its last record, with any parallelism.
+pub struct BlockFileSource<F> {
+    format: F,
+    inputs: Inputs,
+    on_error: OnError,
+}
+
+impl<F> BlockFileSource<F> {
+    pub(super) fn new(format: F, paths: Paths) -> Self {
+        BlockFileSource {
+            format,
+            inputs: Inputs {
+                paths: paths.0,
+                recursive: true,
+            },
+            on_error: OnError::Fail,
+        }
+    }
+
+    /// Sets the policy for records that don't fit the type. A damaged file, or one without a good record, always fails the job.
+    pub fn on_error(mut self, policy: impl Into<OnError>) -> Self {
+        self.on_error = policy.into();
+        self
+    }
+
+    fn list(&self) -> Result<Vec<Split>> {
+        let split = |path: &Arc<Path>| {
+            let file = fs::metadata(path).map_err(|error| unreadable(path, &error))?;
+            let split = Split {
+                path: path.as_os_str().as_bytes().to_vec(),
+                length: file.len(),
+                ..Split::default()
+            };
+            if file.is_file() {
+                Ok(split)
+            } else {
+                Err(split.damaged(0, "it is not a regular file"))
+            }
+        };
+        self.inputs.list_some()?.iter().map(split).collect()
+    }
+}
+
+impl<F: BlockFormat> Source for BlockFileSource<F> {
+    type Item = F::Item;
+    type Reader = BlockReader<F>;
+
+    fn check(&self) -> Result {
+        self.list()?;
+        self.on_error.check()
+    }
+
+    fn begin(&self) -> Result<Vec<u8>> {
+        self.format.check()?;
+        codec::encode(&self.list()?)
+    }
+
+    fn open(&self, context: &mut OpenContext<'_>) -> Result<BlockReader<F>> {
+        let splits = match context.restored_splits()? {
+            Some(restored) => restored
+                .iter()
+                .map(|split| codec::decode(split))
+                .collect::<Result<_>>()?,
+            None => {
+                let all = context
+                    .begun()
+                    .map_or_else(|| self.list(), codec::decode)?
+                    .into_iter();
+                all.skip(context.subtask() as usize)
+                    .step_by(context.parallelism() as usize)
+                    .collect()
+            }
+        };
+        let mut format = self.format.clone();
+        format.open(context)?;
+        BlockReader::new(format, splits, self.on_error.open(context.name())?, context)
+    }
+
+    fn bounded(&self) -> bool {
+        true
+    }
+
+    fn replayable(&self) -> bool {
+        true
+    }
+}

@@ -1,0 +1,84 @@
+//! The thread that reads and decompresses blocks for one subtask.
+
+use super::{Block, BlockFormat, Split};
+use crate::files::plan::unreadable;
+use crossbeam_channel::{Receiver, bounded};
+use std::fs::File;
+use std::io::{self, BufRead, BufReader, Seek, SeekFrom};
+use std::sync::Arc;
+use tidegate_engine::error::{Error, Result};
+use tidegate_engine::waker::Waker;
+
+const BUFFER_BYTES: usize = 128 << 10;
+const MAX_QUEUED_BLOCKS: usize = 2;
+
+/// A block with its file's header.
+pub(super) struct Fetched<H> {
+    pub header: Arc<H>,
+    pub block: Block,
+    /// Its offset in the file, and that of the next one.
+    pub start: u64,
+    pub end: u64,
+}
+
+/// A block, or `None` at the end of a file.
+pub(super) type Event<H> = Result<Option<Fetched<H>>>;
+
+/// Reads these files in order. The thread ends when the receiver is dropped.
+pub(super) fn start<F: BlockFormat>(
+    splits: Vec<Split>,
+    waker: Waker,
+) -> Result<Receiver<Event<F::Header>>> {
+    let (sender, events) = bounded(MAX_QUEUED_BLOCKS);
+    let send = move |event| sender.send(event).inspect(|()| waker.wake()).is_ok();
+    let run = move || {
+        splits
+            .iter()
+            .all(|split| send(read::<F>(split, &send).map(|()| None)))
+    };
+    let started = std::thread::Builder::new()
+        .name("tidegate-blocks".into())
+        .spawn(run);
+    started.map_err(|error| {
+        Error::external(format_args!(
+            "could not start a thread to read files: {error}"
+        ))
+    })?;
+    Ok(events)
+}
+
+fn read<F: BlockFormat>(split: &Split, send: impl Fn(Event<F::Header>) -> bool) -> Result {
+    let mut start = 0;
+    let mut read_blocks = || {
+        let file = File::open(split.path())?;
+        if file.metadata()?.len() != split.length {
+            return Err(io::Error::other(format!(
+                "it has changed since the job found it with {} bytes",
+                split.length
+            )));
+        }
+        let mut input = BufReader::with_capacity(BUFFER_BYTES, file);
+        let header = Arc::new(F::read_header(&mut input)?);
+        start = input.stream_position()?.max(split.block);
+        input.seek(SeekFrom::Start(start))?;
+        while !input.fill_buf()?.is_empty() {
+            let block = F::read_block(&header, &mut input)?;
+            let end = input.stream_position()?;
+            if !send(Ok(Some(Fetched {
+                header: header.clone(),
+                block,
+                start,
+                end,
+            }))) {
+                break;
+            }
+            start = end;
+        }
+        Ok(())
+    };
+    read_blocks().map_err(|error| match error.kind() {
+        io::ErrorKind::UnexpectedEof => split.damaged(start, "it ends too early"),
+        _ if error.raw_os_error().is_some() => unreadable(split.path(), &error),
+        _ => split.damaged(start, error),
+    })
+}

@@ -1,0 +1,115 @@
+//! Messages that are one row of CSV.
+
+use super::{Decoded, Decoder, Encoder, Message};
+use crate::files::format::{Bad, Csv, CsvOut, Encode, Format};
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+use tidegate_engine::error::Error;
+
+/// Reads and writes rows of comma-separated values without a header.
+///
+/// ```
+/// use tidegate::connectors::format::{CsvRow, Decoded, Decoder, Message};
+///
+/// #[derive(serde::Deserialize)]
+/// struct Order { cents: u64 }
+///
+/// let mut rows = CsvRow::<Order>::new(["id", "cents"]).delimiter(b';');
+/// assert!(matches!(rows.decode(&Message::new(b"7;250")), Decoded::Record(Order { cents: 250 })));
+/// ```
+pub struct CsvRow<T> {
+    columns: Vec<String>,
+    delimiter: u8,
+    /// The first record creates these.
+    reader: Option<Csv<T>>,
+    writer: Option<CsvOut>,
+}
+
+impl<T> CsvRow<T> {
+    /// Creates the format for these columns. Records that are written must have the same fields, in this order.
+    pub fn new(columns: impl IntoIterator<Item: Into<String>>) -> Self {
+        CsvRow {
+            columns: columns.into_iter().map(Into::into).collect(),
+            delimiter: b',',
+            reader: None,
+            writer: None,
+        }
+    }
+
+    /// Sets the character between values. The default is a comma.
+    pub fn delimiter(self, delimiter: u8) -> Self {
+        CsvRow { delimiter, ..self }
+    }
+
+    fn header(&self) -> String {
+        self.columns.join(&char::from(self.delimiter).to_string())
+    }
+}
+
+impl<T> Clone for CsvRow<T> {
+    fn clone(&self) -> Self {
+        CsvRow::new(&self.columns).delimiter(self.delimiter)
+    }
+}
+
+impl<T: DeserializeOwned + 'static> CsvRow<T> {
+    fn read(&mut self, row: &[u8]) -> Result<Option<T>, Bad> {
+        if let Some(reader) = &mut self.reader {
+            return reader.decode(row);
+        }
+        let mut reader = Csv::new().delimiter(self.delimiter);
+        reader.begin(self.header().as_bytes())?;
+        self.reader.insert(reader).decode(row)
+    }
+}
+
+impl<T: DeserializeOwned + 'static> Decoder for CsvRow<T> {
+    type Item = T;
+    const IS_TEXT: bool = true;
+
+    #[inline]
+    fn decode(&mut self, message: &Message<'_>) -> Decoded<T> {
+        let row = message.bytes();
+        let row = row
+            .strip_suffix(b"\r\n")
+            .or(row.strip_suffix(b"\n"))
+            .unwrap_or(row);
+        match self.read(row) {
+            Ok(record) => record.map_or(Decoded::Skip, Decoded::Record),
+            Err(Bad::Record(reason)) => Decoded::Invalid(reason),
+            Err(Bad::File(reason)) => Decoded::Failed(Error::user(format_args!(
+                "invalid columns in CsvRow::new(..): {reason}"
+            ))),
+        }
+    }
+}
+
+impl<T: Serialize + 'static> Encoder<T> for CsvRow<T> {
+    const IS_TEXT: bool = true;
+
+    fn encode(&mut self, value: &T, out: &mut Vec<u8>) -> Result<(), String> {
+        let writer = match &mut self.writer {
+            Some(writer) => writer,
+            None => {
+                let (mut writer, mut file) =
+                    (CsvOut::default().delimiter(self.delimiter), Vec::new());
+                Encode::<T>::begin(&mut writer);
+                writer.encode(value, &mut file)?;
+                let (file, columns) = (String::from_utf8_lossy(&file), self.header());
+                // Tuples have no header.
+                if let Some((fields, row)) = file.split_once('\n')
+                    && !row.is_empty()
+                    && fields != columns
+                {
+                    return Err(format!(
+                        "it has the fields {fields}, and CsvRow::new(..) the columns {columns}"
+                    ));
+                }
+                self.writer.insert(writer)
+            }
+        };
+        writer.encode(value, out)?;
+        out.pop();
+        Ok(())
+    }
+}

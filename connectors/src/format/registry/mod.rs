@@ -1,0 +1,92 @@
+//! The client for schema registries with Confluent's API.
+
+mod client;
+mod fetcher;
+mod reading;
+#[cfg(feature = "avro")]
+#[cfg(test)]
+pub(super) mod tests;
+mod writing;
+
+pub(super) use client::RegisteredSchema;
+pub(super) use reading::SchemaCache;
+pub use writing::Subject;
+pub(super) use writing::{Registration, check_fields};
+
+use client::{Credentials, Settings};
+use fetcher::Fetcher;
+use std::fmt;
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::Duration;
+
+/// A schema registry with Confluent's API. Clones share the schemas that they have fetched.
+///
+/// ```
+/// use tidegate::connectors::format::SchemaRegistry;
+///
+/// let registry = SchemaRegistry::new("https://one:8081,https://two:8081").basic_auth("orders-job", "secret");
+/// assert!(!format!("{registry:?}").contains("secret"));
+/// ```
+#[derive(Clone)]
+pub struct SchemaRegistry(Arc<Fetcher>);
+
+impl SchemaRegistry {
+    /// Creates a client for a URL, or for several that are separated by commas. Sends no request yet.
+    pub fn new(urls: impl AsRef<str>) -> Self {
+        SchemaRegistry(Fetcher::new(Settings::new(urls.as_ref())))
+    }
+
+    fn with(self, change: impl FnOnce(&mut Settings)) -> Self {
+        let mut settings = self.0.settings.clone();
+        change(&mut settings);
+        SchemaRegistry(Fetcher::new(settings))
+    }
+
+    /// Authenticates with a user and a password, or with an API key and its secret.
+    pub fn basic_auth(self, user: impl Into<String>, password: impl Into<String>) -> Self {
+        self.with(|settings| {
+            settings.credentials = Some(Credentials::Basic(user.into(), password.into()))
+        })
+    }
+
+    /// Authenticates with a token.
+    pub fn bearer_token(self, token: impl Into<String>) -> Self {
+        self.with(|settings| settings.credentials = Some(Credentials::Bearer(token.into())))
+    }
+
+    /// Trusts the authorities in a PEM file instead of those of the system.
+    pub fn ca_file(self, path: impl Into<PathBuf>) -> Self {
+        self.with(|settings| settings.ca_file = Some(path.into()))
+    }
+
+    /// Authenticates with a certificate and its key, both as PEM files.
+    pub fn client_certificate(
+        self,
+        certificate: impl Into<PathBuf>,
+        key: impl Into<PathBuf>,
+    ) -> Self {
+        self.with(|settings| settings.identity = Some([certificate.into(), key.into()]))
+    }
+
+    /// Sets the length of schema ids in messages: 4 by default, or 8 as for the serializers of Apicurio 2.
+    pub fn id_bytes(self, bytes: usize) -> Self {
+        self.with(|settings| settings.id_bytes = bytes)
+    }
+
+    /// Sets how long a running job waits for a registry that doesn't answer. The default is 2 minutes.
+    pub fn timeout(self, timeout: Duration) -> Self {
+        self.with(|settings| settings.timeout = timeout)
+    }
+
+    /// Sets how long an id that the registry doesn't know is retried, because its instances lag. The default is 30 s.
+    pub fn unknown_id_timeout(self, timeout: Duration) -> Self {
+        self.with(|settings| settings.unknown_id_timeout = timeout)
+    }
+}
+
+impl fmt::Debug for SchemaRegistry {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "SchemaRegistry({})", self.0.settings.addresses())
+    }
+}

@@ -1,0 +1,72 @@
+//! The URL of a database, with libpq's options for TLS. The client library knows only some of them.
+
+use percent_encoding::percent_decode_str;
+use postgres::config::SslMode;
+use postgres::{Client, Config, NoTls};
+
+/// The settings of all connections to a database.
+#[derive(Clone)]
+pub(super) struct Server {
+    pub config: Config,
+    #[cfg(feature = "tls")]
+    tls: tokio_postgres_rustls::MakeRustlsConnect,
+}
+
+/// Removes an option from a URL, or from pairs such as `host=db sslmode=require`. Returns its value.
+fn take_option(url: &mut String, name: &str) -> Option<String> {
+    let is_url = url.starts_with("postgres://") || url.starts_with("postgresql://");
+    let (start, separator) = if is_url {
+        (url.rfind('?')? + 1, "&")
+    } else {
+        (0, " ")
+    };
+    let prefix = format!("{name}=");
+    let (found, others): (Vec<_>, Vec<_>) = url[start..]
+        .split(separator)
+        .partition(|option| option.starts_with(&prefix));
+    let value = percent_decode_str(found.last()?[prefix.len()..].trim_matches('\''))
+        .decode_utf8_lossy()
+        .into_owned();
+    *url = format!("{}{}", &url[..start], others.join(separator));
+    Some(value)
+}
+
+impl Server {
+    /// Reads a URL and the certificates that it names.
+    pub fn parse(url: &str) -> Result<Self, String> {
+        let mut url = url.to_owned();
+        let mode = take_option(&mut url, "sslmode");
+        let files = ["sslrootcert", "sslcert", "sslkey"].map(|name| take_option(&mut url, name));
+        let mode = mode
+            .as_deref()
+            .or((files[0].as_deref() == Some("system")).then_some("verify-full"));
+        let mut config: Config = url.parse().map_err(|error| format!("{error}"))?;
+        config.ssl_mode(match mode {
+            None => config.get_ssl_mode(),
+            Some("disable") => SslMode::Disable,
+            Some("allow" | "prefer") => SslMode::Prefer,
+            Some("require" | "verify-ca" | "verify-full") => SslMode::Require,
+            Some(other) => return Err(format!("invalid sslmode '{other}': expected disable, prefer, require, verify-ca or verify-full")),
+        });
+        if !cfg!(feature = "tls") && config.get_ssl_mode() == SslMode::Require {
+            return Err("its sslmode needs the feature `tls`".to_owned());
+        }
+        Ok(Server {
+            config,
+            #[cfg(feature = "tls")]
+            tls: super::tls::connector(mode.unwrap_or_default(), files)?,
+        })
+    }
+
+    pub fn connect(&self) -> Result<Client, postgres::Error> {
+        #[cfg(feature = "tls")]
+        match self.config.connect(self.tls.clone()) {
+            // Like libpq, `prefer` continues without TLS if the handshake fails or pg_hba.conf allows none.
+            Err(error)
+                if self.config.get_ssl_mode() == SslMode::Prefer
+                    && super::tls::may_have_caused(&error) => {}
+            connected => return connected,
+        }
+        self.config.connect(NoTls)
+    }
+}
