@@ -176,6 +176,10 @@ fn a_running_job_follows_the_changes_of_its_schema() {
             (10, Some("A"))
         ]
     );
+    check_dead_letters(&read_letters());
+}
+
+fn check_dead_letters(letters: &str) {
     let reasons = [
         "has no field 'cents', which Order needs",
         "ends too early",
@@ -183,15 +187,12 @@ fn a_running_job_follows_the_changes_of_its_schema() {
         "does not start with",
     ];
     assert!(
-        read_letters()
+        letters
             .lines()
             .zip(reasons)
             .all(|(letter, reason)| letter.contains(reason))
     );
-    assert!(
-        read_letters().contains("AAABAAD/"),
-        "the bytes can be sent again"
-    );
+    assert!(letters.contains("AAABAAD/"), "the bytes can be sent again");
 }
 
 /// `TIDEGATE_OUTAGE_SECONDS=60` has the full length, and the default timeout after it.
