@@ -7,7 +7,7 @@ mod registry;
 
 use integration_tests::kafka::{Topic, broker, total};
 use integration_tests::until;
-use registry::{Gate, registry};
+use registry::{Gate, registry, servers};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
@@ -121,7 +121,7 @@ fn send_changes(topic: &Topic, first: &[u8]) {
 
 #[test]
 fn a_running_job_follows_the_changes_of_its_schema() {
-    let Some((broker, url)) = broker().zip(registry()) else {
+    let Some((broker, url, _turn)) = servers() else {
         return;
     };
     let (topic, folder) = (
@@ -198,7 +198,7 @@ fn check_dead_letters(letters: &str) {
 /// `TIDEGATE_OUTAGE_SECONDS=60` has the full length, and the default timeout after it.
 #[test]
 fn only_partitions_with_an_unknown_id_wait_for_the_registry() {
-    let Some((broker, url)) = broker().zip(registry()) else {
+    let Some((broker, url, _turn)) = servers() else {
         return;
     };
     let seconds = integration_tests::dice::number("TIDEGATE_OUTAGE_SECONDS").unwrap_or(2);
@@ -251,7 +251,7 @@ fn only_partitions_with_an_unknown_id_wait_for_the_registry() {
 
 #[test]
 fn a_sink_starts_only_with_a_schema_that_fits() {
-    let Some((broker, url)) = broker().zip(registry()) else {
+    let Some((broker, url, _turn)) = servers() else {
         return;
     };
     let (topic, registry) = (Topic::new(broker, "fit", 1), SchemaRegistry::new(url));

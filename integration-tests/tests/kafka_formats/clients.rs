@@ -1,8 +1,8 @@
 //! Python's and Java's clients read the records of Tidegate, and the other way round. See `integration-tests/formats/`.
 
-use super::registry::{registry, script};
+use super::registry::{script, servers};
 use super::{read, sink, source, write};
-use integration_tests::kafka::{Topic, broker};
+use integration_tests::kafka::Topic;
 use integration_tests::processes::run_command;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
@@ -114,7 +114,7 @@ fn exchange_files(folder: &Path, descriptors: &[u8]) -> Result {
 
 #[test]
 fn other_clients_read_our_records_and_we_read_theirs() {
-    let Some((broker, url)) = broker().zip(registry()) else {
+    let Some((broker, url, _turn)) = servers() else {
         return;
     };
     let (folder, registry) = (tempfile::tempdir().unwrap(), SchemaRegistry::new(url));

@@ -1,18 +1,27 @@
 //! The schema registry of these tests, and a way to it that can be closed.
 
+use integration_tests::kafka::broker;
 use integration_tests::processes::root;
 use integration_tests::until;
 use std::net::{Shutdown, TcpListener, TcpStream};
 use std::process::{Command, Stdio};
-use std::sync::{Arc, Mutex, OnceLock};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 use std::time::Duration;
 use std::{io, thread};
-use tidegate::connectors::format::{Avro, Decoder, SchemaRegistry};
+use tidegate::connectors::format::{Avro, Encoder, FormatContext, SchemaRegistry, Subject};
 
 const PATH: &str = "/apis/ccompat/v6";
 
 pub fn script() -> Command {
     Command::new(root().join(".ci/formats"))
+}
+
+/// Returns the addresses of the broker and the registry. Tests take turns, because the registry's database fails
+/// registrations that overlap.
+pub fn servers() -> Option<(&'static str, &'static str, MutexGuard<'static, ()>)> {
+    static TURN: Mutex<()> = Mutex::new(());
+    let turn = TURN.lock().unwrap_or_else(PoisonError::into_inner);
+    Some((broker()?, registry()?, turn))
 }
 
 /// Returns the URL of a registry that ends with this process; `None` if it can't be installed.
@@ -36,7 +45,12 @@ pub fn registry() -> Option<&'static str> {
         let url = format!("http://127.0.0.1:{port}{PATH}");
         until("the registry answers", || {
             thread::park_timeout(Duration::from_millis(200));
-            Avro::<u8>::new(&SchemaRegistry::new(&url)).check().is_ok()
+            // The first registration is slow, and may time out on a busy machine.
+            Avro::<i64>::new(&SchemaRegistry::new(&url))
+                .register(r#""long""#)
+                .subject(Subject::Named("first".to_owned()))
+                .begin(&FormatContext::default())
+                .is_ok()
         });
         Some(url)
     };
