@@ -11,6 +11,9 @@ use std::sync::{Arc, Mutex};
 use std::thread;
 use tidegate::connectors::PostgresSink;
 
+/// A client's first message if it prefers TLS. This pooler declines.
+const TLS_REQUEST: [u8; 8] = [0, 0, 0, 8, 0x04, 0xd2, 0x16, 0x2f];
+
 /// The connection to the server, with its answer to the first client's greeting.
 type Server = Mutex<Option<(TcpStream, Vec<u8>)>>;
 
@@ -73,7 +76,11 @@ impl Pooler {
     }
 
     fn serve(&self, mut client: TcpStream) -> io::Result<()> {
-        let greeting = read_message(&mut client, false)?;
+        let mut greeting = read_message(&mut client, false)?;
+        if greeting == TLS_REQUEST {
+            client.write_all(b"N")?;
+            greeting = read_message(&mut client, false)?;
+        }
         {
             let mut server = self.server.lock().expect("no thread panics");
             if server.is_none() {
