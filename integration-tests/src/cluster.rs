@@ -354,9 +354,13 @@ impl Cluster {
         if let Some(machines) = &self.machines {
             return self.mend_machines(machines);
         }
-        let mut command = self.tidegate(["cluster", "start"]);
-        let ended = run_command(command.arg("--directory").arg(self.directory()));
-        assert_eq!(ended.code, Some(0), "{ended:#?}");
+        until("killed processes have closed their ports", || {
+            let mut command = self.tidegate(["cluster", "start"]);
+            let ended = run_command(command.arg("--directory").arg(self.directory()));
+            let is_early = ended.stderr.contains("Address already in use");
+            assert!(is_early || ended.code == Some(0), "{ended:#?}");
+            !is_early
+        });
     }
 }
 
