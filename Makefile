@@ -3,7 +3,7 @@
 # Builds with all features go to a cache outside the checkout, so that a fresh clone need not compile RocksDB again.
 # `make demo` and `cargo` by hand share ./target instead. A CARGO_TARGET_DIR of your own wins everywhere.
 CACHE := $(or $(XDG_CACHE_HOME),$(HOME)/.cache)
-ALL_FEATURES := test sim chaos chaos-kafka chaos-cluster failover flink-clients rest-latency state-speed s3 platforms golden bench bench-flink bench-workers lint docs format clippy page tests house-rules deny advisories package semver dist dist-check dist-test
+ALL_FEATURES := test sim chaos chaos-kafka chaos-cluster failover flink-clients rest-latency state-speed s3 platforms golden bench bench-flink bench-workers worker-memory lint docs format clippy page tests house-rules deny advisories package semver dist dist-check dist-test
 $(ALL_FEATURES): export CARGO_TARGET_DIR := $(or $(CARGO_TARGET_DIR),$(CACHE)/tidegate/target)
 
 # RocksDB is linked as its project has compiled it, where that can be had; otherwise cargo compiles it.
@@ -81,6 +81,10 @@ bench-flink: setup ## Compare with Apache Flink on this machine, and print the r
 
 bench-workers: setup ## Measure two workers against one process, and their connection against a bare TCP stream
 	"$$(.ci/example nexmark full)" --bench --bench-only workers
+
+worker-memory: setup ## Run ten workers behind a slow receiver for MINUTES=n, and print their memory; more than their budget is an error
+	cargo build $(ALL) --example floods
+	TIDEGATE_BUDGET_WORKERS=10 TIDEGATE_BUDGET_SECONDS=$$((60 * $(or $(MINUTES),10))) cargo test $(ALL) --test workers -- --nocapture stay_within_their_memory
 
 dist: setup ## Build a release in target/dist: an archive, a Debian package and a container image
 	@.ci/setup dist

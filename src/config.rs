@@ -17,6 +17,7 @@ mod errors;
 mod key;
 mod keys;
 mod limits;
+mod memory;
 mod security;
 #[cfg(test)]
 mod tests;
@@ -110,7 +111,9 @@ impl Config {
         }
         let text = |text: OsString| text.to_string_lossy().into_owned();
         let variables = std::env::vars_os().map(|(name, value)| (text(name), text(value)));
-        ConfigError::join(find_misspelled(variables)).map_or(Ok(config), Err)
+        let mut errors = find_misspelled(variables);
+        errors.extend(config.memory_fractions().err());
+        ConfigError::join(errors).map_or(Ok(config), Err)
     }
 
     /// Returns the settings of a job's process on a cluster, which are those of the program that submitted the job.

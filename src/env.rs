@@ -306,6 +306,8 @@ impl StreamEnv {
         }
         let graph = self.graph(name)?;
         if let Some(assignment) = Assignment::from_environment() {
+            let fractions = self.config.memory_fractions().map_err(Error::user)?;
+            let assignment = assignment.with_fractions(fractions);
             end_process("worker", serve(graph, &self.run, assignment))
         }
         if let Some(role) = MasterRole::from_environment() {

@@ -35,7 +35,7 @@ use tidegate_actors::jobmanager::{
     CallError, JobManagers, ProcessOrder, ProcessReport, TaskManagerOrders, TaskManagerReport,
     Usage,
 };
-use tidegate_actors::memory_use::{total_memory, usage_of};
+use tidegate_actors::memory_use::{MemoryFractions, total_memory, usage_of};
 use tidegate_actors::private_file::create_private_dir_all;
 use tidegate_actors::runner::random_id;
 use tidegate_actors::threads::available_cores;
@@ -69,6 +69,8 @@ pub struct TaskManagerSettings {
     pub host: IpAddr,
     /// The highest number of subtasks of each task that run here.
     pub slots: u32,
+    /// The division of each worker's memory.
+    pub memory_fractions: MemoryFractions,
     /// The folder for the logs of processes.
     pub folder: PathBuf,
     /// The folder for the programs of jobs.
@@ -116,7 +118,7 @@ pub fn run(settings: TaskManagerSettings) -> io::Result<()> {
         process_logs: housekeeping::start(&id, &settings, &managers)?,
         id,
         managers,
-        memory: MemoryGuard::new(settings.slots),
+        memory: MemoryGuard::new(settings.slots, settings.memory_fractions),
         settings,
         processes: BTreeMap::new(),
         programs: Programs::default(),
@@ -220,13 +222,16 @@ impl TaskManager {
         let children = self.processes.values().filter_map(Process::pid);
         let pids = children.chain([std::process::id()]);
         let used: Vec<(u64, Duration)> = pids.filter_map(usage_of).collect();
+        let memory_total = total_memory().unwrap_or(0);
+        self.memory.update(memory_total);
         self.usage = Usage {
             cores: available_cores() as u32,
-            memory_total: total_memory().unwrap_or(0),
+            memory_total,
             memory_used: used.iter().map(|(memory, _)| memory).sum(),
             cpu_ms: used.iter().map(|(_, cpu)| cpu.as_millis() as u64).sum(),
+            parts_total: self.memory.parts_total(),
+            parts_used: memory::parts_used(self.processes.values()),
         };
-        self.memory.publish(&self.usage);
     }
 
     fn report(&self) -> TaskManagerReport {

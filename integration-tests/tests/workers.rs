@@ -1,5 +1,8 @@
 //! Jobs in several processes give the answers of one process, whichever process dies, hangs or is gone.
 
+#[path = "workers/memory.rs"]
+mod memory;
+
 use integration_tests::dice::number;
 use integration_tests::processes::{children, example, root, run, run_command};
 use integration_tests::tables::rows;

@@ -20,6 +20,7 @@ use std::str::FromStr;
 use std::thread;
 use std::time::Duration;
 use tidegate::actors::jobmanager::{DEFAULT_URL, KnownCluster, new_secret};
+use tidegate::actors::memory_use::MemoryFractions;
 use tidegate::actors::pause::pause;
 use tidegate::actors::private_file;
 use tidegate::actors::tls::{TlsError, TlsSettings};
@@ -178,6 +179,9 @@ pub struct TaskManagerArgs {
     /// Name of a TaskManager that the cluster has started
     #[arg(long, value_name = "NAME", hide = true, default_value = "")]
     instance: String,
+    /// Fractions for state and network of a TaskManager that the cluster has started
+    #[arg(long, value_name = "MANAGED,NETWORK", hide = true)]
+    memory_fractions: Option<MemoryFractions>,
     /// Folder for programs
     #[arg(long, value_name = "DIR", show_default("a subfolder of --directory"))]
     programs: Option<PathBuf>,
@@ -424,12 +428,16 @@ pub(crate) fn run_taskmanager(mut arguments: TaskManagerArgs) -> Result<(), Stri
     };
     let cores = tidegate::actors::threads::available_cores() as u32;
     let directory = arguments.directory;
+    let fractions = config
+        .memory_fractions()
+        .map_err(|error| error.to_string())?;
     let settings = TaskManagerSettings {
         jobmanagers: arguments.jobmanager,
         token,
         tls,
         host,
         slots: slots.unwrap_or(cores),
+        memory_fractions: arguments.memory_fractions.unwrap_or(fractions),
         folder: directory.join("logs"),
         instance: arguments.instance,
         artifacts: arguments

@@ -235,6 +235,18 @@ pub const KEYS: &[Key] = &[
         "Memory of each TaskManager that taskmanager.orchestrator starts, with all its jobs",
     ),
     key(
+        "taskmanager.memory.managed.fraction",
+        "0.4",
+        Kind::Text,
+        "Part of each worker's memory that is for keyed state; more state moves to RocksDB",
+    ),
+    key(
+        "taskmanager.memory.network.fraction",
+        "0.1",
+        Kind::Text,
+        "Part of each worker's memory that is for records on their way between workers",
+    ),
+    key(
         "taskmanager.cpu.cores",
         "1",
         Kind::Text,

@@ -1,7 +1,9 @@
 //! The limits of single settings, beyond their kind. Programs may match all variants of `Kind`, so it can't get more.
 
+use super::memory::{MANAGED_FRACTION, NETWORK_FRACTION};
 use super::values::{bytes, time};
 use std::ops::RangeInclusive;
+use tidegate_actors::memory_use::MemoryFractions;
 
 /// Fails if a value is outside the limits of its setting. The error says what is expected.
 pub(super) fn check_limits(name: &str, value: &str) -> Result<(), String> {
@@ -12,6 +14,10 @@ pub(super) fn check_limits(name: &str, value: &str) -> Result<(), String> {
         "taskmanager.memory.process.size" => (
             bytes(value).is_some_and(|bytes| bytes >= 256 << 20),
             "at least 256 MB, with a unit, such as 2048m or 2 Gi",
+        ),
+        MANAGED_FRACTION | NETWORK_FRACTION => (
+            is_within(MemoryFractions::RANGE),
+            "a number from 0.001 to 0.9",
         ),
         "taskmanager.cpu.cores" => (is_within(0.01..=4096.0), "a number from 0.01 to 4096"),
         "taskmanager.instances.max" => (is_within(1.0..=1000.0), "at most 1000"),

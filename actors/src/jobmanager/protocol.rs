@@ -4,6 +4,7 @@ use crate::execution::job_result::JobResult;
 use crate::monitoring::job_report::JobReport;
 use crate::monitoring::journal::{JobRestart, JobStatus};
 use crate::remote::{WorkerCall, WorkerEnd};
+use crate::system::memory_use::MemoryParts;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr};
@@ -192,6 +193,12 @@ pub struct Usage {
     pub memory_used: u64,
     /// The processor time of its running processes, in milliseconds.
     pub cpu_ms: u64,
+    /// The parts of its memory for state and network.
+    #[serde(default)]
+    pub parts_total: MemoryParts,
+    /// The bytes of these parts that its workers use.
+    #[serde(default)]
+    pub parts_used: MemoryParts,
 }
 
 /// The heartbeat of a TaskManager: its actual state.

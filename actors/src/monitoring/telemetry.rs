@@ -308,7 +308,11 @@ impl Telemetry {
 }
 
 /// Returns gauges with the same scope and labels.
-fn gauges(scope: &str, labels: &[(&str, String)], values: &[(&str, f64)]) -> Vec<MetricSample> {
+pub(crate) fn gauges(
+    scope: &str,
+    labels: &[(&str, String)],
+    values: &[(&str, f64)],
+) -> Vec<MetricSample> {
     let labels = labels
         .iter()
         .map(|(name, value)| ((*name).to_owned(), value.clone()));

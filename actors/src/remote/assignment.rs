@@ -1,6 +1,7 @@
 //! The environment variables that make a process a worker.
 
 use super::ranges::SubtaskRanges;
+use crate::system::memory_use::{MemoryFractions, granted_fractions};
 use std::net::SocketAddr;
 
 /// Environment variable with a worker's number, the subtask ranges of all workers, and the master's address.
@@ -10,12 +11,13 @@ const ASSIGNMENT_VARIABLE: &str = "TIDEGATE_WORKER";
 const TOKEN_VARIABLE: &str = "TIDEGATE_WORKER_TOKEN";
 
 /// The work that a master has assigned to this process.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq)]
 pub struct Assignment {
     pub(super) worker: u32,
     pub(super) ranges: SubtaskRanges,
     pub(super) master: SocketAddr,
     pub(super) token: String,
+    pub(super) fractions: MemoryFractions,
 }
 
 impl Assignment {
@@ -28,7 +30,14 @@ impl Assignment {
             ranges: words.next()?.parse().ok()?,
             master: words.next()?.parse().ok()?,
             token: std::env::var(TOKEN_VARIABLE).ok()?,
+            fractions: granted_fractions().unwrap_or_default(),
         })
+    }
+
+    /// Sets the division of the worker's memory, unless its TaskManager has done so.
+    pub fn with_fractions(self, fractions: MemoryFractions) -> Self {
+        let fractions = granted_fractions().unwrap_or(fractions);
+        Assignment { fractions, ..self }
     }
 
     /// Returns `true` if this worker runs the subtasks with this number.

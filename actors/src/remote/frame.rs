@@ -1,107 +1,23 @@
-//! Frames on the connections between workers.
+//! Frames on the connections of a job's processes, and the task that writes them.
 //!
-//! `length u32 | kind u8 | attempt u32 | edge u32 | from u32 | to u32 | payload`, in little-endian order. The length counts
-//! the bytes after it, and is checked before anything is allocated.
+//! A frame is `length u32 | message`, in little-endian order. The length is checked before anything is allocated. Between
+//! workers, the segments of a batch follow its message: see `parcel.rs`.
 
 use super::protocol::{ToWorker, WireOrder, encode_control};
 use crate::protocol::Order;
-use actix::prelude::*;
-use std::io;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
-use tidegate_engine::channel::{EdgeId, FRAME_BYTES, FrameBuffer, LONGEST_RECORD};
-use tidegate_engine::error::{Error, Result};
+use std::io::{self, IoSlice};
+use tidegate_engine::channel::{FRAME_BYTES, FrameBuffer, LONGEST_RECORD};
 use tidegate_engine::graph::TaskId;
 use tokio::io::{AsyncWrite, AsyncWriteExt};
 use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
 use tokio::task::AbortHandle;
-use tokio_util::bytes::{Buf, BytesMut};
 use tokio_util::codec::LengthDelimitedCodec;
 
-/// The size of the longest frame: a batch that ends with one very long record.
+/// The size of the longest frame: a batch with one very long record.
 pub(super) const MAX_FRAME_BYTES: usize = FRAME_BYTES + LONGEST_RECORD + (1 << 16);
 
 /// The number of frames that may be written together.
 const MAX_FRAMES_PER_WRITE: usize = 64;
-
-/// The size from which on a frame is written separately: copying it would cost more than another write.
-const MIN_SEPARATE_BYTES: usize = 16 << 10;
-
-/// The total size of the empty buffers that a connection keeps for later frames.
-const MAX_POOLED_BYTES: usize = 8 << 20;
-
-/// The size of the fields between length and payload.
-const HEADER_BYTES: usize = 17;
-
-/// The kind of a frame.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum ParcelKind {
-    /// Records, watermarks and barriers.
-    Batch,
-    /// Credit for more records.
-    Credit,
-    /// A barrier that overtakes batches.
-    Barrier,
-}
-
-/// A frame that has arrived for a subtask of this process. The subtask decodes it on its thread.
-#[derive(Debug, Message)]
-#[rtype(result = "()")]
-#[repr(align(64))]
-pub struct Parcel {
-    /// The kind of the payload.
-    pub kind: ParcelKind,
-    /// The attempt of the subtask that sent it.
-    pub attempt: u32,
-    /// The edge.
-    pub edge: EdgeId,
-    /// The subtask that sent it.
-    pub from: u32,
-    /// The subtask that receives it.
-    pub to: u32,
-    /// The encoded message.
-    pub payload: BytesMut,
-}
-
-impl Parcel {
-    /// Reads a frame without its length.
-    pub fn read(mut frame: BytesMut) -> Result<Self> {
-        if frame.len() < HEADER_BYTES {
-            return Err(Error::internal("damaged frame: it is too short"));
-        }
-        let kind = match frame.get_u8() {
-            0 => ParcelKind::Batch,
-            1 => ParcelKind::Credit,
-            2 => ParcelKind::Barrier,
-            kind => {
-                return Err(Error::internal(format_args!(
-                    "damaged frame: its kind is {kind}"
-                )));
-            }
-        };
-        Ok(Parcel {
-            kind,
-            attempt: frame.get_u32_le(),
-            edge: EdgeId(frame.get_u32_le()),
-            from: frame.get_u32_le(),
-            to: frame.get_u32_le(),
-            payload: frame,
-        })
-    }
-}
-
-/// Writes the header of a frame into an empty buffer. The payload follows it.
-pub(super) fn start_frame(
-    frame: &mut FrameBuffer,
-    kind: ParcelKind,
-    attempt: u32,
-    edge: EdgeId,
-    (from, to): (u32, u32),
-) {
-    frame.extend(&[0, 0, 0, 0, kind as u8]);
-    for number in [attempt, edge.0, from, to] {
-        frame.extend(&number.to_le_bytes());
-    }
-}
 
 /// Returns the decoder that splits a stream of bytes into frames.
 pub(super) fn codec() -> LengthDelimitedCodec {
@@ -112,39 +28,41 @@ pub(super) fn codec() -> LengthDelimitedCodec {
         .new_codec()
 }
 
+/// A frame that waits to be written.
+#[derive(Debug)]
+pub(super) struct Frame {
+    /// The message, with its length.
+    message: Vec<u8>,
+    records: Option<FrameBuffer>,
+}
+
+impl Frame {
+    /// Returns the bytes of the frame, in their order.
+    pub fn parts(&self) -> impl Iterator<Item = &[u8]> {
+        let segments = self.records.iter().flat_map(FrameBuffer::segments);
+        std::iter::once(&self.message[..]).chain(segments)
+    }
+
+    fn len(&self) -> usize {
+        self.message.len() + self.records.as_ref().map_or(0, FrameBuffer::len)
+    }
+}
+
 /// The sending end of a connection. Frames that are sent after the connection has closed are dropped: its reader
 /// notices the end, and fails the attempt.
 #[derive(Clone, Debug)]
 pub(crate) struct Link {
-    frames: UnboundedSender<FrameBuffer>,
-    pool: BufferPool,
+    frames: UnboundedSender<Frame>,
     /// The task that writes; `None` without a connection.
     writer: Option<AbortHandle>,
 }
 
-/// Empty buffers of frames that were written. The last one is used first, because it is most likely still in a cache.
-type BufferPool = Arc<Mutex<Vec<FrameBuffer>>>;
-
-fn lock(pool: &BufferPool) -> MutexGuard<'_, Vec<FrameBuffer>> {
-    // A panic can't damage a list of empty buffers.
-    pool.lock().unwrap_or_else(PoisonError::into_inner)
-}
-
 impl Link {
     /// Returns a link without a connection, and the receiver of its frames.
-    pub fn without_connection() -> (Self, UnboundedReceiver<FrameBuffer>) {
+    pub(super) fn without_connection() -> (Self, UnboundedReceiver<Frame>) {
         let (frames, sent) = unbounded_channel();
-        let link = Link {
-            frames,
-            pool: BufferPool::default(),
-            writer: None,
-        };
-        (link, sent)
-    }
-
-    /// Returns an empty buffer for a frame.
-    pub fn buffer(&self) -> FrameBuffer {
-        lock(&self.pool).pop().unwrap_or_default()
+        let writer = None;
+        (Link { frames, writer }, sent)
     }
 
     /// Closes the connection without sending the frames that still wait: if the other end no longer reads, that would
@@ -155,59 +73,58 @@ impl Link {
         }
     }
 
-    /// Sends a frame whose first four bytes are free for its length.
-    pub fn send(&self, frame: impl Into<FrameBuffer>) {
-        let mut frame = frame.into();
-        let length = (frame.as_ref().len() - 4) as u32;
-        frame.as_mut()[..4].copy_from_slice(&length.to_le_bytes());
-        let _ = self.frames.send(frame);
+    /// Sends a message whose first four bytes are free for its length.
+    pub fn send(&self, message: Vec<u8>) {
+        self.send_with(message, None);
+    }
+
+    /// Sends such a message, and the records that follow it.
+    pub fn send_with(&self, mut message: Vec<u8>, records: Option<FrameBuffer>) {
+        let length = (message.len() - 4) as u32;
+        message[..4].copy_from_slice(&length.to_le_bytes());
+        let _ = self.frames.send(Frame { message, records });
     }
 
     /// Returns a link that sends over `connection`, in a task of this thread.
     pub fn over(mut connection: Box<dyn AsyncWrite + Unpin>) -> Self {
         let (sender, frames) = unbounded_channel();
-        let pool = BufferPool::default();
-        let written = pool.clone();
         let writer = actix_rt::spawn(async move {
             // The reader of the same connection reports errors.
-            let _ = write_frames(frames, &mut connection, &written).await;
+            let _ = write_frames(frames, &mut connection).await;
             let _ = connection.shutdown().await;
         });
         Link {
             frames: sender,
-            pool,
             writer: Some(writer.abort_handle()),
         }
     }
 }
 
-/// Writes frames in their order, and small ones together.
+/// Writes frames in their order: all that wait with one vectored call, as far as the connection takes them.
 async fn write_frames(
-    mut frames: UnboundedReceiver<FrameBuffer>,
+    mut frames: UnboundedReceiver<Frame>,
     to: &mut Box<dyn AsyncWrite + Unpin>,
-    pool: &BufferPool,
 ) -> io::Result<()> {
-    let (mut waiting, mut together) = (Vec::new(), Vec::new());
+    let mut waiting = Vec::new();
     while frames.recv_many(&mut waiting, MAX_FRAMES_PER_WRITE).await > 0 {
-        for mut frame in waiting.drain(..) {
-            if frame.as_ref().len() >= MIN_SEPARATE_BYTES {
-                // To keep the order, write the small frames before this one first.
-                to.write_all(&together).await?;
-                together.clear();
-                to.write_all(frame.as_ref()).await?;
-            } else {
-                together.extend_from_slice(frame.as_ref());
+        let mut written = 0;
+        while !waiting.is_empty() {
+            let parts = waiting.iter().flat_map(Frame::parts);
+            let mut parts: Vec<IoSlice<'_>> = parts.map(IoSlice::new).collect();
+            let mut rest = &mut parts[..];
+            IoSlice::advance_slices(&mut rest, written);
+            match to.write_vectored(rest).await? {
+                0 => return Err(io::ErrorKind::WriteZero.into()),
+                count => written += count,
             }
-            let mut pool = lock(pool);
-            let pooled: usize = pool.iter().map(FrameBuffer::capacity).sum();
-            let is_large = frame.as_ref().len() >= MIN_SEPARATE_BYTES;
-            if is_large && pooled + frame.capacity() <= MAX_POOLED_BYTES {
-                frame.clear();
-                pool.push(frame);
+            // The receiver may release a frame now, so its segments must be free for the next one.
+            let mut complete = 0;
+            while let Some(frame) = waiting.get(complete).filter(|frame| frame.len() <= written) {
+                written -= frame.len();
+                complete += 1;
             }
+            waiting.drain(..complete);
         }
-        to.write_all(&together).await?;
-        together.clear();
         // TLS may still buffer the last bytes.
         to.flush().await?;
     }
@@ -243,6 +160,7 @@ impl RemoteSubtask {
 mod tests {
     use super::*;
     use proptest::prelude::*;
+    use tokio_util::bytes::BytesMut;
     use tokio_util::codec::Decoder;
 
     proptest! {
@@ -250,32 +168,9 @@ mod tests {
         fn any_bytes_are_frames_or_errors(bytes: Vec<u8>) {
             let mut buffer = BytesMut::from(&bytes[..]);
             let mut codec = codec();
-            while let Ok(Some(frame)) = codec.decode(&mut buffer) {
-                drop(Parcel::read(frame));
-            }
+            while let Ok(Some(_)) = codec.decode(&mut buffer) {}
             prop_assert!(buffer.capacity() <= MAX_FRAME_BYTES + bytes.len() + 64);
         }
-    }
-
-    #[test]
-    fn a_frame_arrives_as_it_was_sent() {
-        let (link, mut sent) = Link::without_connection();
-        let mut frame = link.buffer();
-        start_frame(&mut frame, ParcelKind::Credit, 3, EdgeId(7), (1, 2));
-        frame.extend(&[9, 9]);
-        link.send(frame);
-        let mut bytes = BytesMut::from(sent.try_recv().expect("was sent").as_ref());
-        let frame = codec()
-            .decode(&mut bytes)
-            .expect("is sound")
-            .expect("is whole");
-        let parcel = Parcel::read(frame).expect("is sound");
-        assert_eq!((parcel.kind, parcel.edge), (ParcelKind::Credit, EdgeId(7)));
-        assert_eq!(parcel.attempt, 3);
-        assert_eq!(
-            (parcel.from, parcel.to, &parcel.payload[..]),
-            (1, 2, &[9, 9][..])
-        );
     }
 
     #[test]

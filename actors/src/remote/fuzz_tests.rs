@@ -3,22 +3,24 @@
 //! The test changes valid frames at random. `TIDEGATE_FUZZ=10000000` sets the number of inputs.
 
 use super::border::Border;
-use super::frame::{Parcel, ParcelKind, codec, start_frame};
+use super::frame::{Link, RemoteSubtask, codec};
+use super::network_memory::NetworkMemory;
+use super::parcel::Parcel;
 use super::protocol::{
     AttemptOrder, Hello, ToMaster, ToWorker, WireOrder, WorkerReport, decode_control,
     encode_control,
 };
 use crate::protocol::ExitStatus;
+use futures_util::FutureExt;
 use std::sync::Arc;
 use tidegate_engine::build::Begun;
 use tidegate_engine::channel::{
-    AnyBatch, Batch, EdgeId, EdgeKind, EncodedBatch, FRAME_BYTES, FrameBuffer, Message, Signal,
-    StreamRecord,
+    Batch, EdgeId, EdgeKind, EncodedBatch, Message, Signal, StreamRecord,
 };
 use tidegate_engine::checkpoint::{Barrier, Notice};
 use tidegate_engine::error::{Error, Result};
 use tidegate_engine::exchange::Rebalance;
-use tidegate_engine::graph::{JobSettings, OperatorId};
+use tidegate_engine::graph::{JobSettings, OperatorId, TaskId};
 use tidegate_engine::job::{GraphRef, Job};
 use tidegate_engine::time::Timestamp;
 use tokio_util::bytes::BytesMut;
@@ -43,14 +45,15 @@ fn job() -> Arc<Job> {
     Arc::new(job.expect("a sound graph"))
 }
 
-/// Returns a valid frame of each kind, without its length.
-fn frames(job: &Job) -> Vec<Vec<u8>> {
-    let all = data_frames(job).into_iter().chain(control_frames(job));
-    all.map(|frame| frame.as_ref()[4..].to_vec()).collect()
+/// Returns a valid frame of each kind.
+fn frames(job: &Arc<Job>) -> Vec<Vec<u8>> {
+    let mut frames = data_frames(job);
+    frames.extend(control_frames(job));
+    frames
 }
 
 /// Returns the frames that workers send to each other: a batch, credit and a barrier.
-fn data_frames(job: &Job) -> [FrameBuffer; 3] {
+fn data_frames(job: &Arc<Job>) -> Vec<Vec<u8>> {
     let mut batch = Batch::<Value>::with_capacity(2);
     for (hash, list) in [(7, None), (u64::MAX, Some(vec![1, -2, 3]))] {
         batch.records.push(StreamRecord {
@@ -61,25 +64,38 @@ fn data_frames(job: &Job) -> [FrameBuffer; 3] {
     }
     let barrier = Barrier::checkpoint(3).to_unaligned();
     batch.signals = vec![Signal::Watermark(Timestamp(9)), Signal::Barrier(barrier)];
-    let start = |kind| {
-        let mut frame = FrameBuffer::default();
-        start_frame(&mut frame, kind, 1, EDGE, (0, 1));
-        frame
+    let (link, mut sent) = Link::without_connection();
+    let remote = RemoteSubtask {
+        link,
+        attempt: 1,
+        task: TaskId(0),
+        number: 1,
     };
-    let mut frame = start(ParcelKind::Batch);
-    let wire = job.wire(EDGE).expect("the edge has a type");
-    let mut batch = Box::new(batch) as AnyBatch;
-    wire.encode(&mut batch, &mut frame, FRAME_BYTES)
-        .expect("encodes");
-    let mut credit = start(ParcelKind::Credit);
-    credit.extend(&500u32.to_le_bytes());
-    let mut overtakes = start(ParcelKind::Barrier);
-    tidegate_engine::channel::encode_barrier(barrier, &mut overtakes).expect("encodes");
-    [frame, credit, overtakes]
+    let mut border = Border::new(job.clone(), NetworkMemory::default());
+    let (from, batch, records, buffers) = (0, Box::new(batch), 500, Vec::new());
+    let messages = [
+        Message::Batch {
+            from,
+            batch,
+            barrier: Some(barrier),
+        },
+        Message::Credit {
+            from,
+            records,
+            buffers,
+        },
+        Message::Barrier { from, barrier },
+    ];
+    let frame = |message| {
+        border.send(&remote, EDGE, 1, message);
+        let frame = sent.try_recv().expect("was sent");
+        frame.parts().flatten().copied().collect()
+    };
+    messages.into_iter().map(frame).collect()
 }
 
-/// Returns messages between a worker and its master.
-fn control_frames(job: &Job) -> [FrameBuffer; 5] {
+/// Returns messages between a worker and its master, without their length.
+fn control_frames(job: &Job) -> [Vec<u8>; 5] {
     let mut begun = Begun::default();
     begun.insert(OperatorId(0), vec![1, 2, 3]);
     let hello = Hello {
@@ -126,7 +142,7 @@ fn control_frames(job: &Job) -> [FrameBuffer; 5] {
         encode_control(&exited),
         encode_control(&report),
     ];
-    control.map(|frame| FrameBuffer::from(frame.expect("encodes")))
+    control.map(|frame| frame.expect("encodes")[4..].to_vec())
 }
 
 /// Marsaglia's xorshift generator: fast, and the same on each run.
@@ -161,8 +177,8 @@ impl Random {
 }
 
 /// Decodes the records of a message, as its subtask does.
-fn decode(message: Message) -> Result {
-    if let Message::Batch { batch, .. } = message {
+fn decode(message: Option<Message>) -> Result {
+    if let Some(Message::Batch { batch, .. }) = message {
         let batch = batch.downcast::<EncodedBatch>().expect("it came as bytes");
         batch.decode::<Value>()?;
     }
@@ -176,7 +192,8 @@ fn damaged_frames_are_errors_or_values() {
     let inputs: u64 = inputs.unwrap_or(200_000);
     let job = job();
     let valid = frames(&job);
-    let border = Border::new(job);
+    let (network, link) = (NetworkMemory::default(), Link::without_connection().0);
+    let mut border = Border::new(job, network.clone());
     let mut random = Random(0x9e37_79b9_7f4a_7c15);
     let (mut accepted, mut rejected) = (0u64, 0u64);
     for _ in 0..inputs {
@@ -184,11 +201,11 @@ fn damaged_frames_are_errors_or_values() {
         let mut frame = valid[which].clone();
         random.damage(&mut frame);
         let sound = match which {
-            0..3 => Parcel::read(BytesMut::from(&frame[..]))
-                .and_then(|parcel| match parcel.edge {
-                    EDGE => border.receive(parcel).and_then(decode),
-                    _ => Ok(()),
-                })
+            0..3 => Parcel::read(&mut &frame[..], &network, &link)
+                .now_or_never()
+                .expect("all bytes are there")
+                .and_then(|parcel| border.receive(parcel))
+                .and_then(decode)
                 .is_ok(),
             3 => decode_control::<Hello>(&frame).is_ok(),
             4 | 5 => decode_control::<ToWorker>(&frame).is_ok(),

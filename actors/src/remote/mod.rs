@@ -2,8 +2,8 @@
 //!
 //! The master starts its own program again as each worker, with the same arguments, so that all of them build the same
 //! job. It sends orders and receives reports over one connection for each worker. Workers send batches to each other over
-//! one connection for each pair. Credits bound the data in flight, so a reader never waits for a subtask, and no
-//! channel blocks another one on the same connection.
+//! one connection for each pair. Each channel has its part of the network memory, so a reader never waits for a subtask,
+//! and no channel blocks another one on the same connection.
 //!
 //! | file | has |
 //! |---|---|
@@ -13,7 +13,8 @@
 //! | `master` | the master's side: starts workers and attempts, receives reports, replaces lost workers |
 //! | `worker` | the worker's side: connects to the others, and runs subtasks for the master |
 //! | `protocol` | the messages between master and workers |
-//! | `connection`, `socket`, `frame`, `border` | connections, and the records that cross them |
+//! | `connection`, `socket`, `frame` | connections, and the frames that cross them |
+//! | `border`, `parcel`, `network_memory` | the records between workers, and the segments that hold them |
 //! | `board` | the latest metrics of all workers, for readers in the master |
 
 mod assignment;
@@ -28,7 +29,9 @@ mod fuzz_tests;
 mod master;
 #[cfg(test)]
 mod master_tests;
+mod network_memory;
 mod output;
+mod parcel;
 mod process;
 mod protocol;
 mod ranges;
@@ -41,8 +44,10 @@ pub use board::WorkerBoard;
 pub(crate) use border::Border;
 pub use calls::{WorkerCall, WorkerCalls, WorkerEnd};
 pub use exit::{last_words, was_killed};
-pub use frame::{Parcel, ParcelKind, RemoteSubtask};
+pub use frame::RemoteSubtask;
 pub(crate) use master::{AttemptPlan, Receivers, Workers};
+pub use network_memory::{NetworkMemory, SEGMENT_BYTES};
+pub use parcel::Parcel;
 pub(crate) use protocol::RestoredFrom;
 pub use ranges::SubtaskRanges;
 pub use settings::{WorkerCommand, WorkerSettings};

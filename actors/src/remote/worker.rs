@@ -26,7 +26,7 @@ use crate::tls::{TlsFiles, TlsSettings};
 use actix::prelude::*;
 use attempt::RunningAttempt;
 use futures_util::StreamExt;
-use memory::StateMemoryLimits;
+use memory::WorkerMemory;
 use peers::PeerHello;
 use std::cell::{Cell, OnceCell, RefCell};
 use std::io::Write;
@@ -80,8 +80,8 @@ struct Worker {
     metrics: MetricRegistry,
     state: StateBoard,
     memory: RefCell<MemoryUse>,
-    /// The memory for state. The first attempt sets it.
-    limits: OnceCell<StateMemoryLimits>,
+    /// The budget of this process. The first attempt sets it.
+    own_memory: OnceCell<WorkerMemory>,
     began: Instant,
     storages: RefCell<Storages>,
     /// The number of the latest attempt of the whole job; 0 before the first.
@@ -100,7 +100,7 @@ impl Worker {
             metrics: MetricRegistry::new(),
             state: StateBoard::default(),
             memory: RefCell::new(settings.memory.clone()),
-            limits: OnceCell::new(),
+            own_memory: OnceCell::new(),
             began: Instant::now(),
             storages: RefCell::default(),
             attempt: Cell::new(0),

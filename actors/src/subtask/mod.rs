@@ -7,7 +7,7 @@ mod rest;
 pub mod snapshots;
 
 use crate::protocol::{Deliver, ExitStatus, Exited, Opened, Order, Wake};
-use crate::remote::Parcel;
+use crate::remote::{NetworkMemory, Parcel};
 use crate::state_backend::StateCoordinator;
 use crate::subtask::addresses::{Reports, SubtaskAddresses};
 use crate::subtask::snapshots::SubtaskCheckpointCoordinator;
@@ -56,6 +56,8 @@ pub struct Shared {
     pub stages: StageControl,
     /// The budget of pooled memory.
     pub memory: MemoryManager,
+    /// The segments for batches between workers.
+    pub network: NetworkMemory,
     /// The start of the job, for durations.
     pub began: Instant,
     /// The maximum number of records per second that each subtask of a source reads.
@@ -127,7 +129,7 @@ impl SubtaskActor {
         let reports = shared.reports.clone();
         SubtaskActor {
             subtask: None,
-            outbox: ActorOutbox::new(job, shared.directory.clone()),
+            outbox: ActorOutbox::new(job, shared.directory.clone(), shared.network.clone()),
             exit: ExitGuard {
                 reports,
                 task: task.0,
@@ -373,9 +375,11 @@ impl Handler<Parcel> for SubtaskActor {
     type Result = ();
 
     fn handle(&mut self, parcel: Parcel, ctx: &mut Self::Context) {
-        let edge = parcel.edge;
+        let edge = parcel.edge();
         match catch(|| self.outbox.border.receive(parcel)) {
-            Ok(message) => self.receive(edge, message, ctx),
+            Ok(Some(message)) => self.receive(edge, message, ctx),
+            // A batch may wait for the segments that are free now.
+            Ok(None) => self.schedule(ctx),
             Err(error) => self.fail(error, ctx),
         }
     }

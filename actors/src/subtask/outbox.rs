@@ -1,7 +1,7 @@
 //! Sends the messages of a subtask to others, in this process or in other workers.
 
 use crate::protocol::Deliver;
-use crate::remote::Border;
+use crate::remote::{Border, NetworkMemory};
 use crate::subtask::addresses::{Mailbox, Mailboxes, SubtaskAddresses};
 use std::cell::OnceCell;
 use std::sync::Arc;
@@ -22,13 +22,13 @@ pub(super) struct ActorOutbox {
 }
 
 impl ActorOutbox {
-    pub fn new(job: &Arc<Job>, directory: SubtaskAddresses) -> Self {
+    pub fn new(job: &Arc<Job>, directory: SubtaskAddresses, network: NetworkMemory) -> Self {
         let edges = 0..job.edges.len() as u32;
         ActorOutbox {
             directory,
             mailboxes: OnceCell::new(),
             ends: edges.map(|edge| job.tasks_of(EdgeId(edge))).collect(),
-            border: Border::new(job.clone()),
+            border: Border::new(job.clone(), network),
             checks_wire: job.settings.channels.check_wire,
         }
     }
@@ -46,11 +46,11 @@ impl Outbox for ActorOutbox {
         let mailboxes = self.mailboxes.get_or_init(|| self.directory.now());
         match &mailboxes[task.0 as usize][to as usize] {
             Mailbox::Here(subtask) if self.checks_wire => {
-                let (messages, emptied) = self.border.there_and_back(edge, to, message);
-                for message in messages {
+                let (message, rest) = self.border.there_and_back(edge, to, message);
+                if let Some(message) = message {
                     subtask.do_send(Deliver { edge, message });
                 }
-                emptied
+                rest
             }
             Mailbox::Here(subtask) => {
                 subtask.do_send(Deliver { edge, message });
@@ -58,5 +58,9 @@ impl Outbox for ActorOutbox {
             }
             Mailbox::There(subtask) => self.border.send(subtask, edge, to, message),
         }
+    }
+
+    fn can_send(&mut self, edge: EdgeId, to: u32) -> bool {
+        self.border.can_send(edge, to)
     }
 }

@@ -1,11 +1,13 @@
 //! Measures the memory and processor time of this process, of other processes and of the machine.
 
+mod budget;
 mod control_groups;
 mod share;
 
+pub use budget::{MemoryBudget, MemoryFractions};
 pub use control_groups::{ControlGroups, FullGroup};
-pub(crate) use share::MemoryShare;
-pub use share::{MemoryBoard, granted_memory};
+pub use share::{MemoryBoard, MemoryParts, granted_memory};
+pub(crate) use share::{MemoryShare, granted_fractions};
 
 use crate::remote::WorkerBoard;
 use rustix::time::{ClockId, clock_gettime};
@@ -49,10 +51,15 @@ pub struct MemoryUse {
 impl MemoryUse {
     /// Spills state from memory once the process has grown beyond its limit. Warns once if the state can't spill.
     pub fn watch_state(&mut self) {
+        self.watch_state_without(0);
+    }
+
+    /// Does the same, but doesn't count `network` bytes of the process.
+    pub(crate) fn watch_state_without(&mut self, network: u64) {
         let Some(limit) = self.spill_threshold else {
             return;
         };
-        if resident_bytes().is_none_or(|bytes| bytes <= limit) {
+        if resident_bytes().is_none_or(|bytes| bytes.saturating_sub(network) <= limit) {
             return;
         }
         match &self.state {
@@ -78,10 +85,17 @@ impl MemoryUse {
     /// Returns the largest used share, 0 to 1, of the budget, the resident limit, the tables' memory and the workers'
     /// memory. Tables count only beyond their limit, as full tables are normal.
     pub fn share(&self) -> f64 {
+        self.share_without(0)
+    }
+
+    /// Returns the same, but doesn't count `network` bytes of the process.
+    pub(crate) fn share_without(&self, network: u64) -> f64 {
         let figures = self.budget.stats();
         let pooled = figures.current_usage as f64 / figures.max_bytes.max(1) as f64;
         let resident = match (self.resident_limit, resident_bytes()) {
-            (Some(limit), Some(bytes)) => bytes as f64 / limit.max(1) as f64,
+            (Some(limit), Some(bytes)) => {
+                bytes.saturating_sub(network) as f64 / limit.max(1) as f64
+            }
             _ => 0.0,
         };
         let beyond = self.state.as_ref().map_or(0.0, |s| s.pressure() - 1.0);
@@ -154,7 +168,8 @@ pub fn total_memory() -> Option<u64> {
     limits.into_iter().flatten().min()
 }
 
-fn machine_memory() -> Option<u64> {
+/// Returns the memory of the machine. `None` if the system does not report it.
+pub(crate) fn machine_memory() -> Option<u64> {
     let text = std::fs::read_to_string("/proc/meminfo").ok()?;
     kibibytes(&text, "MemTotal:")
 }
@@ -186,6 +201,7 @@ mod tests {
         assert!(resident > 100_000, "{resident}");
         memory.resident_limit = Some(resident / 2);
         assert_eq!(memory.share(), 1.0);
+        assert_eq!(memory.share_without(u64::MAX), 0.5, "segments don't count");
         memory.resident_limit = None;
         let state = StateMemory::new(100);
         let mut tables = state.claim();
@@ -203,6 +219,8 @@ mod tests {
         let short = |memory: &MemoryUse| memory.state.as_ref().is_some_and(StateMemory::must_spill);
         assert!(!short(&memory));
         memory.spill_threshold = Some(1);
+        memory.watch_state_without(u64::MAX);
+        assert!(!short(&memory), "segments don't count");
         memory.watch_state();
         assert!(short(&memory));
         memory.state = None;

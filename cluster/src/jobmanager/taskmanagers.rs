@@ -11,6 +11,7 @@ use std::collections::HashMap;
 use std::net::IpAddr;
 use std::time::Duration;
 use tidegate_actors::jobmanager::TaskManagerReport;
+use tidegate_actors::memory_use::MemoryParts;
 
 pub(super) const ROUTES: &[Entry] =
     &[
@@ -46,6 +47,12 @@ pub struct TaskManagerStatus {
     pub memory_used: u64,
     /// Milliseconds of processor time of its processes.
     pub cpu_ms: u64,
+    /// The parts of its memory for state and network.
+    #[serde(default)]
+    pub memory_parts_total: MemoryParts,
+    /// The bytes of these parts that its workers use.
+    #[serde(default)]
+    pub memory_parts_used: MemoryParts,
 }
 
 /// Returns the TaskManagers that report, sorted by id.
@@ -76,6 +83,8 @@ pub(super) fn taskmanager_statuses(manager: &Manager) -> Vec<TaskManagerStatus> 
             memory_total: report.usage.memory_total,
             memory_used: report.usage.memory_used,
             cpu_ms: report.usage.cpu_ms,
+            memory_parts_total: report.usage.parts_total,
+            memory_parts_used: report.usage.parts_used,
         };
     let mut all: Vec<TaskManagerStatus> = alive.map(status).collect();
     all.sort_by(|a, b| a.id.cmp(&b.id));

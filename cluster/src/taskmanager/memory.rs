@@ -7,9 +7,9 @@ use super::process::Process;
 use super::system;
 use std::collections::{BTreeMap, HashMap};
 use std::time::{Duration, Instant};
-use tidegate_actors::jobmanager::Usage;
 use tidegate_actors::memory_use::{
-    ControlGroups, FullGroup, MemoryBoard, granted_memory, total_memory, unshared_bytes_of,
+    ControlGroups, FullGroup, MemoryBoard, MemoryFractions, MemoryParts, granted_memory,
+    total_memory, unshared_bytes_of,
 };
 use tidegate_actors::remote::worker_slots;
 
@@ -23,11 +23,13 @@ const FULL_PERCENT: u64 = 95;
 const ADVICE: &str = "give the job more slots with --parallelism, or keep its state on disk with --state-backend rocksdb";
 
 /// A process's share of the TaskManager's memory.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[derive(Debug, Default)]
 pub(super) struct Share {
     pub bytes: u64,
     /// The worker's number; `None` for a process without subtasks, such as a master.
     pub worker: Option<u32>,
+    /// The file in which the process reports its use of the share.
+    board: Option<MemoryBoard>,
 }
 
 /// Checks the memory of all processes.
@@ -35,8 +37,7 @@ pub(super) struct MemoryGuard {
     groups: ControlGroups,
     /// The memory limit from the environment variables.
     granted: Option<u64>,
-    /// Shared memory in which the processes read how much memory is in use.
-    board: Option<MemoryBoard>,
+    fractions: MemoryFractions,
     total: u64,
     slots: u32,
     checked: Instant,
@@ -46,16 +47,13 @@ pub(super) struct MemoryGuard {
 
 impl MemoryGuard {
     /// Creates the guard of a TaskManager with this many slots.
-    pub fn new(slots: u32) -> Self {
-        let board = MemoryBoard::new();
+    pub fn new(slots: u32, fractions: MemoryFractions) -> Self {
         let groups = ControlGroups::of_process();
         MemoryGuard {
             oom_kills: [groups.oom_kills(); 2],
             groups,
             granted: granted_memory(),
-            board: board
-                .inspect_err(|error| tracing::warn!("could not share memory by slots: {error}"))
-                .ok(),
+            fractions,
             total: total_memory().unwrap_or(0),
             slots: slots.max(1),
             checked: Instant::now(),
@@ -70,28 +68,36 @@ impl MemoryGuard {
         Share {
             bytes: self.total / u64::from(self.slots) * u64::from(slots),
             worker: worker.map(|(worker, _)| worker),
+            board: MemoryBoard::new()
+                .inspect_err(|error| tracing::warn!("could not share memory by slots: {error}"))
+                .ok(),
         }
     }
 
     /// Returns the environment variables with which a process reads its share.
     pub fn environment(&self, share: &Share) -> Vec<(String, String)> {
-        let variables = self
+        let variables = share
             .board
             .iter()
-            .flat_map(|board| board.environment(share.bytes));
+            .flat_map(|board| board.environment(share.bytes, self.fractions));
         variables
             .map(|(name, value)| (name.to_owned(), value))
             .collect()
     }
 
-    /// Shows the processes how much memory is in use.
-    pub fn publish(&mut self, usage: &Usage) {
-        self.total = usage.memory_total;
+    /// Notes the present memory of the TaskManager, and the number of processes that Linux has killed.
+    pub fn update(&mut self, total: u64) {
+        self.total = total;
         // A large process exits some time after it was killed, so the count before the last one is needed, too.
         self.oom_kills = [self.groups.oom_kills(), self.oom_kills[0]];
-        if let Some(board) = &self.board {
-            // After an error, processes use the last numbers.
-            let _ = board.write(usage.memory_total, usage.memory_used);
+    }
+
+    /// Returns the memory that all slots together have for state and network.
+    pub fn parts_total(&self) -> MemoryParts {
+        let budget = self.fractions.divide(self.total);
+        MemoryParts {
+            state: budget.state,
+            network: budget.network,
         }
     }
 
@@ -149,6 +155,17 @@ impl MemoryGuard {
         let used = pids.filter_map(unshared_bytes_of).sum();
         (used >= limit / 100 * FULL_PERCENT).then_some(FullGroup { used, limit })
     }
+}
+
+/// Returns the memory that the running processes use for state and network.
+pub(super) fn parts_used<'a>(processes: impl Iterator<Item = &'a Process>) -> MemoryParts {
+    let running = processes.filter(|process| process.pid().is_some());
+    let reports = running.filter_map(|process| Some(process.share.board.as_ref()?.read()));
+    // User code can write any number there.
+    reports.fold(MemoryParts::default(), |sum, used| MemoryParts {
+        state: sum.state.saturating_add(used.state),
+        network: sum.network.saturating_add(used.network),
+    })
 }
 
 /// Returns the memory of each process group. Each started process leads a group, which includes the children that user code
@@ -214,7 +231,7 @@ mod tests {
     fn shares_follow_slots_and_together_are_all_of_the_memory() {
         let guard = MemoryGuard {
             total: 1000 << 20,
-            ..MemoryGuard::new(4)
+            ..MemoryGuard::new(4, MemoryFractions::default())
         };
         let ranges = SubtaskRanges::of_slots(&[1, 3]);
         let share = |worker| {

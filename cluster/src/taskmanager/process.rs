@@ -244,7 +244,7 @@ mod tests {
         let more = [("REASON".to_owned(), "no input".to_owned())];
         let mut process = Process::start(Path::new("/bin/sh"), &order, more, &log, false).unwrap();
         let group = process.pid().expect("it runs");
-        let (guard, began) = (MemoryGuard::new(1), Instant::now());
+        let (guard, began) = (MemoryGuard::new(1, Default::default()), Instant::now());
         while process.end.is_none() {
             assert!(began.elapsed() < Duration::from_secs(60), "it does not end");
             process.check(&guard);

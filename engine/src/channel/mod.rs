@@ -12,8 +12,7 @@ pub use batch::{AnyBatch, Batch, StreamRecord};
 pub use kind::EdgeKind;
 pub use record::Record;
 pub use wire::{
-    EncodedBatch, FRAME_BYTES, FrameBuffer, LONGEST_RECORD, Wire, WireBarrier, decode_barrier,
-    encode_barrier, encoded_size, wire,
+    EncodedBatch, FRAME_BYTES, FrameBuffer, LONGEST_RECORD, Wire, WireBarrier, encoded_size, wire,
 };
 
 use crate::checkpoint::Barrier;
@@ -68,6 +67,12 @@ pub enum Message {
 
 /// Sends a chain's messages to other subtasks. It must neither block nor reorder.
 pub trait Outbox {
-    /// Sends to subtask `to` at the other end of `edge`. Returns the batch, emptied, if it was copied.
+    /// Sends to subtask `to` at the other end of `edge`. Returns the batch if it was copied: emptied, or with the records
+    /// and signals that did not fit into one frame.
     fn send(&mut self, edge: EdgeId, to: u32, message: Message) -> Option<AnyBatch>;
+
+    /// Returns `false` while a channel has no memory for a batch. The subtask gets a turn when that changes.
+    fn can_send(&mut self, _edge: EdgeId, _to: u32) -> bool {
+        true
+    }
 }

@@ -1,12 +1,17 @@
 //! The encoding of batches that go to another process.
 //!
-//! A batch consists of the number of its records, that of their bytes, the records, and their signals. A record consists
-//! of its event time, key hash and value. The format is bincode's with integers of a fixed width, which encode twice as
-//! fast as the shorter ones in checkpoints. A reader and a writer of our own take a third of bincode's time for small records.
+//! A frame consists of records, a trailer, and the trailer's length. A record consists of its event time, key hash and
+//! value. The format is bincode's with integers of a fixed width, which encode twice as fast as the shorter ones in
+//! checkpoints. A reader and a writer of our own take a third of bincode's time for small records.
+//!
+//! Records are encoded and decoded in place, in runs that each fit into one segment. Only a record that crosses the end
+//! of a segment is copied; it forms its own run.
 
 mod encoded;
 mod frame_buffer;
 mod reader;
+#[cfg(test)]
+mod tests;
 mod writer;
 
 pub use encoded::EncodedBatch;
@@ -22,6 +27,7 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use std::any::type_name;
 use std::marker::PhantomData;
+use std::ops::Range;
 use writer::{Unwritable, Writer};
 
 /// The size at which a batch continues in another frame, in bytes.
@@ -33,17 +39,20 @@ pub const LONGEST_RECORD: usize = 64 << 20;
 /// The bytes of a record's event time and hash: no record takes fewer.
 const LEAST_RECORD: usize = 16;
 
-/// The bytes before the records: their number, and the bytes that they take.
-const HEAD: usize = 8;
+/// The most bytes that a trailer and its length take, without the runs.
+const TRAILER_BYTES: usize = 128;
 
-/// The bytes by which an encoded batch grows.
-const STEP: usize = 32 << 10;
+/// The most bytes that the runs of one segment add to the trailer.
+const RUN_BYTES_PER_SEGMENT: usize = 2 * size_of::<Run>();
+
+/// The first size of the buffer for a value that is encoded outside of a segment.
+const MIN_SCRATCH_BYTES: usize = 256;
 
 /// Encodes the batches of one edge, whose type only the two ends know.
 pub trait Wire: Send + Sync {
-    /// Moves records from the front of `batch` into `frame`, up to about `most` bytes. The signals come with the last
-    /// record. Returns `true` if the batch is empty now. [`EncodedBatch`] reads the frame.
-    fn encode(&self, batch: &mut AnyBatch, frame: &mut FrameBuffer, most: usize) -> Result<bool>;
+    /// Moves records from the front of `batch` into the empty `frame`. The signals come with the last record. The frame
+    /// has at most `max_bytes`, unless its only record needs more. [`EncodedBatch`] reads it.
+    fn encode(&self, batch: &mut AnyBatch, frame: &mut FrameBuffer, max_bytes: usize) -> Result;
 
     /// Fails if records of this type can't be read back, as far as the type alone tells.
     fn check(&self) -> Result;
@@ -113,43 +122,52 @@ impl From<WireSignal> for Signal {
     }
 }
 
-/// Appends a value.
-fn put<T: Serialize>(value: &T, frame: &mut FrameBuffer) -> Result {
-    loop {
-        let room = frame.room();
-        let all = room.len();
-        let mut writer = Writer(room);
-        match value.serialize(&mut writer) {
-            Ok(()) => {
-                let left = writer.0.len();
-                frame.advance(all - left);
-                return Ok(());
-            }
-            Err(reason) => make_room::<T>(&reason, frame, 0)?,
-        }
+/// Records that follow each other in a frame.
+#[derive(Clone, Copy, Serialize, Deserialize)]
+struct Run {
+    records: u32,
+    bytes: u32,
+}
+
+/// The end of a frame.
+#[derive(Serialize, Deserialize)]
+struct Trailer {
+    runs: Vec<Run>,
+    starved: bool,
+    cost: u32,
+    signals: Vec<WireSignal>,
+}
+
+impl Trailer {
+    /// Appends the trailer and its length.
+    fn write(&self, frame: &mut FrameBuffer) -> Result {
+        let mut scratch = Vec::new();
+        let bytes = put_alone("a trailer", &mut scratch, |room| {
+            let all = room.len();
+            let mut writer = Writer(room);
+            self.serialize(&mut writer).map(|()| all - writer.0.len())
+        })?;
+        frame.extend(bytes);
+        frame.extend(&(bytes.len() as u32).to_le_bytes());
+        Ok(())
     }
 }
 
-/// Writes records into `room`, at least one and up to about `most` bytes. Returns the number of records, the bytes that they
-/// take, and the reason for a record that could not be written.
-fn put_records<T: Serialize>(
-    records: &[StreamRecord<T>],
-    room: &mut [u8],
-    most: usize,
-) -> (usize, usize, Result<(), Unwritable>) {
+/// The records that were written, their bytes, and the reason why the next one was not.
+type Written = (usize, usize, Result<(), Unwritable>);
+
+/// Writes as many records as fit into `room`.
+#[inline(never)]
+fn put_records<T: Serialize>(records: &[StreamRecord<T>], room: &mut [u8]) -> Written {
     let all = room.len();
     let mut writer = Writer(room);
-    let mut end = 0;
     for (count, record) in records.iter().enumerate() {
+        let end = all - writer.0.len();
         if let Err(reason) = put_record(record, &mut writer) {
             return (count, end, Err(reason));
         }
-        end = all - writer.0.len();
-        if end >= most {
-            return (count + 1, end, Ok(()));
-        }
     }
-    (records.len(), end, Ok(()))
+    (records.len(), all - writer.0.len(), Ok(()))
 }
 
 #[inline(always)]
@@ -162,24 +180,69 @@ fn put_record<T: Serialize>(
     record.value.serialize(writer)
 }
 
-/// Makes room for a value that did not fit, if it can be written at all, and for `more` bytes of later ones.
-#[cold]
-fn make_room<T>(reason: &Unwritable, frame: &mut FrameBuffer, more: usize) -> Result {
-    if reason.is_final() {
-        return Err(Error::user(format_args!(
-            "could not encode a record of type {}: {reason}",
-            type_name::<T>()
-        )));
+/// Moves the first of `count` records into `frame`, and returns their runs. `put` writes a range of the records.
+fn fill_frame(
+    type_name: &str,
+    count: usize,
+    put: &dyn Fn(Range<usize>, &mut [u8]) -> Written,
+    frame: &mut FrameBuffer,
+    max_bytes: usize,
+) -> Result<Vec<Run>> {
+    let segments = max_bytes.div_ceil(frame.segment_bytes());
+    let limit = max_bytes.saturating_sub(TRAILER_BYTES + segments * RUN_BYTES_PER_SEGMENT);
+    let (mut runs, mut scratch, mut next) = (Vec::new(), Vec::new(), 0);
+    let mut add_run = |records: usize, bytes: usize| {
+        let (records, bytes) = (records as u32, bytes as u32);
+        runs.extend((records > 0).then_some(Run { records, bytes }));
+    };
+    while next < count && (next == 0 || frame.len() < limit) {
+        let allowed = limit - frame.len();
+        let room = frame.room();
+        let allowed = allowed.min(room.len());
+        let (records, bytes, result) = put(next..count, &mut room[..allowed]);
+        frame.advance(bytes);
+        add_run(records, bytes);
+        next += records;
+        if result.is_ok() {
+            break;
+        }
+        let record = put_alone(type_name, &mut scratch, |room| {
+            let (_, bytes, result) = put(next..next + 1, room);
+            result.map(|()| bytes)
+        })?;
+        if next > 0 && frame.len() + record.len() > limit {
+            break;
+        }
+        frame.extend(record);
+        add_run(1, record.len());
+        next += 1;
     }
-    let room = frame.room().len();
-    if room > LONGEST_RECORD + LEAST_RECORD {
-        return Err(Error::user(format_args!(
-            "could not send a record of type {}: it takes more than {LONGEST_RECORD} bytes",
-            type_name::<T>()
-        )));
+    Ok(runs)
+}
+
+/// Encodes one value into `scratch`, which grows until it fits. `put` returns the length of the value.
+fn put_alone<'a>(
+    type_name: &str,
+    scratch: &'a mut Vec<u8>,
+    put: impl Fn(&mut [u8]) -> Result<usize, Unwritable>,
+) -> Result<&'a [u8]> {
+    const MAX_BYTES: usize = LONGEST_RECORD + LEAST_RECORD;
+    loop {
+        match put(scratch) {
+            Ok(length) => return Ok(&scratch[..length]),
+            Err(reason) if reason.is_final() => {
+                return Err(Error::user(format_args!(
+                    "could not encode a record of type {type_name}: {reason}"
+                )));
+            }
+            Err(_) if scratch.len() >= MAX_BYTES => {
+                return Err(Error::user(format_args!(
+                    "could not send a record of type {type_name}: it takes more than {LONGEST_RECORD} bytes"
+                )));
+            }
+            Err(_) => *scratch = vec![0; (4 * scratch.len()).clamp(MIN_SCRATCH_BYTES, MAX_BYTES)],
+        }
     }
-    frame.grow((2 * room).max(more + STEP));
-    Ok(())
 }
 
 /// Reads a value from the front of `bytes`, and removes its bytes.
@@ -214,56 +277,32 @@ pub fn encoded_size<T: Serialize>(value: &T) -> usize {
     }
 }
 
-/// Appends the encoding of a barrier that travels without a batch.
-pub fn encode_barrier(barrier: Barrier, frame: &mut FrameBuffer) -> Result {
-    put(&WireBarrier::from(barrier), frame)
-}
-
-/// Reads what [`encode_barrier`] wrote.
-pub fn decode_barrier(mut bytes: &[u8]) -> Result<Barrier> {
-    read_value::<WireBarrier>(&mut bytes).map(Barrier::from)
-}
-
 fn damaged(reason: &str) -> Error {
     Error::internal(format_args!("damaged frame: {reason}"))
 }
 
 impl<T: Record> Wire for BatchWire<T> {
-    fn encode(&self, batch: &mut AnyBatch, frame: &mut FrameBuffer, most: usize) -> Result<bool> {
+    fn encode(&self, batch: &mut AnyBatch, frame: &mut FrameBuffer, max_bytes: usize) -> Result {
         let batch = batch.downcast_mut::<Batch<T>>();
         let batch = batch.ok_or_else(|| Error::internal("a foreign batch"))?;
-        let begin = frame.as_ref().len();
-        frame.extend(&[0; HEAD]);
-        let mut count = 0;
-        loop {
-            let left = &batch.records[count..];
-            let most = most.saturating_sub(frame.as_ref().len() - begin - HEAD);
-            let (put, length, result) = put_records(left, frame.room(), most);
-            count += put;
-            frame.advance(length);
-            match result {
-                Ok(()) => break,
-                // Most records take about as many bytes as in memory, so a frame grows once.
-                Err(reason) => make_room::<T>(&reason, frame, size_of_val(left).min(most))?,
-            }
-        }
-        let length = frame.as_ref().len() - begin - HEAD;
-        let head = &mut frame.as_mut()[begin..begin + HEAD];
-        head[..4].copy_from_slice(&(count as u32).to_le_bytes());
-        head[4..].copy_from_slice(&(length as u32).to_le_bytes());
-        let whole = count == batch.records.len();
+        let all = batch.records.len();
+        let put = |range, room: &mut [u8]| put_records(&batch.records[range], room);
+        let runs = fill_frame(type_name::<T>(), all, &put, frame, max_bytes)?;
+        let count: usize = runs.iter().map(|run| run.records as usize).sum();
+        batch.records.drain(..count);
         // Signals follow the last record.
-        let signals = if whole {
+        let signals = if count == all {
             std::mem::take(&mut batch.signals)
         } else {
             Vec::new()
         };
-        let signals: Vec<WireSignal> = signals.into_iter().map(WireSignal::from).collect();
-        // Only the first frame reports the wait for credit, so that it counts once.
-        let starved = std::mem::take(&mut batch.starved);
-        put(&(starved, batch.cost, signals), frame)?;
-        batch.records.drain(..count);
-        Ok(whole)
+        let trailer = Trailer {
+            runs,
+            starved: std::mem::take(&mut batch.starved),
+            cost: batch.cost,
+            signals: signals.into_iter().map(WireSignal::from).collect(),
+        };
+        trailer.write(frame)
     }
 
     fn check(&self) -> Result {
@@ -274,183 +313,5 @@ impl<T: Record> Wire for BatchWire<T> {
             Err(error) if error.is_of_type() => Err(unreadable::<T>(&error)),
             _ => Ok(()),
         }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use proptest::prelude::*;
-    use std::collections::BTreeMap;
-
-    type Value = (u64, String, Option<i32>);
-
-    fn batch(records: Vec<(i64, u64, Value)>, signals: Vec<Signal>) -> AnyBatch {
-        let mut batch = Batch::with_capacity(records.len());
-        batch
-            .records
-            .extend(records.into_iter().map(|(at, hash, value)| StreamRecord {
-                at: Timestamp(at),
-                hash,
-                value,
-            }));
-        batch.signals = signals;
-        batch.starved = true;
-        Box::new(batch)
-    }
-
-    fn read(bytes: &[u8]) -> Result<Batch<Value>> {
-        EncodedBatch::open(bytes.to_vec())?.0.decode()
-    }
-
-    proptest! {
-        #[test]
-        fn batches_come_back_whole_however_small_the_frames(
-            records in prop::collection::vec(any::<(i64, u64, Value)>(), 0..50),
-            most in 1usize..2000,
-        ) {
-            let unaligned = Barrier::checkpoint(7).to_unaligned();
-            let signals = vec![Signal::Watermark(Timestamp(3)), Signal::Barrier(unaligned)];
-            let mut sent = batch(records.clone(), signals.clone());
-            let (mut received, mut last) = (Vec::new(), false);
-            // All frames are written into the same buffer.
-            let mut frame = FrameBuffer::default();
-            while !last {
-                frame.clear();
-                last = wire::<Value>().encode(&mut sent, &mut frame, most).expect("encodes");
-                let part = read(frame.as_ref()).expect("is sound");
-                prop_assert_eq!(&part.signals, if last { &signals[..] } else { &[] });
-                received.extend(part.records.into_iter().map(|r| (r.at.0, r.hash, r.value)));
-            }
-            prop_assert_eq!(received, records);
-        }
-
-        #[test]
-        fn damaged_frames_are_errors(
-            records in prop::collection::vec(any::<(i64, u64, Value)>(), 0..5),
-            changes in prop::collection::vec((any::<prop::sample::Index>(), any::<u8>()), 0..5),
-            cut in any::<prop::sample::Index>(),
-        ) {
-            let mut frame = FrameBuffer::default();
-            wire::<Value>()
-                .encode(&mut batch(records, vec![Signal::Idle]), &mut frame, FRAME_BYTES)
-                .expect("encodes");
-            let mut bytes = frame.as_ref().to_vec();
-            for (index, byte) in changes {
-                let index = index.index(bytes.len());
-                bytes[index] = byte;
-            }
-            bytes.truncate(cut.index(bytes.len() + 1));
-            // It must come back with a batch or an error, and quickly.
-            drop(read(&bytes));
-            drop(decode_barrier(&bytes));
-        }
-    }
-
-    /// A value of each kind that serde knows.
-    #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-    enum Kind {
-        Unit,
-        Newtype(Box<Kind>),
-        Tuple(u8, i16, f32, char, bool, ()),
-        Struct {
-            texts: Vec<String>,
-            lookup: BTreeMap<String, Option<u128>>,
-            array: [i64; 3],
-            #[serde(skip, default)]
-            skipped: u32,
-            last: (f64, i8),
-        },
-    }
-
-    fn kinds() -> impl Strategy<Value = Kind> {
-        let small = any::<(u8, i16, f32, char, bool)>();
-        let large = any::<(
-            Vec<String>,
-            BTreeMap<String, Option<u128>>,
-            [i64; 3],
-            (f64, i8),
-        )>();
-        let leaf = prop_oneof![
-            Just(Kind::Unit),
-            small.prop_map(|(a, b, c, d, e)| Kind::Tuple(a, b, c, d, e, ())),
-            large.prop_map(|(texts, lookup, array, last)| Kind::Struct {
-                texts,
-                lookup,
-                array,
-                skipped: 0,
-                last,
-            }),
-        ];
-        leaf.prop_recursive(3, 4, 1, |inner| {
-            inner.prop_map(|kind| Kind::Newtype(Box::new(kind)))
-        })
-    }
-
-    proptest! {
-        #[test]
-        fn the_format_is_bincodes(kind in kinds()) {
-            let mut frame = FrameBuffer::from(vec![7]);
-            put(&kind, &mut frame).expect("encodes");
-            let bytes = frame.as_ref();
-            let config = bincode::config::standard().with_fixed_int_encoding();
-            let expected = bincode::serde::encode_to_vec(&kind, config).expect("encodes");
-            prop_assert_eq!(&bytes[1..], &expected[..]);
-            prop_assert_eq!(encoded_size(&kind), expected.len());
-            let mut rest = &bytes[1..];
-            prop_assert_eq!(read_value::<Kind>(&mut rest).expect("is sound"), kind);
-            prop_assert!(rest.is_empty());
-        }
-    }
-
-    #[test]
-    fn a_field_that_is_left_out_is_refused_by_name() {
-        #[derive(Serialize)]
-        struct Order {
-            #[serde(skip_serializing_if = "Option::is_none")]
-            note: Option<String>,
-        }
-        let error = put(&Order { note: None }, &mut FrameBuffer::default())
-            .expect_err("can't be read back");
-        assert!(error.to_string().contains("`note`"), "{error}");
-    }
-
-    #[test]
-    fn a_type_that_only_text_can_tell_is_refused_by_name() {
-        #[derive(Serialize, Deserialize)]
-        #[serde(untagged)]
-        enum Reading {
-            Number(f64),
-            Text(String),
-        }
-        let error = wire::<Reading>()
-            .check()
-            .expect_err("bincode can't read it");
-        assert!(error.to_string().contains("Reading"), "{error}");
-        wire::<Value>().check().expect("bincode reads it");
-    }
-
-    #[test]
-    fn a_frame_ends_soon_after_its_limit() {
-        let text = |n| "x".repeat(if n % 30 == 0 { 300_000 } else { 500 });
-        let records = (0..1_000).map(|n| (0, 0, (0, text(n), None)));
-        let mut sent = batch(records.collect(), Vec::new());
-        let mut frame = FrameBuffer::default();
-        let mut last = false;
-        while !last {
-            frame.clear();
-            last = wire::<Value>()
-                .encode(&mut sent, &mut frame, FRAME_BYTES)
-                .expect("encodes");
-            let length = frame.as_ref().len();
-            assert!(length < FRAME_BYTES + 301_000, "{length}");
-        }
-        assert!(frame.capacity() < 3 * FRAME_BYTES);
-    }
-
-    #[test]
-    fn a_number_of_records_that_lies_allocates_nothing() {
-        let bytes = [0xff; 64];
-        assert!(read(&bytes).is_err());
     }
 }

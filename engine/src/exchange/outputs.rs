@@ -5,6 +5,8 @@
 //! wait for credit there is no room, and the chain reads no further input. Records that the current turn still emits
 //! are kept, never dropped. With many channels a few batches may wait, so a burst for one key does not stop the others.
 //!
+//! A channel to another process also needs network memory. Without it, batches wait as they do without credit.
+//!
 //! An unaligned barrier leaves at the next turn, ahead of all buffered records. The records that it overtook are
 //! encoded for the checkpoint over the next turns, or when they leave.
 
@@ -14,7 +16,7 @@ mod overtaking;
 use super::channel_state::ChannelStateWriter;
 use super::{ChannelSettings, KEPT_BUFFERS};
 use crate::channel::{
-    AnyBatch, Batch, EdgeId, Message, Record, Signal, StreamRecord, encoded_size,
+    AnyBatch, Batch, EdgeId, Message, Outbox, Record, Signal, StreamRecord, encoded_size,
 };
 use crate::error::Result;
 use crate::observe::{Obstacle, Sampling};
@@ -213,10 +215,9 @@ impl<T: Record> Outputs<T> {
     /// requested.
     pub fn turn(&mut self, turn: &mut Turn<'_>, sampling: &Sampling) -> Result {
         let interval = self.settings.flush_interval_ms as i64;
-        let always = always_granted(self.settings);
         let had_room = self.room();
-        let most_spare = self.most_spare();
-        for channel in &mut self.channels {
+        for index in 0..self.channels.len() {
+            let channel = &mut self.channels[index];
             if let Some(barrier) = channel.overtaking {
                 channel.overtaking = None;
                 let from = self.me;
@@ -226,50 +227,73 @@ impl<T: Record> Outputs<T> {
             let filling = &mut self.filling[channel.to as usize];
             let waited = !channel.sealed.is_empty();
             channel.seal_if_due(filling, interval, turn, &mut self.spare);
-            while let Some(batch) = channel.sealed.front() {
-                if batch.credits() > channel.credit {
-                    channel.starved = true;
-                    // Below this limit, more credit is certain to come. Otherwise the batch might wait
-                    // forever, so it is split.
-                    if channel.credit < always {
-                        break;
-                    }
-                    channel.split();
-                }
-                let Some(mut batch) = channel.sealed.pop_front() else {
-                    break;
-                };
-                if channel.before > 0 {
-                    channel.leaves(&batch.records, self.unaligned, &mut self.writer)?;
-                }
-                // This can't underflow: a batch that costs more was split or still waits.
-                channel.credit -= batch.credits();
-                self.records_sent += batch.records.len() as u64;
-                batch.starved = std::mem::take(&mut channel.starved);
-                let barrier = batch.barrier();
-                if sampling.wanted() > 0 {
-                    sample(&batch.records, channel.to, sampling);
-                }
-                let message = Message::Batch {
-                    from: self.me,
-                    batch: batch as AnyBatch,
-                    barrier,
-                };
-                let emptied = turn.outbox.send(self.edge, channel.to, message);
-                // It is still in the core's caches, so it is filled next.
-                if let Some(Ok(emptied)) = emptied.map(|emptied| emptied.downcast::<Batch<T>>())
-                    && self.spare.len() < most_spare
-                {
-                    self.spare.push(emptied);
-                }
+            if channel.sealed.is_empty() {
+                continue;
             }
+            self.send_sealed(index, turn.outbox, sampling)?;
             // Earlier stages had their turn before there was room, and a partly filled batch has no flush time yet.
             // Without another turn, nothing would wake this subtask.
-            turn.again |= waited && channel.sealed.is_empty();
+            turn.again |= waited && self.channels[index].sealed.is_empty();
         }
         turn.again |= !had_room && self.room();
         if self.writer.is_some() {
             turn.again |= self.encode_some()?;
+        }
+        Ok(())
+    }
+
+    /// Sends the sealed batches of a channel while it has credit and memory.
+    fn send_sealed(
+        &mut self,
+        index: usize,
+        outbox: &mut dyn Outbox,
+        sampling: &Sampling,
+    ) -> Result {
+        let most_spare = self.most_spare();
+        let channel = &mut self.channels[index];
+        while let Some(batch) = channel.sealed.front() {
+            if !outbox.can_send(self.edge, channel.to) {
+                break;
+            }
+            if batch.credits() > channel.credit {
+                channel.starved = true;
+                // Below this limit, more credit is certain to come. Otherwise the batch might wait
+                // forever, so it is split.
+                if channel.credit < always_granted(self.settings) {
+                    break;
+                }
+                channel.split();
+            }
+            let Some(mut batch) = channel.sealed.pop_front() else {
+                break;
+            };
+            let precedes_barrier = channel.before > 0;
+            if precedes_barrier {
+                channel.leaves(&batch.records, self.unaligned, &mut self.writer)?;
+            }
+            // This can't underflow: a batch that costs more was split or still waits.
+            channel.credit -= batch.credits();
+            self.records_sent += batch.records.len() as u64;
+            batch.starved = std::mem::take(&mut channel.starved);
+            let barrier = batch.barrier();
+            if sampling.wanted() > 0 {
+                sample(&batch.records, channel.to, sampling);
+            }
+            let message = Message::Batch {
+                from: self.me,
+                batch: batch as AnyBatch,
+                barrier,
+            };
+            let returned = outbox.send(self.edge, channel.to, message);
+            match returned.map(|batch| batch.downcast::<Batch<T>>()) {
+                Some(Ok(rest)) if !rest.is_empty() => {
+                    self.records_sent -= rest.records.len() as u64;
+                    channel.put_back(rest, precedes_barrier, self.unaligned);
+                }
+                // It is still in the core's caches, so it is filled next.
+                Some(Ok(emptied)) if self.spare.len() < most_spare => self.spare.push(emptied),
+                _ => {}
+            }
         }
         Ok(())
     }

@@ -3,11 +3,10 @@
 //! Sources, sinks and user code get their buffers from here: `OpenContext::memory` returns the job's
 //! [`MemoryManager`]. Buffers from the general allocator would fragment the heap, and nothing would limit them. These
 //! are page-aligned segments: pooled after use, counted while in use, and refused beyond the budget. So resident memory
-//! stays flat, and backpressure rises as the budget runs short. A [`NetworkBufferPool`] takes equal buffers for network
-//! frames from the same budget.
+//! stays flat, and backpressure rises as the budget runs short.
 //!
-//! The engine's own memory has other limits: credits bound the batches in channels, and the state backend spills. Large
-//! state tables use [`HugePages`].
+//! The frames between workers consist of the segments of a [`NetworkBufferPool`], which has a separate budget. Credits bound
+//! the batches within a process, and the state backend spills. Large state tables use [`HugePages`].
 
 mod huge_pages;
 mod manager;

@@ -412,6 +412,24 @@ const HELP: &[(&str, &str)] = &[
         "vertex.pressure.state",
         "Share of the memory for state in use.",
     ),
+    ("worker.memory.limit.bytes", "Memory that a worker may use."),
+    ("worker.memory.resident.bytes", "Memory that a worker uses."),
+    (
+        "worker.memory.state.limit.bytes",
+        "Part of a worker's memory that is for state.",
+    ),
+    (
+        "worker.segments.extra",
+        "Segments that very large records have needed beyond a worker's network memory so far.",
+    ),
+    (
+        "worker.segments.free",
+        "Free segments of a worker's network memory.",
+    ),
+    (
+        "worker.segments.used",
+        "Segments that hold records on their way between workers.",
+    ),
 ];
 
 /// Returns the built-in metrics: each with its groups and its name, joined with dots.

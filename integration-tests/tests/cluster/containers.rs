@@ -274,3 +274,58 @@ fn a_job_that_takes_all_memory_restarts_and_its_neighbour_notices_nothing() {
     }
     assert_eq!(neighbour.ends_well(), (1, 1), "it has noticed something");
 }
+
+#[test]
+fn slots_and_fractions_give_workers_their_memory_and_flinks_routes_show_it() {
+    let cluster = Cluster::start(["--jobmanagers", "1", "--taskmanagers", "0"]);
+    let (url, folder) = (cluster.url(1), cluster.folder().join("limited"));
+    let directory = folder.to_string_lossy();
+    let arguments = ["--jobmanager", &url, "--slots", "2", "--directory"];
+    let limited = ["a", "b"].map(|name| {
+        let mut start = Command::new(command());
+        start.env("TIDEGATE_MEMORY", (1000 << 20).to_string());
+        start.env("TIDEGATE__TASKMANAGER__MEMORY__MANAGED__FRACTION", "0.2");
+        let directory = format!("{directory}-{name}");
+        let arguments = [&arguments[..], &[&directory]].concat();
+        TaskManager::start(&mut start, &arguments, &token(&cluster), false)
+    });
+    let mut floods = Command::new(example("floods"));
+    let job = cluster.submit(floods.args(["--parallelism", "3"]));
+    let mut fullest = serde_json::Value::Null;
+    until("a TaskManager reports frames", || {
+        let all = cluster.get("/taskmanagers")["taskmanagers"].take();
+        let ids = all
+            .as_array()
+            .into_iter()
+            .flatten()
+            .filter_map(|one| one["id"].as_str());
+        let all = ids.map(|id| cluster.get(&format!("/taskmanagers/{id}")));
+        let used =
+            |one: &serde_json::Value| one["metrics"]["nettyShuffleMemorySegmentsUsed"].as_u64();
+        fullest = all.max_by_key(used).unwrap_or_default();
+        used(&fullest) > Some(0)
+    });
+    let segments = |name| fullest["metrics"][format!("nettyShuffleMemorySegments{name}")].as_u64();
+    assert_eq!(segments("Total"), Some(1600));
+    assert_eq!(
+        segments("Available"),
+        segments("Used").map(|used| 1600 - used)
+    );
+    let parts = ["managedMemory", "networkMemory", "taskHeap"];
+    let parts = parts.map(|name| fullest["memoryConfiguration"][name].as_u64());
+    assert_eq!(
+        parts,
+        [200, 100, 700].map(|megabytes| Some(megabytes << 20))
+    );
+    let id = fullest["id"].as_str().expect("it has an id");
+    let metric = format!("/taskmanagers/{id}/metrics?get=Status.Shuffle.Netty.TotalMemory");
+    assert_eq!(cluster.get(&metric)[0]["value"], (100 << 20).to_string());
+    until(
+        "the workers log the budgets of two slots and of one",
+        || {
+            let logs = cluster.run(["logs", &job]).stdout;
+            logs.contains("1000 MiB: 200 for state") && logs.contains("500 MiB: 100 for state")
+        },
+    );
+    drop(limited);
+}

@@ -3,6 +3,7 @@
 use super::{host, kubernetes, list};
 use std::os::unix::fs::FileTypeExt;
 use std::path::{Path, PathBuf};
+use tidegate::actors::memory_use::MemoryFractions;
 use tidegate::config::Config;
 use tidegate_cluster::orchestrator::{
     DockerSettings, InstanceSettings, OrchestratorSettings, ProcessSettings,
@@ -102,6 +103,13 @@ pub(super) fn settings(
         .or(config.number("taskmanager.numberOfTaskSlots"));
     if let Some(slots) = slots.or(platform.map(|_| cores.ceil() as u32)) {
         arguments.extend(["--slots".to_owned(), slots.to_string()]);
+    }
+    let fractions = config
+        .memory_fractions()
+        .map_err(|error| error.to_string())?;
+    // Images with an older program don't know this option.
+    if fractions != MemoryFractions::default() {
+        arguments.extend(["--memory-fractions".to_owned(), fractions.to_string()]);
     }
     Ok(Some(OrchestratorSettings {
         deployment,

@@ -170,6 +170,7 @@ impl Attempts<'_> {
             metrics: metrics.clone(),
             stages: self.telemetry.stages.clone(),
             memory: self.settings.memory.budget.clone(),
+            network: Default::default(),
             began: *began,
             restored: state.restored.map(|restored| restored.job),
             begun: Arc::new(state.begun),

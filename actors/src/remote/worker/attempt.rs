@@ -51,10 +51,10 @@ impl Worker {
         self.stats.alignment.distribute();
         // The settings are those of a machine, whose workers share them.
         let workers = order.workers_on_machine_of(self.assignment.worker);
-        self.arbiters.get_or_init(|| self.share_machine(workers));
-        if let Some(limits) = self.limits.get() {
-            self.state.start(&limits.divide(&self.job.settings.state))?;
-        }
+        self.arbiters.get_or_init(|| self.start_threads(workers));
+        let own_memory = self.own_memory.get_or_init(|| self.divide_memory(workers));
+        let backend = own_memory.state_backend(&self.job.settings.state);
+        self.state.start(&backend)?;
         self.memory.borrow_mut().state = self.state.coordinator().map(|s| s.memory().clone());
         let restored = self.restore(order.restored.clone()).await?;
         let peers = self.connect_to_peers(&order, peers).await?;
@@ -69,6 +69,7 @@ impl Worker {
             metrics: self.metrics.clone(),
             stages: StageControl::default(),
             memory: self.memory.borrow().budget.clone(),
+            network: own_memory.network.clone(),
             began: self.began,
             restored,
             begun: Arc::new(order.begun),
@@ -79,7 +80,7 @@ impl Worker {
         // The reporter runs on this thread, so the master gets no report before all subtasks have an address.
         let subtasks = self.start_subtasks(&all, order.number, &shared, &links);
         shared.directory.set(subtasks);
-        let readers = self.start_readers(peers, order.number, &shared.directory, master);
+        let readers = self.start_readers(peers, order.number, &shared, master);
         *self.running.borrow_mut() = Some(RunningAttempt {
             shared,
             links,
@@ -93,15 +94,18 @@ impl Worker {
         &self,
         peers: Vec<Peer>,
         attempt: u32,
-        subtasks: &SubtaskAddresses,
+        shared: &Shared,
         master: &Link,
     ) -> Vec<JoinHandle<()>> {
         let connected = peers.into_iter().enumerate();
-        let connected = connected.filter_map(|(worker, peer)| Some((worker, peer.frames?)));
-        let readers = connected.map(|(worker, frames)| {
+        let connected =
+            connected.filter_map(|(worker, peer)| Some((worker, peer.frames?, peer.link)));
+        let readers = connected.map(|(worker, frames, link)| {
             let reader = PeerReader {
                 job: self.job.clone(),
-                subtasks: subtasks.clone(),
+                subtasks: shared.directory.clone(),
+                network: shared.network.clone(),
+                link,
                 attempts: self.attempts.clone(),
                 master: master.clone(),
                 attempt,

@@ -1,105 +1,184 @@
-//! Divides the memory and cores of a machine, or of its TaskManager, among the workers on it.
+//! Divides a worker's memory among state, network and the program, and measures its use.
 
 use super::Worker;
-use crate::system::memory_use::{MemoryShare, half_of_available_memory};
+use crate::remote::network_memory::{NetworkMemory, SEGMENT_BYTES, count_channels};
+use crate::system::memory_use::{
+    MemoryBudget, MemoryParts, MemoryShare, machine_memory, resident_bytes, total_memory,
+};
 use actix::Arbiter;
-use tidegate_engine::memory::MemoryManager;
+use tidegate_engine::memory::{DEFAULT_MAX_MEMORY, MemoryManager};
+use tidegate_engine::metrics::MetricSample;
 use tidegate_engine::state::{RocksDbSettings, StateBackend};
 
+/// The memory of a worker.
+pub(super) struct WorkerMemory {
+    limits: MemoryLimits,
+    pub network: NetworkMemory,
+    /// The share of this process in its TaskManager's memory; `None` without a TaskManager.
+    share: Option<MemoryShare>,
+}
+
+impl WorkerMemory {
+    /// Returns the job's state backend with this worker's limits.
+    pub fn state_backend(&self, state: &StateBackend) -> StateBackend {
+        self.limits.divide(state)
+    }
+}
+
 impl Worker {
-    /// Gives this worker one of `workers` equal shares of the machine's memory and cores. Returns a thread for each core.
-    pub(super) fn share_machine(&self, workers: u32) -> Vec<Arbiter> {
-        let mut memory = self.memory.borrow_mut();
-        let budget = memory.budget.stats().max_bytes / workers as usize;
-        memory.budget = MemoryManager::new(budget);
-        let limits = StateMemoryLimits::new(MemoryShare::of_process(), workers);
-        memory.spill_threshold = limits.spill_threshold(&self.job.settings.state);
-        let _ = self.limits.set(limits);
+    /// Returns a thread for each core of this worker. The `workers` of a job on one machine share its cores equally.
+    pub(super) fn start_threads(&self, workers: u32) -> Vec<Arbiter> {
         let widest = self.job.tasks.iter().map(|task| task.parallelism).max();
         let cores = self.settings.cores / workers as usize;
         let cores = cores.clamp(1, widest.unwrap_or(1) as usize);
         self.threads.start(cores)
     }
 
-    /// Returns the used share of this worker's memory, and spills state if that is necessary. With `adapt`, the limit
-    /// first follows the memory that other processes of the TaskManager leave free.
-    pub(super) fn measure_memory(&self, adapt: bool) -> f64 {
+    /// Divides the memory of this worker, which is one of the job's `workers` on its machine.
+    pub(super) fn divide_memory(&self, workers: u32) -> WorkerMemory {
+        let (share, workers) = (MemoryShare::of_process(), u64::from(workers.max(1)));
+        // Several TaskManagers without a limit each count the whole machine.
+        let total = match &share {
+            Some(share) => share
+                .bytes
+                .min(machine_memory().unwrap_or(u64::MAX) / workers),
+            None => total_memory().unwrap_or(DEFAULT_MAX_MEMORY as u64) / workers,
+        };
+        let budget = self.assignment.fractions.divide(total);
+        let limits = MemoryLimits { budget, workers };
+        let channels = count_channels(&self.job, &self.assignment);
         let mut memory = self.memory.borrow_mut();
-        let limits = self.limits.get().filter(|limits| limits.can_change());
-        // Without a threshold, state can't spill.
-        if let Some(limits) = limits.filter(|_| adapt && memory.spill_threshold.is_some()) {
-            memory.spill_threshold = limits.spill_threshold(&self.job.settings.state);
+        memory.budget = MemoryManager::new(limits.user_bytes(memory.budget.stats().max_bytes));
+        memory.spill_threshold = limits.spill_threshold(&self.job.settings.state);
+        limits.log(&self.job.settings.state, channels);
+        WorkerMemory {
+            limits,
+            network: NetworkMemory::new(budget.network, channels),
+            share,
         }
-        memory.watch_state();
-        memory.share()
+    }
+
+    /// Returns the used share of this worker's memory, and spills state if that is necessary.
+    pub(super) fn measure_memory(&self) -> f64 {
+        // Full segments only mean that a receiver is slow. They must neither throttle sources nor push state to disk.
+        let own = self.own_memory.get();
+        let network = own.map_or(0, |own| own.network.allocated_bytes());
+        let mut memory = self.memory.borrow_mut();
+        memory.watch_state_without(network);
+        memory.share_without(network)
+    }
+
+    /// Shows the TaskManager how much of the budget is in use, and returns the same as metrics.
+    pub(super) fn publish_memory(&self) -> Vec<MetricSample> {
+        let Some(own) = self.own_memory.get() else {
+            return Vec::new();
+        };
+        let (budget, segments) = (own.limits.budget, own.network.stats());
+        let state = self.state.coordinator().map(|state| state.report());
+        let used = MemoryParts {
+            state: state.map_or(0, |state| state.table_bytes + state.cache_bytes),
+            network: (segments.in_use * SEGMENT_BYTES) as u64,
+        };
+        if let Some(share) = &own.share {
+            share.publish(used);
+        }
+        let labels = [
+            ("job", self.job.name.clone()),
+            ("worker", self.assignment.worker.to_string()),
+        ];
+        let values = [
+            ("memory.limit.bytes", budget.total),
+            ("memory.resident.bytes", resident_bytes().unwrap_or(0)),
+            ("memory.state.limit.bytes", budget.state),
+            ("segments.extra", segments.denied),
+            ("segments.free", (segments.max - segments.in_use) as u64),
+            ("segments.used", segments.in_use as u64),
+        ];
+        let values = values.map(|(name, value)| (name, value as f64));
+        crate::monitoring::telemetry::gauges("worker", &labels, &values)
     }
 }
 
-/// Divides the memory for state among the workers that a job has on one machine.
-pub(super) struct StateMemoryLimits {
-    /// The share of this process in its TaskManager's memory; `None` without a TaskManager.
-    share: Option<MemoryShare>,
+/// The limits that follow from a worker's budget.
+struct MemoryLimits {
+    budget: MemoryBudget,
+    /// The job's workers on this machine. Sizes that the user has chosen are for all of them together.
     workers: u64,
 }
 
-impl StateMemoryLimits {
-    /// Creates the limits for one of `workers` on this machine.
-    pub fn new(share: Option<MemoryShare>, workers: u32) -> Self {
-        let workers = u64::from(workers.max(1));
-        StateMemoryLimits { share, workers }
-    }
-
-    /// Returns `true` if the limits depend on other processes.
-    pub fn can_change(&self) -> bool {
-        self.share.is_some()
+impl MemoryLimits {
+    /// Returns the budget of the `MemoryManager` for user code, if the job has `all` bytes for it.
+    fn user_bytes(&self, all: usize) -> usize {
+        let bytes = all / self.workers as usize;
+        match all {
+            DEFAULT_MAX_MEMORY => bytes.min(self.budget.program() as usize),
+            _ => bytes,
+        }
     }
 
     /// Returns the resident bytes of this process at which its state spills to RocksDB; `None` if it never does.
-    pub fn spill_threshold(&self, state: &StateBackend) -> Option<u64> {
+    fn spill_threshold(&self, state: &StateBackend) -> Option<u64> {
         let StateBackend::Auto(auto) = state else {
             return None;
         };
-        let shared = self.share.as_ref().map(MemoryShare::spill_threshold);
-        let all = match (auto.moves_at, shared) {
-            (None, None) => half_of_available_memory()?,
-            (Some(chosen), None) => chosen,
-            // A size that the user has chosen takes precedence over an equal division.
-            (chosen, Some(shared)) if is_chosen(&auto.rocksdb) => {
-                chosen.unwrap_or(shared.max(auto.rocksdb.table_memory))
-            }
-            (chosen, Some(shared)) => chosen.unwrap_or(shared).min(shared),
-        };
-        Some(all / self.workers)
+        let limit = self.chosen_table_bytes(state).unwrap_or(0);
+        let limit = limit.max(self.budget.state);
+        Some(
+            auto.moves_at
+                .map_or(limit, |at| limit.min(at / self.workers)),
+        )
     }
 
-    /// Returns the settings with this worker's share of the memory for RocksDB.
-    pub fn divide(&self, state: &StateBackend) -> StateBackend {
+    /// Returns the memory for tables, if the user has chosen it with `--state-memory`. It takes precedence over the budget.
+    fn chosen_table_bytes(&self, state: &StateBackend) -> Option<u64> {
+        let bytes = state.rocksdb()?.table_memory;
+        (bytes != RocksDbSettings::default().table_memory).then_some(bytes / self.workers)
+    }
+
+    /// Returns the settings with this worker's memory for RocksDB: two thirds for tables, and a third for the block cache.
+    fn divide(&self, state: &StateBackend) -> StateBackend {
+        let chosen = self.chosen_table_bytes(state);
         let mut state = state.clone();
         let rocksdb = match &mut state {
             StateBackend::RocksDb(rocksdb) => rocksdb,
             StateBackend::Auto(auto) => &mut auto.rocksdb,
             _ => return state,
         };
-        if let Some(share) = self.share.as_ref().filter(|_| !is_chosen(rocksdb)) {
-            let limit = share.spill_threshold();
-            rocksdb.table_memory = rocksdb.table_memory.min(limit);
-            rocksdb.cache_size = rocksdb.cache_size.min(limit / 2);
-        }
-        rocksdb.table_memory = (rocksdb.table_memory / self.workers).max(1 << 10);
-        rocksdb.cache_size = (rocksdb.cache_size / self.workers).max(1 << 20);
+        let third = self.budget.state / 3;
+        let tables = chosen.unwrap_or((rocksdb.table_memory / self.workers).min(2 * third));
+        rocksdb.table_memory = tables.max(1 << 10);
+        rocksdb.cache_size = (rocksdb.cache_size / self.workers).min(third).max(1 << 20);
         state
     }
-}
 
-/// Returns `true` if the user has chosen the memory for state, for example with `--state-memory`.
-fn is_chosen(rocksdb: &RocksDbSettings) -> bool {
-    rocksdb.table_memory != RocksDbSettings::default().table_memory
+    /// Logs the budget, and warns if the job may exceed it.
+    fn log(&self, state: &StateBackend, channels: u64) {
+        let budget = self.budget;
+        tracing::info!("this worker has {budget}");
+        if let Some(chosen) = self.chosen_table_bytes(state).filter(|c| *c > budget.state) {
+            tracing::warn!(
+                "--state-memory gives this worker {} MiB for state, and its budget has {} MiB; lower the option, or raise \
+                 taskmanager.memory.managed.fraction",
+                chosen >> 20,
+                budget.state >> 20
+            );
+        }
+        let needed = channels * SEGMENT_BYTES as u64;
+        if needed > budget.network {
+            tracing::warn!(
+                "the {channels} channels of this worker take {} KiB, and its budget has {} KiB for the network; raise \
+                 taskmanager.memory.network.fraction",
+                needed >> 10,
+                budget.network >> 10
+            );
+        }
+    }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::system::memory_use::MemoryBoard;
+    use crate::system::memory_use::MemoryFractions;
     use tidegate_engine::state::AutoState;
 
     const MIB: u64 = 1 << 20;
@@ -115,40 +194,48 @@ mod tests {
         })
     }
 
-    fn tables(state: &StateBackend) -> (u64, u64) {
+    fn limits(megabytes: u64, workers: u64) -> MemoryLimits {
+        let budget = MemoryFractions::default().divide(megabytes * MIB);
+        MemoryLimits { budget, workers }
+    }
+
+    /// Returns the megabytes at which state spills, those of the tables, and those of the block cache.
+    fn sizes(limits: &MemoryLimits, state: &StateBackend) -> [u64; 3] {
+        let threshold = limits.spill_threshold(state).expect("it can spill");
+        let state = limits.divide(state);
         let rocksdb = state.rocksdb().expect("it has RocksDB");
-        (rocksdb.table_memory / MIB, rocksdb.cache_size / MIB)
+        [threshold, rocksdb.table_memory, rocksdb.cache_size].map(|bytes| bytes / MIB)
     }
 
     #[test]
-    fn a_share_bounds_state_unless_the_user_has_chosen_its_memory() {
-        let board = MemoryBoard::new().unwrap();
-        // Other processes use all memory, so only the share is left.
-        board.write(1000 * MIB, u64::MAX).unwrap();
-        let share = MemoryShare::new(&board, 400 * MIB);
-        let limits = StateMemoryLimits::new(Some(share), 2);
+    fn the_budget_bounds_state_unless_the_user_has_chosen_its_memory() {
+        let limits = limits(300, 2);
         let default = RocksDbSettings::default().table_memory;
-        for (state, threshold, sizes) in [
-            (auto(None, default), 100, (100, 50)),
+        for (state, expected) in [
+            (auto(None, default), [120, 80, 40]),
             // `--state-backend rocksdb`
-            (auto(Some(default), default), 100, (100, 50)),
+            (auto(Some(default), default), [120, 80, 40]),
             // `--state-memory 800`, without and with `--state-backend rocksdb`
-            (auto(None, 800 * MIB), 400, (400, 128)),
-            (auto(Some(800 * MIB), 800 * MIB), 400, (400, 128)),
+            (auto(None, 800 * MIB), [400, 400, 40]),
+            (auto(Some(800 * MIB), 800 * MIB), [400, 400, 40]),
+            (auto(Some(64 * MIB), 64 * MIB), [32, 32, 40]),
         ] {
-            assert_eq!(limits.spill_threshold(&state), Some(threshold * MIB));
-            assert_eq!(tables(&limits.divide(&state)), sizes);
+            assert_eq!(sizes(&limits, &state), expected, "{state:?}");
         }
         assert_eq!(limits.spill_threshold(&StateBackend::Memory), None);
     }
 
     #[test]
-    fn workers_without_a_taskmanager_divide_the_machine() {
-        let limits = StateMemoryLimits::new(None, 4);
-        let half = half_of_available_memory().expect("Linux reports it");
-        let default = auto(None, 512 * MIB);
-        assert_eq!(limits.spill_threshold(&default), Some(half / 4));
-        assert_eq!(limits.spill_threshold(&auto(Some(400), 512)), Some(100));
-        assert_eq!(tables(&limits.divide(&default)), (128, 64));
+    fn workers_with_much_memory_divide_the_default_sizes() {
+        let limits = limits(10_000, 4);
+        assert_eq!(sizes(&limits, &auto(None, 512 * MIB)), [4_000, 128, 64]);
+        assert_eq!(limits.user_bytes(DEFAULT_MAX_MEMORY) as u64, 256 * MIB);
+    }
+
+    #[test]
+    fn user_code_allocates_from_the_rest_unless_the_job_has_its_own_budget() {
+        let limits = limits(300, 2);
+        assert_eq!(limits.user_bytes(DEFAULT_MAX_MEMORY) as u64, 150 * MIB);
+        assert_eq!(limits.user_bytes(800 << 20) as u64, 400 * MIB);
     }
 }

@@ -25,10 +25,11 @@ impl Worker {
             tokio::time::sleep(REPORT_INTERVAL).await;
             let is_complete = count % REPORTS_PER_METRICS == 0;
             let mut report = self.reports_of(self.attempt.get())();
-            report.memory = self.measure_memory(is_complete);
+            report.memory = self.measure_memory();
             send(&master, &ToMaster::Report(report));
             if is_complete {
-                let samples = samples(&self.metrics, &self.state);
+                let mut samples = samples(&self.metrics, &self.state);
+                samples.extend(self.publish_memory());
                 send(&master, &ToMaster::Metrics(samples));
             }
         }

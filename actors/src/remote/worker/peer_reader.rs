@@ -1,17 +1,20 @@
 //! Reads the frames of another worker.
 
+use super::peers::PeerHello;
 use super::send;
-use crate::remote::connection::Frames;
-use crate::remote::frame::{Link, Parcel, ParcelKind};
+use crate::remote::connection::{Frames, Greeting};
+use crate::remote::frame::Link;
+use crate::remote::network_memory::NetworkMemory;
+use crate::remote::parcel::{Content, Parcel};
 use crate::remote::protocol::ToMaster;
 use crate::subtask::addresses::SubtaskAddresses;
-use futures_util::StreamExt;
 use std::cell::RefCell;
+use std::io::Cursor;
 use std::rc::Rc;
 use std::sync::Arc;
 use tidegate_engine::error::{Error, Result};
 use tidegate_engine::job::Job;
-use tokio_util::bytes::BytesMut;
+use tokio::io::{AsyncReadExt, BufReader};
 
 /// Delivers the frames of another worker to the subtasks of this one.
 pub(super) struct PeerReader {
@@ -19,6 +22,9 @@ pub(super) struct PeerReader {
     pub subtasks: SubtaskAddresses,
     /// The latest attempt of each task.
     pub attempts: Rc<RefCell<Vec<u32>>>,
+    pub network: NetworkMemory,
+    /// The connection back to the other worker.
+    pub link: Link,
     pub master: Link,
     pub attempt: u32,
     /// The number of the other worker.
@@ -27,16 +33,15 @@ pub(super) struct PeerReader {
 
 impl PeerReader {
     /// Delivers frames until the connection breaks, and reports that to the master.
-    pub async fn run(self, mut frames: Frames) {
+    pub async fn run(self, frames: Frames) {
+        // The reader of the greeting may have read the first frames, too.
+        let frames = frames.into_parts();
+        let bytes = Cursor::new(frames.read_buf).chain(frames.io);
+        let mut bytes = BufReader::with_capacity(PeerHello::READ_BUFFER_BYTES, bytes);
         let reason = loop {
-            match frames.next().await {
-                Some(Ok(frame)) => {
-                    if let Err(error) = self.deliver(frame) {
-                        break error.to_string();
-                    }
-                }
-                Some(Err(error)) => break error.to_string(),
-                None => break "it was closed".to_owned(),
+            let parcel = Parcel::read(&mut bytes, &self.network, &self.link).await;
+            if let Err(error) = parcel.and_then(|parcel| self.deliver(parcel)) {
+                break error;
             }
         };
         // The master ignores the report if this attempt has ended.
@@ -47,23 +52,23 @@ impl PeerReader {
         send(&self.master, &ToMaster::Failed { attempt, error });
     }
 
-    fn deliver(&self, frame: BytesMut) -> Result {
-        let parcel = Parcel::read(frame)?;
+    fn deliver(&self, parcel: Parcel) -> Result {
+        let header = parcel.header;
         // A damaged frame may name an unknown edge, for which `tasks_of` would panic.
-        if parcel.edge.0 as usize >= self.job.edges.len() {
+        if header.edge.0 as usize >= self.job.edges.len() {
             return Err(Error::internal("damaged frame: the job has no such edge"));
         }
-        let (producers, consumers) = self.job.tasks_of(parcel.edge);
-        let task = match parcel.kind {
-            ParcelKind::Batch | ParcelKind::Barrier => consumers,
-            ParcelKind::Credit => producers,
+        let (producers, consumers) = self.job.tasks_of(header.edge);
+        let task = match header.content {
+            Content::Batch { .. } | Content::Barrier(_) => consumers,
+            Content::Credit(_) | Content::Release { .. } => producers,
         };
         // The frame was in flight when the region restarted.
-        if self.attempts.borrow().get(task.0 as usize) != Some(&parcel.attempt) {
+        if self.attempts.borrow().get(task.0 as usize) != Some(&header.attempt) {
             return Ok(());
         }
-        // The reader never waits: credits bound what can be in the subtask's mailbox.
-        match self.subtasks.local(task, parcel.to) {
+        // The reader never waits: windows bound what can be in the subtask's mailbox.
+        match self.subtasks.local(task, header.to) {
             Some(subtask) => {
                 subtask.do_send(parcel);
                 Ok(())

@@ -24,7 +24,8 @@ pub(super) struct PeerHello {
 }
 
 impl Greeting for PeerHello {
-    const READ_BUFFER_BYTES: usize = 256 << 10;
+    // The buffer is for small frames. Large ones bypass it.
+    const READ_BUFFER_BYTES: usize = 8 << 10;
     const MAX_BYTES: usize = 4 << 10;
 
     fn token(&self) -> &str {

@@ -1,11 +1,11 @@
-//! The memory of a TaskManager, of which each of its processes has a share.
+//! The share of a process in its TaskManager's memory, and the report of what it uses.
 //!
-//! The shares are proportional to slots, and add up to the whole memory. While other processes leave memory free, one
-//! may use more than its share: a single job can use all memory of the TaskManager.
+//! The shares are proportional to slots, and add up to the whole memory.
 
-use super::resident_bytes;
+use super::MemoryFractions;
 use rustix::fs::{MemfdFlags, memfd_create};
-use std::fs::{self, File};
+use serde::{Deserialize, Serialize};
+use std::fs::{File, OpenOptions};
 use std::io;
 use std::os::fd::AsRawFd;
 use std::os::unix::fs::FileExt;
@@ -14,18 +14,37 @@ use std::path::PathBuf;
 /// Environment variable with the bytes of memory that a process may use.
 const SHARE: &str = "TIDEGATE_MEMORY";
 
-/// Environment variable with the path of a [`MemoryBoard`].
+/// Environment variable with the path of a [`MemoryBoard`]. Older programs find no text in it, and give state half of
+/// their share.
 const BOARD: &str = "TIDEGATE_MEMORY_BOARD";
 
-/// The number of attempts to read a board between two writes.
-const READ_ATTEMPTS: usize = 3;
+/// Environment variable with the [`MemoryFractions`] of a TaskManager.
+const FRACTIONS: &str = "TIDEGATE_MEMORY_FRACTIONS";
+
+/// The position of a report on its board. Older TaskManagers write to the bytes before it.
+const REPORT_OFFSET: u64 = 64;
 
 /// Returns the bytes of memory that the environment grants to this process.
 pub fn granted_memory() -> Option<u64> {
     std::env::var(SHARE).ok()?.trim().parse().ok()
 }
 
-/// Publishes the total and used memory of a TaskManager to its processes.
+/// Returns the fractions that a TaskManager has set for this process.
+pub(crate) fn granted_fractions() -> Option<MemoryFractions> {
+    std::env::var(FRACTIONS).ok()?.parse().ok()
+}
+
+/// Bytes of memory for state and for the network.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+pub struct MemoryParts {
+    /// Tables and block cache of state that can spill.
+    pub state: u64,
+    /// Segments with frames.
+    pub network: u64,
+}
+
+/// A file in which a process shows its TaskManager how much memory it uses.
 #[derive(Debug)]
 pub struct MemoryBoard(File);
 
@@ -36,25 +55,36 @@ impl MemoryBoard {
         Ok(MemoryBoard(file.into()))
     }
 
-    /// Returns the variables for a process with this share.
-    pub fn environment(&self, share: u64) -> [(&'static str, String); 2] {
+    /// Returns the variables for the process of this board.
+    pub fn environment(
+        &self,
+        share: u64,
+        fractions: MemoryFractions,
+    ) -> [(&'static str, String); 3] {
         let (process, file) = (std::process::id(), self.0.as_raw_fd());
-        let path = format!("/proc/{process}/fd/{file}");
-        [(SHARE, share.to_string()), (BOARD, path)]
+        [
+            (SHARE, share.to_string()),
+            (BOARD, format!("/proc/{process}/fd/{file}")),
+            (FRACTIONS, fractions.to_string()),
+        ]
     }
 
-    /// Publishes new numbers, in bytes.
-    pub fn write(&self, total: u64, used: u64) -> io::Result<()> {
-        // A fixed length overwrites the previous numbers completely.
-        let text = format!("{total:20} {used:20}");
-        self.0.write_all_at(text.as_bytes(), 0)
+    /// Returns the latest report of the process; zeros before the first.
+    pub fn read(&self) -> MemoryParts {
+        let mut numbers = [[0; 8]; 2];
+        // The board is empty until the first report.
+        let _ = self
+            .0
+            .read_exact_at(numbers.as_flattened_mut(), REPORT_OFFSET);
+        let [state, network] = numbers.map(u64::from_le_bytes);
+        MemoryParts { state, network }
     }
 }
 
 /// The share of this process in the memory of its TaskManager.
 #[derive(Clone, Debug)]
 pub(crate) struct MemoryShare {
-    bytes: u64,
+    pub bytes: u64,
     board: PathBuf,
 }
 
@@ -66,39 +96,13 @@ impl MemoryShare {
         Some(MemoryShare { bytes, board })
     }
 
-    /// Creates the share of a process that reads this board.
-    #[cfg(test)]
-    pub fn new(board: &MemoryBoard, bytes: u64) -> Self {
-        let [_, (_, path)] = board.environment(bytes);
-        let board = path.into();
-        MemoryShare { bytes, board }
+    /// Shows the TaskManager how much memory this process uses.
+    pub fn publish(&self, used: MemoryParts) {
+        let numbers = [used.state, used.network].map(u64::to_le_bytes);
+        let board = OpenOptions::new().write(true).open(&self.board);
+        // After an error, the TaskManager shows the last numbers.
+        let _ = board.and_then(|board| board.write_all_at(numbers.as_flattened(), REPORT_OFFSET));
     }
-
-    /// Returns the resident bytes at which this process should spill state to disk.
-    pub fn spill_threshold(&self) -> u64 {
-        let resident = resident_bytes().unwrap_or(0);
-        match self.read_board() {
-            Some((total, used)) => {
-                spill_threshold(self.bytes, total, used.saturating_sub(resident))
-            }
-            None => self.bytes / 2,
-        }
-    }
-
-    fn read_board(&self) -> Option<(u64, u64)> {
-        let read = || fs::read_to_string(&self.board).ok();
-        // The TaskManager may be writing, so two reads must agree.
-        let text =
-            (0..READ_ATTEMPTS).find_map(|_| read().filter(|text| read().as_ref() == Some(text)))?;
-        let mut numbers = text.split_whitespace().map(|number| number.parse().ok());
-        Some((numbers.next()??, numbers.next()??))
-    }
-}
-
-/// Returns the resident bytes at which a process should spill state to disk: at least half of its share, and more while
-/// all processes together use less than half of the memory.
-fn spill_threshold(share: u64, total: u64, others: u64) -> u64 {
-    (share / 2).max((total / 2).saturating_sub(others))
 }
 
 #[cfg(test)]
@@ -106,25 +110,17 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_process_has_all_memory_while_it_is_alone_and_its_share_in_a_crowd() {
-        assert_eq!(
-            spill_threshold(250, 1000, 0),
-            500,
-            "as without a TaskManager"
-        );
-        assert_eq!(spill_threshold(250, 1000, 100), 400);
-        assert_eq!(spill_threshold(250, 1000, 700), 125);
-        assert_eq!(spill_threshold(1000, 1000, 30), 500, "it has all slots");
-    }
-
-    #[test]
-    fn processes_read_what_their_taskmanager_writes() {
+    fn a_taskmanager_reads_what_its_process_writes() {
         let board = MemoryBoard::new().unwrap();
-        let share = MemoryShare::new(&board, 1 << 20);
-        assert_eq!(share.spill_threshold(), 1 << 19, "nothing is known yet");
-        board.write(u64::MAX, u64::MAX).unwrap();
-        board.write(8 << 40, 0).unwrap();
-        assert_eq!(share.read_board(), Some((8 << 40, 0)));
-        assert_eq!(share.spill_threshold(), 4 << 40);
+        let [_, (_, path), _] = board.environment(1 << 20, MemoryFractions::default());
+        let share = MemoryShare {
+            bytes: 1 << 20,
+            board: path.into(),
+        };
+        assert_eq!(board.read(), MemoryParts::default(), "nothing is known yet");
+        for (state, network) in [(u64::MAX, u64::MAX), (8 << 40, 0)] {
+            share.publish(MemoryParts { state, network });
+            assert_eq!(board.read(), MemoryParts { state, network });
+        }
     }
 }

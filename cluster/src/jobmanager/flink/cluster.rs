@@ -9,7 +9,9 @@ use crate::jobmanager::route::{Entry, get};
 use crate::jobmanager::taskmanagers::{TaskManagerStatus, taskmanager_statuses};
 use actix_web::web::{Data, Path};
 use serde_json::{Value, json};
+use tidegate_actors::memory_use::MemoryParts;
 use tidegate_actors::memory_use::{cpu_time, resident_bytes, total_memory};
+use tidegate_actors::remote::SEGMENT_BYTES;
 
 pub(super) const ROUTES: &[Entry] = &[
     get("/config", "Returns the settings of the dashboard", |r| {
@@ -152,6 +154,7 @@ fn values_of_jobmanager(manager: &Manager) -> Vec<(String, f64)> {
         total_memory().unwrap_or(0),
         cpu_time(),
     ));
+    values.extend(values_of_parts(Default::default(), Default::default()));
     values
 }
 
@@ -161,7 +164,46 @@ async fn jobmanager_metrics(Options(choice): Options<Choice>, manager: Data<Mana
 
 fn values_of(status: &TaskManagerStatus) -> Vec<(String, f64)> {
     let cpu = std::time::Duration::from_millis(status.cpu_ms);
-    metrics::of_process(status.memory_used, status.memory_total, cpu)
+    let mut values = metrics::of_process(status.memory_used, status.memory_total, cpu);
+    values.extend(values_of_parts(
+        status.memory_parts_used,
+        status.memory_parts_total,
+    ));
+    values
+}
+
+/// Returns Flink's metrics of network and managed memory.
+fn values_of_parts(used: MemoryParts, total: MemoryParts) -> [(String, f64); 8] {
+    let [used_segments, free_segments, all_segments] = segments(used, total);
+    let values = [
+        ("Shuffle.Netty.UsedMemory", bytes_of(used_segments)),
+        ("Shuffle.Netty.AvailableMemory", bytes_of(free_segments)),
+        ("Shuffle.Netty.TotalMemory", bytes_of(all_segments)),
+        ("Shuffle.Netty.UsedMemorySegments", used_segments),
+        ("Shuffle.Netty.AvailableMemorySegments", free_segments),
+        ("Shuffle.Netty.TotalMemorySegments", all_segments),
+        ("Flink.Memory.Managed.Used", used.state),
+        ("Flink.Memory.Managed.Total", total.state),
+    ];
+    values.map(|(name, value)| (format!("Status.{name}"), value as f64))
+}
+
+/// Returns the used, the free and all segments of a TaskManager.
+fn segments(used: MemoryParts, total: MemoryParts) -> [u64; 3] {
+    let [used, all] = [used, total].map(|parts| parts.network / SEGMENT_BYTES as u64);
+    [used, all.saturating_sub(used), all]
+}
+
+fn bytes_of(segments: u64) -> u64 {
+    segments * SEGMENT_BYTES as u64
+}
+
+/// Returns the memory of a TaskManager that is neither for state nor for the network.
+fn program_memory(of: &TaskManagerStatus) -> u64 {
+    let MemoryParts { state, network } = of.memory_parts_total;
+    of.memory_total
+        .saturating_sub(state)
+        .saturating_sub(network)
 }
 
 async fn all_metrics(Options(choice): Options<Choice>, manager: Data<Manager>) -> Answer {
@@ -188,12 +230,13 @@ pub(super) fn find(manager: &Manager, id: &str) -> Result<TaskManagerStatus, Fli
 /// Returns the resources of some slots in Flink's format, with memory in megabytes.
 fn resources(slots: u32, of: &TaskManagerStatus) -> Value {
     let share = f64::from(slots) / f64::from(of.slots.max(1));
+    let megabytes = |bytes: u64| (bytes as f64 * share) as u64 >> 20;
     json!({
         "cpuCores": f64::from(slots),
-        "taskHeapMemory": (of.memory_total as f64 * share) as u64 >> 20,
+        "taskHeapMemory": megabytes(program_memory(of)),
         "taskOffHeapMemory": 0,
-        "managedMemory": 0,
-        "networkMemory": 0,
+        "managedMemory": megabytes(of.memory_parts_total.state),
+        "networkMemory": megabytes(of.memory_parts_total.network),
         "extendedResources": {},
     })
 }
@@ -220,15 +263,15 @@ fn describe(one: &TaskManagerStatus, manager: &Manager) -> Value {
             "cpuCores": one.cores,
             "physicalMemory": one.memory_total,
             "freeMemory": one.memory_total.saturating_sub(one.memory_used),
-            "managedMemory": 0,
+            "managedMemory": one.memory_parts_total.state,
         },
         "memoryConfiguration": {
             "frameworkHeap": 0,
-            "taskHeap": one.memory_total,
+            "taskHeap": program_memory(one),
             "frameworkOffHeap": 0,
             "taskOffHeap": 0,
-            "networkMemory": 0,
-            "managedMemory": 0,
+            "networkMemory": one.memory_parts_total.network,
+            "managedMemory": one.memory_parts_total.state,
             "jvmMetaspace": 0,
             "jvmOverhead": 0,
             "totalFlinkMemory": one.memory_total,
@@ -260,6 +303,7 @@ async fn taskmanager(id: Path<String>, manager: Data<Manager>) -> Answer {
         json!({ "jobId": job, "resource": resources(1, &one), "assignedTasks": tasks })
     });
     answer["allocatedSlots"] = json!(slots.collect::<Vec<_>>());
+    let [used, free, all] = segments(one.memory_parts_used, one.memory_parts_total);
     answer["metrics"] = json!({
         "heapUsed": one.memory_used,
         "heapCommitted": one.memory_used,
@@ -273,12 +317,12 @@ async fn taskmanager(id: Path<String>, manager: Data<Manager>) -> Answer {
         "mappedCount": 0,
         "mappedUsed": 0,
         "mappedMax": 0,
-        "nettyShuffleMemorySegmentsAvailable": 0,
-        "nettyShuffleMemorySegmentsUsed": 0,
-        "nettyShuffleMemorySegmentsTotal": 0,
-        "nettyShuffleMemoryAvailable": 0,
-        "nettyShuffleMemoryUsed": 0,
-        "nettyShuffleMemoryTotal": 0,
+        "nettyShuffleMemorySegmentsAvailable": free,
+        "nettyShuffleMemorySegmentsUsed": used,
+        "nettyShuffleMemorySegmentsTotal": all,
+        "nettyShuffleMemoryAvailable": bytes_of(free),
+        "nettyShuffleMemoryUsed": bytes_of(used),
+        "nettyShuffleMemoryTotal": bytes_of(all),
         "garbageCollectors": [],
     });
     ok(answer)

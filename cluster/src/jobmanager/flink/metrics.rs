@@ -165,10 +165,6 @@ pub(super) fn of_process(used: u64, total: u64, cpu: Duration) -> Vec<(String, f
         ("Status.JVM.Memory.Mapped.Count", 0.0),
         ("Status.JVM.Memory.Mapped.MemoryUsed", 0.0),
         ("Status.JVM.Memory.Mapped.TotalCapacity", 0.0),
-        ("Status.Shuffle.Netty.UsedMemory", 0.0),
-        ("Status.Shuffle.Netty.TotalMemory", 0.0),
-        ("Status.Flink.Memory.Managed.Used", 0.0),
-        ("Status.Flink.Memory.Managed.Total", 0.0),
     ];
     values.map(|(id, value)| (id.to_owned(), value)).to_vec()
 }

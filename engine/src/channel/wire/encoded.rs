@@ -1,7 +1,7 @@
 //! Batches that have arrived from another process.
 
 use super::reader::{Reader, Unreadable};
-use super::{HEAD, LEAST_RECORD, WireSignal, damaged, read_value, unreadable};
+use super::{FrameBuffer, LEAST_RECORD, Run, Trailer, damaged, read_value, unreadable};
 use crate::channel::batch::{barrier_of, credits_of};
 use crate::channel::{Batch, Record, Signal, StreamRecord};
 use crate::checkpoint::Barrier;
@@ -10,10 +10,9 @@ use crate::time::Timestamp;
 
 /// A batch as its bytes. Each record is decoded when it is processed: it does not go through memory first.
 pub struct EncodedBatch {
-    bytes: Box<dyn AsRef<[u8]> + Send>,
+    frame: Box<dyn AsRef<FrameBuffer> + Send>,
+    runs: Vec<Run>,
     count: usize,
-    /// The bytes that the records take.
-    length: usize,
     cost: u32,
     /// `true` if the producer had to wait for credit since its last batch.
     pub starved: bool,
@@ -24,28 +23,21 @@ pub struct EncodedBatch {
 impl EncodedBatch {
     /// Reads what a [`super::Wire`] has written, except the records. Also returns the barrier after them. Damaged bytes are
     /// an error, here or when the records are decoded.
-    pub fn open(bytes: impl AsRef<[u8]> + Send + 'static) -> Result<(Self, Option<Barrier>)> {
-        let all = bytes.as_ref();
-        let short = || damaged("it is too short");
-        let (count, rest) = all.split_first_chunk().ok_or_else(short)?;
-        let (length, rest) = rest.split_first_chunk().ok_or_else(short)?;
-        let [count, length] = [count, length].map(|number| u32::from_le_bytes(*number) as usize);
-        let rest = rest.split_at_checked(length);
-        let (_, mut rest) = rest.ok_or_else(|| damaged("it is cut off"))?;
-        // A damaged count must not decide how much memory is reserved.
-        if count > length / LEAST_RECORD {
-            return Err(damaged("it has fewer records than it says"));
-        }
-        let (starved, cost, signals): (bool, u32, Vec<WireSignal>) = read_value(&mut rest)?;
-        if !rest.is_empty() {
-            return Err(damaged("bytes are left over"));
-        }
+    pub fn open(
+        frame: impl AsRef<FrameBuffer> + Send + 'static,
+    ) -> Result<(Self, Option<Barrier>)> {
+        let Trailer {
+            runs,
+            starved,
+            cost,
+            signals,
+        } = read_trailer(frame.as_ref())?;
         let signals: Vec<Signal> = signals.into_iter().map(Signal::from).collect();
         let barrier = barrier_of(&signals);
         let batch = EncodedBatch {
-            bytes: Box::new(bytes),
-            count,
-            length,
+            frame: Box::new(frame),
+            count: runs.iter().map(|run| run.records as usize).sum(),
+            runs,
             cost,
             starved,
             signals,
@@ -74,19 +66,23 @@ impl EncodedBatch {
         &self,
         mut take: impl FnMut(usize, Timestamp, u64, T) -> Result,
     ) -> Result {
-        let bytes = (*self.bytes).as_ref();
-        let mut reader = Reader(&bytes[HEAD..HEAD + self.length]);
+        let frame = (*self.frame).as_ref();
         let refuse = |error: Unreadable| unreadable::<T>(&error);
-        for index in 0..self.count {
-            let (at, hash) = reader.head().map_err(refuse)?;
-            let value = T::deserialize(&mut reader).map_err(refuse)?;
-            take(index, Timestamp(at), hash, value)?;
+        let (mut scratch, mut start, mut first) = (Vec::new(), 0, 0);
+        for run in &self.runs {
+            let (end, last) = (start + run.bytes as usize, first + run.records as usize);
+            let mut reader = Reader(frame.slice(start..end, &mut scratch));
+            for index in first..last {
+                let (at, hash) = reader.head().map_err(refuse)?;
+                let value = T::deserialize(&mut reader).map_err(refuse)?;
+                take(index, Timestamp(at), hash, value)?;
+            }
+            if !reader.0.is_empty() {
+                return Err(unreadable::<T>(&"bytes are left over"));
+            }
+            (start, first) = (end, last);
         }
-        if reader.0.is_empty() {
-            Ok(())
-        } else {
-            Err(unreadable::<T>(&"bytes are left over"))
-        }
+        Ok(())
     }
 
     /// Decodes the whole batch.
@@ -103,4 +99,26 @@ impl EncodedBatch {
             cost: self.cost,
         })
     }
+}
+
+/// Reads the end of a frame, and checks that its runs fill the rest.
+fn read_trailer(frame: &FrameBuffer) -> Result<Trailer> {
+    let mut scratch = Vec::new();
+    let end = frame.len().checked_sub(size_of::<u32>());
+    let end = end.ok_or_else(|| damaged("it is too short"))?;
+    let length: u32 = read_value(&mut frame.slice(end..frame.len(), &mut scratch))?;
+    let start = end.checked_sub(length as usize);
+    let start = start.ok_or_else(|| damaged("it is cut off"))?;
+    let mut bytes = frame.slice(start..end, &mut scratch);
+    let trailer: Trailer = read_value(&mut bytes)?;
+    let runs = trailer.runs.iter();
+    if !bytes.is_empty() || runs.clone().map(|run| run.bytes as usize).sum::<usize>() != start {
+        return Err(damaged("its parts don't add up to its length"));
+    }
+    // A damaged count must not decide how much memory is reserved.
+    let is_short = |run: &Run| run.records as usize > run.bytes as usize / LEAST_RECORD;
+    if runs.clone().any(is_short) {
+        return Err(damaged("it has fewer records than it says"));
+    }
+    Ok(trailer)
 }

@@ -121,6 +121,15 @@ impl<T> Channel<T> {
         self.encoded += usize::from(self.encoded > 0);
     }
 
+    /// Takes back the part of a batch that did not fit into its frame, and its credits.
+    pub fn put_back(&mut self, rest: Box<Batch<T>>, precedes_barrier: bool, is_overtaken: bool) {
+        self.credit += rest.credits();
+        self.sealed.push_front(rest);
+        self.before += usize::from(precedes_barrier);
+        // The whole batch was written to the checkpoint before it left.
+        self.encoded += usize::from(precedes_barrier && is_overtaken);
+    }
+
     /// Seals a batch: the buffered records, the pending signals, and `last` at the end. The next buffer has room for
     /// `capacity` records.
     pub fn seal(

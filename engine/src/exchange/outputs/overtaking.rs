@@ -310,6 +310,88 @@ mod tests {
         assert_eq!(sender.image(), Some((0..8).collect()));
     }
 
+    /// An outbox with memory for this many frames of one record each.
+    struct Frames(usize, Sent);
+
+    impl Outbox for Frames {
+        fn send(&mut self, edge: EdgeId, to: u32, message: Message) -> Option<AnyBatch> {
+            let Message::Batch { batch, .. } = message else {
+                return self.1.send(edge, to, message);
+            };
+            self.0 -= 1;
+            let mut batch = batch.downcast::<Batch<u32>>().expect("of this type");
+            let first = batch
+                .records
+                .drain(..1)
+                .map(|record| record.value)
+                .collect();
+            let signals = batch
+                .records
+                .is_empty()
+                .then(|| std::mem::take(&mut batch.signals));
+            self.1
+                .0
+                .push(Left::Records(first, signals.unwrap_or_default()));
+            Some(batch)
+        }
+
+        fn can_send(&mut self, _: EdgeId, _: u32) -> bool {
+            self.0 > 0
+        }
+    }
+
+    impl Sender {
+        fn turn_with_frames(&mut self, frames: usize) -> Vec<Left> {
+            let mut outbox = Frames(frames, Sent::default());
+            let mut turn = Turn::new(Timestamp(0), &mut outbox);
+            let turned = self.outputs.turn(&mut turn, &Sampling::default());
+            turned.expect("numbers are encoded");
+            outbox.1.0
+        }
+    }
+
+    #[test]
+    fn the_rest_of_a_batch_waits_for_memory_and_keeps_its_credit() {
+        let mut sender = Sender::new(usize::MAX);
+        sender.push(0..2);
+        assert_eq!(sender.turn_with_frames(0), []);
+        assert_eq!(sender.turn_with_frames(1), [records(0..1)]);
+        let outputs = &sender.outputs;
+        assert_eq!((outputs.credits(), outputs.records_sent), (1, 3));
+        assert!(!outputs.room(), "as if the receiver were full");
+        assert_eq!(sender.turn_with_frames(9), [records(1..2)]);
+        assert!(sender.outputs.room());
+    }
+
+    #[test]
+    fn an_overtaken_batch_that_leaves_in_parts_is_persisted_once() {
+        let mut sender = Sender::new(1);
+        sender.credit(9);
+        sender.push(0..6);
+        sender.barrier(AlignmentType::Unaligned);
+        assert_eq!(
+            sender.turn_with_frames(1),
+            [Left::Barrier(1), records(0..1)]
+        );
+        sender.turn_with_frames(2);
+        sender.turn_with_frames(9);
+        assert_eq!(sender.image(), Some((0..6).collect()));
+    }
+
+    #[test]
+    fn a_barrier_overtakes_the_rest_of_a_batch_after_its_timeout() {
+        let mut sender = Sender::with_batches(usize::MAX, 4);
+        sender.credit(14);
+        sender.push(0..3);
+        sender.barrier(AlignmentType::AlignedWithTimeout);
+        assert_eq!(sender.turn_with_frames(1), [records(0..1)]);
+        assert_eq!(sender.image(), None, "it has not left");
+        let barrier = Barrier::checkpoint(1).to_unaligned();
+        sender.outputs.overtake(barrier);
+        assert_eq!(sender.turn_with_frames(0), [Left::Barrier(1)]);
+        assert_eq!(sender.image(), Some(vec![1, 2]));
+    }
+
     #[test]
     fn an_aligned_barrier_overtakes_waiting_records_after_its_timeout() {
         let mut sender = Sender::new(usize::MAX);
