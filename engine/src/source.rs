@@ -50,6 +50,11 @@ pub trait Source: Send + Sync + 'static {
         None
     }
 
+    /// Returns `true` if the source reads files that only its region has. Its job never moves to another region.
+    fn is_region_bound(&self) -> bool {
+        false
+    }
+
     /// Opens the reader of one subtask. After a restore, it continues with the splits that
     /// [`OpenContext::restored_splits`] returns.
     fn open(&self, context: &mut OpenContext<'_>) -> Result<Self::Reader>;

@@ -61,6 +61,8 @@ const EARLIER: &str = "earlier";
 #[derive(Clone, Debug)]
 pub struct DeadLetterFolder {
     path: PathBuf,
+    /// `true` if the path leads to the same files in all regions.
+    is_in_all_regions: bool,
 }
 
 impl DeadLetterFolder {
@@ -72,7 +74,22 @@ impl DeadLetterFolder {
     /// let letters = DeadLetterFolder::new("letters");
     /// ```
     pub fn new(path: impl Into<PathBuf>) -> Self {
-        DeadLetterFolder { path: path.into() }
+        DeadLetterFolder {
+            path: path.into(),
+            is_in_all_regions: false,
+        }
+    }
+
+    /// Promises that the path leads to the same files in all regions of a cluster. Otherwise the job stays in its region.
+    ///
+    /// ```
+    /// use tidegate::connectors::DeadLetterFolder;
+    ///
+    /// let letters = DeadLetterFolder::new("/mnt/global/letters").in_all_regions();
+    /// ```
+    pub fn in_all_regions(mut self) -> Self {
+        self.is_in_all_regions = true;
+        self
     }
 
     /// Adds operators to a stream, and keeps their dead letters. `operators` gets the stream and the side output for
@@ -118,7 +135,8 @@ impl DeadLetterFolder {
         let returned = Returned::new(self.path.clone());
         let stream = stream.install("marked letters", returned);
         let (stream, letters) = operators(stream, &tag).side_output(&tag);
-        letters.sink("dead letters", LetterSink::new(&self.path));
+        let sink = LetterSink::new(&self.path, self.is_in_all_regions);
+        letters.sink("dead letters", sink);
         stream
     }
 }

@@ -20,15 +20,17 @@ const ROLL_INTERVAL: Duration = Duration::from_secs(1);
 pub(super) struct LetterSink {
     files: FileSink<LetterOut>,
     folder: PathBuf,
+    is_in_all_regions: bool,
 }
 
 impl LetterSink {
-    pub(super) fn new(folder: &Path) -> Self {
+    pub(super) fn new(folder: &Path, is_in_all_regions: bool) -> Self {
         // The marks and the letters of earlier runs are next to the part files.
         let files = FileSink::with_encoding(LetterOut, folder).overwrite(true);
         LetterSink {
             files: files.roll_every(ROLL_INTERVAL),
             folder: folder.to_owned(),
+            is_in_all_regions,
         }
     }
 
@@ -69,6 +71,10 @@ impl<T: Record> Sink<DeadLetter<T>> for LetterSink {
 
     fn check(&self) -> Result {
         Sink::<DeadLetter<T>>::check(&self.files)
+    }
+
+    fn is_region_bound(&self) -> bool {
+        !self.is_in_all_regions
     }
 
     fn lock(&self, context: &LockContext<'_>) -> Result<Option<OutputLock>> {

@@ -103,6 +103,8 @@ pub struct BlockFileSource<F> {
     format: F,
     inputs: Inputs,
     on_error: OnError,
+    /// `true` if the paths lead to the same files in all regions.
+    is_in_all_regions: bool,
 }
 
 impl<F> BlockFileSource<F> {
@@ -114,12 +116,19 @@ impl<F> BlockFileSource<F> {
                 recursive: true,
             },
             on_error: OnError::Fail,
+            is_in_all_regions: false,
         }
     }
 
     /// Sets the policy for records that don't fit the type. A damaged file, or one without a good record, always fails the job.
     pub fn on_error(mut self, policy: impl Into<OnError>) -> Self {
         self.on_error = policy.into();
+        self
+    }
+
+    /// Promises that the paths lead to the same files in all regions of a cluster. Otherwise the job stays in its region.
+    pub fn in_all_regions(mut self) -> Self {
+        self.is_in_all_regions = true;
         self
     }
 
@@ -148,6 +157,10 @@ impl<F: BlockFormat> Source for BlockFileSource<F> {
     fn check(&self) -> Result {
         self.list()?;
         self.on_error.check()
+    }
+
+    fn is_region_bound(&self) -> bool {
+        !self.is_in_all_regions
     }
 
     fn begin(&self) -> Result<Vec<u8>> {

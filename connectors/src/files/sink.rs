@@ -74,6 +74,8 @@ pub struct FileSink<E> {
     overwrite: bool,
     sync: bool,
     rolling: Rolling,
+    /// `true` if the path leads to the same files in all regions.
+    is_in_all_regions: bool,
     /// An older run of the job held the lock and may still write.
     taken_over: AtomicBool,
 }
@@ -101,6 +103,7 @@ impl<E> FileSink<E> {
             overwrite: false,
             sync: true,
             rolling: Rolling::default(),
+            is_in_all_regions: false,
             taken_over: AtomicBool::default(),
         }
     }
@@ -162,6 +165,18 @@ impl<E> FileSink<E> {
     /// ```
     pub fn sync(mut self, sync: bool) -> Self {
         self.sync = sync;
+        self
+    }
+
+    /// Promises that the path leads to the same files in all regions of a cluster. Otherwise the job stays in its region.
+    ///
+    /// ```
+    /// use tidegate::prelude::*;
+    ///
+    /// let totals = FileSink::lines("/mnt/global/totals").in_all_regions();
+    /// ```
+    pub fn in_all_regions(mut self) -> Self {
+        self.is_in_all_regions = true;
         self
     }
 
@@ -354,6 +369,10 @@ impl<T: 'static, E: Encode<T>> Sink<T> for FileSink<E> {
         } else {
             self.earlier_part_files().map(drop)
         }
+    }
+
+    fn is_region_bound(&self) -> bool {
+        !self.is_in_all_regions
     }
 
     fn lock(&self, context: &LockContext<'_>) -> Result<Option<OutputLock>> {

@@ -67,6 +67,8 @@ pub struct FileSource<F = Lines> {
     block_bytes: usize,
     max_record_bytes: usize,
     on_error: OnError,
+    /// `true` if the paths lead to the same files in all regions.
+    is_in_all_regions: bool,
     encoding: Option<String>,
     /// Returns `true` for the JSON of a record, which tells an array of records from JSON lines.
     is_record: Option<fn(&[u8]) -> bool>,
@@ -166,6 +168,7 @@ impl<F: Format> FileSource<F> {
                 recursive: true,
             },
             follow: None,
+            is_in_all_regions: false,
             splittable: None,
             range_bytes: 8 << 20,
             block_bytes: 128 << 10,
@@ -208,6 +211,18 @@ impl<F: Format> FileSource<F> {
     /// ```
     pub fn recursive(mut self, recursive: bool) -> Self {
         self.inputs.recursive = recursive;
+        self
+    }
+
+    /// Promises that the paths lead to the same files in all regions of a cluster. Otherwise the job stays in its region.
+    ///
+    /// ```
+    /// use tidegate::prelude::*;
+    ///
+    /// let lines = FileSource::lines("/mnt/global/day").in_all_regions();
+    /// ```
+    pub fn in_all_regions(mut self) -> Self {
+        self.is_in_all_regions = true;
         self
     }
 

@@ -6,7 +6,7 @@ use super::upstream::{StageFactory, Upstream};
 use crate::build::BuildContext;
 use crate::checkpoint::RestoredJob;
 use crate::graph::{JobGraph, OperatorId};
-use crate::job::GraphRef;
+use crate::job::{GraphRef, RegionBound};
 use crate::sink::{JobRun, LockContext, RecoveryContext, Sink, SinkStage};
 use std::sync::Arc;
 
@@ -27,6 +27,9 @@ pub(super) fn enter_sink<T: Send + 'static, S: Sink<T>>(
     graph.edit(|g| {
         if let Some(instead) = checked.local_only() {
             g.set_local(operator, instead);
+        }
+        if checked.is_region_bound() {
+            g.set_region_bound(operator, RegionBound::Sink);
         }
         g.add_check(operator, Arc::new(move || checked.check()));
         let lock =

@@ -4,7 +4,7 @@ use super::sealed::Sealed;
 use crate::build::{BuildContext, Prototype};
 use crate::error::Result;
 use crate::graph::{OperatorId, TaskId};
-use crate::job::GraphRef;
+use crate::job::{GraphRef, RegionBound};
 use crate::node::Node;
 use crate::operator::{Operator, OperatorFactory};
 use crate::source::{Source, SourceHead};
@@ -56,6 +56,9 @@ impl<S: Source> Upstream for FromSource<S> {
             }
             if let Some(instead) = checked.local_only() {
                 g.set_local(operator, instead);
+            }
+            if checked.is_region_bound() {
+                g.set_region_bound(operator, RegionBound::Source);
             }
             let begins = source.clone();
             g.add_recovery(operator, Arc::new(move |_, _| begins.begin()));

@@ -41,6 +41,7 @@ pub mod snapshot;
 pub mod stopped;
 pub mod storage;
 pub mod stream;
+pub mod verification;
 pub mod visitor;
 mod write_batch;
 mod writer;

@@ -26,6 +26,8 @@ pub struct RestoredJob {
     origin: Option<FilesOrigin>,
     /// `true` if exactly this program took the checkpoint.
     same_program: bool,
+    /// `true` if the job resumes from this checkpoint because it has lost its region.
+    is_failover: bool,
 }
 
 impl RestoredJob {
@@ -47,6 +49,7 @@ impl RestoredJob {
             allows_non_restored: false,
             origin: None,
             same_program: false,
+            is_failover: false,
         }
     }
 
@@ -55,6 +58,17 @@ impl RestoredJob {
     pub fn of_same_program(mut self, same: bool) -> Self {
         self.same_program = same;
         self
+    }
+
+    /// Sets if the job resumes from this checkpoint because it has lost its region.
+    pub fn after_failover(mut self, is_failover: bool) -> Self {
+        self.is_failover = is_failover;
+        self
+    }
+
+    /// Returns `true` if the job has lost its region. Output of later checkpoints may be committed already.
+    pub fn is_failover(&self) -> bool {
+        self.is_failover
     }
 
     /// Sets the storage of incremental snapshots and large files.

@@ -8,6 +8,7 @@
 //!   checkpoint.
 //! * A subsumed checkpoint is deleted after a short grace period: a user may have just chosen it, to
 //!   start another job from it.
+//! * A held checkpoint stays, such as one that another region is copying.
 //! * A shared file is deleted when no remaining checkpoint names it. A checkpoint that names a
 //!   deleted file can't become complete.
 //! * An aborted checkpoint counts as incomplete, even if its metadata arrive later.
@@ -219,8 +220,20 @@ pub fn delete_subsumed(
     retention: &Retention,
     now: Timestamp,
 ) -> Result<DeletedFiles, CheckpointError> {
+    delete_subsumed_except(storage, registry, retention, now, &[])
+}
+
+/// Deletes subsumed checkpoints like [`delete_subsumed`], but keeps the `held` ones and their files.
+pub fn delete_subsumed_except(
+    storage: &dyn CheckpointStorage,
+    registry: &dyn CheckpointRegistry,
+    retention: &Retention,
+    now: Timestamp,
+    held: &[CheckpointId],
+) -> Result<DeletedFiles, CheckpointError> {
     let recorded = registry.recorded()?;
-    let old = subsumed(&recorded, retention, now);
+    let mut old = subsumed(&recorded, retention, now);
+    old.retain(|checkpoint| !held.contains(&checkpoint.id));
     if old.is_empty() {
         return Ok(DeletedFiles::default());
     }

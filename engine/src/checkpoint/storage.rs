@@ -34,7 +34,7 @@ pub const SHARED: &str = "shared";
 /// The folder of the job's fencing tokens: see `tidegate-actors`.
 pub const CLAIMS: &str = "claims";
 /// The maximum size of a metadata file in bytes.
-const LARGEST_METADATA: u64 = 1 << 30;
+pub const LARGEST_METADATA: u64 = 1 << 30;
 
 /// A file in the storage.
 #[derive(Clone, Debug, PartialEq, Eq)]

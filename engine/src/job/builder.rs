@@ -2,7 +2,7 @@
 
 mod validation;
 
-use super::{Check, Factory, GraphError, Job, Locking, Recovery};
+use super::{Check, Factory, GraphError, Job, Locking, Recovery, RegionBound};
 use crate::channel::{EdgeId, EdgeKind, Record, Wire, wire};
 use crate::exchange::{Repartition, StreamPartitioner};
 use crate::graph::{Edge, JobSettings, OperatorId, OperatorInfo, TaskId, Vertex, VertexId};
@@ -35,6 +35,8 @@ pub struct GraphBuilder {
     wires: HashMap<EdgeId, &'static dyn Wire>,
     /// Operators that need the memory of the process that started the job, with what to use instead.
     local: Vec<(OperatorId, &'static str)>,
+    /// Sources and sinks that need the files of their region.
+    bound: Vec<(OperatorId, RegionBound)>,
 }
 
 /// A shared handle to a graph under construction.
@@ -147,6 +149,11 @@ impl GraphBuilder {
     /// Marks an operator that works only in the process that started the job. `instead` names an alternative.
     pub fn set_local(&mut self, operator: OperatorId, instead: &'static str) {
         self.local.push((operator, instead));
+    }
+
+    /// Marks a source or sink that needs the files of its region.
+    pub(crate) fn set_region_bound(&mut self, operator: OperatorId, kind: RegionBound) {
+        self.bound.push((operator, kind));
     }
 
     /// Marks the job as unbounded, because a source has no end.

@@ -32,6 +32,13 @@ pub type Locking = Arc<dyn Fn(&JobGraph, &JobRun) -> Result<Option<OutputLock>> 
 /// A check that runs before the job starts.
 pub type Check = Arc<dyn Fn() -> Result + Send + Sync>;
 
+/// The kind of an operator that needs the files of its region.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum RegionBound {
+    Source,
+    Sink,
+}
+
 /// A validated job: its graph, and the code that runs it.
 #[derive(Clone)]
 pub struct Job {
@@ -43,6 +50,7 @@ pub struct Job {
     recoveries: Vec<(OperatorId, Recovery)>,
     wires: Arc<HashMap<EdgeId, &'static dyn Wire>>,
     local: Vec<(OperatorId, &'static str)>,
+    bound: Vec<(OperatorId, RegionBound)>,
 }
 
 impl Deref for Job {
@@ -109,6 +117,17 @@ impl Job {
     pub fn wire(&self, edge: EdgeId) -> Result<&'static dyn Wire> {
         let wire = self.wires.get(&edge).copied();
         wire.ok_or_else(|| Error::internal(format_args!("edge {edge:?} has no encoding")))
+    }
+
+    /// Describes the first operator that keeps the job in its region, such as `sink 'totals' writes files`.
+    #[doc(hidden)]
+    pub fn region_bound(&self) -> Option<String> {
+        let (operator, kind) = self.bound.iter().min_by_key(|(operator, _)| operator.0)?;
+        let name = &self.operators[operator.0 as usize].name;
+        Some(match kind {
+            RegionBound::Source => format!("source '{name}' reads files"),
+            RegionBound::Sink => format!("sink '{name}' writes files"),
+        })
     }
 
     /// Fails if an operator can't run in another process than this one, or if records can't go there.

@@ -26,6 +26,10 @@ const HELP: &[(&str, &str)] = &[
         "TaskManagers that report to the leader.",
     ),
     (
+        "generation",
+        "Number of times that the cluster was founded anew from a survivor's record.",
+    ),
+    (
         "http.silence.seconds",
         "Seconds since the service answered last; 0 while it does.",
     ),
@@ -162,6 +166,50 @@ const HELP: &[(&str, &str)] = &[
     (
         "postgres.silence.seconds",
         "Seconds since the database answered last; 0 while it does.",
+    ),
+    (
+        "region.active",
+        "1 for the region that runs new jobs, otherwise 0.",
+    ),
+    (
+        "region.endpoint.up",
+        "1 if the region's endpoint passed its last check.",
+    ),
+    ("region.free.slots", "Slots of the region that no job uses."),
+    (
+        "region.missing.slots",
+        "Slots that the region lacks to take over all jobs whose standby it is.",
+    ),
+    (
+        "region.move.seconds",
+        "Seconds from the order to move, or the start of a region's silence, until the job runs.",
+    ),
+    ("region.moves", "Moves of jobs to other regions."),
+    ("region.up", "1 if the region reports, otherwise 0."),
+    (
+        "replication.bytes",
+        "Bytes of checkpoints copied into the region.",
+    ),
+    ("replication.copies", "Checkpoints copied into the region."),
+    (
+        "replication.failures",
+        "Copies into the region that failed.",
+    ),
+    (
+        "replication.interval.seconds",
+        "Seconds between two copies of a job's checkpoint.",
+    ),
+    (
+        "replication.lag.bytes",
+        "Bytes that unfinished copies into the region lack.",
+    ),
+    (
+        "replication.lag.seconds",
+        "Seconds of work that the job would repeat if it lost its region now.",
+    ),
+    (
+        "replication.seconds",
+        "Seconds from the completion of a checkpoint until its copy is recorded.",
     ),
     (
         "source.loses_records_at_restart",

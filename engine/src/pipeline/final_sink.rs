@@ -120,6 +120,10 @@ impl<T: 'static, S: Sink<T>> Sink<T> for Acknowledged<S> {
         self.sink.local_only()
     }
 
+    fn is_region_bound(&self) -> bool {
+        self.sink.is_region_bound()
+    }
+
     fn open(&self, context: &mut OpenContext<'_>) -> Result<Self::Writer> {
         let writer = self.sink.open(context)?;
         let member = StageMember::join(context, self.settings.limits);

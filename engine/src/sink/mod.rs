@@ -64,6 +64,12 @@ pub trait Sink<T>: Send + Sync + 'static {
         None
     }
 
+    /// Returns `true` if the sink's checkpoints name files that only its region has. Its job never moves to another
+    /// region.
+    fn is_region_bound(&self) -> bool {
+        false
+    }
+
     /// Opens the writer of one subtask.
     fn open(&self, context: &mut OpenContext<'_>) -> Result<Self::Writer>;
 }

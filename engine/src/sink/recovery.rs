@@ -42,6 +42,12 @@ impl<'a> RecoveryContext<'a> {
         self.from.map(|job| job.id)
     }
 
+    /// Returns `true` if the job resumes from a copy, because it has lost its region. Output of later checkpoints may be
+    /// committed already, and the sink must accept it again.
+    pub fn is_failover(&self) -> bool {
+        self.from.is_some_and(RestoredJob::is_failover)
+    }
+
     /// Returns the checkpoint settings; `None` if the job takes no checkpoints.
     pub fn checkpoints(&self) -> Option<&CheckpointSettings> {
         self.job.settings.checkpoints.as_ref()

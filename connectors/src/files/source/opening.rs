@@ -119,6 +119,10 @@ where
         self.on_error.check()
     }
 
+    fn is_region_bound(&self) -> bool {
+        !self.is_in_all_regions
+    }
+
     fn begin(&self) -> Result<Vec<u8>> {
         match self.follow {
             None => codec::encode(&self.encoded_plan()?),

@@ -187,7 +187,7 @@ impl<T: 'static> KafkaSink<T> {
         let committables = committables.into_iter().flatten().map(Committable::decode);
         let committables = committables.collect::<Result<Vec<_>>>()?;
         Takeover::new(owner, context.parallelism(), restored, committables)
-            .allow_reemit(self.settings.allow_reemit)
+            .allow_reemit(self.settings.allow_reemit || context.is_failover())
             .run(&broker, &Checkpointed(context))?;
         session.transactions = Some((id, owner.0));
         Ok(session)

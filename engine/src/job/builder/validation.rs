@@ -25,6 +25,7 @@ impl GraphBuilder {
                 recoveries: self.recoveries.clone(),
                 wires: Arc::new(self.wires.clone()),
                 local: self.local.clone(),
+                bound: self.bound.clone(),
             });
         }
         let job = name.to_owned();

@@ -1,0 +1,75 @@
+//! Compares the files of a checkpoint with its metadata while their bytes pass, as in a copy to another storage.
+
+use super::checksum::{Checksum, Running};
+use super::file::{END, END_BYTES};
+use super::metadata::{CheckpointMetadata, FileRef};
+use super::storage::join;
+
+/// A file of a checkpoint, as its metadata describes it.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ExpectedFile {
+    /// The path in the storage that holds the checkpoint's folder.
+    pub path: String,
+    /// The number of bytes.
+    pub length: u64,
+    checksum: Checksum,
+    /// `true` for a subtask's file. It ends with its own checksum and a marker, which the checksum doesn't cover.
+    has_end: bool,
+}
+
+/// Returns all files of the checkpoint in `folder`, without its metadata.
+pub fn expected_files(metadata: &CheckpointMetadata, folder: &str) -> Vec<ExpectedFile> {
+    let expected = |path, file: &FileRef, has_end| ExpectedFile {
+        path,
+        length: file.length,
+        checksum: file.checksum,
+        has_end,
+    };
+    let own = metadata.subtasks.iter().map(|subtask| &subtask.file);
+    let own = own.map(|file| expected(join(folder, &file.path), file, true));
+    let shared = metadata.shared.iter();
+    let shared = shared.map(|file| expected(metadata.shared_path(folder, file), file, false));
+    own.chain(shared).collect()
+}
+
+/// The comparison of a file's bytes, which arrive in chunks.
+pub struct FileVerifier<'a> {
+    file: &'a ExpectedFile,
+    checksum: Running,
+    length: u64,
+    /// The first bytes after those that the checksum covers.
+    end: Vec<u8>,
+}
+
+impl<'a> FileVerifier<'a> {
+    /// Starts the comparison with the first byte.
+    pub fn new(file: &'a ExpectedFile) -> Self {
+        FileVerifier {
+            file,
+            checksum: Checksum::begin(),
+            length: 0,
+            end: Vec::new(),
+        }
+    }
+
+    /// Adds the next chunk.
+    pub fn update(&mut self, chunk: &[u8]) {
+        let end_bytes = if self.file.has_end { END_BYTES } else { 0 };
+        let covered = self.file.length.saturating_sub(end_bytes as u64);
+        let left = covered.saturating_sub(self.length).min(chunk.len() as u64);
+        let (covered, end) = chunk.split_at(left as usize);
+        self.checksum.update(covered);
+        self.end.extend(end.iter().take(end_bytes - self.end.len()));
+        self.length += chunk.len() as u64;
+    }
+
+    /// Returns `true` if the chunks so far are the whole file, byte for byte.
+    pub fn is_intact(&self) -> bool {
+        let file = self.file;
+        let has_right_end =
+            !file.has_end || self.end == [file.checksum.0.to_le_bytes(), END].concat();
+        self.length == file.length
+            && Checksum::end(&self.checksum) == file.checksum
+            && has_right_end
+    }
+}
