@@ -17,6 +17,7 @@ mod errors;
 mod key;
 mod keys;
 mod limits;
+mod regions;
 mod security;
 #[cfg(test)]
 mod tests;
@@ -27,7 +28,9 @@ mod variables;
 pub use errors::ConfigError;
 pub use key::{Key, Kind};
 pub use keys::KEYS;
-pub use tidegate_actors::jobmanager::JobManagers;
+pub use tidegate_actors::jobmanager::{
+    JobManagers, JobRegionStatus, RegionEndpoint, RegionMove, RegionStatus, RegionsStatus,
+};
 pub use tidegate_actors::tls::{TlsFiles, TlsSettings};
 
 use limits::check_limits;
@@ -40,7 +43,7 @@ use std::time::Duration;
 use text::find_missing_space;
 use tidegate_actors::jobmanager::SETTINGS_VARIABLE;
 use values::{bytes, check, flatten, time};
-use variables::find_misspelled;
+use variables::{find_misspelled, region_setting};
 
 /// Environment variable with the path of the configuration file.
 pub const FILE_VARIABLE: &str = "TIDEGATE_CONFIG";
@@ -70,7 +73,7 @@ struct Setting {
 /// # Ok::<(), Box<dyn std::error::Error>>(())
 /// ```
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Config(BTreeMap<&'static str, Setting>);
+pub struct Config(BTreeMap<String, Setting>);
 
 impl Config {
     /// Reads the file that `TIDEGATE_CONFIG` names, if it is set, and the environment variables.
@@ -110,7 +113,16 @@ impl Config {
         }
         let text = |text: OsString| text.to_string_lossy().into_owned();
         let variables = std::env::vars_os().map(|(name, value)| (text(name), text(value)));
-        ConfigError::join(find_misspelled(variables)).map_or(Ok(config), Err)
+        let variables: Vec<(String, String)> = variables.collect();
+        for (variable, value) in &variables {
+            if let Some(name) = region_setting(variable)
+                .as_deref()
+                .and_then(regions::parse_name)
+            {
+                config.set_of_region(name, value, variable)?;
+            }
+        }
+        ConfigError::join(find_misspelled(variables.into_iter())).map_or(Ok(config), Err)
     }
 
     /// Returns the settings of a job's process on a cluster, which are those of the program that submitted the job.
@@ -135,12 +147,11 @@ impl Config {
 
     /// Returns the environment variable that passes these settings to the processes of a job.
     pub(crate) fn as_variable(&self) -> (String, String) {
-        // Tokens and certificates stay on this machine.
-        let others = self
-            .0
-            .iter()
-            .filter(|(name, _)| !name.starts_with("security."));
-        let values = others.map(|(name, setting)| (*name, &setting.value));
+        // Tokens and certificates stay on this machine, and only JobManagers need the settings of single regions.
+        let others = self.0.iter().filter(|(name, _)| {
+            !name.starts_with("security.") && regions::parse_name(name).is_none()
+        });
+        let values = others.map(|(name, setting)| (name.as_str(), &setting.value));
         let values: BTreeMap<&str, &String> = values.collect();
         let text = serde_json::to_string(&values).expect("names and values are texts");
         (SETTINGS_VARIABLE.to_owned(), text)
@@ -211,6 +222,9 @@ impl Config {
     /// Adds a setting of a file.
     fn add(&mut self, path: &Path, name: &str, mut value: String) -> Result<(), ConfigError> {
         let origin = path.display().to_string();
+        if let Some(name) = regions::parse_name(name) {
+            return self.set_of_region(name, &value, &origin);
+        }
         let key = find(name, &origin)?;
         // For the parser, the nested and the dotted form of a name are different keys.
         if self.0.contains_key(key.name) {
@@ -254,7 +268,8 @@ impl Config {
         if value.is_empty() {
             self.0.remove(key.name);
         } else {
-            self.0.insert(key.name, Setting { value, origin });
+            self.0
+                .insert(key.name.to_owned(), Setting { value, origin });
         }
         Ok(())
     }
@@ -333,7 +348,7 @@ impl Config {
     pub fn with_defaults(&self) -> Self {
         let mut all = self.clone();
         for key in KEYS.iter().filter(|key| !key.default.is_empty()) {
-            all.0.entry(key.name).or_insert_with(|| Setting {
+            all.0.entry(key.name.to_owned()).or_insert_with(|| Setting {
                 value: key.default.to_owned(),
                 origin: "the defaults".to_owned(),
             });
@@ -380,6 +395,14 @@ impl Config {
                 }
             };
             let _ = writeln!(text, "{}: {value}{origin}", key.name);
+        }
+        text.push_str(regions::ABOUT);
+        let of_regions = self
+            .0
+            .iter()
+            .filter(|(name, _)| regions::parse_name(name).is_some());
+        for (name, Setting { value, origin }) in of_regions {
+            let _ = writeln!(text, "{name}: {value}  # from {origin}");
         }
         text
     }

@@ -61,6 +61,9 @@ enum Command {
     Logs(cluster::LogsArgs),
     /// List the JobManagers and TaskManagers of a cluster
     Members(cluster::MembersArgs),
+    /// Show the regions of a cluster, and move jobs between them
+    #[command(subcommand)]
+    Region(cluster::RegionCommand),
     /// Create, list and remove the tokens of users and programs
     #[command(subcommand)]
     Token(cluster::TokenCommand),
@@ -140,6 +143,7 @@ fn main() -> ExitCode {
         Command::Savepoint(arguments) => end(cluster::savepoint(&arguments)),
         Command::Rescale(arguments) => end(cluster::rescale(&arguments)),
         Command::Scale(arguments) => end(cluster::scale(&arguments)),
+        Command::Region(command) => end(cluster::region(&command)),
         Command::Token(command) => end(cluster::token(&command)),
         Command::Config(command) => end(config_command::run(&command)),
         Command::RocksDb(arguments) => end(rocksdb_command::run(&arguments)),

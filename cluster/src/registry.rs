@@ -8,16 +8,20 @@ mod command;
 mod job;
 mod jobs;
 mod members;
+mod placement;
 mod pool;
 mod programs;
+mod regions;
 mod taskmanagers;
 mod tokens;
 
 pub use command::{Command, Refused};
 pub use job::{Crashes, JobRecord, OrderRecord, WorkerSite};
 pub use members::{LeaderChange, Member};
+pub use placement::{MoveTarget, Placement};
 pub use pool::{Instance, TaskManagerPool};
 pub use programs::Program;
+pub use regions::{Activation, Leftover, Region, RegionChange, Regions};
 pub use taskmanagers::{TaskManagerLoss, TaskManagerRecord};
 pub use tokens::{Role, Token};
 
@@ -30,6 +34,9 @@ const CRASHES_VERSION: u32 = 2;
 
 /// The first version of the record that lists TaskManagers and leaders, starts TaskManagers, and forgets old jobs.
 const HISTORY_VERSION: u32 = 3;
+
+/// The first version of the record that has regions.
+const REGIONS_VERSION: u32 = 4;
 
 /// The record of a cluster.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
@@ -59,6 +66,9 @@ pub struct Registry {
     /// The TaskManagers that the cluster starts itself.
     #[serde(default, skip_serializing_if = "TaskManagerPool::is_unused")]
     pub pool: TaskManagerPool,
+    /// The regions, if the cluster has ever had any.
+    #[serde(default, skip_serializing_if = "Regions::is_unused")]
+    pub regions: Regions,
 }
 
 impl Registry {
@@ -76,7 +86,12 @@ impl Registry {
             Command::Grant { name, token } => self.add_token(name, token)?,
             Command::Revoke { name } => self.remove_token(&name),
             Command::Submit { job, spec, at } => self.submit_job(job, spec, at),
-            Command::Begin { job, run, master, workers, loss, at } => self.start_run(&job, run, master, workers, loss, at)?,
+            Command::Begin { job, run, master, workers, loss, region, at } => {
+                if let Some(change) = region {
+                    self.change_region(&job, run, *change)?;
+                }
+                self.start_run(&job, run, master, workers, loss, at)?;
+            }
             Command::Move { job, run, worker, taskmanager } => self.move_worker(&job, run, worker, taskmanager)?,
             Command::Report { job, run, status, attempt, checkpoints, address, call, answers, restart, at } => {
                 let (problem, end) = (None, None);
@@ -97,6 +112,13 @@ impl Registry {
             Command::Release { taskmanager, loss, at } => self.remove_taskmanager(&taskmanager, loss, at),
             Command::Resize { last_instance, add, drain, at } => self.resize_pool(last_instance, add, &drain, at)?,
             Command::Dismiss { instance } => self.remove_instance(&instance),
+            Command::ConfigureRegions { primary, known } => self.regions.configure(primary, known),
+            Command::UpdateRegion { region, change, at } => self.regions.update(region, change, at),
+            Command::PlaceJob { job, region } => self.place_job(&job, region)?,
+            Command::DescribeJob { job, run, traits } => self.describe_job(&job, run, traits)?,
+            Command::RecordCopy { job, epoch, region, checkpoint } => self.record_copy(&job, epoch, region, checkpoint)?,
+            Command::MoveJobs { jobs, region, activation, at } => self.move_jobs(&jobs, region, activation, at),
+            Command::ForgetFolder { region, folder } => self.regions.forget_folder(&region, &folder),
         }
         Ok(())
     }
@@ -113,6 +135,11 @@ impl Registry {
     /// Returns `true` if all JobManagers of this record understand [`Command::Forget`] and the commands after it.
     pub fn keeps_history(&self) -> bool {
         self.version >= HISTORY_VERSION
+    }
+
+    /// Returns `true` if all JobManagers of this record understand [`Command::ConfigureRegions`] and the commands after it.
+    pub fn knows_regions(&self) -> bool {
+        self.version >= REGIONS_VERSION
     }
 }
 

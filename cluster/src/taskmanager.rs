@@ -4,6 +4,7 @@
 //! TaskManager reconciles both: it starts missing processes and kills the others. If no JobManager answers, all processes keep
 //! running. They end with the TaskManager.
 
+mod copies;
 mod housekeeping;
 mod leave;
 mod libraries;
@@ -11,6 +12,7 @@ mod logged_lines;
 mod memory;
 mod process;
 mod programs;
+mod region;
 mod reporter;
 mod signals;
 mod system;
@@ -18,6 +20,7 @@ mod system;
 use crate::log_file;
 use crate::log_retention::LogRetention;
 use crate::log_sender::LogSource;
+use copies::Copies;
 use housekeeping::ProcessLogs;
 use memory::MemoryGuard;
 use process::Process;
@@ -75,6 +78,8 @@ pub struct TaskManagerSettings {
     pub artifacts: PathBuf,
     /// Its name, if the cluster has started it; otherwise empty.
     pub instance: String,
+    /// The region of its machine; empty for none.
+    pub region: String,
     /// The limits for the logs of processes that have ended.
     pub log_retention: LogRetention,
     /// `true` if the output of all processes is logged by this one, too. The collectors of containers read it there.
@@ -120,6 +125,7 @@ pub fn run(settings: TaskManagerSettings) -> io::Result<()> {
         settings,
         processes: BTreeMap::new(),
         programs: Programs::default(),
+        copies: Copies::default(),
         term: 0,
         logs: Vec::new(),
         alone_since: None,
@@ -154,6 +160,7 @@ struct TaskManager {
     reporter: Reporter,
     processes: BTreeMap<String, Process>,
     programs: Programs,
+    copies: Copies,
     memory: MemoryGuard,
     /// The highest term of a leader that has sent a desired state.
     term: u64,
@@ -197,6 +204,7 @@ impl TaskManager {
             path: process.log.clone(),
         });
         self.process_logs.set(logs.collect());
+        self.copies.check();
         if self.reporter.is_ready() {
             let report = self.report();
             self.reporter.send(report, &mut self.logs);
@@ -256,6 +264,8 @@ impl TaskManager {
             is_stopping: self.draining_since.is_some(),
             processes: processes.collect(),
             logs: Vec::new(),
+            region: self.settings.region.clone(),
+            copies: self.copies.reports(),
         }
     }
 
@@ -300,14 +310,22 @@ impl TaskManager {
                 process.kill();
             }
         }
-        for order in orders.processes {
+        for mut order in orders.processes {
             // An ended process stays in the map while it is desired, so it is not started again.
-            if !self.is_leaving
-                && !self.processes.contains_key(&order.key)
-                && let Some(process) = self.start(&order)
-            {
+            if self.is_leaving || self.processes.contains_key(&order.key) {
+                continue;
+            }
+            if !self.settings.region.is_empty() {
+                region::keep_inherited(&mut order, &region::inherited_variables());
+            }
+            if let Some(process) = self.start(&order) {
                 self.processes.insert(order.key, process);
             }
+        }
+        self.copies.reconcile(orders.copies, &self.settings);
+        for program in orders.programs {
+            // A download that fails now is repeated, at the latest when the job arrives.
+            let _ = self.programs.get(&program, &self.settings, &self.managers);
         }
         for key in orders.logs {
             let text = match self.processes.get(&key) {

@@ -4,8 +4,8 @@ use crate::show_default::ShowDefault;
 use clap::builder::NonEmptyStringValueParser;
 use clap::{Args, Subcommand};
 use std::path::PathBuf;
-use tidegate::actors::jobmanager::{CallError, DEFAULT_URL, JobManagers};
-use tidegate::config::Config;
+use tidegate::actors::jobmanager::{CallError, DEFAULT_URL, JobManagers, check_region_name};
+use tidegate::config::{Config, RegionEndpoint};
 
 /// Environment variable that contains the URL of the cluster.
 const VARIABLE: &str = "TIDEGATE_JOBMANAGER";
@@ -141,6 +141,49 @@ pub struct RemoveTokenArgs {
     pub(super) cluster: ClusterArgs,
 }
 
+/// The subcommands of `tidegate region`.
+#[derive(Subcommand)]
+pub enum RegionCommand {
+    /// Show the regions, and what each job would repeat after the loss of its region
+    Status(ShowArgs),
+    /// Set the URL at which clients reach a region, which the cluster then checks
+    Register(RegisterArgs),
+    /// Make a region the active one, and move the jobs there
+    Failover(SwitchArgs),
+    /// Move the jobs back to a region, once it has answered for cross-region.region-timeout
+    FailBack(SwitchArgs),
+}
+
+fn region_name(name: &str) -> Result<String, String> {
+    check_region_name(name).map(|()| name.to_owned())
+}
+
+/// The options of `tidegate region register`.
+#[derive(Args)]
+pub struct RegisterArgs {
+    /// Name of the region; a new one becomes the last to take over
+    #[arg(value_name = "NAME", value_parser = region_name)]
+    pub(super) region: String,
+    /// URL of its load balancer or JobManager, such as https://west.example.com:8081
+    #[arg(value_name = "URL")]
+    pub(super) endpoint: RegionEndpoint,
+    #[command(flatten)]
+    pub(super) cluster: ClusterArgs,
+}
+
+/// The options of `tidegate region failover` and `fail-back`.
+#[derive(Args)]
+pub struct SwitchArgs {
+    /// Name of the region to which the jobs move
+    #[arg(value_name = "NAME", value_parser = region_name)]
+    pub(super) region: String,
+    /// Exit without waiting for the jobs
+    #[arg(long, short)]
+    pub(super) detach: bool,
+    #[command(flatten)]
+    pub(super) cluster: ClusterArgs,
+}
+
 /// The options of commands that list something.
 #[derive(Args)]
 pub struct ShowArgs {
@@ -216,6 +259,9 @@ pub struct RunArgs {
     /// Name of the job, instead of the one in the program
     #[arg(long)]
     pub(super) name: Option<String>,
+    /// Region in which the job runs
+    #[arg(long, value_name = "NAME", value_parser = region_name, show_default("the active region"))]
+    pub(super) region: Option<String>,
     /// Seconds in which the program must submit its job
     #[arg(long, value_name = "S", default_value_t = 300, value_parser = clap::value_parser!(u64).range(1..))]
     pub(super) start_timeout: u64,

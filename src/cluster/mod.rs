@@ -10,6 +10,7 @@ pub mod missing;
 #[cfg(feature = "cluster")]
 pub mod processes;
 mod program;
+mod regions;
 #[cfg(feature = "cluster")]
 mod revival;
 mod run;
@@ -18,12 +19,13 @@ mod tokens;
 
 pub(crate) use args::default_url;
 pub use args::{
-    ClusterArgs, InfoArgs, JobArgs, ListArgs, LogsArgs, MembersArgs, RescaleArgs, RunArgs,
-    SavepointArgs, ScaleArgs, StopArgs, TokenCommand,
+    ClusterArgs, InfoArgs, JobArgs, ListArgs, LogsArgs, MembersArgs, RegionCommand, RescaleArgs,
+    RunArgs, SavepointArgs, ScaleArgs, StopArgs, TokenCommand,
 };
 pub(crate) use jobs::{cancel, checkpoint, list, logs, rescale, resume, savepoint, stop};
 pub(crate) use members::members;
 pub(crate) use program::info;
+pub(crate) use regions::region;
 pub(crate) use run::run;
 pub(crate) use scale::scale;
 pub(crate) use tokens::token;

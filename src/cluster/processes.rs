@@ -6,6 +6,7 @@ mod instances;
 pub(super) mod kubernetes;
 mod local;
 mod log;
+mod regions;
 
 use super::init::{self, InitArgs};
 use crate::show_default::ShowDefault;
@@ -90,6 +91,7 @@ pub(crate) fn check_config(config: &Config) -> Result<(), String> {
         ..InstanceOptions::default()
     };
     availability::settings(config, options.members.len())?;
+    regions::settings(config, config.text("jobmanager.region").unwrap_or_default())?;
     instances::settings(config, &options).map(drop)
 }
 
@@ -172,6 +174,9 @@ pub struct TaskManagerArgs {
     /// Address at which other machines reach this one; `auto` is the one from which it reaches a JobManager
     #[arg(long, value_name = "IP", show_default(Ipv4Addr::LOCALHOST))]
     host: Option<Host>,
+    /// Region of this TaskManager
+    #[arg(long, value_name = "NAME", show_default("the primary region"))]
+    region: Option<String>,
     /// Folder for logs and programs
     #[arg(long, value_name = "DIR")]
     directory: PathBuf,
@@ -322,7 +327,11 @@ pub(crate) fn run_jobmanager(mut arguments: JobManagerArgs) -> Result<(), String
     if arguments.members.is_empty() {
         arguments.members = list(config.text("jobmanager.members"));
     }
-    let region = config.text("jobmanager.region").unwrap_or_default();
+    let region = arguments
+        .region
+        .as_deref()
+        .or(config.text("jobmanager.region"));
+    let region = region.unwrap_or_default().to_owned();
     let timeout = config
         .time("heartbeat.timeout")
         .unwrap_or(DEFAULT_TASK_MANAGER_TIMEOUT);
@@ -351,7 +360,9 @@ pub(crate) fn run_jobmanager(mut arguments: JobManagerArgs) -> Result<(), String
         members: arguments.members.clone(),
     };
     availability::log_unused(&config);
-    let settings = JobManagerSettings {
+    let mut settings = JobManagerSettings {
+        regions: None,
+        region_endpoint: None,
         orchestrator: instances::settings(&config, &options)?,
         availability: availability::settings(&config, arguments.members.len())?,
         listen,
@@ -360,7 +371,7 @@ pub(crate) fn run_jobmanager(mut arguments: JobManagerArgs) -> Result<(), String
             .or(chosen_url)
             .as_ref()
             .map_or_else(default_url, url),
-        region: arguments.region.unwrap_or_else(|| region.to_owned()),
+        region,
         members: arguments.members.iter().map(url).collect(),
         artifacts,
         folder: directory,
@@ -377,6 +388,7 @@ pub(crate) fn run_jobmanager(mut arguments: JobManagerArgs) -> Result<(), String
             .unwrap_or(DEFAULT_JOB_RETENTION),
         log_retention: log::retention(&config),
     };
+    regions::configure(&config, &mut settings)?;
     jobmanager::serve(settings).map_err(|error| error.to_string())
 }
 
@@ -432,6 +444,7 @@ pub(crate) fn run_taskmanager(mut arguments: TaskManagerArgs) -> Result<(), Stri
         slots: slots.unwrap_or(cores),
         folder: directory.join("logs"),
         instance: arguments.instance,
+        region: regions::of_taskmanager(&config, arguments.region)?,
         artifacts: arguments
             .programs
             .unwrap_or_else(|| directory.join("programs")),

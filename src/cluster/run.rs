@@ -10,7 +10,7 @@ use std::os::unix::process::ExitStatusExt;
 use std::process::{Child, Command, ExitCode, ExitStatus};
 use std::thread;
 use std::time::{Duration, Instant};
-use tidegate::actors::jobmanager::{CallError, JobManagers};
+use tidegate::actors::jobmanager::{CallError, JOB_REGION_VARIABLE, JobManagers};
 use tidegate::actors::pause::pause;
 use tidegate::actors::runner::random_id;
 use tidegate::{JOB_ID_VARIABLE, JOB_NAME_VARIABLE};
@@ -34,6 +34,11 @@ pub(crate) fn run(arguments: &RunArgs) -> Result<ExitCode, CallError> {
     }
     if let Some(name) = &arguments.name {
         command.env(JOB_NAME_VARIABLE, name);
+    }
+    if let Some(region) = &arguments.region {
+        // Programs of older versions only pass the variable on if they are told to.
+        command.env(JOB_REGION_VARIABLE, region);
+        command.args(["--env", JOB_REGION_VARIABLE]);
     }
     let start_error = |error| failed(start_error(&arguments.program, &error));
     let mut child = command.spawn().map_err(start_error)?;

@@ -30,7 +30,13 @@ pub(super) fn check_limits(name: &str, value: &str) -> Result<(), String> {
             value.starts_with("https://") || value.starts_with("http://"),
             "a URL such as https://node1:6443",
         ),
-        "high-availability.heartbeat-interval" | "high-availability.instance-timeout" => (
+        "cross-region.failover-delay" | "cross-region.region-timeout" => (
+            time(value).is_some_and(|time| time.as_secs() >= 1),
+            "at least 1 s",
+        ),
+        "cross-region.health-check-interval"
+        | "high-availability.heartbeat-interval"
+        | "high-availability.instance-timeout" => (
             time(value).is_some_and(|time| time.as_millis() >= 100),
             "at least 100 ms",
         ),

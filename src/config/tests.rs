@@ -182,3 +182,28 @@ fn all_processes_of_a_job_get_the_settings_of_its_submission() {
         (SETTINGS_VARIABLE, r#"{"parallelism.default":"4"}"#)
     );
 }
+
+#[test]
+fn settings_of_single_regions_have_names_that_users_choose() {
+    let text = "cross-region.regions:\n  us-west-2:\n    endpoint: https://west:8081\n\
+                regions.EU_1.health-check-path: /ready\n";
+    let config = read(text).expect("it is valid");
+    let known = ["us-west-2".to_owned(), "eu-1".to_owned()];
+    for config in [read(&config.show()).expect("it is valid"), config] {
+        let endpoint = config.region_endpoints(&known)["us-west-2"].to_string();
+        assert_eq!(endpoint, "https://west:8081");
+        assert_eq!(config.region_check_paths(&known)["eu-1"], "/ready");
+        assert!(!config.as_variable().1.contains("west"));
+    }
+    for (text, expected) in [
+        ("regions.west.endpoint: west", "expected a URL"),
+        ("regions.west.health-check-path: up", "expected a path"),
+        ("regions.a/b.endpoint: http://a", "invalid region 'a/b'"),
+        ("regions.west.port: 1", "unknown setting"),
+    ] {
+        let error = read(text).expect_err(text);
+        assert!(error.contains(expected), "{error}");
+    }
+    let variable = "TIDEGATE__CROSS_REGION__REGIONS__US_WEST_2__ENDPOINT";
+    assert_eq!(misspelled(variable, "https://west:8081"), None);
+}

@@ -1,6 +1,7 @@
 //! Environment variables: finds those that were meant as settings, but have no effect because of a typing error.
 
 use super::keys::KEYS;
+use super::regions::parse_name;
 use super::values::check;
 use super::{ConfigError, Key};
 
@@ -11,7 +12,9 @@ const PREFIX: &str = "TIDEGATE__";
 pub(super) fn find_misspelled(
     variables: impl Iterator<Item = (String, String)>,
 ) -> Vec<ConfigError> {
-    let is_setting = |name: &str| KEYS.iter().any(|key| key.environment_variable() == name);
+    let is_setting = |name: &str| {
+        KEYS.iter().any(|key| key.environment_variable() == name) || region_setting(name).is_some()
+    };
     let mut misspelled: Vec<String> = variables
         .filter(|(name, value)| is_meant_as_setting(name, value) && !is_setting(name))
         .map(|(name, _)| name)
@@ -34,6 +37,12 @@ fn is_meant_as_setting(variable: &str, value: &str) -> bool {
     };
     let fits = |key: &Key| !value.is_empty() && check(key.kind, value.trim()).is_ok();
     name.starts_with(PREFIX) || KEYS.iter().find(has_words_of).is_some_and(fits)
+}
+
+/// Returns the name of the setting of a single region, if a variable is one.
+pub(super) fn region_setting(variable: &str) -> Option<String> {
+    let name = variable.starts_with(PREFIX).then(|| setting_name(variable));
+    name.filter(|name| parse_name(name).is_some())
 }
 
 /// Returns the name that a variable would have in a file.

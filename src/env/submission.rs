@@ -2,8 +2,12 @@
 
 use super::StreamEnv;
 use crate::{eprintln, logging, stdout};
+use std::path::Path;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
-use tidegate_actors::jobmanager::{MasterRole, Submission, follow, lead, submit};
+use tidegate_actors::checkpoint_storage::S3;
+use tidegate_actors::jobmanager::{
+    JOB_REGION_VARIABLE, MasterRole, Submission, epoch_folder, follow, lead, storage_in, submit,
+};
 use tidegate_actors::runner::JobResult;
 use tidegate_engine::error::{Error, Result};
 use tidegate_engine::job::Job;
@@ -42,6 +46,15 @@ pub(super) fn without_submission(arguments: impl Iterator<Item = String>) -> Vec
     kept
 }
 
+/// Returns the location of checkpoints for processes in any working directory.
+fn absolute_storage(folder: &Path) -> String {
+    let text = folder.to_string_lossy();
+    match std::path::absolute(folder) {
+        Ok(absolute) if !text.starts_with(S3) => absolute.to_string_lossy().into_owned(),
+        _ => text.into_owned(),
+    }
+}
+
 impl StreamEnv {
     /// Submits the job to a cluster, and waits until it ends unless `--detach` is set.
     pub(super) fn submit(&self, name: &str, url: &str) -> Result<JobResult> {
@@ -50,7 +63,9 @@ impl StreamEnv {
         let managers = self.config.jobmanagers(url)?;
         let value = |name: &str| Some((name.to_owned(), std::env::var(name).ok()?));
         let names = self.args.env.iter().map(String::as_str);
-        let environment = names.chain([super::JOB_NAME_VARIABLE]).filter_map(value);
+        let names = names.filter(|name| *name != JOB_REGION_VARIABLE);
+        let names = names.chain([super::JOB_NAME_VARIABLE, JOB_REGION_VARIABLE]);
+        let environment = names.filter_map(value);
         let submission = Submission {
             arguments: without_submission(std::env::args().skip(1)),
             environment: environment.chain([self.config.as_variable()]).collect(),
@@ -87,7 +102,13 @@ impl StreamEnv {
     pub(super) fn lead(&self, role: &MasterRole, job: Job) -> Result {
         self.check_restore()?;
         let mut run = self.run.clone();
-        run.checkpointing = self.args.checkpoints.checkpointing(&role.job)?;
+        let (mut checkpoints, mut folder) = (self.args.checkpoints.clone(), role.job.clone());
+        let storage = checkpoints.checkpoint_dir.as_deref().map(absolute_storage);
+        if let Some((region, storage)) = role.region.as_ref().zip(storage.as_ref()) {
+            checkpoints.checkpoint_dir = Some(storage_in(storage, &region.name).into());
+            folder = epoch_folder(&role.job, region.epoch);
+        }
+        run.checkpointing = checkpoints.checkpointing(&folder)?;
         if let Some(checkpointing) = &mut run.checkpointing {
             checkpointing.discard_after = super::discard_after(&self.config, true);
             if role.run > 1 {
@@ -95,6 +116,6 @@ impl StreamEnv {
                 checkpointing.go_on();
             }
         }
-        lead(role, job, run)
+        lead(role, job, run, storage.unwrap_or_default())
     }
 }

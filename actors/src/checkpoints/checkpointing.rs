@@ -1,18 +1,21 @@
 //! Settings of a job's recovery: the storage of its checkpoints, the state from which it starts, and its restart strategy.
 //! Also publishes, restores and deletes checkpoints.
 
+mod export;
 mod publication;
 mod recovery;
 #[cfg(test)]
 #[path = "checkpointing/tests.rs"]
 mod tests;
 
+pub(crate) use export::CheckpointExport;
 pub(crate) use publication::{Published, TakenOver};
 pub(crate) use recovery::{FirstAttempt, RestoreOptions, Restored, restore_job};
 
 use crate::checkpoints::ledger::{CheckpointLedger, LedgerProgress};
 use crate::monitoring::journal::JobStatus;
 use crate::system::failpoints::failpoint;
+use export::Holds;
 use std::fmt;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -83,6 +86,14 @@ impl DiscardAfter {
     }
 }
 
+/// The copy of a checkpoint from which a job starts in another region.
+#[derive(Clone, Copy, Debug)]
+struct StartingCopy {
+    id: CheckpointId,
+    /// `true` if the job has lost its region, and perhaps later checkpoints with it.
+    is_failover: bool,
+}
+
 /// The checkpoint storage of a job, and its settings for restore, restart and retention.
 #[derive(Clone)]
 pub struct Checkpointing {
@@ -111,6 +122,11 @@ pub struct Checkpointing {
     only_restores: bool,
     /// `true` if an earlier run of the job may have taken checkpoints, from which this one resumes.
     resumes: bool,
+    /// The highest number that a checkpoint of the job has had in another region.
+    last_number: CheckpointId,
+    /// The copy that [`Checkpointing::restore`] names, after a move to another region.
+    copy: Option<StartingCopy>,
+    holds: Arc<Holds>,
 }
 
 impl Checkpointing {
@@ -130,6 +146,9 @@ impl Checkpointing {
             restarts_regions: true,
             only_restores: false,
             resumes: false,
+            last_number: CheckpointId::default(),
+            copy: None,
+            holds: Arc::default(),
         }
     }
 
@@ -146,6 +165,23 @@ impl Checkpointing {
     /// Lets the job resume from its newest checkpoint. If it has taken none yet, it starts from [`Checkpointing::restore`].
     pub fn go_on(&mut self) {
         self.resumes = self.takes_checkpoints();
+    }
+
+    /// Gives new checkpoints higher numbers than this one, although the storage may be empty.
+    pub(crate) fn number_after(&mut self, last: CheckpointId) {
+        self.last_number = last;
+    }
+
+    /// Lets the job start from the copy of checkpoint `id`, unless its own storage has a checkpoint.
+    pub(crate) fn resume_from_copy(
+        &mut self,
+        id: CheckpointId,
+        location: CheckpointLocation,
+        is_failover: bool,
+    ) {
+        self.restore = Restore::From(location);
+        self.copy = Some(StartingCopy { id, is_failover });
+        self.go_on();
     }
 
     /// Ends all waits for the ledger, because the job is cancelled. An attempt that needs its answer to start fails.
@@ -186,7 +222,8 @@ impl Checkpointing {
         let all = all.into_iter();
         let complete = all.filter(|l| l.complete && l.kind == BarrierKind::Checkpoint);
         let complete = complete.map(|l| l.id).collect();
-        Ok((highest.unwrap_or_default().next(), complete))
+        let highest = highest.unwrap_or_default().max(self.last_number);
+        Ok((highest.next(), complete))
     }
 
     /// Deletes all checkpoints after the end of the job, if the settings say so for this status. Otherwise returns `false`.
@@ -209,7 +246,8 @@ impl Checkpointing {
         let now = Clock::System.now();
         failpoint!("checkpointing::before_retire");
         let _lock = self.registry_lock.lock();
-        match retention::delete_subsumed(&*self.storage, &*self.registry, &retention, now) {
+        let (storage, registry, held) = (&*self.storage, &*self.registry, self.holds.held());
+        match retention::delete_subsumed_except(storage, registry, &retention, now, &held) {
             Ok(gone) if !gone.checkpoints.is_empty() => tracing::debug!(
                 checkpoints = gone.checkpoints.len(),
                 bytes = gone.bytes(),

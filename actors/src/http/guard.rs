@@ -5,7 +5,7 @@
 //! which a page reaches loopback under the page's own name ("DNS rebinding").
 
 use super::HttpSettings;
-use super::page;
+use super::{export, page};
 use actix_web::HttpResponse;
 use actix_web::dev::ServiceRequest;
 use actix_web::http::header::{self, HeaderName};
@@ -43,7 +43,8 @@ impl Guard {
             };
             return Some(HttpResponse::Forbidden().body(reason));
         }
-        if ![Method::GET, Method::HEAD].contains(request.method()) {
+        let reads = [Method::GET, Method::HEAD].contains(request.method());
+        if !reads && !request.path().starts_with(export::PREFIX) {
             return Some(HttpResponse::MethodNotAllowed().finish());
         }
         // The page itself contains no data, and prompts for the token.

@@ -16,6 +16,7 @@
 //! | `.../checkpoints` | the latest checkpoints with the times of each subtask |
 //! | `.../edges/{edge}/records` | a sample of the records on the edge, and its most frequent keys |
 //! | `.../observe` | the raw counters of all subtasks |
+//! | `/tidegate/v1/internal/masters/{job}/checkpoints/{id}` | on a cluster, a checkpoint for another region |
 //!
 //! HEAD is answered like GET, without a body.
 //!
@@ -23,6 +24,7 @@
 //! token, which each request for data must send. The socket is bound before the job starts, so the job fails
 //! immediately if its port is in use.
 
+mod export;
 mod guard;
 mod head;
 mod page;
@@ -191,6 +193,7 @@ impl HttpSocket {
                     }
                 })
                 .configure(page::routes)
+                .configure(export::routes)
                 .configure(routes::routes)
         };
         let server = HttpServer::new(app)

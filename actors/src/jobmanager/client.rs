@@ -23,6 +23,12 @@ const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
 /// time if one is unreachable.
 const HEARTBEAT_TIMEOUT: Duration = Duration::from_millis(600);
 
+/// The longest wait for the response to a heartbeat that JobManagers in several regions must record.
+const DISTANT_HEARTBEAT_TIMEOUT: Duration = Duration::from_millis(1500);
+
+/// The idle connections to each JobManager that are kept for downloads. A new one costs round trips between regions.
+const MAX_IDLE_DOWNLOADS: usize = 16;
+
 /// The longest time without progress while a file is transferred.
 const TRANSFER_IDLE_TIMEOUT: Duration = Duration::from_secs(60);
 
@@ -71,6 +77,8 @@ pub enum CallError {
 pub struct JobManagers {
     /// Makes all requests but file transfers.
     agent: OnceLock<Agent>,
+    /// Makes the requests of [`JobManagers::download`].
+    downloads: OnceLock<Agent>,
     timeout: Duration,
     tls: Option<TlsFiles>,
     urls: Mutex<Vec<String>>,
@@ -88,6 +96,7 @@ impl JobManagers {
     pub fn new(urls: Vec<String>, token: Option<String>) -> Self {
         JobManagers {
             agent: OnceLock::new(),
+            downloads: OnceLock::new(),
             timeout: REQUEST_TIMEOUT,
             tls: None,
             urls: Mutex::new(urls),
@@ -142,8 +151,13 @@ impl JobManagers {
 
     /// Sets the certificates.
     pub fn with_tls(self, tls: Option<TlsFiles>) -> Self {
-        let agent = OnceLock::new();
-        JobManagers { agent, tls, ..self }
+        let (agent, downloads) = (OnceLock::new(), OnceLock::new());
+        JobManagers {
+            agent,
+            downloads,
+            tls,
+            ..self
+        }
     }
 
     /// Sets the longest wait for each response.
@@ -167,6 +181,12 @@ impl JobManagers {
     fn new_agent(&self, timeout: Option<Duration>) -> Result<Agent, ureq::Error> {
         // An error of the agent would only have the status, and not the reason in the response.
         let config = Agent::config_builder().http_status_as_error(false);
+        let config = match timeout {
+            Some(_) => config,
+            None => config
+                .max_idle_connections(MAX_IDLE_DOWNLOADS)
+                .max_idle_connections_per_host(MAX_IDLE_DOWNLOADS),
+        };
         let config = config
             .timeout_global(timeout)
             .timeout_connect(Some(REQUEST_TIMEOUT))
@@ -223,6 +243,21 @@ impl JobManagers {
         report: &A,
     ) -> Result<R, CallError> {
         self.call(Method::POST, path, report, Some(HEARTBEAT_TIMEOUT))
+    }
+
+    /// Sends a heartbeat with news, which JobManagers in other regions must record before the response.
+    pub(super) fn report_news<A: Serialize, R: DeserializeOwned>(
+        &self,
+        path: &str,
+        report: &A,
+    ) -> Result<R, CallError> {
+        self.call(Method::POST, path, report, Some(DISTANT_HEARTBEAT_TIMEOUT))
+    }
+
+    /// Sends a PUT request with a message.
+    pub(super) fn put<A: Serialize>(&self, path: &str, message: &A) -> Result<(), CallError> {
+        let _: IgnoredAny = self.call(Method::PUT, path, message, None)?;
+        Ok(())
     }
 
     /// Sends a DELETE request.
@@ -322,6 +357,33 @@ impl JobManagers {
             let file = to.display();
             rejected(0, format!("could not download {file}: {error}"))
         })
+    }
+
+    /// Sends a GET request, or a POST request with a body, and returns the response while it arrives.
+    #[doc(hidden)]
+    pub fn download(
+        &self,
+        path: &str,
+        body: Option<&[u8]>,
+    ) -> Result<Box<dyn io::Read>, CallError> {
+        let answer = self.send(|url| {
+            let method = body.map_or(Method::GET, |_| Method::POST);
+            let mut request = ureq::http::Request::builder()
+                .method(method)
+                .uri(format!("{url}{path}"));
+            if let Some(token) = &self.token {
+                request = request.header("Authorization", format!("Bearer {token}"));
+            }
+            let agent = match self.downloads.get() {
+                Some(agent) => agent,
+                None => {
+                    let agent = self.new_agent(None)?;
+                    self.downloads.get_or_init(|| agent)
+                }
+            };
+            agent.run(request.body(body.unwrap_or_default())?)
+        })?;
+        Ok(Box::new(answer.into_body().into_reader()))
     }
 
     /// Sends a request to one JobManager after the other, until one answers.

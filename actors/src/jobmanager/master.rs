@@ -4,10 +4,13 @@
 
 mod metrics_address;
 mod orders;
+mod region;
+
+pub use region::MasterRegion;
 
 use super::ledger::ClusterLedger;
-use super::{CallError, JobEnd, JobManagers, MasterOrders, MasterReport};
-use crate::checkpoints::checkpointing::{Checkpointing, DiscardAfter};
+use super::{CallError, JobEnd, JobManagers, JobTraits, MasterOrders, MasterReport};
+use crate::checkpoints::checkpointing::{CheckpointExport, Checkpointing, DiscardAfter};
 use crate::execution::attempt::JobControl;
 use crate::execution::job_result::JobResult;
 use crate::execution::run_settings::RunSettings;
@@ -69,6 +72,9 @@ pub struct MasterRole {
     /// The latest restarts of the job, oldest first. Its history survives the death of its master.
     #[serde(default)]
     pub restarts: Vec<JobRestart>,
+    /// The job's region, and its moves so far; `None` on a cluster without regions.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub region: Option<MasterRegion>,
 }
 
 impl MasterRole {
@@ -84,13 +90,13 @@ impl MasterRole {
     }
 }
 
-/// Leads a job until it ends, and returns once a JobManager has recorded the end.
-pub fn lead(role: &MasterRole, job: Job, mut settings: RunSettings) -> Result {
-    // Without its TaskManager, the master would keep running beside its successor.
-    let killed = Some(rustix::process::Signal::KILL);
-    let _ = rustix::process::set_parent_process_death_signal(killed);
-    let tls = TlsSettings::of_process()?;
-    let calls = WorkerCalls::default();
+/// Changes the settings of a run to those of a master. Returns the user's settings for HTTP.
+fn take_role(
+    role: &MasterRole,
+    settings: &mut RunSettings,
+    calls: &WorkerCalls,
+    tls: Option<&TlsSettings>,
+) -> Option<HttpSettings> {
     let mut workers = WorkerSettings::new(role.slots.len() as u32);
     workers.slots = Some(role.slots.clone());
     workers.calls = Some(calls.clone());
@@ -108,17 +114,34 @@ pub fn lead(role: &MasterRole, job: Job, mut settings: RunSettings) -> Result {
         address: Some(SocketAddr::new(role.host, 0).to_string()),
         token: Some(role.token.clone()),
         show_records: asked.as_ref().is_some_and(|http| http.show_records),
-        tls: tls.as_ref().and_then(|tls| tls.internal.clone()),
+        tls: tls.and_then(|tls| tls.internal.clone()),
     });
+    asked
+}
+
+/// Leads a job until it ends, and returns once a JobManager has recorded the end. `storage` is the parent of the job's
+/// folder of checkpoints, with `{region}` for the name of a region.
+pub fn lead(role: &MasterRole, job: Job, mut settings: RunSettings, storage: String) -> Result {
+    // Without its TaskManager, the master would keep running beside its successor.
+    let killed = Some(rustix::process::Signal::KILL);
+    let _ = rustix::process::set_parent_process_death_signal(killed);
+    let tls = TlsSettings::of_process()?;
+    let calls = WorkerCalls::default();
+    let asked = take_role(role, &mut settings, &calls, tls.as_ref());
     let managers = JobManagers::new(role.jobmanagers.clone(), Some(role.token.clone()));
     let managers = managers.with_tls(tls.as_ref().map(TlsSettings::to_jobmanager));
     let managers = Arc::new(managers);
     let left = take_checkpoints(&mut settings);
     if let Some(checkpointing) = &mut settings.checkpointing {
+        if let Some(region) = &role.region {
+            region.prepare(checkpointing)?;
+        }
+        let bound = job.region_bound();
         checkpointing.ledger = Some(Arc::new(ClusterLedger {
             managers: managers.clone(),
             job: role.job.clone(),
             run: role.run,
+            traits: JobTraits { storage, bound },
         }));
     }
     let running = match LocalRunner::new(settings).start(job) {
@@ -129,6 +152,13 @@ pub fn lead(role: &MasterRole, job: Job, mut settings: RunSettings) -> Result {
         }
     };
     running.telemetry().journal.add_history(&role.restarts);
+    if let Some(text) = role.region.as_ref().and_then(|region| region.moved.clone()) {
+        running.telemetry().journal.add_move(text);
+    }
+    if let Some(checkpointing) = left.clone() {
+        let export = CheckpointExport::new(checkpointing, role.token.clone());
+        running.telemetry().checkpoints.set_export(export);
+    }
     let workers = role.slots.len();
     tracing::debug!(job = role.job, run = role.run, workers, "leading a job");
     if let Some(asked) = asked.filter(|http| http.address.is_some()) {
@@ -219,12 +249,13 @@ impl Session {
             } else {
                 HEARTBEAT_INTERVAL
             };
-            if last.as_ref() == Some(&report) && reported.elapsed() < interval {
+            let is_news = last.as_ref() != Some(&report);
+            if !is_news && reported.elapsed() < interval {
                 pause(STATUS_POLL_INTERVAL);
                 continue;
             }
             reported = Instant::now();
-            match self.send(&report) {
+            match self.send(&report, is_news) {
                 Ok(orders) if orders.fenced => {
                     self.control.cancel();
                     let _ = running.wait();
@@ -235,6 +266,9 @@ impl Session {
                     self.calls.report(orders.ends);
                     self.calls.set_unreachable(orders.unreachable);
                     self.orders.carry_out(orders.orders);
+                    if let Some(export) = self.telemetry.checkpoints.export() {
+                        export.keep_shared(&orders.held);
+                    }
                 }
                 // The job keeps running. `send` has tried all JobManagers for some seconds.
                 Err(error) => tracing::warn!("{error}"),
@@ -242,7 +276,7 @@ impl Session {
         }
         // The result of a savepoint that has ended the job must arrive before the end.
         if !self.orders.results().is_empty() {
-            let _ = self.send(&self.report());
+            let _ = self.send(&self.report(), true);
         }
         let last = last_report(&self.telemetry);
         let end = end_of(running.wait(), last);
@@ -296,9 +330,13 @@ impl Session {
     }
 
     /// Sends a heartbeat, and returns the desired state of the job.
-    fn send(&mut self, report: &MasterReport) -> Result<MasterOrders, CallError> {
+    fn send(&mut self, report: &MasterReport, is_news: bool) -> Result<MasterOrders, CallError> {
         let path = format!("/tidegate/v1/internal/masters/{}", self.role.job);
-        let orders: MasterOrders = self.managers.report(&path, report)?;
+        let orders: MasterOrders = if is_news && self.role.region.is_some() {
+            self.managers.report_news(&path, report)?
+        } else {
+            self.managers.report(&path, report)?
+        };
         self.log_jobmanager(report.attempt);
         self.orders.forget(&report.answers);
         self.managers.update_urls(orders.jobmanagers.clone());

@@ -5,21 +5,27 @@
 //! moments, and no process waits for a message from a JobManager.
 
 mod client;
+mod copies;
 mod known;
 mod ledger;
 mod master;
 mod protocol;
+mod regions;
 mod submission;
 
 pub use crate::execution::signals::is_crash;
 pub use crate::monitoring::job_report::JobReport;
 pub use client::{CallError, JobManagers};
+pub use copies::{CopyEnd, CopyOrder, CopyReport, CopyTask, FetchTask, epoch_folder, storage_in};
 pub use known::{KnownCluster, new_secret};
-pub use master::{MasterRole, lead};
+pub use master::{MasterRegion, MasterRole, lead};
 pub use protocol::{
-    CheckpointEntry, JobEnd, JobOrder, JobSpec, MasterOrders, MasterReport, OrderAction,
-    OrderAnswer, ProcessEnd, ProcessOrder, ProcessReport, TaskManagerOrders, TaskManagerReport,
-    Usage,
+    CheckpointEntry, CheckpointNotice, JobEnd, JobOrder, JobSpec, JobTraits, MasterOrders,
+    MasterReport, OrderAction, OrderAnswer, ProcessEnd, ProcessOrder, ProcessReport,
+    TaskManagerOrders, TaskManagerReport, Usage,
+};
+pub use regions::{
+    JobRegionStatus, RegionEndpoint, RegionMove, RegionStatus, RegionsStatus, check_region_name,
 };
 pub use submission::{Submission, artifact_hash, follow, submit};
 
@@ -28,6 +34,9 @@ pub const PARALLELISM_VARIABLE: &str = "TIDEGATE_PARALLELISM";
 
 /// Environment variable with the configuration of a job, as JSON. All processes of a job on a cluster get the same one.
 pub const SETTINGS_VARIABLE: &str = "TIDEGATE_SETTINGS";
+
+/// Environment variable with the region in which a submitted job runs. `tidegate run --region` sets it.
+pub const JOB_REGION_VARIABLE: &str = "TIDEGATE_JOB_REGION";
 
 /// The URL of a cluster on this machine.
 pub const DEFAULT_URL: &str = "http://127.0.0.1:8081";

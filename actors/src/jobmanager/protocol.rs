@@ -1,5 +1,6 @@
 //! The requests of programs, masters and TaskManagers to the JobManagers, and the responses.
 
+use super::copies::{CopyOrder, CopyReport};
 use crate::execution::job_result::JobResult;
 use crate::monitoring::job_report::JobReport;
 use crate::monitoring::journal::{JobRestart, JobStatus};
@@ -34,6 +35,15 @@ pub struct JobSpec {
     /// The parallelism of vertices, by number, that overrides the program's.
     #[serde(default)]
     pub parallelism: BTreeMap<u32, u32>,
+}
+
+impl JobSpec {
+    /// Returns the region that the job's user has chosen.
+    pub fn region(&self) -> Option<&str> {
+        let mut variables = self.environment.iter().rev();
+        let (_, region) = variables.find(|(name, _)| name == super::JOB_REGION_VARIABLE)?;
+        Some(region.as_str()).filter(|region| !region.is_empty())
+    }
 }
 
 /// The end of a job.
@@ -139,6 +149,34 @@ pub struct CheckpointEntry {
     pub id: u64,
     /// Its folder.
     pub location: String,
+    /// Time of its trigger, in milliseconds since 1970. Only copies have it; otherwise it is 0.
+    #[serde(default, skip_serializing_if = "is_unknown")]
+    pub created: i64,
+}
+
+fn is_unknown(time: &i64) -> bool {
+    *time == 0
+}
+
+/// The properties of a job that decide if it can move to another region. Only its program knows them.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct JobTraits {
+    /// The parent of the job's folder of checkpoints, in which `{region}` stands for a region's name. Empty for an older
+    /// program, which can't send its checkpoints.
+    pub storage: String,
+    /// The source or sink that needs the files of its region, such as `sink 'totals' writes files`.
+    pub bound: Option<String>,
+}
+
+/// A master's request to record a checkpoint.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct CheckpointNotice {
+    /// The checkpoint.
+    #[serde(flatten)]
+    pub checkpoint: CheckpointEntry,
+    /// The properties of the job. Each request has them, as a cluster may get regions while the job runs.
+    #[serde(default)]
+    pub traits: JobTraits,
 }
 
 /// The response to a [`MasterReport`]: the desired state of the job.
@@ -157,6 +195,9 @@ pub struct MasterOrders {
     pub unreachable: Vec<u32>,
     /// The URLs of all JobManagers.
     pub jobmanagers: Vec<String>,
+    /// Checkpoints that must stay: they count as copies, because another region shares the job's storage.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub held: Vec<u64>,
 }
 
 /// The end of a process.
@@ -218,6 +259,12 @@ pub struct TaskManagerReport {
     pub processes: Vec<ProcessReport>,
     /// The last lines of requested logs, by the key of the process.
     pub logs: Vec<(String, String)>,
+    /// Its region; empty if it has none.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub region: String,
+    /// The progress of the copies that it was ordered to make.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub copies: Vec<CopyReport>,
 }
 
 /// A process that a TaskManager should run.
@@ -251,4 +298,10 @@ pub struct TaskManagerOrders {
     /// `true` if the TaskManager is to exit, because the cluster needs fewer.
     #[serde(default)]
     pub exit: bool,
+    /// All copies that it should make or delete; others are cancelled.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub copies: Vec<CopyOrder>,
+    /// The programs of jobs that it may have to take over from another region.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub programs: Vec<String>,
 }

@@ -188,6 +188,11 @@ impl Journal {
         }
     }
 
+    /// Adds the planned move to another region with which this run has started.
+    pub(crate) fn add_move(&self, text: String) {
+        self.add(EventKind::Status, text, None);
+    }
+
     /// Adds the start of an attempt.
     pub(crate) fn begin(&self, attempt: u32) {
         self.lock().attempt = attempt;

@@ -1,5 +1,6 @@
 //! All metrics of a running job, behind one handle for any thread. Reading them never waits for a subtask.
 
+use crate::checkpoints::checkpointing::CheckpointExport;
 use crate::execution::job_stats::job_stats;
 use crate::execution::threads::SubtaskThreads;
 use crate::monitoring::journal::Journal;
@@ -29,6 +30,8 @@ pub struct CheckpointBoard(Arc<Mutex<Shown>>);
 struct Shown {
     attempt: u32,
     history: CheckpointHistory,
+    /// Set by the master of a job on a cluster.
+    export: Option<CheckpointExport>,
 }
 
 impl CheckpointBoard {
@@ -36,6 +39,17 @@ impl CheckpointBoard {
     pub fn latest(&self) -> CheckpointHistory {
         let shown = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         shown.history.clone()
+    }
+
+    /// Returns the checkpoints that other regions may copy.
+    pub(crate) fn export(&self) -> Option<CheckpointExport> {
+        let shown = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        shown.export.clone()
+    }
+
+    /// Lets other regions copy these checkpoints.
+    pub(crate) fn set_export(&self, export: CheckpointExport) {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner).export = Some(export);
     }
 
     /// Publishes the history of an attempt. Late updates of earlier attempts are ignored.

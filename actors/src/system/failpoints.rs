@@ -13,6 +13,13 @@ macro_rules! failpoint {
 
 pub(crate) use failpoint;
 
+/// Reaches a failpoint of a JobManager or TaskManager. These processes start no job, which would set the points.
+#[cfg_attr(not(feature = "failpoints"), allow(unused_variables))]
+pub fn reach(name: &str) {
+    from_environment();
+    failpoint!(name);
+}
+
 /// Sets the points that `FAILPOINTS` names, once for the whole process.
 #[cfg(feature = "failpoints")]
 pub(crate) fn from_environment() {

@@ -1,7 +1,7 @@
 //! The operating system: memory limits, files, streams and the program of this process.
 
 pub(crate) mod blocking;
-pub(crate) mod failpoints;
+pub mod failpoints;
 pub mod hex;
 #[cfg(any(feature = "otel", feature = "s3"))]
 pub(crate) mod local_url;

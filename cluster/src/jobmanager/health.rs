@@ -3,9 +3,9 @@
 use super::manager::Manager;
 use super::permission::Permission::Nothing;
 use super::route::{Entry, get_as};
-use actix_web::HttpResponse;
 use actix_web::http::StatusCode;
 use actix_web::web::Data;
+use actix_web::{HttpRequest, HttpResponse};
 use schemars::JsonSchema;
 use serde::Serialize;
 
@@ -16,10 +16,16 @@ pub(super) const READY: &str = "/ready";
 /// The answer of `/health`.
 #[derive(Serialize, JsonSchema)]
 struct Health {
-    /// `running`, or `no leader` while none is known.
+    /// `running`; `no leader` while none is known; with the option `active`, `standby` outside of the active region.
     status: &'static str,
     /// The number of the JobManager that leads; 0 for none.
     leader: u64,
+    /// The region of this JobManager, on a cluster with regions.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    region: Option<String>,
+    /// The region that runs the jobs, on a cluster with regions.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    active_region: Option<String>,
 }
 
 /// The answer of `/ready`.
@@ -35,7 +41,7 @@ pub(super) const ROUTES: &[Entry] = &[
     get_as(
         Nothing,
         HEALTH,
-        "Tells whether a JobManager leads; without one, the status is 503",
+        "Tells whether a JobManager leads; without one, the status is 503. With the option active, it is also 503 outside of the active region",
         |r| r.to(health),
     )
     .answers::<Health>()
@@ -64,6 +70,8 @@ pub(super) fn health_of(leader: u64) -> HttpResponse {
     let health = Health {
         status: text,
         leader,
+        region: None,
+        active_region: None,
     };
     HttpResponse::build(status(leader > 0)).json(health)
 }
@@ -94,8 +102,25 @@ pub(super) fn obstacle(manager: &Manager) -> Option<&'static str> {
     (!votes).then_some("it has joined the cluster, and does not vote yet")
 }
 
-async fn health(manager: Data<Manager>) -> HttpResponse {
-    health_of(manager.replica.leadership().leader)
+async fn health(request: HttpRequest, manager: Data<Manager>) -> HttpResponse {
+    let leader = manager.replica.leadership().leader;
+    let Some(settings) = manager.settings.regions.as_ref().filter(|_| leader > 0) else {
+        return health_of(leader);
+    };
+    let (region, active) = manager.replica.read(|registry| {
+        let region = settings.of_member(registry, &manager.settings.region);
+        (region.to_owned(), settings.active(registry).to_owned())
+    });
+    let mut options = request.query_string().split('&');
+    let needs_active = options.any(|option| ["active", "active=", "active=true"].contains(&option));
+    // A JobManager that has just started may not know of a failover yet.
+    let is_good = !needs_active || region == active && manager.replica.has_caught_up();
+    HttpResponse::build(status(is_good)).json(Health {
+        status: if is_good { "running" } else { "standby" },
+        leader,
+        region: Some(region),
+        active_region: Some(active),
+    })
 }
 
 async fn ready(manager: Data<Manager>) -> HttpResponse {

@@ -7,13 +7,13 @@ use super::orders::find;
 use super::permission::Permission::Change;
 use super::route::{Entry, get, post};
 use super::secrets::{HIDDEN, hide_in_arguments, hide_in_text, is_secret};
-use crate::registry::JobRecord;
+use crate::registry::{JobRecord, Registry};
 use actix_web::HttpResponse;
 use actix_web::web::{Data, Path, Query};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
-use tidegate_actors::jobmanager::{JobSpec, OrderAction, SETTINGS_VARIABLE};
+use tidegate_actors::jobmanager::{JOB_REGION_VARIABLE, JobSpec, OrderAction, SETTINGS_VARIABLE};
 use tidegate_actors::journal::{JobRestart, JobStatus};
 use tidegate_actors::runner::random_id;
 
@@ -158,6 +158,25 @@ fn resumed_arguments(arguments: &[String], location: &str) -> Vec<String> {
     kept
 }
 
+/// Lets a job start in the region that has its checkpoint.
+fn start_in(manager: &Manager, spec: &mut JobSpec, region: &str) {
+    let settings = manager.settings.regions.as_ref();
+    let active = settings.map(|settings| {
+        let active = |registry: &Registry| settings.active(registry).to_owned();
+        manager.replica.read(active)
+    });
+    let keeps_choice = spec.region().or(active.as_deref()) == Some(region) || region.is_empty();
+    if keeps_choice && active.is_some() {
+        return;
+    }
+    spec.environment
+        .retain(|(name, _)| name != JOB_REGION_VARIABLE);
+    if active.is_some() {
+        let variable = (JOB_REGION_VARIABLE.to_owned(), region.to_owned());
+        spec.environment.push(variable);
+    }
+}
+
 #[derive(Deserialize)]
 struct NewJob {
     id: Option<String>,
@@ -168,10 +187,11 @@ async fn resume(job: Path<String>, new: Query<NewJob>, manager: Data<Manager>) -
     let location = resume_location(&id, &record)?;
     let new_id = new.into_inner().id.unwrap_or_else(random_id);
     check_id(&new_id)?;
-    let spec = JobSpec {
+    let mut spec = JobSpec {
         arguments: resumed_arguments(&record.spec.arguments, location),
         ..record.spec.clone()
     };
+    start_in(&manager, &mut spec, &record.placement.region);
     add_job(&manager, &new_id, spec).await?;
     tracing::info!(job = new_id, "resuming job {id} from {location}");
     Ok(HttpResponse::Ok().json(new_id))

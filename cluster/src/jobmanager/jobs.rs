@@ -7,6 +7,8 @@ use super::masters::start_response;
 use super::orders::{find, give_order};
 use super::permission::Permission::{Change, Start};
 use super::process_key::master_key;
+use super::regions::check_region;
+use super::relay::Master;
 use super::route::{Entry, get, post};
 use super::sessions::Sessions;
 use crate::registry::{Command, JobRecord, Registry};
@@ -178,6 +180,9 @@ pub struct JobSummary {
     /// Its latest restart, with the cause.
     #[serde(default)]
     pub loss: Option<JobRestart>,
+    /// Its region, on a cluster with regions.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub region: String,
 }
 
 impl JobSummary {
@@ -197,6 +202,7 @@ impl JobSummary {
             error: error.map(ToString::to_string),
             problem: job.end.is_none().then(problem).flatten(),
             loss: job.restarts.last().cloned(),
+            region: job.placement.region.clone(),
         }
     }
 }
@@ -251,6 +257,9 @@ pub(super) fn is_id(text: &str) -> bool {
 
 /// Adds a job to the record. A repeated request has no second effect. Fails if another job has the same id.
 pub(super) async fn add_job(manager: &Manager, id: &str, spec: JobSpec) -> Result<(), Failure> {
+    if let Some(region) = spec.region() {
+        check_region(manager, region).map_err(|error| Failure::Invalid(error.to_string()))?;
+    }
     let is_same = |known: &JobRecord| {
         let known = &known.spec;
         // The other fields may have changed since.
@@ -355,7 +364,7 @@ async fn forward_to_master(request: HttpRequest, manager: Data<Manager>) -> Answ
             Failure::Missing(reason)
         });
     }
-    let Some(address) = record.address else {
+    let Some(master) = Master::of(&id, &record) else {
         let reason = record
             .waits
             .unwrap_or_else(|| "its processes are starting".to_owned());
@@ -363,14 +372,14 @@ async fn forward_to_master(request: HttpRequest, manager: Data<Manager>) -> Answ
             "job {id} does not run yet: {reason}"
         )));
     };
-    let mut path_at_master = id.clone();
+    let mut path_at_master = String::new();
     if !path.is_empty() {
         path_at_master.push_str(&format!("/{path}"));
     }
     if !request.query_string().is_empty() {
         path_at_master.push_str(&format!("?{}", request.query_string()));
     }
-    let request = manager.master_request(address, &path_at_master);
+    let request = master.request_job(&manager, &path_at_master);
     let timeout = if path.ends_with("/flame-graph") {
         FLAME_GRAPH_TIMEOUT
     } else {

@@ -6,17 +6,19 @@ use super::certificates::Clients;
 use super::failure::Failure;
 use super::guard::Guard;
 use super::log_store::LogStore;
+use super::region_watch::{Lead, RegionWatch};
 use super::report_cache::Reports;
 use super::sessions::Sessions;
 use super::settings::JobManagerSettings;
 use crate::raft::Replica;
+use crate::regions::RegionView;
 use crate::registry::{Command, Member, Registry};
 use schemars::JsonSchema;
 use serde::Serialize;
 use std::collections::{BTreeMap, HashMap};
 use std::io;
-use std::net::SocketAddr;
 use std::sync::{Mutex, OnceLock, PoisonError};
+use tidegate_engine::clock::Clock;
 use tokio::sync::{Mutex as AsyncMutex, Notify};
 
 /// The shared state of a JobManager that is a member of its cluster.
@@ -38,6 +40,7 @@ pub(super) struct Manager {
     /// The latest version of the record that each other member supports, from its Raft messages.
     pub versions: Mutex<HashMap<u64, u32>>,
     pub reports: Reports,
+    pub regions: RegionWatch,
     /// The hash of the image and the settings that this JobManager gives new TaskManagers.
     pub template_hash: OnceLock<String>,
     pool_problems: Mutex<Vec<PoolProblem>>,
@@ -75,6 +78,7 @@ impl Manager {
             removed: Notify::new(),
             versions: Mutex::default(),
             reports: Reports::default(),
+            regions: RegionWatch::default(),
             template_hash: OnceLock::new(),
             pool_problems: Mutex::default(),
         })
@@ -86,25 +90,6 @@ impl Manager {
         let member = self.replica.read(known);
         let member = member.or_else(|| self.contacts.get(&id).cloned());
         member.map(|member| self.settings.url_of(&member))
-    }
-
-    /// Creates a request about a job to its master.
-    pub fn master_request(&self, master: SocketAddr, path: &str) -> reqwest::RequestBuilder {
-        self.request_to_master(master, &format!("/tidegate/v1/jobs/{path}"))
-    }
-
-    /// Creates a request to the process that leads a job.
-    pub fn request_to_master(&self, master: SocketAddr, path: &str) -> reqwest::RequestBuilder {
-        let scheme = if self.settings.has_certificates() {
-            "https"
-        } else {
-            "http"
-        };
-        let url = format!("{scheme}://{master}{path}");
-        self.clients
-            .masters
-            .get(url)
-            .bearer_auth(&self.settings.token)
     }
 
     /// Changes the record. The change is durable once this returns.
@@ -120,6 +105,50 @@ impl Manager {
             .read(|registry| registry.members.values().map(url).collect());
         urls.sort_by_key(|url| *url != self.settings.url);
         urls
+    }
+
+    /// Returns the URLs of all members, in the order in which the processes of a region try them: their own region first,
+    /// and that of this JobManager last. If their own can't reach the leader, a third region may.
+    pub fn urls_for(&self, registry: &Registry, region: &str) -> Vec<String> {
+        let mut seen = HashMap::<&str, u32>::new();
+        let mut urls = Vec::new();
+        for (id, member) in &registry.members {
+            let url = self.settings.url_of(member);
+            let is_other = url != self.settings.url;
+            let mut rank = (false, 0, false);
+            if let Some(settings) = &self.settings.regions {
+                let of_member = settings.of_member(registry, &member.region);
+                let is_here = of_member == settings.of_member(registry, &self.settings.region);
+                // A region that is lost takes all of its members with it, so the others alternate.
+                let earlier = seen.entry(of_member).or_default();
+                *earlier += 1;
+                if of_member != region {
+                    rank = (true, *earlier, is_here);
+                }
+            }
+            urls.push(((rank, is_other, *id), url));
+        }
+        urls.sort_unstable();
+        urls.into_iter().map(|(_, url)| url).collect()
+    }
+
+    /// Calls `read` with the leader's view of the regions. Returns `None` without regions, and before the scheduler's first
+    /// pass in this term.
+    pub fn view_regions<R>(&self, read: impl FnOnce(&RegionView<'_>, &mut Lead) -> R) -> Option<R> {
+        let settings = self.settings.regions.as_ref()?;
+        let term = self.replica.leadership().term;
+        self.replica.read(|registry| {
+            self.regions.with_lead(term, |contacts, lead| {
+                let now = Clock::System.now().0;
+                let view = RegionView {
+                    settings,
+                    registry,
+                    contacts,
+                    now,
+                };
+                read(&view, lead)
+            })
+        })
     }
 
     /// Returns the reasons why desired TaskManagers are missing.

@@ -4,10 +4,10 @@ use super::failure::Failure;
 use super::manager::Manager;
 use super::orders::find;
 use super::plans::plan_of;
+use super::relay::Master;
 use super::report_cache::CachedReport;
 use crate::registry::JobRecord;
 use std::collections::BTreeMap;
-use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 use tidegate_actors::jobmanager::JobReport;
@@ -25,11 +25,11 @@ pub(super) async fn latest_report(
     if let Some(end) = &record.end {
         return end.last.clone().map(CachedReport::new);
     }
-    let address = record.address?;
+    let master = Master::of(id, record)?;
     if let Some(report) = manager.reports.fresh(id) {
         return Some(report);
     }
-    let text = query_master(manager, id, address, "/report", REPORT_TIMEOUT).await;
+    let text = query_master(manager, &master, "/report", REPORT_TIMEOUT).await;
     let report = serde_json::from_str::<JobReport>(&text).ok()?;
     let report = CachedReport::new(Arc::new(report));
     manager.reports.keep(id, &report);
@@ -39,26 +39,23 @@ pub(super) async fn latest_report(
 /// Returns the answer of a job's master, or an empty text if it does not answer.
 pub(super) async fn query_master(
     manager: &Manager,
-    job: &str,
-    address: SocketAddr,
+    master: &Master,
     path: &str,
     timeout: Duration,
 ) -> String {
-    let request = manager.master_request(address, &format!("{job}{path}"));
-    match request.timeout(timeout).send().await {
-        Ok(answer) => answer.text().await.unwrap_or_default(),
-        Err(_) => String::new(),
-    }
+    let text = async { master.request_job(manager, path).await?.text().await };
+    let text = tokio::time::timeout(timeout, text).await;
+    text.ok().and_then(Result::ok).unwrap_or_default()
 }
 
 /// Sends a request to the master of a job, and returns the response as soon as it starts. Its body has no time limit, because it
 /// may be a stream without an end.
 pub(super) async fn start_response(
-    request: reqwest::RequestBuilder,
+    request: impl Future<Output = reqwest::Result<reqwest::Response>>,
     job: &str,
     timeout: Duration,
 ) -> Result<reqwest::Response, Failure> {
-    let response = tokio::time::timeout(timeout, request.send()).await;
+    let response = tokio::time::timeout(timeout, request).await;
     let response = response.map_err(|_| {
         Failure::Late(format!(
             "the master of job {job} did not answer within {timeout:?}; `tidegate logs {job}` shows its log"
@@ -107,7 +104,7 @@ mod tests {
             let address = master.local_addr().expect("it has an address");
             let client = reqwest::Client::builder().no_proxy().build();
             let request = client.expect("a client").get(format!("http://{address}/"));
-            let response = start_response(request, "a1", Duration::from_millis(50));
+            let response = start_response(request.send(), "a1", Duration::from_millis(50));
             let response = tokio::time::timeout(Duration::from_secs(10), response).await;
             let failure = response.expect("it gives up").expect_err("no response");
             assert!(matches!(&failure, Failure::Late(_)), "{failure}");

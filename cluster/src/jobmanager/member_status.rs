@@ -2,6 +2,8 @@
 
 use super::health;
 use super::manager::Manager;
+use crate::regions::RegionSettings;
+use crate::registry::Registry;
 use crate::root_cause::root_cause;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -52,6 +54,9 @@ pub struct MemberStatus {
     /// The hash of the image and the settings that it gives new TaskManagers.
     #[serde(default)]
     pub template_hash: Option<String>,
+    /// The hash of its settings for regions, if it has any.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub regions_hash: Option<String>,
 }
 
 impl MemberStatus {
@@ -86,6 +91,7 @@ pub(super) fn own_status(manager: &Manager) -> MemberStatus {
         warning: certificate_warning(manager),
         standby: manager.settings.availability.is_standby,
         template_hash: manager.template_hash.get().cloned(),
+        regions_hash: manager.settings.regions.as_ref().map(RegionSettings::hash),
     }
 }
 
@@ -137,18 +143,30 @@ pub(super) async fn statuses(manager: &Manager) -> Vec<MemberStatus> {
             warning: alive.and_then(|status| status.warning.clone()),
             standby: alive.is_some_and(|status| status.standby),
             template_hash: alive.and_then(|status| status.template_hash.clone()),
+            regions_hash: alive.and_then(|status| status.regions_hash.clone()),
         });
     }
     found
 }
 
-/// Transfers the leadership to a voter that answers, if possible to a primary. Returns `false` if there is none.
+/// Returns the rank of a JobManager as a leader, the lowest first: those of the active region, and among them primaries.
+pub(super) fn leader_rank(manager: &Manager, region: &str, is_standby: bool) -> (bool, bool) {
+    let is_far = manager.settings.regions.as_ref().is_some_and(|settings| {
+        let is_far =
+            |registry: &Registry| settings.of_member(registry, region) != settings.active(registry);
+        manager.replica.read(is_far)
+    });
+    (is_far, is_standby)
+}
+
+/// Transfers the leadership to a voter that answers, if possible to a primary in the active region. Returns `false` if there is none.
 pub(super) async fn transfer_leadership(manager: &Manager) -> bool {
     let candidates = statuses(manager)
         .await
         .into_iter()
         .filter(MemberStatus::can_lead);
-    let Some(next) = candidates.min_by_key(|member| member.standby) else {
+    let rank = |member: &MemberStatus| leader_rank(manager, &member.region, member.standby);
+    let Some(next) = candidates.min_by_key(rank) else {
         return false;
     };
     tracing::debug!(member = next.id, "transferring the leadership");

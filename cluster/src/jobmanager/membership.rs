@@ -4,7 +4,7 @@ use super::leaving::was_removed;
 use super::manager::Manager;
 use super::member_status::transfer_leadership;
 use crate::raft::{Group, MemberChange};
-use crate::registry::{Command, Member};
+use crate::registry::{Command, Member, Registry};
 use crate::version;
 use std::collections::BTreeMap;
 use std::sync::{Arc, PoisonError};
@@ -12,6 +12,9 @@ use std::time::Duration;
 
 /// The time between two comparisons of the members.
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
+
+/// The voters that the exclusion of a region leaves at least. Fewer would survive no loss, not even after its return.
+const MIN_VOTERS: usize = 3;
 
 /// The next change towards the members of the record.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -45,7 +48,9 @@ pub(super) async fn run(manager: Arc<Manager>) {
         }
         let group = manager.replica.group();
         let me = manager.replica.id();
-        let next = manager.replica.read(|r| next_step(&r.members, &group, me));
+        let next = manager
+            .replica
+            .read(|registry| next_step(&registry.members, &excluded_members(registry), &group, me));
         if let Some(step) = &next {
             tracing::debug!(?step, "changing the members");
         }
@@ -84,8 +89,20 @@ fn next_version(manager: &Manager) -> Option<u32> {
     })
 }
 
-/// Returns the next step, until the group has exactly the members of the record.
-fn next_step(members: &BTreeMap<u64, Member>, group: &Group, me: u64) -> Option<Step> {
+/// Returns the members in excluded regions.
+fn excluded_members(registry: &Registry) -> Vec<u64> {
+    let members = registry.members.iter();
+    let excluded = members.filter(|(_, member)| registry.regions.is_excluded(&member.region));
+    excluded.map(|(id, _)| *id).collect()
+}
+
+/// Returns the next step, until the group has exactly the members of the record. The `excluded` ones don't vote.
+fn next_step(
+    members: &BTreeMap<u64, Member>,
+    excluded: &[u64],
+    group: &Group,
+    me: u64,
+) -> Option<Step> {
     let known = |id: &u64| group.voters.contains(id) || group.learners.contains_key(id);
     // A new leader does not know its group yet.
     if group.voters.is_empty() {
@@ -98,9 +115,16 @@ fn next_step(members: &BTreeMap<u64, Member>, group: &Group, me: u64) -> Option<
     let ready = group
         .learners
         .iter()
-        .find(|(id, ready)| **ready && members.contains_key(id));
+        .find(|(id, ready)| **ready && members.contains_key(id) && !excluded.contains(id));
     if let Some((ready, _)) = ready {
         return Some(Step::Change(MemberChange::Vote(*ready)));
+    }
+    // The others then survive one more loss.
+    let mut silent = excluded.iter().filter(|id| **id != me);
+    if let Some(silent) = silent.find(|id| group.voters.contains(id))
+        && group.voters.len() > MIN_VOTERS
+    {
+        return Some(Step::Change(MemberChange::Listen(*silent)));
     }
     // A JobManager that lost its disk has joined again with a new number and its old address.
     let replaced = members.iter().find(|(id, member)| {
@@ -137,7 +161,7 @@ mod tests {
         let mut group = Group::default();
         group.voters.extend([1, 2]);
         let mut steps = Vec::new();
-        while let Some(step) = next_step(&members, &group, 1) {
+        while let Some(step) = next_step(&members, &[], &group, 1) {
             steps.push(step);
             match step {
                 Step::Change(MemberChange::Listen(id)) => drop(group.learners.insert(id, true)),
@@ -160,15 +184,41 @@ mod tests {
     }
 
     #[test]
+    fn excluded_members_stop_voting_while_three_voters_stay_and_vote_again_after_their_return() {
+        let members = (1..=5).map(|id| (id, member(&id.to_string()))).collect();
+        let mut group = Group::default();
+        group.voters.extend(1..=5);
+        let mut reconcile = |excluded: &[u64]| {
+            while let Some(Step::Change(change)) = next_step(&members, excluded, &group, 3) {
+                match change {
+                    MemberChange::Listen(id) => {
+                        group.voters.remove(&id);
+                        group.learners.insert(id, true);
+                    }
+                    MemberChange::Vote(id) => {
+                        group.learners.remove(&id);
+                        group.voters.insert(id);
+                    }
+                    MemberChange::Leave(id) => panic!("{id} is a member"),
+                }
+            }
+            group.voters.iter().copied().collect::<Vec<_>>()
+        };
+        assert_eq!(reconcile(&[1, 2]), [3, 4, 5]);
+        assert_eq!(reconcile(&[1, 2, 5]), [3, 4, 5]);
+        assert_eq!(reconcile(&[]), [1, 2, 3, 4, 5]);
+    }
+
+    #[test]
     fn a_leader_that_leaves_transfers_the_leadership() {
         let members = BTreeMap::from([(2, member("b"))]);
         let mut group = Group::default();
         group.voters.extend([1, 2]);
         assert_eq!(
-            next_step(&members, &group, 1),
+            next_step(&members, &[], &group, 1),
             Some(Step::TransferLeadership)
         );
         let leave = Step::Change(MemberChange::Leave(1));
-        assert_eq!(next_step(&members, &group, 2), Some(leave));
+        assert_eq!(next_step(&members, &[], &group, 2), Some(leave));
     }
 }

@@ -2,8 +2,10 @@
 //! of its jobs, so that sums over all JobManagers count nothing twice.
 
 mod families;
+mod regions;
 
 use super::manager::Manager;
+use super::relay::Master;
 use super::route::{Entry, get};
 use super::taskmanagers::taskmanager_statuses;
 use actix_web::HttpResponse;
@@ -11,7 +13,6 @@ use actix_web::web::Data;
 use families::Families;
 use futures_util::future::join_all;
 use std::collections::BTreeMap;
-use std::net::SocketAddr;
 use std::time::Duration;
 use tidegate_actors::journal::JobStatus;
 use tidegate_actors::memory_use::{cpu_time, resident_bytes};
@@ -30,12 +31,15 @@ pub(super) const ROUTES: &[Entry] = &[get(
 
 async fn metrics(manager: Data<Manager>) -> HttpResponse {
     let mut samples = samples_of_process(&manager);
-    let mut jobs = Vec::new();
+    let (mut jobs, mut of_regions) = (Vec::new(), String::new());
     if manager.replica.leadership().leads {
         samples.extend(samples_of_cluster(&manager));
         jobs = running_jobs(&manager);
+        of_regions = regions::render(&manager).unwrap_or_default();
     }
-    let texts = jobs.iter().map(|job| metrics_of_job(&manager, job.address));
+    let texts = jobs
+        .iter()
+        .map(|job| metrics_of_job(&manager, job.master.as_ref()));
     let texts = join_all(texts).await;
     for (job, text) in jobs.iter().zip(&texts) {
         let labels = [("job_id", job.id.as_str()), ("job_name", job.name.as_str())];
@@ -45,6 +49,7 @@ async fn metrics(manager: Data<Manager>) -> HttpResponse {
     let text = render_prometheus(&samples);
     let mut families = Families::default();
     families.add(&text, "");
+    families.add(&of_regions, "");
     for (job, text) in jobs.iter().zip(&texts) {
         let label = format!("job_id=\"{}\"", job.id);
         families.add(text.as_deref().unwrap_or_default(), &label);
@@ -55,10 +60,10 @@ async fn metrics(manager: Data<Manager>) -> HttpResponse {
 }
 
 /// Returns the metrics that the master of a job serves; `None` if it doesn't answer.
-async fn metrics_of_job(manager: &Manager, master: Option<SocketAddr>) -> Option<String> {
-    let request = manager.request_to_master(master?, "/metrics");
-    let response = request.timeout(MASTER_TIMEOUT).send().await.ok()?;
-    response.error_for_status().ok()?.text().await.ok()
+async fn metrics_of_job(manager: &Manager, master: Option<&Master>) -> Option<String> {
+    let request = master?.request(manager, "/metrics", None);
+    let text = async { request.await?.error_for_status()?.text().await };
+    tokio::time::timeout(MASTER_TIMEOUT, text).await.ok()?.ok()
 }
 
 fn sample(group: &str, name: &str, labels: &[(&str, &str)], value: f64) -> MetricSample {
@@ -140,8 +145,8 @@ fn samples_of_cluster(manager: &Manager) -> Vec<MetricSample> {
 struct RunningJob {
     id: String,
     name: String,
-    /// The address of its master, once it has one.
-    address: Option<SocketAddr>,
+    /// Its master, once that has an address.
+    master: Option<Master>,
 }
 
 fn running_jobs(manager: &Manager) -> Vec<RunningJob> {
@@ -150,7 +155,7 @@ fn running_jobs(manager: &Manager) -> Vec<RunningJob> {
         let running = running.map(|(id, job)| RunningJob {
             id: id.clone(),
             name: job.spec.name.clone(),
-            address: job.address,
+            master: Master::of(id, job),
         });
         running.collect()
     })

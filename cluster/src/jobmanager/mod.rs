@@ -36,6 +36,9 @@ mod plans;
 mod pool;
 mod process_key;
 mod program_keeper;
+mod region_watch;
+mod regions;
+mod relay;
 mod report_cache;
 mod reports;
 mod rescale;
@@ -150,9 +153,17 @@ async fn open_record(
     let start = |birth: Option<Birth>| {
         let sender = sender.clone();
         let folder = settings.folder.join("record");
-        Replica::start(RaftSettings { folder, birth }, move |message| {
-            drop(sender.send(message));
-        })
+        let spans_regions = settings.regions.is_some();
+        Replica::start(
+            RaftSettings {
+                folder,
+                birth,
+                spans_regions,
+            },
+            move |message| {
+                drop(sender.send(message));
+            },
+        )
     };
     if let Some(replica) = start(None)? {
         return Ok((replica, BTreeMap::new()));
@@ -178,6 +189,9 @@ async fn run_tasks(
     // These only act while this JobManager leads.
     tasks.spawn_local(scheduler::run(manager.clone()));
     tasks.spawn_local(membership::run(manager.clone()));
+    if let Some(settings) = manager.settings.regions.clone() {
+        tasks.spawn_local(regions::endpoints::run(manager.clone(), settings));
+    }
     if let Some(settings) = manager.settings.orchestrator.clone() {
         let orchestrator = settings.open(&manager.settings.token)?;
         tasks.spawn_local(pool::reconciler::run(

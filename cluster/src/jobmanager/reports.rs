@@ -7,6 +7,7 @@ use super::peers;
 use super::permission::Permission::{Internal, JobManager};
 use super::pool::draining::must_exit;
 use super::process_key::{master_key, worker_key};
+use super::regions::copies;
 use super::route::{Entry, post};
 use super::scheduler::{log_decision, orders_for};
 use crate::raft::WireMessage;
@@ -15,7 +16,7 @@ use actix_web::web::{Bytes, Data, Json, Path};
 use actix_web::{HttpRequest, HttpResponse};
 use std::sync::PoisonError;
 use tidegate_actors::jobmanager::{
-    CheckpointEntry, MasterOrders, MasterReport, TaskManagerOrders, TaskManagerReport,
+    CheckpointNotice, MasterOrders, MasterReport, TaskManagerOrders, TaskManagerReport,
 };
 use tidegate_actors::ledger::Recording;
 use tidegate_actors::remote::WorkerEnd;
@@ -82,6 +83,10 @@ async fn raft(request: HttpRequest, body: Bytes, manager: Data<Manager>) -> Answ
                 HttpResponse::Forbidden().body("the certificate is that of another member\n")
             );
         }
+        if manager.settings.regions.is_some() {
+            let is_leader = manager.replica.leadership().leader == message.from;
+            manager.regions.note_message(message.from, is_leader);
+        }
         manager.replica.receive(message);
     }
     Ok(HttpResponse::Ok().finish())
@@ -99,11 +104,17 @@ async fn taskmanager(
     if !leadership.leads {
         return HttpResponse::ServiceUnavailable().body("another JobManager leads now\n");
     }
-    let urls = manager.urls();
+    let regions = manager.settings.regions.as_ref();
+    let region = regions.map(|settings| settings.of_taskmanager(&report.region));
     let token = manager.settings.token.as_str();
-    let mut processes = manager
-        .replica
-        .read(|registry| orders_for(&id, &report, registry, (&urls, token)));
+    let (urls, mut processes) = manager.replica.read(|registry| {
+        let urls = manager.urls_for(registry, region.unwrap_or_default());
+        let processes = orders_for((&id, region), &report, registry, (&urls, token));
+        (urls, processes)
+    });
+    let (copies, programs) = region
+        .map(|region| copies::exchange(&manager, &id, region, &report.copies))
+        .unwrap_or_default();
     processes.extend(manager.sessions.errands_of(&id));
     let exit = must_exit(&manager, &id, &report);
     let logs = manager.sessions.report(&id, report);
@@ -113,24 +124,32 @@ async fn taskmanager(
         logs,
         jobmanagers: urls,
         exit,
+        copies,
+        programs,
     })
 }
 
 /// Records a checkpoint as complete, or answers why it doesn't count.
 async fn checkpoint(
     job: Path<String>,
-    entry: Json<CheckpointEntry>,
+    notice: Json<CheckpointNotice>,
     manager: Data<Manager>,
 ) -> Answer {
-    let (job, entry) = (job.into_inner(), entry.into_inner());
-    let (id, run) = (entry.id, entry.run);
+    let (job, CheckpointNotice { checkpoint, traits }) = (job.into_inner(), notice.into_inner());
+    let (id, run) = (checkpoint.id, checkpoint.run);
+    copies::describe_job(&manager, &job, run, traits).await?;
+    if copies::stays_held(&manager, &job, id).await {
+        let reason = "the job is about to move, and its checkpoints wait\n";
+        return Ok(HttpResponse::ServiceUnavailable().body(reason));
+    }
     let complete = Command::Complete {
         job: job.clone(),
-        checkpoint: entry,
+        checkpoint,
     };
     let recording = match manager.replica.propose(complete).await? {
         Ok(()) => {
             tracing::debug!(job, run, checkpoint = id, "recorded a complete checkpoint");
+            manager.view_regions(|view, lead| lead.copies.note_completion(&job, id, view.now));
             Recording::Recorded
         }
         Err(Refused::Older(newest)) => Recording::Older {
@@ -181,6 +200,10 @@ async fn master(job: Path<String>, report: Json<MasterReport>, manager: Data<Man
     manager
         .sessions
         .record_heartbeat(master_key(&job, run), report.problem.take());
+    let region = &record.placement.region;
+    if !region.is_empty() {
+        manager.regions.note_report(region);
+    }
     if let Some(end) = report.end.take() {
         let (end, at) = (Box::new(end), now());
         let command = Command::End { job, run, end, at };
@@ -189,6 +212,7 @@ async fn master(job: Path<String>, report: Json<MasterReport>, manager: Data<Man
         return Ok(HttpResponse::Ok().json(ended));
     }
     record_news(&manager, &job, &record, &report).await?;
+    copies::note_arrival(&manager, &record, &report);
     // `record` may lack the answers of this report, but masters start no order twice.
     let open = record.orders.iter().filter(|order| order.answer.is_none());
     Ok(HttpResponse::Ok().json(MasterOrders {
@@ -197,7 +221,10 @@ async fn master(job: Path<String>, report: Json<MasterReport>, manager: Data<Man
         orders: open.map(|order| order.order.clone()).collect(),
         ends: worker_ends(&manager, &job, &report),
         unreachable: unreachable_workers(&manager, &record),
-        jobmanagers: manager.urls(),
+        jobmanagers: manager
+            .replica
+            .read(|registry| manager.urls_for(registry, region)),
+        held: copies::shared_checkpoints(&record),
     }))
 }
 

@@ -8,7 +8,7 @@ use super::permission::Permission::Change;
 use super::route::{Entry, post};
 use super::scheduler::has_live_master;
 use super::taskmanagers::taskmanager_statuses;
-use crate::registry::{Command, WorkerSite};
+use crate::registry::{Command, Registry, WorkerSite};
 use actix_web::HttpResponse;
 use actix_web::web::{Data, Json, Path};
 use std::collections::BTreeMap;
@@ -81,7 +81,12 @@ pub(super) async fn rescale(
         return Ok(());
     }
     let slots = vertices.iter().map(parallelism).max().unwrap_or(1);
-    let taskmanagers = taskmanager_statuses(manager);
+    let mut taskmanagers = taskmanager_statuses(manager);
+    if let Some(settings) = &manager.settings.regions {
+        let region = |registry: &Registry| settings.of_job(registry, &record).to_owned();
+        let region = manager.replica.read(region);
+        taskmanagers.retain(|one| settings.of_taskmanager(&one.region) == region);
+    }
     let free: u32 = taskmanagers.iter().map(|one| one.free).sum();
     // The job returns its current slots before it resumes.
     let is_alive = |site: &&WorkerSite| taskmanagers.iter().any(|one| one.id == site.taskmanager);

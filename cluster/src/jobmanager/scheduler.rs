@@ -5,6 +5,7 @@ mod decision_log;
 mod history;
 mod masters;
 mod orders;
+mod regions;
 
 pub(super) use decision_log::log_decision;
 pub(super) use masters::has_live_master;
@@ -17,6 +18,7 @@ use crate::registry::{Command, JobRecord, Registry, TaskManagerRecord, WorkerSit
 use decision_log::ChangeLog;
 use futures_util::future::join_all;
 use history::ClusterView;
+use regions::RegionScheduler;
 use std::collections::{BTreeMap, HashMap, HashSet};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -38,6 +40,7 @@ pub(super) async fn run(manager: Arc<Manager>) {
     let mut last_pass = Instant::now();
     let mut is_confirmed = true;
     let mut changes = ChangeLog::default();
+    let mut regions = RegionScheduler::default();
     loop {
         tokio::time::sleep(SCHEDULE_INTERVAL).await;
         // After a suspension of this process, all others seem to have been silent for as long.
@@ -72,6 +75,7 @@ pub(super) async fn run(manager: Arc<Manager>) {
                 crashed: manager.sessions.crashed(),
                 counts_crashes: registry.counts_crashes(),
                 taskmanagers: &registry.taskmanagers,
+                region: None,
                 now: Clock::System.now().0,
             };
             changes.log_changes(&view, registry);
@@ -83,7 +87,12 @@ pub(super) async fn run(manager: Arc<Manager>) {
                 job_retention: manager.settings.job_retention,
                 now: view.now,
             };
-            let mut commands = view.decide(registry);
+            let mut commands = match &manager.settings.regions {
+                Some(settings) => {
+                    regions.decide(&manager, settings, (&view, &cluster), registry, since)
+                }
+                None => view.decide(registry),
+            };
             commands.extend(cluster.missing_history(registry));
             commands
         });
@@ -110,6 +119,7 @@ async fn propose_all(replica: &Replica, commands: Vec<Command>) -> bool {
 }
 
 /// The actual state of the cluster, as TaskManagers and masters have reported it.
+#[derive(Clone)]
 struct View<'a> {
     /// The slots of all live TaskManagers.
     slots: HashMap<&'a str, u32>,
@@ -122,22 +132,30 @@ struct View<'a> {
     counts_crashes: bool,
     /// The TaskManagers of the record.
     taskmanagers: &'a BTreeMap<String, TaskManagerRecord>,
+    /// The region to which `slots` is limited.
+    region: Option<&'a str>,
     now: i64,
 }
 
-impl View<'_> {
+impl<'a> View<'a> {
     fn is_lost(&self, taskmanager: &str) -> bool {
         self.has_all_reports && !self.slots.contains_key(taskmanager)
     }
 
     /// Returns the commands that bring desired and actual state together. If nothing differs, there are none.
     fn decide(&self, registry: &Registry) -> Vec<Command> {
+        let running = running_jobs(registry);
+        let mut free = self.free_slots(&running);
+        let mut commands = Vec::new();
+        self.resume_jobs(&running, &mut free, &mut commands);
+        self.start_jobs(&running, &mut free, &mut commands);
+        commands
+    }
+
+    /// Returns the slots that these jobs leave on each TaskManager.
+    fn free_slots(&self, running: &[(&String, &JobRecord)]) -> BTreeMap<&'a str, u32> {
         let mut free: BTreeMap<&str, u32> = self.slots.iter().map(|(id, s)| (*id, *s)).collect();
-        let mut running: Vec<(&String, &JobRecord)> = registry.jobs.iter().collect();
-        running.retain(|(_, job)| job.end.is_none());
-        // Free slots go to jobs that ran before, and then to those that were submitted first.
-        running.sort_by_key(|(_, job)| (job.run == 0, !job.is_replaced, job.submitted));
-        for (id, job) in &running {
+        for (id, job) in running {
             // A run that is over occupies no slots, though the record still lists its workers. During a back-off, the next run
             // keeps them reserved.
             let is_over = job.is_replaced || self.has_lost_master(id, job);
@@ -145,6 +163,28 @@ impl View<'_> {
                 subtract_slots(job, &mut free);
             }
         }
+        free
+    }
+
+    /// Schedules the jobs that have had a run.
+    fn resume_jobs(
+        &self,
+        running: &[(&String, &JobRecord)],
+        free: &mut BTreeMap<&str, u32>,
+        commands: &mut Vec<Command>,
+    ) {
+        for (id, job) in running.iter().filter(|(_, job)| job.run > 0) {
+            self.schedule_job(id, job, free, commands);
+        }
+    }
+
+    /// Schedules the jobs that wait for their first run.
+    fn start_jobs(
+        &self,
+        running: &[(&String, &JobRecord)],
+        free: &mut BTreeMap<&str, u32>,
+        commands: &mut Vec<Command>,
+    ) {
         // The TaskManagers of a running job may not have reported to a new leader yet, so their slots seem missing.
         let has_reported = |site: &String| self.slots.contains_key(site.as_str());
         let knows_slots = self.has_all_reports
@@ -152,28 +192,25 @@ impl View<'_> {
                 let workers = job.workers.iter().map(|site| &site.taskmanager);
                 workers.chain(&job.master).all(has_reported)
             });
-        let reservable = self.reservable_slots(&running);
+        if !knows_slots {
+            return;
+        }
+        let reservable = self.reservable_slots(running);
         let mut first_waiting = None::<(&String, u32)>;
-        let mut commands = Vec::new();
-        for (id, job) in running {
-            if job.run > 0 {
-                self.schedule_job(id, job, &mut free, &mut commands);
-            } else if !knows_slots {
-                continue;
-            } else if let Some((earlier, slots)) = first_waiting {
+        for (id, job) in running.iter().filter(|(_, job)| job.run == 0) {
+            if let Some((earlier, slots)) = first_waiting {
                 let earlier = earlier.get(..SHORT_ID_CHARS).unwrap_or(earlier);
                 let reason =
                     format!("job {earlier} was submitted earlier, and waits for {slots} slots");
-                wait(id, job, Some(reason), &mut commands);
+                wait(id, job, Some(reason), commands);
             } else {
                 let needed = job.spec.slots.max(1);
                 if free.values().sum::<u32>() < needed && needed <= reservable {
                     first_waiting = Some((id, needed));
                 }
-                self.schedule_job(id, job, &mut free, &mut commands);
+                self.schedule_job(id, job, free, commands);
             }
         }
-        commands
     }
 
     /// Returns the slots that a waiting job may get soon. While it waits, later ones don't start: many small jobs would
@@ -210,8 +247,11 @@ impl View<'_> {
                 subtract_slots(job, free);
             }
             let count = self.slots.len();
-            let reason =
-                format!("it needs {needed} slots, and {all_free} are free on {count} TaskManagers");
+            let region = self.region.map(|region| format!(" in {region}"));
+            let reason = format!(
+                "it needs {needed} slots, and {all_free} are free on {count} TaskManagers{}",
+                region.unwrap_or_default()
+            );
             return self.wait_for_master(id, job, reason, commands);
         }
         let workers = place_workers(needed, free);
@@ -223,6 +263,7 @@ impl View<'_> {
             master: workers[0].taskmanager.clone(),
             workers,
             loss: self.describe_loss(id, job),
+            region: None,
             at: self.now,
         });
     }
@@ -303,6 +344,15 @@ impl View<'_> {
         }
         wait(id, job, reason, commands);
     }
+}
+
+/// Returns the jobs that have not ended, in the order in which they get free slots: those that ran before, and then those that
+/// were submitted first.
+fn running_jobs(registry: &Registry) -> Vec<(&String, &JobRecord)> {
+    let mut running: Vec<(&String, &JobRecord)> = registry.jobs.iter().collect();
+    running.retain(|(_, job)| job.end.is_none());
+    running.sort_by_key(|(_, job)| (job.run == 0, !job.is_replaced, job.submitted));
+    running
 }
 
 /// Removes the slots of a job's workers from the free ones.

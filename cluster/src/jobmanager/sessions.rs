@@ -305,6 +305,8 @@ mod tests {
             is_stopping: false,
             processes: keys.iter().map(process).collect(),
             logs: Vec::new(),
+            region: String::new(),
+            copies: Vec::new(),
         }
     }
 

@@ -3,11 +3,13 @@
 use crate::log_retention::LogRetention;
 use crate::orchestrator::{OrchestratorError, OrchestratorSettings};
 use crate::raft::{LogError, Replica};
+use crate::regions::RegionSettings;
 use crate::registry::Member;
 use std::io;
 use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::time::Duration;
+use tidegate_actors::jobmanager::RegionEndpoint;
 use tidegate_actors::tls::{TlsError, TlsSettings};
 
 /// The settings of a JobManager.
@@ -43,6 +45,10 @@ pub struct JobManagerSettings {
     pub orchestrator: Option<OrchestratorSettings>,
     /// Its role, and the times of its health reports.
     pub availability: AvailabilitySettings,
+    /// The regions of the cluster; `None` if jobs may run anywhere, and nothing is copied.
+    pub regions: Option<RegionSettings>,
+    /// The endpoint that it registers for its region.
+    pub region_endpoint: Option<RegionEndpoint>,
 }
 
 /// The role of a JobManager, and the times of its health reports.

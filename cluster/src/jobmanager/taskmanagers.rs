@@ -46,6 +46,9 @@ pub struct TaskManagerStatus {
     pub memory_used: u64,
     /// Milliseconds of processor time of its processes.
     pub cpu_ms: u64,
+    /// The region that it reports, if any.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub region: String,
 }
 
 /// Returns the TaskManagers that report, sorted by id.
@@ -76,6 +79,7 @@ pub(super) fn taskmanager_statuses(manager: &Manager) -> Vec<TaskManagerStatus> 
             memory_total: report.usage.memory_total,
             memory_used: report.usage.memory_used,
             cpu_ms: report.usage.cpu_ms,
+            region: report.region,
         };
     let mut all: Vec<TaskManagerStatus> = alive.map(status).collect();
     all.sort_by(|a, b| a.id.cmp(&b.id));

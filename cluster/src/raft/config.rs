@@ -12,17 +12,21 @@ const HEARTBEAT_TICK: usize = 3;
 /// Ticks without a message of the leader after which a member may vote for another one.
 pub(super) const ELECTION_TICK: usize = 12;
 
+/// The same for a group in several regions. A leader steps down if no quorum answers within it, and a lost packet between
+/// regions takes longer than [`ELECTION_TICK`].
+pub(super) const DISTANT_ELECTION_TICK: usize = 20;
+
 /// The upper limit of all election timeouts, in ticks.
 pub(super) const MAX_ELECTION_TICK: usize = 250;
 
 /// Returns the options of a member whose record in memory has all changes up to the index `applied`.
-pub(super) fn config_of(id: u64, applied: u64) -> Config {
+pub(super) fn config_of(id: u64, applied: u64, election_tick: usize) -> Config {
     Config {
         id,
-        election_tick: ELECTION_TICK,
+        election_tick,
         heartbeat_tick: HEARTBEAT_TICK,
         // `Member::tick` chooses an election timeout within these limits.
-        min_election_tick: ELECTION_TICK,
+        min_election_tick: election_tick,
         max_election_tick: MAX_ELECTION_TICK,
         applied,
         max_size_per_msg: 64 << 10,

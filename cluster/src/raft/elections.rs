@@ -4,9 +4,7 @@
 //! The ranks follow from the record, so they change with it. Members of the active region come first: a leader in another
 //! region would add a round trip between regions to each change.
 
-use super::config::ELECTION_TICK;
-use crate::registry::Member;
-use std::collections::BTreeMap;
+use crate::registry::Registry;
 use std::ops::RangeInclusive;
 
 /// The highest rank with its own timeout in the active region.
@@ -17,20 +15,21 @@ const MAX_STANDBY_RANK: usize = 10;
 
 /// Returns the ticks without a leader after which a member campaigns. `leader` led last: it is lost then, so it has no rank.
 pub(super) fn election_timeout(
-    members: &BTreeMap<u64, Member>,
+    registry: &Registry,
+    election_tick: usize,
     me: u64,
     leader: u64,
 ) -> RangeInclusive<usize> {
-    // The region of the first member is the active one. The others follow in the order of their first members.
-    let mut regions: Vec<&str> = Vec::new();
-    for member in members.values() {
-        if !regions.contains(&member.region.as_str()) {
-            regions.push(&member.region);
-        }
-    }
+    let (members, recorded) = (&registry.members, &registry.regions);
+    // Without regions in the record, that of the first member is the active one, and the others follow with their members.
+    let active = recorded.is_enabled().then_some(&recorded.active);
+    let of_members = members.values().map(|member| &member.region);
+    let regions = active.into_iter().chain(&recorded.known).chain(of_members);
+    let regions: Vec<&String> = regions.collect();
     let position = |id: u64| {
         let region = &members.get(&id)?.region;
-        Some((regions.iter().position(|known| known == region)?, id))
+        let region = active.filter(|_| region.is_empty()).unwrap_or(region);
+        Some((regions.iter().position(|known| *known == region)?, id))
     };
     let others = members.keys().filter(|id| **id != me && **id != leader);
     let others: Vec<(usize, u64)> = others.filter_map(|id| position(*id)).collect();
@@ -40,11 +39,11 @@ pub(super) fn election_timeout(
     let mine = position(me).unwrap_or((usize::MAX, me));
     let before = |others: &[(usize, u64)]| others.iter().filter(|other| **other < mine).count();
     if mine.0 == 0 {
-        let first = ELECTION_TICK + 4 * before(&active).min(MAX_ACTIVE_RANK);
+        let first = election_tick + 4 * before(&active).min(MAX_ACTIVE_RANK);
         // The others may have counted one tick less, and would not vote yet.
         first + 1..=first + 2
     } else {
-        let first = ELECTION_TICK + 16 + 20 * before(&standby).min(MAX_STANDBY_RANK);
+        let first = election_tick + 16 + 20 * before(&standby).min(MAX_STANDBY_RANK);
         first..=first + 10
     }
 }
@@ -58,15 +57,19 @@ pub(super) fn choose_tick(ticks: &RangeInclusive<usize>, me: u64, term: u64) -> 
 
 #[cfg(test)]
 mod tests {
-    use super::super::config::MAX_ELECTION_TICK;
+    use super::super::config::{DISTANT_ELECTION_TICK, ELECTION_TICK, MAX_ELECTION_TICK};
     use super::*;
+    use crate::registry::Member;
 
-    fn members(regions: &[&str]) -> BTreeMap<u64, Member> {
+    fn record(regions: &[&str]) -> Registry {
         let member = |(region, id): (&&str, u64)| {
             let (url, region) = (format!("http://{id}"), (*region).to_owned());
             (id, Member { url, region })
         };
-        regions.iter().zip(1..).map(member).collect()
+        Registry {
+            members: regions.iter().zip(1..).map(member).collect(),
+            ..Registry::default()
+        }
     }
 
     #[test]
@@ -76,10 +79,11 @@ mod tests {
             &["a", "b", "a", "b", "c"],
             &["a", "b", "c"],
         ] {
-            let members = members(regions);
+            let record = record(regions);
+            let members = &record.members;
             for lost in 0..=members.len() as u64 {
                 let rest = members.iter().filter(|(id, _)| **id != lost);
-                let ticks = |id: &u64| election_timeout(&members, *id, lost);
+                let ticks = |id: &u64| election_timeout(&record, ELECTION_TICK, *id, lost);
                 let mut times: Vec<_> = rest.map(|(id, m)| (ticks(id), &m.region)).collect();
                 times.sort_by_key(|(ticks, _)| *ticks.start());
                 for pair in times.windows(2) {
@@ -95,9 +99,21 @@ mod tests {
 
     #[test]
     fn a_joining_member_campaigns_last() {
-        let members = members(&["a", "b", "b"]);
-        let joins = election_timeout(&members, 9, 0);
-        assert!(joins.start() > election_timeout(&members, 3, 0).end());
+        let record = record(&["a", "b", "b"]);
+        let ticks = |id| election_timeout(&record, ELECTION_TICK, id, 0);
+        assert!(ticks(9).start() > ticks(3).end());
+    }
+
+    #[test]
+    fn the_ranks_follow_the_active_region_and_the_order_of_succession() {
+        let mut record = record(&["a", "c", "b", "", "a"]);
+        record.regions.known = ["a", "b", "c"].map(str::to_owned).into();
+        record.regions.active = "b".to_owned();
+        let mut ids = [1, 2, 3, 4, 5];
+        ids.sort_by_key(|id| *election_timeout(&record, DISTANT_ELECTION_TICK, *id, 0).start());
+        assert_eq!(ids, [3, 4, 1, 5, 2]);
+        let last = election_timeout(&self::record(&["a"; 1]), DISTANT_ELECTION_TICK, 99, 0);
+        assert!(last.end() + 20 * MAX_STANDBY_RANK < MAX_ELECTION_TICK);
     }
 
     #[test]

@@ -24,6 +24,8 @@ use tokio::sync::{oneshot, watch};
 const CATCH_UP_TICKS: u64 = 4;
 /// The entries that a learner may lack when it becomes a voter.
 const MAX_LEARNER_LAG: u64 = 20;
+/// The missing entries from which a voter is too far behind to get the leadership.
+const MAX_SUCCESSOR_LAG: u64 = 128;
 /// The entries after which the log is compacted. The simulation needs many snapshots.
 const SNAPSHOT_AFTER: usize = if cfg!(test) { 20 } else { 1000 };
 /// The latest entries that stay after that, for followers that lag a little.
@@ -61,6 +63,7 @@ impl Member {
     /// Creates a member from its log, and the handle for other threads.
     pub fn new(
         log: Log,
+        election_tick: usize,
         send: Box<dyn Fn(WireMessage) + Send>,
     ) -> Result<(Self, Replica), LogError> {
         let id = log.member;
@@ -68,7 +71,8 @@ impl Member {
         let registry = Arc::new(RwLock::new(registry));
         // The record in memory starts with the snapshot, so later entries are applied again.
         let applied = log.first_snapshot().get_metadata().index;
-        let node = RawNode::new(&config_of(id, applied), log, &library_log::logger())
+        let config = config_of(id, applied, election_tick);
+        let node = RawNode::new(&config, log, &library_log::logger())
             .map_err(|error| LogError::Damaged(error.to_string()))?;
         let (inputs, received) = channel();
         let member = Member {
@@ -160,7 +164,7 @@ impl Member {
         }
         let ticks = {
             let registry = self.registry.read().unwrap_or_else(PoisonError::into_inner);
-            election_timeout(&registry.members, me, self.last_leader)
+            election_timeout(&registry, raft.election_timeout(), me, self.last_leader)
         };
         raft.set_randomized_election_timeout(choose_tick(&ticks, me, raft.term));
         self.node.tick();
@@ -407,6 +411,9 @@ impl Member {
         for (id, progress) in tracker.iter() {
             if tracker.conf().voters().contains(*id) {
                 group.voters.insert(*id);
+                if leads && progress.matched + MAX_SUCCESSOR_LAG <= last {
+                    group.lagging.insert(*id);
+                }
                 continue;
             }
             let is_near = progress.recent_active && progress.matched + MAX_LEARNER_LAG >= last;

@@ -16,5 +16,5 @@ mod wire;
 
 pub use log::LogError;
 pub use node::{Birth, Group, Leadership, MemberChange, RaftSettings, Replica, Unconfirmed};
-pub use revival::{RevivalError, Survivor, revive};
+pub use revival::{RevivalError, Survivor, generation_of, revive};
 pub use wire::WireMessage;

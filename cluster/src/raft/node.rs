@@ -1,5 +1,6 @@
 //! The handle of a member of the group. `member.rs` has the thread that runs the algorithm.
 
+use super::config::{DISTANT_ELECTION_TICK, ELECTION_TICK};
 use super::log::{Log, LogError};
 use super::member::Member;
 use super::record::first_snapshot;
@@ -24,6 +25,8 @@ pub struct RaftSettings {
     pub folder: PathBuf,
     /// The number and the first record of a new member; `None` for one that has a database.
     pub birth: Option<Birth>,
+    /// `true` if the members are in several regions, so that elections wait longer for messages.
+    pub spans_regions: bool,
 }
 
 /// The start of a new member. The number belongs to its database: a JobManager that has lost its disk has also lost its votes,
@@ -45,6 +48,8 @@ pub struct Group {
     pub voters: BTreeSet<u64>,
     /// The members that only receive the log. On the leader, `true` marks those that have nearly all of it.
     pub learners: BTreeMap<u64, bool>,
+    /// On the leader, the voters that lack much of the log.
+    pub lagging: BTreeSet<u64>,
 }
 
 impl Group {
@@ -92,7 +97,7 @@ pub(super) enum Input {
 /// A change of the group's members, as the log stores it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum MemberChange {
-    /// Adds a learner, which only receives the log.
+    /// Adds a learner, which only receives the log, or makes a voter one.
     Listen(u64),
     /// Makes a learner a voter.
     Vote(u64),
@@ -140,7 +145,12 @@ impl Replica {
         let Some(log) = Log::open(&settings.folder, first)? else {
             return Ok(None);
         };
-        let (member, replica) = Member::new(log, Box::new(send))?;
+        let election_tick = if settings.spans_regions {
+            DISTANT_ELECTION_TICK
+        } else {
+            ELECTION_TICK
+        };
+        let (member, replica) = Member::new(log, election_tick, Box::new(send))?;
         member
             .spawn()
             .map_err(|error| LogError::Damaged(format!("could not start a thread: {error}")))?;

@@ -28,6 +28,7 @@ fn start(id: u64, folder: &std::path::Path, group: &Running) {
         },
     };
     let settings = RaftSettings {
+        spans_regions: false,
         folder: folder.join(id.to_string()),
         birth: Some(birth),
     };
@@ -157,6 +158,7 @@ fn a_panic_of_the_thread_ends_the_process() {
             ..Registry::default()
         };
         let settings = RaftSettings {
+            spans_regions: false,
             folder: folder.path().to_owned(),
             birth: Some(Birth { id: 1, first }),
         };

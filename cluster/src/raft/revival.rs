@@ -43,6 +43,11 @@ pub enum RevivalError {
     Log(#[from] LogError),
 }
 
+/// Returns the number of times that a group with this term was founded anew.
+pub fn generation_of(term: u64) -> u64 {
+    term >> ELECTION_BITS
+}
+
 /// Reads the record in the folder of a JobManager. With `found`, this JobManager becomes the only member of a new group.
 pub fn revive(folder: &Path, found: bool) -> Result<Survivor, RevivalError> {
     let record = folder.join("record");
@@ -100,7 +105,7 @@ fn found_group(log: &mut Log, survivor: &Survivor, me: Member) -> Result<(), Log
     let (term, index) = survivor.last;
     let mut snapshot = first_snapshot(&registry);
     let metadata = snapshot.mut_metadata();
-    metadata.term = ((term.max(hard.term) >> ELECTION_BITS) + 1) << ELECTION_BITS;
+    metadata.term = (generation_of(term.max(hard.term)) + 1) << ELECTION_BITS;
     metadata.index = index + 1;
     let mut changes = Changes::default();
     log.install(snapshot, &mut changes)?;
@@ -123,6 +128,7 @@ mod tests {
 
     fn lead(folder: &Path, first: Option<Registry>) -> Replica {
         let settings = RaftSettings {
+            spans_regions: false,
             folder: folder.join("record"),
             birth: first.map(|first| Birth { id: 1, first }),
         };

@@ -1,7 +1,7 @@
 //! Members of a group on a simulated network, which loses, delays and repeats messages and cuts members off, while members
 //! crash and restart. A seed determines everything, so a failure can be reproduced.
 
-use super::super::config::MAX_ELECTION_TICK;
+use super::super::config::{ELECTION_TICK, MAX_ELECTION_TICK};
 use super::super::record::first_snapshot;
 use super::*;
 use crate::captured_log::capture;
@@ -142,7 +142,11 @@ impl World {
         let log = Log::open_with(options, Path::new("/record"), birth).expect("the disk is good");
         let sender = self.outgoing.clone();
         let send = move |message| drop(sender.send(message));
-        let member = super::Member::new(log.expect("it has a beginning"), Box::new(send));
+        let member = super::Member::new(
+            log.expect("it has a beginning"),
+            ELECTION_TICK,
+            Box::new(send),
+        );
         machine.running = Some(member.expect("the log is good"));
     }
 
@@ -367,7 +371,8 @@ fn a_member_from_another_region_campaigns_late_as_soon_as_it_has_joined() {
     let birth = || Some((4, first_snapshot(&Registry::default())));
     let log = Log::open_with(options, Path::new("/record"), birth).expect("the disk is good");
     let log = log.expect("it has a beginning");
-    let (mut member, replica) = super::Member::new(log, Box::new(drop)).expect("the log is good");
+    let (mut member, replica) =
+        super::Member::new(log, ELECTION_TICK, Box::new(drop)).expect("the log is good");
     let members = ["a", "a", "a", "b"]
         .into_iter()
         .zip(1..)
@@ -397,7 +402,7 @@ fn the_debug_log_shows_an_election() {
     let messages = capture(tracing::Level::DEBUG, || {
         let log = log.expect("it has a first snapshot");
         let (mut member, replica) =
-            super::Member::new(log, Box::new(drop)).expect("the log is good");
+            super::Member::new(log, ELECTION_TICK, Box::new(drop)).expect("the log is good");
         for _ in 0..MAX_ELECTION_TICK {
             member.tick();
             member.process_ready().expect("the disk is good");

@@ -1,10 +1,12 @@
 //! The changes of the record, and the reasons for which the record rejects one.
 
-use super::{Member, Program, Token, WorkerSite};
+use super::{Activation, Member, Program, RegionChange, Token, WorkerSite};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr};
-use tidegate_actors::jobmanager::{CheckpointEntry, JobEnd, JobOrder, JobSpec, OrderAnswer};
+use tidegate_actors::jobmanager::{
+    CheckpointEntry, JobEnd, JobOrder, JobSpec, JobTraits, OrderAnswer, RegionMove,
+};
 use tidegate_actors::journal::{JobRestart, JobStatus};
 use tidegate_actors::remote::WorkerCall;
 
@@ -58,6 +60,10 @@ pub enum Command {
         /// The reason why the last run was lost, for users. Older programs ignore it.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         loss: Option<String>,
+        /// The move to another region with which the run starts. It is rejected unless that region has the checkpoint that it
+        /// names, which for a planned move must be the newest. Only a record that knows regions may have it.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        region: Option<Box<RegionMove>>,
         /// Time of the decision.
         at: i64,
     },
@@ -240,6 +246,68 @@ pub enum Command {
         /// The name of the instance.
         instance: String,
     },
+    /// Records the regions in the leader's settings. This and the next commands need a record that
+    /// [knows regions](super::Registry::knows_regions).
+    ConfigureRegions {
+        /// The region that is active at first.
+        primary: String,
+        /// The regions in the order in which they take over; empty if the cluster has none any more.
+        known: Vec<String>,
+    },
+    /// Records that a region has changed. The scheduler sends it, or a user who registers an endpoint.
+    UpdateRegion {
+        /// The region's name.
+        region: String,
+        /// The change.
+        change: RegionChange,
+        /// Time of the change.
+        at: i64,
+    },
+    /// Sets the region of a job that has none yet. The scheduler sends it before the first run.
+    PlaceJob {
+        /// The job's id.
+        job: String,
+        /// The region's name.
+        region: String,
+    },
+    /// Records what decides if a job can move. Sent when a master's request to record a checkpoint has news about that.
+    DescribeJob {
+        /// The job's id.
+        job: String,
+        /// The run of the master.
+        run: u64,
+        /// The storage of its checkpoints, and what binds it to its region.
+        traits: JobTraits,
+    },
+    /// Records that another region has a whole copy of a checkpoint. Sent when a TaskManager there reports it.
+    RecordCopy {
+        /// The job's id.
+        job: String,
+        /// The job's moves when the copy was ordered. After another move, the command is rejected.
+        epoch: u32,
+        /// The region of the copy.
+        region: String,
+        /// The checkpoint, with the location of the copy.
+        checkpoint: CheckpointEntry,
+    },
+    /// Orders jobs to move to a region, or to stay if they run there. Sent for a user, and by the scheduler after a loss.
+    MoveJobs {
+        /// The ids of the jobs.
+        jobs: Vec<String>,
+        /// The region's name.
+        region: String,
+        /// The reason why the region becomes the active one, if it does.
+        activation: Option<Activation>,
+        /// Time of the decision.
+        at: i64,
+    },
+    /// Removes a folder from those that wait for their deletion. Sent when a TaskManager has deleted it.
+    ForgetFolder {
+        /// The region of the folder.
+        region: String,
+        /// The name of the folder.
+        folder: String,
+    },
 }
 
 /// The reasons for which the record rejects a command.
@@ -263,4 +331,7 @@ pub enum Refused {
     /// The number of TaskManagers has changed since the command was made.
     #[error("somebody else has changed the number of TaskManagers; try again")]
     Resized,
+    /// The job's checkpoints or its region have changed since a move or a copy was decided.
+    #[error("job {0} has moved on since this was decided")]
+    Outdated(String),
 }

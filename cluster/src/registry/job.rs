@@ -1,6 +1,6 @@
 //! A job in the record of a cluster.
 
-use super::Refused;
+use super::{Placement, Refused};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -120,6 +120,9 @@ pub struct JobRecord {
     /// The latest restarts with their causes, oldest first.
     #[serde(default, rename = "losses", skip_serializing_if = "Vec::is_empty")]
     pub restarts: Vec<JobRestart>,
+    /// The job's region, and its copies in others.
+    #[serde(default, skip_serializing_if = "Placement::is_unused")]
+    pub placement: Placement,
 }
 
 impl JobRecord {
@@ -148,6 +151,7 @@ impl JobRecord {
             ended: None,
             waits: None,
             restarts: Vec::new(),
+            placement: Placement::default(),
         }
     }
 
@@ -252,6 +256,7 @@ impl JobRecord {
             let excess = self.checkpoints.len().saturating_sub(MAX_CHECKPOINTS);
             self.checkpoints.drain(..excess);
             self.crashes.count = 0;
+            self.placement.restore_from = None;
         }
         Ok(())
     }

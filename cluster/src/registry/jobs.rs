@@ -107,6 +107,7 @@ impl Registry {
         at: i64,
     ) -> Result<(), Refused> {
         self.job_in_run(job, run)?.end_with(end, at);
+        self.leave_copies(job, at);
         self.forget_ended_jobs();
         Ok(())
     }
@@ -117,7 +118,7 @@ impl Registry {
     }
 
     /// Returns a job that has not ended.
-    fn running_job(&mut self, job: &str) -> Result<&mut JobRecord, Refused> {
+    pub(super) fn running_job(&mut self, job: &str) -> Result<&mut JobRecord, Refused> {
         let record = self.jobs.get_mut(job);
         let record = record.ok_or_else(|| Refused::UnknownJob(job.to_owned()))?;
         match record.end {
@@ -127,7 +128,7 @@ impl Registry {
     }
 
     /// Returns a job whose latest run is this one. This fences all earlier runs.
-    fn job_in_run(&mut self, job: &str, run: u64) -> Result<&mut JobRecord, Refused> {
+    pub(super) fn job_in_run(&mut self, job: &str, run: u64) -> Result<&mut JobRecord, Refused> {
         let record = self.running_job(job)?;
         if record.run == run {
             Ok(record)

@@ -144,3 +144,50 @@ fn a_restart_is_recorded_once() {
     };
     assert_eq!((restart.attempt, restart.reason.as_str()), (1, "no space"));
 }
+
+/// The commands about regions, as a log stores them.
+const REGION_COMMANDS: &str = r#"
+{"ConfigureRegions":{"primary":"east","known":["east","west"]}}
+{"UpdateRegion":{"region":"east","change":"Reports","at":1}}
+{"UpdateRegion":{"region":"eu","change":{"Registered":{"host":"eu","port":8081,"protocol":"https"}},"at":2}}
+{"Submit":{"job":"a","spec":{"name":"","artifact":"","arguments":[],"environment":[],"folder":"","slots":1,"subtasks":1,"checkpoints":true,"parallelism":{}},"at":3}}
+{"PlaceJob":{"job":"a","region":"east"}}
+{"Begin":{"job":"a","run":1,"master":"tm1","workers":[],"at":4}}
+{"DescribeJob":{"job":"a","run":1,"traits":{"storage":"/{region}","bound":null}}}
+{"Complete":{"job":"a","checkpoint":{"run":1,"id":4,"location":"/east/a/chk-4"}}}
+{"RecordCopy":{"job":"a","epoch":0,"region":"west","checkpoint":{"run":1,"id":4,"location":"/west/a/chk-4","created":5}}}
+{"UpdateRegion":{"region":"east","change":"Lost","at":6}}
+{"MoveJobs":{"jobs":["a"],"region":"west","activation":"Loss","at":7}}
+{"Begin":{"job":"a","run":2,"master":"tm2","workers":[],"region":{"from":"east","to":"west","at":8,"since":6,"run":2,"is_failover":true,"checkpoint":4,"last_checkpoint":4,"repeated_ms":1,"text":"lost"},"at":8}}
+{"UpdateRegion":{"region":"east","change":"Excluded","at":9}}
+{"ForgetFolder":{"region":"west","folder":"a"}}
+"#;
+
+/// The regions and the job's placement after these commands, as a snapshot stores them.
+const REGION_RECORD: &str = r#"[
+{"primary":"east","known":["east","west"],"active":"west","activation":"Loss","planned_moves":0,"failovers":1,
+ "states":{"east":{"endpoint":null,"has_reported":true,"lost":6,"returned":null,"is_excluded":true},
+   "eu":{"endpoint":{"host":"eu","port":8081,"protocol":"https"},"has_reported":false,"lost":null,"returned":null,"is_excluded":false}},
+ "leftovers":[{"job":"a","region":"east","storage":"/east","folder":"a","only_copies":false,"since":8}]},
+{"region":"west","epoch":1,"last_checkpoint":4,"restore_from":{"run":1,"id":4,"location":"/west/a/chk-4","created":5},
+ "copies":{},"target":null,"traits":{"storage":"/{region}","bound":null},
+ "last_move":{"from":"east","to":"west","at":8,"since":6,"run":2,"is_failover":true,"checkpoint":4,"last_checkpoint":4,"repeated_ms":1,"text":"lost"}}
+]"#;
+
+#[test]
+fn commands_and_the_record_of_regions_keep_their_stored_form() {
+    let mut registry = Registry::default();
+    for line in REGION_COMMANDS.lines().filter(|line| !line.is_empty()) {
+        let command: Command = serde_json::from_str(line).expect(line);
+        assert_eq!(serde_json::to_string(&command).expect("it is JSON"), line);
+        assert_eq!(registry.apply(command), Ok(()), "{line}");
+    }
+    let expected: Value = serde_json::from_str(REGION_RECORD).expect("it is JSON");
+    let stored = serde_json::to_value(&registry).expect("it is JSON");
+    let parts = [&stored["regions"], &stored["jobs"]["a"]["placement"]];
+    assert_eq!(serde_json::json!(parts), expected);
+    assert_eq!(
+        serde_json::from_value::<Registry>(stored).ok(),
+        Some(registry)
+    );
+}

@@ -21,6 +21,7 @@ fn start(run: u64) -> Command {
         master: "tm".to_owned(),
         workers: Vec::new(),
         loss: None,
+        region: None,
         at: 2,
     }
 }
@@ -68,6 +69,7 @@ fn only_the_latest_run_completes_checkpoints_and_their_numbers_never_go_back() {
             run,
             id,
             location: format!("/checkpoints/{id}"),
+            created: 0,
         },
     };
     registry.apply(start(1)).expect("it is the first run");
@@ -207,6 +209,7 @@ fn an_attempt_counts_once_even_if_several_processes_crash_and_a_checkpoint_reset
             run: 2,
             id,
             location: String::new(),
+            created: 0,
         },
     };
     assert_eq!(

@@ -98,8 +98,10 @@ impl Checkpointing {
                 Some(Newest::Checkpoint(id)) => self.storage.location(&checkpoint_folder(*id)),
                 _ => self.storage.location(""),
             };
-            let found = newest.map(|newest| newest.id()).unwrap_or_default();
-            self.confirm(found, &location)?;
+            // The storage of a job that has just moved is empty, and the ledger ends with its copy.
+            let found = newest.map(|newest| newest.id());
+            let found = found.or(self.copy.map(|copy| copy.id));
+            self.confirm(found.unwrap_or_default(), &location)?;
         }
         let (loaded, storage) = match restore {
             Restore::Nothing => return Ok(None),
@@ -184,7 +186,10 @@ impl Checkpointing {
             storage: storage.clone(),
             folder: loaded.folder.clone(),
         };
-        let job = Arc::new(restore_job(loaded, storage, options));
+        let is_failover = self
+            .copy
+            .is_some_and(|copy| copy.is_failover && copy.id == loaded.metadata.id);
+        let job = Arc::new(restore_job(loaded, storage, options).after_failover(is_failover));
         Restored {
             job,
             from,

@@ -5,6 +5,7 @@ use super::view::{JobView, now, view};
 use super::{Answer, FlinkError, ok};
 use crate::jobmanager::manager::Manager;
 use crate::jobmanager::masters::query_master;
+use crate::jobmanager::relay::Master;
 use crate::jobmanager::route::{Entry, get};
 use actix_web::web::{Data, Path};
 use serde::Deserialize;
@@ -98,7 +99,7 @@ async fn flame_graph(
             path.1
         )));
     }
-    let Some(address) = view.record.address.filter(|_| view.record.end.is_none()) else {
+    let Some(master) = Master::of(&view.id, &view.record) else {
         return ok(without_graph(JOB_ENDED));
     };
     // Only running threads are sampled, so there are no graphs of waiting ones.
@@ -114,7 +115,7 @@ async fn flame_graph(
     if begins {
         actix_web::rt::spawn(async move {
             let path = format!("/subtasks/{subtask}/flame-graph?seconds=2");
-            let text = query_master(&manager, &key.0, address, &path, SAMPLING_TIMEOUT).await;
+            let text = query_master(&manager, &master, &path, SAMPLING_TIMEOUT).await;
             let graph = serde_json::from_str::<FlameGraph>(&text);
             let answer = match graph {
                 Ok(graph) => json!({ "endTimestamp": now(), "data": tree(&graph) }),

@@ -2,12 +2,18 @@
 //! do logs nothing.
 
 use super::View;
-use crate::registry::{Command, Registry};
+use crate::registry::{Activation, Command, RegionChange, Registry};
 use std::collections::HashMap;
 
 /// Logs a decision about a job.
 pub(in crate::jobmanager) fn log_decision(command: &Command) {
     match command {
+        Command::Begin {
+            job,
+            run,
+            region: Some(change),
+            ..
+        } if !change.is_failover => tracing::info!(job, run, "moving the job to {}", change.to),
         Command::Begin {
             job,
             run,
@@ -81,6 +87,43 @@ fn log_history(command: &Command) {
             let jobs = jobs.len();
             tracing::info!(jobs, "forgetting jobs that ended long ago");
         }
+        other => log_regions(other),
+    }
+}
+
+/// Logs a change of the regions.
+fn log_regions(command: &Command) {
+    match command {
+        Command::ConfigureRegions { primary, known } => {
+            tracing::info!(primary, "the cluster has the regions {}", known.join(", "));
+        }
+        Command::UpdateRegion { region, change, .. } => match change {
+            RegionChange::Reports => tracing::info!("region {region} reports"),
+            RegionChange::Lost => {
+                tracing::error!("region {region} is lost: its TaskManagers and masters are silent");
+            }
+            RegionChange::Excluded => {
+                tracing::warn!("region {region} is excluded: its JobManagers stop voting");
+            }
+            RegionChange::Included => tracing::info!("region {region} is no longer excluded"),
+            RegionChange::Registered(endpoint) => {
+                tracing::info!("region {region} has the endpoint {endpoint}");
+            }
+        },
+        Command::MoveJobs {
+            jobs,
+            region,
+            activation,
+            ..
+        } => match (activation, jobs.len()) {
+            (Some(Activation::Loss), _) => {
+                tracing::warn!("{region} takes over as the active region")
+            }
+            (Some(Activation::Planned), jobs) => {
+                tracing::info!(jobs, "{region} becomes the active region");
+            }
+            (None, jobs) => tracing::info!(jobs, "ordering jobs to run in {region}"),
+        },
         _ => {}
     }
 }

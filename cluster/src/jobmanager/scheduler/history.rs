@@ -115,6 +115,8 @@ mod tests {
                 is_stopping: false,
                 processes: Vec::new(),
                 logs: Vec::new(),
+                region: String::new(),
+                copies: Vec::new(),
             };
             ((*id).to_owned(), (Duration::ZERO, report))
         };

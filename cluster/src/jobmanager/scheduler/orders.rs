@@ -4,7 +4,7 @@ use crate::jobmanager::process_key::{master_key, worker_key};
 use crate::registry::{JobRecord, Registry};
 use std::time::Duration;
 use tidegate_actors::jobmanager::{
-    JobSpec, MasterRole, PARALLELISM_VARIABLE, ProcessOrder, TaskManagerReport,
+    JobSpec, MasterRegion, MasterRole, PARALLELISM_VARIABLE, ProcessOrder, TaskManagerReport,
 };
 use tidegate_actors::journal::JobRestart;
 use tidegate_actors::remote::{SubtaskRanges, worker_environment};
@@ -46,9 +46,27 @@ fn latest_restarts(job: &JobRecord) -> Vec<JobRestart> {
     latest
 }
 
-/// Returns the desired processes of a TaskManager. `urls` and `token` let masters reach the JobManagers.
+/// Returns the region of a job's master. `fallback` is that of its TaskManager, for a job that the record has not placed.
+fn master_region(job: &JobRecord, fallback: Option<&str>) -> Option<MasterRegion> {
+    let placement = &job.placement;
+    let name = Some(placement.region.as_str()).filter(|name| !name.is_empty());
+    let last_move = placement.last_move.as_ref();
+    let planned = last_move.filter(|change| change.run == job.run && !change.is_failover);
+    Some(MasterRegion {
+        name: name.or(fallback)?.to_owned(),
+        epoch: placement.epoch,
+        last_checkpoint: placement.last_checkpoint,
+        restore_from: placement.restore_from.clone(),
+        // A planned move may follow a failover before the job has taken a checkpoint.
+        is_failover: last_move
+            .is_some_and(|one| one.is_failover || one.checkpoint < one.last_checkpoint),
+        moved: planned.map(|change| change.text.clone()),
+    })
+}
+
+/// Returns the desired processes of a TaskManager in a region. `urls` and `token` let masters reach the JobManagers.
 pub(in crate::jobmanager) fn orders_for(
-    taskmanager: &str,
+    (taskmanager, region): (&str, Option<&str>),
     report: &TaskManagerReport,
     registry: &Registry,
     (urls, token): (&[String], &str),
@@ -76,6 +94,7 @@ pub(in crate::jobmanager) fn orders_for(
                 has_stopped: job.has_stopped(),
                 crashes: job.crashes.count,
                 restarts: latest_restarts(job),
+                region: master_region(job, region),
             };
             orders.push(order(master_key(id, job.run), vec![role.environment()]));
         }

@@ -59,6 +59,7 @@ fn view<'a>(sessions: &'a Sessions, registry: &Registry, slots: &[(&'a str, u32)
         crashed: sessions.crashed(),
         counts_crashes: registry.counts_crashes(),
         taskmanagers: &NO_TASKMANAGERS,
+        region: None,
         now: 9,
     }
 }
@@ -225,6 +226,8 @@ fn report(sessions: &Sessions, processes: &[(String, Option<&str>)]) {
         is_stopping: false,
         processes: processes.iter().map(process).collect(),
         logs: Vec::new(),
+        region: String::new(),
+        copies: Vec::new(),
     };
     sessions.report("a", report);
 }
@@ -353,6 +356,7 @@ fn a_silent_master_is_kept_by_a_new_leader_and_by_one_without_its_taskmanager() 
         crashed: HashSet::new(),
         counts_crashes: false,
         taskmanagers: &NO_TASKMANAGERS,
+        region: None,
         now: 9,
     };
     assert_eq!(
@@ -385,6 +389,7 @@ fn lose_masters(version: u32, status: &str, checkpoints: bool) -> (u64, Option<S
                 run: run_number,
                 id,
                 location: format!("/checkpoints/{id}"),
+                created: 0,
             };
             let job = "job0".to_owned();
             let complete = Command::Complete { job, checkpoint };
@@ -449,6 +454,7 @@ fn distant_group(folder: &std::path::Path, delay: Duration) -> Replica {
     let start = |id: u64| {
         let sender = Mutex::new(sender.clone());
         let settings = RaftSettings {
+            spans_regions: false,
             folder: folder.join(id.to_string()),
             birth: Some(Birth {
                 id,

@@ -1,0 +1,160 @@
+//! Lets another region read the checkpoints of a job, and holds them meanwhile: a copy may take longer than a checkpoint is
+//! retained.
+
+use super::Checkpointing;
+use crate::system::failpoints::failpoint;
+use std::collections::{BTreeMap, BTreeSet};
+use std::fmt;
+use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::time::{Duration, Instant};
+use tidegate_engine::checkpoint::storage::{LARGEST_METADATA, METADATA, checkpoint_folder, join};
+use tidegate_engine::checkpoint::verification::{ExpectedFile, expected_files};
+use tidegate_engine::checkpoint::{CheckpointError, CheckpointId, CheckpointMetadata};
+
+/// The time for which a checkpoint stays after it was read last.
+const HOLD_TIME: Duration = Duration::from_secs(60);
+
+/// The checkpoints that reads hold at a time. A job has one copy in progress, and perhaps one that was just cancelled.
+const MAX_HELD: usize = 2;
+
+/// The checkpoints that must not be deleted, even if they are subsumed.
+#[derive(Default)]
+pub(super) struct Holds(Mutex<Held>);
+
+#[derive(Default)]
+struct Held {
+    /// The time of the last read of each checkpoint.
+    read: BTreeMap<CheckpointId, Instant>,
+    /// Checkpoints that count as copies, because another region shares this storage.
+    shared: Vec<CheckpointId>,
+}
+
+impl Holds {
+    fn lock(&self) -> MutexGuard<'_, Held> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn hold(&self, id: CheckpointId) {
+        let read = &mut self.lock().read;
+        read.insert(id, Instant::now());
+        while read.len() > MAX_HELD {
+            read.pop_first();
+        }
+    }
+
+    /// Returns all checkpoints that must stay now.
+    pub fn held(&self) -> Vec<CheckpointId> {
+        let held = self.lock();
+        let read = held.read.iter().filter(|(_, at)| at.elapsed() < HOLD_TIME);
+        read.map(|(id, _)| id)
+            .chain(&held.shared)
+            .copied()
+            .collect()
+    }
+}
+
+/// The checkpoints of a job on a cluster, for the TaskManagers that copy them. All reads block.
+#[derive(Clone)]
+pub(crate) struct CheckpointExport {
+    checkpointing: Checkpointing,
+    /// The cluster's token. Readers of the job's metrics must not read its state.
+    pub token: String,
+}
+
+impl CheckpointExport {
+    pub fn new(checkpointing: Checkpointing, token: String) -> Self {
+        CheckpointExport {
+            checkpointing,
+            token,
+        }
+    }
+
+    /// Keeps these checkpoints, instead of those of the last call.
+    pub fn keep_shared(&self, ids: &[u64]) {
+        self.checkpointing.holds.lock().shared = ids.iter().copied().map(CheckpointId).collect();
+    }
+
+    /// Holds a checkpoint, and returns its metadata file.
+    pub fn read_metadata(&self, id: CheckpointId) -> Result<Vec<u8>, CheckpointError> {
+        failpoint!("export::before_metadata");
+        let Checkpointing { storage, holds, .. } = &self.checkpointing;
+        {
+            // A deletion that has started doesn't see this hold, so it must end before the read.
+            let _lock = self.checkpointing.registry_lock.lock();
+            holds.hold(id);
+        }
+        storage.read(&join(&checkpoint_folder(id), METADATA), LARGEST_METADATA)
+    }
+
+    /// Returns the files with these paths, in their order. Fails if one is not part of the checkpoint.
+    pub fn find_files(
+        &self,
+        id: CheckpointId,
+        paths: &[String],
+    ) -> Result<Vec<ExpectedFile>, CheckpointError> {
+        let folder = checkpoint_folder(id);
+        let metadata = CheckpointMetadata::decode(&folder, &self.read_metadata(id)?)?;
+        let files = expected_files(&metadata, &folder);
+        let files: BTreeMap<&str, &ExpectedFile> = files.iter().map(|f| (&*f.path, f)).collect();
+        let mut seen = BTreeSet::new();
+        let find = |path: &String| match files.get(path.as_str()) {
+            Some(file) if seen.insert(file.path.as_str()) => Ok((*file).clone()),
+            _ => Err(CheckpointError::BadPath {
+                path: path.clone(),
+                reason: "it is not a file of this checkpoint, or is requested twice",
+            }),
+        };
+        paths.iter().map(find).collect()
+    }
+
+    /// Reads a part of a checkpoint's file, and renews the hold.
+    pub fn read_chunk(
+        &self,
+        id: CheckpointId,
+        path: &str,
+        offset: u64,
+        length: u64,
+    ) -> Result<Vec<u8>, CheckpointError> {
+        if offset == 0 {
+            failpoint!("export::before_file");
+        }
+        self.checkpointing.holds.hold(id);
+        self.checkpointing.storage.read_range(path, offset, length)
+    }
+}
+
+impl fmt::Debug for CheckpointExport {
+    /// Hides the token.
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.checkpointing.fmt(f)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::checkpoint_storage::LocalStorage;
+    use std::sync::Arc;
+    use tidegate_engine::checkpoint::{BarrierKind, publish};
+
+    #[test]
+    fn checkpoints_that_another_region_reads_or_shares_outlive_their_retention() {
+        let folder = tempfile::tempdir().expect("a folder");
+        let checkpointing = Checkpointing::new(Arc::new(LocalStorage::new(folder.path())));
+        let export = CheckpointExport::new(checkpointing.clone(), String::new());
+        for id in (1..=6).map(CheckpointId) {
+            let metadata = CheckpointMetadata::new(id, BarrierKind::Checkpoint, "job");
+            publish(&*checkpointing.storage, &metadata).expect("it is new");
+        }
+        for id in [1, 2, 3] {
+            export.read_metadata(CheckpointId(id)).expect("it exists");
+        }
+        export.keep_shared(&[4]);
+        checkpointing.retire(1, Duration::ZERO);
+        let (_, kept) = checkpointing.numbers().expect("it lists");
+        assert_eq!(kept, [2, 3, 4, 6].map(CheckpointId), "the latest two reads");
+        assert!(export.read_metadata(CheckpointId(5)).is_err());
+        let foreign = export.find_files(CheckpointId(6), &["job-id".to_owned()]);
+        assert!(matches!(foreign, Err(CheckpointError::BadPath { .. })));
+    }
+}

@@ -1,0 +1,376 @@
+//! Copies a checkpoint into the storage of this region, and deletes older copies.
+//!
+//! Files never change, and the metadata comes last. So a copy fetches what is missing or damaged, and an interrupted one
+//! resumes.
+
+use std::collections::BTreeMap;
+use std::io::{self, Read};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
+use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::time::{Duration, Instant};
+use tidegate_actors::checkpoint_storage::Storage;
+use tidegate_actors::failpoints;
+use tidegate_actors::jobmanager::{CheckpointEntry, FetchTask};
+use tidegate_actors::pause::pause;
+use tidegate_engine::checkpoint::retention::{self, Retention, StorageRegistry};
+use tidegate_engine::checkpoint::storage::{
+    CLAIMS, LARGEST_METADATA, METADATA, Put, checkpoint_folder, checkpoints, has_content, join,
+    read_metadata,
+};
+use tidegate_engine::checkpoint::verification::{ExpectedFile, FileVerifier, expected_files};
+use tidegate_engine::checkpoint::{BarrierKind, CheckpointError, CheckpointId, CheckpointMetadata};
+use tidegate_engine::clock::Clock;
+use tidegate_engine::time::Timestamp;
+
+/// The whole copies of a job that stay.
+const KEPT_COPIES: usize = 2;
+
+/// The bytes that are received at a time.
+const RECEIVED_BYTES: usize = 64 << 10;
+
+/// The bytes of a stored file that are verified at a time.
+const VERIFIED_BYTES: u64 = 4 << 20;
+
+/// The time after which a file is verified again. A failing disk changes it without a trace.
+const VERIFICATION_INTERVAL: Duration = Duration::from_secs(3600);
+
+/// The longest time for which a copy that was slower than its rate may be faster.
+const MAX_BURST_TIME: Duration = Duration::from_millis(100);
+
+/// The reasons for which a copy fails.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum CopyError {
+    /// The job's region doesn't send the checkpoint.
+    #[error("could not fetch it: {0}")]
+    Fetch(String),
+    /// The storage of this region has failed, or a file is damaged.
+    #[error(transparent)]
+    Storage(#[from] CheckpointError),
+    /// Another process has changed or deleted a file at this location.
+    #[error("{0} has changed during the copy")]
+    Changed(String),
+    /// The order was withdrawn.
+    #[error("it was cancelled")]
+    Cancelled,
+}
+
+/// The master of a job, which has the checkpoint.
+pub(crate) trait Origin {
+    /// Returns the metadata file.
+    fn metadata(&self) -> Result<Box<dyn Read>, CopyError>;
+
+    /// Returns these files in their order: of each its length as 8 bytes, the highest first, and then its content.
+    fn files(&self, paths: &[&str]) -> Result<Box<dyn Read>, CopyError>;
+}
+
+/// The state that a copy shares with the thread that reports it.
+#[derive(Default)]
+pub(crate) struct Progress {
+    pub fetched_bytes: AtomicU64,
+    pub missing_bytes: AtomicU64,
+    /// The highest rate in bytes per second; 0 for none.
+    pub rate: AtomicU64,
+    pub is_cancelled: AtomicBool,
+}
+
+/// The files of a folder whose checksum was right, with the times of their last change and of that check. Otherwise each
+/// copy of an incremental checkpoint would read all of the state again.
+#[derive(Default)]
+pub(crate) struct Verified(Mutex<BTreeMap<String, (Timestamp, Instant)>>);
+
+impl Verified {
+    fn lock(&self) -> MutexGuard<'_, BTreeMap<String, (Timestamp, Instant)>> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+/// One copy of a checkpoint.
+pub(crate) struct CheckpointCopy<'a> {
+    pub task: &'a FetchTask,
+    /// The job's folder in this region.
+    pub storage: &'a Storage,
+    pub progress: &'a Progress,
+    pub verified: &'a Verified,
+}
+
+impl CheckpointCopy<'_> {
+    /// Makes the copy whole, and returns its entry for the record.
+    pub fn run(&self, origin: &dyn Origin) -> Result<CheckpointEntry, CopyError> {
+        let id = CheckpointId(self.task.checkpoint);
+        let folder = checkpoint_folder(id);
+        let (metadata, bytes) = fetch_metadata(origin, id)?;
+        failpoints::reach("copier::after_metadata");
+        let is_shared = has_master(self.storage)?;
+        if !is_shared {
+            self.delete_unfinished(id)?;
+        }
+        let files = expected_files(&metadata, &folder);
+        let missing = self.find_missing(&files)?;
+        if !missing.is_empty() {
+            self.fetch_files(origin, &missing)?;
+        }
+        self.remember(&files, &missing)?;
+        failpoints::reach("copier::before_publish");
+        self.publish(&join(&folder, METADATA), &bytes)?;
+        failpoints::reach("copier::after_publish");
+        if !is_shared && let Err(error) = self.delete_older() {
+            tracing::warn!(
+                job = self.task.job,
+                "could not delete older copies: {error}"
+            );
+        }
+        Ok(CheckpointEntry {
+            run: self.task.run,
+            id: id.0,
+            location: self.storage.location(&folder),
+            created: metadata.created.0,
+        })
+    }
+
+    fn check_cancelled(&self) -> Result<(), CopyError> {
+        if self.progress.is_cancelled.load(Relaxed) {
+            return Err(CopyError::Cancelled);
+        }
+        Ok(())
+    }
+
+    /// Deletes the files of earlier copies that never became whole. They could fill the storage.
+    fn delete_unfinished(&self, id: CheckpointId) -> Result<(), CheckpointError> {
+        let all = checkpoints(&**self.storage)?.into_iter();
+        let mut unfinished =
+            all.filter(|one| one.kind == BarrierKind::Checkpoint && !one.complete && one.id < id);
+        unfinished.try_for_each(|one| retention::discard(&**self.storage, &one.folder))
+    }
+
+    /// Returns the length and the time of the last change of all stored files.
+    fn list(&self) -> Result<BTreeMap<String, (u64, Timestamp)>, CheckpointError> {
+        let stored = self.storage.list("")?.into_iter();
+        Ok(stored.map(|f| (f.path, (f.length, f.modified))).collect())
+    }
+
+    /// Returns the files that this region lacks, or has with other content.
+    fn find_missing<'f>(
+        &self,
+        files: &'f [ExpectedFile],
+    ) -> Result<Vec<&'f ExpectedFile>, CopyError> {
+        let stored = self.list()?;
+        let mut missing = Vec::new();
+        for file in files {
+            let found = stored.get(&file.path);
+            let Some((_, changed)) = found.filter(|(length, _)| *length == file.length) else {
+                missing.push(file);
+                continue;
+            };
+            let known = self.verified.lock().get(&file.path).copied();
+            if known
+                .is_some_and(|(then, at)| then == *changed && at.elapsed() < VERIFICATION_INTERVAL)
+            {
+                continue;
+            }
+            if self.is_intact(file)? {
+                self.verified
+                    .lock()
+                    .insert(file.path.clone(), (*changed, Instant::now()));
+            } else {
+                let path = self.storage.location(&file.path);
+                tracing::warn!("the copy {path} is damaged; fetching it again");
+                missing.push(file);
+            }
+        }
+        let bytes = missing
+            .iter()
+            .fold(0, |sum: u64, f| sum.saturating_add(f.length));
+        self.progress.missing_bytes.store(bytes, Relaxed);
+        Ok(missing)
+    }
+
+    fn is_intact(&self, file: &ExpectedFile) -> Result<bool, CopyError> {
+        let mut verifier = FileVerifier::new(file);
+        for offset in (0..file.length).step_by(VERIFIED_BYTES as usize) {
+            self.check_cancelled()?;
+            let length = VERIFIED_BYTES.min(file.length - offset);
+            match self.storage.read_range(&file.path, offset, length) {
+                Ok(chunk) => verifier.update(&chunk),
+                Err(CheckpointError::Missing { .. }) => return Ok(false),
+                Err(error) => return Err(error.into()),
+            }
+        }
+        Ok(verifier.is_intact())
+    }
+
+    /// Notes that the `fetched` files are intact, and forgets all but those of this checkpoint. Fails if another file has
+    /// changed since its check.
+    fn remember(&self, files: &[ExpectedFile], fetched: &[&ExpectedFile]) -> Result<(), CopyError> {
+        let (stored, now) = (self.list()?, Instant::now());
+        let mut verified = self.verified.lock();
+        let mut known = std::mem::take(&mut *verified);
+        let changed = |file: &ExpectedFile| stored.get(&file.path).map(|(_, changed)| *changed);
+        for file in fetched {
+            known.extend(changed(file).map(|changed| (file.path.clone(), (changed, now))));
+        }
+        let mut result = Ok(());
+        for file in files {
+            match known.get(&file.path) {
+                Some(check) if Some(check.0) == changed(file) => {
+                    verified.insert(file.path.clone(), *check);
+                }
+                _ => result = Err(CopyError::Changed(self.storage.location(&file.path))),
+            }
+        }
+        result
+    }
+
+    fn fetch_files(&self, origin: &dyn Origin, files: &[&ExpectedFile]) -> Result<(), CopyError> {
+        let paths: Vec<&str> = files.iter().map(|file| file.path.as_str()).collect();
+        let mut download = Download {
+            response: origin.files(&paths)?,
+            buffer: vec![0; RECEIVED_BYTES],
+            due: Instant::now(),
+        };
+        for file in files {
+            let mut failure = None;
+            // After an error, the storage keeps nothing of the file.
+            let stored = self.storage.write_stream(&file.path, &mut |put| {
+                self.receive(&mut download, file, put).map_err(|error| {
+                    failure = Some(error);
+                    let path = file.path.clone();
+                    CheckpointError::Missing { path }
+                })
+            });
+            if let Some(failure) = failure {
+                return Err(failure);
+            }
+            stored?;
+            failpoints::reach("copier::after_file");
+        }
+        // Only a response that was read to its end leaves its connection to the next copy.
+        let _ = download.response.read(&mut download.buffer);
+        Ok(())
+    }
+
+    /// Hands the next file of a response to `put`. Fails if it differs from what the metadata says.
+    fn receive(
+        &self,
+        download: &mut Download,
+        file: &ExpectedFile,
+        put: &mut Put<'_>,
+    ) -> Result<(), CopyError> {
+        let path = &file.path;
+        let broken = |error: io::Error| {
+            CopyError::Fetch(format!("the transfer of {path} broke off: {error}"))
+        };
+        let damaged = || CopyError::Fetch(format!("{path} differs from its metadata"));
+        let mut length = [0; 8];
+        download.response.read_exact(&mut length).map_err(broken)?;
+        if u64::from_be_bytes(length) != file.length {
+            return Err(damaged());
+        }
+        let (mut left, mut verifier) = (file.length, FileVerifier::new(file));
+        while left > 0 {
+            self.check_cancelled()?;
+            let length = left.min(RECEIVED_BYTES as u64);
+            let chunk = &mut download.buffer[..length as usize];
+            download.response.read_exact(chunk).map_err(broken)?;
+            verifier.update(chunk);
+            put(chunk)?;
+            left -= length;
+            self.progress.fetched_bytes.fetch_add(length, Relaxed);
+            self.progress.missing_bytes.fetch_sub(length, Relaxed);
+            download.throttle(length, self.progress.rate.load(Relaxed));
+        }
+        verifier.is_intact().then_some(()).ok_or_else(damaged)
+    }
+
+    /// Publishes the metadata, unless an earlier copy or the storage's own replication has.
+    fn publish(&self, path: &str, bytes: &[u8]) -> Result<(), CopyError> {
+        self.check_cancelled()?;
+        match has_content(&**self.storage, path, bytes) {
+            Ok(true) => return Ok(()),
+            Ok(false) => {}
+            Err(CheckpointError::Exists { .. }) => self.storage.delete(path)?,
+            Err(error) => return Err(error.into()),
+        }
+        Ok(self.storage.publish(path, bytes)?)
+    }
+
+    /// Deletes all but the last whole copies, and those that the record may name.
+    fn delete_older(&self) -> Result<(), CheckpointError> {
+        let (storage, now) = (&**self.storage, Clock::System.now());
+        let registry = StorageRegistry::new(self.storage.clone());
+        let kept: Vec<CheckpointId> = self.task.kept.iter().copied().map(CheckpointId).collect();
+        // One damaged metadata file would keep all copies from being deleted.
+        for listed in checkpoints(storage)? {
+            let is_old = listed.id.0 < self.task.checkpoint && !kept.contains(&listed.id);
+            if is_old && listed.kind == BarrierKind::Checkpoint && listed.complete {
+                let read = read_metadata(storage, &listed.folder);
+                if let Err(CheckpointError::Damaged { .. }) = read {
+                    retention::discard(storage, &listed.folder)?;
+                }
+            }
+        }
+        let retention = Retention {
+            retain: KEPT_COPIES,
+            grace: Duration::ZERO,
+            ..Retention::default()
+        };
+        retention::delete_subsumed_except(storage, &registry, &retention, Timestamp::MAX, &kept)?;
+        retention::delete_orphans(storage, &registry, &retention, now, false).map(drop)
+    }
+}
+
+/// A response with files.
+struct Download {
+    response: Box<dyn Read>,
+    buffer: Vec<u8>,
+    /// The time before which the rate allows no more bytes.
+    due: Instant,
+}
+
+impl Download {
+    /// Waits for as long as these bytes take at a rate; 0 is no limit.
+    fn throttle(&mut self, bytes: u64, rate: u64) {
+        if rate > 0 {
+            let now = Instant::now();
+            let earliest = now.checked_sub(MAX_BURST_TIME).unwrap_or(now);
+            self.due = self.due.max(earliest) + Duration::from_secs_f64(bytes as f64 / rate as f64);
+            pause(self.due.saturating_duration_since(now));
+        }
+    }
+}
+
+/// Returns the verified metadata of a checkpoint, and its file.
+fn fetch_metadata(
+    origin: &dyn Origin,
+    id: CheckpointId,
+) -> Result<(CheckpointMetadata, Vec<u8>), CopyError> {
+    let mut bytes = Vec::new();
+    let read = origin
+        .metadata()?
+        .take(LARGEST_METADATA)
+        .read_to_end(&mut bytes);
+    read.map_err(|error| CopyError::Fetch(error.to_string()))?;
+    let metadata = CheckpointMetadata::decode("the metadata that the job's master sent", &bytes)?;
+    if (metadata.id, metadata.kind) != (id, BarrierKind::Checkpoint) {
+        let reason = "the job's master sent the metadata of another checkpoint";
+        return Err(CopyError::Fetch(reason.to_owned()));
+    }
+    Ok((metadata, bytes))
+}
+
+/// Returns `true` if a master has written to this folder: the regions share their storage, or it replicates itself. Then only
+/// the job may delete anything.
+fn has_master(storage: &Storage) -> Result<bool, CheckpointError> {
+    Ok(!storage.list(CLAIMS)?.is_empty())
+}
+
+/// Deletes all checkpoints in a job's folder. With `only_copies`, it keeps those that the job has written itself.
+pub(crate) fn delete_folder(storage: &Storage, only_copies: bool) -> Result<(), CheckpointError> {
+    if only_copies && has_master(storage)? {
+        return Ok(());
+    }
+    retention::discard_all(&**storage)
+}
+
+#[cfg(test)]
+#[path = "copier_tests.rs"]
+mod tests;

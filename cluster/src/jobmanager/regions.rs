@@ -1,0 +1,187 @@
+//! The routes of regions: their status, their endpoints, and orders to move jobs.
+
+pub(super) mod copies;
+pub(super) mod endpoints;
+
+use super::failure::{Answer, Failure};
+use super::manager::Manager;
+use super::permission::Permission::Manage;
+use super::region_watch::Lead;
+use super::route::{Entry, get, post, put};
+use super::scheduler::log_decision;
+use crate::raft::Unconfirmed;
+use crate::regions::{NO_REGIONS, RegionView, StatusDetails, Switch, status_without_regions};
+use crate::registry::{Command, RegionChange, Registry};
+use actix_web::HttpResponse;
+use actix_web::web::{Data, Json, Path};
+use std::time::{Duration, Instant};
+use tidegate_actors::jobmanager::{RegionEndpoint, RegionsStatus, check_region_name};
+use tidegate_engine::clock::Clock;
+
+/// The longest wait until the processes of all regions have reported to a new leader.
+const REPORTS_TIMEOUT: Duration = Duration::from_secs(3);
+
+/// The time between two checks for that.
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
+
+/// The regions that a cluster may have.
+const MAX_REGIONS: usize = 100;
+
+pub(super) const ROUTES: &[Entry] = &[
+    get(
+        "/tidegate/v1/regions",
+        "Lists the regions, and the copies of all jobs",
+        |r| r.to(status),
+    )
+    .answers::<RegionsStatus>(),
+    put(
+        Manage,
+        "/tidegate/v1/regions/{region}",
+        "Sets the endpoint of a region; an unknown region is added",
+        |r| r.to(register),
+    )
+    .idempotent()
+    .takes::<RegionEndpoint>(),
+    post(
+        Manage,
+        "/tidegate/v1/regions/{region}/failover",
+        "Makes a region the active one, and moves the jobs there; otherwise the status is 409, with the reason",
+        |r| r.to(failover),
+    )
+    .answers::<bool>(),
+    post(
+        Manage,
+        "/tidegate/v1/regions/{region}/fail-back",
+        "Moves the jobs back to a region that has answered for long enough; otherwise the status is 409, with the reason",
+        |r| r.to(fail_back),
+    )
+    .answers::<bool>(),
+];
+
+/// Returns the status in the view of this leader.
+pub(super) fn status_of(view: &RegionView<'_>, lead: &Lead) -> RegionsStatus {
+    view.status(&StatusDetails {
+        copies: &lead.copies,
+        overtaken: &lead.overtaken,
+        endpoints: &lead.endpoints,
+        differing_members: &lead.differing_members,
+    })
+}
+
+/// Calls `read` until its result is good, or all processes have had the time to report. A new leader would otherwise take
+/// regions for silent.
+async fn read_with_reports<R>(
+    manager: &Manager,
+    read: impl Fn(&RegionView<'_>, &Lead) -> R,
+    is_good: impl Fn(&R) -> bool,
+) -> Result<R, Failure> {
+    let began = Instant::now();
+    loop {
+        let is_late = began.elapsed() > REPORTS_TIMEOUT;
+        match manager.view_regions(|view, lead| (read(view, lead), view.contacts.has_all_reports)) {
+            Some((result, is_final)) if is_final || is_late || is_good(&result) => {
+                return Ok(result);
+            }
+            None if is_late => return Err(Unconfirmed::NotLeader.into()),
+            _ => tokio::time::sleep(POLL_INTERVAL).await,
+        }
+    }
+}
+
+async fn status(manager: Data<Manager>) -> Answer {
+    if manager.settings.regions.is_none() {
+        return Ok(HttpResponse::Ok().json(status_without_regions()));
+    }
+    let is_whole = |status: &RegionsStatus| {
+        let mut regions = status.regions.iter();
+        regions.all(|region| region.is_healthy || region.is_lost)
+    };
+    Ok(HttpResponse::Ok().json(read_with_reports(&manager, status_of, is_whole).await?))
+}
+
+/// Returns the names of all regions. Fails if the cluster has none.
+fn region_names(manager: &Manager) -> Result<Vec<String>, Failure> {
+    let settings = manager.settings.regions.as_ref();
+    let settings = settings.ok_or_else(|| Failure::Conflict(NO_REGIONS.to_owned()))?;
+    let names = |registry: &Registry| settings.names(registry).map(str::to_owned).collect();
+    Ok(manager.replica.read(names))
+}
+
+/// Fails unless the cluster has this region.
+pub(super) fn check_region(manager: &Manager, region: &str) -> Result<(), Failure> {
+    let names = region_names(manager)?;
+    if names.iter().any(|name| name == region) {
+        return Ok(());
+    }
+    let (region, names) = (region.escape_debug(), names.join(", "));
+    Err(Failure::Missing(format!(
+        "region '{region}' not found; the cluster has {names}"
+    )))
+}
+
+/// Fails if a JobManager could not read commands about regions.
+fn check_version(manager: &Manager) -> Result<(), Failure> {
+    if manager.replica.read(Registry::knows_regions) {
+        return Ok(());
+    }
+    let reason = "regions need all JobManagers to run this version; upgrade the others first";
+    Err(Failure::Conflict(reason.to_owned()))
+}
+
+/// Records the endpoint of a region. Only the leader can.
+async fn set_endpoint(
+    manager: &Manager,
+    region: String,
+    endpoint: &RegionEndpoint,
+) -> Result<(), Failure> {
+    check_region_name(&region).map_err(Failure::Invalid)?;
+    // The leader sends requests there, so no field may add a path or a user.
+    let url = endpoint.to_string();
+    if url.parse().as_ref() != Ok(endpoint) {
+        let url = url.escape_debug();
+        return Err(Failure::Invalid(format!(
+            "invalid endpoint '{url}': expected the protocol http or https, a host, and a port from 1"
+        )));
+    }
+    let names = region_names(manager)?;
+    if names.len() >= MAX_REGIONS && !names.contains(&region) {
+        let reason = format!("could not add {region}: a cluster has {MAX_REGIONS} regions at most");
+        return Err(Failure::Conflict(reason));
+    }
+    check_version(manager)?;
+    let command = Command::UpdateRegion {
+        region,
+        change: RegionChange::Registered(endpoint.clone()),
+        at: Clock::System.now().0,
+    };
+    log_decision(&command);
+    manager.change(command).await
+}
+
+async fn register(
+    region: Path<String>,
+    endpoint: Json<RegionEndpoint>,
+    manager: Data<Manager>,
+) -> Answer {
+    set_endpoint(&manager, region.into_inner(), &endpoint).await?;
+    Ok(HttpResponse::Ok().finish())
+}
+
+async fn switch(manager: &Manager, switch: Switch, region: &str) -> Answer {
+    check_region(manager, region)?;
+    check_version(manager)?;
+    let decide = |view: &RegionView<'_>, _: &Lead| view.switch(switch, region);
+    let decided = read_with_reports(manager, decide, Result::is_ok).await?;
+    let command = decided.map_err(Failure::Conflict)?;
+    log_decision(&command);
+    manager.change(command).await?;
+    Ok(HttpResponse::Ok().json(true))
+}
+
+async fn failover(region: Path<String>, manager: Data<Manager>) -> Answer {
+    switch(&manager, Switch::Failover, &region).await
+}
+
+async fn fail_back(region: Path<String>, manager: Data<Manager>) -> Answer {
+    switch(&manager, Switch::FailBack, &region).await
+}

@@ -1,0 +1,145 @@
+//! Registers the endpoint of this JobManager's region, and checks all endpoints as clients reach them. The checks are for the
+//! status and for alerts: only reports decide that a region is lost.
+
+use super::set_endpoint;
+use crate::jobmanager::manager::Manager;
+use crate::regions::RegionSettings;
+use crate::registry::Registry;
+use crate::root_cause::root_cause;
+use futures_util::future::{join, join_all};
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+use tidegate_actors::jobmanager::RegionEndpoint;
+
+/// The path of a check, unless the settings name another one.
+const DEFAULT_PATH: &str = "/health";
+
+/// The longest wait for the answer of an endpoint, or of the leader.
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// The time between two searches for new endpoints, and between two attempts to register one.
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
+const RETRY_DELAY: Duration = Duration::from_secs(1);
+
+/// Runs for as long as this process does.
+pub(in crate::jobmanager) async fn run(manager: Arc<Manager>, settings: RegionSettings) {
+    join(register(&manager), check_all(&manager, &settings)).await;
+}
+
+/// Registers the endpoint in this JobManager's settings, once after its start.
+async fn register(manager: &Manager) {
+    let Some(endpoint) = &manager.settings.region_endpoint else {
+        return;
+    };
+    while let Err(reason) = send_registration(manager, endpoint).await {
+        tracing::debug!("could not register the endpoint of this region, retrying: {reason}");
+        tokio::time::sleep(RETRY_DELAY).await;
+    }
+}
+
+async fn send_registration(manager: &Manager, endpoint: &RegionEndpoint) -> Result<(), String> {
+    let (region, leadership) = (&manager.settings.region, manager.replica.leadership());
+    if leadership.leads {
+        let set = set_endpoint(manager, region.clone(), endpoint).await;
+        return set.map_err(|error| error.to_string());
+    }
+    let leader = manager
+        .url(leadership.leader)
+        .ok_or("no JobManager leads")?;
+    let url = format!("{leader}/tidegate/v1/regions/{region}");
+    let request = manager
+        .clients
+        .jobmanagers
+        .put(url)
+        .timeout(REQUEST_TIMEOUT);
+    let request = request.bearer_auth(&manager.settings.token);
+    let request = request.header("content-type", "application/json");
+    let body = serde_json::to_vec(endpoint).map_err(|error| error.to_string())?;
+    let answer = request.body(body).send().await;
+    let answer = answer.and_then(reqwest::Response::error_for_status);
+    answer.map(drop).map_err(|error| root_cause(&error))
+}
+
+/// Checks all endpoints while this JobManager leads: once in each interval, and when one has changed.
+async fn check_all(manager: &Manager, settings: &RegionSettings) {
+    let public = public_client();
+    let mut last = None::<(Instant, u64, BTreeMap<String, String>)>;
+    loop {
+        tokio::time::sleep(POLL_INTERVAL).await;
+        let leadership = manager.replica.leadership();
+        if !leadership.leads || manager.view_regions(|_, _| ()).is_none() {
+            continue;
+        }
+        let urls = manager
+            .replica
+            .read(|registry| check_urls(settings, registry));
+        let is_fresh = last.as_ref().is_some_and(|(at, term, checked)| {
+            at.elapsed() < settings.health_check_interval
+                && (*term, checked) == (leadership.term, &urls)
+        });
+        if is_fresh {
+            continue;
+        }
+        let began = Instant::now();
+        let results = join_all(
+            urls.values()
+                .map(|url| check(manager, public.as_ref(), url)),
+        )
+        .await;
+        manager.view_regions(|_, lead| {
+            let known = std::mem::take(&mut lead.endpoints);
+            for ((region, url), result) in urls.iter().zip(results) {
+                if let Err(reason) = &result
+                    && known.get(region) != Some(&false)
+                {
+                    tracing::warn!(
+                        "the endpoint of region {region} fails its check at {url}: {reason}"
+                    );
+                }
+                lead.endpoints.insert(region.clone(), result.is_ok());
+            }
+        });
+        last = Some((began, leadership.term, urls));
+    }
+}
+
+/// Returns the URL of each region's check.
+fn check_urls(settings: &RegionSettings, registry: &Registry) -> BTreeMap<String, String> {
+    let urls = settings.names(registry).filter_map(|region| {
+        let endpoint = settings.endpoint(registry, region)?;
+        let path = settings.health_check_paths.get(region);
+        let path = path.map_or(DEFAULT_PATH, String::as_str);
+        Some((region.to_owned(), format!("{endpoint}{path}")))
+    });
+    urls.collect()
+}
+
+/// Creates a client that trusts the system's authorities, if it has any.
+fn public_client() -> Option<reqwest::Client> {
+    let client = || {
+        let client = reqwest::Client::builder().no_proxy();
+        client.redirect(reqwest::redirect::Policy::none())
+    };
+    let built = client().build();
+    built.or_else(|_| client().tls_certs_only([]).build()).ok()
+}
+
+/// Requests a URL, without the token. An endpoint may have the certificate of a public authority, or one of the cluster's.
+async fn check(
+    manager: &Manager,
+    public: Option<&reqwest::Client>,
+    url: &str,
+) -> Result<(), String> {
+    let is_private = manager.settings.tls.is_some() && url.starts_with("https:");
+    let private = is_private.then_some(&manager.clients.jobmanagers);
+    let mut reason = "could not create a client".to_owned();
+    for client in public.into_iter().chain(private) {
+        match client.get(url).timeout(REQUEST_TIMEOUT).send().await {
+            Ok(answer) if answer.status().is_success() => return Ok(()),
+            Ok(answer) => return Err(format!("it answers {}", answer.status())),
+            Err(error) => reason = root_cause(&error),
+        }
+    }
+    Err(reason)
+}

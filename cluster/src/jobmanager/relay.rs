@@ -1,0 +1,189 @@
+//! Reaches the masters of jobs. They listen at ports that the system chooses, which no firewall between regions opens. So
+//! requests to another region go to one of its JobManagers, which relays them.
+
+use super::failure::{Answer, Failure};
+use super::forward::relay;
+use super::manager::Manager;
+use super::permission::Permission::{Internal, JobManager};
+use super::route::{Entry, get_as, post};
+use crate::registry::JobRecord;
+use crate::root_cause::root_cause;
+use actix_web::HttpRequest;
+use actix_web::http::Method;
+use actix_web::web::{Bytes, Data};
+use std::cmp::Reverse;
+use std::net::SocketAddr;
+use tidegate_actors::failpoints;
+
+/// The start of the paths with which JobManagers ask each other to relay a request.
+const PREFIX: &str = "/tidegate/v1/internal/relay/";
+const PATH: &str = "/tidegate/v1/internal/relay/{job}/{path:.*}";
+
+// All are local: the leader may be far away.
+pub(super) const ROUTES: &[Entry] = &[
+    get_as(
+        JobManager,
+        PATH,
+        "Relays a request from another region to the master of a job",
+        |r| r.to(relay_request),
+    )
+    .local(),
+    post(
+        JobManager,
+        PATH,
+        "Relays a request with a body from another region to the master of a job",
+        |r| r.to(relay_request),
+    )
+    .local(),
+    get_as(
+        Internal,
+        "/tidegate/v1/internal/masters/{job}/checkpoints/{id:[0-9]+}",
+        "Returns the metadata of a checkpoint, for its copy in another region",
+        |r| r.to(relay_checkpoint),
+    )
+    .local(),
+    post(
+        Internal,
+        "/tidegate/v1/internal/masters/{job}/checkpoints/{id:[0-9]+}/files",
+        "Returns files of a checkpoint, for its copy in another region",
+        |r| r.to(relay_checkpoint),
+    )
+    .local(),
+];
+
+/// The master of a job.
+#[derive(Clone)]
+pub(super) struct Master {
+    pub job: String,
+    address: SocketAddr,
+    /// Its region; empty on a cluster without regions.
+    region: String,
+}
+
+impl Master {
+    /// Returns the master of a job, once it has reported its address.
+    pub fn of(id: &str, job: &JobRecord) -> Option<Self> {
+        Some(Master {
+            job: id.to_owned(),
+            address: job.address?,
+            region: job.placement.region.clone(),
+        })
+    }
+
+    /// Sends a request about the job. `path` follows the job's id.
+    pub async fn request_job(
+        &self,
+        manager: &Manager,
+        path: &str,
+    ) -> reqwest::Result<reqwest::Response> {
+        let path = format!("/tidegate/v1/jobs/{}{path}", self.job);
+        self.request(manager, &path, None).await
+    }
+
+    /// Sends a GET request, or a POST request with a body.
+    pub async fn request(
+        &self,
+        manager: &Manager,
+        path: &str,
+        body: Option<Bytes>,
+    ) -> reqwest::Result<reqwest::Response> {
+        let mut relays = self.relays(manager).into_iter().peekable();
+        while let Some(relay) = relays.next() {
+            let url = format!("{relay}{PREFIX}{}{path}", self.job);
+            match send(manager, &manager.clients.jobmanagers, url, body.clone()).await {
+                Err(_) if relays.peek().is_some() => {}
+                answer => return answer,
+            }
+        }
+        self.request_directly(manager, path, body).await
+    }
+
+    async fn request_directly(
+        &self,
+        manager: &Manager,
+        path: &str,
+        body: Option<Bytes>,
+    ) -> reqwest::Result<reqwest::Response> {
+        let scheme = if manager.settings.has_certificates() {
+            "https"
+        } else {
+            "http"
+        };
+        let url = format!("{scheme}://{}{path}", self.address);
+        send(manager, &manager.clients.masters, url, body).await
+    }
+
+    /// Returns the URLs of the JobManagers in the master's region, those that were heard last at the start. There are none
+    /// if this JobManager is one of them.
+    fn relays(&self, manager: &Manager) -> Vec<String> {
+        let Some(settings) = &manager.settings.regions else {
+            return Vec::new();
+        };
+        let mut relays = manager.replica.read(|registry| {
+            let members = registry.members.iter();
+            let near =
+                members.filter(|(_, one)| settings.of_member(registry, &one.region) == self.region);
+            let near = near.map(|(id, member)| (*id, manager.settings.url_of(member)));
+            near.collect::<Vec<_>>()
+        });
+        if relays.iter().any(|(id, _)| *id == manager.replica.id()) {
+            return Vec::new();
+        }
+        relays.sort_by_cached_key(|(id, _)| Reverse(manager.regions.last_message(*id)));
+        relays.into_iter().map(|(_, url)| url).collect()
+    }
+}
+
+async fn send(
+    manager: &Manager,
+    client: &reqwest::Client,
+    url: String,
+    body: Option<Bytes>,
+) -> reqwest::Result<reqwest::Response> {
+    let request = match body {
+        Some(body) => client.post(url).body(body),
+        None => client.get(url),
+    };
+    request.bearer_auth(&manager.settings.token).send().await
+}
+
+/// Returns the master of the job in a request's path, and the body if the request may have one.
+fn read_request(
+    request: &HttpRequest,
+    body: Bytes,
+    manager: &Manager,
+) -> Result<(Master, Option<Bytes>), Failure> {
+    failpoints::reach("relay::before_request");
+    let id = request.match_info().get("job").unwrap_or_default();
+    let master = manager
+        .replica
+        .read(|registry| Master::of(id, registry.jobs.get(id)?));
+    let master = master.ok_or_else(|| Failure::Missing(format!("job {id} has no master now")))?;
+    Ok((master, (request.method() == Method::POST).then_some(body)))
+}
+
+fn answer_of(master: &Master, answer: reqwest::Result<reqwest::Response>) -> Answer {
+    let silent = |error| {
+        let (job, cause) = (&master.job, root_cause(&error));
+        Failure::Missing(format!("job {job} does not answer: {cause}"))
+    };
+    answer.map(relay).map_err(silent)
+}
+
+async fn relay_request(request: HttpRequest, body: Bytes, manager: Data<Manager>) -> Answer {
+    let (master, body) = read_request(&request, body, &manager)?;
+    let path = request.uri().path_and_query().map(|path| path.as_str());
+    let path = path.and_then(|path| path.strip_prefix(PREFIX));
+    // The master's path follows the job's id.
+    let path = path.and_then(|path| Some(&path[path.find('/')?..]));
+    let answer = master.request_directly(&manager, path.unwrap_or("/"), body);
+    answer_of(&master, answer.await)
+}
+
+async fn relay_checkpoint(request: HttpRequest, body: Bytes, manager: Data<Manager>) -> Answer {
+    let (master, body) = read_request(&request, body, &manager)?;
+    answer_of(
+        &master,
+        master.request(&manager, request.path(), body).await,
+    )
+}

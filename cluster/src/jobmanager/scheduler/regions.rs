@@ -1,0 +1,200 @@
+//! Schedules a cluster with regions: each region like a cluster of its own, and then the moves between them.
+
+use super::history::ClusterView;
+use super::{View, place_workers, running_jobs, wait};
+use crate::jobmanager::manager::Manager;
+use crate::regions::{Contacts, Plan, Planner, RegionSettings, RegionView};
+use crate::registry::{Command, JobRecord, Registry};
+use std::collections::{BTreeMap, HashMap};
+use std::time::Instant;
+use tidegate_actors::jobmanager::RegionMove;
+
+/// The state that the passes of one leader share.
+#[derive(Default)]
+pub(super) struct RegionScheduler {
+    planner: Planner,
+    /// The time since which this JobManager leads, and that from which it counts the silence of regions.
+    start: Option<(Instant, Instant)>,
+}
+
+impl RegionScheduler {
+    /// Returns the commands of one pass, and publishes its view for the requests until the next one.
+    pub fn decide(
+        &mut self,
+        manager: &Manager,
+        settings: &RegionSettings,
+        (view, cluster): (&View<'_>, &ClusterView<'_>),
+        registry: &Registry,
+        leads_since: Instant,
+    ) -> Vec<Command> {
+        let ((me, term), watch) = (cluster.leader, &manager.regions);
+        let start = match self.start {
+            Some((since, start)) if since == leads_since => start,
+            _ => watch.start_of_silence(settings.failover_delay),
+        };
+        self.start = Some((leads_since, start));
+        let mut contacts = Contacts {
+            regions: watch.contacts(settings, registry, me, start),
+            has_all_reports: view.has_all_reports,
+        };
+        let alive = cluster.alive.iter();
+        let regions =
+            alive.map(|(id, (_, report))| (&**id, settings.of_taskmanager(&report.region)));
+        let pass = Pass {
+            view,
+            settings,
+            registry,
+            regions: regions.collect(),
+        };
+        let plan = pass.decide(&mut self.planner, &mut contacts);
+        watch.publish(term, cluster.timeout, contacts);
+        watch.with_lead(term, |_, lead| {
+            (lead.held, lead.overtaken) = (plan.held, plan.overtaken);
+        });
+        plan.commands
+    }
+}
+
+/// One pass over all regions.
+pub(super) struct Pass<'a> {
+    /// The view of all TaskManagers.
+    pub view: &'a View<'a>,
+    pub settings: &'a RegionSettings,
+    pub registry: &'a Registry,
+    /// The region of each TaskManager that reports.
+    pub regions: HashMap<&'a str, &'a str>,
+}
+
+/// The TaskManagers and the jobs of one region.
+struct Site<'a> {
+    view: View<'a>,
+    jobs: Vec<(&'a String, &'a JobRecord)>,
+    free: BTreeMap<&'a str, u32>,
+}
+
+impl<'a> Pass<'a> {
+    /// Returns a plan with all commands, including those that start runs. Adds the slots of each region to `contacts`.
+    pub fn decide(&self, planner: &mut Planner, contacts: &mut Contacts) -> Plan {
+        let mut sites = self.sites();
+        // Free slots go to the region's own jobs, then to those that move there, and then to new ones.
+        let mut commands = Vec::new();
+        for (region, site) in &mut sites {
+            self.place_running(region, site, &mut commands);
+            site.view
+                .resume_jobs(&site.jobs, &mut site.free, &mut commands);
+            let contact = contacts.regions.entry((*region).to_owned()).or_default();
+            contact.taskmanagers = site.free.keys().map(|id| (*id).to_owned()).collect();
+            contact.slots = site.view.slots.values().sum();
+            contact.free = site.free.values().sum();
+        }
+        let mut plan = planner.plan(&RegionView {
+            settings: self.settings,
+            registry: self.registry,
+            contacts,
+            now: self.view.now,
+        });
+        for (id, reason) in std::mem::take(&mut plan.waits) {
+            commands.retain(|command| !matches!(command, Command::Wait { job, .. } if *job == id));
+            wait(&id, &self.registry.jobs[&id], Some(reason), &mut commands);
+        }
+        for (id, change) in std::mem::take(&mut plan.moves) {
+            if let Some(site) = sites.get_mut(change.to.as_str()) {
+                self.move_job(id, change, site, &mut commands);
+            }
+        }
+        for (region, site) in &mut sites {
+            self.start_new(region, site, &mut commands);
+        }
+        plan.commands.extend(commands);
+        plan
+    }
+
+    /// Divides TaskManagers and jobs into their regions.
+    fn sites(&self) -> BTreeMap<&'a str, Site<'a>> {
+        let running = running_jobs(self.registry);
+        let free = self.view.free_slots(&running);
+        let create = |region: &'a str| {
+            let is_here = |id: &str| self.regions.get(id) == Some(&region);
+            let (mut view, mut free) = (self.view.clone(), free.clone());
+            view.slots.retain(|id, _| is_here(id));
+            view.region = Some(region);
+            free.retain(|id, _| is_here(id));
+            let jobs = Vec::new();
+            Site { view, jobs, free }
+        };
+        let mut sites = BTreeMap::new();
+        for region in self.regions.values() {
+            sites.entry(*region).or_insert_with(|| create(region));
+        }
+        for (id, job) in running {
+            let region = self
+                .region_of_master(job)
+                .filter(|_| job.placement.region.is_empty());
+            let region = region.unwrap_or_else(|| self.settings.of_job(self.registry, job));
+            let site = sites.entry(region).or_insert_with(|| create(region));
+            site.jobs.push((id, job));
+        }
+        sites
+    }
+
+    fn region_of_master(&self, job: &JobRecord) -> Option<&'a str> {
+        self.regions.get(job.master.as_deref()?).copied()
+    }
+
+    /// Records the region of jobs that have started before the record had regions.
+    fn place_running(&self, region: &str, site: &Site<'_>, commands: &mut Vec<Command>) {
+        for (id, job) in &site.jobs {
+            let is_known = self.view.has_all_reports || self.region_of_master(job).is_some();
+            if job.run > 0 && job.placement.region.is_empty() && is_known {
+                commands.extend(self.place(id, region));
+            }
+        }
+    }
+
+    fn place(&self, job: &str, region: &str) -> Option<Command> {
+        let (job, region) = (job.to_owned(), region.to_owned());
+        let knows_regions = self.registry.knows_regions();
+        knows_regions.then_some(Command::PlaceJob { job, region })
+    }
+
+    /// Starts the next run of a job in another region, unless the job ends or restarts in its own.
+    fn move_job(
+        &self,
+        id: String,
+        change: RegionMove,
+        site: &mut Site<'_>,
+        commands: &mut Vec<Command>,
+    ) {
+        let is_decided = |command: &Command| matches!(command, Command::End { job, .. } | Command::Begin { job, .. } if *job == id);
+        if commands.iter().any(is_decided) {
+            return;
+        }
+        let workers = place_workers(self.registry.jobs[&id].spec.slots.max(1), &mut site.free);
+        let Some(master) = workers.first().map(|site| site.taskmanager.clone()) else {
+            return;
+        };
+        commands.retain(|command| !matches!(command, Command::Wait { job, .. } if *job == id));
+        commands.push(Command::Begin {
+            job: id,
+            run: change.run,
+            master,
+            workers,
+            loss: change.is_failover.then(|| change.text.clone()),
+            region: Some(Box::new(change)),
+            at: self.view.now,
+        });
+    }
+
+    /// Starts the new jobs of a region, and records that they are there.
+    fn start_new(&self, region: &str, site: &mut Site<'_>, commands: &mut Vec<Command>) {
+        let mut decided = Vec::new();
+        site.view
+            .start_jobs(&site.jobs, &mut site.free, &mut decided);
+        for command in decided {
+            if let Command::Begin { job, .. } = &command {
+                commands.extend(self.place(job, region));
+            }
+            commands.push(command);
+        }
+    }
+}

@@ -1,0 +1,419 @@
+//! Decides which TaskManager copies which checkpoint, and which one deletes old folders. TaskManagers get their orders with
+//! the answer to each report, so the next copy of a job follows the last one immediately.
+
+use super::{RegionView, millis};
+use crate::registry::{Command, JobRecord, Leftover};
+use std::collections::{BTreeMap, VecDeque};
+use std::time::Duration;
+use tidegate_actors::jobmanager::{
+    CopyEnd, CopyOrder, CopyReport, CopyTask, FetchTask, epoch_folder, storage_in,
+};
+use tidegate_actors::journal::shortened;
+use tidegate_engine::checkpoint::Checksum;
+use tidegate_engine::metrics::Histogram;
+
+/// The copies that run at a time.
+const MAX_RUNNING: usize = 16;
+
+/// The whole copies of a job that may wait until they are recorded.
+const MAX_RECORDING: usize = 2;
+
+/// The shortest delay before a failed copy is retried.
+const MIN_RETRY_DELAY_MS: i64 = 1000;
+/// The longest such delay.
+const MAX_RETRY_DELAY_MS: i64 = 60_000;
+
+/// The checkpoints of a job whose time of completion is kept.
+const MAX_COMPLETIONS: usize = 16;
+
+/// The TaskManager whose report is answered.
+#[derive(Clone, Copy)]
+pub(crate) struct Copier<'a> {
+    pub id: &'a str,
+    pub region: &'a str,
+    pub reports: &'a [CopyReport],
+    /// Returns the URLs of the JobManagers, those of a region first.
+    pub urls_for: &'a dyn Fn(&str) -> Vec<String>,
+}
+
+/// The copies into one region since this JobManager leads.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct CopyStats {
+    pub bytes: u64,
+    pub failures: u64,
+    /// Milliseconds from the completion of a checkpoint until its copy is recorded.
+    pub times: Histogram,
+    pub copies: u64,
+}
+
+/// An order that has not ended.
+#[derive(Debug)]
+struct Running {
+    taskmanager: String,
+    order: CopyOrder,
+    /// Time of the TaskManager's last report.
+    seen: i64,
+    fetched_bytes: u64,
+}
+
+/// The copies of one job into its standby, in one epoch.
+#[derive(Debug, Default)]
+struct JobCopies {
+    region: String,
+    epoch: u32,
+    running: Option<Running>,
+    /// The time at which the checkpoint of the running copy was complete.
+    completed: Option<i64>,
+    /// Whole copies whose command has no answer yet, with the time at which their checkpoint was complete.
+    recording: BTreeMap<u64, Option<i64>>,
+    missing_bytes: u64,
+    /// The failures since the last whole copy.
+    failures: u32,
+    /// The time and the reason of the last of them.
+    failure: Option<(i64, String)>,
+}
+
+/// The deletions in one region. One runs at a time.
+#[derive(Debug, Default)]
+struct Deletions {
+    running: Option<Running>,
+    /// The time of the last failure, by folder.
+    failed: BTreeMap<String, i64>,
+}
+
+/// The copies that one leader has ordered. Those of an earlier leader are cancelled, and resume with the missing files.
+#[derive(Debug, Default)]
+pub(crate) struct Copies {
+    /// The leader's term, which makes the keys of its orders unique.
+    term: u64,
+    /// The silence after which another TaskManager gets an order.
+    timeout_ms: i64,
+    orders: u64,
+    jobs: BTreeMap<String, JobCopies>,
+    deletions: BTreeMap<String, Deletions>,
+    /// The latest checkpoints of each job, with the time of their completion.
+    completions: BTreeMap<String, VecDeque<(u64, i64)>>,
+    pub stats: BTreeMap<String, CopyStats>,
+}
+
+impl Copies {
+    pub fn new(term: u64, timeout: Duration) -> Self {
+        Copies {
+            term,
+            timeout_ms: millis(timeout),
+            ..Copies::default()
+        }
+    }
+
+    /// Notes the time at which a checkpoint was recorded.
+    pub fn note_completion(&mut self, job: &str, checkpoint: u64, at: i64) {
+        let completions = self.completions.entry(job.to_owned()).or_default();
+        completions.push_back((checkpoint, at));
+        if completions.len() > MAX_COMPLETIONS {
+            completions.pop_front();
+        }
+    }
+
+    /// Notes the answer to a command that [`Copies::exchange`] has returned. A copy that isn't recorded is ordered again.
+    pub fn note_answer(&mut self, command: &Command, is_applied: bool, now: i64) {
+        let Command::RecordCopy {
+            job,
+            region,
+            checkpoint,
+            ..
+        } = command
+        else {
+            return;
+        };
+        let copies = self.jobs.get_mut(job).filter(|one| one.region == *region);
+        let completed = copies.and_then(|copies| copies.recording.remove(&checkpoint.id));
+        if is_applied {
+            let stats = self.stats.entry(region.clone()).or_default();
+            stats.copies += 1;
+            if let Some(completed) = completed.flatten() {
+                stats.times.record((now - completed).max(0) as u64);
+            }
+        }
+    }
+
+    /// Returns the reason why the last copy of a job has failed.
+    pub fn failure_of(&self, job: &str) -> Option<&str> {
+        let (_, reason) = self.jobs.get(job)?.failure.as_ref()?;
+        Some(reason)
+    }
+
+    /// Returns the bytes that unfinished copies into a region lack.
+    pub fn missing_bytes(&self, region: &str) -> u64 {
+        let copies = self.jobs.values().filter(|one| one.region == region);
+        copies.fold(0, |sum, one| sum.saturating_add(one.missing_bytes))
+    }
+
+    /// Handles the report of a TaskManager. Returns all of its orders, and the commands for those that have ended.
+    pub fn exchange(
+        &mut self,
+        view: &RegionView<'_>,
+        copier: Copier<'_>,
+    ) -> (Vec<CopyOrder>, Vec<Command>) {
+        let mut commands = Vec::new();
+        self.follow_record(view);
+        self.receive_copies(view.now, copier, &mut commands);
+        self.receive_deletion(view.now, copier, &mut commands);
+        self.start_copies(view, copier);
+        // The record has the folder until the command is applied.
+        if commands.is_empty() {
+            self.start_deletion(view, copier);
+        }
+        let into_region = self.jobs.values().filter(|one| one.region == copier.region);
+        let copies: Vec<&Running> = into_region.flat_map(|one| &one.running).collect();
+        let rate = view.settings.replication_rate;
+        let rate = rate.map(|rate| (rate / copies.len().max(1) as u64).max(1));
+        let deletions = self.deletions.get(copier.region);
+        let all = copies
+            .into_iter()
+            .chain(deletions.and_then(|one| one.running.as_ref()));
+        let own = all.filter(|running| running.taskmanager == copier.id);
+        let mut orders: Vec<CopyOrder> = own.map(|running| running.order.clone()).collect();
+        for order in &mut orders {
+            if let CopyTask::Fetch(task) = &mut order.task {
+                task.rate = rate;
+            }
+        }
+        (orders, commands)
+    }
+
+    /// Cancels the copies of jobs that have ended, have moved, or have another standby, and those of silent TaskManagers.
+    fn follow_record(&mut self, view: &RegionView<'_>) {
+        let running = |id: &String| view.registry.jobs.get(id).filter(|job| job.end.is_none());
+        self.completions.retain(|id, _| running(id).is_some());
+        self.jobs.retain(|id, copies| {
+            running(id).is_some_and(|job| {
+                // A standby that is silent for a moment keeps its copies in progress.
+                let standby = view.standby_for(job).unwrap_or(&copies.region);
+                job.placement.epoch == copies.epoch && standby == copies.region
+            })
+        });
+        let copies = self.jobs.values_mut().map(|one| &mut one.running);
+        let deletions = self.deletions.values_mut().map(|one| &mut one.running);
+        for running in copies.chain(deletions) {
+            running.take_if(|running| view.now - running.seen > self.timeout_ms);
+        }
+    }
+
+    fn receive_copies(&mut self, now: i64, copier: Copier<'_>, commands: &mut Vec<Command>) {
+        for (job, copies) in &mut self.jobs {
+            let Some((running, report)) = find_report(&mut copies.running, copier, now) else {
+                continue;
+            };
+            let stats = self.stats.entry(copies.region.clone()).or_default();
+            let fetched = report.fetched_bytes.saturating_sub(running.fetched_bytes);
+            stats.bytes = stats.bytes.saturating_add(fetched);
+            running.fetched_bytes = report.fetched_bytes;
+            copies.missing_bytes = report.missing_bytes;
+            match &report.end {
+                None | Some(CopyEnd::Deleted) => continue,
+                Some(CopyEnd::Copied(checkpoint)) => {
+                    (copies.failures, copies.failure) = (0, None);
+                    copies.recording.insert(checkpoint.id, copies.completed);
+                    commands.push(Command::RecordCopy {
+                        job: job.clone(),
+                        epoch: copies.epoch,
+                        region: copies.region.clone(),
+                        checkpoint: checkpoint.clone(),
+                    });
+                }
+                Some(CopyEnd::Failed(reason)) => {
+                    stats.failures += 1;
+                    copies.failures += 1;
+                    copies.failure = Some((now, shortened(reason.clone())));
+                }
+            }
+            copies.running = None;
+        }
+    }
+
+    fn receive_deletion(&mut self, now: i64, copier: Copier<'_>, commands: &mut Vec<Command>) {
+        let deletions = self.deletions.entry(copier.region.to_owned()).or_default();
+        deletions
+            .failed
+            .retain(|_, at| now - *at < MAX_RETRY_DELAY_MS);
+        let Some((running, report)) = find_report(&mut deletions.running, copier, now) else {
+            return;
+        };
+        let (region, folder) = (copier.region.to_owned(), running.order.folder.clone());
+        match report.end {
+            None => return,
+            Some(CopyEnd::Deleted) => commands.push(Command::ForgetFolder { region, folder }),
+            Some(_) => drop(deletions.failed.insert(folder, now)),
+        }
+        deletions.running = None;
+    }
+
+    /// Orders the copies that are due on a TaskManager: those of moves first, and then those with the oldest copy.
+    fn start_copies(&mut self, view: &RegionView<'_>, copier: Copier<'_>) {
+        let mut due: Vec<(&String, &JobRecord)> = view.placed_jobs().collect();
+        due.retain(|(id, job)| {
+            view.standby_for(job) == Some(copier.region)
+                && is_responsible(view, copier, id)
+                && needs_copy(view, job, copier.region)
+                && self
+                    .jobs
+                    .get(*id)
+                    .is_none_or(|one| one.is_ready(job, view.now))
+        });
+        due.sort_by_key(|(_, job)| {
+            let copy = job.placement.copies.get(copier.region);
+            (
+                job.placement.target.is_none(),
+                copy.map(|copy| copy.created),
+            )
+        });
+        let running = self.jobs.values().flat_map(|one| &one.running).count();
+        for (id, job) in due.into_iter().take(MAX_RUNNING.saturating_sub(running)) {
+            self.start_copy(id, job, copier, view.now);
+        }
+    }
+
+    fn start_copy(&mut self, id: &str, job: &JobRecord, copier: Copier<'_>, now: i64) {
+        let placement = &job.placement;
+        let Some((newest, storage)) = job.checkpoints.last().zip(placement.storage()) else {
+            return;
+        };
+        let key = self.next_key();
+        let copies = self.jobs.entry(id.to_owned()).or_default();
+        (copies.region, copies.epoch) = (copier.region.to_owned(), placement.epoch);
+        let mut completions = self.completions.get(id).into_iter().flatten();
+        let completion = completions.find(|(checkpoint, _)| *checkpoint == newest.id);
+        copies.completed = completion.map(|(_, at)| *at);
+        let recorded = placement.copies.get(copier.region).map(|copy| copy.id);
+        let task = FetchTask {
+            job: id.to_owned(),
+            run: newest.run,
+            checkpoint: newest.id,
+            jobmanagers: (copier.urls_for)(&placement.region),
+            kept: copies.recording.keys().copied().chain(recorded).collect(),
+            rate: None,
+        };
+        let order = CopyOrder {
+            key,
+            storage: storage_in(storage, copier.region),
+            folder: epoch_folder(id, placement.epoch),
+            task: CopyTask::Fetch(task),
+        };
+        copies.running = Some(Running::new(copier, order, now));
+    }
+
+    /// Orders the deletion of the oldest folder whose time is over.
+    fn start_deletion(&mut self, view: &RegionView<'_>, copier: Copier<'_>) {
+        let deletions = self.deletions.entry(copier.region.to_owned()).or_default();
+        if deletions.running.is_some() || !is_responsible(view, copier, copier.region) {
+            return;
+        }
+        let limit = view
+            .now
+            .saturating_sub(millis(view.settings.copy_retention));
+        let leftovers = view.registry.regions.leftovers.iter();
+        let mut due = leftovers.filter(|one| one.region == copier.region && one.since <= limit);
+        let found =
+            due.find(|one| !deletions.failed.contains_key(&one.folder) && !is_needed(view, one));
+        let Some(leftover) = found else {
+            return;
+        };
+        let order = CopyOrder {
+            key: self.next_key(),
+            storage: leftover.storage.clone(),
+            folder: leftover.folder.clone(),
+            task: CopyTask::Delete {
+                only_copies: leftover.only_copies,
+            },
+        };
+        let deletions = self.deletions.entry(copier.region.to_owned()).or_default();
+        deletions.running = Some(Running::new(copier, order, view.now));
+    }
+
+    fn next_key(&mut self) -> String {
+        self.orders += 1;
+        format!("{}/{}", self.term, self.orders)
+    }
+}
+
+impl Running {
+    fn new(copier: Copier<'_>, order: CopyOrder, now: i64) -> Self {
+        Running {
+            taskmanager: copier.id.to_owned(),
+            order,
+            seen: now,
+            fetched_bytes: 0,
+        }
+    }
+}
+
+impl JobCopies {
+    /// Returns `true` if the job's newest checkpoint may be ordered now.
+    fn is_ready(&self, job: &JobRecord, now: i64) -> bool {
+        let delay = match job.placement.target {
+            // A user waits for the move.
+            Some(_) => MIN_RETRY_DELAY_MS,
+            None => MIN_RETRY_DELAY_MS << self.failures.saturating_sub(1).min(6),
+        };
+        let has_waited =
+            |(at, _): &(i64, String)| !(0..delay.min(MAX_RETRY_DELAY_MS)).contains(&(now - at));
+        self.running.is_none()
+            && self.recording.len() < MAX_RECORDING
+            && !self.recording.contains_key(&job.newest_checkpoint())
+            && self.failure.as_ref().is_none_or(has_waited)
+    }
+}
+
+/// Returns an order of this TaskManager with its progress, once it has started the work.
+fn find_report<'a, 'b>(
+    running: &'a mut Option<Running>,
+    copier: Copier<'b>,
+    now: i64,
+) -> Option<(&'a mut Running, &'b CopyReport)> {
+    let running = running
+        .as_mut()
+        .filter(|one| one.taskmanager == copier.id)?;
+    running.seen = now;
+    let mut reports = copier.reports.iter();
+    let report = reports.find(|report| report.key == running.order.key)?;
+    Some((running, report))
+}
+
+/// Returns `true` if this TaskManager of its region does the work on a subject. A job keeps its TaskManager, which
+/// remembers the files that it has verified.
+fn is_responsible(view: &RegionView<'_>, copier: Copier<'_>, subject: &str) -> bool {
+    let all = view.contact(copier.region).map(|one| &one.taskmanagers);
+    let weight = |id: &&String| Checksum::of(format!("{id}/{subject}").as_bytes()).0;
+    let chosen = all.into_iter().flatten().max_by_key(weight);
+    chosen.is_some_and(|id| id == copier.id)
+}
+
+/// Returns `true` if a region should get the newest checkpoint of a job now.
+fn needs_copy(view: &RegionView<'_>, job: &JobRecord, region: &str) -> bool {
+    let (placement, newest) = (&job.placement, job.newest_checkpoint());
+    // A master only sends the checkpoints in the folder of its epoch.
+    let can_send = job.address.is_some()
+        && newest > placement.last_checkpoint
+        && !job.has_stopped()
+        && !view.is_lost(&placement.region);
+    can_send
+        && placement.copies.get(region).is_none_or(|copy| {
+            // The clock of a master may be ahead.
+            let age = (view.now - copy.created).max(0);
+            let is_due = age >= millis(view.settings.replication_interval)
+                || placement.target.is_some()
+                || copy.id <= placement.last_checkpoint;
+            copy.id < newest && is_due
+        })
+}
+
+/// Returns `true` if a job may still resume from a checkpoint in this folder.
+fn is_needed(view: &RegionView<'_>, leftover: &Leftover) -> bool {
+    let Some(job) = view.registry.jobs.get(&leftover.job) else {
+        return false;
+    };
+    let copies = job.placement.copies.values().filter(|_| job.end.is_none());
+    let mut needed = copies.chain(&job.placement.restore_from);
+    let folder = format!("/{}/", leftover.folder);
+    needed.any(|checkpoint| checkpoint.location.contains(&folder))
+}
