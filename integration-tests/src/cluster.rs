@@ -1,50 +1,47 @@
 //! A cluster of real processes on this machine, for tests.
 
+use crate::machines::{Machines, Process};
 use crate::network::{Network, address};
 use crate::processes::{Ended, command, run_command};
 use crate::until;
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::Value;
 use std::ffi::OsStr;
-use std::fs::File;
 use std::net::TcpListener;
 use std::path::Path;
-use std::process::{Child, Command, Stdio};
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::process::Command;
+use std::sync::{Arc, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
 use std::time::Duration;
 use tempfile::TempDir;
 use tidegate::actors::jobmanager::{CallError, JobManagers};
 use tidegate::actors::tls::TlsFiles;
 
+/// The free ports of a cluster on this machine: one for each JobManager that a test may add.
+const PORTS: u16 = 9;
+
 /// Clusters run one after the other, as their processes need the machine.
-static ONE: Mutex<()> = Mutex::new(());
+static ONE: RwLock<()> = RwLock::new(());
 
 /// Waits until no other cluster runs.
-pub(crate) fn take_turn() -> MutexGuard<'static, ()> {
-    ONE.lock().unwrap_or_else(PoisonError::into_inner)
+pub(crate) fn take_turn() -> RwLockWriteGuard<'static, ()> {
+    ONE.write().unwrap_or_else(PoisonError::into_inner)
+}
+
+/// Waits until no clusters run but those of other callers of this function.
+pub(crate) fn share_turn() -> RwLockReadGuard<'static, ()> {
+    ONE.read().unwrap_or_else(PoisonError::into_inner)
 }
 
 /// A cluster. It is stopped when this is dropped.
 pub struct Cluster {
     folder: TempDir,
-    port: u16,
+    /// The URLs of its JobManagers. Commands use the first.
+    urls: Vec<String>,
     has_tls: bool,
-    /// The machines of its processes, if each has one of its own.
+    /// Its processes, if they run in network namespaces.
     machines: Option<Machines>,
-    _turn: MutexGuard<'static, ()>,
-}
-
-/// The machines of a cluster, the JobManagers first.
-struct Machines {
-    network: Network,
-    processes: Mutex<Vec<Process>>,
-}
-
-/// A process on a machine of its own.
-struct Process {
-    name: String,
-    arguments: Vec<String>,
-    child: Option<Child>,
+    /// `None` in network namespaces, whose turn the process outside holds.
+    _turn: Option<RwLockWriteGuard<'static, ()>>,
 }
 
 /// Returns the first of some free ports in a row.
@@ -103,18 +100,21 @@ impl Cluster {
         has_tls: bool,
         variables: &[(&str, &str)],
     ) -> Self {
+        let port = free_ports(PORTS);
+        let scheme = if has_tls { "https" } else { "http" };
+        let url = |port| format!("{scheme}://127.0.0.1:{port}");
         let cluster = Cluster {
             folder: tempfile::tempdir().expect("there is room for files"),
-            port: free_ports(9),
+            urls: (port..port + PORTS).map(url).collect(),
             has_tls,
             machines: None,
-            _turn: take_turn(),
+            _turn: Some(take_turn()),
         };
         if has_tls {
             cluster.init([""; 0]);
         }
         let mut command = cluster.tidegate(["cluster", "start", "--port"]);
-        command.arg(cluster.port.to_string()).args(options);
+        command.arg(port.to_string()).args(options);
         command.envs(variables.iter().copied());
         let ended = run_command(command.arg("--directory").arg(cluster.directory()));
         assert_eq!(ended.code, Some(0), "{ended:#?}");
@@ -155,32 +155,38 @@ impl Cluster {
             ] {
                 arguments.extend([option.to_owned(), value]);
             }
-            Process {
-                name,
-                arguments,
-                child: None,
-            }
+            Process::new(name, machine, arguments)
         };
         let processes = (1..=network.machines()).map(process).collect();
-        std::fs::create_dir_all(&directory).expect("there is room for files");
-        std::fs::write(directory.join("token"), "a token of tests").expect("there is room");
-        let cluster = Cluster {
-            folder,
-            port: 8081,
-            has_tls: false,
-            machines: Some(Machines {
-                network,
-                processes: Mutex::new(processes),
-            }),
-            _turn: take_turn(),
-        };
+        let machines = Machines::new(Arc::new(network), directory, processes);
+        let cluster = Cluster::on_machines(folder, (1..=3).map(url).collect(), machines);
         cluster.mend();
         cluster
     }
 
+    /// Creates the token of a cluster whose processes have not started yet.
+    pub(crate) fn on_machines(folder: TempDir, urls: Vec<String>, machines: Machines) -> Self {
+        let cluster = Cluster {
+            folder,
+            urls,
+            has_tls: false,
+            machines: Some(machines),
+            _turn: None,
+        };
+        let directory = cluster.directory();
+        std::fs::create_dir_all(&directory).expect("there is room for files");
+        std::fs::write(directory.join("token"), "a token of tests").expect("there is room");
+        cluster
+    }
+
+    /// Returns the processes of a cluster in network namespaces.
+    pub(crate) fn machines(&self) -> &Machines {
+        self.machines.as_ref().expect("it runs in namespaces")
+    }
+
     /// Returns the network, if the processes have machines of their own.
     pub fn network(&self) -> Option<&Network> {
-        self.machines.as_ref().map(|machines| &machines.network)
+        self.machines.as_ref().map(Machines::network)
     }
 
     /// Returns the JobManager or TaskManager of a machine.
@@ -189,10 +195,8 @@ impl Cluster {
     ///
     /// Panics if there is no such machine.
     pub fn process(&self, machine: u8) -> u64 {
-        let machines = self.machines.as_ref().expect("it was started by `spread`");
-        let processes = machines.processes.lock().expect("nobody panics with it");
-        let child = processes[usize::from(machine) - 1].child.as_ref();
-        child.expect("all were started").id().into()
+        let process = self.machines().pid(|process| process.machine == machine);
+        process.expect("all were started")
     }
 
     /// Makes certificates with `tidegate cluster init`, and more options.
@@ -227,11 +231,7 @@ impl Cluster {
 
     /// Returns the URL of the first JobManager, or of another one.
     pub fn url(&self, jobmanager: u16) -> String {
-        match self.machines {
-            Some(_) => format!("http://{}:{}", address(jobmanager as u8), self.port),
-            None if self.has_tls => format!("https://127.0.0.1:{}", self.port + jobmanager - 1),
-            None => format!("http://127.0.0.1:{}", self.port + jobmanager - 1),
-        }
+        self.urls[usize::from(jobmanager) - 1].clone()
     }
 
     /// Returns a `tidegate` command for this cluster.
@@ -362,36 +362,12 @@ impl Cluster {
             !is_early
         });
     }
-}
-
-impl Cluster {
-    /// Starts the processes that have ended. Returns the number of TaskManagers.
-    fn start_missing(&self, machines: &Machines) -> usize {
-        let mut processes = machines.processes.lock().expect("nobody panics with it");
-        for (process, machine) in processes.iter_mut().zip(1..) {
-            let child = process.child.as_mut();
-            if child.is_some_and(|child| child.try_wait().is_ok_and(|ended| ended.is_none())) {
-                continue;
-            }
-            let log = self.directory().join(format!("{}.log", process.name));
-            let log = File::options().create(true).append(true).open(log);
-            let log = log.expect("there is room for a log");
-            let mut start = machines.network.on(machine, command());
-            self.prepare(start.args(&process.arguments));
-            // The network is a test's own.
-            start.env("TIDEGATE__SECURITY__SSL__REQUIRED", "false");
-            start.env("RUST_LOG", "info").stdin(Stdio::null());
-            let same = log.try_clone().expect("it is open");
-            let started = start.stdout(same).stderr(log).spawn();
-            process.child = Some(started.expect("nsenter is there"));
-        }
-        processes.len() - 3
-    }
 
     fn mend_machines(&self, machines: &Machines) {
         until("all vote and report", || {
             // One that was killed may take a moment to end.
-            let taskmanagers = self.start_missing(machines);
+            machines.start(|_| true, |command| self.prepare(command));
+            let taskmanagers = usize::from(machines.network().machines()) - 3;
             let managers = self.managers();
             let members: Vec<Value> = managers.get("/tidegate/v1/members").unwrap_or_default();
             let voters = members
@@ -407,16 +383,8 @@ impl Cluster {
 
 impl Drop for Cluster {
     fn drop(&mut self) {
-        if let Some(machines) = &mut self.machines {
-            let processes = machines.processes.get_mut();
-            let processes = processes.unwrap_or_else(PoisonError::into_inner);
-            for child in processes
-                .iter_mut()
-                .filter_map(|process| process.child.as_mut())
-            {
-                let _ = child.kill();
-                let _ = child.wait();
-            }
+        if let Some(machines) = &self.machines {
+            machines.kill(|_| true);
             return;
         }
         let mut command = self.tidegate(["cluster", "stop"]);

@@ -15,7 +15,7 @@ use std::process::{Command, Stdio};
 const INSIDE: &str = "TIDEGATE_TEST_NETWORK";
 
 /// The number of the test itself.
-const TEST: u8 = 100;
+pub const TEST: u8 = 100;
 
 /// Lets loopback addresses lead elsewhere, but for 127.0.x.x.
 const OPEN_LOOPBACK: &str = "set -e
@@ -40,7 +40,7 @@ fn hardware_address(machine: u8) -> String {
 }
 
 /// Runs a command that must succeed.
-fn must(command: &mut Command) {
+pub(crate) fn must(command: &mut Command) {
     let ended = command.output().expect("util-linux and iproute2 are there");
     let complaint = String::from_utf8_lossy(&ended.stderr);
     assert!(ended.status.success(), "{command:?}: {complaint}");
@@ -67,10 +67,20 @@ pub fn is_possible() -> bool {
 ///
 /// If the body does.
 pub fn with_machines(test: &str, machines: u8, body: impl FnOnce(Network)) {
-    if std::env::var_os(INSIDE).is_some() {
+    if is_inside() {
         return body(Network::new(machines));
     }
     let _turn = take_turn();
+    run_inside(test);
+}
+
+/// Returns `true` if this process is a test that has started itself again.
+pub(crate) fn is_inside() -> bool {
+    std::env::var_os(INSIDE).is_some()
+}
+
+/// Runs a test again in new namespaces, and fails if that run fails.
+pub(crate) fn run_inside(test: &str) {
     if !is_possible() {
         println!("NOT TESTED: {test}, as this machine has no network namespaces");
         return;
@@ -91,7 +101,7 @@ pub fn with_machines(test: &str, machines: u8, body: impl FnOnce(Network)) {
 }
 
 impl Network {
-    fn new(machines: u8) -> Self {
+    pub(crate) fn new(machines: u8) -> Self {
         let open = format!(
             "{OPEN_LOOPBACK}
             ip link add bridge type bridge
@@ -126,7 +136,7 @@ impl Network {
     }
 
     /// Returns the path of a machine's namespace.
-    fn path(&self, machine: u8) -> String {
+    pub(crate) fn path(&self, machine: u8) -> String {
         let open = self.machines[usize::from(machine) - 1].as_raw_fd();
         format!("/proc/{}/fd/{open}", std::process::id())
     }
