@@ -61,3 +61,33 @@ groups:
         annotations:
           summary: "job {{ $labels.job_name }} does not run: it waits for slots, or its process doesn't answer"
           description: "`tidegate list` says what it waits for."
+      - alert: TidegateCopyIsOld
+        # With `replication-interval: 0 s`, a copy is still as old as the time between two checkpoints.
+        expr: >
+          max by (job_name) (tidegate_replication_lag_seconds)
+          > on () group_left clamp_min(3 * max(tidegate_replication_interval_seconds), 60)
+        for: 1m
+        labels: { severity: warning }
+        annotations:
+          summary: "the loss of its region would make job {{ $labels.job_name }} repeat {{ $value | humanizeDuration }} of work"
+          description: "`tidegate region status` says why its copy is old."
+      - alert: TidegateRegionSilent
+        expr: max by (region) (tidegate_region_up) == 0
+        for: 30s
+        labels: { severity: critical }
+        annotations:
+          summary: "region {{ $labels.region }} does not answer"
+          description: "`tidegate region status` shows where its jobs run, and which of them wait."
+      - alert: TidegateRegionEndpointDown
+        expr: max by (region) (tidegate_region_endpoint_up) == 0 and max by (region) (tidegate_region_up) == 1
+        for: 2m
+        labels: { severity: warning }
+        annotations:
+          summary: "region {{ $labels.region }} runs, but its endpoint does not answer: check its load balancer"
+      - alert: TidegateStandbyLacksSlots
+        expr: max by (region) (tidegate_region_missing_slots) > 0
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "region {{ $labels.region }} lacks {{ $value }} slots to take over all jobs"
+          description: Start more TaskManagers there.

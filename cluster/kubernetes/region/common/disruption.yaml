@@ -1,0 +1,9 @@
+# Keeps a JobManager of this region while nodes are drained.
+apiVersion: policy/v1
+kind: PodDisruptionBudget
+metadata:
+  name: tidegate-jobmanager
+spec:
+  maxUnavailable: 1
+  selector:
+    matchLabels: { app: tidegate-jobmanager }

@@ -1,0 +1,22 @@
+# The standby region: two JobManagers, and TaskManagers. ../../README.md explains it.
+apiVersion: kustomize.config.k8s.io/v1beta1
+kind: Kustomization
+namespace: tidegate
+resources:
+  - ../common
+  - services.yaml
+labels:
+  - pairs: { app.kubernetes.io/name: tidegate, region: us-west-2 }
+    includeTemplates: true
+configMapGenerator:
+  - name: tidegate-region
+    behavior: merge
+    literals:
+      - HA_CURRENT_REGION=us-west-2
+      - JOBMANAGER_ROLE=standby-region
+      - REGION_ENDPOINT_HOST=tidegate-west.example.com
+      - REGION_ENDPOINT_PORT=8081
+patches:
+  # The name of a pod chooses its certificate and its URL, so it must differ between regions.
+  - target: { kind: StatefulSet }
+    patch: '[{ "op": "replace", "path": "/metadata/name", "value": "tidegate-jobmanager-west" }]'
