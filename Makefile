@@ -3,7 +3,7 @@
 # Builds with all features go to a cache outside the checkout, so that a fresh clone need not compile RocksDB again.
 # `make demo` and `cargo` by hand share ./target instead. A CARGO_TARGET_DIR of your own wins everywhere.
 CACHE := $(or $(XDG_CACHE_HOME),$(HOME)/.cache)
-ALL_FEATURES := test sim chaos chaos-kafka chaos-cluster failover flink-clients rest-latency state-speed s3 platforms golden bench bench-flink bench-workers lint docs format clippy page tests house-rules deny advisories package semver dist dist-check dist-test
+ALL_FEATURES := test sim chaos chaos-kafka chaos-cluster failover region-failover region-faults flink-clients rest-latency state-speed s3 platforms golden bench bench-flink bench-workers lint docs format clippy page tests house-rules deny advisories package semver dist dist-check dist-test
 $(ALL_FEATURES): export CARGO_TARGET_DIR := $(or $(CARGO_TARGET_DIR),$(CACHE)/tidegate/target)
 
 # RocksDB is linked as its project has compiled it, where that can be had; otherwise cargo compiles it.
@@ -26,7 +26,7 @@ ALL := $(PROFILE) --workspace
 help: ## Explain the targets (this text)
 	@echo 'Tidegate: make TARGET, where TARGET is one of'
 	@echo
-	@awk -F ':.*## ' '/^[a-z0-9-]+:.*## / { printf "  %-12s %s\n", $$1, $$2 }' Makefile
+	@awk -F ':.*## ' '/^[a-z0-9-]+:.*## / { printf "  %-15s %s\n", $$1, $$2 }' Makefile
 	@echo
 	@echo 'Build output: ./target for demo and for cargo by hand, $(CACHE)/tidegate/target for the others;'
 	@echo 'CARGO_TARGET_DIR chooses another folder for all.'
@@ -62,6 +62,12 @@ chaos-cluster: setup ## Kill and stop random processes of a cluster and cut its 
 
 failover: setup ## Kill the leading JobManager KILLS=n times; a next one after more than 1 s, or a gap of 100 ms in the output, is an error
 	@TIDEGATE_KILLS='$(or $(KILLS),20)' TIDEGATE_LEADS_MS=1000 TIDEGATE_GAP_MS=100 .ci/cluster leads_within failover
+
+region-failover: setup ## Lose a region LOSSES=n times, move jobs and copy checkpoints; records elsewhere after more than 10 s are an error
+	@LOSSES='$(LOSSES)' CLUSTERS='$(CLUSTERS)' .ci/regions failover
+
+region-faults: setup ## Delay, drop and cut the traffic between regions, for FAULT_SECONDS=n in each way
+	@FAULT_SECONDS='$(FAULT_SECONDS)' .ci/regions faults
 
 rest-latency: setup ## Measure the REST API with 1,000 jobs and 10,000 checkpoints; more than 20 ms is an error
 	@TIDEGATE_REST_P99_MS=20 .ci/cluster rest_answers rest-latency

@@ -19,8 +19,8 @@ pub fn all() -> Vec<String> {
     points.into_iter().collect()
 }
 
-/// The first letters of points that only a job with a server of its own reaches.
-const ELSEWHERE: [&str; 3] = ["object_store::", "kafka_", "postgres_"];
+/// The first letters of points that only a job with a server of its own, or with regions, reaches.
+const ELSEWHERE: [&str; 4] = ["object_store::", "kafka_", "postgres_", "export::"];
 
 /// The first letters of points that only a job with spilled state reaches.
 const SPILLING: &str = "state_backend::";

@@ -86,11 +86,11 @@ impl Node {
     /// Returns the process, whose files are in `folder`.
     fn process(self, wan: &Wan, folder: &Path, urls: &[String]) -> Process {
         let (address, urls) = (self.address(wan), urls.join(","));
-        let own = match self {
+        let words = match self {
             Node::JobManager(..) => format!("jobmanager --listen {address} --members {urls}"),
             Node::TaskManager(_) => format!("taskmanager --host {address} --jobmanager {urls}"),
         };
-        let mut arguments: Vec<String> = own.split(' ').map(str::to_owned).collect();
+        let mut arguments: Vec<String> = words.split(' ').map(str::to_owned).collect();
         let path = |path: &str| folder.join(path).to_string_lossy().into_owned();
         let region = self.region();
         for (option, value) in [
@@ -216,7 +216,7 @@ impl Regions {
         }
     }
 
-    /// Kills all processes of a region behind a cut, so that nobody gets an error from it. Returns the time of the cut.
+    /// Kills all processes of a region behind a cut, so that no connection is closed. Returns the time of the cut.
     pub fn lose(&self, region: Region) -> SystemTime {
         let (time, machine) = (SystemTime::now(), self.wan.machine(region));
         self.wan.disconnect(region);

@@ -48,7 +48,7 @@ impl<'a> Tally<'a> {
     /// Panics if the cluster rejects it.
     pub fn submit_with(regions: &'a Regions, run_options: &[&str], options: &[&str]) -> Self {
         let receiver = Receiver::start();
-        let mut run = regions.cluster.tidegate(["run"]);
+        let mut run = regions.cluster.tidegate(["run", "--detach"]);
         run.args(run_options).arg(stripped_program(regions));
         run.args(["--server", &receiver.address]).args(options);
         let folder = regions.local_disk().join("checkpoints");
@@ -64,7 +64,7 @@ impl<'a> Tally<'a> {
         }
         Tally {
             regions,
-            id: regions.cluster.submit(&mut run),
+            id: run_command(&mut run).well().trim().to_owned(),
             receiver,
         }
     }

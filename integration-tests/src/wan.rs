@@ -147,10 +147,10 @@ impl Wan {
         let mut ip = Command::new("ip");
         ip.args(["link", "set"]).arg(name).arg("netns");
         must(ip.arg(self.network.path(machine)).args(["name", "wan"]));
-        let own = self.address(region);
+        let source = self.address(region);
         let mut script = format!("ip link set wan txqueuelen {MAX_QUEUED_PACKETS} up");
         for other in region.others().map(|other| self.address(other)) {
-            script += &format!(" && ip route add {other}/32 dev wan src {own}");
+            script += &format!(" && ip route add {other}/32 dev wan src {source}");
         }
         must(self.network.on(machine, "sh").args(["-c", &script]));
         device

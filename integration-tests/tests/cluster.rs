@@ -32,6 +32,8 @@ mod on_call;
 mod orchestrators;
 #[path = "cluster/recording.rs"]
 mod recording;
+#[path = "cluster/regions/mod.rs"]
+mod regions;
 #[path = "cluster/requests.rs"]
 mod requests;
 #[path = "cluster/scaling.rs"]
@@ -142,13 +144,17 @@ impl<'a> Flights<'a> {
     fn processes(&self, variable: &str) -> Vec<u64> {
         let of_taskmanagers = taskmanagers(self.cluster);
         let all = of_taskmanagers.iter().flat_map(|pid| children(*pid as u32));
-        let is_it = |pid: &u32| {
-            let environment = fs::read(format!("/proc/{pid}/environ")).unwrap_or_default();
-            let environment = String::from_utf8_lossy(&environment);
-            environment.split('\0').any(|one| one.starts_with(variable))
-        };
-        all.filter(is_it).map(u64::from).collect()
+        all.filter(|pid| has_variable(*pid, variable))
+            .map(u64::from)
+            .collect()
     }
+}
+
+/// Returns `true` if a variable of a process starts with this text.
+fn has_variable(pid: u32, variable: &str) -> bool {
+    let environment = fs::read(format!("/proc/{pid}/environ")).unwrap_or_default();
+    let environment = String::from_utf8_lossy(&environment);
+    environment.split('\0').any(|one| one.starts_with(variable))
 }
 
 fn wait(duration: Duration) {

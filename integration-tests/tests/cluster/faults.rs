@@ -171,8 +171,8 @@ fn jobs_give_the_right_answer_while_random_processes_die_and_links_are_cut() {
     }
 }
 
-/// Stops the witness when it is dropped.
-struct Stops<'a>(&'a AtomicBool);
+/// Stops the threads that watch this flag when it is dropped.
+pub(super) struct Stops<'a>(pub &'a AtomicBool);
 
 impl Drop for Stops<'_> {
     fn drop(&mut self) {

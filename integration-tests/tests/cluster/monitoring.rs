@@ -22,7 +22,7 @@ fn metrics(cluster: &Cluster, address: &str) -> Option<String> {
 }
 
 /// Returns the sum of the series whose line begins with this text.
-fn sum(texts: &[String], series: &str) -> f64 {
+pub(super) fn sum(texts: &[String], series: &str) -> f64 {
     let lines = texts.iter().flat_map(|text| text.lines());
     let values = lines.filter(|line| line.starts_with(series));
     let value = |line: &str| line.rsplit(' ').next()?.parse::<f64>().ok();

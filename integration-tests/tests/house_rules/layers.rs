@@ -75,10 +75,12 @@ const JOBMANAGER: Layers = Layers {
         "artifact_store",
         "log_store",
         "report_cache",
+        "region_watch",
         "manager",
         // The duties of a JobManager.
         "scheduler",
         "forward",
+        "relay",
         "health",
         "admission",
         "outside",
@@ -93,6 +95,7 @@ const JOBMANAGER: Layers = Layers {
         "logs",
         "plans",
         "masters",
+        "regions",
         // The routes.
         "metrics",
         "members",
