@@ -160,7 +160,7 @@ fn a_file_that_arrives_damaged_is_not_stored() {
     folders.fault.set(|response| response[50_000] ^= 1);
     let error = folders.copy(1, &[]).expect_err("it differs");
     assert!(error.to_string().contains("differs"), "{error}");
-    assert_eq!(folders.standby.list("shared"), Ok(Vec::new()));
+    assert_eq!(folders.standby.list("shared").expect("it lists"), []);
 }
 
 #[test]
@@ -195,7 +195,7 @@ fn the_last_two_copies_stay_and_those_that_the_record_names() {
     }
     assert_eq!(folders.copies(), [(1, true), (5, true), (6, true)]);
     delete_folder(&folders.standby, true).expect("it is ours");
-    assert_eq!(folders.standby.list(""), Ok(Vec::new()));
+    assert_eq!(folders.standby.list("").expect("it lists"), []);
 }
 
 #[test]

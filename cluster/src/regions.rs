@@ -18,7 +18,7 @@ mod simulation_tests;
 mod status;
 mod switch;
 #[cfg(test)]
-mod tests;
+pub(crate) mod tests;
 
 pub(crate) use copies::{Copier, Copies};
 pub(crate) use planner::{Plan, Planner};

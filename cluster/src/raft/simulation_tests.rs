@@ -383,7 +383,7 @@ fn a_member_from_another_region_campaigns_late_as_soon_as_it_has_joined() {
     replica.registry.write().expect("no thread panics").members = members.collect();
     member.tick();
     let time = member.node.raft.randomized_election_timeout();
-    let near = |id| election_timeout(&replica.read(|r| r.members.clone()), id, 0);
+    let near = |id| replica.read(|r| election_timeout(r, ELECTION_TICK, id, 0));
     assert!(time > *near(3).end(), "it campaigns after {time} ticks");
 }
 

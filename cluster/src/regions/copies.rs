@@ -400,7 +400,10 @@ fn needs_copy(view: &RegionView<'_>, job: &JobRecord, region: &str) -> bool {
         && placement.copies.get(region).is_none_or(|copy| {
             // The clock of a master may be ahead.
             let age = (view.now - copy.created).max(0);
-            let is_due = age >= millis(view.settings.replication_interval)
+            // A region may come back with an older state of its storage.
+            let returned = view.state(region).and_then(|state| state.returned);
+            let is_due = returned > Some(copy.created)
+                || age >= millis(view.settings.replication_interval)
                 || placement.target.is_some()
                 || copy.id <= placement.last_checkpoint;
             copy.id < newest && is_due

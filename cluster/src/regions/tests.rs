@@ -16,7 +16,7 @@ pub(super) const NAMES: [&str; 3] = ["east", "west", "eu"];
 pub(super) const SLOTS: u32 = 4;
 
 /// A leader with its record. Its clock and its contacts are set by hand.
-pub(super) struct Leader {
+pub(crate) struct Leader {
     pub settings: RegionSettings,
     pub registry: Registry,
     pub contacts: Contacts,
@@ -57,7 +57,7 @@ impl Leader {
     }
 
     /// Creates a leader to which all regions report. Job `a` runs in the first one, and the second has its checkpoint 1.
-    fn with_job() -> Self {
+    pub fn with_job() -> Self {
         let mut leader = Leader::without_reports();
         leader.contacts.has_all_reports = true;
         NAMES.iter().for_each(|region| leader.silence(region, 0));
@@ -186,7 +186,7 @@ impl Leader {
     }
 
     /// Lets all processes of a region be silent for some seconds.
-    fn silence(&mut self, region: &str, seconds: u64) {
+    pub fn silence(&mut self, region: &str, seconds: u64) {
         let (silence, has_taskmanager) = (Duration::from_secs(seconds), region != NAMES[2]);
         let is_live = has_taskmanager && seconds < 2;
         let contact = Contact {

@@ -56,13 +56,13 @@ impl RegionScheduler {
 }
 
 /// One pass over all regions.
-pub(super) struct Pass<'a> {
+struct Pass<'a> {
     /// The view of all TaskManagers.
-    pub view: &'a View<'a>,
-    pub settings: &'a RegionSettings,
-    pub registry: &'a Registry,
+    view: &'a View<'a>,
+    settings: &'a RegionSettings,
+    registry: &'a Registry,
     /// The region of each TaskManager that reports.
-    pub regions: HashMap<&'a str, &'a str>,
+    regions: HashMap<&'a str, &'a str>,
 }
 
 /// The TaskManagers and the jobs of one region.
@@ -74,7 +74,7 @@ struct Site<'a> {
 
 impl<'a> Pass<'a> {
     /// Returns a plan with all commands, including those that start runs. Adds the slots of each region to `contacts`.
-    pub fn decide(&self, planner: &mut Planner, contacts: &mut Contacts) -> Plan {
+    fn decide(&self, planner: &mut Planner, contacts: &mut Contacts) -> Plan {
         let mut sites = self.sites();
         // Free slots go to the region's own jobs, then to those that move there, and then to new ones.
         let mut commands = Vec::new();
@@ -196,5 +196,95 @@ impl<'a> Pass<'a> {
             }
             commands.push(command);
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::jobmanager::sessions::Sessions;
+    use crate::regions::tests::Leader;
+    use std::time::Duration;
+    use tidegate_actors::jobmanager::{JOB_REGION_VARIABLE, JobSpec};
+
+    /// Applies the decisions of one pass. A TaskManager's name is that of its region, or that and a number.
+    fn schedule(leader: &mut Leader, slots: &[(&str, u32)]) {
+        let sessions = Sessions::new(Duration::from_secs(2));
+        let view = View {
+            slots: slots.iter().copied().collect(),
+            has_all_reports: true,
+            sessions: &sessions,
+            crashed: sessions.crashed(),
+            counts_crashes: true,
+            taskmanagers: &leader.registry.taskmanagers,
+            region: None,
+            now: leader.now,
+        };
+        let regions = slots
+            .iter()
+            .map(|(id, _)| (*id, id.trim_end_matches(char::is_numeric)));
+        let pass = Pass {
+            view: &view,
+            settings: &leader.settings,
+            registry: &leader.registry,
+            regions: regions.collect(),
+        };
+        let plan = pass.decide(&mut leader.planner, &mut leader.contacts.clone());
+        for command in plan.commands {
+            assert_eq!(leader.registry.apply(command), Ok(()));
+        }
+    }
+
+    fn submit(leader: &mut Leader, job: &str, region: &str, slots: u32) {
+        let spec = JobSpec {
+            slots,
+            environment: vec![(JOB_REGION_VARIABLE.to_owned(), region.to_owned())],
+            ..JobSpec::default()
+        };
+        let (job, at) = (job.to_owned(), leader.now);
+        assert_eq!(
+            leader.registry.apply(Command::Submit { job, spec, at }),
+            Ok(())
+        );
+    }
+
+    #[test]
+    fn a_job_gets_only_the_slots_of_its_region() {
+        let mut leader = Leader::with_job();
+        submit(&mut leader, "b", "", 3);
+        submit(&mut leader, "c", "west", 5);
+        schedule(&mut leader, &[("east", 3), ("west", 4), ("west2", 4)]);
+        let jobs = &leader.registry.jobs;
+        let reason = "it needs 3 slots, and 2 are free on 1 TaskManagers in east";
+        assert_eq!(jobs["b"].waits.as_deref(), Some(reason));
+        assert_eq!(
+            (&*jobs["c"].placement.region, jobs["c"].workers.len()),
+            ("west", 2)
+        );
+    }
+
+    #[test]
+    fn a_job_that_fails_over_gets_free_slots_before_a_new_one() {
+        let mut leader = Leader::with_job();
+        submit(&mut leader, "b", "west", 1);
+        leader.silence("east", 5);
+        schedule(&mut leader, &[("west", 1)]);
+        let (moved, new) = (&leader.registry.jobs["a"], &leader.registry.jobs["b"]);
+        assert_eq!(
+            (moved.run, moved.master.as_deref(), new.run),
+            (2, Some("west"), 0)
+        );
+        assert!(moved.restarts[0].reason.contains("from checkpoint 1"));
+    }
+
+    #[test]
+    fn a_job_that_has_started_without_a_region_belongs_to_that_of_its_master() {
+        let mut leader = Leader::with_job();
+        let job = leader.registry.jobs.get_mut("a").expect("it runs");
+        (job.placement, job.master) = (Default::default(), Some("west".to_owned()));
+        job.workers[0].taskmanager = "west".to_owned();
+        schedule(&mut leader, &[("east", 4), ("west", 4)]);
+        let job = &leader.registry.jobs["a"];
+        assert_eq!((job.run, &*job.placement.region), (1, "west"));
     }
 }

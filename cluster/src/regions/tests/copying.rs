@@ -25,6 +25,18 @@ fn the_first_copy_is_ordered_immediately_and_later_ones_once_in_each_interval() 
 }
 
 #[test]
+fn a_standby_that_returns_gets_a_new_copy_immediately() {
+    let mut leader = Leader::with_job();
+    leader.checkpoint("a", 2);
+    for seconds in [5, 0] {
+        leader.now += 5000;
+        leader.silence("west", seconds);
+        leader.decide();
+    }
+    assert_eq!(leader.fetched("west"), [2]);
+}
+
+#[test]
 fn a_failed_copy_is_shown_and_retried_after_a_growing_delay() {
     let mut leader = Leader::with_job();
     leader.checkpoint("a", 2);
