@@ -41,15 +41,17 @@ impl<'a> Tally<'a> {
         Self::submit_with(regions, &[], options)
     }
 
-    /// Submits a job like [`Tally::submit`], with options of `tidegate run`.
+    /// Submits a job like [`Tally::submit`], with environment variables.
     ///
     /// # Panics
     ///
     /// Panics if the cluster rejects it.
-    pub fn submit_with(regions: &'a Regions, run_options: &[&str], options: &[&str]) -> Self {
+    pub fn submit_with(regions: &'a Regions, variables: &[(&str, &str)], options: &[&str]) -> Self {
         let receiver = Receiver::start();
-        let mut run = regions.cluster.tidegate(["run", "--detach"]);
-        run.args(run_options).arg(stripped_program(regions));
+        let mut run = Command::new(stripped_program(regions));
+        for (name, value) in variables {
+            run.env(name, value).args(["--env", name]);
+        }
         run.args(["--server", &receiver.address]).args(options);
         let folder = regions.local_disk().join("checkpoints");
         for (option, value) in [
@@ -64,7 +66,7 @@ impl<'a> Tally<'a> {
         }
         Tally {
             regions,
-            id: run_command(&mut run).well().trim().to_owned(),
+            id: regions.cluster.submit(&mut run),
             receiver,
         }
     }

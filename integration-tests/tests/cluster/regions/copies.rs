@@ -209,8 +209,8 @@ fn a_copy_resumes_when_its_copier_or_its_master_dies_at_any_step() {
         let job = Tally::submit(&regions, &["--parallelism", "2", "--kilobytes", "64"]);
         job.wait_for_copy();
         let dying = ["before_metadata", "before_file"].map(|point| {
-            let dies = format!("FAILPOINTS=export::{point}=6*exit");
-            Tally::submit(&regions, &["--env", &dies])
+            let dies = format!("export::{point}=6*exit");
+            Tally::submit_with(&regions, &[("FAILPOINTS", &dies)], &[])
         });
         for job in dying {
             regions.wait_until("the master dies", || {

@@ -1,6 +1,6 @@
 //! Links between regions that are slow, lose packets, flap or are cut, while no region is lost.
 
-use super::{DEFAULT_TIMES, LATE_FAILOVER, long_fault};
+use super::{DEFAULT_TIMES, IN_WEST, LATE_FAILOVER, long_fault};
 use crate::wait;
 use integration_tests::dice::Dice;
 use integration_tests::regions::Regions;
@@ -35,7 +35,7 @@ fn the_leader_stays_and_checkpoints_complete_over_slow_links_that_lose_packets()
         let regions = start(wan);
         // The second job would fit better into the empty TaskManager of the other region.
         let jobs = [(); 2].map(|()| Tally::submit(&regions, &["--parallelism", "2"]));
-        let western = Tally::submit_with(&regions, &["--region", West.name()], &[]);
+        let western = Tally::submit_with(&regions, &[IN_WEST], &[]);
         western.wait_for_copy();
         regions.wan.set_loss(10);
         for round_trip in [60, 100, 150].map(Duration::from_millis) {

@@ -1,7 +1,7 @@
 //! The active region is lost or cut off.
 
 use super::{
-    DEFAULT_TIMES, QUICK_FAILOVER, job_processes, limit, long_fault, opposite, run_region,
+    DEFAULT_TIMES, IN_WEST, QUICK_FAILOVER, job_processes, limit, long_fault, opposite, run_region,
 };
 use crate::faults::quantile;
 use crate::wait;
@@ -166,15 +166,12 @@ fn jobs_that_cannot_move_wait_and_say_why() {
                     .into_owned()
             };
             File::create(regions.disk(West).join("blocked")).expect("there is room");
-            let filler = Tally::submit_with(
-                &regions,
-                &["--region", West.name()],
-                &["--parallelism", "4"],
-            );
+            let filler = Tally::submit_with(&regions, &[IN_WEST], &["--parallelism", "4"]);
             let large = Tally::submit(&regions, &["--parallelism", "3"]);
             let bound = Tally::submit(&regions, &["--files", &path("files")]);
             let uncopied = Tally::submit(&regions, &["--checkpoint-dir", &path("blocked")]);
-            let old = Tally::submit(&regions, &["--env", "FAILPOINTS=export::unknown=return"]);
+            let old =
+                Tally::submit_with(&regions, &[("FAILPOINTS", "export::unknown=return")], &[]);
             let reasons = [
                 (&large, "it needs 3 slots, and 2 are free in us-west-2"),
                 (&bound, "its sink 'totals' writes files of us-east-1"),

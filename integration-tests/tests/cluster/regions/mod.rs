@@ -29,6 +29,9 @@ const DEFAULT_TIMES: [(&str, &str); 2] = [
     ("heartbeat.timeout", "2 s"),
 ];
 
+/// The variable with which a program chooses West for its job.
+const IN_WEST: (&str, &str) = ("TIDEGATE_JOB_REGION", "us-west-2");
+
 /// Returns the duration of faults that `make region-faults` asks for. With it, tests expect a quiet machine.
 fn long_fault() -> Option<Duration> {
     number("TIDEGATE_FAULT_SECONDS").map(Duration::from_secs)

@@ -1,13 +1,15 @@
 //! Planned moves between regions, and regions that are lost during one.
 
 use super::copies::IN_ROCKSDB;
-use super::{LATE_FAILOVER, QUICK_FAILOVER, files_below, limit, opposite, run_region};
+use super::{
+    LATE_FAILOVER, QUICK_FAILOVER, files_below, job_processes, limit, opposite, run_region,
+};
 use crate::faults::quantile;
 use crate::wait;
 use integration_tests::dice::{Dice, number};
 use integration_tests::regions::Regions;
 use integration_tests::tally::Tally;
-use integration_tests::wan::Region::{self, East, West};
+use integration_tests::wan::Region::{self, East};
 use integration_tests::wan::with_wan;
 use std::fs;
 use std::path::Path;
@@ -85,12 +87,18 @@ fn planned_moves_lose_and_double_nothing() {
     );
 }
 
-/// Orders a move from East to West, and loses a region up to 1.5 s later: before, during or after the job's restart.
-fn lose_during_a_move(regions: &Regions, job: &Tally<'_>, lost: Region, dice: &mut Dice) {
+/// Orders a move to `target`, and loses a region up to 3 s later: before, during or after the job's restart.
+fn lose_during_a_move(
+    regions: &Regions,
+    job: &Tally<'_>,
+    target: Region,
+    lost: Region,
+    dice: &mut Dice,
+) {
     job.wait_for_copy();
-    let (repeated, next) = (job.wait_for_output(East), opposite(lost));
-    run_region(regions, &["failover", West.name(), "--detach"]);
-    let delay = Duration::from_millis(dice.below(1500));
+    let (repeated, next) = (job.wait_for_output(opposite(target)), opposite(lost));
+    run_region(regions, &["failover", target.name(), "--detach"]);
+    let delay = Duration::from_millis(dice.below(3000));
     wait(delay);
     regions.lose(lost);
     regions.wait_until("the region is lost", || {
@@ -120,14 +128,16 @@ fn a_job_has_one_run_after_a_region_is_lost_during_its_move() {
             let mut dice = Dice::new("regions");
             let regions = Regions::start(wan, &[QUICK_FAILOVER]);
             let job = Tally::submit(&regions, &[]);
-            lose_during_a_move(&regions, &job, West, &mut dice);
-            lose_during_a_move(&regions, &job, East, &mut dice);
-            job.wait_for_copy();
-            job.wait_for_output(West);
-            assert_eq!(
-                super::job_processes(&regions, East, "TIDEGATE_MASTER="),
-                [0; 0]
-            );
+            let mut active = East;
+            for _ in 0..number("TIDEGATE_MOVES").unwrap_or(2) / 2 {
+                let target = opposite(active);
+                lose_during_a_move(&regions, &job, target, target, &mut dice);
+                lose_during_a_move(&regions, &job, target, active, &mut dice);
+                active = target;
+            }
+            job.wait_for_output(active);
+            let masters = job_processes(&regions, opposite(active), "TIDEGATE_MASTER=");
+            assert_eq!(masters, [0; 0], "the job has another run");
         },
     );
 }
