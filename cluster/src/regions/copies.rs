@@ -255,10 +255,7 @@ impl Copies {
             view.standby_for(job) == Some(copier.region)
                 && is_responsible(view, copier, id)
                 && needs_copy(view, job, copier.region)
-                && self
-                    .jobs
-                    .get(*id)
-                    .is_none_or(|one| one.is_ready(job, view.now))
+                && self.jobs.get(*id).is_none_or(|one| one.is_ready(view, job))
         });
         due.sort_by_key(|(_, job)| {
             let copy = job.placement.copies.get(copier.region);
@@ -349,16 +346,20 @@ impl Running {
 
 impl JobCopies {
     /// Returns `true` if the job's newest checkpoint may be ordered now.
-    fn is_ready(&self, job: &JobRecord, now: i64) -> bool {
+    fn is_ready(&self, view: &RegionView<'_>, job: &JobRecord) -> bool {
         let delay = match job.placement.target {
             // A user waits for the move.
             Some(_) => MIN_RETRY_DELAY_MS,
             None => MIN_RETRY_DELAY_MS << self.failures.saturating_sub(1).min(6),
         };
-        let has_waited =
-            |(at, _): &(i64, String)| !(0..delay.min(MAX_RETRY_DELAY_MS)).contains(&(now - at));
+        let has_waited = |(at, _): &(i64, String)| {
+            !(0..delay.min(MAX_RETRY_DELAY_MS)).contains(&(view.now - at))
+        };
+        // Until the last copy is recorded, the age of an older one makes the next one seem due.
+        let wants_each = view.settings.replication_interval.is_zero();
+        let max_recording = if wants_each { MAX_RECORDING } else { 1 };
         self.running.is_none()
-            && self.recording.len() < MAX_RECORDING
+            && self.recording.len() < max_recording
             && !self.recording.contains_key(&job.newest_checkpoint())
             && self.failure.as_ref().is_none_or(has_waited)
     }

@@ -3,12 +3,13 @@
 use super::TaskManagerSettings;
 use crate::copier::{CheckpointCopy, CopyError, Origin, Progress, Verified, delete_folder};
 use std::collections::{BTreeMap, HashMap};
+use std::fs;
 use std::io::Read;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::thread::{self, JoinHandle};
 use std::time::{Duration, Instant};
-use tidegate_actors::checkpoint_storage::open_below;
+use tidegate_actors::checkpoint_storage::{S3, open_below};
 use tidegate_actors::jobmanager::{
     CallError, CopyEnd, CopyOrder, CopyReport, CopyTask, JobManagers,
 };
@@ -173,6 +174,10 @@ impl Worker {
             CopyTask::Fetch(task) => task,
             CopyTask::Delete { only_copies } => {
                 delete_folder(&storage, *only_copies)?;
+                if !self.order.storage.starts_with(S3) {
+                    // This fails if savepoints or other files are left.
+                    let _ = fs::remove_dir(storage.location(""));
+                }
                 return Ok(CopyEnd::Deleted);
             }
         };

@@ -16,7 +16,7 @@ fn the_first_copy_is_ordered_immediately_and_later_ones_once_in_each_interval() 
     let entry = leader.entry("b", "west", 7);
     leader.checkpoint("b", 8);
     leader.checkpoint("b", 9);
-    leader.end_order("west", CopyEnd::Copied(entry));
+    assert_eq!(leader.end_order("west", CopyEnd::Copied(entry)), []);
     leader.now += 59_000;
     assert_eq!(leader.fetched("west"), [0; 0]);
     assert_eq!(leader.status().jobs[1].text, "a loss would repeat 59 s");
