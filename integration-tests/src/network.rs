@@ -21,7 +21,7 @@ pub const TEST: u8 = 100;
 const OPEN_LOOPBACK: &str = "set -e
     echo 1 > /proc/sys/net/ipv4/conf/all/route_localnet
     ip link set lo up
-    ip address flush dev lo
+    ip -4 address flush dev lo
     ip address add 127.0.0.1/16 dev lo";
 
 /// Machines that reach each other.

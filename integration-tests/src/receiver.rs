@@ -48,6 +48,8 @@ pub struct Commit {
     pub arrived: SystemTime,
     subtask: u64,
     records: u64,
+    /// The number after its highest one.
+    end: u64,
 }
 
 impl Output {
@@ -87,6 +89,16 @@ impl Output {
         latest.map(|commit| commit.records).sum()
     }
 
+    /// Returns `true` if the latest commit of each subtask has a number after `end`: none repeats an earlier one any more.
+    fn have_all_passed(&self, end: u64) -> bool {
+        let ends = self
+            .commits
+            .iter()
+            .map(|commit| (commit.subtask, commit.end));
+        let latest: BTreeMap<u64, u64> = ends.collect();
+        latest.values().all(|latest| *latest > end)
+    }
+
     fn add(&mut self, new: Range<u64>) {
         let before = self.ranges.range(..=new.end).rev();
         let touched = before.take_while(|(_, end)| **end >= new.start);
@@ -119,6 +131,7 @@ impl Output {
                 prepared: UNIX_EPOCH + Duration::from_micros(numbers[1]),
                 arrived,
                 subtask: numbers[0],
+                end: numbers[numbers.len() - 1],
                 records: ranges.map(|range| range[1] - range[0]).sum(),
             });
         }
@@ -176,7 +189,8 @@ impl Receiver {
         });
         let end = self.output().end();
         until(&format!("no number up to {end} is lost"), || {
-            self.output().complete() > end
+            let output = self.output();
+            output.complete() > end && output.have_all_passed(end)
         });
         let output = self.output();
         assert_eq!(output.wrong, 0, "the job's state is wrong");

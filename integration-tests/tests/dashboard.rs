@@ -6,6 +6,8 @@ mod browser;
 mod cluster;
 #[path = "dashboard/large.rs"]
 mod large;
+#[path = "dashboard/regions.rs"]
+mod regions;
 #[path = "dashboard/tools.rs"]
 mod tools;
 

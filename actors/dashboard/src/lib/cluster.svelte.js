@@ -15,6 +15,8 @@ class Cluster {
   leaders = $state.raw([]);
   /** The TaskManagers that stopped reporting. */
   lost = $state.raw([]);
+  /** The status of the regions; `null` if the cluster has none. */
+  regions = $state.raw(null);
   /** The time of the latest poll, from which ages are computed. */
   now = $state(Date.now());
 }
@@ -46,14 +48,15 @@ async function followJobs(signal, report) {
 async function followMachines(signal) {
   // The server locks out addresses that repeat a wrong token.
   while (!signal.aborted && connection.status !== 'token') {
-    const lists = ['members', 'taskmanagers', 'history'].map((path) => get(path).catch(() => null));
-    const [members, taskmanagers, history] = await Promise.all(lists);
+    const lists = ['members', 'taskmanagers', 'history', 'regions'].map((path) => get(path).catch(() => null));
+    const [members, taskmanagers, history, regions] = await Promise.all(lists);
     if (signal.aborted) return;
     // While no JobManager leads, the latest known state stays visible.
     cluster.members = members ?? cluster.members ?? [];
     cluster.taskmanagers = taskmanagers ?? cluster.taskmanagers;
     cluster.leaders = history?.leaders ?? cluster.leaders;
     cluster.lost = history?.lost ?? cluster.lost;
+    if (regions) cluster.regions = regions.enabled ? regions : null;
     cluster.now = Date.now();
     await pause(POLL_INTERVAL);
   }

@@ -21,9 +21,16 @@ export async function followInfo(id, signal, receive) {
   }
 }
 
+/** Adds the job's entry in the status of the regions. */
+async function withRegion(info) {
+  const { id, region, ended } = info.summary;
+  const status = region && ended == null ? await get('regions').catch(() => null) : null;
+  return { ...info, region: status?.jobs.find((job) => job.id === id) };
+}
+
 async function readInfo(id) {
   try {
-    return await get(`jobs/${id}/info`);
+    return await withRegion(await get(`jobs/${id}/info`));
   } catch (error) {
     if (error.status !== 404) throw error;
   }

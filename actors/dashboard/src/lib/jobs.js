@@ -28,7 +28,8 @@ export function findings(job, now) {
   if (failure(job)) found.push({ title: 'The job failed', text: failure(job) });
   if (job.problem) found.push({ title: 'The job runs, but has a problem', text: job.problem });
   if (job.waits) found.push({ title: 'The job waits', text: job.waits });
-  if (isRestarting(job, now)) {
+  // Without a cause, the reason for which it waits says it all.
+  if (isRestarting(job, now) && (job.loss || !job.waits)) {
     const title = job.status === 'RESTARTING' ? 'The job restarts' : `The job restarted at ${moment(job.loss.at)}`;
     found.push({ title, text: job.loss?.reason ?? '' });
   }

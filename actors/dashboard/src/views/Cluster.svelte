@@ -1,18 +1,20 @@
 <script>
-  // A cluster: its health in some sentences, its jobs, its machines and their logs.
+  // A cluster: its health in some sentences, its jobs, its machines and their logs, its regions.
   import { cluster } from '../lib/cluster.svelte.js';
   import { connection } from '../lib/connection.svelte.js';
   import { moment } from '../lib/format.js';
   import { FAILURE_AGE, hasEnded } from '../lib/jobs.js';
+  import { regionsFinding } from '../lib/regions.js';
   import { route } from '../lib/route.svelte.js';
   import Finding from './Finding.svelte';
   import JobManagers from './JobManagers.svelte';
   import Jobs from './Jobs.svelte';
   import MachineLog from './MachineLog.svelte';
+  import Regions from './Regions.svelte';
   import Tabs from './Tabs.svelte';
   import TaskManagers from './TaskManagers.svelte';
 
-  const view = $derived(['machines', 'log'].includes(route.view) ? route.view : '');
+  const view = $derived(['machines', 'log', cluster.regions && 'regions'].includes(route.view) ? route.view : '');
   const count = (number, one, several) => `${number} ${number === 1 ? one : several}`;
 
   const running = $derived((cluster.jobs ?? []).filter((job) => job.status === 'RUNNING').length);
@@ -24,6 +26,7 @@
   const slots = $derived(cluster.taskmanagers.reduce((sum, machine) => sum + machine.slots, 0));
 
   const isOld = $derived(connection.status === 'lost');
+  const regions = $derived(cluster.regions && !isOld ? regionsFinding(cluster.regions) : null);
   const problems = $derived.by(() => {
     if (isOld) return ['This is the latest known state.'];
     const found = [];
@@ -49,13 +52,18 @@
         </span>
       </Finding>
     </div>
-    <Tabs names={{ '': 'Jobs', machines: 'Machines' }} chosen={view && 'machines'} />
+    {#if regions}
+      <Finding isProblem={regions.isProblem} title={regions.title}><span>{regions.details.join(' ')}</span></Finding>
+    {/if}
+    <Tabs names={{ '': 'Jobs', machines: 'Machines', ...(cluster.regions && { regions: 'Regions' }) }} chosen={view === 'log' ? 'machines' : view} />
   {/if}
   {#if view === 'log'}
     <MachineLog />
   {:else if view === 'machines'}
     <JobManagers />
     <TaskManagers />
+  {:else if view === 'regions'}
+    <Regions status={cluster.regions} />
   {:else}
     <Jobs />
   {/if}

@@ -4,6 +4,7 @@
   import { clock } from '../lib/format.js';
   import { findings } from '../lib/jobs.js';
   import { isNow, live, shown } from '../lib/live.svelte.js';
+  import { jobFinding } from '../lib/regions.js';
   import { route } from '../lib/route.svelte.js';
   import Actors from './Actors.svelte';
   import Checkpoints from './Checkpoints.svelte';
@@ -33,6 +34,7 @@
     const isRepeated = found.length > 0 && now?.diagnosis.kind === 'failure';
     return isRepeated || (summary?.ended != null && isNow()) ? null : now?.diagnosis;
   });
+  const region = $derived(isNow() ? jobFinding(live.info?.region) : null);
   const isWaiting = $derived(!now && ['connecting', 'open'].includes(connection.status));
 </script>
 
@@ -47,6 +49,10 @@
     </Finding>
   {/if}
 </div>
+<!-- Outside of the findings, as screen readers would announce each new age. -->
+{#if region}
+  <Finding isProblem={region.isProblem} title={region.title}><span>{region.details.join(' ')}</span></Finding>
+{/if}
 {#if restarts.length}<Restarts {restarts} isOpen={!now} />{/if}
 
 {#if isWaiting}

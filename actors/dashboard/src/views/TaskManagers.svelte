@@ -38,7 +38,7 @@
         <tr>
           <td data-label="id" title={machine.id}>{machine.id.slice(0, 8)}</td>
           <td><Status status="reports" kind="good" /></td>
-          <td data-label="address">{machine.host}</td>
+          <td data-label="address">{machine.host}{machine.region ? ` in ${machine.region}` : ''}</td>
           <td class="number" data-label="free slots">{machine.free} of {machine.slots}</td>
           <td class="number" data-label="cores">{machine.cores}</td>
           <td class="number" data-label="memory">{bytes(machine.memory_used)}, {percent(machine.memory_used / (machine.memory_total || 1))}</td>

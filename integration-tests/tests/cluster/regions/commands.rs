@@ -1,6 +1,6 @@
 //! The status of regions, their endpoints and health checks, and commands with wrong arguments.
 
-use super::{LATE_FAILOVER, metric, run_region};
+use super::{LATE_FAILOVER, files_below, metric, run_region};
 use integration_tests::processes::example;
 use integration_tests::regions::{Node, Regions};
 use integration_tests::tally::Tally;
@@ -63,6 +63,7 @@ fn the_status_follows_endpoints_and_moves_and_mistakes_are_named() {
             &[
                 LATE_FAILOVER,
                 ("cross-region.health-check-interval", "500 ms"),
+                ("cross-region.copy-retention", "1 s"),
             ],
         );
         let job = Tally::submit(&regions, &[]);
@@ -113,5 +114,11 @@ fn the_status_follows_endpoints_and_moves_and_mistakes_are_named() {
                 .contains("has moved from us-east-1 to us-west-2"),
             "{events}"
         );
+        regions.wait_until("the folders from before the move are deleted", || {
+            let folder = |region| regions.disk(region).join("checkpoints").join(&job.id);
+            [East, West]
+                .into_iter()
+                .all(|region| files_below(&folder(region)).is_empty())
+        });
     });
 }
