@@ -42,6 +42,8 @@ struct TaskManager {
     free: u32,
     #[serde(default)]
     instance: String,
+    #[serde(default)]
+    region: String,
 }
 
 /// The history of the cluster's processes.
@@ -159,6 +161,10 @@ fn taskmanager_table(taskmanagers: Vec<TaskManager>, lost: Vec<LostTaskManager>)
         "status",
     ]);
     for taskmanager in taskmanagers {
+        let region = match taskmanager.region.as_str() {
+            "" => String::new(),
+            region => format!(" in {region}"),
+        };
         table.row([
             taskmanager.id,
             taskmanager.host,
@@ -166,8 +172,8 @@ fn taskmanager_table(taskmanagers: Vec<TaskManager>, lost: Vec<LostTaskManager>)
             taskmanager.slots.to_string(),
             taskmanager.free.to_string(),
             match taskmanager.instance.as_str() {
-                "" => "reports".to_owned(),
-                name => format!("reports as {name}"),
+                "" => format!("reports{region}"),
+                name => format!("reports as {name}{region}"),
             },
         ]);
     }

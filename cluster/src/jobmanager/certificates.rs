@@ -34,11 +34,22 @@ impl Clients {
     }
 }
 
+/// Creates the clients for the endpoints of regions, in the order in which they are tried. An endpoint may have the
+/// certificate of a public authority, one of the cluster's for its name, or that of any JobManager behind a load balancer.
+pub(super) fn endpoint_clients(settings: &JobManagerSettings) -> Vec<reqwest::Client> {
+    let of_cluster = |role| settings.tls.as_ref()?.to_jobmanager().client(role).ok();
+    let of_cluster = [None, Some(CertificateRole::JobManager)].map(of_cluster);
+    let all = std::iter::once(None).chain(of_cluster.into_iter().filter(Option::is_some));
+    all.filter_map(|tls| client(tls).ok()).collect()
+}
+
 fn client(tls: Option<ClientConfig>) -> Result<reqwest::Client, reqwest::Error> {
     let client = || {
         reqwest::Client::builder()
             // A proxy would see the token, and may not reach the other processes.
             .no_proxy()
+            // Requests go to the addresses in the record and the settings, and nowhere else.
+            .redirect(reqwest::redirect::Policy::none())
             .tcp_nodelay(true)
             .connect_timeout(CONNECT_TIMEOUT)
     };

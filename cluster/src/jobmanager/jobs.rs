@@ -364,7 +364,7 @@ async fn forward_to_master(request: HttpRequest, manager: Data<Manager>) -> Answ
             Failure::Missing(reason)
         });
     }
-    let Some(master) = Master::of(&id, &record) else {
+    let Some(master) = manager.replica.read(|registry| Master::of(registry, &id)) else {
         let reason = record
             .waits
             .unwrap_or_else(|| "its processes are starting".to_owned());

@@ -25,7 +25,7 @@ pub(super) async fn latest_report(
     if let Some(end) = &record.end {
         return end.last.clone().map(CachedReport::new);
     }
-    let master = Master::of(id, record)?;
+    let master = manager.replica.read(|registry| Master::of(registry, id))?;
     if let Some(report) = manager.reports.fresh(id) {
         return Some(report);
     }

@@ -155,7 +155,7 @@ fn running_jobs(manager: &Manager) -> Vec<RunningJob> {
         let running = running.map(|(id, job)| RunningJob {
             id: id.clone(),
             name: job.spec.name.clone(),
-            master: Master::of(id, job),
+            master: Master::of(registry, id),
         });
         running.collect()
     })

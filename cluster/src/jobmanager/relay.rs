@@ -6,7 +6,7 @@ use super::forward::relay;
 use super::manager::Manager;
 use super::permission::Permission::{Internal, JobManager};
 use super::route::{Entry, get_as, post};
-use crate::registry::JobRecord;
+use crate::registry::Registry;
 use crate::root_cause::root_cause;
 use actix_web::HttpRequest;
 use actix_web::http::Method;
@@ -61,8 +61,12 @@ pub(super) struct Master {
 }
 
 impl Master {
-    /// Returns the master of a job, once it has reported its address.
-    pub fn of(id: &str, job: &JobRecord) -> Option<Self> {
+    /// Returns the master of a job, once it has reported its address. In a lost region, requests would wait in vain.
+    pub fn of(registry: &Registry, id: &str) -> Option<Self> {
+        let job = registry.jobs.get(id)?;
+        if registry.regions.is_lost(&job.placement.region) {
+            return None;
+        }
         Some(Master {
             job: id.to_owned(),
             address: job.address?,
@@ -155,9 +159,7 @@ fn read_request(
 ) -> Result<(Master, Option<Bytes>), Failure> {
     failpoints::reach("relay::before_request");
     let id = request.match_info().get("job").unwrap_or_default();
-    let master = manager
-        .replica
-        .read(|registry| Master::of(id, registry.jobs.get(id)?));
+    let master = manager.replica.read(|registry| Master::of(registry, id));
     let master = master.ok_or_else(|| Failure::Missing(format!("job {id} has no master now")))?;
     Ok((master, (request.method() == Method::POST).then_some(body)))
 }

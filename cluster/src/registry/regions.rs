@@ -103,6 +103,15 @@ impl Regions {
         names.filter(|name| !known.contains(name))
     }
 
+    /// Returns `true` if the leader has recorded the loss of a region, and not yet its return.
+    pub fn is_lost(&self, region: &str) -> bool {
+        self.is_enabled()
+            && self
+                .states
+                .get(region)
+                .is_some_and(|one| one.lost.is_some())
+    }
+
     /// Returns `true` if the JobManagers of a region must not vote.
     pub fn is_excluded(&self, region: &str) -> bool {
         self.is_enabled() && self.states.get(region).is_some_and(|one| one.is_excluded)

@@ -21,8 +21,14 @@ pub(super) fn settings(config: &Config, region: &str) -> Result<Option<RegionSet
     let Some(primary) = primary.filter(|_| is_enabled(&config)) else {
         return Ok(None);
     };
+    if known.is_empty() {
+        known.push(primary.clone());
+    }
     if !known.contains(&primary) {
-        known.insert(0, primary.clone());
+        let known = known.join(", ");
+        return Err(format!(
+            "invalid cross-region.primary-region '{primary}': expected one of cross-region.known-regions, which are {known}"
+        ));
     }
     for (index, name) in known.iter().enumerate() {
         check_region_name(name)?;

@@ -99,7 +99,10 @@ async fn flame_graph(
             path.1
         )));
     }
-    let Some(master) = Master::of(&view.id, &view.record) else {
+    let Some(master) = manager
+        .replica
+        .read(|registry| Master::of(registry, &view.id))
+    else {
         return ok(without_graph(JOB_ENDED));
     };
     // Only running threads are sampled, so there are no graphs of waiting ones.

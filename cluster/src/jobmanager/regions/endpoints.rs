@@ -2,6 +2,7 @@
 //! status and for alerts: only reports decide that a region is lost.
 
 use super::set_endpoint;
+use crate::jobmanager::certificates::endpoint_clients;
 use crate::jobmanager::manager::Manager;
 use crate::regions::RegionSettings;
 use crate::registry::Registry;
@@ -63,7 +64,7 @@ async fn send_registration(manager: &Manager, endpoint: &RegionEndpoint) -> Resu
 
 /// Checks all endpoints while this JobManager leads: once in each interval, and when one has changed.
 async fn check_all(manager: &Manager, settings: &RegionSettings) {
-    let public = public_client();
+    let clients = endpoint_clients(&manager.settings);
     let mut last = None::<(Instant, u64, BTreeMap<String, String>)>;
     loop {
         tokio::time::sleep(POLL_INTERVAL).await;
@@ -82,11 +83,7 @@ async fn check_all(manager: &Manager, settings: &RegionSettings) {
             continue;
         }
         let began = Instant::now();
-        let results = join_all(
-            urls.values()
-                .map(|url| check(manager, public.as_ref(), url)),
-        )
-        .await;
+        let results = join_all(urls.values().map(|url| check(&clients, url))).await;
         manager.view_regions(|_, lead| {
             let known = std::mem::take(&mut lead.endpoints);
             for ((region, url), result) in urls.iter().zip(results) {
@@ -115,29 +112,17 @@ fn check_urls(settings: &RegionSettings, registry: &Registry) -> BTreeMap<String
     urls.collect()
 }
 
-/// Creates a client that trusts the system's authorities, if it has any.
-fn public_client() -> Option<reqwest::Client> {
-    let client = || {
-        let client = reqwest::Client::builder().no_proxy();
-        client.redirect(reqwest::redirect::Policy::none())
-    };
-    let built = client().build();
-    built.or_else(|_| client().tls_certs_only([]).build()).ok()
-}
-
-/// Requests a URL, without the token. An endpoint may have the certificate of a public authority, or one of the cluster's.
-async fn check(
-    manager: &Manager,
-    public: Option<&reqwest::Client>,
-    url: &str,
-) -> Result<(), String> {
-    let is_private = manager.settings.tls.is_some() && url.starts_with("https:");
-    let private = is_private.then_some(&manager.clients.jobmanagers);
+/// Requests a URL, without the token. Returns the reason why it fails with the last client that could try it.
+async fn check(clients: &[reqwest::Client], url: &str) -> Result<(), String> {
     let mut reason = "could not create a client".to_owned();
-    for client in public.into_iter().chain(private) {
+    for client in clients {
         match client.get(url).timeout(REQUEST_TIMEOUT).send().await {
             Ok(answer) if answer.status().is_success() => return Ok(()),
             Ok(answer) => return Err(format!("it answers {}", answer.status())),
+            // Other certificates don't help where nothing answers, or without TLS.
+            Err(error) if error.is_timeout() || !url.starts_with("https:") => {
+                return Err(root_cause(&error));
+            }
             Err(error) => reason = root_cause(&error),
         }
     }
