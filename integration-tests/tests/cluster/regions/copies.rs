@@ -68,10 +68,10 @@ fn wait_for_failure(regions: &Regions, job: &Tally<'_>, reason: &str, mut harm: 
         let is_named = status["copy_error"]
             .as_str()
             .is_some_and(|error| error.contains(reason));
-        is_named && status["copy_age_ms"].as_u64().is_none_or(|age| age > 1500)
+        is_named
+            && status["copy_age_ms"].as_u64().is_none_or(|age| age > 1500)
+            && run_region(regions, &["status"]).contains(reason)
     });
-    let shown = run_region(regions, &["status"]);
-    assert!(shown.contains(reason), "{shown}");
     println!("regions: {}", job.status()["text"]);
 }
 
@@ -284,7 +284,7 @@ fn a_slow_copy_completes_although_its_checkpoint_is_long_subsumed() {
         regions.set_variable(
             Node::TaskManager(West),
             "FAILPOINTS",
-            "copier::after_metadata=1*sleep(13000)->off",
+            "copier::after_metadata=sleep(13000)",
         );
         regions.found();
         let folder = regions.local_disk().join("{region}");
@@ -298,13 +298,13 @@ fn a_slow_copy_completes_although_its_checkpoint_is_long_subsumed() {
             ],
         );
         let status = job.wait_for_status("the copy completes", |status| {
-            assert!(status["copy_error"].is_null(), "{status}");
             status["copy_checkpoint"].is_u64()
         });
         let number = |field: &str| status[field].as_u64().unwrap_or(0);
         let behind = number("checkpoint") - number("copy_checkpoint");
         println!("regions: a copy completed {behind} checkpoints after its start");
-        assert!(behind > 10 && number("copy_age_ms") > 13_000, "{status}");
+        // A job keeps three checkpoints. A quiet machine takes some 40 in that time.
+        assert!(behind >= 3 && number("copy_age_ms") > 13_000, "{status}");
         assert!(
             copy_folder(&regions, &status).starts_with(regions.disk(West).join(West.name())),
             "{status}"

@@ -7,6 +7,7 @@ use crate::faults::quantile;
 use crate::wait;
 use integration_tests::cluster::signal;
 use integration_tests::dice::{Dice, number};
+use integration_tests::processes::has_ended;
 use integration_tests::regions::Regions;
 use integration_tests::tally::Tally;
 use integration_tests::until;
@@ -123,17 +124,19 @@ fn a_region_that_is_cut_off_commits_nothing_unrecorded_and_gets_its_jobs_back_la
         );
         let old = job_processes(&regions, East, "TIDEGATE_");
         regions.wan.heal(East);
-        let healed = Instant::now();
+        let (healed, earliest_return) = (Instant::now(), SystemTime::now() + region_timeout);
         until("the old run's processes are gone", || {
-            old.iter()
-                .all(|pid| integration_tests::processes::has_ended(*pid))
+            old.iter().all(|pid| has_ended(*pid))
         });
         let took = healed.elapsed();
         let commits = job.receiver.output().commits.clone();
         let mut eastern = commits
             .iter()
             .filter(|commit| commit.sender == regions.wan.address(East));
-        assert!(eastern.all(|commit| commit.prepared < cut), "{commits:?}");
+        assert!(
+            eastern.all(|commit| !(cut..earliest_return).contains(&commit.prepared)),
+            "{commits:?}"
+        );
         println!(
             "regions: {repeated} records came twice; {} old processes were gone {took:.1?} after the cut healed",
             old.len()

@@ -15,6 +15,7 @@ use integration_tests::processes::children;
 use integration_tests::regions::{Node, Regions};
 use integration_tests::wan::Region;
 use std::fs;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 /// A setting with which tests wait less for a failover.
@@ -61,8 +62,12 @@ fn job_processes(regions: &Regions, region: Region, variable: &str) -> Vec<u64> 
 
 /// Returns the value of the leader's series whose line starts with this text; 0 without one.
 fn metric(regions: &Regions, series: &str) -> f64 {
-    let metrics = regions.client(regions.leader().0).get_text("/metrics");
-    crate::monitoring::sum(&[metrics.expect("the leader answers")], series)
+    let mut metrics = None;
+    regions.wait_until("the leader has its metrics", || {
+        metrics = regions.client(regions.leader().0).get_text("/metrics").ok();
+        metrics.is_some()
+    });
+    crate::monitoring::sum(metrics.as_slice(), series)
 }
 
 /// Runs `tidegate region` with these words, and returns what it has printed.
@@ -73,7 +78,7 @@ fn run_region(regions: &Regions, words: &[&str]) -> String {
 }
 
 /// Returns the paths of all files below a folder.
-fn files_below(folder: &std::path::Path) -> Vec<std::path::PathBuf> {
+fn files_below(folder: &Path) -> Vec<PathBuf> {
     let paths = fs::read_dir(folder)
         .into_iter()
         .flatten()

@@ -12,12 +12,12 @@ use integration_tests::tally::Tally;
 use integration_tests::wan::Region::{self, East};
 use integration_tests::wan::with_wan;
 use std::fs;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime};
 
 /// Checks that the published files of a folder have each of the numbers 0, 1, 2, .. once. Returns their count.
 fn check_files(folder: &Path) -> usize {
-    let is_published = |path: &&std::path::PathBuf| {
+    let is_published = |path: &&PathBuf| {
         path.file_name()
             .is_some_and(|name| name.to_string_lossy().starts_with("part-"))
     };
