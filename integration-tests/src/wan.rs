@@ -149,6 +149,8 @@ impl Wan {
         must(ip.arg(self.network.path(machine)).args(["name", "wan"]));
         let source = self.address(region);
         let mut script = format!("ip link set wan txqueuelen {MAX_QUEUED_PACKETS} up");
+        // A lost machine forgets unsent data. The kernel would deliver that of killed processes after the cut has healed.
+        script += " && echo 1 > /proc/sys/net/ipv4/tcp_orphan_retries";
         for other in region.others().map(|other| self.address(other)) {
             script += &format!(" && ip route add {other}/32 dev wan src {source}");
         }
