@@ -129,16 +129,29 @@ impl ObjectStorage {
         runtime.expect("it is taken when this is dropped")
     }
 
-    /// Waits for an answer of the store. Must not be called in an actor's turn.
-    fn wait<T>(
+    /// Waits for an answer of the store.
+    fn wait<T: Send>(
         &self,
         action: &'static str,
         path: &str,
-        answer: impl Future<Output = object_store::Result<T>>,
+        answer: impl Future<Output = object_store::Result<T>> + Send,
     ) -> Result<T, CheckpointError> {
-        self.runtime()
-            .block_on(answer)
-            .map_err(|error| self.failed(action, path, &error))
+        let wait = || self.runtime().block_on(answer);
+        // A subtask reads its restored state on the thread of its arbiter, where waiting for another runtime panics.
+        let answer = match tokio::runtime::Handle::try_current() {
+            Ok(_) => std::thread::scope(|scope| {
+                let thread = std::thread::Builder::new().spawn_scoped(scope, wait);
+                let thread = thread.map_err(|error| StoreError::Generic {
+                    store: "thread",
+                    source: error.into(),
+                })?;
+                thread
+                    .join()
+                    .unwrap_or_else(|panic| std::panic::resume_unwind(panic))
+            }),
+            Err(_) => wait(),
+        };
+        answer.map_err(|error| self.failed(action, path, &error))
     }
 
     fn failed(&self, action: &'static str, path: &str, error: &StoreError) -> CheckpointError {

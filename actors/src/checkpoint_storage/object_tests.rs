@@ -182,3 +182,11 @@ fn a_storage_can_be_dropped_in_async_code() {
     storage.write("a", &[b"a"]).expect("writes");
     runtime.block_on(async move { drop(storage) });
 }
+
+#[test]
+fn a_subtask_reads_its_state_on_the_thread_of_its_arbiter() {
+    let storage = memory();
+    storage.write("chk-1/a", &[b"tide"]).expect("writes");
+    let read = actix_rt::System::new().block_on(async { storage.read_range("chk-1/a", 1, 2) });
+    assert_eq!(read.expect("reads"), b"id");
+}
