@@ -327,7 +327,7 @@ struct Download {
 }
 
 impl Download {
-    /// Waits for as long as these bytes take at a rate; 0 is no limit.
+    /// Waits for as long as these bytes take at a rate; 0 means unlimited.
     fn throttle(&mut self, bytes: u64, rate: u64) {
         if rate > 0 {
             let now = Instant::now();

@@ -18,7 +18,7 @@ const SHARED_FILE: &str = "shared/table";
 /// A job's folder in its own region and in the standby.
 struct Folders {
     root: TempDir,
-    own: Storage,
+    origin: Storage,
     standby: Storage,
     verified: Verified,
     /// The checkpoint that the master sends.
@@ -33,11 +33,13 @@ impl Folders {
     fn new() -> Self {
         let root = tempfile::tempdir().expect("a folder");
         let open = |name| Arc::new(LocalStorage::new(root.path().join(name))) as Storage;
-        let (own, standby) = (open("own"), open("standby"));
-        own.write(SHARED_FILE, &[&[7; 100_000]]).expect("it is new");
+        let (origin, standby) = (open("origin"), open("standby"));
+        origin
+            .write(SHARED_FILE, &[&[7; 100_000]])
+            .expect("it is new");
         Folders {
             root,
-            own,
+            origin,
             standby,
             verified: Verified::default(),
             checkpoint: Cell::new(0),
@@ -57,7 +59,7 @@ impl Folders {
         };
         let id = CheckpointId(id);
         let mut metadata = CheckpointMetadata::new(id, BarrierKind::Checkpoint, "job");
-        let file = write_image(&*self.own, id, &snapshot);
+        let file = write_image(&*self.origin, id, &snapshot);
         metadata.subtasks.push(file.expect("it is written"));
         metadata.shared.push(FileRef {
             path: SHARED_FILE.to_owned(),
@@ -65,7 +67,7 @@ impl Folders {
             checksum: Checksum::of(&[7; 100_000]),
         });
         metadata.created = Timestamp(1000 * id.0 as i64);
-        publish(&*self.own, &metadata).expect("it is new");
+        publish(&*self.origin, &metadata).expect("it is new");
     }
 
     fn copy(&self, checkpoint: u64, kept: &[u64]) -> Result<CheckpointEntry, CopyError> {
@@ -109,14 +111,16 @@ impl Folders {
 impl Origin for Folders {
     fn metadata(&self) -> Result<Box<dyn Read>, CopyError> {
         let path = format!("chk-{}/{METADATA}", self.checkpoint.get());
-        Ok(Box::new(io::Cursor::new(self.own.read(&path, u64::MAX)?)))
+        Ok(Box::new(io::Cursor::new(
+            self.origin.read(&path, u64::MAX)?,
+        )))
     }
 
     fn files(&self, paths: &[&str]) -> Result<Box<dyn Read>, CopyError> {
         let mut response = Vec::new();
         for path in paths {
             self.requested.borrow_mut().push((*path).to_owned());
-            let content = self.own.read(path, u64::MAX)?;
+            let content = self.origin.read(path, u64::MAX)?;
             response.extend((content.len() as u64).to_be_bytes());
             response.extend(content);
         }
@@ -201,9 +205,9 @@ fn the_last_two_copies_stay_and_those_that_the_record_names() {
 #[test]
 fn in_a_storage_that_regions_share_files_are_only_checked() {
     let mut folders = Folders::new();
-    folders.standby = folders.own.clone();
+    folders.standby = folders.origin.clone();
     folders
-        .own
+        .origin
         .publish("claims/1", b"master")
         .expect("it is new");
     (1..=4).for_each(|id| folders.take_checkpoint(id));

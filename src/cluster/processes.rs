@@ -316,6 +316,20 @@ fn listen_address(config: &Config) -> Result<SocketAddr, String> {
     Ok(SocketAddr::new(ip, port))
 }
 
+/// Returns the file of a JobManager's token, and the token in it. `chosen` is the file of the command line.
+fn cluster_token(
+    config: &Config,
+    chosen: Option<PathBuf>,
+    directory: &Path,
+) -> Result<(PathBuf, String), String> {
+    let configured = config.text("security.token-file").map(PathBuf::from);
+    let file = chosen
+        .or(configured)
+        .unwrap_or_else(|| directory.join("token"));
+    let token = token_of(&file).map_err(|error| unreadable(&file, &error))?;
+    Ok((file, token))
+}
+
 /// Runs a JobManager.
 pub(crate) fn run_jobmanager(mut arguments: JobManagerArgs) -> Result<(), String> {
     // The record contains the environment variables of jobs, and RocksDB would let other users read its files.
@@ -339,12 +353,7 @@ pub(crate) fn run_jobmanager(mut arguments: JobManagerArgs) -> Result<(), String
     let directory = arguments.directory;
     let tls = certificates(&config)?;
     check_exposure(&config, listen.ip(), tls.is_some())?;
-    let token_file = config.text("security.token-file").map(PathBuf::from);
-    let token_file = arguments
-        .token_file
-        .or(token_file)
-        .unwrap_or_else(|| directory.join("token"));
-    let token = token_of(&token_file).map_err(|error| unreadable(&token_file, &error))?;
+    let (token_file, token) = cluster_token(&config, arguments.token_file, &directory)?;
     let url = |url: &String| url.trim_end_matches('/').to_owned();
     let scheme = if tls.is_some() { "https" } else { "http" };
     let default_url = || format!("{scheme}://{listen}");

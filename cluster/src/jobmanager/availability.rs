@@ -63,7 +63,7 @@ pub(super) async fn run(manager: Arc<Manager>) {
         let members = statuses(&manager).await;
         note_differences(&manager, &members);
         let lagging = manager.replica.group().lagging;
-        let own = leader_rank(&manager, &manager.settings.region, settings.is_standby);
+        let my_rank = leader_rank(&manager, &manager.settings.region, settings.is_standby);
         let mut successors = Vec::new();
         for member in members {
             let MemberStatus { id, url, alive, .. } = &member;
@@ -75,14 +75,14 @@ pub(super) async fn run(manager: Arc<Manager>) {
             }
             let rank = leader_rank(&manager, &member.region, member.standby);
             let is_stable = streak.since.elapsed() >= timeout && !lagging.contains(id);
-            if rank < own && member.can_lead() && is_stable {
+            if rank < my_rank && member.can_lead() && is_stable {
                 successors.push((rank, *id));
             }
         }
         let Some(((is_far, _), id)) = successors.into_iter().min() else {
             continue;
         };
-        let (attempts, reason) = if is_far == own.0 {
+        let (attempts, reason) = if is_far == my_rank.0 {
             (1, "this one is a standby")
         } else {
             (MAX_DISTANT_ATTEMPTS, "it is in the active region")
@@ -116,10 +116,10 @@ impl Transfers {
 
 /// Notes the members whose settings for regions differ from this leader's, for the status.
 fn note_differences(manager: &Manager, members: &[MemberStatus]) {
-    let own = manager.settings.regions.as_ref().map(RegionSettings::hash);
+    let hash = manager.settings.regions.as_ref().map(RegionSettings::hash);
     let differing = members
         .iter()
-        .filter(|one| one.alive && one.regions_hash != own);
+        .filter(|one| one.alive && one.regions_hash != hash);
     let differing = differing.map(|member| member.id).collect();
     manager.view_regions(|_, lead| lead.differing_members = differing);
 }

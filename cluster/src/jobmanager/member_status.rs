@@ -159,7 +159,8 @@ pub(super) fn leader_rank(manager: &Manager, region: &str, is_standby: bool) -> 
     (is_far, is_standby)
 }
 
-/// Transfers the leadership to a voter that answers, if possible to a primary in the active region. Returns `false` if there is none.
+/// Transfers the leadership to a voter that answers, if possible to a primary in the active region. Returns `false` if
+/// there is none.
 pub(super) async fn transfer_leadership(manager: &Manager) -> bool {
     let candidates = statuses(manager)
         .await

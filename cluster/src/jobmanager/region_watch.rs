@@ -41,7 +41,7 @@ pub(super) struct Lead {
     pub differing_members: Vec<u64>,
     /// Milliseconds until a job runs in its new region, for planned moves.
     pub move_times: Histogram,
-    /// The same for failovers.
+    /// Milliseconds until a job runs in its new region, for failovers.
     pub failover_times: Histogram,
 }
 

@@ -12,8 +12,8 @@ const HEARTBEAT_TICK: usize = 3;
 /// Ticks without a message of the leader after which a member may vote for another one.
 pub(super) const ELECTION_TICK: usize = 12;
 
-/// The same for a group in several regions. A leader steps down if no quorum answers within it, and a lost packet between
-/// regions takes longer than [`ELECTION_TICK`].
+/// The election ticks of a group in several regions. A leader steps down if no quorum answers within them, and a lost packet
+/// between regions takes longer than [`ELECTION_TICK`].
 pub(super) const DISTANT_ELECTION_TICK: usize = 20;
 
 /// The upper limit of all election timeouts, in ticks.

@@ -171,8 +171,8 @@ impl Copies {
         let all = copies
             .into_iter()
             .chain(deletions.and_then(|one| one.running.as_ref()));
-        let own = all.filter(|running| running.taskmanager == copier.id);
-        let mut orders: Vec<CopyOrder> = own.map(|running| running.order.clone()).collect();
+        let assigned = all.filter(|running| running.taskmanager == copier.id);
+        let mut orders: Vec<CopyOrder> = assigned.map(|running| running.order.clone()).collect();
         for order in &mut orders {
             if let CopyTask::Fetch(task) = &mut order.task {
                 task.rate = rate;

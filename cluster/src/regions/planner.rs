@@ -181,7 +181,7 @@ impl<'a> RegionView<'a> {
     }
 
     /// Returns the regions in which a job may resume after a loss, the best first. A standby that has just come back may have
-    /// an older copy than the region that has stood in for it.
+    /// an older copy than the region that has replaced it.
     fn destinations(&self, job: &'a JobRecord, standby: Option<&'a str>) -> Vec<&'a str> {
         let copies = &job.placement.copies;
         let in_standby = standby.and_then(|standby| copies.get(standby));

@@ -25,7 +25,7 @@ impl RegionView<'_> {
         }
         let is_away =
             |job: &JobRecord| job.spec.region() == Some(region) && job.placement.region != region;
-        // The return of a region's own jobs is no reason to send it all others.
+        // If only the jobs that name this region return, the active one stays.
         let takes_only_own = switch == Switch::FailBack
             && region != self.settings.primary
             && region != self.active()

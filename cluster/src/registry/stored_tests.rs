@@ -184,8 +184,8 @@ fn commands_and_the_record_of_regions_keep_their_stored_form() {
     }
     let expected: Value = serde_json::from_str(REGION_RECORD).expect("it is JSON");
     let stored = serde_json::to_value(&registry).expect("it is JSON");
-    let parts = [&stored["regions"], &stored["jobs"]["a"]["placement"]];
-    assert_eq!(serde_json::json!(parts), expected);
+    let fields = [&stored["regions"], &stored["jobs"]["a"]["placement"]];
+    assert_eq!(serde_json::json!(fields), expected);
     assert_eq!(
         serde_json::from_value::<Registry>(stored).ok(),
         Some(registry)

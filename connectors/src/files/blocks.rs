@@ -127,6 +127,12 @@ impl<F> BlockFileSource<F> {
     }
 
     /// Promises that the paths lead to the same files in all regions of a cluster. Otherwise the job stays in its region.
+    ///
+    /// ```
+    /// use tidegate::connectors::{FileSource, format::CsvRow};
+    ///
+    /// let pairs = FileSource::decoder(CsvRow::<(u32, u32)>::new(["x", "y"]), "/mnt/global/points/").in_all_regions();
+    /// ```
     pub fn in_all_regions(mut self) -> Self {
         self.is_in_all_regions = true;
         self

@@ -25,11 +25,11 @@ pub fn expected_files(metadata: &CheckpointMetadata, folder: &str) -> Vec<Expect
         checksum: file.checksum,
         has_end,
     };
-    let own = metadata.subtasks.iter().map(|subtask| &subtask.file);
-    let own = own.map(|file| expected(join(folder, &file.path), file, true));
+    let of_subtasks = metadata.subtasks.iter().map(|subtask| &subtask.file);
+    let of_subtasks = of_subtasks.map(|file| expected(join(folder, &file.path), file, true));
     let shared = metadata.shared.iter();
     let shared = shared.map(|file| expected(metadata.shared_path(folder, file), file, false));
-    own.chain(shared).collect()
+    of_subtasks.chain(shared).collect()
 }
 
 /// The comparison of a file's bytes, which arrive in chunks.

@@ -1,4 +1,4 @@
-//! Schedules a cluster with regions: each region like a cluster of its own, and then the moves between them.
+//! Schedules a cluster with regions: each region like a separate cluster, and then the moves between them.
 
 use super::history::ClusterView;
 use super::{View, place_workers, running_jobs, wait};
@@ -40,13 +40,13 @@ impl RegionScheduler {
         let alive = cluster.alive.iter();
         let regions =
             alive.map(|(id, (_, report))| (&**id, settings.of_taskmanager(&report.region)));
-        let pass = Pass {
+        let round = Round {
             view,
             settings,
             registry,
             regions: regions.collect(),
         };
-        let plan = pass.decide(&mut self.planner, &mut contacts);
+        let plan = round.decide(&mut self.planner, &mut contacts);
         watch.publish(term, cluster.timeout, contacts);
         watch.with_lead(term, |_, lead| {
             (lead.held, lead.overtaken) = (plan.held, plan.overtaken);
@@ -56,7 +56,7 @@ impl RegionScheduler {
 }
 
 /// One pass over all regions.
-struct Pass<'a> {
+struct Round<'a> {
     /// The view of all TaskManagers.
     view: &'a View<'a>,
     settings: &'a RegionSettings,
@@ -72,7 +72,7 @@ struct Site<'a> {
     free: BTreeMap<&'a str, u32>,
 }
 
-impl<'a> Pass<'a> {
+impl<'a> Round<'a> {
     /// Returns a plan with all commands, including those that start runs. Adds the slots of each region to `contacts`.
     fn decide(&self, planner: &mut Planner, contacts: &mut Contacts) -> Plan {
         let mut sites = self.sites();
@@ -146,12 +146,12 @@ impl<'a> Pass<'a> {
         for (id, job) in &site.jobs {
             let is_known = self.view.has_all_reports || self.region_of_master(job).is_some();
             if job.run > 0 && job.placement.region.is_empty() && is_known {
-                commands.extend(self.place(id, region));
+                commands.extend(self.record_region(id, region));
             }
         }
     }
 
-    fn place(&self, job: &str, region: &str) -> Option<Command> {
+    fn record_region(&self, job: &str, region: &str) -> Option<Command> {
         let (job, region) = (job.to_owned(), region.to_owned());
         let knows_regions = self.registry.knows_regions();
         knows_regions.then_some(Command::PlaceJob { job, region })
@@ -192,7 +192,7 @@ impl<'a> Pass<'a> {
             .start_jobs(&site.jobs, &mut site.free, &mut decided);
         for command in decided {
             if let Command::Begin { job, .. } = &command {
-                commands.extend(self.place(job, region));
+                commands.extend(self.record_region(job, region));
             }
             commands.push(command);
         }
@@ -223,13 +223,13 @@ mod tests {
         let regions = slots
             .iter()
             .map(|(id, _)| (*id, id.trim_end_matches(char::is_numeric)));
-        let pass = Pass {
+        let round = Round {
             view: &view,
             settings: &leader.settings,
             registry: &leader.registry,
             regions: regions.collect(),
         };
-        let plan = pass.decide(&mut leader.planner, &mut leader.contacts.clone());
+        let plan = round.decide(&mut leader.planner, &mut leader.contacts.clone());
         for command in plan.commands {
             assert_eq!(leader.registry.apply(command), Ok(()));
         }
