@@ -6,6 +6,7 @@ mod instances;
 pub(super) mod kubernetes;
 mod local;
 mod log;
+mod regions;
 
 use super::init::{self, InitArgs};
 use crate::show_default::ShowDefault;
@@ -91,6 +92,7 @@ pub(crate) fn check_config(config: &Config) -> Result<(), String> {
         ..InstanceOptions::default()
     };
     availability::settings(config, options.members.len())?;
+    regions::settings(config, config.text("jobmanager.region").unwrap_or_default())?;
     instances::settings(config, &options).map(drop)
 }
 
@@ -173,6 +175,9 @@ pub struct TaskManagerArgs {
     /// Address at which other machines reach this one; `auto` is the one from which it reaches a JobManager
     #[arg(long, value_name = "IP", show_default(Ipv4Addr::LOCALHOST))]
     host: Option<Host>,
+    /// Region of this TaskManager
+    #[arg(long, value_name = "NAME", show_default("the primary region"))]
+    region: Option<String>,
     /// Folder for logs and programs
     #[arg(long, value_name = "DIR")]
     directory: PathBuf,
@@ -315,6 +320,20 @@ fn listen_address(config: &Config) -> Result<SocketAddr, String> {
     Ok(SocketAddr::new(ip, port))
 }
 
+/// Returns the file of a JobManager's token, and the token in it. `chosen` is the file of the command line.
+fn cluster_token(
+    config: &Config,
+    chosen: Option<PathBuf>,
+    directory: &Path,
+) -> Result<(PathBuf, String), String> {
+    let configured = config.text("security.token-file").map(PathBuf::from);
+    let file = chosen
+        .or(configured)
+        .unwrap_or_else(|| directory.join("token"));
+    let token = token_of(&file).map_err(|error| unreadable(&file, &error))?;
+    Ok((file, token))
+}
+
 /// Runs a JobManager.
 pub(crate) fn run_jobmanager(mut arguments: JobManagerArgs) -> Result<(), String> {
     // The record contains the environment variables of jobs, and RocksDB would let other users read its files.
@@ -326,7 +345,11 @@ pub(crate) fn run_jobmanager(mut arguments: JobManagerArgs) -> Result<(), String
     if arguments.members.is_empty() {
         arguments.members = list(config.text("jobmanager.members"));
     }
-    let region = config.text("jobmanager.region").unwrap_or_default();
+    let region = arguments
+        .region
+        .as_deref()
+        .or(config.text("jobmanager.region"));
+    let region = region.unwrap_or_default().to_owned();
     let timeout = config
         .time("heartbeat.timeout")
         .unwrap_or(DEFAULT_TASK_MANAGER_TIMEOUT);
@@ -334,12 +357,7 @@ pub(crate) fn run_jobmanager(mut arguments: JobManagerArgs) -> Result<(), String
     let directory = arguments.directory;
     let tls = certificates(&config)?;
     check_exposure(&config, listen.ip(), tls.is_some())?;
-    let token_file = config.text("security.token-file").map(PathBuf::from);
-    let token_file = arguments
-        .token_file
-        .or(token_file)
-        .unwrap_or_else(|| directory.join("token"));
-    let token = token_of(&token_file).map_err(|error| unreadable(&token_file, &error))?;
+    let (token_file, token) = cluster_token(&config, arguments.token_file, &directory)?;
     let url = |url: &String| url.trim_end_matches('/').to_owned();
     let scheme = if tls.is_some() { "https" } else { "http" };
     let default_url = || format!("{scheme}://{listen}");
@@ -355,7 +373,9 @@ pub(crate) fn run_jobmanager(mut arguments: JobManagerArgs) -> Result<(), String
         members: arguments.members.clone(),
     };
     availability::log_unused(&config);
-    let settings = JobManagerSettings {
+    let mut settings = JobManagerSettings {
+        regions: None,
+        region_endpoint: None,
         orchestrator: instances::settings(&config, &options)?,
         availability: availability::settings(&config, arguments.members.len())?,
         listen,
@@ -364,7 +384,7 @@ pub(crate) fn run_jobmanager(mut arguments: JobManagerArgs) -> Result<(), String
             .or(chosen_url)
             .as_ref()
             .map_or_else(default_url, url),
-        region: arguments.region.unwrap_or_else(|| region.to_owned()),
+        region,
         members: arguments.members.iter().map(url).collect(),
         artifacts,
         folder: directory,
@@ -381,6 +401,7 @@ pub(crate) fn run_jobmanager(mut arguments: JobManagerArgs) -> Result<(), String
             .unwrap_or(DEFAULT_JOB_RETENTION),
         log_retention: log::retention(&config),
     };
+    regions::configure(&config, &mut settings)?;
     jobmanager::serve(settings).map_err(|error| error.to_string())
 }
 
@@ -440,6 +461,7 @@ pub(crate) fn run_taskmanager(mut arguments: TaskManagerArgs) -> Result<(), Stri
         memory_fractions: arguments.memory_fractions.unwrap_or(fractions),
         folder: directory.join("logs"),
         instance: arguments.instance,
+        region: regions::of_taskmanager(&config, arguments.region)?,
         artifacts: arguments
             .programs
             .unwrap_or_else(|| directory.join("programs")),

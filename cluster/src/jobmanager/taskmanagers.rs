@@ -53,6 +53,9 @@ pub struct TaskManagerStatus {
     /// The bytes of these parts that its workers use.
     #[serde(default)]
     pub memory_parts_used: MemoryParts,
+    /// The region that it reports, if any.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub region: String,
 }
 
 /// Returns the TaskManagers that report, sorted by id.
@@ -85,6 +88,7 @@ pub(super) fn taskmanager_statuses(manager: &Manager) -> Vec<TaskManagerStatus> 
             cpu_ms: report.usage.cpu_ms,
             memory_parts_total: report.usage.parts_total,
             memory_parts_used: report.usage.parts_used,
+            region: report.region,
         };
     let mut all: Vec<TaskManagerStatus> = alive.map(status).collect();
     all.sort_by(|a, b| a.id.cmp(&b.id));
