@@ -10,12 +10,33 @@ use crate::error::{Error, Result};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
+/// The way in which a state uses its backing store.
+#[non_exhaustive]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum AccessPattern {
+    /// Reads and deletions of single keys and of ranges, as for windows.
+    #[default]
+    Ranges,
+    /// Reads and changes of single keys, as for values. No range is deleted.
+    Keys,
+    /// Large batches of new keys that are read in order and deleted as ranges, as for timers.
+    Queue,
+}
+
 /// A store for the entries of one subtask's state, outside the tables of this process.
 pub trait BackingStore: Send {
+    /// Lets the store prepare for an access pattern. Must precede all other calls.
+    fn set_access_pattern(&mut self, _pattern: AccessPattern) {}
+
+    /// Takes a short step of the store's own work, such as garbage collection. Called between turns.
+    fn maintain(&mut self) -> Result {
+        Ok(())
+    }
+
     /// Replaces the content of `into` with the value of `key`. Returns `false` if the key has no value.
     fn get(&mut self, key: &[u8], into: &mut Vec<u8>) -> Result<bool>;
 
-    /// Estimates the number of entries.
+    /// Estimates the number of entries, in the unit of the budget of [`BackingStore::sweep`].
     fn estimate(&mut self) -> u64;
 
     /// Applies changes in their order. A key in a deleted range may be put again only in a later batch.
@@ -39,8 +60,21 @@ pub trait BackingStore: Send {
         visit: &mut dyn FnMut(&[u8], &[u8]) -> Result,
     ) -> Result<bool>;
 
+    /// Takes one step of a pass over all entries in any order, and visits up to `budget` of them. An empty `cursor`
+    /// starts a pass. Returns the cursor of the next step, or `None` at the end.
+    ///
+    /// A pass may miss or repeat entries that change or move meanwhile.
+    fn sweep(
+        &mut self,
+        cursor: &[u8],
+        budget: usize,
+        visit: &mut dyn FnMut(&[u8], &[u8]) -> Result,
+    ) -> Result<Option<Vec<u8>>> {
+        sweep_in_order(self, cursor, budget, visit)
+    }
+
     /// Starts to write all present entries to files that checkpoints share. Returns `None` if the store has no such
-    /// files. The caller must not write to the store until the export is done.
+    /// files. The caller must not write to the store until the export is done, unless [`Export::allows_writes`].
     fn export(&mut self) -> Result<Option<Box<dyn Export>>> {
         Ok(None)
     }
@@ -60,6 +94,23 @@ pub trait BackingStore: Send {
     }
 }
 
+/// Takes one step of [`BackingStore::sweep`] in the order of keys. The cursor is the next key.
+pub fn sweep_in_order(
+    store: &mut (impl BackingStore + ?Sized),
+    cursor: &[u8],
+    budget: usize,
+    visit: &mut dyn FnMut(&[u8], &[u8]) -> Result,
+) -> Result<Option<Vec<u8>>> {
+    let mut last = Vec::new();
+    let has_ended = store.walk(cursor, &[], budget, &mut |key, value| {
+        key.clone_into(&mut last);
+        visit(key, value)
+    })?;
+    // A zero makes the smallest key after the last one.
+    last.push(0);
+    Ok((!has_ended).then_some(last))
+}
+
 fn unreadable() -> Error {
     Error::user(
         "this state was saved as files that the state backend of this job can't read; restore it with the \
@@ -71,6 +122,11 @@ fn unreadable() -> Error {
 pub trait Export: Send {
     /// Returns the files once they are complete. Blocks until then if `wait` is `true`.
     fn poll(&mut self, wait: bool) -> Result<Option<IncrementalSnapshot>>;
+
+    /// Returns `true` if later writes to the store don't change the files.
+    fn allows_writes(&self) -> bool {
+        false
+    }
 }
 
 /// A scan over all entries, in the order of keys.

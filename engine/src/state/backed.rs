@@ -141,7 +141,7 @@ impl<K: Key, V: StateValue> BackedTable<K, V> {
         }
     }
 
-    /// Visits about `budget` entries that are not in memory, starting at the encoded key `from`. Returns the key
+    /// Visits about `budget` entries that are not in memory, starting at the cursor `from`. Returns the cursor
     /// from which to continue, or `None` at the end.
     pub(super) fn walk(
         &mut self,

@@ -39,7 +39,7 @@ pub(super) struct Table<K, C: StateEntry> {
     name: String,
     kind: &'static str,
     entries: RefCell<BackedTable<K, C>>,
-    /// The encoded key from which the expiry scan of spilled entries continues.
+    /// The cursor from which the expiry scan of spilled entries continues.
     swept: RefCell<Vec<u8>>,
     pub life: C::Life,
     sweep: Cell<ExpiryScan>,
@@ -283,7 +283,7 @@ impl<K: Key, C: StateEntry> Table<K, C> {
         let mut entries = self.entries.borrow_mut();
         let next = entries.walk(&from, SWEPT_AT_ONCE, &mut look)?;
         drop(entries);
-        // After the last entry, an empty key starts the next pass.
+        // After the last entry, an empty cursor starts the next pass.
         *from = next.unwrap_or_default();
         for (key, slots) in expired {
             self.clean(key_hash(&key), &key, slots);

@@ -6,8 +6,10 @@
 //! During a snapshot, a cursor moves over the slots. A timer that leaves before the cursor reaches it is kept for the
 //! snapshot. A timer that was set after the barrier is skipped.
 
+mod encoded;
 mod queue;
 mod spilled;
+mod unsorted;
 
 pub(crate) use self::queue::TimerQueue;
 

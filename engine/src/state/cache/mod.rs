@@ -9,7 +9,7 @@
 //! so the store reaches exactly the state at the barrier.
 //!
 //! Then the snapshot copies entries from a view that later writes don't touch, or exports files that checkpoints share.
-//! No changes are written until the exported files are complete.
+//! Changes that would reach these files wait until the files are complete.
 
 mod slots;
 mod snapshot;
@@ -20,7 +20,7 @@ pub(crate) use self::slots::{
 };
 pub(crate) use self::store::{EvictionNeed, Transform, WriteBackStore, take_steps};
 
-use crate::checkpoint::backing_store::{BackingStore, MemoryReservation};
+use crate::checkpoint::backing_store::{AccessPattern, BackingStore, MemoryReservation};
 use crate::checkpoint::codec::decode;
 use crate::checkpoint::{Key, StateValue};
 use crate::error::Result;
@@ -28,6 +28,8 @@ use crate::hash::key_hash;
 
 /// Buckets that the clock hand may visit in one turn, if few slots are new.
 pub(crate) const STEP: usize = 8192;
+/// Size from which a table counts with all its buckets, and not only with those that its slots need.
+const LARGE_TABLE_BYTES: u64 = 4 << 20;
 
 /// A write-back cache; see the module.
 ///
@@ -35,17 +37,21 @@ pub(crate) const STEP: usize = 8192;
 pub struct WriteBackCache<K, V> {
     slots: Slots<K, V>,
     store: WriteBackStore,
+    /// Buckets of clean slots whose keys were removed in this turn.
+    removed: Vec<usize>,
 }
 
 impl<K: Key, V: StateValue> WriteBackCache<K, V> {
     pub fn new(
-        backing: Box<dyn BackingStore>,
+        mut backing: Box<dyn BackingStore>,
         claim: MemoryReservation,
         max_parallelism: u32,
     ) -> Self {
+        backing.set_access_pattern(AccessPattern::Keys);
         WriteBackCache {
             slots: Slots::new(KeyLayout::Plain),
             store: WriteBackStore::new(backing, claim, max_parallelism),
+            removed: Vec::new(),
         }
     }
 
@@ -146,6 +152,10 @@ impl<K: Key, V: StateValue> WriteBackCache<K, V> {
         if !self.slots.has_value(bucket) {
             return Ok(None);
         }
+        let slot = self.slots.table.get_bucket(bucket);
+        if self.has_spilled() && slot.is_some_and(|slot| slot.dirty == 0) {
+            self.removed.push(bucket);
+        }
         let slot = self.slots.prepare_change(&mut self.store, bucket)?;
         let value = slot.value.take();
         if !slot.stored {
@@ -181,41 +191,73 @@ impl<K: Key, V: StateValue> WriteBackCache<K, V> {
         self.store.estimate()
     }
 
-    /// Visits entries that are only in the store, starting at the encoded key `from`. Reads at most `budget` entries.
-    /// Returns the key from which to continue, or `None` at the end.
+    /// Visits entries that are only in the store, and reads at most `budget` entries. An empty `cursor` starts a pass.
+    /// Returns the cursor from which to continue, or `None` at the end.
     pub fn walk(
         &mut self,
-        from: &[u8],
+        cursor: &[u8],
         budget: usize,
         look: &mut dyn FnMut(K, V),
     ) -> Result<Option<Vec<u8>>> {
-        let (slots, mut last) = (&self.slots, Vec::new());
-        let mut visit = |bytes: &[u8], value: &[u8]| {
-            last.clear();
-            last.extend_from_slice(bytes);
+        let slots = &self.slots;
+        self.store.sweep(cursor, budget, &mut |bytes, value| {
             let key: K = decode(split_group(bytes).1)?;
             // A key with a slot is visited in memory, and the store may have an old value of it.
             if slots.find(key_hash(&key), &key).is_none() {
                 look(key, decode(value)?);
             }
             Ok(())
-        };
-        let ended = self.store.walk(from, &[], budget, &mut visit)?;
-        Ok((!ended).then(|| next_key(last)))
+        })
     }
 
     /// Estimates the memory of all slots. The heap part of a value counts as long as its encoding.
     fn bytes(&self) -> u64 {
-        self.slots.table.len() as u64 * Slots::<K, V>::slot_bytes(&self.store)
+        let slots = self.slots.table.len() as u64;
+        let estimated = slots * Slots::<K, V>::slot_bytes(&self.store);
+        let allocated = self.slots.table.allocation_size() as u64;
+        if allocated < LARGE_TABLE_BYTES {
+            return estimated;
+        }
+        allocated + slots * self.store.heap_bytes::<K, V>()
+    }
+
+    /// Returns the number of slots to evict so that a large table doesn't double beyond the limit.
+    fn crowding(&self, made: usize) -> u64 {
+        let (table, memory) = (&self.slots.table, self.store.reservation.memory());
+        let allocated = table.allocation_size() as u64;
+        // The old buckets are freed only after the new ones are filled.
+        if allocated < LARGE_TABLE_BYTES || memory.used() + 2 * allocated <= memory.limit() {
+            return 0;
+        }
+        // Removed slots may use up the capacity, too. A table that is at most 7/16 full reclaims them in place.
+        let spare = (table.num_buckets() / 16).max(2 * made);
+        let missing = spare.saturating_sub(table.capacity() - table.len());
+        let surplus = (table.len() + spare / 4).saturating_sub(table.num_buckets() / 16 * 7);
+        missing.min(surplus).min(2 * made) as u64
+    }
+
+    /// Writes the deletions of this turn, which costs the store less right after it has read their keys.
+    fn write_removed(&mut self) -> Result {
+        if !self.removed.is_empty() && self.store.can_write() {
+            for bucket in &self.removed {
+                self.slots.evict_removed(&mut self.store, *bucket)?;
+            }
+            self.store.write_changes()?;
+        }
+        self.removed.clear();
+        Ok(())
     }
 
     /// Evicts slots if memory is short. Runs between turns.
     pub fn evict_slots(&mut self) -> Result {
+        self.write_removed()?;
         // All tables share the limit, so the check below needs the current size of this one.
         self.store.reservation.set(self.bytes());
         let made = std::mem::take(&mut self.slots.added);
+        let crowding = self.crowding(made);
         let over = match self.store.check_memory()? {
-            EvictionNeed::Over(over) if !self.slots.table.is_empty() => over,
+            EvictionNeed::Over(over) if self.bytes() > 0 => over,
+            _ if crowding > 0 => 0,
             EvictionNeed::Stalled => {
                 // The store can't take writes now. The new slots count again in the next turn.
                 self.slots.added = made;
@@ -227,13 +269,17 @@ impl<K: Key, V: StateValue> WriteBackCache<K, V> {
         let steps = STEP.max(made * 8);
         // Two rounds are enough: the first one clears the `referenced` marks.
         let mut steps = steps.min(self.slots.table.num_buckets() * 2);
-        let mut evict = over.div_ceil(Slots::<K, V>::slot_bytes(&self.store));
+        let slot_bytes = Slots::<K, V>::slot_bytes(&self.store);
+        let mut evict = over.div_ceil(slot_bytes).max(crowding);
         let store = &mut self.store;
         while self.slots.evict(store, &mut steps, &mut evict)? {}
         // Only the batch has the values of evicted slots, and the next look-up reads the store.
         // While writes must wait, `evict` skips dirty slots, so nothing is missing.
         if !store.must_delay_writes() {
             store.write_changes()?;
+        }
+        if over > 0 && self.slots.table.allocation_size() as u64 >= LARGE_TABLE_BYTES {
+            self.slots.shrink();
         }
         self.store.reservation.set(self.bytes());
         Ok(())

@@ -326,6 +326,17 @@ impl<K: Key, V: StateValue> Slots<K, V> {
         Ok(false)
     }
 
+    /// Evicts the slot in `bucket` if its key was removed. The deletion goes into the write batch.
+    pub fn evict_removed(&mut self, store: &mut WriteBackStore, bucket: usize) -> Result {
+        if let Some(slot) = self.table.get_bucket_mut(bucket)
+            && slot.value.is_none()
+        {
+            write_back(slot, self.layout, store, &mut self.groups)?;
+            self.forget(bucket);
+        }
+        Ok(())
+    }
+
     /// Shrinks the table if most of it is empty.
     pub fn shrink(&mut self) {
         if self.table.len() * 4 < self.table.num_buckets() {

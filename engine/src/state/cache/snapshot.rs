@@ -46,7 +46,7 @@ impl<K: Key, V: StateValue> WriteBackCache<K, V> {
             self.store
                 .finish_flush(&mut KeyedSection::default(), || Box::new(Unchanged))?;
         }
-        // Nothing may be written while an export runs.
+        // Writes may change the files of a running export.
         self.store.end_export()?;
         self.slots.write_all(&mut self.store)?;
         self.store.write_changes()?;

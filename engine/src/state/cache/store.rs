@@ -1,8 +1,7 @@
 //! Access to the backing store of one or more tables, with a write batch and the progress of a snapshot.
 //!
-//! A snapshot first writes back all changes from before its barrier. Newer changes wait until then, or until the
-//! exported files are complete. So the store holds exactly the state at the barrier. Newer deletions wait in a
-//! separate write batch.
+//! A snapshot first writes back all changes from before its barrier. Newer changes wait until then. If they would change
+//! the exported files, they also wait until these are complete. Newer deletions wait in a separate write batch.
 
 use super::slots::KeyLayout;
 use crate::checkpoint::backing_store::{BackingStore, Export, MemoryReservation, Scan, WriteBatch};
@@ -11,8 +10,8 @@ use crate::checkpoint::stream::EntryStream;
 use crate::checkpoint::{IncrementalSnapshot, Key, KeyedSection, RestoredFiles, StateValue};
 use crate::error::Result;
 
-/// The memory pressure from which eviction waits for an export, because the limit must hold.
-const WAIT_ABOVE: f64 = 2.0;
+/// Bytes beyond the limit from which eviction waits for an export or a busy store. A smaller limit replaces it.
+const MAX_EXCESS_BYTES: u64 = 16 << 20;
 /// Write batches above this size in bytes are written even if memory is not short.
 const WRITE_BATCH_BYTES: usize = 64 << 10;
 
@@ -181,7 +180,11 @@ impl WriteBackStore {
 
     /// Returns `true` while changes since the barrier must not be written.
     pub fn must_delay_writes(&self) -> bool {
-        matches!(self.snapshot, Snapshot::Flush | Snapshot::Export(_))
+        match &self.snapshot {
+            Snapshot::Flush => true,
+            Snapshot::Export(export) => !export.allows_writes(),
+            _ => false,
+        }
     }
 
     /// Returns the write batch for deletions since the last barrier.
@@ -209,13 +212,15 @@ impl WriteBackStore {
 
     /// Writes a large write batch, unless a snapshot forbids it or the store is busy.
     pub fn write_gathered(&mut self) -> Result {
-        if self.changes.bytes() > WRITE_BATCH_BYTES
-            && !self.must_delay_writes()
-            && self.backing.has_room()
-        {
+        if self.changes.bytes() > WRITE_BATCH_BYTES && self.can_write() {
             self.write_changes()?;
         }
         Ok(())
+    }
+
+    /// Returns `true` if no snapshot forbids writes, and the store takes them immediately.
+    pub fn can_write(&mut self) -> bool {
+        !self.must_delay_writes() && self.backing.has_room()
     }
 
     /// Allows delayed deletions to be written. They go before all later changes.
@@ -223,8 +228,9 @@ impl WriteBackStore {
         self.changes.append(&mut self.later);
     }
 
-    /// Compares the used memory with the limit. Waits for an export if memory is far too short.
+    /// Compares the used memory with the limit. Waits for an export if memory is far too short. Runs between turns.
     pub fn check_memory(&mut self) -> Result<EvictionNeed> {
+        self.backing.maintain()?;
         let memory = self.reservation.memory();
         // Eviction starts before the limit is reached.
         let over = memory.used().saturating_sub(memory.limit() / 8 * 7);
@@ -232,8 +238,10 @@ impl WriteBackStore {
             return Ok(EvictionNeed::Enough);
         }
         // This far above the limit, eviction continues even if an export or a busy store makes it wait.
-        if memory.pressure() >= WAIT_ABOVE {
-            self.end_export()?;
+        if memory.used().saturating_sub(memory.limit()) >= memory.limit().min(MAX_EXCESS_BYTES) {
+            if self.must_delay_writes() {
+                self.end_export()?;
+            }
         } else if !self.backing.has_room() {
             return Ok(EvictionNeed::Stalled);
         }
@@ -280,6 +288,9 @@ impl WriteBackStore {
             None
         };
         if let Some(export) = export {
+            if export.allows_writes() {
+                self.release();
+            }
             self.snapshot = Snapshot::Export(export);
             return Ok(false);
         }
@@ -353,6 +364,16 @@ impl WriteBackStore {
         visit: &mut dyn FnMut(&[u8], &[u8]) -> Result,
     ) -> Result<bool> {
         self.backing.walk(from, until, budget, visit)
+    }
+
+    /// Takes one step of a pass over all entries; see [`BackingStore::sweep`].
+    pub fn sweep(
+        &mut self,
+        cursor: &[u8],
+        budget: usize,
+        visit: &mut dyn FnMut(&[u8], &[u8]) -> Result,
+    ) -> Result<Option<Vec<u8>>> {
+        self.backing.sweep(cursor, budget, visit)
     }
 
     /// Streams the entries in a checkpoint's files through `transform`.

@@ -2,17 +2,17 @@
 
 use super::spilled::SpilledTimers;
 use super::{Timer, Timers};
-use crate::checkpoint::codec::{decode, encode_into};
+use crate::checkpoint::codec::decode;
 use crate::checkpoint::stream::EntryStream;
 use crate::checkpoint::{
     CheckpointedState, Entries, IncrementalSnapshot, Key, KeyedSection, OpenBacking, RestoredFiles,
     stored_name,
 };
 use crate::error::Result;
-use crate::hash::{key_group, key_hash};
+use crate::hash::key_hash;
 use crate::time::Timestamp;
 
-/// Timers that a restore loads before it enforces the memory limit.
+/// Timers that a restore or a spill moves before it enforces the memory limit.
 const LOADED_AT_ONCE: usize = 1024;
 
 /// Timers of one time domain. Timers for the same time fire in the order of their registration while they are in
@@ -31,24 +31,13 @@ impl<K> Default for TimerQueue<K> {
     }
 }
 
-/// Encodes a key after its key group.
-fn encode_key<K: Key>(spilled: &SpilledTimers, hash: u64, key: &K) -> Result<Vec<u8>> {
-    let group = key_group(hash, spilled.max_parallelism()) as u16;
-    let mut bytes = group.to_be_bytes().to_vec();
-    encode_into(key, &mut bytes)?;
-    Ok(bytes)
-}
-
 impl<K: Key> TimerQueue<K> {
     /// Sets a timer. Returns `false` if it was set already.
     #[inline]
     pub fn register(&mut self, at: Timestamp, hash: u64, key: &K) -> Result<bool> {
         match &mut self.spilled {
             None => Ok(self.memory.register(at, hash, key)),
-            Some(spilled) => {
-                let key = encode_key(spilled, hash, key)?;
-                spilled.insert(at.0, &key, None)
-            }
+            Some(spilled) => spilled.register(at.0, hash, key, None),
         }
     }
 
@@ -57,8 +46,8 @@ impl<K: Key> TimerQueue<K> {
         match &mut self.spilled {
             None => Ok(self.memory.delete(at, hash, key)),
             Some(spilled) => {
-                let key = encode_key(spilled, hash, key)?;
-                spilled.delete(at.0, &key)
+                let timer = spilled.encode(at.0, hash, key)?;
+                spilled.delete(&timer)
             }
         }
     }
@@ -71,8 +60,7 @@ impl<K: Key> TimerQueue<K> {
         let Some((at, bytes)) = spilled.pop_due(now.0)? else {
             return Ok(None);
         };
-        // The key group takes the first two bytes.
-        let key: K = decode(&bytes[2..])?;
+        let key: K = decode(bytes)?;
         Ok(Some(Timer {
             at: Timestamp(at),
             hash: key_hash(&key),
@@ -111,10 +99,7 @@ impl<K: Key> CheckpointedState for TimerQueue<K> {
     fn start_snapshot(&mut self) -> Result {
         match &mut self.spilled {
             None => self.memory.start_snapshot(),
-            Some(spilled) => {
-                spilled.start_snapshot();
-                Ok(())
-            }
+            Some(spilled) => spilled.start_snapshot(),
         }
     }
 
@@ -140,9 +125,13 @@ impl<K: Key> CheckpointedState for TimerQueue<K> {
         let mut spilled = Box::new(SpilledTimers::new(backing, claim, max_parallelism));
         // The timers leave in the order in which they would fire, and their new registrations keep it.
         while let Some(timer) = self.memory.pop_due(Timestamp::MAX) {
-            let key = encode_key(&spilled, timer.hash, &timer.key)?;
-            spilled.insert(timer.at.0, &key, None)?;
+            spilled.register(timer.at.0, timer.hash, &timer.key, None)?;
+            if self.memory.len().is_multiple_of(LOADED_AT_ONCE) {
+                spilled.enforce_memory_limit()?;
+            }
         }
+        // Frees the empty tables.
+        self.memory = Timers::default();
         self.spilled = Some(spilled);
         Ok(())
     }
@@ -164,8 +153,7 @@ impl<K: Key> CheckpointedState for TimerQueue<K> {
             if !entries.owns(hash) {
                 continue;
             }
-            let key = encode_key(spilled, hash, &key)?;
-            spilled.insert(at.0, &key, Some(registration))?;
+            spilled.register(at.0, hash, &key, Some(registration))?;
             loaded += 1;
             if loaded % LOADED_AT_ONCE == 0 {
                 spilled.enforce_memory_limit()?;

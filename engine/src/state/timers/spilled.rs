@@ -1,39 +1,35 @@
 //! Timers that may need more memory than there is: the earliest ones are in memory, the others in a backing store.
 //!
-//! The *horizon* divides them: all timers before it are in memory. When these have fired, the next timers of each key
-//! group are loaded, and the horizon moves on. When memory is short, the latest timers are evicted, and the horizon
-//! moves back.
+//! The *horizon* divides them: all timers before it are in a tree in memory. When these have fired, the next timers are
+//! loaded, and the horizon moves on. When memory is short, the latest timers are evicted, and the horizon moves back.
+//! New timers beyond the horizon are collected, and written as one large batch.
 //!
-//! The store orders timers by key group, time and key. Timers for the same time fire in the order of key groups and
-//! keys.
+//! Fired timers stay in the store until a barrier, or until the horizon moves back. Then one range deletion per key
+//! group removes them. Timers for the same time fire in the order of key groups and keys.
 
-use crate::checkpoint::backing_store::{BackingStore, MemoryReservation};
-use crate::checkpoint::codec::{decode, encode, encode_into};
-use crate::checkpoint::stream::EntryStream;
-use crate::checkpoint::{IncrementalSnapshot, KeyedSection, RestoredFiles};
+mod loading;
+mod snapshot;
+
+use super::encoded::EncodedTimer;
+use super::unsorted::UnsortedTimers;
+use crate::checkpoint::Key;
+use crate::checkpoint::backing_store::{AccessPattern, BackingStore, MemoryReservation};
+use crate::checkpoint::codec::{encode_fast, encode_into};
 use crate::error::Result;
-use crate::state::cache::{
-    EvictionNeed, GroupSet, KeyLayout, Transform, WriteBackStore, next_key, split_group,
-    split_number, take_steps,
-};
+use crate::hash::key_group;
+use crate::state::cache::{EvictionNeed, GroupSet, WriteBackStore};
 use crate::time::Timestamp;
-use std::collections::HashSet;
-use std::collections::btree_map::{BTreeMap, Entry};
-use std::ops::Bound;
+use std::collections::{BTreeMap, HashSet};
 
-/// Timers that are loaded at once, and kept in memory when it is short. Fewer if the memory limit is small.
-const MOST_AT_ONCE: u64 = 4096;
-/// Timers that one turn may evict, if few were added since the last one. Other state would have to make room for those.
-const EVICTED_AT_ONCE: usize = 4096;
-/// The estimated memory of a timer without its key.
+/// Timers that one turn evicts at most. A hash table of 2^18 buckets holds them, and those of one more turn.
+const MAX_EVICTED: usize = 200_000;
+/// Fired timers from which they are deleted from the store even without a barrier.
+const MAX_FIRED: usize = 1 << 20;
+/// The estimated memory of a timer with a short key, in the tree and in the unsorted list.
 const TIMER_BYTES: usize = 96;
-/// The budget that it takes to write back one timer. Four timers that need no write cost 1.
-const WRITE_COST: usize = 8;
+const UNSORTED_TIMER_BYTES: usize = 64;
 
-/// The time of a timer, and its encoded key after the key group.
-type EncodedTimer = (i64, Box<[u8]>);
-
-/// The entry of a timer in memory.
+/// The entry of a timer before the horizon.
 #[derive(Clone, Copy)]
 struct TimerEntry {
     registration: u64,
@@ -43,439 +39,316 @@ struct TimerEntry {
     stored: bool,
 }
 
-/// The timers of one time domain; see the module. Keys are encoded, after their key group.
+/// Timers that have fired and are still in the store. Between the first and the last one, it has no other timers.
+struct FiredTimers {
+    first: EncodedTimer,
+    last: EncodedTimer,
+    groups: GroupSet,
+    count: usize,
+}
+
+/// The timers of one time domain; see the module.
 pub(super) struct SpilledTimers {
     store: WriteBackStore,
-    in_memory: BTreeMap<EncodedTimer, TimerEntry>,
-    /// The bytes of all encoded keys in memory.
+    /// All timers before the horizon.
+    near: BTreeMap<EncodedTimer, TimerEntry>,
+    /// Timers beyond the horizon that the store doesn't have yet. All were set after the last barrier.
+    far: UnsortedTimers,
+    /// The bytes that long keys in memory have allocated.
     key_bytes: usize,
-    /// All timers before this time, and those at this time of smaller key groups, are in memory.
-    horizon: (i64, u32),
-    /// `true` if timers may be in the store only.
-    has_spilled: bool,
-    /// The estimated number of these timers.
+    /// `None` if all timers are in `near`.
+    horizon: Option<EncodedTimer>,
+    /// The estimated number of timers that are in the store only.
     spilled_count: u64,
     /// The key groups of these timers.
     groups: GroupSet,
-    /// The keys of deleted timers beyond the horizon, which the store may still have.
-    deleted: HashSet<Vec<u8>>,
+    /// Deleted timers beyond the horizon, which the store may still have.
+    deleted: HashSet<EncodedTimer>,
+    fired: Option<FiredTimers>,
     /// The last timer that the snapshot has written back.
     flushed: Option<EncodedTimer>,
     registered: u64,
-    /// Timers that were added since the last eviction.
-    added: usize,
-}
-
-/// Returns the key under which the store has a timer.
-fn encode_timer_key(at: i64, key: &[u8]) -> Vec<u8> {
-    let (group, key) = split_group(key);
-    // 2 bytes for the key group, 1 for the marker, and 8 for the time.
-    let mut bytes = Vec::with_capacity(11 + key.len());
-    KeyLayout::Numbered(at).prefix(group, &mut bytes);
-    bytes.extend_from_slice(key);
-    bytes
-}
-
-/// Decodes the key of a timer in the store.
-fn decode_timer_key(bytes: &[u8]) -> Option<EncodedTimer> {
-    let (_, rest) = split_group(bytes);
-    let (at, key) = split_number(rest)?;
-    Some((at, [&bytes[..2], key].concat().into()))
-}
-
-/// Returns the first key that a timer of this key group can have from this time on.
-fn first_key_at(at: i64, group: u32) -> Vec<u8> {
-    let mut bytes = Vec::new();
-    KeyLayout::Numbered(at).prefix(group, &mut bytes);
-    bytes
-}
-
-/// Returns a key after all timers of this key group up to this time.
-fn first_key_after(at: i64, group: u32) -> Vec<u8> {
-    match at.checked_add(1) {
-        Some(next) => first_key_at(next, group),
-        // In all keys, a smaller byte follows the key group.
-        None => [&(group as u16).to_be_bytes()[..], &[0xff]].concat(),
-    }
+    /// Timers that the next load reads from each key group.
+    group_budget: usize,
+    /// A buffer for one key.
+    bytes: Vec<u8>,
 }
 
 impl SpilledTimers {
     pub fn new(
-        backing: Box<dyn BackingStore>,
+        mut backing: Box<dyn BackingStore>,
         claim: MemoryReservation,
         max_parallelism: u32,
     ) -> Self {
+        backing.set_access_pattern(AccessPattern::Queue);
         SpilledTimers {
             store: WriteBackStore::new(backing, claim, max_parallelism),
-            in_memory: BTreeMap::new(),
+            near: BTreeMap::new(),
+            far: UnsortedTimers::default(),
             key_bytes: 0,
-            horizon: (i64::MAX, u32::MAX),
-            has_spilled: false,
+            horizon: None,
             spilled_count: 0,
             groups: GroupSet::default(),
             deleted: HashSet::new(),
+            fired: None,
             flushed: None,
             registered: 0,
-            added: 0,
+            group_budget: 0,
+            bytes: Vec::new(),
         }
     }
 
-    /// Returns the number of key groups.
-    pub fn max_parallelism(&self) -> u32 {
-        self.store.max_parallelism
+    /// Encodes the timer of a key.
+    pub fn encode<K: Key>(&mut self, at: i64, hash: u64, key: &K) -> Result<EncodedTimer> {
+        self.bytes.clear();
+        encode_into(key, &mut self.bytes)?;
+        let group = key_group(hash, self.store.max_parallelism);
+        Ok(EncodedTimer::new(at, group, &self.bytes))
     }
 
-    fn is_beyond_horizon(&self, at: i64, key: &[u8]) -> bool {
-        self.has_spilled && (at, split_group(key).0) >= self.horizon
+    fn is_beyond_horizon(&self, timer: &EncodedTimer) -> bool {
+        self.horizon.as_ref().is_some_and(|bound| timer >= bound)
     }
 
-    /// Returns `true` if a timer is set, but not in memory.
-    fn is_spilled(&mut self, at: i64, key: &[u8]) -> Result<bool> {
-        if !self.is_beyond_horizon(at, key) {
+    /// Returns `true` if the store has a timer that is beyond the horizon.
+    fn is_spilled(&mut self, timer: &EncodedTimer) -> Result<bool> {
+        // The store still has a deleted timer while its deletion waits in a batch.
+        if !self.deleted.is_empty() && self.deleted.contains(timer) {
             return Ok(false);
         }
-        let stored_key = encode_timer_key(at, key);
-        // The store still has a deleted timer while its deletion waits in a batch.
-        Ok(!self.deleted.contains(&stored_key) && self.store.get_encoded(&stored_key)?.is_some())
+        self.bytes.clear();
+        timer.append_stored(&mut self.bytes);
+        Ok(self.store.get_encoded(&self.bytes)?.is_some())
     }
 
     /// Sets a timer. Returns `false` if it was set already. Without a `registration`, the timer gets the next number.
-    pub fn insert(&mut self, at: i64, key: &[u8], registration: Option<u64>) -> Result<bool> {
-        let timer = (at, key.into());
-        if self.in_memory.contains_key(&timer) || self.is_spilled(at, key)? {
-            return Ok(false);
+    #[inline(never)]
+    pub fn register<K: Key>(
+        &mut self,
+        at: i64,
+        hash: u64,
+        key: &K,
+        registration: Option<u64>,
+    ) -> Result<bool> {
+        let timer = self.encode(at, hash, key)?;
+        self.insert(timer, registration.unwrap_or(self.registered))
+    }
+
+    fn insert(&mut self, timer: EncodedTimer, registration: u64) -> Result<bool> {
+        let key_bytes = timer.heap_bytes();
+        if self.is_beyond_horizon(&timer) {
+            if self.far.contains(&timer) || self.is_spilled(&timer)? {
+                return Ok(false);
+            }
+            self.far.insert(timer, registration);
+        } else {
+            let entry = self.new_entry(registration);
+            let before = self.near.len();
+            self.near.entry(timer).or_insert(entry);
+            if self.near.len() == before {
+                return Ok(false);
+            }
         }
-        let registration = registration.unwrap_or(self.registered);
         self.registered = self.registered.max(registration + 1);
-        self.key_bytes += key.len();
-        self.added += 1;
-        let entry = TimerEntry {
+        self.key_bytes += key_bytes;
+        Ok(true)
+    }
+
+    /// Returns the entry of a timer that was set after the last barrier.
+    fn new_entry(&self, registration: u64) -> TimerEntry {
+        TimerEntry {
             registration,
             dirty: self.store.epoch,
             stored: false,
-        };
-        self.in_memory.insert(timer, entry);
-        Ok(true)
+        }
     }
 
     /// Deletes a timer. Returns `false` if it was not set.
-    pub fn delete(&mut self, at: i64, key: &[u8]) -> Result<bool> {
-        let timer = (at, key.into());
-        if let Some(entry) = self.in_memory.remove(&timer) {
-            self.remove_entry(&timer, entry)?;
+    pub fn delete(&mut self, timer: &EncodedTimer) -> Result<bool> {
+        if !self.is_beyond_horizon(timer) {
+            let Some(entry) = self.near.remove(timer) else {
+                return Ok(false);
+            };
+            if !self.release(timer, entry)? {
+                return Ok(true);
+            }
+        } else if self.far.remove(timer).is_some() {
+            self.key_bytes -= timer.heap_bytes();
             return Ok(true);
-        }
-        if !self.is_spilled(at, key)? {
+        } else if self.is_spilled(timer)? {
+            self.spilled_count = self.spilled_count.saturating_sub(1);
+            // Only timers beyond the horizon may be read again before the store has the deletion.
+            self.deleted.insert(timer.clone());
+        } else {
             return Ok(false);
         }
-        self.spilled_count = self.spilled_count.saturating_sub(1);
-        self.delete_stored(at, key)?;
+        self.store.newest().delete(|bytes| {
+            timer.append_stored(bytes);
+            Ok(())
+        })?;
         Ok(true)
     }
 
-    /// Finishes the removal of a timer from memory. If a snapshot still needs the timer, it is written first.
-    fn remove_entry(&mut self, (at, key): &EncodedTimer, mut entry: TimerEntry) -> Result {
-        self.key_bytes -= key.len();
+    /// Finishes the removal of a timer from `near`. If a snapshot still needs the timer, it is written first. Returns
+    /// `true` if the store may have it.
+    fn release(&mut self, timer: &EncodedTimer, entry: TimerEntry) -> Result<bool> {
+        self.key_bytes -= timer.heap_bytes();
         if entry.dirty != 0 && entry.dirty != self.store.epoch && self.store.is_flushing() {
-            write_back(&mut self.store, *at, key, &mut entry)?;
+            write_back(&mut self.store, timer, entry.registration)?;
+            return Ok(true);
         }
-        if entry.stored {
-            self.delete_stored(*at, key)
-        } else {
-            Ok(())
-        }
-    }
-
-    /// Adds the deletion of a timer to the write batch.
-    fn delete_stored(&mut self, at: i64, key: &[u8]) -> Result {
-        let stored_key = encode_timer_key(at, key);
-        self.store.newest().delete(|bytes| {
-            bytes.extend_from_slice(&stored_key);
-            Ok(())
-        })?;
-        // Only timers beyond the horizon may be read again before the store has the deletion.
-        if self.is_beyond_horizon(at, key) {
-            self.deleted.insert(stored_key);
-        }
-        Ok(())
+        Ok(entry.stored)
     }
 
     /// Returns a lower bound for the time of the earliest timer.
     pub fn next(&self) -> Option<Timestamp> {
-        let in_memory = self.in_memory.first_key_value().map(|((at, _), _)| *at);
-        let spilled = self.has_spilled.then_some(self.horizon.0);
-        in_memory.into_iter().chain(spilled).min().map(Timestamp)
+        let first = self.near.first_key_value().map(|(timer, _)| timer);
+        let first = first.or(self.horizon.as_ref());
+        first.map(|timer| Timestamp(timer.at))
     }
 
     /// Returns the estimated number of timers.
     pub fn len(&self) -> usize {
-        self.in_memory.len() + self.spilled_count as usize
+        self.near.len() + self.far.len() + self.spilled_count as usize
     }
 
-    /// Removes and returns the earliest timer that is due at `now`.
-    pub fn pop_due(&mut self, now: i64) -> Result<Option<EncodedTimer>> {
-        loop {
-            let first = self.in_memory.first_key_value();
-            let first = first.map(|((at, key), _)| (*at, split_group(key).0));
-            // Timers in the store may be earlier than those in memory beyond the horizon.
-            if self.has_spilled
-                && self.horizon.0 <= now
-                && first.is_none_or(|timer| timer >= self.horizon)
-            {
-                self.load_next()?;
-                continue;
-            }
-            if first.is_none_or(|(at, _)| at > now) {
-                return Ok(None);
-            }
-            let Some((timer, entry)) = self.in_memory.pop_first() else {
-                return Ok(None);
-            };
-            self.remove_entry(&timer, entry)?;
-            return Ok(Some(timer));
+    /// Removes the earliest timer that is due at `now`. Returns its time and its encoded key.
+    pub fn pop_due(&mut self, now: i64) -> Result<Option<(i64, &[u8])>> {
+        while self.near.is_empty() && self.horizon.as_ref().is_some_and(|bound| bound.at <= now) {
+            self.load_next()?;
         }
-    }
-
-    /// Returns the number of timers to load at once, and to keep when memory is short.
-    fn load_size(&self) -> usize {
-        let limit = self.store.reservation.memory().limit();
-        (limit / 4 / TIMER_BYTES as u64).clamp(4, MOST_AT_ONCE) as usize
-    }
-
-    /// Loads the next timers from the store and moves the horizon after them.
-    fn load_next(&mut self) -> Result {
-        let (at, first) = self.horizon;
-        let groups: Vec<u32> = self.groups.iter().collect();
-        let budget = (self.load_size() / groups.len().max(1)).max(2);
-        let mut found: Vec<(EncodedTimer, u64)> = Vec::new();
-        // The key groups with more timers, and the time of the last one that was read.
-        let mut more: Vec<(i64, u32)> = Vec::new();
-        for group in groups {
-            // Smaller key groups have already loaded their timers at this time.
-            let from = if group >= first {
-                first_key_at(at, group)
-            } else {
-                first_key_after(at, group)
-            };
-            let until = first_key_after(i64::MAX, group);
-            if !self.read_range(&from, &until, budget, &mut found)? {
-                more.extend(found.last().map(|((at, _), _)| (*at, group)));
-            }
-        }
-        let Some((limit, group)) = more.into_iter().min() else {
-            // Every key group was read to its end, so all timers are in memory now.
-            (self.has_spilled, self.spilled_count) = (false, 0);
-            self.groups = GroupSet::default();
-            self.insert_restored(found);
-            self.horizon = (i64::MAX, u32::MAX);
-            return Ok(());
+        let due = self.near.first_entry().filter(|e| e.key().at <= now);
+        let Some((timer, entry)) = due.map(|entry| entry.remove_entry()) else {
+            return Ok(None);
         };
-        if limit > at {
-            // The key group that was cut off may have more timers at `limit`, so all of that time waits.
-            self.horizon = (limit, 0);
-        } else {
-            // One time has more timers than are loaded at once: load all of them, but for one key group only.
-            found.retain(|((_, key), _)| split_group(key).0 != group);
-            let (mut from, until) = (first_key_at(at, group), first_key_after(at, group));
-            loop {
-                let ended = self.read_range(&from, &until, budget.max(1024), &mut found)?;
-                if ended {
-                    break;
-                }
-                if let Some(((at, key), _)) = found.last() {
-                    from = next_key(encode_timer_key(*at, key));
-                }
-            }
-            self.horizon = (at, group + 1);
+        let at = timer.at;
+        self.bytes.clear();
+        timer.append_key(&mut self.bytes);
+        if self.release(&timer, entry)? {
+            self.record_fired(timer);
         }
-        let horizon = self.horizon;
-        // Key groups with few timers were read beyond the horizon, where timers stay in the store.
-        found.retain(|((at, key), _)| (*at, split_group(key).0) < horizon);
-        self.insert_restored(found);
-        Ok(())
+        Ok(Some((at, &self.bytes)))
     }
 
-    /// Reads timers from the store. Returns `true` at the end of the range.
-    fn read_range(
-        &mut self,
-        from: &[u8],
-        until: &[u8],
-        budget: usize,
-        found: &mut Vec<(EncodedTimer, u64)>,
-    ) -> Result<bool> {
-        self.store.walk(from, until, budget, &mut |bytes, value| {
-            if let Some(timer) = decode_timer_key(bytes) {
-                found.push((timer, decode(value)?));
-            }
-            Ok(())
-        })
+    /// Adds a timer to those that the next range deletion covers.
+    fn record_fired(&mut self, timer: EncodedTimer) {
+        let fired = self.fired.get_or_insert_with(|| FiredTimers {
+            first: timer.clone(),
+            last: timer.clone(),
+            groups: GroupSet::default(),
+            count: 0,
+        });
+        fired.groups.insert(timer.group());
+        fired.count += 1;
+        // Stored timers fire in order: an earlier one is only written after `write_deletions`.
+        debug_assert!(timer >= fired.last);
+        fired.last = timer;
     }
 
-    /// Adds timers from the store to those in memory, except deleted ones.
-    fn insert_restored(&mut self, found: Vec<(EncodedTimer, u64)>) {
-        for ((at, key), registration) in found {
-            // The horizon moves past this timer, so its mark is never read again.
-            if !self.deleted.is_empty() && self.deleted.remove(&encode_timer_key(at, &key)) {
-                continue;
-            }
-            let bytes = key.len();
-            let entry = TimerEntry {
-                registration,
-                dirty: 0,
-                stored: true,
-            };
-            // A snapshot also writes back timers beyond the horizon that are still in memory.
-            if let Entry::Vacant(vacant) = self.in_memory.entry((at, key)) {
-                vacant.insert(entry);
-                self.key_bytes += bytes;
-                self.spilled_count = self.spilled_count.saturating_sub(1);
-            }
-        }
-    }
-
-    /// Evicts the latest timers if memory is short. Runs between turns.
-    pub fn enforce_memory_limit(&mut self) -> Result {
-        self.claim();
-        let over = match self.store.check_memory()? {
-            EvictionNeed::Over(over) if !self.store.must_delay_writes() => over,
-            _ => {
-                self.store.write_gathered()?;
-                // Without waiting changes, the store itself knows which timers are deleted.
-                if !self.store.has_changes() {
-                    self.deleted.clear();
-                }
-                return Ok(());
-            }
-        };
-        // Deletions must be written before the horizon moves back. Otherwise deleted timers would be loaded again.
+    /// Writes all waiting deletions, including those of fired timers. No snapshot may forbid writes.
+    fn write_deletions(&mut self) -> Result {
+        // The batch may have timers that fired later, and a range must come after their writes.
         self.store.write_changes()?;
         self.deleted.clear();
-        let timer_bytes = (self.key_bytes / self.in_memory.len().max(1) + TIMER_BYTES) as u64;
-        let max_evicted = EVICTED_AT_ONCE.max(2 * std::mem::take(&mut self.added));
-        let evict = over.div_ceil(timer_bytes).min(max_evicted as u64) as usize;
-        // The earliest timers stay, as they fire next.
-        let evict = evict.min(self.in_memory.len().saturating_sub(self.load_size()));
-        for _ in 0..evict {
-            let Some(((at, key), mut entry)) = self.in_memory.pop_last() else {
-                break;
-            };
-            if entry.dirty != 0 {
-                write_back(&mut self.store, at, &key, &mut entry)?;
-            }
-            let group = split_group(&key).0;
-            self.key_bytes -= key.len();
-            self.groups.insert(group);
-            self.horizon = self.horizon.min((at, group));
-            (self.has_spilled, self.spilled_count) = (true, self.spilled_count + 1);
+        let Some(fired) = self.fired.take() else {
+            return Ok(());
+        };
+        let end = fired.last.successor();
+        for group in fired.groups.iter() {
+            let (from, until) = (fired.first.bound_in(group), end.bound_in(group));
+            self.store.changes.delete_range(&from, &until);
         }
-        self.store.write_changes()?;
+        self.store.write_changes()
+    }
+
+    /// Evicts timers if memory is short. Runs between turns.
+    pub fn enforce_memory_limit(&mut self) -> Result {
+        self.claim();
+        let is_short = matches!(self.store.check_memory()?, EvictionNeed::Over(_));
+        let memory = self.store.reservation.memory();
+        // Large batches cost less, so other tables make room first.
+        let min_batch = match memory.pressure() {
+            1.0.. => 1,
+            _ => (memory.limit() as usize / 8 / UNSORTED_TIMER_BYTES).max(1),
+        };
+        let may_evict = is_short && !self.store.must_delay_writes();
+        // The earliest timers stay, as they fire next.
+        if may_evict && self.near.len() > 2 * self.load_size() {
+            self.evict_near()?;
+        } else if (may_evict && self.far.len() >= min_batch)
+            || (self.far.len() >= MAX_EVICTED && self.store.can_write())
+        {
+            self.evict_far()?;
+        } else if self.fired.as_ref().is_some_and(|f| f.count >= MAX_FIRED)
+            && self.store.can_write()
+        {
+            self.write_deletions()?;
+        } else {
+            self.store.write_gathered()?;
+        }
+        // Without waiting changes, the store itself knows which timers are deleted.
+        if !self.store.has_changes() && !self.deleted.is_empty() {
+            self.deleted.clear();
+        }
         self.claim();
         Ok(())
+    }
+
+    /// Evicts the latest timers before the horizon, which moves back.
+    fn evict_near(&mut self) -> Result {
+        // Otherwise deleted and fired timers would be loaded again.
+        self.write_deletions()?;
+        let count = (self.near.len() - self.load_size()).min(MAX_EVICTED);
+        let Some(horizon) = self.near.keys().nth_back(count - 1).cloned() else {
+            return Ok(());
+        };
+        for (timer, entry) in self.near.split_off(&horizon) {
+            self.evict(&timer, (entry.dirty != 0).then_some(entry.registration))?;
+        }
+        self.horizon = Some(horizon);
+        self.store.write_changes()
+    }
+
+    /// Evicts all timers beyond the horizon.
+    fn evict_far(&mut self) -> Result {
+        // A batch with deletions can't become a sorted file.
+        self.store.write_changes()?;
+        self.deleted.clear();
+        for (timer, registration) in self.far.take_before(None) {
+            self.evict(&timer, Some(registration))?;
+        }
+        self.store.write_changes()
+    }
+
+    /// Counts a timer as spilled. It goes into the write batch if it has an `unwritten` registration.
+    fn evict(&mut self, timer: &EncodedTimer, unwritten: Option<u64>) -> Result {
+        self.key_bytes -= timer.heap_bytes();
+        self.groups.insert(timer.group());
+        self.spilled_count += 1;
+        match unwritten {
+            Some(registration) => write_back(&mut self.store, timer, registration),
+            None => Ok(()),
+        }
     }
 
     /// Returns the estimated memory of the timers in memory.
     pub fn memory_bytes(&self) -> u64 {
-        (self.in_memory.len() * TIMER_BYTES + self.key_bytes) as u64
+        let timers = self.near.len() * TIMER_BYTES + self.far.len() * UNSORTED_TIMER_BYTES;
+        (timers + self.key_bytes) as u64
     }
 
     fn claim(&mut self) {
         let bytes = self.memory_bytes();
         self.store.reservation.set(bytes);
     }
-
-    /// Starts a snapshot.
-    pub fn start_snapshot(&mut self) {
-        self.store.start_snapshot();
-        self.flushed = None;
-    }
-
-    /// Aborts the snapshot.
-    pub fn abort_snapshot(&mut self) {
-        self.store.abort_snapshot();
-    }
-
-    /// Continues the snapshot. Returns `true` once it is complete.
-    pub fn write_snapshot(&mut self, into: &mut KeyedSection, budget: usize) -> Result<bool> {
-        take_steps(budget, || {
-            if !self.store.is_flushing() {
-                return self.store.write_snapshot(into, budget, &mut TimerFormat);
-            }
-            Ok(self.flush(budget)? && self.store.finish_flush(into, || Box::new(TimerFormat))?)
-        })
-    }
-
-    /// Writes back timers that were set before the barrier. Returns `true` once all are written.
-    fn flush(&mut self, budget: usize) -> Result<bool> {
-        let mut writes_left = (budget / WRITE_COST).max(1);
-        let mut visits_left = budget.saturating_mul(4);
-        let from = match self.flushed.take() {
-            // This timer may have fired since. The range doesn't need it to exist.
-            Some(last) => Bound::Excluded(last),
-            None => Bound::Unbounded,
-        };
-        let mut rest = self
-            .in_memory
-            .range_mut((from, Bound::Unbounded))
-            .peekable();
-        while let Some(((at, key), entry)) = rest.next() {
-            if entry.dirty != 0 && entry.dirty != self.store.epoch {
-                write_back(&mut self.store, *at, key, entry)?;
-                entry.dirty = 0;
-                writes_left -= 1;
-            }
-            visits_left = visits_left.saturating_sub(1);
-            // After the last timer, `flushed` must stay empty: the caller treats that as the end.
-            if (writes_left == 0 || visits_left == 0) && rest.peek().is_some() {
-                self.flushed = Some((*at, key.clone()));
-                break;
-            }
-        }
-        self.store.write_changes()?;
-        Ok(self.flushed.is_none())
-    }
-
-    /// Restores timers from a checkpoint's files.
-    pub fn load_files(&mut self, files: &RestoredFiles<'_>) -> Result {
-        self.store.import(files)?;
-        self.has_spilled = true;
-        self.spilled_count = files.images.iter().map(|image| image.index.entries).sum();
-        self.registered = self.spilled_count;
-        // No timer is in memory yet.
-        self.horizon = (i64::MIN, 0);
-        files.groups.clone().for_each(|g| self.groups.insert(g));
-        Ok(())
-    }
-
-    /// Streams the timers in a checkpoint's files, in the format of timers in memory.
-    pub fn read_files(
-        &mut self,
-        files: &RestoredFiles<'_>,
-        image: &IncrementalSnapshot,
-    ) -> Result<Box<dyn EntryStream>> {
-        self.store.read_files(files, image, Box::new(TimerFormat))
-    }
-}
-
-/// Writes timers in the format that [`Timers`](super::Timers) uses: time, registration, key.
-struct TimerFormat;
-
-impl Transform for TimerFormat {
-    fn put(&mut self, into: &mut KeyedSection, key: &[u8], number: &[u8]) -> Result {
-        let (group, rest) = split_group(key);
-        if let Some((at, key)) = split_number(rest) {
-            into.put_encoded(group, &[&encode(&Timestamp(at))?, number, key]);
-        }
-        Ok(())
-    }
 }
 
 /// Adds a timer to the write batch.
-fn write_back(store: &mut WriteBackStore, at: i64, key: &[u8], entry: &mut TimerEntry) -> Result {
-    entry.stored = true;
+fn write_back(store: &mut WriteBackStore, timer: &EncodedTimer, registration: u64) -> Result {
     store.changes.put(|bytes| {
-        bytes.extend(encode_timer_key(at, key));
+        timer.append_stored(bytes);
         let key_end = bytes.len();
-        encode_into(&entry.registration, bytes)?;
+        encode_fast(&registration, bytes)?;
         Ok(key_end)
     })
 }

@@ -1,0 +1,104 @@
+//! Loads the next spilled timers. The store orders timers by key group first, so a load merges the key groups.
+
+use super::{SpilledTimers, TIMER_BYTES, TimerEntry};
+use crate::checkpoint::codec::decode;
+use crate::error::Result;
+use crate::state::timers::encoded::{EncodedTimer, end_of};
+
+/// Timers that are loaded at once if they fit into a quarter of the memory limit.
+const LOAD_SIZE: u64 = 4096;
+/// Timers that are loaded at once if they fit into a 64th of the memory limit.
+const MAX_LOAD_SIZE: u64 = 16_384;
+
+/// Timers from the store, each with the number of its registration.
+type Loaded = Vec<(EncodedTimer, u64)>;
+
+impl SpilledTimers {
+    /// Returns the number of timers to load at once, and to keep when memory is short.
+    pub(super) fn load_size(&self) -> usize {
+        let fit = self.store.reservation.memory().limit() / TIMER_BYTES as u64;
+        let size = (fit / 4).clamp(4, LOAD_SIZE);
+        size.max((fit / 64).min(MAX_LOAD_SIZE)) as usize
+    }
+
+    /// Loads the next timers and moves the horizon after them. All timers before the horizon must have fired.
+    pub(super) fn load_next(&mut self) -> Result {
+        let Some(from) = self.horizon.clone() else {
+            return Ok(());
+        };
+        let (mut found, horizon) = self.read_next(&from)?;
+        if !self.deleted.is_empty() {
+            // The horizon moves past these timers, so their marks are never read again.
+            found.retain(|(timer, _)| !self.deleted.remove(timer));
+        }
+        self.spilled_count = self.spilled_count.saturating_sub(found.len() as u64);
+        self.key_bytes += found.iter().map(|(t, _)| t.heap_bytes()).sum::<usize>();
+        let unwritten = self.far.take_before(horizon.as_ref()).into_iter();
+        let unwritten = unwritten.map(|(timer, number)| (timer, self.new_entry(number)));
+        let stored = found.into_iter().map(|(timer, registration)| {
+            let entry = TimerEntry {
+                registration,
+                dirty: 0,
+                stored: true,
+            };
+            (timer, entry)
+        });
+        self.near = stored.chain(unwritten).collect();
+        if horizon.is_none() {
+            (self.spilled_count, self.groups) = Default::default();
+        }
+        self.horizon = horizon;
+        Ok(())
+    }
+
+    /// Reads all timers from `from` up to a bound that keeps their number small. Returns them with the bound, which is
+    /// `None` if the store has no further timers.
+    fn read_next(&mut self, from: &EncodedTimer) -> Result<(Loaded, Option<EncodedTimer>)> {
+        let mut groups: Vec<u32> = self.groups.iter().collect();
+        // Many timers may have the same time. Then the first key group sets a bound that spares all other reads.
+        let earlier = groups.partition_point(|group| *group < from.group());
+        groups.rotate_left(earlier);
+        let size = self.load_size();
+        let budget = self.group_budget.max(size / groups.len().max(1));
+        let budget = budget.clamp(2, size);
+        let (mut found, mut bound) = (Loaded::new(), None::<EncodedTimer>);
+        let mut was_too_much = false;
+        for group in groups {
+            let until = bound.as_ref().map(|bound| bound.bound_in(group));
+            let range = (from.bound_in(group), until.unwrap_or_else(|| end_of(group)));
+            if range.0 < range.1 && !self.read_range(&range, budget, &mut found)? {
+                bound = found.last().map(|(timer, _)| timer.successor());
+            }
+            if found.len() > 2 * size {
+                found.retain(|(timer, _)| bound.as_ref().is_none_or(|bound| timer < bound));
+            }
+            if found.len() > 2 * size {
+                bound = Some(found.select_nth_unstable(size).1.0.clone());
+                found.truncate(size);
+                was_too_much = true;
+            }
+        }
+        found.retain(|(timer, _)| bound.as_ref().is_none_or(|bound| timer < bound));
+        self.group_budget = match was_too_much {
+            true => budget / 2,
+            false if found.len() < size / 2 => budget * 2,
+            false => budget,
+        };
+        Ok((found, bound))
+    }
+
+    /// Reads timers from the store. Returns `true` at the end of the range.
+    fn read_range(
+        &mut self,
+        (from, until): &(Vec<u8>, Vec<u8>),
+        budget: usize,
+        found: &mut Loaded,
+    ) -> Result<bool> {
+        self.store.walk(from, until, budget, &mut |bytes, value| {
+            if let Some(timer) = EncodedTimer::from_stored(bytes) {
+                found.push((timer, decode(value)?));
+            }
+            Ok(())
+        })
+    }
+}
