@@ -2,7 +2,7 @@
 //!
 //! RocksDB compacts a column family once it has too many sorted runs. All shards of a state reach that limit at about
 //! the same time, so some checkpoints would upload many times as much as others. Here, each checkpoint earns a budget
-//! for compaction: the bytes that it flushed, times a factor. The shard that RocksDB would compact next goes first.
+//! for compaction: the bytes that it flushed or ingested, times a factor. The shard that RocksDB would compact next goes first.
 //! RocksDB's own compaction remains for what is flushed between checkpoints, or without any.
 
 use super::database::{Database, shard_compaction_trigger};
@@ -28,6 +28,8 @@ pub(super) struct Compactor {
     checkpoints: AtomicU64,
     /// Bytes that compaction wrote since the last of them.
     written: AtomicU64,
+    /// Bytes that were ingested since the last compaction started.
+    ingested: AtomicU64,
 }
 
 /// Bytes that compaction may write, and the numbers to calculate them.
@@ -108,6 +110,11 @@ impl Compactor {
         self.written.load(Ordering::SeqCst)
     }
 
+    /// Counts an ingested file.
+    pub fn count_ingested(&self, bytes: u64) {
+        self.ingested.fetch_add(bytes, Ordering::SeqCst);
+    }
+
     /// Counts a checkpoint whose files are linked. They include `written` bytes of compactions.
     pub fn has_files(&self, written: u64) {
         self.checkpoints.fetch_add(1, Ordering::SeqCst);
@@ -157,11 +164,13 @@ impl Compactor {
         };
         let mut shards = shard_files(&files, database.state());
         let flushed = flushed_files(&files, database.state());
+        let ingested = self.ingested.swap(0, Ordering::SeqCst);
         let Some(budget) = budget else {
             *budget = CompactionBudget::begin(&shards, flushed);
             return;
         };
-        let earned = WRITTEN_PER_FLUSHED * budget.fresh(flushed);
+        // An ingested file is at level 0 only if all other levels have files with its keys.
+        let earned = WRITTEN_PER_FLUSHED * budget.fresh(flushed).max(ingested);
         // Unspent credit is limited to one compaction; more would make a later checkpoint too large.
         let largest = shards.values().map(ShardFiles::bytes).max().unwrap_or(0);
         budget.credit = budget.credit.min(largest) + earned;

@@ -6,6 +6,7 @@ use super::report::{BackendId, BackendReport, PRESSURE, SCOPE, StateReport};
 use rocksdb::statistics::Ticker;
 use std::collections::HashMap;
 use std::rc::Rc;
+use std::sync::atomic::Ordering::Relaxed;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 use tidegate_engine::checkpoint::backing_store::{BackingStoreFactory, StateMemory};
 use tidegate_engine::error::Result;
@@ -84,7 +85,7 @@ impl StateCoordinator {
 
     /// Returns the memory budget of the tables in front of all backends.
     pub fn memory(&self) -> &StateMemory {
-        &self.common.memory
+        &self.common.memory.tables
     }
 
     /// Returns the sizes of all backends in use.
@@ -96,24 +97,25 @@ impl StateCoordinator {
         let alive = tracked.1.iter().filter_map(|(id, tracked)| {
             let databases = tracked.backend.upgrade()?.databases();
             let sum = |name: &str| databases.iter().map(|d| d.property(name)).sum();
+            let logged = databases.iter().map(|d| d.log_keys.load(Relaxed));
             Some(BackendReport {
                 id: id.clone(),
                 task_manager: tracked.task_manager.clone(),
                 job: tracked.job.clone(),
                 live_files: sum("rocksdb.live-sst-files-size"),
                 write_buffers: sum("rocksdb.size-all-mem-tables"),
-                keys: sum("rocksdb.estimate-num-keys"),
+                keys: sum("rocksdb.estimate-num-keys") + logged.sum::<u64>(),
                 pending_compaction: sum("rocksdb.estimate-pending-compaction-bytes"),
             })
         });
         let mut backends: Vec<BackendReport> = alive.collect();
         backends.sort_by(|a, b| a.id.cmp(&b.id));
-        let memory = &self.common.memory;
+        let memory = &self.common.memory.tables;
         StateReport {
             backends,
             table_bytes: memory.used(),
             table_limit: memory.limit(),
-            cache_bytes: self.common.blocks.get_usage() as u64,
+            cache_bytes: self.common.memory.blocks.get_usage() as u64,
             pressure: memory.pressure(),
         }
     }
@@ -125,6 +127,7 @@ impl StateCoordinator {
             ("table_bytes", report.table_bytes as f64),
             ("table_limit_bytes", report.table_limit as f64),
             ("cache_bytes", report.cache_bytes as f64),
+            ("index_bytes", self.common.memory.lookup_bytes() as f64),
             (PRESSURE, report.pressure),
             ("backends", report.backends.len() as f64),
         ];
@@ -148,6 +151,8 @@ impl StateCoordinator {
             let backends = tracked.1.values().filter_map(|t| t.backend.upgrade());
             backends.flat_map(|backend| backend.databases()).collect()
         };
+        let logs = databases.iter().map(|d| d.log_bytes.load(Relaxed));
+        samples.push(sample(&[], "log_bytes", logs.sum::<u64>() as f64));
         samples.extend(TICKERS.map(|(name, ticker)| {
             let counts = databases.iter().map(|d| d.options.get_ticker_count(ticker));
             sample(&[], name, counts.sum::<u64>() as f64)

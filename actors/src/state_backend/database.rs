@@ -11,19 +11,19 @@
 use super::backend::Backend;
 use super::compaction::Compactor;
 use super::layout::{RECORD, SHARDS, ShardLayout, shard_number};
+use super::memory::BackendMemory;
 use super::process_folder::ProcessFolder;
 use crate::system::open_files::raise_file_limit;
 use rocksdb::{
-    BlockBasedIndexType, BlockBasedOptions, BoundColumnFamily, Cache, ColumnFamilyDescriptor,
+    BlockBasedIndexType, BlockBasedOptions, BoundColumnFamily, ColumnFamilyDescriptor,
     DBCompactionStyle, DBCompressionType, DBWithThreadMode, MultiThreaded, Options,
-    WriteBufferManager,
 };
 use std::collections::BTreeSet;
 use std::fs;
 use std::path::{Path, PathBuf};
+use std::sync::atomic::AtomicU64;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 use tidegate_engine::checkpoint::UploadedFiles;
-use tidegate_engine::checkpoint::backing_store::StateMemory;
 use tidegate_engine::error::{Error, Result};
 use tidegate_engine::state::RocksDbSettings;
 
@@ -52,6 +52,9 @@ const BUFFER_BLOCKS: u64 = 64;
 /// Partition size of a file's filter and index. As one block, the filter of a large file would be read again for each
 /// lookup once it no longer fits into the cache.
 const PARTITION_SIZE: usize = 16 << 10;
+/// Bounds for the size of the files that compaction writes.
+const MIN_FILE_BYTES: u64 = 16 << 20;
+const MAX_FILE_BYTES: u64 = 64 << 20;
 /// Size at which RocksDB starts a new manifest: each checkpoint contains a copy of it.
 const MANIFEST_SIZE: usize = 256 << 10;
 /// Background threads of RocksDB for all databases together.
@@ -67,9 +70,7 @@ pub(super) fn shard_compaction_trigger(shard: u32) -> u32 {
 /// Settings and memory that databases of a process share.
 pub(super) struct Common {
     pub settings: RocksDbSettings,
-    pub blocks: Cache,
-    pub buffers: WriteBufferManager,
-    pub memory: StateMemory,
+    pub memory: BackendMemory,
     /// Created with the first database, in `state_dir`.
     folder: Mutex<Option<ProcessFolder>>,
     /// Counts the open databases: each has a clone.
@@ -93,22 +94,9 @@ impl Common {
     }
 
     fn new(settings: RocksDbSettings) -> Self {
-        let size = settings.cache_size as usize;
-        // Not the LRU cache: it has 64 shards, and never keeps a block that is larger than one of them. Files of
-        // older checkpoints have their filter in one large block.
-        let blocks = Cache::new_hyper_clock_cache(size, 0);
-        let buffers = WriteBufferManager::new_write_buffer_manager_with_cache(
-            buffer_limit(&settings) as usize,
-            // Writers must not stall here; they check `is_stalling` before they write.
-            false,
-            blocks.clone(),
-        );
-        let memory = StateMemory::new(settings.table_memory);
         Common {
+            memory: BackendMemory::new(&settings),
             settings,
-            blocks,
-            buffers,
-            memory,
             folder: Mutex::default(),
             databases: Arc::default(),
         }
@@ -132,6 +120,14 @@ impl Common {
         self.options(self.settings.write_buffer_size, COMPACTION_TRIGGER)
     }
 
+    /// Returns the options of a file to ingest.
+    pub(super) fn file_options(&self) -> Options {
+        let mut options = self.database_options();
+        // RocksDB writes such a file as if it were at the last level, but it replaces a flushed one.
+        options.set_bottommost_compression_type(DBCompressionType::Lz4);
+        options
+    }
+
     /// Returns the options of a column family in the database of `state`.
     fn family_options(&self, family: &str, state: &str) -> Options {
         let whole = self.settings.write_buffer_size;
@@ -147,7 +143,8 @@ impl Common {
         let mut options = self.options(buffer, trigger);
         // RocksDB allocates the filter of an empty buffer, and a whole block for the first entry. Both count towards the
         // limit of all buffers. Beyond the limit, each write starts a flush, so they must fit into this buffer's share.
-        let expected = buffer.min(buffer_limit(&self.settings) / siblings / self.open_databases());
+        let limit = self.memory.buffers.get_buffer_size() as u64;
+        let expected = buffer.min(limit / siblings / self.open_databases());
         options.set_memtable_prefix_bloom_ratio(BUFFER_FILTER * expected as f64 / buffer as f64);
         // RocksDB replaces 0 with a large default.
         options.set_arena_block_size((expected / BUFFER_BLOCKS).max(1) as usize);
@@ -166,7 +163,7 @@ impl Common {
         options.create_missing_column_families(true);
         options.set_write_buffer_size(write_buffer as usize);
         options.set_max_write_buffer_number(WRITE_BUFFERS);
-        options.set_write_buffer_manager(&self.buffers);
+        options.set_write_buffer_manager(&self.memory.buffers);
         options.set_level_zero_slowdown_writes_trigger(compaction_trigger + SLOWDOWN_BEYOND);
         options.set_level_zero_stop_writes_trigger(compaction_trigger + STOP_BEYOND);
         options.set_max_background_jobs(BACKGROUND_JOBS);
@@ -176,6 +173,9 @@ impl Common {
         options.set_level_zero_file_num_compaction_trigger(compaction_trigger);
         options.set_compression_type(DBCompressionType::Lz4);
         options.set_bottommost_compression_type(DBCompressionType::Zstd);
+        // An upload holds a whole file in memory.
+        let file_size = self.settings.table_memory / 8;
+        options.set_target_file_size_base(file_size.clamp(MIN_FILE_BYTES, MAX_FILE_BYTES));
         // A turn that drops an iterator must not wait until obsolete files are deleted.
         options.set_avoid_unnecessary_blocking_io(true);
         options.set_max_manifest_file_size(MANIFEST_SIZE);
@@ -183,7 +183,7 @@ impl Common {
         options.set_keep_log_file_num(1);
         let mut blocks = BlockBasedOptions::default();
         blocks.set_block_size(self.settings.block_size as usize);
-        blocks.set_block_cache(&self.blocks);
+        blocks.set_block_cache(&self.memory.blocks);
         blocks.set_cache_index_and_filter_blocks(true);
         blocks.set_pin_l0_filter_and_index_blocks_in_cache(true);
         blocks.set_index_type(BlockBasedIndexType::TwoLevelIndexSearch);
@@ -194,11 +194,6 @@ impl Common {
         options.set_block_based_table_factory(&blocks);
         options
     }
-}
-
-/// Returns the memory for the write buffers of all databases. They are charged to the cache and may take half of it.
-fn buffer_limit(settings: &RocksDbSettings) -> u64 {
-    settings.cache_size / 2
 }
 
 /// An open database. Deletes its folder when dropped.
@@ -213,6 +208,12 @@ pub struct Database {
     pub(super) compactor: Compactor,
     /// Files that are part of a complete checkpoint.
     pub(super) uploaded_files: UploadedFiles,
+    /// Size of the state log in front of the database, and the number of keys that only the log has.
+    pub(super) log_bytes: AtomicU64,
+    pub(super) log_keys: AtomicU64,
+    /// Number of the ingested file that fails, counted from now; 0 for none.
+    #[cfg(test)]
+    pub(super) failing_file: AtomicU64,
     /// Keeps the parent folder.
     pub(super) backend: Arc<Backend>,
     /// Counts this database in [`Common`].
@@ -262,6 +263,10 @@ impl Database {
             families: Mutex::new(families),
             compactor: Compactor::default(),
             uploaded_files: UploadedFiles::default(),
+            log_bytes: AtomicU64::new(0),
+            log_keys: AtomicU64::new(0),
+            #[cfg(test)]
+            failing_file: AtomicU64::new(0),
             backend: backend.clone(),
             _open: open,
         });
@@ -333,6 +338,12 @@ impl Database {
         let families = self.families();
         let values = families.iter().map(|family| self.property_of(family, name));
         values.sum()
+    }
+
+    /// Returns `true` if RocksDB has stopped writes until its threads catch up.
+    pub(super) fn awaits_compaction(&self) -> bool {
+        self.property_of(RECORD.0, "rocksdb.is-write-stopped") > 0
+            && self.property_of(RECORD.0, "rocksdb.background-errors") == 0
     }
 
     /// Returns `true` if RocksDB slows down or stops writes, or is about to.

@@ -1,19 +1,21 @@
-//! Exports a state as files: a thread makes hard links to the files of its database.
+//! Exports a state as files: a background job ingests the state log, and makes hard links to the database's files.
 
 use super::backend::Backend;
-use super::database::{Database, failed};
-use super::layout::ShardLayout;
+use super::database::Database;
+use super::jobs::Jobs;
+use super::layout::{RECORD, group_of};
+use super::log::Backlog;
+use super::shards::Shards;
 use crate::system::failpoints::failpoint;
 use rocksdb::checkpoint::Checkpoint;
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::mpsc::{Receiver, TryRecvError, sync_channel};
-use std::thread::{self, JoinHandle};
 use tidegate_engine::checkpoint::backing_store::Export;
 use tidegate_engine::checkpoint::incremental::{Local, LocalFiles};
 use tidegate_engine::checkpoint::{FilesIndex, IncrementalSnapshot, UploadedFiles};
-use tidegate_engine::error::{Error, Result};
+use tidegate_engine::error::Result;
 
 /// Formats of the files: of an undivided state, and of a state with shards.
 pub(super) const FORMATS: [&str; 2] = ["rocksdb", "rocksdb-parts"];
@@ -28,27 +30,37 @@ pub(super) const MANIFEST: &str = "MANIFEST-";
 pub(super) struct ThreadExport {
     result: Receiver<Result<IncrementalSnapshot, String>>,
     database: Arc<Database>,
+    allows_writes: bool,
 }
 
 impl ThreadExport {
-    /// Starts the export. Nothing may be written to the state until it is ready.
-    pub fn begin(database: Arc<Database>, layout: ShardLayout) -> Result<(Self, JoinHandle<()>)> {
+    /// Starts the export, with the `backlog` of a state that has a log. Nothing else may be written to RocksDB until the
+    /// export is ready.
+    pub fn begin(
+        shards: &Arc<Shards>,
+        backlog: Option<Result<Backlog>>,
+        jobs: &mut Jobs,
+    ) -> Result<Self> {
         let (send, result) = sync_channel(1);
-        let exports = database.clone();
-        let thread = thread::Builder::new()
-            .name("state-export".to_owned())
-            .spawn(move || {
-                // Fails if the export was dropped meanwhile, which is fine.
-                let _ = send.send(export(&exports, &layout));
-                // Compaction comes after the result is sent, so that the checkpoint doesn't wait for it.
-                exports.compactor.after_checkpoint(&exports);
-            })
-            .map_err(|error| failed("start a thread", database.path(), error))?;
-        Ok((ThreadExport { result, database }, thread))
+        let allows_writes = backlog.is_some();
+        let (exported, database) = (shards.clone(), shards.database.clone());
+        let work = move || {
+            let backlog = backlog.transpose().map_err(|error| error.to_string());
+            // Fails if the export was dropped meanwhile, which is fine.
+            let _ = send.send(backlog.and_then(|backlog| export(&exported, backlog)));
+            // A failed export only fails its checkpoint.
+            Ok(())
+        };
+        // Compaction comes after the result is sent, so that the checkpoint doesn't wait for it.
+        let compact = move || database.compactor.after_checkpoint(&database);
+        jobs.start(shards.database.path(), work, compact)?;
+        Ok(ThreadExport {
+            result,
+            database: shards.database.clone(),
+            allows_writes,
+        })
     }
-}
 
-impl ThreadExport {
     /// Returns a snapshot without files. Uploading it fails with `reason`, so the checkpoint is declined and the job
     /// keeps running.
     fn failed_snapshot(&self, reason: String) -> IncrementalSnapshot {
@@ -75,10 +87,16 @@ impl Export for ThreadExport {
             Ok(Ok(image)) => Ok(Some(image)),
             Ok(Err(reason)) => Ok(Some(self.failed_snapshot(reason))),
             Err(TryRecvError::Empty) => Ok(None),
+            // The store reports the error of that job in its next turn.
             Err(TryRecvError::Disconnected) => {
-                Err(Error::internal("the thread that exports state panicked"))
+                let reason = "a thread that writes state has failed".to_owned();
+                Ok(Some(self.failed_snapshot(reason)))
             }
         }
+    }
+
+    fn allows_writes(&self) -> bool {
+        self.allows_writes
     }
 }
 
@@ -132,12 +150,12 @@ impl Drop for Links {
     }
 }
 
-/// Returns an error if the disk has no room for the write buffers. RocksDB would also fail to flush them, and then
-/// reject all further writes.
-fn check_room(database: &Database) -> Result<(), String> {
+/// Returns an error if the disk has no room for the write buffers and for a file with `backlog` bytes of the state log.
+/// RocksDB would also fail to flush the buffers, and then reject all further writes.
+fn check_room(database: &Database, backlog: u64) -> Result<(), String> {
     let disk = rustix::fs::statvfs(database.path()).map_err(|error| error.to_string())?;
     let free = disk.f_bavail.saturating_mul(disk.f_frsize);
-    let needed = database.property("rocksdb.cur-size-all-mem-tables") + OVERHEAD;
+    let needed = database.property("rocksdb.cur-size-all-mem-tables") + backlog + OVERHEAD;
     if free < needed {
         return Err(format!(
             "No space left on device: {free} bytes are free and {needed} are needed"
@@ -146,8 +164,12 @@ fn check_room(database: &Database) -> Result<(), String> {
     Ok(())
 }
 
-fn export(database: &Database, layout: &ShardLayout) -> Result<IncrementalSnapshot, String> {
-    check_room(database)?;
+fn export(shards: &Shards, backlog: Option<Backlog>) -> Result<IncrementalSnapshot, String> {
+    let database = &*shards.database;
+    check_room(database, backlog.as_ref().map_or(0, Backlog::bytes))?;
+    if let Some(backlog) = backlog {
+        backlog.ingest(shards).map_err(|error| error.to_string())?;
+    }
     // Created before its folder, so that a failed export deletes the links that it has created.
     let folder = database.backend.fresh_folder("links");
     let mut links = Links {
@@ -168,9 +190,9 @@ fn export(database: &Database, layout: &ShardLayout) -> Result<IncrementalSnapsh
     let manifest = read_folder(&links.folder, &mut links.names)
         .map_err(|error| format!("{}: {error}", links.folder.display()))?;
     let index = FilesIndex {
-        format: FORMATS[usize::from(layout.is_divided())].to_owned(),
-        groups: occupied(database, layout)?,
-        entries: database.property("rocksdb.estimate-num-keys"),
+        format: FORMATS[usize::from(shards.layout().is_divided())].to_owned(),
+        groups: occupied(shards)?,
+        entries: shards.estimate(),
         files: Vec::new(),
     };
     Ok(IncrementalSnapshot {
@@ -197,26 +219,18 @@ fn read_folder(folder: &Path, names: &mut Vec<String>) -> std::io::Result<Vec<u8
     Ok(manifest)
 }
 
-/// Returns the first and the last key group that have entries.
-fn occupied(database: &Database, layout: &ShardLayout) -> Result<Option<(u32, u32)>, String> {
-    let group = |key: Option<&[u8]>| {
-        let bytes = key.and_then(|key| key.get(..2)?.try_into().ok());
-        bytes.map(|bytes| u32::from(u16::from_be_bytes(bytes)))
-    };
-    let mut groups = None;
-    for piece in layout.family_ranges(&[], &[]) {
-        let Some(family) = database.family_to_read(piece.family) else {
-            continue;
-        };
-        let mut entries = database.db.raw_iterator_cf_opt(&family, piece.range());
-        entries.seek_to_first();
-        let first = group(entries.key());
-        entries.seek_to_last();
-        let last = group(entries.key());
-        entries.status().map_err(|error| error.to_string())?;
-        if let Some((first, last)) = first.zip(last) {
-            groups = Some((groups.map_or(first, |(first, _)| first), last));
-        }
-    }
-    Ok(groups)
+/// Returns the first and the last key group in the files. They may include deleted keys, as a search for the first key
+/// that is not deleted may take seconds.
+fn occupied(shards: &Shards) -> Result<Option<(u32, u32)>, String> {
+    let files = shards.database.db.live_files()?;
+    // Files still have the keys of other subtasks that a restore has deleted.
+    let (lowest, highest) = shards.groups();
+    let files = files.iter().filter(|f| f.column_family_name != RECORD.0);
+    let ranges = files.map(|file| {
+        let first = file.start_key.as_deref().map_or(lowest, group_of);
+        let last = file.end_key.as_deref().map_or(highest, group_of);
+        (first.max(lowest), last.min(highest))
+    });
+    let ranges = ranges.filter(|(first, last)| first <= last);
+    Ok(ranges.reduce(|a, b| (a.0.min(b.0), a.1.max(b.1))))
 }

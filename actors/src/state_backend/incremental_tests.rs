@@ -1,6 +1,8 @@
 //! Tests of incremental checkpoints: they upload only new files, and restore the state at any parallelism.
 
-use super::tests::{GROUPS, Model, Table, Traffic, all, coordinator, load, temporary, turn};
+use super::tests::{
+    GROUPS, Model, Table, Traffic, all, coordinator, coordinator_with, load, temporary, turn,
+};
 use super::{RocksStoreFactory, StateCoordinator};
 use std::sync::Arc;
 use tidegate_engine::checkpoint::backing_store::BackingStoreFactory;
@@ -207,7 +209,8 @@ fn a_checkpoint_uploads_only_what_changed_since_the_previous_one() {
 #[test]
 fn a_job_started_from_a_foreign_checkpoint_no_longer_needs_it_after_its_first_checkpoint() {
     let folder = temporary();
-    let state = coordinator(folder.path(), 60_000);
+    // A large buffer, so that no compaction replaces all files.
+    let state = coordinator_with(folder.path(), 60_000, 16 << 20);
     let foreign = Arc::new(MemoryStorage::default());
     let ((mut table, _spill), mut model) = (spilled(&state), Model::new());
     let mut traffic = Traffic(11);

@@ -26,6 +26,12 @@ pub(super) fn first_key(group: u32) -> [u8; 2] {
     (group as u16).to_be_bytes()
 }
 
+/// Returns the key group that a key begins with.
+pub(super) fn group_of(key: &[u8]) -> u32 {
+    let byte = |n: usize| key.get(n).copied().unwrap_or_default();
+    u32::from(u16::from_be_bytes([byte(0), byte(1)]))
+}
+
 /// Returns the name of a shard's column family.
 pub(super) fn shard_name(whole: &str, shard: u32) -> String {
     format!("{whole}{SHARD_SEPARATOR}{shard:02}")
@@ -133,9 +139,7 @@ impl ShardLayout {
     }
 
     fn shard_index(&self, key: &[u8]) -> usize {
-        let byte = |n: usize| key.get(n).copied().unwrap_or_default();
-        let group = u32::from(u16::from_be_bytes([byte(0), byte(1)]));
-        let shard = u64::from(group) * self.shards.len() as u64 / u64::from(self.groups);
+        let shard = u64::from(group_of(key)) * self.shards.len() as u64 / u64::from(self.groups);
         (shard as usize).min(self.shards.len() - 1)
     }
 

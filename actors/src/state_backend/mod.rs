@@ -23,14 +23,36 @@ mod import;
 #[cfg(all(test, feature = "rocksdb"))]
 mod incremental_tests;
 #[cfg(feature = "rocksdb")]
+mod ingest;
+#[cfg(feature = "rocksdb")]
+mod jobs;
+#[cfg(feature = "rocksdb")]
+mod key_filter;
+#[cfg(feature = "rocksdb")]
 mod layout;
 #[cfg(feature = "rocksdb")]
+mod log;
+#[cfg(all(test, feature = "rocksdb"))]
+mod log_tests;
+#[cfg(feature = "rocksdb")]
+mod memory;
+#[cfg(all(test, feature = "rocksdb"))]
+mod model_tests;
+#[cfg(feature = "rocksdb")]
 mod process_folder;
+#[cfg(feature = "rocksdb")]
+mod queue;
 #[cfg(all(test, feature = "rocksdb"))]
 mod rehash_tests;
 mod report;
 #[cfg(feature = "rocksdb")]
 mod scan;
+#[cfg(feature = "rocksdb")]
+mod shards;
+#[cfg(feature = "rocksdb")]
+mod sorted_run;
+#[cfg(feature = "rocksdb")]
+mod store;
 #[cfg(all(test, feature = "rocksdb"))]
 mod tests;
 #[cfg(not(feature = "rocksdb"))]

@@ -1,7 +1,9 @@
 //! Scans all entries of a state as of one moment. A thread reads them, so that no actor waits for the disk.
 
-use super::database::{Database, failed};
-use super::layout::ShardLayout;
+use super::database::failed;
+use super::jobs::Jobs;
+use super::log::Backlog;
+use super::shards::Shards;
 use std::sync::Arc;
 use std::sync::mpsc::{Receiver, SyncSender, TryRecvError, sync_channel};
 use std::thread::{self, JoinHandle};
@@ -13,7 +15,22 @@ const CHUNK_SIZE: usize = 256 << 10;
 /// Chunks that are read ahead.
 const CHUNKS_AHEAD: usize = 4;
 
-type Received = Result<WriteBatch, String>;
+type Received = Result<WriteBatch>;
+
+/// Lets the thread of a scan take its snapshot.
+struct Trigger {
+    start: SyncSender<Result>,
+    fixed: Receiver<()>,
+}
+
+impl Trigger {
+    /// Returns once the snapshot is taken. If `ready` is an error, the scan fails with it instead.
+    fn fire(self, ready: Result) {
+        // If the thread has ended, the scan reports why.
+        drop(self.start.send(ready));
+        let _ = self.fixed.recv();
+    }
+}
 
 /// A running scan of one state.
 pub(super) struct ThreadScan {
@@ -21,27 +38,60 @@ pub(super) struct ThreadScan {
     /// Current chunk, and the number of its entries that were visited.
     current: (WriteBatch, usize),
     thread: Option<JoinHandle<()>>,
-    database: Arc<Database>,
 }
 
 impl ThreadScan {
     /// Starts the scan. Returns once its snapshot is taken, so that later writes do not affect it.
-    pub fn begin(database: Arc<Database>, layout: ShardLayout) -> Result<Self> {
+    pub fn begin(shards: &Arc<Shards>) -> Result<Self> {
+        let (scan, trigger) = ThreadScan::prepare(shards)?;
+        trigger.fire(Ok(()));
+        Ok(scan)
+    }
+
+    /// Starts a scan whose snapshot a background job takes, after it has ingested `backlog`.
+    pub fn begin_after(
+        shards: &Arc<Shards>,
+        backlog: Option<Backlog>,
+        jobs: &mut Jobs,
+    ) -> Result<Self> {
+        let (scan, trigger) = ThreadScan::prepare(shards)?;
+        let scanned = shards.clone();
+        let work = move || {
+            trigger.fire(backlog.map_or(Ok(()), |backlog| backlog.ingest(&scanned)));
+            // A failed ingestion only fails this scan: the log still has the records.
+            Ok(())
+        };
+        jobs.start(shards.database.path(), work, || {})?;
+        Ok(scan)
+    }
+
+    /// Starts the thread, which waits for the trigger.
+    fn prepare(shards: &Arc<Shards>) -> Result<(Self, Trigger)> {
         let (send, chunks) = sync_channel(CHUNKS_AHEAD);
-        let (begun, fixed) = sync_channel(1);
-        let reads = database.clone();
-        let thread = thread::Builder::new()
-            .name("state-scan".to_owned())
-            .spawn(move || read(&reads, &layout, &begun, &send))
-            .map_err(|error| failed("start a thread", database.path(), error))?;
-        let ended = |_| failed("read", database.path(), "the thread ended");
-        fixed.recv().map_err(ended)?;
-        Ok(ThreadScan {
+        let ((start, started), (begun, fixed)) = (sync_channel(1), sync_channel(1));
+        let scanned = shards.clone();
+        let run = move || {
+            let never = |_| {
+                failed(
+                    "read",
+                    scanned.database.path(),
+                    "an earlier write has failed",
+                )
+            };
+            let started = started.recv().map_err(never).and_then(|ready| ready);
+            if let Err(error) = started.and_then(|()| read(&scanned, begun, &send)) {
+                drop(send.send(Err(error)));
+            }
+        };
+        let thread = thread::Builder::new().name("state-scan".to_owned());
+        let thread = thread.spawn(run);
+        let folder = shards.database.path();
+        let scan = ThreadScan {
             chunks: Some(chunks),
             current: Default::default(),
-            thread: Some(thread),
-            database,
-        })
+            thread: Some(thread.map_err(|error| failed("start a thread", folder, error))?),
+        };
+        Ok((scan, Trigger { start, fixed }))
     }
 
     /// Returns `true` if a chunk was received, `false` if none is ready, and `None` at the end.
@@ -59,7 +109,7 @@ impl ThreadScan {
                 self.current = (chunk, 0);
                 Ok(Some(true))
             }
-            Ok(Err(error)) => Err(failed("read", self.database.path(), error)),
+            Ok(Err(error)) => Err(error),
             Err(TryRecvError::Empty) => Ok(Some(false)),
             // A panic closes the channel, too, and must not look like the end of the entries.
             Err(TryRecvError::Disconnected) => match self.thread.take().map(JoinHandle::join) {
@@ -117,44 +167,52 @@ impl Drop for ThreadScan {
     }
 }
 
-fn read(
-    database: &Database,
-    layout: &ShardLayout,
-    begun: &SyncSender<()>,
-    send: &SyncSender<Received>,
-) {
-    let pieces = layout.family_ranges(&[], &[]);
+/// Sends all entries in chunks, until the receiver is dropped.
+fn read(shards: &Shards, begun: SyncSender<()>, send: &SyncSender<Received>) -> Result {
+    let mut changes = WriteBatch::default();
+    visit_snapshot(shards, || drop(begun), &mut |key, value| {
+        let put = changes.put(|bytes| {
+            bytes.extend_from_slice(key);
+            let key_end = bytes.len();
+            bytes.extend_from_slice(value);
+            Ok(key_end)
+        });
+        put.is_ok()
+            && (changes.bytes() < CHUNK_SIZE || send.send(Ok(std::mem::take(&mut changes))).is_ok())
+    })?;
+    drop(send.send(Ok(changes)));
+    Ok(())
+}
+
+/// Takes a snapshot and calls `begun`. Then visits its entries in order, as long as `visit` returns `true`.
+pub(super) fn visit_snapshot(
+    shards: &Shards,
+    begun: impl FnOnce(),
+    visit: &mut dyn FnMut(&[u8], &[u8]) -> bool,
+) -> Result {
+    let (database, locked) = (&shards.database, shards.layout());
+    let layout = locked.clone();
     // An open handle keeps a column family readable, even if it is dropped during the scan.
-    let families = pieces.into_iter().filter_map(|piece| {
-        let family = database.family_to_read(piece.family)?;
-        Some((piece, family))
-    });
+    let pieces = layout.family_ranges(&[], &[]).into_iter();
+    let families = pieces.filter_map(|piece| Some((database.family_to_read(piece.family)?, piece)));
     let families: Vec<_> = families.collect();
     let snapshot = database.db.snapshot();
-    let _ = begun.send(());
-    let mut changes = WriteBatch::default();
-    for (piece, family) in families {
-        let mut entries = snapshot.raw_iterator_cf_opt(&family, piece.range());
+    drop(locked);
+    begun();
+    for (family, piece) in families {
+        let mut range = piece.range();
+        // Each block is read once, and would only replace blocks that lookups need.
+        range.fill_cache(false);
+        let mut entries = snapshot.raw_iterator_cf_opt(&family, range);
         entries.seek_to_first();
         while let Some((key, value)) = entries.item() {
-            let put = changes.put(|bytes| {
-                bytes.extend_from_slice(key);
-                let key_end = bytes.len();
-                bytes.extend_from_slice(value);
-                Ok(key_end)
-            });
-            if put.is_ok()
-                && changes.bytes() >= CHUNK_SIZE
-                && send.send(Ok(std::mem::take(&mut changes))).is_err()
-            {
-                return;
+            if !visit(key, value) {
+                return Ok(());
             }
             entries.next();
         }
-        if let Err(error) = entries.status() {
-            drop(send.send(Err(error.to_string())));
-            return;
-        }
+        let status = entries.status();
+        status.map_err(|error| failed("read", database.path(), error))?;
     }
-    drop(send.send(Ok(changes)));
+    Ok(())
 }

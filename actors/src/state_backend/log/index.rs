@@ -1,0 +1,215 @@
+//! The hash index of the state log: the position of the newest record of each key, without the key.
+//!
+//! A bucket has 32 bits of the hash and 32 bits of the position. So the index grows without reading the log, and few
+//! lookups read the record of another key. Its 64 parts grow one at a time, so that no turn waits long.
+
+use super::record::ALIGNMENT;
+
+const PARTS: usize = 64;
+/// Distance between the oldest and the newest record from which their positions can't be told apart: 32 GiB.
+pub(super) const MAX_SPAN_BYTES: u64 = ALIGNMENT << 32;
+/// Memory per key of a large index, at most.
+pub(super) const BYTES_PER_KEY: u64 = 10;
+
+/// Buckets with linear probing. Entries that follow each other are ordered by their hash, so a search for a missing key
+/// ends early. An empty bucket is 0.
+#[derive(Default)]
+struct Part {
+    /// Some more than `homes`, for entries that are pushed beyond the last home. The last one is empty.
+    buckets: Vec<u64>,
+    /// The number of buckets at which a search can start.
+    homes: usize,
+    len: usize,
+}
+
+/// Returns the bits of a hash that a bucket stores. They are never 0.
+fn tag_of(hash: u64) -> u64 {
+    (hash >> 32).max(1)
+}
+
+fn entry_of(hash: u64, position: u64) -> u64 {
+    tag_of(hash) << 32 | u64::from((position / ALIGNMENT) as u32)
+}
+
+impl Part {
+    fn home(&self, tag: u64) -> usize {
+        ((tag * self.homes as u64) >> 32) as usize
+    }
+
+    /// Returns the first bucket with this tag, or the one in which it belongs.
+    fn seek(&self, tag: u64) -> usize {
+        let home = self.home(tag);
+        let is_before = |entry: &&u64| **entry != 0 && **entry >> 32 < tag;
+        home + self.buckets[home..].iter().take_while(is_before).count()
+    }
+
+    fn find(&self, entry: u64) -> Option<usize> {
+        let first = self.seek(entry >> 32);
+        let buckets = self.buckets[first..].iter();
+        let mut same_tag = buckets.take_while(|other| **other >> 32 == entry >> 32);
+        Some(first + same_tag.position(|other| *other == entry)?)
+    }
+
+    fn insert(&mut self, mut entry: u64) {
+        if self.len >= self.homes / 10 * 9 {
+            self.resize();
+        }
+        let first = self.seek(entry >> 32);
+        for bucket in &mut self.buckets[first..] {
+            entry = std::mem::replace(bucket, entry);
+            if entry == 0 {
+                break;
+            }
+        }
+        self.len += 1;
+        self.end_with_empty_bucket();
+    }
+
+    fn end_with_empty_bucket(&mut self) {
+        if self.buckets.last() != Some(&0) {
+            self.buckets.reserve_exact(16);
+            self.buckets.resize(self.buckets.len() + 16, 0);
+        }
+    }
+
+    fn remove(&mut self, mut bucket: usize) {
+        // Later entries move towards their homes.
+        while let next @ 1.. = self.buckets[bucket + 1]
+            && self.home(next >> 32) <= bucket
+        {
+            self.buckets[bucket] = next;
+            bucket += 1;
+        }
+        self.buckets[bucket] = 0;
+        self.len -= 1;
+        if self.len * 3 < self.homes * 2 && self.homes > 2 * homes_for(0) {
+            self.resize();
+        }
+    }
+
+    fn resize(&mut self) {
+        self.homes = homes_for(self.len);
+        let old = std::mem::replace(&mut self.buckets, vec![0; self.homes + 16]);
+        let mut free = 0;
+        for entry in old.into_iter().filter(|entry| *entry != 0) {
+            free = free.max(self.home(entry >> 32));
+            self.buckets[free] = entry;
+            free += 1;
+            self.end_with_empty_bucket();
+        }
+    }
+}
+
+/// Returns the size of a part that leaves room for more keys.
+fn homes_for(len: usize) -> usize {
+    len + len / 4 + 20
+}
+
+/// The index; see the module.
+pub(super) struct Index {
+    parts: [Part; PARTS],
+    len: u64,
+}
+
+impl Default for Index {
+    fn default() -> Self {
+        Index {
+            parts: std::array::from_fn(|_| Part::default()),
+            len: 0,
+        }
+    }
+}
+
+impl Index {
+    pub fn len(&self) -> u64 {
+        self.len
+    }
+
+    pub fn bytes(&self) -> u64 {
+        let buckets = self.parts.iter().map(|part| part.buckets.capacity());
+        (buckets.sum::<usize>() * size_of::<u64>()) as u64
+    }
+
+    /// Returns the position of the `nth` record whose key may have this hash. No record is older than `start`.
+    pub fn candidate(&self, hash: u64, nth: usize, start: u64) -> Option<u64> {
+        let (part, tag) = (&self.parts[hash as usize % PARTS], tag_of(hash));
+        let entry = *part.buckets.get(part.seek(tag) + nth)?;
+        let distance = (entry as u32).wrapping_sub((start / ALIGNMENT) as u32);
+        (entry >> 32 == tag).then_some(start + u64::from(distance) * ALIGNMENT)
+    }
+
+    /// Returns `true` if the record at `position` is the newest one of its key.
+    pub fn contains(&self, hash: u64, position: u64) -> bool {
+        let part = &self.parts[hash as usize % PARTS];
+        part.find(entry_of(hash, position)).is_some()
+    }
+
+    /// Adds a key that is not in the index.
+    pub fn insert(&mut self, hash: u64, position: u64) {
+        self.parts[hash as usize % PARTS].insert(entry_of(hash, position));
+        self.len += 1;
+    }
+
+    /// Moves a key from the record at `old` to the one at `new`, or removes it. Returns `false` if it isn't at `old`.
+    pub fn replace(&mut self, hash: u64, old: u64, new: Option<u64>) -> bool {
+        let part = &mut self.parts[hash as usize % PARTS];
+        let Some(bucket) = part.find(entry_of(hash, old)) else {
+            return false;
+        };
+        match new {
+            Some(new) => part.buckets[bucket] = entry_of(hash, new),
+            None => {
+                part.remove(bucket);
+                self.len -= 1;
+            }
+        }
+        true
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use proptest::prelude::*;
+    use std::collections::BTreeSet;
+    use tidegate_engine::hash::key_hash;
+
+    proptest! {
+        #[test]
+        fn the_index_finds_all_positions_of_a_hash(
+            // One part, with many equal tags and with those at both ends.
+            tags in prop::collection::vec(prop_oneof![0u32..3, any::<u32>(), Just(u32::MAX)], 1..40),
+            ops in prop::collection::vec((0u8..5, any::<usize>()), 0..400),
+            start in prop_oneof![Just(0), Just(3 * MAX_SPAN_BYTES - 800)],
+        ) {
+            let (mut index, mut model) = (Index::default(), Vec::new());
+            let hash = |n: usize| u64::from(tags[n % tags.len()].max(1)) << 32;
+            for ((op, n), position) in ops.into_iter().zip((start..).step_by(8)) {
+                if op < 3 || model.is_empty() {
+                    index.insert(hash(n), position);
+                    model.push((hash(n), position));
+                    continue;
+                }
+                let (hash, old) = model.swap_remove(n % model.len());
+                let new = (op == 3).then_some(position);
+                prop_assert!(index.replace(hash, old, new) && !index.contains(hash, old));
+                model.extend(new.map(|new| (hash, new)));
+            }
+            prop_assert_eq!(index.len(), model.len() as u64);
+            for hash in (0..tags.len()).map(hash) {
+                let found: BTreeSet<u64> = (0..).map_while(|n| index.candidate(hash, n, start)).collect();
+                let expected = model.iter().filter(|entry| entry.0 == hash).map(|entry| entry.1);
+                prop_assert_eq!(found, expected.collect());
+            }
+        }
+    }
+
+    #[test]
+    fn the_memory_of_the_index_follows_its_keys() {
+        let (mut index, keys) = (Index::default(), 100_000);
+        (0..keys).for_each(|n| index.insert(key_hash(&n), n * ALIGNMENT));
+        assert!(index.bytes() < keys * BYTES_PER_KEY * 21 / 20);
+        assert!((0..keys).all(|n| index.replace(key_hash(&n), n * ALIGNMENT, None)));
+        assert!(index.bytes() < 32 << 10, "{}", index.bytes());
+    }
+}

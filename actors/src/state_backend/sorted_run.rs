@@ -1,0 +1,137 @@
+//! Changes in memory that are sorted by key, with the last change of each key.
+
+use std::ops::Range;
+
+/// The change of a key.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Change<'a> {
+    Put(&'a [u8]),
+    Delete,
+    /// Deletes a key that RocksDB doesn't have, so nothing has to be written.
+    Cancel,
+}
+
+/// Lengths of a value that stand for other changes. A value has at most 2 GiB.
+const DELETE: u32 = u32::MAX;
+const CANCEL: u32 = u32::MAX - 1;
+
+#[derive(Clone, Copy)]
+struct Entry {
+    /// The first bytes of the key, which decide most comparisons.
+    prefix: u64,
+    start: usize,
+    key_length: u32,
+    value_length: u32,
+}
+
+impl Entry {
+    fn key<'a>(&self, bytes: &'a [u8]) -> &'a [u8] {
+        &bytes[self.start..][..self.key_length as usize]
+    }
+}
+
+fn prefix_of(key: &[u8]) -> u64 {
+    if let Some(first) = key.first_chunk() {
+        return u64::from_be_bytes(*first);
+    }
+    let mut first = [0; 8];
+    first[..key.len()].copy_from_slice(key);
+    u64::from_be_bytes(first)
+}
+
+/// A list of changes. It can be searched once it is sorted.
+#[derive(Default)]
+pub(super) struct SortedRun {
+    bytes: Vec<u8>,
+    entries: Vec<Entry>,
+}
+
+impl SortedRun {
+    /// The memory of a change without its key and its value.
+    pub const ENTRY_BYTES: usize = size_of::<Entry>();
+
+    /// Creates an empty run with room for `count` changes, whose keys and values have `bytes` bytes.
+    pub fn with_capacity(count: usize, bytes: usize) -> Self {
+        SortedRun {
+            bytes: Vec::with_capacity(bytes),
+            entries: Vec::with_capacity(count),
+        }
+    }
+
+    pub fn push(&mut self, key: &[u8], change: Change<'_>) {
+        let start = self.bytes.len();
+        self.bytes.extend_from_slice(key);
+        let value_length = match change {
+            Change::Put(value) => {
+                self.bytes.extend_from_slice(value);
+                value.len() as u32
+            }
+            Change::Delete => DELETE,
+            Change::Cancel => CANCEL,
+        };
+        self.entries.push(Entry {
+            prefix: prefix_of(key),
+            start,
+            key_length: key.len() as u32,
+            value_length,
+        });
+    }
+
+    /// Sorts the changes, and keeps the last one of each key.
+    pub fn sort(&mut self) {
+        let (bytes, entries) = (&self.bytes, &mut self.entries);
+        entries.sort_unstable_by_key(|entry| entry.prefix);
+        for tied in entries.chunk_by_mut(|a, b| a.prefix == b.prefix) {
+            tied.sort_unstable_by(|a, b| {
+                let newest_first = || b.start.cmp(&a.start);
+                a.key(bytes).cmp(b.key(bytes)).then_with(newest_first)
+            });
+        }
+        entries.dedup_by(|a, b| a.prefix == b.prefix && a.key(bytes) == b.key(bytes));
+    }
+
+    pub fn len(&self) -> usize {
+        self.entries.len()
+    }
+
+    /// Returns the size of all keys and values.
+    pub fn bytes(&self) -> usize {
+        self.bytes.len()
+    }
+
+    pub fn clear(&mut self) {
+        self.bytes.clear();
+        self.entries.clear();
+    }
+
+    /// Returns the change with this number.
+    pub fn entry(&self, number: usize) -> Option<(&[u8], Change<'_>)> {
+        let entry = self.entries.get(number)?;
+        let (key, rest) = self.bytes[entry.start..].split_at(entry.key_length as usize);
+        let change = match entry.value_length {
+            DELETE => Change::Delete,
+            CANCEL => Change::Cancel,
+            length => Change::Put(&rest[..length as usize]),
+        };
+        Some((key, change))
+    }
+
+    /// Iterates over the changes with these numbers.
+    pub fn iter(&self, numbers: Range<usize>) -> impl Iterator<Item = (&[u8], Change<'_>)> {
+        numbers.map_while(|number| self.entry(number))
+    }
+
+    /// Returns the number of keys before `key`.
+    pub fn position(&self, key: &[u8]) -> usize {
+        let prefix = prefix_of(key);
+        self.entries.partition_point(|entry| {
+            entry.prefix < prefix || (entry.prefix == prefix && entry.key(&self.bytes) < key)
+        })
+    }
+
+    /// Returns the change of a key.
+    pub fn find(&self, key: &[u8]) -> Option<Change<'_>> {
+        let (found, change) = self.entry(self.position(key))?;
+        (found == key).then_some(change)
+    }
+}
