@@ -79,7 +79,8 @@ impl RocksStoreFactory {
 impl BackingStoreFactory for RocksStoreFactory {
     fn open(&self, uid: &str, state: &str, max_parallelism: u32) -> Result<Box<dyn BackingStore>> {
         let path = self.backend.fresh_folder("database")?;
-        let database = Database::open(self.backend.clone(), path, &format!("{uid}/{state}"))?;
+        let state = format!("{uid}/{state}");
+        let database = Database::open(self.backend.clone(), path, &state, false)?;
         let layout = database.layout(max_parallelism)?;
         let shards = Shards::new(database, layout, 0..max_parallelism);
         Ok(Box::new(RocksStore::new(shards)))

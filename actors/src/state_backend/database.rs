@@ -21,7 +21,7 @@ use rocksdb::{
 use std::collections::BTreeSet;
 use std::fs;
 use std::path::{Path, PathBuf};
-use std::sync::atomic::AtomicU64;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 use tidegate_engine::checkpoint::UploadedFiles;
 use tidegate_engine::error::{Error, Result};
@@ -33,6 +33,8 @@ pub(super) type Db = DBWithThreadMode<MultiThreaded>;
 const WRITE_BUFFERS: i32 = 4;
 /// Sorted runs that trigger a compaction. A lookup checks the filter of each run.
 const COMPACTION_TRIGGER: i32 = 8;
+/// The same for states with a filter in front, which spares most lookups. Fewer compactions then save more.
+const FILTERED_COMPACTION_TRIGGER: i32 = 16;
 /// Sorted runs beyond the trigger that slow writes down, and that stop them.
 const SLOWDOWN_BEYOND: i32 = 12;
 const STOP_BEYOND: i32 = 28;
@@ -52,9 +54,9 @@ const BUFFER_BLOCKS: u64 = 64;
 /// Partition size of a file's filter and index. As one block, the filter of a large file would be read again for each
 /// lookup once it no longer fits into the cache.
 const PARTITION_SIZE: usize = 16 << 10;
-/// Bounds for the size of the files that compaction writes.
-const MIN_FILE_BYTES: u64 = 16 << 20;
-const MAX_FILE_BYTES: u64 = 64 << 20;
+/// Largest block and partition of states with a filter in front. Their remaining lookups hardly ever find a block in the
+/// cache, and would decompress 64 KiB for one entry.
+const FILTERED_BLOCK_SIZE: usize = 4 << 10;
 /// Size at which RocksDB starts a new manifest: each checkpoint contains a copy of it.
 const MANIFEST_SIZE: usize = 256 << 10;
 /// Background threads of RocksDB for all databases together.
@@ -117,22 +119,23 @@ impl Common {
 
     /// Returns the options of a database, and of its column families without entries of the state.
     pub(super) fn database_options(&self) -> Options {
-        self.options(self.settings.write_buffer_size, COMPACTION_TRIGGER)
+        self.options(self.settings.write_buffer_size, COMPACTION_TRIGGER, false)
     }
 
     /// Returns the options of a file to ingest.
     pub(super) fn file_options(&self) -> Options {
-        let mut options = self.database_options();
+        let mut options = self.options(self.settings.write_buffer_size, COMPACTION_TRIGGER, true);
         // RocksDB writes such a file as if it were at the last level, but it replaces a flushed one.
         options.set_bottommost_compression_type(DBCompressionType::Lz4);
         options
     }
 
     /// Returns the options of a column family in the database of `state`.
-    fn family_options(&self, family: &str, state: &str) -> Options {
+    fn family_options(&self, family: &str, state: &str, is_filtered: bool) -> Options {
         let whole = self.settings.write_buffer_size;
         let (buffer, trigger, siblings) = match shard_number(family, state) {
             None if family != state => return self.database_options(),
+            None if is_filtered => (whole, FILTERED_COMPACTION_TRIGGER, 1),
             None => (whole, COMPACTION_TRIGGER, 1),
             Some(shard) => (
                 (whole / SHARD_BUFFER_DIVISOR).max(SMALLEST_BUFFER),
@@ -140,7 +143,7 @@ impl Common {
                 u64::from(SHARDS),
             ),
         };
-        let mut options = self.options(buffer, trigger);
+        let mut options = self.options(buffer, trigger, is_filtered);
         // RocksDB allocates the filter of an empty buffer, and a whole block for the first entry. Both count towards the
         // limit of all buffers. Beyond the limit, each write starts a flush, so they must fit into this buffer's share.
         let limit = self.memory.buffers.get_buffer_size() as u64;
@@ -156,7 +159,7 @@ impl Common {
         clones.max(1) as u64
     }
 
-    fn options(&self, write_buffer: u64, compaction_trigger: i32) -> Options {
+    fn options(&self, write_buffer: u64, compaction_trigger: i32, is_filtered: bool) -> Options {
         let defaults = Options::default().get_options_from_string(NO_FLUSH_AT_SHUTDOWN);
         let mut options = defaults.unwrap_or_default();
         options.create_if_missing(true);
@@ -173,22 +176,24 @@ impl Common {
         options.set_level_zero_file_num_compaction_trigger(compaction_trigger);
         options.set_compression_type(DBCompressionType::Lz4);
         options.set_bottommost_compression_type(DBCompressionType::Zstd);
-        // An upload holds a whole file in memory.
-        let file_size = self.settings.table_memory / 8;
-        options.set_target_file_size_base(file_size.clamp(MIN_FILE_BYTES, MAX_FILE_BYTES));
         // A turn that drops an iterator must not wait until obsolete files are deleted.
         options.set_avoid_unnecessary_blocking_io(true);
         options.set_max_manifest_file_size(MANIFEST_SIZE);
         options.set_memtable_whole_key_filtering(true);
         options.set_keep_log_file_num(1);
         let mut blocks = BlockBasedOptions::default();
-        blocks.set_block_size(self.settings.block_size as usize);
+        let largest = if is_filtered {
+            FILTERED_BLOCK_SIZE
+        } else {
+            usize::MAX
+        };
+        blocks.set_block_size(largest.min(self.settings.block_size as usize));
         blocks.set_block_cache(&self.memory.blocks);
         blocks.set_cache_index_and_filter_blocks(true);
         blocks.set_pin_l0_filter_and_index_blocks_in_cache(true);
         blocks.set_index_type(BlockBasedIndexType::TwoLevelIndexSearch);
         blocks.set_partition_filters(true);
-        blocks.set_metadata_block_size(PARTITION_SIZE);
+        blocks.set_metadata_block_size(largest.min(PARTITION_SIZE));
         blocks.set_pin_top_level_index_and_filter(true);
         blocks.set_bloom_filter(f64::from(self.settings.bloom_bits_per_key), false);
         options.set_block_based_table_factory(&blocks);
@@ -204,6 +209,8 @@ pub struct Database {
     /// Name of the state, and of the column family of an undivided state.
     state: String,
     families: Mutex<BTreeSet<String>>,
+    /// `true` if a state log or a queue is in front of the database.
+    is_filtered: AtomicBool,
     /// Compacts shards after checkpoints.
     pub(super) compactor: Compactor,
     /// Files that are part of a complete checkpoint.
@@ -234,7 +241,12 @@ pub(super) fn failed(action: &str, path: &Path, error: impl std::fmt::Display) -
 
 impl Database {
     /// Opens the database of a state. `path` is a folder that is empty or holds imported files.
-    pub(super) fn open(backend: Arc<Backend>, path: PathBuf, state: &str) -> Result<Arc<Self>> {
+    pub(super) fn open(
+        backend: Arc<Backend>,
+        path: PathBuf,
+        state: &str,
+        is_filtered: bool,
+    ) -> Result<Arc<Self>> {
         fs::create_dir_all(&path).map_err(|error| failed("create the folder", &path, error))?;
         let common = &backend.common;
         let open = common.databases.clone();
@@ -250,7 +262,7 @@ impl Database {
             families.extend(existing.map_err(|error| failed("read the families", &path, error))?);
         }
         families.extend([RECORD.0.to_owned(), state.to_owned()]);
-        let options_of = |name: &str| common.family_options(name, state);
+        let options_of = |name: &str| common.family_options(name, state, is_filtered);
         let descriptors = families.iter();
         let descriptors = descriptors.map(|n| ColumnFamilyDescriptor::new(n, options_of(n)));
         let db = Db::open_cf_descriptors(&options, &path, descriptors);
@@ -261,6 +273,7 @@ impl Database {
             options,
             state: state.to_owned(),
             families: Mutex::new(families),
+            is_filtered: AtomicBool::new(is_filtered),
             compactor: Compactor::default(),
             uploaded_files: UploadedFiles::default(),
             log_bytes: AtomicU64::new(0),
@@ -284,6 +297,18 @@ impl Database {
         &self.state
     }
 
+    /// Returns `true` if a state log or a queue is in front of the database.
+    pub(super) fn is_filtered(&self) -> bool {
+        self.is_filtered.load(Relaxed)
+    }
+
+    /// Prepares an empty database for a state log or a queue in front of it.
+    pub(super) fn set_filtered(&self) -> Result {
+        self.is_filtered.store(true, Relaxed);
+        // The first write creates the column family again, with other options.
+        self.drop_family(&self.state)
+    }
+
     /// Returns the stored shard layout of a state with `groups` key groups.
     pub(super) fn layout(&self, groups: u32) -> Result<ShardLayout> {
         let layout = ShardLayout::new(&self.state, groups);
@@ -300,7 +325,10 @@ impl Database {
         if let Some(family) = self.db.cf_handle(name) {
             return Ok(family);
         }
-        let options = self.backend.common.family_options(name, &self.state);
+        let options = self
+            .backend
+            .common
+            .family_options(name, &self.state, self.is_filtered());
         let created = self.db.create_cf(name, &options);
         created.map_err(|error| failed("create a family", &self.path, error))?;
         self.families().insert(name.to_owned());

@@ -9,6 +9,7 @@ use super::shards::Shards;
 use crate::system::failpoints::failpoint;
 use rocksdb::checkpoint::Checkpoint;
 use std::fs;
+use std::io::Read;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::mpsc::{Receiver, TryRecvError, sync_channel};
@@ -137,6 +138,12 @@ impl LocalFiles for Links {
     fn read(&self, name: &str) -> Result<Vec<u8>, String> {
         let path = self.folder.join(name);
         fs::read(&path).map_err(|error| format!("{}: {error}", path.display()))
+    }
+
+    fn open(&self, name: &str) -> Result<Box<dyn Read>, String> {
+        let path = self.folder.join(name);
+        let file = fs::File::open(&path).map_err(|error| format!("{}: {error}", path.display()))?;
+        Ok(Box::new(file))
     }
 
     fn stored(&self) -> &UploadedFiles {

@@ -4,6 +4,7 @@
 //! other entries. Ingesting the same changes again does no harm.
 
 use super::database::{Database, failed};
+use super::key_filter::PREFETCHED;
 use super::layout::ShardLayout;
 use super::shards::Shards;
 use super::sorted_run::{Change, SortedRun};
@@ -65,7 +66,11 @@ impl SortedFiles<'_> {
         let error = |error| failed("write a sorted file", database.path(), error);
         for piece in layout.family_ranges(&[], &[]) {
             let numbers = run.position(&piece.from)..run.position(&piece.until);
-            let changes = run.iter(numbers);
+            let changes = numbers.clone().step_by(PREFETCHED).flat_map(|first| {
+                let some = first..numbers.end.min(first + PREFETCHED);
+                run.prefetch(some.clone());
+                run.iter(some)
+            });
             // RocksDB rejects a file without entries.
             let mut changes = changes.filter(|(_, c)| *c != Change::Cancel).peekable();
             if changes.peek().is_none() {

@@ -7,6 +7,7 @@ use super::database::failed;
 use super::memory::MemoryShare;
 use super::scan::visit_snapshot;
 use super::shards::Shards;
+use std::hint::black_box;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 use std::thread::{self, JoinHandle};
@@ -19,6 +20,8 @@ const BITS_PER_KEY: u64 = 10;
 const MIN_KEYS: u64 = 1 << 17;
 /// Factor by which a new filter is larger than its keys need.
 const GROWTH: u64 = 4;
+/// Keys whose places in a filter or an index are loaded into the processor's cache together.
+pub(super) const PREFETCHED: usize = 64;
 const BLOCK_BYTES: u64 = size_of::<Block>() as u64;
 
 /// Returns the hash of an encoded key, for filters and indexes.
@@ -46,12 +49,23 @@ impl Bloom {
         self.0.len() as u64 * BLOCK_BYTES
     }
 
+    fn block(&self, hash: u64) -> &Block {
+        &self.0[(((hash >> 32) * self.0.len() as u64) >> 32) as usize]
+    }
+
+    /// Loads the blocks of some keys into the processor's cache. These loads overlap, unlike those of single inserts.
+    fn prefetch(&self, hashes: &[u64]) {
+        let words = hashes
+            .iter()
+            .map(|hash| self.block(*hash).0[0].load(Relaxed));
+        black_box(words.fold(0, |all, word| all | word));
+    }
+
     /// Returns the words of a key, each with its bits.
     fn words(&self, hash: u64) -> impl Iterator<Item = (&AtomicU64, u64)> {
-        let block = &self.0[(((hash >> 32) * self.0.len() as u64) >> 32) as usize];
         let bits = key_hash(&hash);
         let mask = move |n: usize| 1 << (bits >> (12 * n) & 63) | 1 << (bits >> (12 * n + 6) & 63);
-        let words = block.0.iter().enumerate();
+        let words = self.block(hash).0.iter().enumerate();
         words.map(move |(n, word)| (word, mask(n)))
     }
 
@@ -129,6 +143,24 @@ impl KeyFilter {
         }
     }
 
+    /// Speeds up the next calls for these keys, of which there are at most [`PREFETCHED`].
+    pub fn prefetch(&self, hashes: &[u64]) {
+        if let Some(bloom) = &self.bloom {
+            bloom.prefetch(hashes);
+        }
+    }
+
+    /// Adds keys.
+    pub fn extend(&mut self, hashes: &[u64]) {
+        for hashes in hashes.chunks(PREFETCHED) {
+            self.prefetch(hashes);
+            if let Some(rebuild) = &self.rebuild {
+                rebuild.bloom.prefetch(hashes);
+            }
+            hashes.iter().for_each(|hash| self.insert(*hash));
+        }
+    }
+
     /// Adds a key.
     pub fn insert(&mut self, hash: u64) {
         if self.is_empty() {
@@ -198,12 +230,20 @@ impl KeyFilter {
 
 /// Adds all keys of a state to a filter, and returns their number.
 fn read_keys(shards: &Shards, bloom: &Bloom, cancelled: &AtomicBool) -> Result<u64> {
-    let mut keys = 0;
+    let (mut keys, mut hashes) = (0, Vec::new());
+    let insert = |hashes: &mut Vec<u64>| {
+        bloom.prefetch(hashes);
+        hashes.drain(..).for_each(|hash| bloom.insert_shared(hash));
+    };
     visit_snapshot(shards, || {}, &mut |key, _| {
-        bloom.insert_shared(hash_of(key));
+        hashes.push(hash_of(key));
+        if hashes.len() == PREFETCHED {
+            insert(&mut hashes);
+        }
         keys += 1;
         !cancelled.load(Relaxed)
     })?;
+    insert(&mut hashes);
     Ok(keys)
 }
 

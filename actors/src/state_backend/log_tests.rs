@@ -230,3 +230,26 @@ fn a_value_may_be_larger_than_a_file_of_the_log() {
     }
     assert!(scanned(checked.store.scan().expect("starts")) == checked.model);
 }
+
+#[test]
+fn expired_entries_disappear_from_the_log_and_from_rocksdb() {
+    let folder = temporary();
+    let state = coordinator_with(folder.path(), 10_000, 64 << 10);
+    let mut checked = Checked::open(&state, Keys);
+    set(&mut checked, 0..6000, 0);
+    // As the expiry scan does: each step removes what it has found, which moves and drops other records.
+    for _pass in 0..3 {
+        let mut cursor = Some(Vec::new());
+        while let Some(from) = cursor {
+            let mut expired = Vec::new();
+            let mut visit = |key: &[u8], _: &[u8]| {
+                expired.push((key.to_vec(), None));
+                Ok(())
+            };
+            cursor = checked.store.sweep(&from, 200, &mut visit).expect("reads");
+            checked.write(expired);
+        }
+    }
+    assert_eq!(checked.model.len(), 0);
+    assert!(scanned(checked.store.scan().expect("starts")).is_empty());
+}

@@ -10,7 +10,7 @@ use tidegate_engine::checkpoint::backing_store::{MemoryReservation, StateMemory}
 use tidegate_engine::state::RocksDbSettings;
 
 /// Bytes of the pool that don't count towards the limit.
-const ALLOWANCE_BYTES: u64 = 72 << 20;
+const ALLOWANCE_BYTES: u64 = 56 << 20;
 /// Bytes in which one thread sorts records of a state log.
 pub(super) const SORT_BYTES: u64 = 12 << 20;
 

@@ -72,7 +72,7 @@ impl Checked {
     pub fn open(state: &StateCoordinator, pattern: AccessPattern) -> Self {
         let (_, factory) = state.create("tm-001", "job-123");
         let mut store = factory.open("uid", "values", GROUPS).expect("opens");
-        store.set_access_pattern(pattern);
+        store.set_access_pattern(pattern).expect("prepares");
         Checked {
             store,
             factory,

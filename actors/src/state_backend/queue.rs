@@ -86,11 +86,11 @@ impl QueueStore {
             jobs.wait()?;
         }
         self.maintain(jobs)?;
-        for change in changes.iter() {
-            if let WriteOp::Put(key, _) = change {
-                self.filter.insert(hash_of(key));
-            }
-        }
+        let hashes = changes.iter().filter_map(|change| match change {
+            WriteOp::Put(key, _) => Some(hash_of(key)),
+            _ => None,
+        });
+        self.filter.extend(&Vec::from_iter(hashes));
         // The layout must not change during an ingestion.
         if self.pending.is_none() {
             self.shards.divide_if_large(changes.bytes());

@@ -14,6 +14,9 @@ pub(super) enum Change<'a> {
 /// Lengths of a value that stand for other changes. A value has at most 2 GiB.
 const DELETE: u32 = u32::MAX;
 const CANCEL: u32 = u32::MAX - 1;
+const REPLACED: u32 = u32::MAX - 2;
+/// Bytes of keys that are sorted as numbers, at most.
+const MAX_DEPTH: usize = 64;
 
 #[derive(Clone, Copy)]
 struct Entry {
@@ -37,6 +40,32 @@ fn prefix_of(key: &[u8]) -> u64 {
     let mut first = [0; 8];
     first[..key.len()].copy_from_slice(key);
     u64::from_be_bytes(first)
+}
+
+/// Sorts entries whose keys agree in their first `depth` bytes, and whose prefixes are the bytes after these. Marks the
+/// older changes of a key as replaced.
+fn sort_from(entries: &mut [Entry], bytes: &[u8], depth: usize) {
+    entries.sort_unstable_by_key(|entry| entry.prefix);
+    let depth = depth + size_of::<u64>();
+    for tied in entries.chunk_by_mut(|a, b| a.prefix == b.prefix) {
+        let continues = |entry: &Entry| entry.key_length as usize > depth;
+        // Many keys may begin alike, such as timers for one time. Further prefixes spare most accesses to the keys.
+        if tied.len() > 8 && depth < MAX_DEPTH && tied.iter().all(continues) {
+            let prefix = tied[0].prefix;
+            for entry in &mut *tied {
+                entry.prefix = prefix_of(&entry.key(bytes)[depth..]);
+            }
+            sort_from(tied, bytes, depth);
+            tied.iter_mut().for_each(|entry| entry.prefix = prefix);
+            continue;
+        }
+        tied.sort_unstable_by_key(|entry| (entry.key(bytes), entry.start));
+        for n in 1..tied.len() {
+            if tied[n - 1].key(bytes) == tied[n].key(bytes) {
+                tied[n - 1].value_length = REPLACED;
+            }
+        }
+    }
 }
 
 /// A list of changes. It can be searched once it is sorted.
@@ -80,14 +109,8 @@ impl SortedRun {
     /// Sorts the changes, and keeps the last one of each key.
     pub fn sort(&mut self) {
         let (bytes, entries) = (&self.bytes, &mut self.entries);
-        entries.sort_unstable_by_key(|entry| entry.prefix);
-        for tied in entries.chunk_by_mut(|a, b| a.prefix == b.prefix) {
-            tied.sort_unstable_by(|a, b| {
-                let newest_first = || b.start.cmp(&a.start);
-                a.key(bytes).cmp(b.key(bytes)).then_with(newest_first)
-            });
-        }
-        entries.dedup_by(|a, b| a.prefix == b.prefix && a.key(bytes) == b.key(bytes));
+        sort_from(entries, bytes, 0);
+        entries.retain(|entry| entry.value_length != REPLACED);
     }
 
     pub fn len(&self) -> usize {
@@ -121,6 +144,13 @@ impl SortedRun {
         numbers.map_while(|number| self.entry(number))
     }
 
+    /// Loads some keys into the processor's cache. These loads overlap, unlike those of an iteration.
+    pub fn prefetch(&self, numbers: Range<usize>) {
+        let entries = self.entries[numbers].iter();
+        let bytes = entries.filter_map(|entry| self.bytes.get(entry.start));
+        std::hint::black_box(bytes.fold(0, |all, byte| all | byte));
+    }
+
     /// Returns the number of keys before `key`.
     pub fn position(&self, key: &[u8]) -> usize {
         let prefix = prefix_of(key);
@@ -133,5 +163,33 @@ impl SortedRun {
     pub fn find(&self, key: &[u8]) -> Option<Change<'_>> {
         let (found, change) = self.entry(self.position(key))?;
         (found == key).then_some(change)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use proptest::prelude::*;
+    use std::collections::BTreeMap;
+
+    proptest! {
+        #[test]
+        fn a_run_has_the_last_change_of_each_key_in_order(
+            common in 1usize..30,
+            ends in prop::collection::vec(prop::collection::vec(0u8..2, 0..4), 0..60),
+        ) {
+            let (mut run, mut model) = (SortedRun::default(), BTreeMap::new());
+            for (end, value) in ends.iter().zip(0u8..) {
+                let key = [&vec![0; common], &end[..]].concat();
+                run.push(&key, Change::Put(&[value]));
+                model.insert(key, [value]);
+            }
+            run.sort();
+            let expected = model.iter().map(|(key, value)| (&key[..], Change::Put(value)));
+            prop_assert!(run.iter(0..run.len()).eq(expected.clone()));
+            for (key, change) in expected {
+                prop_assert_eq!(run.find(key), Some(change));
+            }
+        }
     }
 }

@@ -62,9 +62,13 @@ impl RocksStore {
 }
 
 impl BackingStore for RocksStore {
-    fn set_access_pattern(&mut self, pattern: AccessPattern) {
+    fn set_access_pattern(&mut self, pattern: AccessPattern) -> Result {
         self.pattern = pattern;
         self.front = Front::new(pattern, &self.shards, false);
+        if !matches!(self.front, Front::Buffers) {
+            self.shards.database.set_filtered()?;
+        }
+        Ok(())
     }
 
     fn maintain(&mut self) -> Result {

@@ -26,7 +26,9 @@ pub enum AccessPattern {
 /// A store for the entries of one subtask's state, outside the tables of this process.
 pub trait BackingStore: Send {
     /// Lets the store prepare for an access pattern. Must precede all other calls.
-    fn set_access_pattern(&mut self, _pattern: AccessPattern) {}
+    fn set_access_pattern(&mut self, _pattern: AccessPattern) -> Result {
+        Ok(())
+    }
 
     /// Takes a short step of the store's own work, such as garbage collection. Called between turns.
     fn maintain(&mut self) -> Result {

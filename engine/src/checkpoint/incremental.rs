@@ -17,8 +17,12 @@ use crate::error::{Error, Result};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, HashMap};
 use std::fmt;
+use std::io::{Cursor, Read};
 use std::ops::Range;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+/// The number of bytes that an upload reads at a time.
+const UPLOAD_CHUNK_SIZE: u64 = 1 << 20;
 
 /// A stored file that several checkpoints may name.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -88,6 +92,11 @@ pub trait LocalFiles: Send + Sync {
 
     /// Returns the content of a file.
     fn read(&self, name: &str) -> std::result::Result<Vec<u8>, String>;
+
+    /// Opens a file, so that it can be uploaded without being in memory as a whole.
+    fn open(&self, name: &str) -> std::result::Result<Box<dyn Read>, String> {
+        Ok(Box::new(Cursor::new(self.read(name)?)))
+    }
 
     /// Returns the files of the store that are known to be uploaded.
     fn stored(&self) -> &UploadedFiles;
@@ -202,20 +211,7 @@ fn upload_state(
             image.index.files.push(known);
             continue;
         }
-        let bytes = local
-            .read(&name)
-            .map_err(|reason| CheckpointError::Failed {
-                action: "read the state's file",
-                path: name.clone(),
-                reason,
-                advice: "look at the disk of the state's folder",
-            })?;
-        let file = FileRef {
-            path: join(SHARED, &storage.fresh_name()),
-            length: bytes.len() as u64,
-            checksum: Checksum::of(&bytes),
-        };
-        storage.write(&file.path, &[&bytes])?;
+        let file = upload_file(storage, &*local, &name)?;
         uploaded.push(file.clone());
         let since = id;
         image.index.files.push(SharedFile { name, since, file });
@@ -225,6 +221,44 @@ fn upload_state(
         local.stored().add(id, &image.index.files);
     }
     Ok(())
+}
+
+/// Copies a local file into the storage, chunk by chunk.
+fn upload_file(
+    storage: &dyn CheckpointStorage,
+    local: &dyn LocalFiles,
+    name: &str,
+) -> Result<FileRef, CheckpointError> {
+    let unreadable = |reason| CheckpointError::Failed {
+        action: "read the state's file",
+        path: name.to_owned(),
+        reason,
+        advice: "look at the disk of the state's folder",
+    };
+    let path = join(SHARED, &storage.fresh_name());
+    let (mut hash, mut length, mut chunk) = (Checksum::begin(), 0, Vec::new());
+    storage.write_stream(&path, &mut |put| {
+        let mut file = local.open(name).map_err(unreadable)?;
+        (hash, length) = (Checksum::begin(), 0);
+        loop {
+            chunk.clear();
+            let read = file
+                .by_ref()
+                .take(UPLOAD_CHUNK_SIZE)
+                .read_to_end(&mut chunk);
+            if read.map_err(|error| unreadable(error.to_string()))? == 0 {
+                return Ok(());
+            }
+            hash.update(&chunk);
+            length += chunk.len() as u64;
+            put(&chunk)?;
+        }
+    })?;
+    Ok(FileRef {
+        path,
+        length,
+        checksum: Checksum::end(&hash),
+    })
 }
 
 /// The storage that holds the files of restored state.

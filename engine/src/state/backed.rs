@@ -2,6 +2,7 @@
 
 use super::KeyTable;
 use super::cache::WriteBackCache;
+use crate::checkpoint::backing_store::AccessPattern;
 use crate::checkpoint::stream::EntryStream;
 use crate::checkpoint::{
     CheckpointedState, Entries, IncrementalSnapshot, Key, KeyedSection, OpenBacking, RestoredFiles,
@@ -192,7 +193,8 @@ impl<K: Key, V: StateValue> CheckpointedState for BackedTable<K, V> {
         let Kind::Memory(table) = &mut self.0 else {
             return Ok(());
         };
-        let (max_parallelism, backing, claim) = open()?;
+        let (max_parallelism, mut backing, claim) = open()?;
+        backing.set_access_pattern(AccessPattern::Keys)?;
         let mut cache = Box::new(WriteBackCache::new(backing, claim, max_parallelism));
         for (moved, (key, value)) in (1..).zip(table.drain()) {
             cache.insert_new(key_hash(&key), key, value)?;

@@ -57,15 +57,18 @@ pub struct RocksDbSettings {
     pub column_families: Vec<String>,
     /// The size at which the write buffer of a column family is written to a file. Default: 64 MiB.
     pub write_buffer_size: u64,
-    /// The size of a block, the unit in which files are read. Default: 64 KiB.
+    /// The size of a block, the unit in which files are read. It applies to windows; other states use at most 4 KiB.
+    /// Default: 64 KiB.
     pub block_size: u64,
-    /// The memory for the block cache and the write buffers of all databases in the process. Default: 256 MiB.
+    /// The memory for the block cache and the write buffers of all databases in the process, at most. Up to the default,
+    /// `table_memory` may reduce it. A larger size comes on top of that limit. Default: 256 MiB.
     pub cache_size: u64,
     /// Bits per key of the Bloom filters, which rule out files without the key. Default: 10.
     pub bloom_bits_per_key: u32,
     /// `true` if RocksDB collects statistics, which become metrics. Default: `true`.
     pub statistics: bool,
-    /// The memory for all typed tables in front of RocksDB in the process. Default: 512 MiB.
+    /// The memory for state in the process: typed tables in front of RocksDB, and for up to half of it indexes, filters
+    /// and the block cache. Default: 512 MiB.
     pub table_memory: u64,
 }
 

@@ -8,7 +8,7 @@ use super::file::LogReader;
 use super::index::{BYTES_PER_KEY, MAX_SPAN_BYTES};
 use super::record::{Record, Stored};
 use crate::state_backend::jobs::Jobs;
-use crate::state_backend::key_filter::hash_of;
+use crate::state_backend::key_filter::{PREFETCHED, hash_of};
 use std::sync::atomic::Ordering::Relaxed;
 use tidegate_engine::error::{Error, Result};
 
@@ -107,17 +107,37 @@ impl StateLog {
 
     /// Removes about `budget` bytes of the oldest records, as far as that is necessary and they are ingested.
     fn clean(&mut self, limits: &Limits, budget: u64) -> Result {
-        let start = self.file.start();
-        let mut reader = LogReader::new(start..self.ingested());
-        while reader.position - start < budget {
+        let (start, end) = (self.file.start(), self.ingested());
+        // One reader is some records ahead, to prefetch their places in the index.
+        let (mut ahead, mut reader) = (LogReader::new(start..end), LogReader::new(start..end));
+        let mut hashes = Vec::new();
+        while reader.position < end.min(start + budget) {
             let must_drop = self.is_too_large(limits);
             if !must_drop && !self.has_much_garbage() {
                 break;
             }
+            hashes.clear();
+            while hashes.len() < PREFETCHED
+                && ahead.position < start + budget
+                && let Some((header, bytes)) = ahead.next_unchecked(&self.file.segments)?
+            {
+                hashes.push(hash_of(header.unchecked_key(bytes)));
+            }
+            self.remove_oldest(&mut reader, &hashes, must_drop)?;
+        }
+        Ok(())
+    }
+
+    /// Removes the oldest records, whose keys have these `hashes`. Current values are copied unless `must_drop` is set.
+    fn remove_oldest(&mut self, reader: &mut LogReader, hashes: &[u64], must_drop: bool) -> Result {
+        self.index.prefetch(hashes);
+        if must_drop {
+            self.cold_keys.prefetch(hashes);
+        }
+        for &hash in hashes {
             let Some((record, positions)) = reader.next(&self.file.segments)? else {
                 break;
             };
-            let hash = hash_of(record.key);
             if must_drop || record.value.is_none() {
                 if self.index.replace(hash, positions.start, None) && record.value.is_some() {
                     self.cold_keys.insert(hash);

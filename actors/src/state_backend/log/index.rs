@@ -130,6 +130,20 @@ impl Index {
         (buckets.sum::<usize>() * size_of::<u64>()) as u64
     }
 
+    /// Loads the buckets of some keys into the processor's cache. These loads overlap, unlike those of single searches.
+    pub fn prefetch(&self, hashes: &[u64]) {
+        let mut all = 0;
+        for hash in hashes {
+            let part = &self.parts[*hash as usize % PARTS];
+            let home = part.home(tag_of(*hash));
+            // A search often continues in the next cache line.
+            if let Some([first, .., last]) = part.buckets.get(home..home + 8) {
+                all |= first | last;
+            }
+        }
+        std::hint::black_box(all);
+    }
+
     /// Returns the position of the `nth` record whose key may have this hash. No record is older than `start`.
     pub fn candidate(&self, hash: u64, nth: usize, start: u64) -> Option<u64> {
         let (part, tag) = (&self.parts[hash as usize % PARTS], tag_of(hash));

@@ -22,7 +22,7 @@ use self::read_ahead::ReadAhead;
 use self::record::{Record, Stored};
 use super::database::failed;
 use super::jobs::Jobs;
-use super::key_filter::{KeyFilter, hash_of};
+use super::key_filter::{KeyFilter, PREFETCHED, hash_of};
 use super::memory::MemoryShare;
 use super::shards::Shards;
 use std::sync::Arc;
@@ -111,6 +111,8 @@ impl StateLog {
     pub fn get(&mut self, key: &[u8], into: &mut Vec<u8>) -> Result<bool> {
         let hash = hash_of(key);
         into.clear();
+        // This access to memory overlaps with that of the index.
+        self.cold_keys.prefetch(&[hash]);
         if let Some(located) = self.read(hash, key, |value| into.extend_from_slice(value))? {
             self.remember(hash, key, located);
             return Ok(located.live_bytes > 0);
@@ -183,13 +185,18 @@ impl StateLog {
     }
 
     pub fn write(&mut self, changes: &WriteBatch, jobs: &mut Jobs) -> Result {
-        for change in changes.iter() {
-            match change {
-                WriteOp::Put(key, value) => self.change(key, Some(value))?,
-                WriteOp::Delete(key) => self.change(key, None)?,
-                WriteOp::DeleteRange(..) => {
-                    return Err(Error::internal("a state log can't delete ranges"));
-                }
+        let changes = changes.iter().map(|change| match change {
+            WriteOp::Put(key, value) => Ok((key, Some(value))),
+            WriteOp::Delete(key) => Ok((key, None)),
+            WriteOp::DeleteRange(..) => Err(Error::internal("a state log can't delete ranges")),
+        });
+        let mut hashes = Vec::with_capacity(PREFETCHED);
+        for changes in changes.collect::<Result<Vec<_>>>()?.chunks(PREFETCHED) {
+            hashes.extend(changes.iter().map(|(key, _)| hash_of(key)));
+            self.index.prefetch(&hashes);
+            self.cold_keys.prefetch(&hashes);
+            for ((key, value), hash) in changes.iter().zip(hashes.drain(..)) {
+                self.change(hash, key, *value)?;
             }
         }
         self.maintain(jobs)?;
@@ -201,8 +208,7 @@ impl StateLog {
     }
 
     /// Sets the value of a key, or deletes it.
-    fn change(&mut self, key: &[u8], value: Option<&[u8]>) -> Result {
-        let hash = hash_of(key);
+    fn change(&mut self, hash: u64, key: &[u8], value: Option<&[u8]>) -> Result {
         let old = self.locate(hash, key)?;
         let (has_value, may_be_stored) = match old {
             Some(old) => (

@@ -20,7 +20,7 @@ pub(crate) use self::slots::{
 };
 pub(crate) use self::store::{EvictionNeed, Transform, WriteBackStore, take_steps};
 
-use crate::checkpoint::backing_store::{AccessPattern, BackingStore, MemoryReservation};
+use crate::checkpoint::backing_store::{BackingStore, MemoryReservation};
 use crate::checkpoint::codec::decode;
 use crate::checkpoint::{Key, StateValue};
 use crate::error::Result;
@@ -43,11 +43,10 @@ pub struct WriteBackCache<K, V> {
 
 impl<K: Key, V: StateValue> WriteBackCache<K, V> {
     pub fn new(
-        mut backing: Box<dyn BackingStore>,
+        backing: Box<dyn BackingStore>,
         claim: MemoryReservation,
         max_parallelism: u32,
     ) -> Self {
-        backing.set_access_pattern(AccessPattern::Keys);
         WriteBackCache {
             slots: Slots::new(KeyLayout::Plain),
             store: WriteBackStore::new(backing, claim, max_parallelism),
@@ -230,9 +229,9 @@ impl<K: Key, V: StateValue> WriteBackCache<K, V> {
             return 0;
         }
         // Removed slots may use up the capacity, too. A table that is at most 7/16 full reclaims them in place.
-        let spare = (table.num_buckets() / 16).max(2 * made);
+        let spare = (table.num_buckets() / 16 * 3).max(2 * made);
         let missing = spare.saturating_sub(table.capacity() - table.len());
-        let surplus = (table.len() + spare / 4).saturating_sub(table.num_buckets() / 16 * 7);
+        let surplus = (table.len() + 2 * made).saturating_sub(table.num_buckets() / 16 * 7);
         missing.min(surplus).min(2 * made) as u64
     }
 

@@ -297,8 +297,13 @@ impl<K: Key, V: StateValue> Slots<K, V> {
     ) -> Result<bool> {
         // Until a snapshot has what it needs, changes since its barrier must not reach the store.
         let holds_back = store.must_delay_writes();
+        let end = match self.flushed {
+            // Most slots that the flush has not reached are dirty, and must stay.
+            1.. if store.is_flushing() => self.flushed.min(self.table.num_buckets()),
+            _ => self.table.num_buckets(),
+        };
         while *steps > 0 && *evict > 0 {
-            if self.clock_hand >= self.table.num_buckets() {
+            if self.clock_hand >= end {
                 self.clock_hand = 0;
                 return Ok(true);
             }
@@ -339,7 +344,8 @@ impl<K: Key, V: StateValue> Slots<K, V> {
 
     /// Shrinks the table if most of it is empty.
     pub fn shrink(&mut self) {
-        if self.table.len() * 4 < self.table.num_buckets() {
+        // With more slots, the table would keep its size, and a flush would start again in each turn.
+        if self.table.len() * 32 < self.table.num_buckets() * 7 {
             // The slots move, so both positions are void.
             (self.flushed, self.clock_hand) = (0, 0);
             self.table

@@ -282,3 +282,46 @@ fn tables_in_memory_and_caches_can_load_each_others_snapshots() {
         again.into_iter().collect::<Model>()
     );
 }
+
+#[test]
+fn a_large_table_stays_within_the_limit_and_completes_its_snapshots() {
+    const LIMIT: u64 = 24 << 20;
+    let memory = StateMemory::new(LIMIT);
+    // Large slots make a large table of few keys.
+    let mut cache = WriteBackCache::<u32, [u128; 32]>::new(
+        Box::new(MapBacking::default().sharing_files(true)),
+        memory.claim(),
+        GROUPS,
+    );
+    let mut section = KeyedSection::new(GROUPS).sharing_files(true);
+    for key in 0..40_000 {
+        cache.set(key_hash(&key), key, [0; 32]).expect("sets");
+        if key == 30_000 {
+            cache.start_snapshot().expect("freezes");
+        }
+        if key % 100 == 0 {
+            if cache.store.is_frozen() {
+                cache.write_snapshot(&mut section, 4096).expect("saves");
+            }
+            cache.evict_slots().expect("makes room");
+            assert!(cache.slots.table.allocation_size() as u64 <= LIMIT / 3 * 2);
+        }
+    }
+    assert!(!cache.store.is_frozen());
+}
+
+#[test]
+fn a_table_that_would_keep_its_size_does_not_restart_its_flush() {
+    let (mut cache, _) = cache(u64::MAX / 8);
+    cache.slots.table.reserve(800, |slot| key_hash(&slot.key));
+    for key in 0..240 {
+        cache.set(key_hash(&key), key, 1).expect("sets");
+    }
+    cache.start_snapshot().expect("freezes");
+    let mut section = KeyedSection::new(GROUPS);
+    let is_complete = (0..1000).any(|_| {
+        cache.slots.shrink();
+        cache.write_snapshot(&mut section, 64).expect("saves")
+    });
+    assert!(is_complete);
+}

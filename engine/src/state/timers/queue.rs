@@ -2,6 +2,7 @@
 
 use super::spilled::SpilledTimers;
 use super::{Timer, Timers};
+use crate::checkpoint::backing_store::AccessPattern;
 use crate::checkpoint::codec::decode;
 use crate::checkpoint::stream::EntryStream;
 use crate::checkpoint::{
@@ -121,7 +122,8 @@ impl<K: Key> CheckpointedState for TimerQueue<K> {
         if self.spilled.is_some() {
             return Ok(());
         }
-        let (max_parallelism, backing, claim) = open()?;
+        let (max_parallelism, mut backing, claim) = open()?;
+        backing.set_access_pattern(AccessPattern::Queue)?;
         let mut spilled = Box::new(SpilledTimers::new(backing, claim, max_parallelism));
         // The timers leave in the order in which they would fire, and their new registrations keep it.
         while let Some(timer) = self.memory.pop_due(Timestamp::MAX) {

@@ -1,9 +1,9 @@
 //! Tests of spilled timers: against an ordered set, and during snapshots.
 
 use super::*;
-use crate::checkpoint::backing_store::{BackingStoreFactory, StateMemory};
+use crate::checkpoint::backing_store::{BackingStore, BackingStoreFactory, StateMemory};
 use crate::checkpoint::{IncrementalSnapshot, StateData};
-use crate::testing::MemorySpill;
+use crate::testing::{MapBacking, MemorySpill};
 use proptest::prelude::*;
 use std::collections::BTreeSet;
 
@@ -192,4 +192,34 @@ fn timers_may_need_ten_times_the_memory_limit() {
     assert!(all.is_sorted_by_key(|(at, _)| *at));
     assert_eq!(all.len(), model.len());
     assert_eq!(all.into_iter().collect::<Model>(), model);
+}
+
+#[test]
+fn many_timers_for_one_time_are_loaded_in_steps_and_deleted_as_ranges() {
+    let (limit, store) = (40_000, MapBacking::default());
+    let mut timers = TimerQueue::<String>::default();
+    let mut open = || {
+        let store: Box<dyn BackingStore> = Box::new(store.clone());
+        Ok((2, store, StateMemory::new(limit).claim()))
+    };
+    timers.spill(&mut open).expect("opens");
+    // Some keys are too long to be stored without an allocation.
+    let keys = || (0..6000).map(|n| format!("{n:0width$}", width = n % 20));
+    for is_new in [true, false] {
+        for key in keys() {
+            let set = timers.register(Timestamp::MAX, key_hash(&key), &key);
+            assert_eq!(set, Ok(is_new));
+            timers.enforce_memory_limit().expect("makes room");
+        }
+    }
+    let mut fired = BTreeSet::new();
+    while let Some(timer) = timers.pop_due(Timestamp::MAX).expect("pops") {
+        assert!(fired.insert(timer.key));
+        let spilled = timers.spilled.as_ref().expect("it spills");
+        assert!(spilled.memory_bytes() < 2 * limit);
+    }
+    assert_eq!(fired, keys().collect());
+    assert!(store.len() > 5000, "no timer is deleted on its own");
+    timers.start_snapshot().expect("freezes");
+    assert!(store.is_empty());
 }

@@ -13,7 +13,7 @@ mod snapshot;
 use super::encoded::EncodedTimer;
 use super::unsorted::UnsortedTimers;
 use crate::checkpoint::Key;
-use crate::checkpoint::backing_store::{AccessPattern, BackingStore, MemoryReservation};
+use crate::checkpoint::backing_store::{BackingStore, MemoryReservation, WriteBatch};
 use crate::checkpoint::codec::{encode_fast, encode_into};
 use crate::error::Result;
 use crate::hash::key_group;
@@ -76,11 +76,10 @@ pub(super) struct SpilledTimers {
 
 impl SpilledTimers {
     pub fn new(
-        mut backing: Box<dyn BackingStore>,
+        backing: Box<dyn BackingStore>,
         claim: MemoryReservation,
         max_parallelism: u32,
     ) -> Self {
-        backing.set_access_pattern(AccessPattern::Queue);
         SpilledTimers {
             store: WriteBackStore::new(backing, claim, max_parallelism),
             near: BTreeMap::new(),
@@ -317,7 +316,10 @@ impl SpilledTimers {
         for (timer, registration) in self.far.take_before(None) {
             self.evict(&timer, Some(registration))?;
         }
-        self.store.write_changes()
+        self.store.write_changes()?;
+        // The batch would keep its megabytes.
+        self.store.changes = WriteBatch::default();
+        Ok(())
     }
 
     /// Counts a timer as spilled. It goes into the write batch if it has an `unwritten` registration.
