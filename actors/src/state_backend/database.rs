@@ -33,7 +33,7 @@ pub(super) type Db = DBWithThreadMode<MultiThreaded>;
 const WRITE_BUFFERS: i32 = 4;
 /// Sorted runs that trigger a compaction. A lookup checks the filter of each run.
 const COMPACTION_TRIGGER: i32 = 8;
-/// The same for states with a filter in front, which spares most lookups. Fewer compactions then save more.
+/// Compaction trigger of states with a filter in front. It spares most lookups, so more runs cost little.
 const FILTERED_COMPACTION_TRIGGER: i32 = 16;
 /// Sorted runs beyond the trigger that slow writes down, and that stop them.
 const SLOWDOWN_BEYOND: i32 = 12;

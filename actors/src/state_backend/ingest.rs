@@ -4,7 +4,7 @@
 //! other entries. Ingesting the same changes again does no harm.
 
 use super::database::{Database, failed};
-use super::key_filter::PREFETCHED;
+use super::key_filter::PREFETCH_KEYS;
 use super::layout::ShardLayout;
 use super::shards::Shards;
 use super::sorted_run::{Change, SortedRun};
@@ -66,8 +66,8 @@ impl SortedFiles<'_> {
         let error = |error| failed("write a sorted file", database.path(), error);
         for piece in layout.family_ranges(&[], &[]) {
             let numbers = run.position(&piece.from)..run.position(&piece.until);
-            let changes = numbers.clone().step_by(PREFETCHED).flat_map(|first| {
-                let some = first..numbers.end.min(first + PREFETCHED);
+            let changes = numbers.clone().step_by(PREFETCH_KEYS).flat_map(|first| {
+                let some = first..numbers.end.min(first + PREFETCH_KEYS);
                 run.prefetch(some.clone());
                 run.iter(some)
             });

@@ -17,11 +17,11 @@ use tidegate_engine::hash::key_hash;
 /// Bits per key of a full filter, which lets about 1.3 % of the missing keys pass.
 const BITS_PER_KEY: u64 = 10;
 /// Keys for which the smallest filter has room.
-const MIN_KEYS: u64 = 1 << 17;
+const MIN_KEYS: u64 = if cfg!(test) { 1 << 10 } else { 1 << 18 };
 /// Factor by which a new filter is larger than its keys need.
-const GROWTH: u64 = 4;
+const GROWTH: u64 = 3;
 /// Keys whose places in a filter or an index are loaded into the processor's cache together.
-pub(super) const PREFETCHED: usize = 64;
+pub(super) const PREFETCH_KEYS: usize = 64;
 const BLOCK_BYTES: u64 = size_of::<Block>() as u64;
 
 /// Returns the hash of an encoded key, for filters and indexes.
@@ -30,6 +30,11 @@ pub(super) fn hash_of(key: &[u8]) -> u64 {
     #[cfg(test)]
     let hash = super::model_tests::weakened(key, hash);
     hash
+}
+
+/// Returns the size of a filter for `keys` keys.
+fn bytes_for(keys: u64) -> u64 {
+    keys.max(MIN_KEYS).saturating_mul(BITS_PER_KEY) / 8
 }
 
 /// The bits of some keys, within one cache line. Each key sets two bits in each word.
@@ -103,7 +108,7 @@ struct Rebuild {
     thread: JoinHandle<Result<u64>>,
 }
 
-/// A filter for the keys that were inserted or restored; see the module.
+/// A filter for the keys that were inserted or restored, and maybe for others that RocksDB has; see the module.
 pub(super) struct KeyFilter {
     shards: Arc<Shards>,
     /// `None` before the first key, and after a restore.
@@ -111,6 +116,8 @@ pub(super) struct KeyFilter {
     /// `true` from a restore until the filter has its keys.
     is_incomplete: bool,
     keys: u64,
+    /// The number of keys that the last rebuild has read.
+    read_keys: u64,
     /// The number of keys at which the filter is rebuilt.
     max_keys: u64,
     rebuild: Option<Rebuild>,
@@ -126,6 +133,7 @@ impl KeyFilter {
             bloom: None,
             is_incomplete: is_restored,
             keys: 0,
+            read_keys: 0,
             max_keys: 0,
             rebuild: None,
         }
@@ -143,7 +151,7 @@ impl KeyFilter {
         }
     }
 
-    /// Speeds up the next calls for these keys, of which there are at most [`PREFETCHED`].
+    /// Speeds up the next calls for these keys, of which there are at most [`PREFETCH_KEYS`].
     pub fn prefetch(&self, hashes: &[u64]) {
         if let Some(bloom) = &self.bloom {
             bloom.prefetch(hashes);
@@ -152,7 +160,7 @@ impl KeyFilter {
 
     /// Adds keys.
     pub fn extend(&mut self, hashes: &[u64]) {
-        for hashes in hashes.chunks(PREFETCHED) {
+        for hashes in hashes.chunks(PREFETCH_KEYS) {
             self.prefetch(hashes);
             if let Some(rebuild) = &self.rebuild {
                 rebuild.bloom.prefetch(hashes);
@@ -164,7 +172,7 @@ impl KeyFilter {
     /// Adds a key.
     pub fn insert(&mut self, hash: u64) {
         if self.is_empty() {
-            let bloom = Bloom::new(self.size_for(MIN_KEYS));
+            let bloom = Bloom::new(bytes_for(0).min(self.max_bytes()));
             self.max_keys = bloom.bytes() * 8 / BITS_PER_KEY;
             self.share.set(bloom.bytes());
             self.bloom = Some(Arc::new(bloom));
@@ -178,11 +186,9 @@ impl KeyFilter {
         }
     }
 
-    /// Returns the size of a filter for `keys` keys, as far as memory allows.
-    fn size_for(&self, keys: u64) -> u64 {
+    fn max_bytes(&self) -> u64 {
         let memory = &self.shards.database.backend.common.memory;
-        let wanted = keys.max(MIN_KEYS).saturating_mul(BITS_PER_KEY) / 8;
-        wanted.min(memory.filter_limit(&self.share))
+        memory.filter_limit(&self.share)
     }
 
     /// Starts a rebuild if the filter is full or incomplete. RocksDB must have received all inserted keys.
@@ -190,12 +196,10 @@ impl KeyFilter {
         if self.rebuild.is_some() || !(self.is_incomplete || self.keys > self.max_keys) {
             return Ok(());
         }
-        let keys = match self.is_incomplete {
-            true => self.shards.estimate().saturating_mul(2),
-            // The keys of a queue leave again, so the filter may need no more room than before.
-            false => GROWTH * self.keys.min(self.shards.estimate().max(self.keys / 8)),
-        };
-        let bloom = Arc::new(Bloom::new(self.size_for(keys)));
+        // RocksDB's estimate may be far too low after many deletions.
+        let keys = self.shards.estimate().max(self.read_keys);
+        let wanted = bytes_for(keys.saturating_mul(GROWTH));
+        let bloom = Arc::new(Bloom::new(wanted.min(self.max_bytes())));
         let old = self.bloom.as_ref().map_or(0, |old| old.bytes());
         self.share.set(old + bloom.bytes());
         let cancelled = Arc::new(AtomicBool::new(false));
@@ -218,10 +222,13 @@ impl KeyFilter {
             return Ok(());
         };
         let panicked = |_| Error::internal("the thread that reads the keys of a state panicked");
-        self.keys = rebuild.thread.join().map_err(panicked)?? + rebuild.added;
+        self.read_keys = rebuild.thread.join().map_err(panicked)??;
+        self.keys = self.read_keys + rebuild.added;
+        self.max_keys = rebuild.bloom.bytes() * 8 / BITS_PER_KEY;
         // A filter that memory keeps too small must not be rebuilt all the time.
-        let room = rebuild.bloom.bytes() * 8 / BITS_PER_KEY;
-        self.max_keys = room.max(self.keys + self.keys / 2);
+        if 2 * rebuild.bloom.bytes() + BLOCK_BYTES > self.max_bytes() {
+            self.max_keys = self.max_keys.max(2 * self.keys);
+        }
         self.share.set(rebuild.bloom.bytes());
         (self.bloom, self.is_incomplete) = (Some(rebuild.bloom), false);
         Ok(())
@@ -237,7 +244,7 @@ fn read_keys(shards: &Shards, bloom: &Bloom, cancelled: &AtomicBool) -> Result<u
     };
     visit_snapshot(shards, || {}, &mut |key, _| {
         hashes.push(hash_of(key));
-        if hashes.len() == PREFETCHED {
+        if hashes.len() == PREFETCH_KEYS {
             insert(&mut hashes);
         }
         keys += 1;

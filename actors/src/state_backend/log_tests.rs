@@ -105,6 +105,19 @@ fn keys_become_cold_when_the_index_outgrows_its_memory() {
 }
 
 #[test]
+fn a_rebuilt_filter_has_room_for_all_keys_in_rocksdb() {
+    let folder = temporary();
+    let state = coordinator_with(folder.path(), 150_000, LARGE_BUFFER);
+    let mut checked = Checked::open(&state, Keys);
+    // Few of these become cold, but enough to fill the first filter.
+    set(&mut checked, 0..33_000, 0);
+    maintain_until(&mut checked, |checked| {
+        metric(&state, "log_bytes") < 25_000 * 80 && lookups(checked, (50_000..51_000).rev()) < 50
+    });
+    assert!(lookups(&mut checked, (0..1000).rev()) > 900);
+}
+
+#[test]
 fn entries_that_were_read_ahead_never_hide_later_changes() {
     let folder = temporary();
     let state = coordinator_with(folder.path(), 10_000, LARGE_BUFFER);
@@ -196,9 +209,9 @@ fn a_checkpoint_names_only_the_key_groups_of_its_subtask() {
     set(&mut checked, 2..12, 0);
     let (image, _) = checkpoint(&mut checked, 2);
     assert_eq!(image.index.groups, Some((2, 11)));
-    let mut part = checked.restored((&state, Keys), (&image, &checked.model), 4..8);
-    assert_eq!(checkpoint(&mut part, 3).0.index.groups, Some((4, 7)));
-    assert!(part.swept() == part.model);
+    let mut restored = checked.restored((&state, Keys), (&image, &checked.model), 4..8);
+    assert_eq!(checkpoint(&mut restored, 3).0.index.groups, Some((4, 7)));
+    assert!(restored.swept() == restored.model);
 }
 
 #[test]

@@ -1,6 +1,6 @@
 //! Divides the memory that the backends of a process use beside the tables. All of it follows from the tables' limit.
 //!
-//! Indexes, filters and RocksDB's cache share one pool: half of the limit, and an allowance. Use beyond the allowance
+//! Indexes, filters and RocksDB's cache share one pool: five eighths of the limit, and an allowance. Use beyond the allowance
 //! counts towards the limit, so that the tables make room for it.
 
 use rocksdb::{Cache, WriteBufferManager};
@@ -10,7 +10,7 @@ use tidegate_engine::checkpoint::backing_store::{MemoryReservation, StateMemory}
 use tidegate_engine::state::RocksDbSettings;
 
 /// Bytes of the pool that don't count towards the limit.
-const ALLOWANCE_BYTES: u64 = 56 << 20;
+const ALLOWANCE_BYTES: u64 = 40 << 20;
 /// Bytes in which one thread sorts records of a state log.
 pub(super) const SORT_BYTES: u64 = 12 << 20;
 
@@ -78,7 +78,8 @@ impl BackendMemory {
             true => max_cache,
             false => ALLOWANCE_BYTES,
         };
-        let size = max_cache.min(allowance.saturating_add(limit / 2)) as usize;
+        let max_cache = max_cache.min(allowance.saturating_add(limit / 2));
+        let size = max_cache as usize;
         // Not the LRU cache: it has 64 shards, and never keeps a block that is larger than one of them. Files of
         // older checkpoints have their filter in one large block.
         let blocks = Cache::new_hyper_clock_cache(size, 0);
@@ -104,7 +105,7 @@ impl BackendMemory {
     }
 
     fn pool(&self) -> u64 {
-        self.allowance.saturating_add(self.tables.limit() / 2)
+        self.allowance.saturating_add(self.tables.limit() / 8 * 5)
     }
 
     /// Returns the bytes that indexes and filters may use together.
@@ -136,7 +137,7 @@ impl BackendMemory {
 
     /// Returns the bytes that a new filter may use. It can't shrink later, so it leaves room for others.
     pub fn filter_limit(&self, share: &MemoryShare) -> u64 {
-        let (equal, free) = share.equal_and_free(self.lookup_limit() / 4 * 3);
+        let (equal, free) = share.equal_and_free(self.lookup_limit() / 6 * 5);
         equal.max(free / 2)
     }
 
@@ -207,7 +208,7 @@ mod tests {
         let mut index = memory.index_share();
         let limit = memory.index_limit(&index);
         index.set(limit);
-        assert_eq!(cache_size(&memory) + limit, ALLOWANCE_BYTES + 32 * MIB);
+        assert_eq!(cache_size(&memory) + limit, ALLOWANCE_BYTES + 40 * MIB);
         assert_eq!(memory.tables.used() / MIB, (limit - ALLOWANCE_BYTES) / MIB);
         // A second index halves the limit of the first one as it grows.
         let mut second = memory.index_share();

@@ -12,9 +12,9 @@ pub(super) enum Change<'a> {
 }
 
 /// Lengths of a value that stand for other changes. A value has at most 2 GiB.
-const DELETE: u32 = u32::MAX;
-const CANCEL: u32 = u32::MAX - 1;
-const REPLACED: u32 = u32::MAX - 2;
+const DELETE_MARK: u32 = u32::MAX;
+const CANCEL_MARK: u32 = u32::MAX - 1;
+const REPLACED_MARK: u32 = u32::MAX - 2;
 /// Bytes of keys that are sorted as numbers, at most.
 const MAX_DEPTH: usize = 64;
 
@@ -62,7 +62,7 @@ fn sort_from(entries: &mut [Entry], bytes: &[u8], depth: usize) {
         tied.sort_unstable_by_key(|entry| (entry.key(bytes), entry.start));
         for n in 1..tied.len() {
             if tied[n - 1].key(bytes) == tied[n].key(bytes) {
-                tied[n - 1].value_length = REPLACED;
+                tied[n - 1].value_length = REPLACED_MARK;
             }
         }
     }
@@ -95,8 +95,8 @@ impl SortedRun {
                 self.bytes.extend_from_slice(value);
                 value.len() as u32
             }
-            Change::Delete => DELETE,
-            Change::Cancel => CANCEL,
+            Change::Delete => DELETE_MARK,
+            Change::Cancel => CANCEL_MARK,
         };
         self.entries.push(Entry {
             prefix: prefix_of(key),
@@ -110,7 +110,7 @@ impl SortedRun {
     pub fn sort(&mut self) {
         let (bytes, entries) = (&self.bytes, &mut self.entries);
         sort_from(entries, bytes, 0);
-        entries.retain(|entry| entry.value_length != REPLACED);
+        entries.retain(|entry| entry.value_length != REPLACED_MARK);
     }
 
     pub fn len(&self) -> usize {
@@ -132,8 +132,8 @@ impl SortedRun {
         let entry = self.entries.get(number)?;
         let (key, rest) = self.bytes[entry.start..].split_at(entry.key_length as usize);
         let change = match entry.value_length {
-            DELETE => Change::Delete,
-            CANCEL => Change::Cancel,
+            DELETE_MARK => Change::Delete,
+            CANCEL_MARK => Change::Cancel,
             length => Change::Put(&rest[..length as usize]),
         };
         Some((key, change))

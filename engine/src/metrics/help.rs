@@ -213,9 +213,14 @@ const HELP: &[(&str, &str)] = &[
         "Entries of a backend, as RocksDB estimates them.",
     ),
     (
+        "state.index_bytes",
+        "Bytes of the indexes and filters in front of RocksDB.",
+    ),
+    (
         "state.live_file_bytes",
         "Bytes of the files that a backend uses.",
     ),
+    ("state.log_bytes", "Bytes of the state logs on the disk."),
     (
         "state.memtable_hits",
         "Look-ups that RocksDB answered from its write buffers.",

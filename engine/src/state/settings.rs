@@ -67,7 +67,7 @@ pub struct RocksDbSettings {
     pub bloom_bits_per_key: u32,
     /// `true` if RocksDB collects statistics, which become metrics. Default: `true`.
     pub statistics: bool,
-    /// The memory for state in the process: typed tables in front of RocksDB, and for up to half of it indexes, filters
+    /// The memory for state in the process: typed tables in front of RocksDB, and for up to 5/8 of it indexes, filters
     /// and the block cache. Default: 512 MiB.
     pub table_memory: u64,
 }

@@ -52,13 +52,13 @@ impl Backlog {
         let memory = &shards.database.backend.common.memory;
         // A larger buffer than that of RocksDB would be of no use.
         let buffer = shards.database.backend.common.settings.write_buffer_size;
-        let passes = self.plan_passes(SORT_BYTES.min(buffer))?;
-        let bytes = passes.iter().map(|pass| pass.bytes).sum();
-        if !passes.is_empty() {
+        let rounds = self.plan_rounds(SORT_BYTES.min(buffer))?;
+        let bytes = rounds.iter().map(|round| round.bytes).sum();
+        if !rounds.is_empty() {
             shards.divide_if_large(bytes);
             ingest(shards, bytes, |files| {
-                passes.iter().try_for_each(|pass| {
-                    memory.with_sort_memory(pass.memory(), || self.write_pass(pass, files))
+                rounds.iter().try_for_each(|round| {
+                    memory.with_sort_memory(round.memory(), || self.write_round(round, files))
                 })
             })?;
         }
@@ -67,7 +67,7 @@ impl Backlog {
     }
 
     /// Divides the key groups into ranges whose changes fit into `max_memory`. A single key group may exceed it.
-    fn plan_passes(&self, max_memory: u64) -> Result<Vec<Changes>> {
+    fn plan_rounds(&self, max_memory: u64) -> Result<Vec<Changes>> {
         let (mut reader, mut groups) = (LogReader::new(self.positions()), Vec::new());
         while let Some((record, _)) = reader.next(&self.segments)? {
             let bytes = match record.change() {
@@ -82,31 +82,34 @@ impl Backlog {
             groups[group].count += 1;
             groups[group].bytes += bytes;
         }
-        let mut passes: Vec<Changes> = Vec::new();
+        let mut rounds: Vec<Changes> = Vec::new();
         for (group, changes) in (0..).zip(groups).filter(|(_, c)| c.count > 0) {
-            match passes.last_mut() {
-                Some(pass) if pass.memory() + changes.memory() <= max_memory => {
-                    pass.groups.end = group + 1;
-                    pass.count += changes.count;
-                    pass.bytes += changes.bytes;
+            match rounds.last_mut() {
+                Some(round) if round.memory() + changes.memory() <= max_memory => {
+                    round.groups.end = group + 1;
+                    round.count += changes.count;
+                    round.bytes += changes.bytes;
                 }
-                _ => passes.push(Changes {
+                _ => rounds.push(Changes {
                     groups: group..group + 1,
                     ..changes
                 }),
             }
         }
-        Ok(passes)
+        Ok(rounds)
     }
 
-    fn write_pass(&self, pass: &Changes, files: &mut SortedFiles<'_>) -> Result {
-        let mut run = SortedRun::with_capacity(pass.count, pass.bytes);
+    fn write_round(&self, round: &Changes, files: &mut SortedFiles<'_>) -> Result {
+        let mut run = SortedRun::with_capacity(round.count, round.bytes);
         let mut reader = LogReader::new(self.positions());
-        // `plan_passes` has checked all records, so those that this pass skips need no second check.
+        // `plan_rounds` has checked all records, so those that this round skips need no second check.
         while let (position, Some((header, bytes))) =
             (reader.position, reader.next_unchecked(&self.segments)?)
         {
-            if pass.groups.contains(&group_of(header.unchecked_key(bytes))) {
+            if round
+                .groups
+                .contains(&group_of(header.unchecked_key(bytes)))
+            {
                 let record = header.record(bytes);
                 let record = record.ok_or_else(|| self.segments.damaged(position))?;
                 if let Some(change) = record.change() {

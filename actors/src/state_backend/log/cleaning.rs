@@ -8,7 +8,7 @@ use super::file::LogReader;
 use super::index::{BYTES_PER_KEY, MAX_SPAN_BYTES};
 use super::record::{Record, Stored};
 use crate::state_backend::jobs::Jobs;
-use crate::state_backend::key_filter::{PREFETCHED, hash_of};
+use crate::state_backend::key_filter::{PREFETCH_KEYS, hash_of};
 use std::sync::atomic::Ordering::Relaxed;
 use tidegate_engine::error::{Error, Result};
 
@@ -117,7 +117,7 @@ impl StateLog {
                 break;
             }
             hashes.clear();
-            while hashes.len() < PREFETCHED
+            while hashes.len() < PREFETCH_KEYS
                 && ahead.position < start + budget
                 && let Some((header, bytes)) = ahead.next_unchecked(&self.file.segments)?
             {

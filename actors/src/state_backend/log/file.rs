@@ -44,7 +44,7 @@ pub(super) struct Segments {
 
 impl Segments {
     /// Splits `length` bytes from `position` at the borders of files. Returns the number of each file, the offset in
-    /// it, and its part of the bytes.
+    /// it, and its range of the bytes.
     fn pieces(
         &self,
         position: u64,
@@ -64,23 +64,23 @@ impl Segments {
     }
 
     fn read(&self, position: u64, into: &mut [u8]) -> Result {
-        for (number, offset, part) in self.pieces(position, into.len()) {
+        for (number, offset, range) in self.pieces(position, into.len()) {
             let file = self.file(number).ok_or_else(|| self.damaged(position))?;
-            let read = file.read_exact_at(&mut into[part], offset);
+            let read = file.read_exact_at(&mut into[range], offset);
             read.map_err(|error| failed("read the state log", &self.folder, error))?;
         }
         Ok(())
     }
 
     fn write(&mut self, position: u64, bytes: &[u8]) -> std::io::Result<()> {
-        for (number, offset, part) in self.pieces(position, bytes.len()) {
+        for (number, offset, range) in self.pieces(position, bytes.len()) {
             let index = (number - self.first) as usize;
             if index == self.files.len() {
                 let path = self.folder.join(format!("state-log-{number}"));
                 let file = File::create_new(&path)?;
                 self.files.push_back(Arc::new(Segment { file, path }));
             }
-            self.files[index].file.write_all_at(&bytes[part], offset)?;
+            self.files[index].file.write_all_at(&bytes[range], offset)?;
         }
         Ok(())
     }
@@ -213,7 +213,7 @@ impl LogFile {
     }
 }
 
-/// Reads the records in a part of the files in order.
+/// Reads the records in a range of the files in order.
 pub(super) struct LogReader {
     /// The position of the next record.
     pub position: u64,

@@ -1,11 +1,11 @@
 //! The hash index of the state log: the position of the newest record of each key, without the key.
 //!
 //! A bucket has 32 bits of the hash and 32 bits of the position. So the index grows without reading the log, and few
-//! lookups read the record of another key. Its 64 parts grow one at a time, so that no turn waits long.
+//! lookups read the record of another key. Its 64 partitions grow one at a time, so that no turn waits long.
 
 use super::record::ALIGNMENT;
 
-const PARTS: usize = 64;
+const PARTITIONS: usize = 64;
 /// Distance between the oldest and the newest record from which their positions can't be told apart: 32 GiB.
 pub(super) const MAX_SPAN_BYTES: u64 = ALIGNMENT << 32;
 /// Memory per key of a large index, at most.
@@ -14,7 +14,7 @@ pub(super) const BYTES_PER_KEY: u64 = 10;
 /// Buckets with linear probing. Entries that follow each other are ordered by their hash, so a search for a missing key
 /// ends early. An empty bucket is 0.
 #[derive(Default)]
-struct Part {
+struct Partition {
     /// Some more than `homes`, for entries that are pushed beyond the last home. The last one is empty.
     buckets: Vec<u64>,
     /// The number of buckets at which a search can start.
@@ -31,7 +31,7 @@ fn entry_of(hash: u64, position: u64) -> u64 {
     tag_of(hash) << 32 | u64::from((position / ALIGNMENT) as u32)
 }
 
-impl Part {
+impl Partition {
     fn home(&self, tag: u64) -> usize {
         ((tag * self.homes as u64) >> 32) as usize
     }
@@ -100,21 +100,21 @@ impl Part {
     }
 }
 
-/// Returns the size of a part that leaves room for more keys.
+/// Returns the size of a partition that leaves room for more keys.
 fn homes_for(len: usize) -> usize {
     len + len / 4 + 20
 }
 
 /// The index; see the module.
 pub(super) struct Index {
-    parts: [Part; PARTS],
+    partitions: [Partition; PARTITIONS],
     len: u64,
 }
 
 impl Default for Index {
     fn default() -> Self {
         Index {
-            parts: std::array::from_fn(|_| Part::default()),
+            partitions: std::array::from_fn(|_| Partition::default()),
             len: 0,
         }
     }
@@ -126,7 +126,10 @@ impl Index {
     }
 
     pub fn bytes(&self) -> u64 {
-        let buckets = self.parts.iter().map(|part| part.buckets.capacity());
+        let buckets = self
+            .partitions
+            .iter()
+            .map(|partition| partition.buckets.capacity());
         (buckets.sum::<usize>() * size_of::<u64>()) as u64
     }
 
@@ -134,10 +137,10 @@ impl Index {
     pub fn prefetch(&self, hashes: &[u64]) {
         let mut all = 0;
         for hash in hashes {
-            let part = &self.parts[*hash as usize % PARTS];
-            let home = part.home(tag_of(*hash));
+            let partition = &self.partitions[*hash as usize % PARTITIONS];
+            let home = partition.home(tag_of(*hash));
             // A search often continues in the next cache line.
-            if let Some([first, .., last]) = part.buckets.get(home..home + 8) {
+            if let Some([first, .., last]) = partition.buckets.get(home..home + 8) {
                 all |= first | last;
             }
         }
@@ -146,34 +149,34 @@ impl Index {
 
     /// Returns the position of the `nth` record whose key may have this hash. No record is older than `start`.
     pub fn candidate(&self, hash: u64, nth: usize, start: u64) -> Option<u64> {
-        let (part, tag) = (&self.parts[hash as usize % PARTS], tag_of(hash));
-        let entry = *part.buckets.get(part.seek(tag) + nth)?;
+        let (partition, tag) = (&self.partitions[hash as usize % PARTITIONS], tag_of(hash));
+        let entry = *partition.buckets.get(partition.seek(tag) + nth)?;
         let distance = (entry as u32).wrapping_sub((start / ALIGNMENT) as u32);
         (entry >> 32 == tag).then_some(start + u64::from(distance) * ALIGNMENT)
     }
 
     /// Returns `true` if the record at `position` is the newest one of its key.
     pub fn contains(&self, hash: u64, position: u64) -> bool {
-        let part = &self.parts[hash as usize % PARTS];
-        part.find(entry_of(hash, position)).is_some()
+        let partition = &self.partitions[hash as usize % PARTITIONS];
+        partition.find(entry_of(hash, position)).is_some()
     }
 
     /// Adds a key that is not in the index.
     pub fn insert(&mut self, hash: u64, position: u64) {
-        self.parts[hash as usize % PARTS].insert(entry_of(hash, position));
+        self.partitions[hash as usize % PARTITIONS].insert(entry_of(hash, position));
         self.len += 1;
     }
 
     /// Moves a key from the record at `old` to the one at `new`, or removes it. Returns `false` if it isn't at `old`.
     pub fn replace(&mut self, hash: u64, old: u64, new: Option<u64>) -> bool {
-        let part = &mut self.parts[hash as usize % PARTS];
-        let Some(bucket) = part.find(entry_of(hash, old)) else {
+        let partition = &mut self.partitions[hash as usize % PARTITIONS];
+        let Some(bucket) = partition.find(entry_of(hash, old)) else {
             return false;
         };
         match new {
-            Some(new) => part.buckets[bucket] = entry_of(hash, new),
+            Some(new) => partition.buckets[bucket] = entry_of(hash, new),
             None => {
-                part.remove(bucket);
+                partition.remove(bucket);
                 self.len -= 1;
             }
         }
@@ -191,7 +194,7 @@ mod tests {
     proptest! {
         #[test]
         fn the_index_finds_all_positions_of_a_hash(
-            // One part, with many equal tags and with those at both ends.
+            // One partition, with many equal tags and with those at both ends.
             tags in prop::collection::vec(prop_oneof![0u32..3, any::<u32>(), Just(u32::MAX)], 1..40),
             ops in prop::collection::vec((0u8..5, any::<usize>()), 0..400),
             start in prop_oneof![Just(0), Just(3 * MAX_SPAN_BYTES - 800)],

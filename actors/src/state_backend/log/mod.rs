@@ -22,7 +22,7 @@ use self::read_ahead::ReadAhead;
 use self::record::{Record, Stored};
 use super::database::failed;
 use super::jobs::Jobs;
-use super::key_filter::{KeyFilter, PREFETCHED, hash_of};
+use super::key_filter::{KeyFilter, PREFETCH_KEYS, hash_of};
 use super::memory::MemoryShare;
 use super::shards::Shards;
 use std::sync::Arc;
@@ -190,8 +190,8 @@ impl StateLog {
             WriteOp::Delete(key) => Ok((key, None)),
             WriteOp::DeleteRange(..) => Err(Error::internal("a state log can't delete ranges")),
         });
-        let mut hashes = Vec::with_capacity(PREFETCHED);
-        for changes in changes.collect::<Result<Vec<_>>>()?.chunks(PREFETCHED) {
+        let mut hashes = Vec::with_capacity(PREFETCH_KEYS);
+        for changes in changes.collect::<Result<Vec<_>>>()?.chunks(PREFETCH_KEYS) {
             hashes.extend(changes.iter().map(|(key, _)| hash_of(key)));
             self.index.prefetch(&hashes);
             self.cold_keys.prefetch(&hashes);

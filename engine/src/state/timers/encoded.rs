@@ -95,7 +95,7 @@ mod tests {
     use super::*;
     use proptest::prelude::*;
 
-    fn parts() -> impl Strategy<Value = (i64, u32, Vec<u8>)> {
+    fn fields() -> impl Strategy<Value = (i64, u32, Vec<u8>)> {
         let at = prop_oneof![Just(i64::MIN), -1i64..2, Just(i64::MAX)];
         // Mostly zeros, so that long keys have equal heads.
         let byte = prop_oneof![9 => Just(0u8), 1 => any::<u8>()];
@@ -104,7 +104,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn timers_are_ordered_like_their_parts_and_their_stored_keys(a in parts(), b in parts()) {
+        fn timers_are_ordered_like_their_fields_and_their_stored_keys(a in fields(), b in fields()) {
             let [first, second] = [&a, &b].map(|(at, group, key)| EncodedTimer::new(*at, *group, key));
             prop_assert_eq!(first.cmp(&second), a.cmp(&b));
             prop_assert_eq!(first.successor() <= second, a < b);
