@@ -325,13 +325,15 @@ impl Database {
         if let Some(family) = self.db.cf_handle(name) {
             return Ok(family);
         }
-        let options = self
-            .backend
-            .common
-            .family_options(name, &self.state, self.is_filtered());
-        let created = self.db.create_cf(name, &options);
-        created.map_err(|error| failed("create a family", &self.path, error))?;
-        self.families().insert(name.to_owned());
+        // A background job may need the same column family at the same time.
+        let mut families = self.families();
+        if !families.contains(name) {
+            let common = &self.backend.common;
+            let options = common.family_options(name, &self.state, self.is_filtered());
+            let created = self.db.create_cf(name, &options);
+            created.map_err(|error| failed("create a family", &self.path, error))?;
+            families.insert(name.to_owned());
+        }
         let family = self.db.cf_handle(name);
         family.ok_or_else(|| failed("find", &self.path, name))
     }
