@@ -84,6 +84,8 @@ pub enum BenchPart {
     Checkpoints,
     /// State in RocksDB, from small to large.
     Rocksdb,
+    /// State that is larger than its memory: q18, and random keys.
+    LargeState,
     /// Asynchronous calls, slow and immediate ones.
     Async,
     /// The metrics that the dashboard shows.
@@ -99,6 +101,8 @@ pub enum ChildPart {
     Blocked,
     /// Many keys.
     Keys,
+    /// Updates of random keys; `--events` is the number of keys.
+    RandomKeys,
     /// A connection between two workers.
     Channel,
 }

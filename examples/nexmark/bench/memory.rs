@@ -78,14 +78,15 @@ fn mebibytes(bytes: u64) -> String {
 
 /// Runs this program again for one part, and reads its line.
 fn child<T: for<'a> Deserialize<'a>>(part: &str, seconds: f64) -> Result<T> {
+    let seconds = seconds.to_string();
+    run_again(&["--bench-part", part, "--bench-seconds", &seconds])
+}
+
+/// Runs this program in a separate process, and reads the line of JSON that it prints.
+pub fn run_again<T: for<'a> Deserialize<'a>>(arguments: &[&str]) -> Result<T> {
     let program = std::env::current_exe().context("this program's own path")?;
     let output = Command::new(program)
-        .args([
-            "--bench-part",
-            part,
-            "--bench-seconds",
-            &seconds.to_string(),
-        ])
+        .args(arguments)
         .output()
         .context("could not start a separate process")?;
     ensure!(

@@ -1,7 +1,7 @@
 //! The benchmark: ratios to bare loops in the same process, latency and memory, each with its target.
 //!
 //! ```text
-//! cargo run --release --example nexmark -- --bench [--bench-only pairs|scaling|latency|memory|checkpoints|rocksdb|async|figures|workers] [--bench-seconds 5]
+//! cargo run --release --example nexmark -- --bench [--bench-only pairs|scaling|latency|memory|checkpoints|rocksdb|large-state|async|figures|workers] [--bench-seconds 5]
 //! ```
 //!
 //! Ratios are medians of alternating runs, so they hardly depend on the machine or its load. Latencies do: measure them on
@@ -10,6 +10,7 @@
 mod async_calls;
 mod checkpoints;
 mod figures;
+mod large_state;
 mod latency;
 mod memory;
 mod pairs;
@@ -54,6 +55,9 @@ pub fn run(arguments: &Arguments) {
     if wanted(BenchPart::Rocksdb) {
         rocksdb::run(&mut score);
     }
+    if wanted(BenchPart::LargeState) {
+        large_state::run(&mut score);
+    }
     if wanted(BenchPart::Async) {
         async_calls::run(&mut score);
     }
@@ -92,6 +96,7 @@ pub fn run_child(part: ChildPart, arguments: &Arguments) -> Result<()> {
             arguments.bench_seconds,
         ))?)?,
         ChildPart::Channel => serde_json::to_string(&workers::transfer_events()?)?,
+        ChildPart::RandomKeys => serde_json::to_string(&large_state::random_keys(arguments)?)?,
         ChildPart::Keys => serde_json::to_string(&memory::keys(memory::KEYS)?)?,
     };
     println!("{line}");
