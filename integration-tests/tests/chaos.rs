@@ -140,21 +140,20 @@ impl Victim {
         }
     }
 
-    fn nexmark() -> Self {
-        let words = "--query q5 --mode lean --events 400000"
-            .split(' ')
-            .map(str::to_owned);
-        let arguments: Vec<_> = words.collect();
+    /// With q18, values and timers need ten times the memory that RocksDB's tables get.
+    fn nexmark(query: &'static str) -> Self {
+        let words = ["--query", query, "--mode", "lean", "--events", "400000"];
+        let arguments = words.map(str::to_owned).to_vec();
         let folder = tempfile::tempdir().expect("there is room for files");
         let output = folder.path().join("out");
         let mut whole = arguments.clone();
         whole.extend(["--output".to_owned(), output.to_string_lossy().into_owned()]);
         run("nexmark", &whole).well();
         Victim {
-            name: "nexmark q5",
+            name: query,
             program: "nexmark",
             arguments,
-            job: "q5",
+            job: query,
             rate: 100_000,
             backend: "memory",
             expected: rows(&output),
@@ -314,9 +313,10 @@ fn the_output_is_that_of_a_run_without_kills() {
     let mut dice = Dice::new("chaos");
     let victims = [
         Victim::flights(),
-        Victim::nexmark().in_backend("rocksdb"),
+        Victim::nexmark("q18").in_backend("rocksdb"),
+        Victim::nexmark("q5").in_backend("rocksdb"),
         Victim::flights().in_backend("rocksdb"),
-        Victim::nexmark(),
+        Victim::nexmark("q5"),
     ];
     let (mut killed, mut rounds) = (0, 0);
     let processes = workers().map_or(String::new(), |count| format!(", {count} workers each"));
@@ -324,7 +324,7 @@ fn the_output_is_that_of_a_run_without_kills() {
         for (place, victim) in victims.iter().enumerate() {
             let left = kills.saturating_sub(killed);
             let share =
-                left.min((kills / 4).max(3))
+                left.min((kills / 5).max(2))
                     .min(if place == 0 { left.div_ceil(2) } else { left });
             killed += victim.round(share, &mut dice, &mut |line| println!("{line}"));
             rounds += 1;

@@ -26,6 +26,8 @@ const RECORDS: u64 = 2_000;
 /// Records per second of each subtask, so that there are some checkpoints on the way.
 const RATE: f64 = 5_000.0;
 const KEYS: u64 = 17;
+/// Keys that have a running total.
+const TOTALS: u64 = 200;
 
 /// The variable that tells the process what to do.
 const FOLDER: &str = "TIDEGATE_VICTIM_FOLDER";
@@ -53,12 +55,14 @@ fn prepared() -> tempfile::TempDir {
     folder
 }
 
-/// The job: windows into parts, all records into one file, and lines of which some are put aside.
+/// The job: windows into parts, running totals of all records into one file, and lines of which some are put aside.
 fn run(folder: &Path, parallelism: u32, stops: bool, spills: bool) {
     let mut env = StreamEnv::with_parallelism(parallelism);
     if spills {
         env.settings_mut().state = StateBackend::RocksDb(RocksDbSettings {
             state_dir: folder.join("state"),
+            // Most totals are in the state log.
+            table_memory: 2_000,
             ..RocksDbSettings::default()
         });
     }
@@ -88,7 +92,13 @@ fn run(folder: &Path, parallelism: u32, stops: bool, spills: bool) {
             "parts",
             FileSink::lines(folder.join("parts")).roll_records(30),
         );
-    all.map(|n| n.to_string())
+    // Each total depends on all records of its key, in any order.
+    all.key_by(|n| n % TOTALS)
+        .fold((0u64, 0u64), |(count, sum), _, n| {
+            (*count, *sum) = (*count + 1, *sum + n);
+            (*count, if *count == RECORDS / TOTALS { *sum } else { 0 })
+        })
+        .map(|(count, sum)| format!("{count} {sum}"))
         .rebalance()
         .sink("one", FileSink::lines(folder.join("one.txt")).single_file())
         .parallelism(1);
