@@ -1,6 +1,7 @@
 """Runs the same queries on Apache Flink and on Tidegate, and prints the rows of the comparison in README.md.
 
-Arguments: the folder with Flink's libraries (`.ci/flink` prints it), and the one with Tidegate's programs.
+Arguments: the folder with Flink's libraries (`.ci/flink` prints it), and the one with Tidegate's programs. A third one,
+`state`, compares only state that is larger than memory.
 """
 
 import contextlib
@@ -22,9 +23,11 @@ FLINK, PROGRAMS = pathlib.Path(sys.argv[1]), pathlib.Path(sys.argv[2]).resolve()
 VERSION = FLINK.name.rsplit("-", 1)[1]
 ROUNDS = 3
 # Events of a run: enough for some seconds of each engine.
-EVENTS = {"count": (20_000_000, 200_000_000), "q5": (5_000_000, 100_000_000)}
+EVENTS = {"count": (20_000_000, 200_000_000), "q5": (5_000_000, 100_000_000), "q18": (3_000_000, 3_000_000)}
+# The query whose state has only 64 MB of memory, and the milliseconds between its checkpoints.
+SPILLING, CHECKPOINT_INTERVAL = "q18", 5000
 KEYS, PER_SECOND = 1_000_000, 300_000
-DEADLINE = 180
+DEADLINE = 600
 # What Flink's own scripts pass to Java 17, as far as these jobs need it.
 OPENS = [f"--add-opens=java.base/java.{package}=ALL-UNNAMED" for package in ("lang", "util", "util.concurrent")]
 
@@ -119,7 +122,7 @@ class Flink:
     def rate(self, query):
         """Events per second of processor time."""
         events, before = EVENTS[query][0], cpu_seconds(self.taskmanager.pid)
-        job = self.submit(query, events, 0, 0)
+        job = self.submit(query, events, 0, CHECKPOINT_INTERVAL if query == SPILLING else 0)
         wait(query, lambda: self.rest.call(f"/jobs/{job}")["state"] == "FINISHED")
         return events / (cpu_seconds(self.taskmanager.pid) - before)
 
@@ -150,7 +153,10 @@ class Tidegate:
         """Events per second of processor time, of a job in one process."""
         events = EVENTS[query][1]
         command = [PROGRAMS / "examples/nexmark", "--query", query, "--mode", "lean", "--events", str(events),
-                   "--parallelism", "2", "--count-only", "--json"]
+                   "--parallelism", "1" if query == SPILLING else "2", "--count-only", "--json"]
+        if query == SPILLING:
+            command += ["--state-backend", "rocksdb", "--state-memory", "64", "--state-dir", self.folder / "spilled",
+                        "--checkpoint-dir", tempfile.mkdtemp(dir=self.folder), "--checkpoint-interval", str(CHECKPOINT_INTERVAL)]
         process = subprocess.Popen(command, stdout=subprocess.PIPE, text=True)
         line = json.loads(process.stdout.readline())
         self.peak = max(self.peak, line["peak_rss_bytes"] / 1e6)
@@ -184,6 +190,20 @@ def kill_worker():
     sys.exit("bench-flink: the job has no process that runs tasks")
 
 
+def compare(flink, ours, query):
+    """Returns the ratio of the median rates of alternating runs."""
+    # The first run warms up Java.
+    flink.rate(query)
+    rounds = [(flink.rate(query), ours.rate(query)) for _ in range(ROUNDS)]
+    theirs, mine = (statistics.median(rates) for rates in zip(*rounds))
+    print(f"{query}: {mine / 1e6:.2f} against {theirs / 1e6:.3f} million events per second of processor time", flush=True)
+    return mine / theirs
+
+
+def spilling_row(ratio):
+    return f"| state larger than memory (NEXMark q18 with 64 MB) | {ratio:.0f} times as many | 1 |"
+
+
 def main():
     with tempfile.TemporaryDirectory() as name:
         folders = [pathlib.Path(name) / engine for engine in ("flink", "tidegate")]
@@ -191,22 +211,21 @@ def main():
             folder.mkdir()
         flink, ours = Flink(folders[0]), Tidegate(folders[1])
         try:
-            # The first run warms up Java.
-            ratios = {}
-            for query in EVENTS:
-                flink.rate(query)
-                rounds = [(flink.rate(query), ours.rate(query)) for _ in range(ROUNDS)]
-                theirs, mine = (statistics.median(rates) for rates in zip(*rounds))
-                ratios[query] = mine / theirs
-                print(f"{query}: {mine / 1e6:.1f} against {theirs / 1e6:.2f} million events per second of processor time", flush=True)
-            memory, recovery = flink.memory(), flink.recovery()
+            if sys.argv[3:] == ["state"]:
+                return print(spilling_row(compare(flink, ours, SPILLING)))
+            ratios = {query: compare(flink, ours, query) for query in EVENTS if query != SPILLING}
+            # The memory is that of the queries above.
+            memory, peak = flink.memory(), ours.peak
+            ratios[SPILLING] = compare(flink, ours, SPILLING)
+            recovery = flink.recovery()
         finally:
             flink.stop()
         cores, today = os.cpu_count(), datetime.date.today()
         print(f"\nTidegate and Flink {VERSION} on {cores} cores, {today}:")
         print(f"| running count per key (NEXMark), events per second and core | {ratios['count']:.0f} times as many | 1 |")
         print(f"| busiest auctions in sliding windows (NEXMark q5) | {ratios['q5']:.0f} times as many | 1 |")
-        print(f"| memory of these jobs | {ours.peak:.0f} MB | {memory:.0f} MB |")
+        print(f"| memory of these jobs | {peak:.0f} MB | {memory:.0f} MB |")
+        print(spilling_row(ratios[SPILLING]))
         print(f"| from a killed process to all tasks running, with a million keys | {ours.recovery():.2f} s | {recovery:.0f} s |")
 
 
