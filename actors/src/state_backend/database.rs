@@ -38,6 +38,8 @@ const FILTERED_COMPACTION_TRIGGER: i32 = 16;
 /// Sorted runs beyond the trigger that slow writes down, and that stop them.
 const SLOWDOWN_BEYOND: i32 = 12;
 const STOP_BEYOND: i32 = 28;
+/// Replaces the trigger in these limits for states with a filter in front.
+const NEVER_STALLED_RUNS: i32 = 1000;
 /// Compaction trigger of shards. It is high, as [`Compactor`] compacts them after checkpoints. It differs between
 /// shards, so that they are not all compacted for the same checkpoint.
 const SHARD_COMPACTION_TRIGGER: u32 = 24;
@@ -167,8 +169,14 @@ impl Common {
         options.set_write_buffer_size(write_buffer as usize);
         options.set_max_write_buffer_number(WRITE_BUFFERS);
         options.set_write_buffer_manager(&self.memory.buffers);
-        options.set_level_zero_slowdown_writes_trigger(compaction_trigger + SLOWDOWN_BEYOND);
-        options.set_level_zero_stop_writes_trigger(compaction_trigger + STOP_BEYOND);
+        // Ingestions slow down on their own. A stop would block a turn until a compaction of the whole state ends.
+        let unstalled = if is_filtered {
+            NEVER_STALLED_RUNS
+        } else {
+            compaction_trigger
+        };
+        options.set_level_zero_slowdown_writes_trigger(unstalled + SLOWDOWN_BEYOND);
+        options.set_level_zero_stop_writes_trigger(unstalled + STOP_BEYOND);
         options.set_max_background_jobs(BACKGROUND_JOBS);
         // Universal compaction rewrites an entry two or three times in all, leveled compaction ten times per level.
         // The next checkpoint must upload everything that was rewritten.
@@ -370,10 +378,9 @@ impl Database {
         values.sum()
     }
 
-    /// Returns `true` if RocksDB has stopped writes until its threads catch up.
-    pub(super) fn awaits_compaction(&self) -> bool {
-        self.property_of(RECORD.0, "rocksdb.is-write-stopped") > 0
-            && self.property_of(RECORD.0, "rocksdb.background-errors") == 0
+    /// Returns the highest number of level-0 files in a column family. Each of them is a sorted run.
+    pub(super) fn level_zero_files(&self) -> u64 {
+        self.largest_property("rocksdb.num-files-at-level0")
     }
 
     /// Returns `true` if RocksDB slows down or stops writes, or is about to.

@@ -17,8 +17,22 @@ use tidegate_engine::error::Result;
 
 /// Name of the file that is being written, in the database's folder. A state has one ingestion at a time.
 const FILE_NAME: &str = "ingested.tmp";
-/// Interval at which an ingestion checks if compaction has caught up.
-const STALL_POLL_INTERVAL: Duration = Duration::from_millis(10);
+/// Level-0 files of a column family from which ingestions are delayed. No compaction trigger is higher.
+const MAX_UNDELAYED_FILES: u64 = 40;
+/// Interval at which a delayed ingestion checks if compaction has caught up. It waits once for each file too many.
+const DELAY_INTERVAL: Duration = Duration::from_millis(100);
+/// Intervals that an ingestion waits at most, because a turn of the subtask may be waiting for it.
+const MAX_DELAY_INTERVALS: u64 = 40;
+
+/// Gives compaction time to catch up. RocksDB doesn't delay ingestions, so files would pile up.
+fn wait_for_compaction(database: &Database) {
+    for waited in 0..MAX_DELAY_INTERVALS {
+        if database.level_zero_files() <= MAX_UNDELAYED_FILES + waited {
+            return;
+        }
+        std::thread::park_timeout(DELAY_INTERVAL);
+    }
+}
 
 /// Ingests the runs that `fill` adds. If the state is being divided, it first moves entries in proportion to `bytes`.
 pub(super) fn ingest(
@@ -27,10 +41,7 @@ pub(super) fn ingest(
     fill: impl FnOnce(&mut SortedFiles<'_>) -> Result,
 ) -> Result {
     let database = &*shards.database;
-    // RocksDB doesn't delay ingestions, so files would pile up faster than it compacts them.
-    while database.awaits_compaction() {
-        std::thread::park_timeout(STALL_POLL_INTERVAL);
-    }
+    wait_for_compaction(database);
     shards.move_entries(bytes)?;
     let layout = shards.layout().clone();
     let options = database.backend.common.file_options();

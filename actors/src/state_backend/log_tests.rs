@@ -266,3 +266,20 @@ fn expired_entries_disappear_from_the_log_and_from_rocksdb() {
     assert_eq!(checked.model.len(), 0);
     assert!(scanned(checked.store.scan().expect("starts")).is_empty());
 }
+
+#[test]
+fn writes_continue_while_compaction_falls_behind() {
+    let folder = temporary();
+    let state = coordinator_with(folder.path(), 1 << 20, 16 << 10);
+    let mut checked = Checked::open(&state, Queue);
+    let database = checked.database();
+    let family = database.family_to_write(database.state()).expect("creates");
+    let options = [("level0_file_num_compaction_trigger", "100")];
+    database.db.set_options_cf(&family, &options).expect("sets");
+    for version in 0..49 {
+        set(&mut checked, 0..300, version);
+    }
+    checked.write([(key(2), None)]);
+    assert!(database.level_zero_files() > 40 && !database.is_stalling());
+    assert!(checked.swept() == checked.model);
+}

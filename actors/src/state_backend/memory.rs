@@ -1,7 +1,7 @@
 //! Divides the memory that the backends of a process use beside the tables. All of it follows from the tables' limit.
 //!
-//! Indexes, filters and RocksDB's cache share one pool: five eighths of the limit, and an allowance. Use beyond the allowance
-//! counts towards the limit, so that the tables make room for it.
+//! Indexes, filters and RocksDB's cache share one pool: five eighths of the limit, and an allowance. Use beyond the
+//! allowance counts towards the limit, so that the tables make room for it.
 
 use rocksdb::{Cache, WriteBufferManager};
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
