@@ -16,7 +16,7 @@ pub struct StateArgs {
     /// moves state to RocksDB when the process uses half of the available memory
     #[arg(long, value_name = "BACKEND", value_enum, show_default("auto"))]
     pub state_backend: Option<StateBackendName>,
-    /// Megabytes of keyed state that stay in memory with `--state-backend rocksdb`
+    /// Megabytes of memory for keyed state with `--state-backend rocksdb`, including indexes and caches
     #[arg(long, value_name = "MB", value_parser = clap::value_parser!(u64).range(1..=1 << 20),
         show_default(RocksDbSettings::default().table_memory >> 20))]
     pub state_memory: Option<u64>,
