@@ -138,7 +138,7 @@ impl Shards {
         from: &[u8],
         until: &[u8],
         max_skipped: u64,
-        visit: &mut dyn FnMut(&[u8], &[u8]) -> Result<ControlFlow<()>>,
+        visit: &mut impl FnMut(&[u8], &[u8]) -> Result<ControlFlow<()>>,
     ) -> Result<bool> {
         let (database, layout) = (&self.database, self.layout());
         for piece in layout.family_ranges(from, until) {
