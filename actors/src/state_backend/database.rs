@@ -11,19 +11,19 @@
 use super::backend::Backend;
 use super::compaction::Compactor;
 use super::layout::{RECORD, SHARDS, ShardLayout, shard_number};
+use super::memory::BackendMemory;
 use super::process_folder::ProcessFolder;
 use crate::system::open_files::raise_file_limit;
 use rocksdb::{
-    BlockBasedIndexType, BlockBasedOptions, BoundColumnFamily, Cache, ColumnFamilyDescriptor,
+    BlockBasedIndexType, BlockBasedOptions, BoundColumnFamily, ColumnFamilyDescriptor,
     DBCompactionStyle, DBCompressionType, DBWithThreadMode, MultiThreaded, Options,
-    WriteBufferManager,
 };
 use std::collections::BTreeSet;
 use std::fs;
 use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 use tidegate_engine::checkpoint::UploadedFiles;
-use tidegate_engine::checkpoint::backing_store::StateMemory;
 use tidegate_engine::error::{Error, Result};
 use tidegate_engine::state::RocksDbSettings;
 
@@ -33,9 +33,13 @@ pub(super) type Db = DBWithThreadMode<MultiThreaded>;
 const WRITE_BUFFERS: i32 = 4;
 /// Sorted runs that trigger a compaction. A lookup checks the filter of each run.
 const COMPACTION_TRIGGER: i32 = 8;
+/// Compaction trigger of states with a filter in front. It spares most lookups, so more runs cost little.
+const FILTERED_COMPACTION_TRIGGER: i32 = 16;
 /// Sorted runs beyond the trigger that slow writes down, and that stop them.
 const SLOWDOWN_BEYOND: i32 = 12;
 const STOP_BEYOND: i32 = 28;
+/// Replaces the trigger in these limits for states with a filter in front.
+const NEVER_STALLED_RUNS: i32 = 1000;
 /// Compaction trigger of shards. It is high, as [`Compactor`] compacts them after checkpoints. It differs between
 /// shards, so that they are not all compacted for the same checkpoint.
 const SHARD_COMPACTION_TRIGGER: u32 = 24;
@@ -52,6 +56,9 @@ const BUFFER_BLOCKS: u64 = 64;
 /// Partition size of a file's filter and index. As one block, the filter of a large file would be read again for each
 /// lookup once it no longer fits into the cache.
 const PARTITION_SIZE: usize = 16 << 10;
+/// Largest block and partition of states with a filter in front. Their remaining lookups hardly ever find a block in the
+/// cache, and would decompress 64 KiB for one entry.
+const FILTERED_BLOCK_SIZE: usize = 4 << 10;
 /// Size at which RocksDB starts a new manifest: each checkpoint contains a copy of it.
 const MANIFEST_SIZE: usize = 256 << 10;
 /// Background threads of RocksDB for all databases together.
@@ -67,9 +74,7 @@ pub(super) fn shard_compaction_trigger(shard: u32) -> u32 {
 /// Settings and memory that databases of a process share.
 pub(super) struct Common {
     pub settings: RocksDbSettings,
-    pub blocks: Cache,
-    pub buffers: WriteBufferManager,
-    pub memory: StateMemory,
+    pub memory: BackendMemory,
     /// Created with the first database, in `state_dir`.
     folder: Mutex<Option<ProcessFolder>>,
     /// Counts the open databases: each has a clone.
@@ -93,22 +98,9 @@ impl Common {
     }
 
     fn new(settings: RocksDbSettings) -> Self {
-        let size = settings.cache_size as usize;
-        // Not the LRU cache: it has 64 shards, and never keeps a block that is larger than one of them. Files of
-        // older checkpoints have their filter in one large block.
-        let blocks = Cache::new_hyper_clock_cache(size, 0);
-        let buffers = WriteBufferManager::new_write_buffer_manager_with_cache(
-            buffer_limit(&settings) as usize,
-            // Writers must not stall here; they check `is_stalling` before they write.
-            false,
-            blocks.clone(),
-        );
-        let memory = StateMemory::new(settings.table_memory);
         Common {
+            memory: BackendMemory::new(&settings),
             settings,
-            blocks,
-            buffers,
-            memory,
             folder: Mutex::default(),
             databases: Arc::default(),
         }
@@ -129,14 +121,23 @@ impl Common {
 
     /// Returns the options of a database, and of its column families without entries of the state.
     pub(super) fn database_options(&self) -> Options {
-        self.options(self.settings.write_buffer_size, COMPACTION_TRIGGER)
+        self.options(self.settings.write_buffer_size, COMPACTION_TRIGGER, false)
+    }
+
+    /// Returns the options of a file to ingest.
+    pub(super) fn file_options(&self) -> Options {
+        let mut options = self.options(self.settings.write_buffer_size, COMPACTION_TRIGGER, true);
+        // RocksDB writes such a file as if it were at the last level, but it replaces a flushed one.
+        options.set_bottommost_compression_type(DBCompressionType::Lz4);
+        options
     }
 
     /// Returns the options of a column family in the database of `state`.
-    fn family_options(&self, family: &str, state: &str) -> Options {
+    fn family_options(&self, family: &str, state: &str, is_filtered: bool) -> Options {
         let whole = self.settings.write_buffer_size;
         let (buffer, trigger, siblings) = match shard_number(family, state) {
             None if family != state => return self.database_options(),
+            None if is_filtered => (whole, FILTERED_COMPACTION_TRIGGER, 1),
             None => (whole, COMPACTION_TRIGGER, 1),
             Some(shard) => (
                 (whole / SHARD_BUFFER_DIVISOR).max(SMALLEST_BUFFER),
@@ -144,10 +145,11 @@ impl Common {
                 u64::from(SHARDS),
             ),
         };
-        let mut options = self.options(buffer, trigger);
+        let mut options = self.options(buffer, trigger, is_filtered);
         // RocksDB allocates the filter of an empty buffer, and a whole block for the first entry. Both count towards the
         // limit of all buffers. Beyond the limit, each write starts a flush, so they must fit into this buffer's share.
-        let expected = buffer.min(buffer_limit(&self.settings) / siblings / self.open_databases());
+        let limit = self.memory.buffers.get_buffer_size() as u64;
+        let expected = buffer.min(limit / siblings / self.open_databases());
         options.set_memtable_prefix_bloom_ratio(BUFFER_FILTER * expected as f64 / buffer as f64);
         // RocksDB replaces 0 with a large default.
         options.set_arena_block_size((expected / BUFFER_BLOCKS).max(1) as usize);
@@ -159,16 +161,22 @@ impl Common {
         clones.max(1) as u64
     }
 
-    fn options(&self, write_buffer: u64, compaction_trigger: i32) -> Options {
+    fn options(&self, write_buffer: u64, compaction_trigger: i32, is_filtered: bool) -> Options {
         let defaults = Options::default().get_options_from_string(NO_FLUSH_AT_SHUTDOWN);
         let mut options = defaults.unwrap_or_default();
         options.create_if_missing(true);
         options.create_missing_column_families(true);
         options.set_write_buffer_size(write_buffer as usize);
         options.set_max_write_buffer_number(WRITE_BUFFERS);
-        options.set_write_buffer_manager(&self.buffers);
-        options.set_level_zero_slowdown_writes_trigger(compaction_trigger + SLOWDOWN_BEYOND);
-        options.set_level_zero_stop_writes_trigger(compaction_trigger + STOP_BEYOND);
+        options.set_write_buffer_manager(&self.memory.buffers);
+        // Ingestions slow down on their own. A stop would block a turn until a compaction of the whole state ends.
+        let unstalled = if is_filtered {
+            NEVER_STALLED_RUNS
+        } else {
+            compaction_trigger
+        };
+        options.set_level_zero_slowdown_writes_trigger(unstalled + SLOWDOWN_BEYOND);
+        options.set_level_zero_stop_writes_trigger(unstalled + STOP_BEYOND);
         options.set_max_background_jobs(BACKGROUND_JOBS);
         // Universal compaction rewrites an entry two or three times in all, leveled compaction ten times per level.
         // The next checkpoint must upload everything that was rewritten.
@@ -182,23 +190,23 @@ impl Common {
         options.set_memtable_whole_key_filtering(true);
         options.set_keep_log_file_num(1);
         let mut blocks = BlockBasedOptions::default();
-        blocks.set_block_size(self.settings.block_size as usize);
-        blocks.set_block_cache(&self.blocks);
+        let largest = if is_filtered {
+            FILTERED_BLOCK_SIZE
+        } else {
+            usize::MAX
+        };
+        blocks.set_block_size(largest.min(self.settings.block_size as usize));
+        blocks.set_block_cache(&self.memory.blocks);
         blocks.set_cache_index_and_filter_blocks(true);
         blocks.set_pin_l0_filter_and_index_blocks_in_cache(true);
         blocks.set_index_type(BlockBasedIndexType::TwoLevelIndexSearch);
         blocks.set_partition_filters(true);
-        blocks.set_metadata_block_size(PARTITION_SIZE);
+        blocks.set_metadata_block_size(largest.min(PARTITION_SIZE));
         blocks.set_pin_top_level_index_and_filter(true);
         blocks.set_bloom_filter(f64::from(self.settings.bloom_bits_per_key), false);
         options.set_block_based_table_factory(&blocks);
         options
     }
-}
-
-/// Returns the memory for the write buffers of all databases. They are charged to the cache and may take half of it.
-fn buffer_limit(settings: &RocksDbSettings) -> u64 {
-    settings.cache_size / 2
 }
 
 /// An open database. Deletes its folder when dropped.
@@ -209,10 +217,18 @@ pub struct Database {
     /// Name of the state, and of the column family of an undivided state.
     state: String,
     families: Mutex<BTreeSet<String>>,
+    /// `true` if a state log or a queue is in front of the database.
+    is_filtered: AtomicBool,
     /// Compacts shards after checkpoints.
     pub(super) compactor: Compactor,
     /// Files that are part of a complete checkpoint.
     pub(super) uploaded_files: UploadedFiles,
+    /// Size of the state log in front of the database, and the number of keys that only the log has.
+    pub(super) log_bytes: AtomicU64,
+    pub(super) log_keys: AtomicU64,
+    /// Number of the ingested file that fails, counted from now; 0 for none.
+    #[cfg(test)]
+    pub(super) failing_file: AtomicU64,
     /// Keeps the parent folder.
     pub(super) backend: Arc<Backend>,
     /// Counts this database in [`Common`].
@@ -233,7 +249,12 @@ pub(super) fn failed(action: &str, path: &Path, error: impl std::fmt::Display) -
 
 impl Database {
     /// Opens the database of a state. `path` is a folder that is empty or holds imported files.
-    pub(super) fn open(backend: Arc<Backend>, path: PathBuf, state: &str) -> Result<Arc<Self>> {
+    pub(super) fn open(
+        backend: Arc<Backend>,
+        path: PathBuf,
+        state: &str,
+        is_filtered: bool,
+    ) -> Result<Arc<Self>> {
         fs::create_dir_all(&path).map_err(|error| failed("create the folder", &path, error))?;
         let common = &backend.common;
         let open = common.databases.clone();
@@ -249,7 +270,7 @@ impl Database {
             families.extend(existing.map_err(|error| failed("read the families", &path, error))?);
         }
         families.extend([RECORD.0.to_owned(), state.to_owned()]);
-        let options_of = |name: &str| common.family_options(name, state);
+        let options_of = |name: &str| common.family_options(name, state, is_filtered);
         let descriptors = families.iter();
         let descriptors = descriptors.map(|n| ColumnFamilyDescriptor::new(n, options_of(n)));
         let db = Db::open_cf_descriptors(&options, &path, descriptors);
@@ -260,8 +281,13 @@ impl Database {
             options,
             state: state.to_owned(),
             families: Mutex::new(families),
+            is_filtered: AtomicBool::new(is_filtered),
             compactor: Compactor::default(),
             uploaded_files: UploadedFiles::default(),
+            log_bytes: AtomicU64::new(0),
+            log_keys: AtomicU64::new(0),
+            #[cfg(test)]
+            failing_file: AtomicU64::new(0),
             backend: backend.clone(),
             _open: open,
         });
@@ -277,6 +303,18 @@ impl Database {
     /// Returns the name of the state.
     pub(super) fn state(&self) -> &str {
         &self.state
+    }
+
+    /// Returns `true` if a state log or a queue is in front of the database.
+    pub(super) fn is_filtered(&self) -> bool {
+        self.is_filtered.load(Relaxed)
+    }
+
+    /// Prepares an empty database for a state log or a queue in front of it.
+    pub(super) fn set_filtered(&self) -> Result {
+        self.is_filtered.store(true, Relaxed);
+        // The first write creates the column family again, with other options.
+        self.drop_family(&self.state)
     }
 
     /// Returns the stored shard layout of a state with `groups` key groups.
@@ -295,10 +333,15 @@ impl Database {
         if let Some(family) = self.db.cf_handle(name) {
             return Ok(family);
         }
-        let options = self.backend.common.family_options(name, &self.state);
-        let created = self.db.create_cf(name, &options);
-        created.map_err(|error| failed("create a family", &self.path, error))?;
-        self.families().insert(name.to_owned());
+        // A background job may need the same column family at the same time.
+        let mut families = self.families();
+        if !families.contains(name) {
+            let common = &self.backend.common;
+            let options = common.family_options(name, &self.state, self.is_filtered());
+            let created = self.db.create_cf(name, &options);
+            created.map_err(|error| failed("create a family", &self.path, error))?;
+            families.insert(name.to_owned());
+        }
         let family = self.db.cf_handle(name);
         family.ok_or_else(|| failed("find", &self.path, name))
     }
@@ -333,6 +376,11 @@ impl Database {
         let families = self.families();
         let values = families.iter().map(|family| self.property_of(family, name));
         values.sum()
+    }
+
+    /// Returns the highest number of level-0 files in a column family. Each of them is a sorted run.
+    pub(super) fn level_zero_files(&self) -> u64 {
+        self.largest_property("rocksdb.num-files-at-level0")
     }
 
     /// Returns `true` if RocksDB slows down or stops writes, or is about to.
