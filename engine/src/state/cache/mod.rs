@@ -21,13 +21,15 @@ pub(crate) use self::slots::{
 pub(crate) use self::store::{EvictionNeed, Transform, WriteBackStore, take_steps};
 
 use crate::checkpoint::backing_store::{BackingStore, MemoryReservation};
-use crate::checkpoint::codec::decode;
+use crate::checkpoint::codec::{decode, encode};
 use crate::checkpoint::{Key, StateValue};
 use crate::error::Result;
 use crate::hash::key_hash;
 
 /// Buckets that the clock hand may visit in one turn, if few slots are new.
 pub(crate) const STEP: usize = 8192;
+/// Slots whose size is measured at a time.
+const SAMPLED_SLOTS: usize = 16;
 /// Size from which a table counts with all its buckets, and not only with those that its slots need.
 const LARGE_TABLE_BYTES: u64 = 4 << 20;
 
@@ -247,9 +249,23 @@ impl<K: Key, V: StateValue> WriteBackCache<K, V> {
         Ok(())
     }
 
+    /// Measures some entries whenever the table has doubled, until it evicts: only write-backs show their size otherwise.
+    fn sample_sizes(&mut self) -> Result {
+        let slots = self.slots.table.len();
+        let has_doubled =
+            slots.checked_ilog2() > slots.saturating_sub(self.slots.added).checked_ilog2();
+        if has_doubled && !self.has_spilled() && std::mem::needs_drop::<(K, V)>() {
+            for slot in self.slots.table.iter().take(SAMPLED_SLOTS) {
+                self.store.seen(encode(&(&slot.key, &slot.value))?.len());
+            }
+        }
+        Ok(())
+    }
+
     /// Evicts slots if memory is short. Runs between turns.
     pub fn evict_slots(&mut self) -> Result {
         self.write_removed()?;
+        self.sample_sizes()?;
         // All tables share the limit, so the check below needs the current size of this one.
         self.store.reservation.set(self.bytes());
         let made = std::mem::take(&mut self.slots.added);

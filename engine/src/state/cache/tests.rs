@@ -325,3 +325,16 @@ fn a_table_that_would_keep_its_size_does_not_restart_its_flush() {
     });
     assert!(is_complete);
 }
+
+#[test]
+fn texts_count_with_their_length_before_the_first_write_back() {
+    let claim = StateMemory::new(1 << 20).claim();
+    let mut cache = WriteBackCache::new(Box::new(MapBacking::default()), claim, GROUPS);
+    for key in 0..5_000_u32 {
+        cache
+            .set(key_hash(&key), key, "x".repeat(1_000))
+            .expect("it is set");
+        cache.evict_slots().expect("it evicts");
+        assert!(cache.len() < 1_200, "{} texts of a kilobyte", cache.len());
+    }
+}
