@@ -317,11 +317,11 @@ fn verify_checkpoint(found: &Found, into: &mut Vec<Verified>) -> Vec<UnknownType
     let Some(metadata) = metadata else {
         return Vec::new();
     };
-    for subtask in &metadata.subtasks {
+    for (folder, subtask) in metadata.subtasks_in(folder) {
         into.push(Verified {
-            location: storage.location(&join(folder, &subtask.file.path)),
+            location: storage.location(&join(&folder, &subtask.file.path)),
             length: subtask.file.length,
-            problem: read_snapshot(&**storage, folder, subtask).err(),
+            problem: read_snapshot(&**storage, &folder, subtask).err(),
         });
     }
     for file in &metadata.shared {

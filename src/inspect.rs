@@ -24,7 +24,7 @@ pub(crate) fn render(location: &str, metadata: &CheckpointMetadata) -> String {
 }
 
 fn head(location: &str, metadata: &CheckpointMetadata) -> String {
-    let files = metadata.subtasks.len() + metadata.shared.len();
+    let files = metadata.all_subtasks().count() + metadata.shared.len();
     let lines = [
         ("folder", location.to_owned()),
         ("job", metadata.job.clone()),

@@ -12,6 +12,7 @@ use std::fs::{self, File};
 use std::io::{ErrorKind, Write as _};
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use tidegate_engine::build::OpenContext;
 use tidegate_engine::error::{Error, Result};
 use tidegate_engine::waker::Waker;
 
@@ -263,6 +264,14 @@ impl OnError {
         match self {
             OnError::DeadLetter(letters) => letters.check(),
             _ => Ok(()),
+        }
+    }
+
+    /// Opens the policy of a source. A trial run only counts its dead letters, as the real run writes the same ones.
+    pub(crate) fn open_in(&self, context: &OpenContext<'_>) -> Result<BadRecords> {
+        match self {
+            OnError::DeadLetter(_) if context.is_rehearsal() => OnError::Skip.open(context.name()),
+            policy => policy.open(context.name()),
         }
     }
 

@@ -267,6 +267,20 @@ impl OpenContext<'_> {
         self.build.job.settings.checkpoints.is_some()
     }
 
+    /// Returns `true` while a handover checks, tries or loads the job beside the run that does the real work. Sinks are not
+    /// opened then, and other code should change nothing outside either.
+    ///
+    /// ```
+    /// use tidegate::operator::OpenContext;
+    ///
+    /// fn webhook(context: &OpenContext<'_>) -> Option<&'static str> {
+    ///     (!context.is_rehearsal()).then_some("https://alerts.example")
+    /// }
+    /// ```
+    pub fn is_rehearsal(&self) -> bool {
+        self.build.participant.rehearsal().is_some()
+    }
+
     /// Returns the registry in which a process function declares its non-keyed state. The elements are redistributed if
     /// the parallelism changes, and restored once `open` has returned. An [`crate::operator::Operator`] declares its
     /// state in a separate hook instead.

@@ -192,7 +192,7 @@ impl<F: BlockFormat> Source for BlockFileSource<F> {
         };
         let mut format = self.format.clone();
         format.open(context)?;
-        BlockReader::new(format, splits, self.on_error.open(context.name())?, context)
+        BlockReader::new(format, splits, self.on_error.open_in(context)?, context)
     }
 
     fn bounded(&self) -> bool {

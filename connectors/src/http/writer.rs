@@ -108,7 +108,7 @@ impl<T: Serialize> HttpWriter<T> {
             keys,
             calls,
             undelivered,
-            bad: on_error.open(context.name())?,
+            bad: on_error.open_in(context)?,
             url,
             is_strict: matches!(on_error, OnError::Fail),
             ended: false,

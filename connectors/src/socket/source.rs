@@ -185,7 +185,7 @@ impl<D: Decoder> Source for SocketLines<D> {
     fn open(&self, context: &mut OpenContext<'_>) -> Result<SocketReader<D>> {
         let mut decoder = self.decoder.clone();
         decoder.open(&FormatContext::default(), context)?;
-        let bad = self.on_error.open(context.name())?;
+        let bad = self.on_error.open_in(context)?;
         let shared = Arc::new(Shared::default());
         let (events_in, events) = bounded(MAX_QUEUED_EVENTS);
         let (stop, gone) = bounded(0);

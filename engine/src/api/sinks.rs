@@ -47,8 +47,9 @@ pub(super) fn enter_sink<T: Send + 'static, S: Sink<T>>(
             sink.open(&mut cx.open(operator))
                 .map_err(|error| error.at(&name))
         };
-        // A task runs as many subtasks as its widest vertex, so this one may have no writer.
-        let writer = cx.has_subtask(operator).then(open).transpose()?;
+        // A task runs as many subtasks as its widest vertex, so this one may have no writer. A rehearsal has none.
+        let writes = cx.has_subtask(operator) && cx.participant.rehearsal().is_none();
+        let writer = writes.then(open).transpose()?;
         let stage = SinkStage::<T, S::Writer>::new(writer, name, cx.stats_of(operator));
         stage.participate(cx.participant.clone(), cx.identity(operator))
     }

@@ -73,7 +73,8 @@ impl<S: Source> Upstream for FromSource<S> {
                         .map_err(|error| error.at(&name))
                 };
                 // A later vertex may have more subtasks, and those read nothing.
-                let reader = cx.has_subtask(operator).then(open).transpose()?;
+                let reads = cx.has_subtask(operator) && cx.participant.reads_records();
+                let reader = reads.then(open).transpose()?;
                 let head = SourceHead::<S, D>::new(reader, name, cx.stats_of(operator), down);
                 let head = head.participate(cx.participant.clone(), cx.identity(operator));
                 Ok(Box::new(head) as Box<dyn Head>)

@@ -2,6 +2,7 @@
 
 use super::chunked_buffer::ChunkedBuffer;
 use super::codec::{Key, decode_from, encode_into};
+use super::handover::VisitTable;
 use super::incremental::{IncrementalSnapshot, RestoredFiles};
 use super::snapshot::{KeyGroupSnapshot, StateData};
 use super::stream::{EntryStream, Streamed};
@@ -59,6 +60,12 @@ pub trait CheckpointedState {
 
     /// Adds the restored entries that this subtask [owns](Entries::owns).
     fn load(&mut self, entries: &mut Entries<'_>) -> Result;
+
+    /// Calls `visit` with the state's table, if it has one that a handover can load in advance. Other state is saved and
+    /// loaded whole during the pause.
+    fn visit_table(&mut self, _visit: &mut VisitTable<'_>) -> Result {
+        Ok(())
+    }
 
     /// Restores state from files whose entries are still in the key groups that they were saved in.
     fn load_files(&mut self, files: &RestoredFiles<'_>) -> Result {
@@ -419,6 +426,10 @@ impl<P: CheckpointedState> CheckpointedState for Named<'_, P> {
 
     fn load(&mut self, entries: &mut Entries<'_>) -> Result {
         self.0.load(entries)
+    }
+
+    fn visit_table(&mut self, visit: &mut VisitTable<'_>) -> Result {
+        self.0.visit_table(visit)
     }
 
     fn load_files(&mut self, files: &RestoredFiles<'_>) -> Result {

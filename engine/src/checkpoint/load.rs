@@ -60,6 +60,14 @@ pub fn load_by_key_group(
     load_with(storage, which, stream::read_large)
 }
 
+/// Reads a checkpoint like [`load_by_key_group`], but verifies only what is read.
+pub fn load_index(
+    storage: &dyn CheckpointStorage,
+    which: CheckpointSelector<'_>,
+) -> Result<Loaded, CheckpointError> {
+    load_with(storage, which, stream::read_index)
+}
+
 type ReadSnapshot =
     fn(&dyn CheckpointStorage, &str, &SubtaskFile) -> Result<TaskStateSnapshot, CheckpointError>;
 
@@ -76,6 +84,9 @@ fn load_with(
     let mut operators = Vec::new();
     for subtask in &metadata.subtasks {
         let mut image = read(storage, &folder, subtask)?;
+        if let Some(base) = &metadata.base {
+            base.complete(storage, subtask, &mut image)?;
+        }
         // Paths of files start at the storage in a checkpoint, and at its folder in a savepoint.
         if metadata.kind != BarrierKind::Checkpoint {
             let operators = image.operators.iter_mut();
@@ -88,7 +99,8 @@ fn load_with(
         let number = image.subtask;
         operators.extend(image.operators.into_iter().map(|o| (number, o)));
     }
-    let job = RestoredJob::new(metadata.id, operators);
+    let mut job = RestoredJob::new(metadata.id, operators);
+    job.base = metadata.base.as_ref().map(|base| base.id);
     Ok(Loaded {
         metadata,
         job,

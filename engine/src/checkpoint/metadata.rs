@@ -12,6 +12,7 @@
 //! The last line holds the checksum of everything before it.
 
 use super::barrier::{BarrierKind, CheckpointId};
+use super::base::BaseCheckpoint;
 use super::checksum::Checksum;
 use super::error::CheckpointError;
 use super::index::SubtaskIndex;
@@ -21,10 +22,14 @@ use crate::time::Timestamp;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// The newest format. Checkpoints without shared files are written in format 1, which older
-/// versions can read.
-pub const FORMAT: u32 = 2;
+/// The newest format. A checkpoint is written in the oldest one that can describe it: 1 without shared files, and 2
+/// without a base.
+pub const FORMAT: u32 = 3;
+
+const WITHOUT_BASE: u32 = 2;
+
 const WITHOUT_SHARED: u32 = 1;
+
 const MAGIC: &str = "tidegate-checkpoint ";
 
 /// One file of a checkpoint.
@@ -82,6 +87,9 @@ pub struct CheckpointMetadata {
     /// The shared files. Later checkpoints may refer to them too. A savepoint's shared files are in
     /// its own folder and belong to it alone.
     pub shared: Vec<FileRef>,
+    /// The earlier checkpoint with the tables of which this one has only the changes.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub base: Option<BaseCheckpoint>,
 }
 
 impl CheckpointMetadata {
@@ -101,18 +109,38 @@ impl CheckpointMetadata {
             created: Timestamp(0),
             subtasks: Vec::new(),
             shared: Vec::new(),
+            base: None,
         }
     }
 
-    /// Collects the shared files from the indexes of all subtasks.
+    /// Iterates over the files of all subtasks, including those of the base.
+    pub fn all_subtasks(&self) -> impl Iterator<Item = &SubtaskFile> {
+        let base = self.base.iter().flat_map(|base| &base.subtasks);
+        self.subtasks.iter().chain(base)
+    }
+
+    /// Iterates over the same files, each with its folder. `folder` is that of this checkpoint.
+    pub fn subtasks_in(&self, folder: &str) -> impl Iterator<Item = (String, &SubtaskFile)> {
+        let files = self
+            .subtasks
+            .iter()
+            .map(move |file| (folder.to_owned(), file));
+        let base = self.base.iter();
+        files.chain(base.flat_map(|base| base.subtasks.iter().map(|file| (base.folder(), file))))
+    }
+
+    /// Collects the shared files from the indexes of all subtasks, and chooses the format.
     pub fn name_shared(&mut self) {
-        let files = self.subtasks.iter().flat_map(|s| s.index.shared());
+        let files = self.all_subtasks().flat_map(|s| s.index.shared());
         // After a rescaling, several subtasks may name the same file. It must count once.
         let files: BTreeMap<_, _> = files.map(|f| (&f.file.path, &f.file)).collect();
         self.shared = files.into_values().cloned().collect();
-        if !self.shared.is_empty() {
-            (self.format_version, self.min_reader_version) = (FORMAT, FORMAT);
-        }
+        let format = match (&self.base, self.shared.is_empty()) {
+            (Some(_), _) => FORMAT,
+            (None, false) => WITHOUT_BASE,
+            (None, true) => WITHOUT_SHARED,
+        };
+        (self.format_version, self.min_reader_version) = (format, format);
     }
 
     /// Returns the path of a shared file in the storage that holds `folder`.
@@ -125,7 +153,7 @@ impl CheckpointMetadata {
 
     /// Returns the total size of all files, without the metadata.
     pub fn bytes(&self) -> u64 {
-        let subtask_files = self.subtasks.iter().map(|subtask| &subtask.file);
+        let subtask_files = self.all_subtasks().map(|subtask| &subtask.file);
         subtask_files
             .chain(&self.shared)
             .map(|file| file.length)
@@ -190,7 +218,7 @@ impl CheckpointMetadata {
             });
         }
         let mut paths = BTreeSet::new();
-        for (subtask, file) in self.subtasks.iter().map(|s| (s.index.subtask, &s.file)) {
+        for (subtask, file) in self.all_subtasks().map(|s| (s.index.subtask, &s.file)) {
             check_path(&file.path)?;
             if !paths.insert(&file.path) {
                 let reason = format!("subtask {subtask} shares '{}' with another", file.path);
@@ -198,7 +226,7 @@ impl CheckpointMetadata {
             }
         }
         let named: BTreeSet<_> = self.shared.iter().map(|file| &file.path).collect();
-        for file in self.subtasks.iter().flat_map(|s| s.index.shared()) {
+        for file in self.all_subtasks().flat_map(|s| s.index.shared()) {
             if !named.contains(&file.file.path) {
                 let reason = format!("'{}' is not named", file.file.path);
                 return Err(CheckpointError::damaged(path, "the shared files", reason));

@@ -13,12 +13,14 @@
 
 pub mod backing_store;
 mod barrier;
+mod base;
 pub mod checksum;
 mod chunked_buffer;
 pub mod codec;
 pub mod coordinator;
 mod error;
 pub mod file;
+pub mod handover;
 pub mod history;
 mod identity;
 pub mod incremental;
@@ -47,11 +49,13 @@ mod write_batch;
 mod writer;
 
 pub use barrier::{AlignmentType, Barrier, BarrierKind, CheckpointId, CheckpointMode, Notice};
+pub use base::BaseCheckpoint;
 pub use checksum::Checksum;
 pub use chunked_buffer::ChunkedBuffer;
 pub use codec::{Key, StateValue};
 pub use coordinator::Coordinator;
 pub use error::CheckpointError;
+pub use handover::{HandoverNotice, Rehearsal};
 pub use history::CheckpointHistory;
 pub use identity::{Identity, SPLITS};
 pub use incremental::{
@@ -59,7 +63,7 @@ pub use incremental::{
     UploadedFiles,
 };
 pub use keyed::{CheckpointedState, EncodedEntries, Entries, KeyedSection, Named, OpenBacking};
-pub use load::{CheckpointSelector, Loaded, latest, load, load_by_key_group, newest};
+pub use load::{CheckpointSelector, Loaded, latest, load, load_by_key_group, load_index, newest};
 pub use metadata::{CheckpointMetadata, FileRef, SubtaskFile};
 pub use participant::{Participant, Timing};
 pub use pending_commits::PendingCommits;

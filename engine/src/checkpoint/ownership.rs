@@ -5,13 +5,14 @@
 //! its own. Only the program that saved them can rely on the old key groups. It reads just its own
 //! groups, and takes the files of a backing store as they are.
 
+use super::handover::Rehearsal;
 use super::incremental::RestoredFiles;
 use super::keyed::{CheckpointedState, Entries, KeyedSection};
-use super::restore::RestoredOperator;
+use super::restore::{RestoredGroup, RestoredOperator};
 use super::schema::is_compatible;
 use super::snapshot::StateData;
 use super::stream::ENTRIES;
-use crate::error::Result;
+use crate::error::{Error, Result};
 
 /// Loads the subtask's share of the keyed state `name`.
 pub(super) fn load(
@@ -20,6 +21,8 @@ pub(super) fn load(
     state: &mut (impl CheckpointedState + ?Sized),
 ) -> Result {
     let (key, mut value) = (state.types().0, state.value_type());
+    // A state that fails the check of its type still counts as declared.
+    from.skip(&[name]);
     let mut converts = false;
     if let Some(saved) = from.value_type(name)
         && !is_compatible(saved, &value)
@@ -32,19 +35,71 @@ pub(super) fn load(
         }
     }
     let groups = from.groups(name, (key, &value))?;
-    // Some subtasks may have spilled and others not. Files go first, because an import replaces all entries.
-    if let Some(files) = from.files(name) {
-        // Another program may hash keys into other key groups, so all entries must be read one by one.
-        if from.is_same_program() && !converts {
-            state.load_files(&files)?;
-        } else {
-            load_entries(from, name, state, &files)?;
-        }
+    let mut is_table = false;
+    state.visit_table(&mut |_| {
+        is_table = true;
+        Ok(())
+    })?;
+    let rehearsal = from.participant.rehearsal();
+    if rehearsal == Some(Rehearsal::Check) || rehearsal == Some(Rehearsal::Preload) && !is_table {
+        return Ok(());
     }
+    if !adopt_preloaded(from, name, state)? {
+        // Some subtasks may have spilled and others not. Files go first, because an import replaces all entries.
+        match from.files(name) {
+            Some(files) if from.is_same_program() && !converts => state.load_files(&files)?,
+            // Another program may hash keys into other key groups, so all entries must be read one by one.
+            Some(files) => load_entries(from, name, state, &files)?,
+            None => {}
+        }
+        each_group(from, name, &groups, &mut |entries| state.load(entries))?;
+    }
+    let [changed, removed] = from.changes(name, (key, &value))?;
+    if !is_table && !removed.is_empty() {
+        let reason = "its operator can't apply the changes of a handover; start from an earlier or later checkpoint";
+        return Err(from.in_state(name, Error::user(reason)));
+    }
+    each_group(from, name, &removed, &mut |keys| {
+        state.visit_table(&mut |table| table.remove_keys(keys))
+    })?;
+    each_group(from, name, &changed, &mut |entries| state.load(entries))?;
+    if rehearsal == Some(Rehearsal::Preload) {
+        state.visit_table(&mut |table| {
+            from.participant
+                .keep_table(from.uid(), name, table.move_out());
+            Ok(())
+        })?;
+    }
+    Ok(())
+}
+
+/// Gives a state the table that was loaded in advance. Returns `false` if there is none with the base of its changes.
+fn adopt_preloaded(
+    from: &RestoredOperator<'_>,
+    name: &str,
+    state: &mut (impl CheckpointedState + ?Sized),
+) -> Result<bool> {
+    let base = from.base_of(name);
+    let mut preloaded = base.and_then(|base| from.participant.take_table(base, from.uid(), name));
+    let mut is_adopted = false;
+    state.visit_table(&mut |table| {
+        is_adopted = preloaded.take().is_some_and(|loaded| table.adopt(loaded));
+        Ok(())
+    })?;
+    Ok(is_adopted)
+}
+
+/// Reads key groups of a state, and calls `take` with the entries of each.
+fn each_group<'a>(
+    from: &RestoredOperator<'a>,
+    name: &str,
+    groups: &[RestoredGroup<'a>],
+    take: &mut dyn FnMut(&mut Entries<'_>) -> Result,
+) -> Result {
     for group in groups {
-        let bytes = from.read(group)?;
-        let loaded = state.load(&mut Entries::new(&bytes).owned_by(from.share()));
-        loaded.map_err(|error| from.in_state(name, error))?;
+        let bytes = from.read(*group)?;
+        let taken = take(&mut Entries::new(&bytes).owned_by(from.share()));
+        taken.map_err(|error| from.in_state(name, error))?;
     }
     Ok(())
 }

@@ -1,12 +1,16 @@
 //! Tracks the snapshots of one subtask's stages until a checkpoint has all of them.
 
+mod handover;
+
 use super::barrier::{Barrier, CheckpointId, CheckpointMode};
 use super::restore::RestoredJob;
 use super::snapshot::{OperatorSnapshot, TaskStateSnapshot};
 use crate::checkpoint::backing_store::BackingStoreFactory;
+use handover::Handover;
 use serde::{Deserialize, Serialize};
 use std::cell::{Cell, RefCell};
 use std::collections::VecDeque;
+use std::fmt;
 use std::rc::Rc;
 use std::sync::Arc;
 
@@ -52,6 +56,13 @@ struct Shared {
     /// The newest checkpoint that the head of the chain was told about.
     newest: Cell<CheckpointId>,
     barrier_passed: Cell<bool>,
+    handover: Handover,
+}
+
+impl fmt::Debug for Participant {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_tuple("Participant").field(&self.0.subtask).finish()
+    }
 }
 
 struct PendingCheckpoint {

@@ -1,9 +1,13 @@
 //! Distributes restored state over the current subtasks of a new attempt.
 
+mod changes;
+
 use super::barrier::CheckpointId;
 use super::chunked_buffer::ChunkedBuffer;
+use super::handover::is_change;
 use super::identity::Identity;
 use super::incremental::{FilesOrigin, IncrementalSnapshot, RestoredFiles};
+use super::participant::Participant;
 use super::schema::{abbreviated, compare, is_compatible, paths_only};
 use super::snapshot::{IN_FLIGHT, OperatorSnapshot, StateData, StateKind, StateSnapshot};
 use super::stream::StoredGroup;
@@ -28,6 +32,8 @@ pub struct RestoredJob {
     same_program: bool,
     /// `true` if the job resumes from this checkpoint because it has lost its region.
     is_failover: bool,
+    /// The checkpoint from which some tables come, if this one has only their changes.
+    pub(super) base: Option<CheckpointId>,
 }
 
 impl RestoredJob {
@@ -46,10 +52,7 @@ impl RestoredJob {
         RestoredJob {
             id,
             operators,
-            allows_non_restored: false,
-            origin: None,
-            same_program: false,
-            is_failover: false,
+            ..RestoredJob::default()
         }
     }
 
@@ -80,6 +83,14 @@ impl RestoredJob {
     /// Allows state that no operator asks for. By default it is an error.
     pub fn allow_non_restored_state(mut self, allow: bool) -> Self {
         self.allows_non_restored = allow;
+        self
+    }
+
+    /// Drops the records that were in flight. A rehearsal needs none, and their types may have changed.
+    pub fn without_in_flight_records(mut self) -> Self {
+        let is_edge =
+            |images: &[OperatorSnapshot]| images.iter().any(|image| image.name == IN_FLIGHT);
+        self.operators.retain(|_, images| !is_edge(images));
         self
     }
 
@@ -172,6 +183,8 @@ impl RestoredJob {
             allows_non_restored: self.allows_non_restored,
             origin: self.origin.as_ref(),
             has_loaded_entries: false,
+            base: self.base,
+            participant: Participant::default(),
         }))
     }
 }
@@ -205,6 +218,9 @@ pub struct RestoredOperator<'a> {
     origin: Option<&'a FilesOrigin>,
     /// `true` if the operator has loaded keyed state that was not saved in files.
     pub(super) has_loaded_entries: bool,
+    base: Option<CheckpointId>,
+    /// The subtask that loads the state.
+    pub(super) participant: Participant,
 }
 
 impl<'a> RestoredOperator<'a> {
@@ -414,6 +430,7 @@ impl<'a> RestoredOperator<'a> {
         let states = self.images.iter().flat_map(|image| &image.states);
         // Dropping empty state loses nothing.
         let left = states.filter(|s| !self.requested.contains(&s.name) && s.data.bytes() > 0);
+        let left = left.filter(|s| self.base.is_none() || !is_change(&s.name));
         let mut names: Vec<String> = left.map(|s| format!("'{}'", s.name)).collect();
         names.sort_unstable();
         names.dedup();

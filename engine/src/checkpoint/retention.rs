@@ -16,6 +16,7 @@
 //!   checkpoint can be.
 
 use super::barrier::{BarrierKind, CheckpointId};
+use super::base::BaseCheckpoint;
 use super::error::CheckpointError;
 use super::metadata::{CheckpointMetadata, SubtaskFile};
 use super::stopped;
@@ -51,6 +52,7 @@ impl Recorded {
         let shared = metadata.shared.iter();
         let shared = shared.map(|file| metadata.shared_path(folder, file));
         let mut files: BTreeSet<String> = subtask_files.chain(shared).collect();
+        files.extend(metadata.base.iter().flat_map(BaseCheckpoint::paths));
         // Otherwise the metadata itself would be deleted as an orphan.
         files.insert(join(folder, METADATA));
         Recorded {
@@ -181,19 +183,22 @@ pub fn lost_files(
     registry: &dyn CheckpointRegistry,
     metadata: &CheckpointMetadata,
 ) -> Result<Vec<String>, CheckpointError> {
-    let shared = metadata.subtasks.iter().flat_map(|s| s.index.shared());
-    let named: Vec<&str> = shared
+    let shared = metadata.all_subtasks().flat_map(|s| s.index.shared());
+    let named: Vec<String> = shared
         // Files that were uploaded for this checkpoint are in no recorded one yet.
         .filter(|file| file.since != metadata.id)
-        .map(|file| file.file.path.as_str())
+        .map(|file| file.file.path.clone())
+        .chain(metadata.base.iter().flat_map(BaseCheckpoint::paths))
         .collect();
     if named.is_empty() {
         return Ok(Vec::new());
     }
     let recorded = registry.recorded()?;
     let held = files_of(&recorded);
-    let lost = named.into_iter().filter(|path| !held.contains(path));
-    Ok(lost.map(str::to_owned).collect())
+    let lost = named
+        .into_iter()
+        .filter(|path| !held.contains(path.as_str()));
+    Ok(lost.collect())
 }
 
 /// The result of a deletion, or of its dry run.
@@ -312,6 +317,18 @@ pub fn abort_incomplete(storage: &dyn CheckpointStorage) -> Result<(), Checkpoin
     let newest = complete.iter().map(|listed| listed.id).chain(stopped).max();
     let mut incomplete = incomplete.iter().filter(|l| Some(l.id) > newest);
     incomplete.try_for_each(|listed| abort(storage, &listed.folder))
+}
+
+/// Marks all checkpoints after `id` as aborted, complete ones too.
+pub fn abort_after(
+    storage: &dyn CheckpointStorage,
+    id: CheckpointId,
+) -> Result<(), CheckpointError> {
+    let all = checkpoints(storage)?;
+    let mut later = all
+        .iter()
+        .filter(|l| l.kind == BarrierKind::Checkpoint && l.id > id);
+    later.try_for_each(|listed| abort(storage, &listed.folder))
 }
 
 /// Deletes a checkpoint or savepoint: first its metadata, then the files in its folder. Shared files

@@ -184,22 +184,37 @@ pub fn read_large(
             reason,
         ));
     }
-    index.into_image(|_, state| match &state.data {
-        DataIndex::Groups(groups) => Ok(StateData::Stored(StoredGroups {
-            path: path.clone(),
-            groups: groups.clone(),
-        })),
-        other => {
-            let sections = other.sections();
-            let section = sections.first().copied().unwrap_or(Section {
-                offset: 0,
-                length: 0,
-                checksum: Checksum::of(&[]),
-            });
-            let bytes = read_section(storage, &path, &section)?;
-            file::read_other(&location, &bytes, other)
-        }
-    })
+    read_index(storage, folder, subtask)
+}
+
+/// Reads the file of a subtask without its keyed state, and trusts the index in the metadata. Each section is verified when it
+/// is read.
+pub fn read_index(
+    storage: &dyn CheckpointStorage,
+    folder: &str,
+    subtask: &SubtaskFile,
+) -> Result<TaskStateSnapshot, CheckpointError> {
+    let path = join(folder, &subtask.file.path);
+    let location = storage.location(&path);
+    subtask
+        .index
+        .clone()
+        .into_image(|_, state| match &state.data {
+            DataIndex::Groups(groups) => Ok(StateData::Stored(StoredGroups {
+                path: path.clone(),
+                groups: groups.clone(),
+            })),
+            other => {
+                let sections = other.sections();
+                let section = sections.first().copied().unwrap_or(Section {
+                    offset: 0,
+                    length: 0,
+                    checksum: Checksum::of(&[]),
+                });
+                let bytes = read_section(storage, &path, &section)?;
+                file::read_other(&location, &bytes, other)
+            }
+        })
 }
 
 #[cfg(test)]

@@ -25,8 +25,9 @@ pub fn expected_files(metadata: &CheckpointMetadata, folder: &str) -> Vec<Expect
         checksum: file.checksum,
         has_end,
     };
-    let of_subtasks = metadata.subtasks.iter().map(|subtask| &subtask.file);
-    let of_subtasks = of_subtasks.map(|file| expected(join(folder, &file.path), file, true));
+    let of_subtasks = metadata.subtasks_in(folder);
+    let of_subtasks = of_subtasks
+        .map(|(folder, subtask)| expected(join(&folder, &subtask.file.path), &subtask.file, true));
     let shared = metadata.shared.iter();
     let shared = shared.map(|file| expected(metadata.shared_path(folder, file), file, false));
     of_subtasks.chain(shared).collect()

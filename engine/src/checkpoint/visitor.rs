@@ -6,6 +6,7 @@
 //! and the loaded state always match.
 
 use super::codec::{StateValue, decode, encode};
+use super::handover::{NO_VALUE, Tracking, change_names};
 use super::keyed::{CheckpointedState, KeyedSection};
 use super::ownership;
 use super::restore::RestoredOperator;
@@ -70,6 +71,9 @@ pub struct SnapshotBuilder {
     max_parallelism: u32,
     shares_files: bool,
     streams: bool,
+    tracking: Tracking,
+    /// The states of which only the changes are saved.
+    changed: Vec<String>,
 }
 
 #[derive(Debug)]
@@ -83,11 +87,15 @@ impl SnapshotBuilder {
     /// Creates a builder for an operator with `max_parallelism` key groups.
     pub fn new(max_parallelism: u32) -> Self {
         SnapshotBuilder {
-            states: Vec::new(),
             max_parallelism,
-            shares_files: false,
-            streams: false,
+            ..SnapshotBuilder::default()
         }
+    }
+
+    /// Sets the way in which the snapshot treats the changes of tables.
+    pub fn tracking(mut self, tracking: Tracking) -> Self {
+        self.tracking = tracking;
+        self
     }
 
     /// Allows states that are read while their file is written.
@@ -165,6 +173,35 @@ impl SnapshotBuilder {
         Ok(&mut self.states[last])
     }
 
+    /// Starts the snapshot of a keyed state. Changes are written immediately.
+    fn start_keyed(&mut self, name: &str, state: &mut (impl CheckpointedState + ?Sized)) -> Result {
+        let (key, value) = (state.types().0, state.value_type());
+        let mut sections = [(); 2].map(|()| KeyedSection::new(self.max_parallelism));
+        let (tracking, mut has_changes) = (self.tracking, false);
+        state.visit_table(&mut |table| {
+            let [changed, removed] = &mut sections;
+            match tracking {
+                Tracking::Unchanged => {}
+                Tracking::Restart | Tracking::Stop => {
+                    table.track_changes(tracking == Tracking::Restart)
+                }
+                Tracking::SaveChanges => has_changes = table.write_changes(changed, removed)?,
+            }
+            Ok(())
+        })?;
+        if !has_changes {
+            self.add_state(name, StateKind::Keyed, (key, &value))?;
+            return state.start_snapshot();
+        }
+        let states = change_names(name).into_iter().zip([&*value, NO_VALUE]);
+        for ((name, value), section) in states.zip(sections) {
+            let captured = self.add_state(&name, StateKind::Keyed, (key, value))?;
+            (captured.section, captured.complete) = (Some(section), true);
+        }
+        self.changed.push(name.to_owned());
+        Ok(())
+    }
+
     fn find(&mut self, name: &str) -> Result<&mut Captured> {
         let found = self.states.iter_mut().find(|s| s.image.name == name);
         found.ok_or_else(|| {
@@ -237,7 +274,7 @@ impl<'a> StateVisitor<'a> {
     /// loaded.
     pub fn finish(self) -> Result {
         match self.0 {
-            Mode::Load(from) => from.check_non_restored_state(),
+            Mode::Load(from) => from.collect_problem(from.check_non_restored_state()),
             _ => Ok(()),
         }
     }
@@ -278,11 +315,8 @@ impl<'a> StateVisitor<'a> {
     /// Visits keyed state.
     pub fn keyed(&mut self, name: &str, state: &mut (impl CheckpointedState + ?Sized)) -> Result {
         match &mut self.0 {
-            Mode::StartSnapshot(builder) => {
-                let (key, value) = (state.types().0, state.value_type());
-                builder.add_state(name, StateKind::Keyed, (key, &value))?;
-                state.start_snapshot()
-            }
+            Mode::StartSnapshot(builder) => builder.start_keyed(name, state),
+            Mode::WriteSnapshot(builder, _) if builder.changed.iter().any(|n| n == name) => Ok(()),
             Mode::WriteSnapshot(builder, budget) => {
                 let captured = builder.find(name)?;
                 if let (false, Some(section)) = (captured.complete, &mut captured.section) {
@@ -302,7 +336,10 @@ impl<'a> StateVisitor<'a> {
             }
             Mode::Spill(open) => state.spill(&mut || open(name)),
             Mode::EnforceMemoryLimit => state.enforce_memory_limit(),
-            Mode::Load(from) => ownership::load(from, name, state),
+            Mode::Load(from) => {
+                let loaded = ownership::load(from, name, state);
+                from.collect_problem(loaded)
+            }
         }
     }
 
@@ -373,9 +410,12 @@ impl<'a> StateVisitor<'a> {
             | Mode::Spill(_)
             | Mode::EnforceMemoryLimit => Ok(()),
             Mode::Load(from) => {
-                let elements = from.elements(name, kind, state.type_name())?;
-                let loaded = state.load(&elements);
-                loaded.map_err(|error| from.in_state(name, error))
+                let elements = from.elements(name, kind, state.type_name());
+                let loaded = elements.and_then(|elements| {
+                    let loaded = state.load(&elements);
+                    loaded.map_err(|error| from.in_state(name, error))
+                });
+                from.collect_problem(loaded)
             }
         }
     }

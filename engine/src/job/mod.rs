@@ -11,7 +11,7 @@ use crate::build::{Begun, BuildContext};
 use crate::channel::{EdgeId, Wire};
 use crate::checkpoint::RestoredJob;
 use crate::error::{Error, Result};
-use crate::graph::{JobGraph, OperatorId, TaskId};
+use crate::graph::{JobGraph, OperatorId, SOURCE_KIND, TaskId};
 use crate::sink::{JobRun, OutputLock};
 use crate::stage::Head;
 use std::collections::HashMap;
@@ -100,12 +100,24 @@ impl Job {
 
     /// Prepares the sources and sinks of some tasks, like [`Job::recover`].
     pub fn recover_tasks(&self, tasks: &[TaskId], from: Option<&RestoredJob>) -> Result<Begun> {
+        let task_of = |operator| self.vertices[self.vertex_of(operator).0 as usize].task;
+        self.recover_operators(|operator| tasks.contains(&task_of(operator)), from)
+    }
+
+    /// Prepares the sources alone, for a trial run: the output belongs to another run.
+    pub fn begin_sources(&self) -> Result<Begun> {
+        let is_source =
+            |operator: OperatorId| self.operators[operator.0 as usize].kind == SOURCE_KIND;
+        self.recover_operators(is_source, None)
+    }
+
+    fn recover_operators(
+        &self,
+        is_chosen: impl Fn(OperatorId) -> bool,
+        from: Option<&RestoredJob>,
+    ) -> Result<Begun> {
         let mut begun = Begun::default();
-        for (operator, recover) in &self.recoveries {
-            let vertex = self.vertex_of(*operator);
-            if !tasks.contains(&self.vertices[vertex.0 as usize].task) {
-                continue;
-            }
+        for (operator, recover) in self.recoveries.iter().filter(|(o, _)| is_chosen(*o)) {
             let name = &self.operators[operator.0 as usize].name;
             let found = recover(&self.graph, from).map_err(|error| error.at(name))?;
             begun.insert(*operator, found);

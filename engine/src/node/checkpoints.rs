@@ -3,7 +3,7 @@
 use super::Node;
 use crate::checkpoint::visitor::SnapshotBuilder;
 use crate::checkpoint::{
-    Barrier, BarrierKind, CheckpointMode, Identity, Participant, StateVisitor,
+    Barrier, BarrierKind, CheckpointId, CheckpointMode, Identity, Participant, StateVisitor,
 };
 use crate::error::Result;
 use crate::operator::Operator;
@@ -20,6 +20,8 @@ pub(super) struct NodeCheckpoints {
     participant: Participant,
     identity: Identity,
     pub(super) pending: Option<PendingSnapshot>,
+    /// The checkpoint since which the operator's tables track their changes.
+    tracked_since: Option<CheckpointId>,
 }
 
 /// A snapshot that was started at a barrier and is not complete.
@@ -44,7 +46,8 @@ where
         }
         if let Some(job) = participant.restored().cloned() {
             let restored = job.share_of(&identity);
-            if let Some(mut saved) = restored.map_err(|error| self.named(error))? {
+            if let Some(saved) = restored.map_err(|error| self.named(error))? {
+                let mut saved = saved.loaded_by(&participant);
                 let mut watermark = saved.watermark();
                 if participant.mode() == CheckpointMode::AtLeastOnce {
                     // Some records are read again, and the last watermark must come after them.
@@ -67,6 +70,7 @@ where
             participant,
             identity,
             pending: None,
+            tracked_since: None,
         });
         Ok(self)
     }
@@ -111,14 +115,16 @@ where
     /// Starts a snapshot at a barrier, after completing an earlier one.
     pub(super) fn start_snapshot(&mut self, barrier: Barrier) -> Result {
         self.save(usize::MAX)?;
-        let Some(checkpoints) = &self.checkpoints else {
+        let Some(checkpoints) = &mut self.checkpoints else {
             return Ok(());
         };
         if !self.present || !checkpoints.participant.begin(barrier) {
             return Ok(());
         }
         let shares_files = barrier.kind == BarrierKind::Checkpoint;
+        let handover = checkpoints.participant.handover();
         let mut builder = SnapshotBuilder::new(checkpoints.identity.max_parallelism)
+            .tracking(handover.tracking(barrier.id, &mut checkpoints.tracked_since))
             .incremental(shares_files)
             .streaming(!shares_files);
         self.guarded(|op, _| {

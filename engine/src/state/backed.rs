@@ -2,7 +2,9 @@
 
 use super::KeyTable;
 use super::cache::WriteBackCache;
+use super::tracked::Tracked;
 use crate::checkpoint::backing_store::AccessPattern;
+use crate::checkpoint::handover::{TrackedTable, VisitTable};
 use crate::checkpoint::stream::EntryStream;
 use crate::checkpoint::{
     CheckpointedState, Entries, IncrementalSnapshot, Key, KeyedSection, OpenBacking, RestoredFiles,
@@ -10,6 +12,7 @@ use crate::checkpoint::{
 };
 use crate::error::Result;
 use crate::hash::key_hash;
+use std::any::Any;
 
 /// Entries that move to the cache before it enforces the memory limit.
 const MOVED_AT_ONCE: usize = 1024;
@@ -21,6 +24,8 @@ pub struct BackedTable<K, V>(Kind<K, V>);
 enum Kind<K, V> {
     Memory(KeyTable<K, V>),
     Cache(Box<WriteBackCache<K, V>>),
+    /// One of the others, during a handover.
+    Tracked(Box<Tracked<K, V>>),
 }
 
 impl<K, V> Default for BackedTable<K, V> {
@@ -36,6 +41,7 @@ impl<K: Key, V: StateValue> BackedTable<K, V> {
         match &mut self.0 {
             Kind::Memory(table) => Ok(table.get(hash, key)),
             Kind::Cache(cache) => cache.get(hash, key),
+            Kind::Tracked(tracked) => tracked.get(hash, key),
         }
     }
 
@@ -45,6 +51,7 @@ impl<K: Key, V: StateValue> BackedTable<K, V> {
         match &mut self.0 {
             Kind::Memory(table) => Ok(table.get_mut(hash, key)),
             Kind::Cache(cache) => cache.get_mut(hash, key),
+            Kind::Tracked(tracked) => tracked.get_mut(hash, key),
         }
     }
 
@@ -59,6 +66,7 @@ impl<K: Key, V: StateValue> BackedTable<K, V> {
         match &mut self.0 {
             Kind::Memory(table) => Ok(table.get_or_insert_with(hash, key, make)),
             Kind::Cache(cache) => cache.get_or_insert_with(hash, key, make),
+            Kind::Tracked(tracked) => tracked.get_or_insert_with(hash, key, make),
         }
     }
 
@@ -68,6 +76,7 @@ impl<K: Key, V: StateValue> BackedTable<K, V> {
         match &mut self.0 {
             Kind::Memory(table) => Ok(table.insert_new(hash, key, value)),
             Kind::Cache(cache) => cache.insert_new(hash, key, value),
+            Kind::Tracked(tracked) => tracked.insert_new(hash, key, value),
         }
     }
 
@@ -80,6 +89,7 @@ impl<K: Key, V: StateValue> BackedTable<K, V> {
                 Ok(())
             }
             Kind::Cache(cache) => cache.set(hash, key, value),
+            Kind::Tracked(tracked) => tracked.set(hash, key, value),
         }
     }
 
@@ -88,12 +98,13 @@ impl<K: Key, V: StateValue> BackedTable<K, V> {
         match &mut self.0 {
             Kind::Memory(table) => Ok(table.remove(hash, key)),
             Kind::Cache(cache) => cache.remove(hash, key),
+            Kind::Tracked(tracked) => tracked.remove(hash, key),
         }
     }
 
     /// Returns `true` if entries may spill to a backing store.
     pub fn spills(&self) -> bool {
-        matches!(self.0, Kind::Cache(_))
+        matches!(self.untracked().0, Kind::Cache(_))
     }
 
     /// Returns the table if its entries can't spill.
@@ -101,7 +112,7 @@ impl<K: Key, V: StateValue> BackedTable<K, V> {
     pub(super) fn in_memory(&self) -> Option<&KeyTable<K, V>> {
         match &self.0 {
             Kind::Memory(table) => Some(table),
-            Kind::Cache(_) => None,
+            Kind::Cache(_) | Kind::Tracked(_) => None,
         }
     }
 
@@ -110,6 +121,7 @@ impl<K: Key, V: StateValue> BackedTable<K, V> {
         match &self.0 {
             Kind::Memory(table) => table.len(),
             Kind::Cache(cache) => cache.len(),
+            Kind::Tracked(tracked) => tracked.table.len(),
         }
     }
 
@@ -118,6 +130,7 @@ impl<K: Key, V: StateValue> BackedTable<K, V> {
         match &self.0 {
             Kind::Memory(table) => table.buckets(),
             Kind::Cache(cache) => cache.buckets(),
+            Kind::Tracked(tracked) => tracked.table.buckets(),
         }
     }
 
@@ -126,12 +139,13 @@ impl<K: Key, V: StateValue> BackedTable<K, V> {
         match &self.0 {
             Kind::Memory(table) => table.bucket(bucket),
             Kind::Cache(cache) => cache.bucket(bucket),
+            Kind::Tracked(tracked) => tracked.table.bucket(bucket),
         }
     }
 
     /// Returns `true` if there may be entries that are not in memory.
     pub(super) fn has_spilled(&self) -> bool {
-        matches!(&self.0, Kind::Cache(cache) if cache.has_spilled())
+        matches!(&self.untracked().0, Kind::Cache(cache) if cache.has_spilled())
     }
 
     /// Estimates how many entries [`BackedTable::walk`] visits.
@@ -139,6 +153,7 @@ impl<K: Key, V: StateValue> BackedTable<K, V> {
         match &mut self.0 {
             Kind::Memory(_) => 0,
             Kind::Cache(cache) => cache.estimate(),
+            Kind::Tracked(tracked) => tracked.table.estimate(),
         }
     }
 
@@ -153,6 +168,7 @@ impl<K: Key, V: StateValue> BackedTable<K, V> {
         match &mut self.0 {
             Kind::Memory(_) => Ok(None),
             Kind::Cache(cache) => cache.walk(from, budget, look),
+            Kind::Tracked(tracked) => tracked.table.walk(from, budget, look),
         }
     }
 
@@ -161,6 +177,7 @@ impl<K: Key, V: StateValue> BackedTable<K, V> {
         match &mut self.0 {
             Kind::Memory(table) => table.iter().try_for_each(|(key, value)| visit(key, value)),
             Kind::Cache(cache) => cache.each(visit),
+            Kind::Tracked(tracked) => tracked.table.each(visit),
         }
     }
 
@@ -168,7 +185,60 @@ impl<K: Key, V: StateValue> BackedTable<K, V> {
         match &mut self.0 {
             Kind::Memory(table) => table,
             Kind::Cache(cache) => &mut **cache,
+            Kind::Tracked(tracked) => &mut tracked.table,
         }
+    }
+
+    fn untracked(&self) -> &Self {
+        match &self.0 {
+            Kind::Tracked(tracked) => &tracked.table,
+            _ => self,
+        }
+    }
+}
+
+impl<K: Key, V: StateValue> TrackedTable for BackedTable<K, V> {
+    fn track_changes(&mut self, is_on: bool) {
+        if let Kind::Tracked(tracked) = &mut self.0 {
+            *self = std::mem::take(&mut tracked.table);
+        }
+        if is_on {
+            self.0 = Kind::Tracked(Box::new(Tracked::new(std::mem::take(self))));
+        }
+    }
+
+    fn write_changes(
+        &mut self,
+        changed: &mut KeyedSection,
+        removed: &mut KeyedSection,
+    ) -> Result<bool> {
+        match &mut self.0 {
+            Kind::Tracked(tracked) => tracked.write_changes(changed, removed),
+            _ => Ok(false),
+        }
+    }
+
+    fn remove_keys(&mut self, keys: &mut Entries<'_>) -> Result {
+        let mut removed = 0;
+        while let Some((hash, key, ())) = keys.next_owned::<K, ()>()? {
+            self.remove(hash, &key)?;
+            removed += 1;
+            if removed % MOVED_AT_ONCE == 0 {
+                self.enforce_memory_limit()?;
+            }
+        }
+        Ok(())
+    }
+
+    fn move_out(&mut self) -> Box<dyn Any> {
+        Box::new(std::mem::take(self))
+    }
+
+    fn adopt(&mut self, table: Box<dyn Any>) -> bool {
+        // All states of an operator spill together, and restored files need a table that can.
+        let table = table.downcast::<Self>().ok();
+        let table = table.filter(|table| table.spills() == self.spills());
+        table.map(|table| *self = *table).is_some()
     }
 }
 
@@ -191,7 +261,7 @@ impl<K: Key, V: StateValue> CheckpointedState for BackedTable<K, V> {
 
     fn spill(&mut self, open: &mut OpenBacking<'_>) -> Result {
         let Kind::Memory(table) = &mut self.0 else {
-            return Ok(());
+            return self.checkpointed().spill(open);
         };
         let (max_parallelism, mut backing, claim) = open()?;
         backing.set_access_pattern(AccessPattern::Keys)?;
@@ -213,6 +283,10 @@ impl<K: Key, V: StateValue> CheckpointedState for BackedTable<K, V> {
 
     fn load(&mut self, entries: &mut Entries<'_>) -> Result {
         self.checkpointed().load(entries)
+    }
+
+    fn visit_table(&mut self, visit: &mut VisitTable<'_>) -> Result {
+        visit(self)
     }
 
     fn load_files(&mut self, files: &RestoredFiles<'_>) -> Result {

@@ -17,6 +17,7 @@ mod store;
 mod table;
 mod table_snapshot;
 mod timers;
+mod tracked;
 mod ttl;
 #[cfg(test)]
 mod ttl_tests;

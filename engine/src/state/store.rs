@@ -5,6 +5,7 @@ use super::entry::{StateEntry, ValueEntry};
 use super::migration::{Migration, Migrations, StateFormat, element_name, none_fits};
 use super::registry::{KeyScope, StateTable};
 use super::ttl::Lifetime;
+use crate::checkpoint::handover::VisitTable;
 use crate::checkpoint::stream::EntryStream;
 use crate::checkpoint::{
     CheckpointedState, Entries, IncrementalSnapshot, Key, KeyedSection, OpenBacking, RestoredFiles,
@@ -412,6 +413,10 @@ impl<K: Key, C: StateEntry> CheckpointedState for CheckpointedTable<'_, K, C> {
 
     fn enforce_memory_limit(&mut self) -> Result {
         self.table.entries.borrow_mut().enforce_memory_limit()
+    }
+
+    fn visit_table(&mut self, visit: &mut VisitTable<'_>) -> Result {
+        visit(&mut *self.table.entries.borrow_mut())
     }
 
     fn load_files(&mut self, files: &RestoredFiles<'_>) -> Result {

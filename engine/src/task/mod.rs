@@ -12,7 +12,9 @@ mod queues;
 use queues::{InputQueues, QueuedBatch};
 
 use crate::channel::{EdgeId, Message, Outbox};
-use crate::checkpoint::{Barrier, CheckpointId, Notice, Participant, TaskStateSnapshot};
+use crate::checkpoint::{
+    Barrier, CheckpointId, HandoverNotice, Notice, Participant, TaskStateSnapshot,
+};
 use crate::error::Result;
 use crate::observe::Obstacle;
 use crate::stage::{Delivery, Head, Poll, Turn};
@@ -80,6 +82,8 @@ pub struct Subtask {
     allowance: Option<usize>,
     /// `true` if the subtask could not take input at the end of the last step.
     held_back: bool,
+    /// The checkpoint after which the source has paused for a handover.
+    paused_at: Option<CheckpointId>,
 }
 
 impl Subtask {
@@ -101,6 +105,7 @@ impl Subtask {
             full: None,
             allowance: None,
             held_back: false,
+            paused_at: None,
         }
     }
 
@@ -190,7 +195,7 @@ impl Subtask {
         let full = taken == self.batches;
         self.full = full.then_some(Full::Batches);
         let mut progress = taken > 0;
-        let held = self.allowance == Some(0);
+        let held = self.allowance == Some(0) || self.paused_at.is_some();
         let reads = !full && !held && self.reading && self.not_before <= now;
         if reads && self.head.room() {
             let slice = self.slice.min(self.allowance.unwrap_or(usize::MAX));
@@ -290,6 +295,8 @@ impl Subtask {
             return Ok(());
         }
         self.head.trigger(barrier)?;
+        let pauses = matches!(self.participant.handover(), HandoverNotice::Pause { id, .. } if id == barrier.id);
+        self.paused_at = pauses.then_some(barrier.id);
         // Until now the snapshot may lack the stages before an exchange, and must not count as complete.
         self.participant.triggered(barrier);
         Ok(())
@@ -297,15 +304,20 @@ impl Subtask {
 
     /// Tells the chain that a checkpoint was completed or aborted.
     pub fn notify(&mut self, notice: Notice) -> Result {
-        if let Some(spill) = self.participant.spill() {
-            spill.notify_checkpoint(notice);
-        }
+        self.participant.notify_stores(notice);
         if let Notice::Aborted { id } = notice {
+            self.paused_at.take_if(|pause| *pause <= id);
             self.participant.abort(id);
             // A source that has stopped for this checkpoint continues.
             self.wake();
         }
         self.head.notify(notice)
+    }
+
+    /// Prepares the next step of a handover. A source that has paused for an earlier one continues.
+    pub fn announce(&mut self, notice: HandoverNotice) {
+        self.participant.set_handover(notice);
+        self.paused_at = None;
     }
 
     /// Ends the source's input at its current position.

@@ -158,7 +158,7 @@ where
             },
             context.waker(),
         )?;
-        let bad = self.on_error.open(context.name())?;
+        let bad = self.on_error.open_in(context)?;
         Ok(FileReader::new(
             self.format.clone(),
             (options, context.waker()),

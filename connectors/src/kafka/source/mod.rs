@@ -249,7 +249,7 @@ impl<D: Deserializer> Source for KafkaSource<D> {
             .as_ref()
             .map_or(&[][..], |restored| &restored.splits);
         self.check_restored(splits)?;
-        let bad = self.on_error.open(context.name())?;
+        let bad = self.on_error.open_in(context)?;
         let mut deserializer = self.deserializer.clone();
         deserializer.open_reader(context)?;
         let metrics = context.metrics().add_group("kafka");

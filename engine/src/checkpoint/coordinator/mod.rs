@@ -11,6 +11,7 @@
 //! no checkpoint. Only its owner may delete it.
 
 mod finish;
+mod pause;
 mod pending;
 mod schedule;
 #[cfg(test)]
@@ -21,6 +22,7 @@ use super::history::CheckpointHistory;
 use super::protocol::{Action, Event, RequestId, SavepointKind, SubtaskRef};
 use super::settings::CheckpointSettings;
 use crate::time::Timestamp;
+use pause::Pause;
 use pending::Pending;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeSet, VecDeque};
@@ -94,6 +96,8 @@ pub struct Coordinator<F> {
     stopped: bool,
     /// Subtasks that are being replaced. Meanwhile, no checkpoint starts.
     lost: Option<Lost>,
+    /// The pause of a handover. Its checkpoint is the last one until the job resumes.
+    pause: Option<Pause>,
     /// The number of failures in a row.
     failures: u32,
     ignored: Ignored,
@@ -129,6 +133,7 @@ impl<F: Clone> Coordinator<F> {
             stopped: false,
             failures: 0,
             lost: None,
+            pause: None,
             ignored: Ignored::default(),
         }
     }

@@ -5,6 +5,7 @@ use super::{Coordinator, Life};
 use crate::checkpoint::barrier::{AlignmentType, BarrierKind};
 use crate::checkpoint::protocol::{Action, Publication, RequestId, SavepointKind};
 use crate::time::Timestamp;
+use std::time::Duration;
 
 impl<F: Clone> Coordinator<F> {
     /// Does everything that can be done now.
@@ -36,6 +37,8 @@ impl<F: Clone> Coordinator<F> {
         // These conditions must match `trigger_next`. Otherwise the timer fires for nothing, or too late.
         if self.lost.is_some() {
             Timestamp::MAX
+        } else if self.pause.is_some() {
+            self.pause_due()
         } else if self.may_finish() {
             self.retry_at
         } else if self.may_trigger_by_clock() {
@@ -65,7 +68,10 @@ impl<F: Clone> Coordinator<F> {
             let who = missing.map_or("the publication of an earlier one".into(), |s| {
                 s.to_string()
             });
-            let after = self.settings.timeout;
+            let Pending {
+                expires, triggered, ..
+            } = self.pending[index];
+            let after = Duration::from_millis(expires.0.abs_diff(triggered.0));
             let reason = format!(
                 "not complete after {after:?}: {acknowledged} of {total} subtasks had answered, still waiting \
                  for {who}"
@@ -120,6 +126,9 @@ impl<F: Clone> Coordinator<F> {
     }
 
     fn trigger_next(&mut self, now: Timestamp, out: &mut Vec<Action<F>>) {
+        if self.pause.is_some() {
+            return self.trigger_pause(now, out);
+        }
         // While a request waits, no periodic checkpoint starts. Otherwise the savepoint could wait forever.
         if let Some(&(request, kind)) = self.requests.front() {
             if self.pending.is_empty() {
@@ -166,13 +175,17 @@ impl<F: Clone> Coordinator<F> {
     }
 
     fn trigger(&mut self, purpose: Purpose, now: Timestamp, out: &mut Vec<Action<F>>) {
-        let id = self.next_id;
-        self.next_id = id.next();
-        let mut pending = Pending::new(id, purpose, now, self.settings.timeout);
+        let mut pending = Pending::new(self.next_id, purpose, now, self.settings.timeout);
         // Savepoints stay aligned: it must be possible to restore them into a job with other edges.
         if self.settings.unaligned && purpose.kind() == BarrierKind::Checkpoint {
             pending = pending.overtaking(self.settings.aligned_timeout);
         }
+        self.start(pending, now, out);
+    }
+
+    /// Sends the barrier of the next checkpoint.
+    pub(super) fn start(&mut self, pending: Pending<F>, now: Timestamp, out: &mut Vec<Action<F>>) {
+        self.next_id = pending.id.next();
         let subtasks = self.subtasks.len();
         self.history.triggered(pending.barrier(), subtasks, now);
         out.push(Action::Trigger(pending.barrier()));
