@@ -257,13 +257,17 @@ impl StreamEnv {
     /// # Ok::<(), Error>(())
     /// ```
     pub fn graph(&self, name: &str) -> Result<Job, GraphError> {
+        self.graph_named(&job_name(name))
+    }
+
+    fn graph_named(&self, name: &str) -> Result<Job, GraphError> {
         let mut settings = self.settings.clone();
         // Channels between processes hold more records, and all processes must build the same graph.
         let has_processes = self.run.workers.is_some() || self.args.jobmanager.is_some();
         if has_processes || has_assigned_role() {
             settings.channels = settings.channels.between_processes();
         }
-        self.graph.finish(&job_name(name), settings)
+        self.graph.finish(name, settings)
     }
 
     /// Runs an action once for the job, before the job starts, for example to create a topic. Each process of a job runs

@@ -53,8 +53,10 @@ enum Command {
     Resume(cluster::JobArgs),
     /// Take a savepoint while the job keeps running
     Savepoint(cluster::SavepointArgs),
-    /// Change the parallelism of a job, which resumes from a checkpoint
+    /// Change the parallelism of a job while it keeps running
     Rescale(cluster::RescaleArgs),
+    /// Replace the program of a job while it keeps running, and go back if the new one fails
+    Upgrade(cluster::UpgradeArgs),
     /// Change the number of TaskManagers
     Scale(cluster::ScaleArgs),
     /// Show the latest log lines of a job's processes, a JobManager or a TaskManager
@@ -142,6 +144,7 @@ fn main() -> ExitCode {
         Command::Resume(arguments) => end(cluster::resume(&arguments)),
         Command::Savepoint(arguments) => end(cluster::savepoint(&arguments)),
         Command::Rescale(arguments) => end(cluster::rescale(&arguments)),
+        Command::Upgrade(arguments) => end(cluster::upgrade(&arguments)),
         Command::Scale(arguments) => end(cluster::scale(&arguments)),
         Command::Region(command) => end(cluster::region(&command)),
         Command::Token(command) => end(cluster::token(&command)),

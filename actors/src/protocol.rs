@@ -8,7 +8,9 @@ use actix::prelude::*;
 use serde::{Deserialize, Serialize};
 use std::sync::{Arc, OnceLock};
 use tidegate_engine::channel::{EdgeId, Message as EdgeMessage};
-use tidegate_engine::checkpoint::{Barrier, Event, Notice, SavepointKind, SubtaskFile, SubtaskRef};
+use tidegate_engine::checkpoint::{
+    Barrier, Event, HandoverNotice, Notice, SavepointKind, SubtaskFile, SubtaskRef,
+};
 use tidegate_engine::error::Error;
 use tidegate_engine::flow::{PressureLevel, PressureSample};
 use tidegate_engine::observe::SubtaskSnapshot;
@@ -46,6 +48,8 @@ pub enum Order {
     Trigger(TriggerCheckpoint),
     /// Reports that a checkpoint is complete or aborted.
     Notify(Notice),
+    /// Prepares the next step of a handover.
+    Handover(HandoverNotice),
     /// Ends the source as if its input had ended.
     EndInput,
     /// Lets the subtask end as soon as its output is committed.

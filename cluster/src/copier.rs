@@ -136,10 +136,20 @@ impl CheckpointCopy<'_> {
 
     /// Deletes the files of earlier copies that never became whole. They could fill the storage.
     fn delete_unfinished(&self, id: CheckpointId) -> Result<(), CheckpointError> {
-        let all = checkpoints(&**self.storage)?.into_iter();
-        let mut unfinished =
-            all.filter(|one| one.kind == BarrierKind::Checkpoint && !one.complete && one.id < id);
-        unfinished.try_for_each(|one| retention::discard(&**self.storage, &one.folder))
+        let storage = &**self.storage;
+        let all = checkpoints(storage)?.into_iter();
+        let (whole, others): (Vec<_>, Vec<_>) = all
+            .filter(|one| one.kind == BarrierKind::Checkpoint)
+            .partition(|one| one.complete);
+        // The copy of a handover's pause needs files in the folder of its base, which has no metadata here.
+        let bases = whole
+            .iter()
+            .filter_map(|one| read_metadata(storage, &one.folder).ok()?.base);
+        let bases: Vec<CheckpointId> = bases.map(|base| base.id).collect();
+        let mut unfinished = others
+            .iter()
+            .filter(|one| one.id < id && !bases.contains(&one.id));
+        unfinished.try_for_each(|one| retention::discard(storage, &one.folder))
     }
 
     /// Returns the length and the time of the last change of all stored files.

@@ -8,8 +8,8 @@ use std::time::SystemTime;
 use tempfile::TempDir;
 use tidegate_actors::checkpoint_storage::LocalStorage;
 use tidegate_engine::checkpoint::{
-    Barrier, CheckpointSelector, Checksum, FileRef, TaskStateSnapshot, Timing, load, publish,
-    write_image,
+    Barrier, BaseCheckpoint, CheckpointSelector, Checksum, FileRef, TaskStateSnapshot, Timing,
+    load, publish, write_image,
 };
 
 /// The file that all checkpoints share.
@@ -49,6 +49,10 @@ impl Folders {
     }
 
     fn take_checkpoint(&self, id: u64) {
+        publish(&*self.origin, &self.write_checkpoint(id)).expect("it is new");
+    }
+
+    fn write_checkpoint(&self, id: u64) -> CheckpointMetadata {
         let snapshot = TaskStateSnapshot {
             barrier: Barrier::checkpoint(id),
             task: 0,
@@ -67,7 +71,7 @@ impl Folders {
             checksum: Checksum::of(&[7; 100_000]),
         });
         metadata.created = Timestamp(1000 * id.0 as i64);
-        publish(&*self.origin, &metadata).expect("it is new");
+        metadata
     }
 
     fn copy(&self, checkpoint: u64, kept: &[u64]) -> Result<CheckpointEntry, CopyError> {
@@ -200,6 +204,24 @@ fn the_last_two_copies_stay_and_those_that_the_record_names() {
     assert_eq!(folders.copies(), [(1, true), (5, true), (6, true)]);
     delete_folder(&folders.standby, true).expect("it is ours");
     assert_eq!(folders.standby.list("").expect("it lists"), []);
+}
+
+#[test]
+fn the_copy_of_a_pause_keeps_the_files_of_its_base() {
+    let folders = Folders::new();
+    let (base, mut pause) = (folders.write_checkpoint(1), folders.write_checkpoint(2));
+    let (id, subtasks) = (base.id, base.subtasks);
+    let path = format!("chk-1/{}", subtasks[0].file.path);
+    pause.base = Some(BaseCheckpoint { id, subtasks });
+    publish(&*folders.origin, &pause).expect("it is new");
+    folders.take_checkpoint(3);
+    for checkpoint in [2, 3] {
+        folders.copy(checkpoint, &[]).expect("it is copied");
+        assert!(
+            folders.standby.read(&path, u64::MAX).is_ok(),
+            "after copy {checkpoint}"
+        );
+    }
 }
 
 #[test]

@@ -5,6 +5,7 @@
 //! record.
 
 mod command;
+mod handover;
 mod job;
 mod jobs;
 mod members;
@@ -16,6 +17,7 @@ mod taskmanagers;
 mod tokens;
 
 pub use command::{Command, Refused};
+pub use handover::{Handover, HandoverChange, Handovers, NextRun};
 pub use job::{Crashes, JobRecord, OrderRecord, WorkerSite};
 pub use members::{LeaderChange, Member};
 pub use placement::{MoveTarget, Placement};
@@ -35,7 +37,7 @@ const CRASHES_VERSION: u32 = 2;
 /// The first version of the record that lists TaskManagers and leaders, starts TaskManagers, and forgets old jobs.
 const HISTORY_VERSION: u32 = 3;
 
-/// The first version of the record that has regions.
+/// The first version of the record that has regions and handovers.
 const REGIONS_VERSION: u32 = 4;
 
 /// The record of a cluster.
@@ -94,8 +96,8 @@ impl Registry {
             }
             Command::Move { job, run, worker, taskmanager } => self.move_worker(&job, run, worker, taskmanager)?,
             Command::Report { job, run, status, attempt, checkpoints, address, call, answers, restart, at } => {
-                let (problem, end) = (None, None);
-                let report = MasterReport { run, status, attempt, checkpoints, address, call, answers, restart, problem, end };
+                let (problem, end, support, handover) = (None, None, None, None);
+                let report = MasterReport { run, status, attempt, checkpoints, address, call, answers, restart, problem, end, support, handover };
                 self.record_report(&job, report, at)?;
             }
             Command::Rescale { job, run, parallelism, slots, subtasks } => {
@@ -119,6 +121,7 @@ impl Registry {
             Command::RecordCopy { job, epoch, region, checkpoint } => self.record_copy(&job, epoch, region, checkpoint)?,
             Command::MoveJobs { jobs, region, activation, at } => self.move_jobs(&jobs, region, activation, at),
             Command::ForgetFolder { region, folder } => self.regions.forget_folder(&region, &folder),
+            Command::Handover { job, change, at } => self.change_handover(&job, change, at)?,
         }
         Ok(())
     }
@@ -140,6 +143,11 @@ impl Registry {
     /// Returns `true` if all JobManagers of this record understand [`Command::ConfigureRegions`] and the commands after it.
     pub fn knows_regions(&self) -> bool {
         self.version >= REGIONS_VERSION
+    }
+
+    /// Returns `true` if all JobManagers of this record understand [`Command::Handover`].
+    pub fn knows_handovers(&self) -> bool {
+        self.knows_regions()
     }
 }
 

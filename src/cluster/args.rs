@@ -107,6 +107,41 @@ pub struct RescaleArgs {
     /// Subtasks of each operator that doesn't set its own parallelism
     #[arg(value_parser = clap::value_parser!(u32).range(1..))]
     pub(super) parallelism: u32,
+    /// Restart the job in its own slots, instead of handing it over to a run beside it
+    #[arg(long)]
+    pub(super) in_place: bool,
+}
+
+/// The options of `tidegate upgrade`.
+#[derive(Args)]
+pub struct UpgradeArgs {
+    #[command(flatten)]
+    pub(super) job: JobArgs,
+    /// Only report the state that the new program would lose
+    #[arg(long)]
+    pub(super) check: bool,
+    /// Go back to the program and arguments that the job had before its latest upgrade
+    #[arg(long, conflicts_with = "program")]
+    pub(super) rollback: bool,
+    /// Let the new program process the job's input first, without writing output
+    #[arg(long, value_name = "WHEN", value_parser = ["always", "never"], show_default("always, unless the job makes asynchronous calls"))]
+    pub(super) trial: Option<String>,
+    /// Accept a program that is slower in its trial run than the present one
+    #[arg(long)]
+    pub(super) allow_slower: bool,
+    /// Accept that sources which can't be replayed lose the records that arrive during the switch
+    #[arg(long)]
+    pub(super) not_replayable: bool,
+    /// Abort another upgrade or rescale of the job that has not switched yet
+    #[arg(long)]
+    pub(super) replace: bool,
+    /// New program, and all of its arguments
+    #[arg(
+        value_name = "PROGRAM",
+        required_unless_present = "rollback",
+        trailing_var_arg = true
+    )]
+    pub(super) program: Vec<String>,
 }
 
 /// The subcommands of `tidegate token`.

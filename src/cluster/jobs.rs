@@ -1,6 +1,6 @@
-//! The commands for jobs on a cluster: `tidegate list`, `cancel`, `stop`, `resume`, `savepoint`, `rescale` and `logs`.
+//! The commands for jobs on a cluster: `tidegate list`, `cancel`, `stop`, `resume`, `savepoint` and `logs`.
 
-use super::args::{ClusterArgs, JobArgs, ListArgs, LogsArgs, RescaleArgs, SavepointArgs, StopArgs};
+use super::args::{ClusterArgs, JobArgs, ListArgs, LogsArgs, SavepointArgs, StopArgs};
 use super::{Outcome, POLL_INTERVAL, failed};
 use crate::table::Table;
 use serde::Deserialize;
@@ -20,9 +20,6 @@ const END_TIMEOUT: Duration = Duration::from_secs(60);
 /// The time for which the list of jobs shows why a job was started again.
 const RECENT_LOSS_MS: i64 = 60 * 60 * 1000;
 
-/// Timeout for a job to be rescaled, for which it takes a checkpoint first.
-const RESCALE_TIMEOUT: Duration = Duration::from_secs(120);
-
 /// A job as JobManagers list it.
 #[derive(Deserialize)]
 struct Job {
@@ -38,6 +35,7 @@ struct Job {
     #[serde(default)]
     problem: Option<String>,
     loss: Option<Loss>,
+    handover: Option<String>,
 }
 
 /// The latest restart of a job.
@@ -48,7 +46,7 @@ struct Loss {
 }
 
 impl Job {
-    /// Returns why the job has failed, waits, needs attention, or was restarted not long ago.
+    /// Returns why the job has failed, waits, is handed over, needs attention, or was restarted not long ago.
     fn note(&self, now: i64) -> String {
         let is_recent = |loss: &&Loss| now - loss.at < RECENT_LOSS_MS;
         let loss = self.loss.as_ref().filter(is_recent).map(|loss| {
@@ -58,10 +56,11 @@ impl Job {
             let ago = duration_text(now - loss.at);
             format!("restarted {ago} ago: {}", loss.reason)
         });
+        let handover = self.handover.iter().map(|step| format!("handover: {step}"));
         let ended_or_waits = self.error.clone().or_else(|| self.waits.clone());
         let notes = match ended_or_waits {
             Some(reason) => vec![reason],
-            None => self.problem.clone().into_iter().chain(loss).collect(),
+            None => handover.chain(self.problem.clone()).chain(loss).collect(),
         };
         notes.join("; ")
     }
@@ -69,7 +68,7 @@ impl Job {
 
 impl JobArgs {
     /// Returns a result as text for people, or as JSON under `name`.
-    fn render(&self, name: &str, value: &str, text: String) -> String {
+    pub(super) fn render(&self, name: &str, value: &str, text: String) -> String {
         if self.json {
             format!("{}\n", serde_json::json!({ "job": self.job, name: value }))
         } else {
@@ -124,17 +123,6 @@ pub(crate) fn list(arguments: &ListArgs) -> Outcome {
         return Ok(format!("no job runs{advice}\n"));
     }
     Ok(table.render())
-}
-
-/// Changes the parallelism of a job.
-pub(crate) fn rescale(arguments: &RescaleArgs) -> Outcome {
-    let JobArgs { job, cluster, .. } = &arguments.job;
-    let managers = cluster.managers()?.waiting_for(RESCALE_TIMEOUT);
-    let path = format!("/tidegate/v1/jobs/{job}/parallelism");
-    let () = managers.post(&path, &arguments.parallelism)?;
-    let parallelism = arguments.parallelism.to_string();
-    let text = format!("job {job} resumes with parallelism {parallelism}\n");
-    Ok(arguments.job.render("parallelism", &parallelism, text))
 }
 
 /// Sends an order to a job, and waits for the result.

@@ -1,6 +1,7 @@
 //! The commands that manage a cluster: `tidegate list`, `cancel`, `savepoint` and others.
 
 mod args;
+mod handovers;
 #[cfg(feature = "cluster")]
 mod init;
 mod jobs;
@@ -20,9 +21,10 @@ mod tokens;
 pub(crate) use args::default_url;
 pub use args::{
     ClusterArgs, InfoArgs, JobArgs, ListArgs, LogsArgs, MembersArgs, RegionCommand, RescaleArgs,
-    RunArgs, SavepointArgs, ScaleArgs, StopArgs, TokenCommand,
+    RunArgs, SavepointArgs, ScaleArgs, StopArgs, TokenCommand, UpgradeArgs,
 };
-pub(crate) use jobs::{cancel, checkpoint, list, logs, rescale, resume, savepoint, stop};
+pub(crate) use handovers::{rescale, upgrade};
+pub(crate) use jobs::{cancel, checkpoint, list, logs, resume, savepoint, stop};
 pub(crate) use members::members;
 pub(crate) use program::info;
 pub(crate) use regions::region;

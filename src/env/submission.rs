@@ -1,19 +1,73 @@
 //! Jobs on a cluster: the program submits itself, and JobManagers start it again as the job's master and workers.
 
-use super::StreamEnv;
+use super::{JOB_NAME_VARIABLE, StreamEnv};
 use crate::{eprintln, logging, stdout};
+use clap::Arg;
+use clap::builder::NonEmptyStringValueParser;
 use std::path::Path;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use tidegate_actors::checkpoint_storage::S3;
 use tidegate_actors::jobmanager::{
-    JOB_REGION_VARIABLE, MasterRole, Submission, epoch_folder, follow, lead, storage_in, submit,
+    HandoverOptions, JOB_REGION_VARIABLE, JobManagers, MasterRole, Submission, Upgrade,
+    epoch_folder, find_running_job, follow, follow_handover, lead, storage_in, submit,
 };
-use tidegate_actors::runner::JobResult;
+use tidegate_actors::runner::{JobResult, random_id};
 use tidegate_engine::error::{Error, Result};
 use tidegate_engine::job::Job;
 
 /// `true` once this process has submitted a job.
 static SUBMITTED: AtomicBool = AtomicBool::new(false);
+
+/// The option that names the job which this program takes over.
+const UPGRADE_OPTION: &str = "--job-upgrade";
+
+/// Describes [`UPGRADE_OPTION`]. It has no field in `EnvArgs`, as programs may list all of those.
+pub(super) fn upgrade_option() -> Arg {
+    Arg::new("job_upgrade")
+        .long(UPGRADE_OPTION.trim_start_matches('-'))
+        .value_name("NAME")
+        .value_parser(NonEmptyStringValueParser::new())
+        .requires("jobmanager")
+        .help("Start the job under this name, or hand a running one over to this program if that or its arguments differ")
+}
+
+/// Returns the value of [`UPGRADE_OPTION`] in a command line.
+fn upgraded_job(mut arguments: impl Iterator<Item = String>) -> Option<String> {
+    while let Some(argument) = arguments.next().filter(|argument| argument != "--") {
+        match argument.split_once('=') {
+            Some((UPGRADE_OPTION, name)) => return Some(name.to_owned()),
+            None if argument == UPGRADE_OPTION => return arguments.next(),
+            _ => {}
+        }
+    }
+    None
+}
+
+/// Hands a running job over to this program, and waits for the result.
+fn upgrade(managers: &JobManagers, id: &str, program: (&Job, &Submission)) -> Result {
+    if let Some(upgrade) = Upgrade::from_environment() {
+        upgrade.request(managers, id, Some(program))?;
+        // `tidegate upgrade` follows the handover.
+        end_process("client", Ok(()))
+    }
+    let upgrade = Upgrade {
+        id: random_id(),
+        options: HandoverOptions::default(),
+    };
+    upgrade.request(managers, id, Some(program))?;
+    match follow_handover(managers, id, &upgrade.id, |step| eprintln!("{step}"))? {
+        Some(Ok(result)) => {
+            eprintln!("{result}");
+            Ok(())
+        }
+        Some(Err(reason)) => Err(Error::user(format_args!(
+            "could not upgrade job {id}: {reason}"
+        ))),
+        None => Err(Error::external(format_args!(
+            "the cluster no longer knows the upgrade of job {id}; `tidegate info {id}` shows its state"
+        ))),
+    }
+}
 
 /// Ends a process after its role in a job, because the rest of `main` belongs to the process that waits for the result.
 #[allow(
@@ -38,8 +92,8 @@ pub(super) fn without_submission(arguments: impl Iterator<Item = String>) -> Vec
         };
         match name {
             "--detach" => {}
-            "--jobmanager" | "--env" if has_value => {}
-            "--jobmanager" | "--env" => drop(arguments.next()),
+            "--jobmanager" | "--env" | UPGRADE_OPTION if has_value => {}
+            "--jobmanager" | "--env" | UPGRADE_OPTION => drop(arguments.next()),
             _ => kept.push(argument),
         }
     }
@@ -61,26 +115,49 @@ impl StreamEnv {
         logging::install();
         self.check_restore()?;
         let managers = self.config.jobmanagers(url)?;
-        let value = |name: &str| Some((name.to_owned(), std::env::var(name).ok()?));
-        let names = self.args.env.iter().map(String::as_str);
-        let names = names.filter(|name| *name != JOB_REGION_VARIABLE);
-        let names = names.chain([super::JOB_NAME_VARIABLE, JOB_REGION_VARIABLE]);
-        let environment = names.filter_map(value);
-        let submission = Submission {
-            arguments: without_submission(std::env::args().skip(1)),
-            environment: environment.chain([self.config.as_variable()]).collect(),
-            // Only the first job of a program gets the chosen id.
-            id: std::env::var(super::JOB_ID_VARIABLE)
-                .ok()
-                .filter(|_| !SUBMITTED.swap(true, Relaxed)),
+        let upgraded = upgraded_job(std::env::args().skip(1));
+        let running = upgraded
+            .as_ref()
+            .map(|job| find_running_job(&managers, job));
+        let running = running.transpose()?.flatten();
+        // Sinks may know the job by its name, so it keeps that.
+        let kept = running.as_ref().map(|job| job.name.clone()).or(upgraded);
+        let chosen = kept.unwrap_or_else(|| super::job_name(name));
+        let job = self.graph_named(&chosen)?;
+        let submission = self.submission((chosen != name).then_some(chosen));
+        let id = match running {
+            Some(running) => {
+                upgrade(&managers, &running.id, (&job, &submission)).map(|()| running.id)?
+            }
+            None if Upgrade::from_environment().is_some() => {
+                return Err(Error::user("could not upgrade the job: it has ended"));
+            }
+            None => submit(&managers, &job, &submission)?,
         };
-        let id = submit(&managers, &self.graph(name)?, &submission)?;
         if self.args.detach {
             stdout::print(format_args!("{id}\n")).map_err(super::unprinted)?;
             end_process("client", Ok(()))
         }
         eprintln!("submitted job {id}; `tidegate cancel {id}` cancels it");
         follow(&managers, &id)
+    }
+
+    /// Returns the command line and environment of the job's processes. `name` overrides the one in the program.
+    fn submission(&self, name: Option<String>) -> Submission {
+        let value = |name: &str| Some((name.to_owned(), std::env::var(name).ok()?));
+        let names = self.args.env.iter().map(String::as_str);
+        let names = names.filter(|name| ![JOB_REGION_VARIABLE, JOB_NAME_VARIABLE].contains(name));
+        let environment = names.filter_map(value);
+        let environment = environment.chain(name.map(|name| (JOB_NAME_VARIABLE.to_owned(), name)));
+        let environment = environment.chain(value(JOB_REGION_VARIABLE));
+        Submission {
+            arguments: without_submission(std::env::args().skip(1)),
+            environment: environment.chain([self.config.as_variable()]).collect(),
+            // Only the first job of a program gets the chosen id.
+            id: std::env::var(super::JOB_ID_VARIABLE)
+                .ok()
+                .filter(|_| !SUBMITTED.swap(true, Relaxed)),
+        }
     }
 
     /// Fails for `--restore latest`, which would find nothing: each submission has its own folder.

@@ -12,6 +12,7 @@ pub(crate) use export::CheckpointExport;
 pub(crate) use publication::{Published, TakenOver};
 pub(crate) use recovery::{FirstAttempt, RestoreOptions, Restored, restore_job};
 
+use crate::checkpoints::handover::HandoverBoard;
 use crate::checkpoints::ledger::{CheckpointLedger, LedgerProgress};
 use crate::monitoring::journal::JobStatus;
 use crate::system::failpoints::failpoint;
@@ -127,6 +128,8 @@ pub struct Checkpointing {
     /// The copy that [`Checkpointing::restore`] names, after a move to another region.
     copy: Option<StartingCopy>,
     holds: Arc<Holds>,
+    /// On a cluster, the steps of a handover between this run and another one.
+    pub(crate) handover: Arc<HandoverBoard>,
 }
 
 impl Checkpointing {
@@ -149,6 +152,7 @@ impl Checkpointing {
             last_number: CheckpointId::default(),
             copy: None,
             holds: Arc::default(),
+            handover: Arc::default(),
         }
     }
 
@@ -182,6 +186,11 @@ impl Checkpointing {
         self.restore = Restore::From(location);
         self.copy = Some(StartingCopy { id, is_failover });
         self.go_on();
+    }
+
+    /// Keeps the checkpoint that another run needs for a handover, instead of that of the last call.
+    pub(crate) fn hold_for_handover(&self, id: Option<CheckpointId>) {
+        self.holds.set_handover(id);
     }
 
     /// Ends all waits for the ledger, because the job is cancelled. An attempt that needs its answer to start fails.

@@ -1,6 +1,10 @@
 //! The actor that coordinates a job's checkpoints. It executes the actions of
 //! [`tidegate_engine::checkpoint::Coordinator`], which makes all decisions.
 
+mod handover;
+
+pub(crate) use handover::{EndHandover, Pause, TakeBase};
+
 use crate::checkpoints::checkpointing::{CheckpointLocation, Checkpointing, Published, TakenOver};
 use crate::checkpoints::fencing::{self, FencingToken};
 use crate::execution::supervisor::{AttemptNumber, Supervisor};
@@ -12,6 +16,7 @@ use crate::subtask::addresses::SubtaskAddresses;
 use crate::system::failpoints::failpoint;
 use crate::system::program;
 use actix::prelude::*;
+use handover::{Handover, first_delay};
 use std::collections::{BTreeMap, HashMap};
 use std::sync::mpsc::SyncSender;
 use std::sync::{Arc, OnceLock};
@@ -51,6 +56,7 @@ pub struct CheckpointCoordinator {
     /// Called after each failure, as soon as no publication is pending. The argument is `true` if a savepoint has stopped
     /// the job.
     publications_finished: Box<dyn Fn(bool)>,
+    handover: Handover,
 }
 
 struct Request {
@@ -75,7 +81,12 @@ impl CheckpointCoordinator {
             let task = task as u32;
             (0..spec.parallelism).map(move |subtask| SubtaskRef { task, subtask })
         });
-        let core = Coordinator::new(settings, subtasks.collect(), next_id, clock.now());
+        let loading = checkpointing.handover.take_loading_time();
+        let delay = loading.map(|since| first_delay(settings.interval, since.elapsed()));
+        let mut core = Coordinator::new(settings, subtasks.collect(), next_id, clock.now());
+        if let Some(delay) = delay {
+            core = core.first_due(clock.now() + delay);
+        }
         CheckpointCoordinator {
             // Every job takes a last checkpoint, as if one of its sinks needed it to commit.
             core: core.two_phase_sinks(true).retaining(retained),
@@ -95,6 +106,7 @@ impl CheckpointCoordinator {
             timer: None,
             deletion_planned: false,
             publications_finished: Box::new(publications_finished),
+            handover: Handover::default(),
         }
     }
 
@@ -211,7 +223,10 @@ impl CheckpointCoordinator {
             Action::FailJob(reason) => {
                 self.supervisor.do_send(FailJob(Error::user(reason)));
             }
-            Action::PublicationsFinished => (self.publications_finished)(self.core.has_stopped()),
+            Action::PublicationsFinished => {
+                self.handover.fail();
+                (self.publications_finished)(self.core.has_stopped());
+            }
             Action::FailAttempt => self.supervisor.do_send(FailAttempt),
             Action::Finish => {
                 failpoint!("coordinator::before_release");
@@ -221,12 +236,13 @@ impl CheckpointCoordinator {
         }
     }
 
-    fn notify(&self, notice: Notice) {
+    fn notify(&mut self, notice: Notice) {
         failpoint!("coordinator::before_notify");
         if matches!(notice, Notice::Completed { last: true, .. }) {
             failpoint!("coordinator::before_last_notify");
         }
         self.directory.order_all(&Order::Notify(notice));
+        self.notify_handover(notice);
         failpoint!("coordinator::after_notify");
         if matches!(notice, Notice::Completed { last: true, .. }) {
             failpoint!("coordinator::after_last_notify");
@@ -272,6 +288,7 @@ impl CheckpointCoordinator {
         metadata.attempt = self.number.attempt;
         metadata.created = publication.triggered;
         metadata.subtasks = files.into_iter().map(|(_, file)| file).collect();
+        self.handover.add_base(&mut metadata);
         metadata.name_shared();
         let (target, metadata) = (self.target(id, kind), Arc::new(metadata));
         self.core.locate(id, target.location());

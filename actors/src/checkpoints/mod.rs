@@ -3,4 +3,5 @@
 pub mod checkpointing;
 pub mod coordinator;
 pub(crate) mod fencing;
+pub mod handover;
 pub mod ledger;

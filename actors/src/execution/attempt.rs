@@ -4,11 +4,13 @@
 //! subtasks, runs, and ends (`running.rs`). While it runs, single regions may restart (`regions.rs`).
 
 mod control;
+mod handover;
 mod recovery;
 mod regions;
 mod running;
 
 pub use control::JobControl;
+pub use handover::find_losses;
 
 use crate::checkpoints::checkpointing::Checkpointing;
 use crate::execution::run_settings::RunSettings;
@@ -55,6 +57,16 @@ impl Attempts<'_> {
     /// Runs attempts until one finishes, the job is cancelled, or the restart strategy gives up. Then returns the
     /// outcome of the last attempt.
     pub async fn run(&self) -> Outcome {
+        match self.checkpointing() {
+            Some((checkpointing, _)) => tokio::select! {
+                outcome = self.run_attempts() => outcome,
+                never = self.give_way(checkpointing) => match never {},
+            },
+            None => self.run_attempts().await,
+        }
+    }
+
+    async fn run_attempts(&self) -> Outcome {
         let checkpointing = self.checkpointing();
         self.control
             .set_checkpointing(checkpointing.map(|(c, _)| c.clone()));

@@ -1,6 +1,6 @@
 //! The thread of a running job. Hosts its actix system from the first attempt to the last, and cleans up after it.
 
-use crate::checkpoints::checkpointing::CheckpointLocation;
+use crate::checkpoints::checkpointing::{CheckpointLocation, Checkpointing};
 use crate::execution::attempt::{Attempts, JobControl};
 use crate::execution::outputs;
 use crate::execution::run_settings::RunSettings;
@@ -11,6 +11,7 @@ use crate::http::HttpSocket;
 use crate::monitoring::recorder::Recorder;
 use crate::monitoring::telemetry::Telemetry;
 use crate::remote::Workers;
+use crate::system::blocking::blocking;
 use crate::system::stderr;
 use actix::prelude::*;
 use actix_web::dev::ServerHandle;
@@ -20,6 +21,7 @@ use std::sync::{Arc, OnceLock};
 use std::thread::{self, JoinHandle};
 use std::time::{Duration, Instant};
 use tidegate_engine::error::{Error, ErrorKind, Result};
+use tidegate_engine::sink::OutputLock;
 
 /// The longest wait for open dashboards to read the last metrics.
 const LAST_READ_TIMEOUT: Duration = Duration::from_millis(500);
@@ -47,14 +49,17 @@ impl JobThread {
     }
 
     fn run(mut self) -> Outcome {
-        let locked = match outputs::lock(&self.telemetry.job, &self.settings, &self.control) {
-            Ok(locked) => locked,
-            Err(error) => return Outcome::failed(error),
-        };
+        let mut locked = Vec::new();
+        if self.next_run().is_none() {
+            match outputs::lock(&self.telemetry.job, &self.settings, &self.control) {
+                Ok(locks) => locked = locks,
+                Err(error) => return Outcome::failed(error),
+            }
+        }
         let system = System::new();
         let arbiters = self.start_arbiters();
         let socket = self.socket.take();
-        let outcome = system.block_on(self.run_with_dashboard(socket, &arbiters));
+        let outcome = system.block_on(self.run_with_dashboard(socket, &arbiters, &mut locked));
         if let Outcome::Failed { fault: error, .. } = &outcome {
             tracing::error!(target: FAILURE, "job '{}' failed: {error}", self.telemetry.job.name);
         }
@@ -75,6 +80,12 @@ impl JobThread {
         self.clean_up_checkpoints(&outcome);
         drop(locked);
         outcome
+    }
+
+    /// Returns the settings of the checkpoints if another run still does the job's work, and holds its outputs.
+    fn next_run(&self) -> Option<&Checkpointing> {
+        let checkpointing = self.settings.checkpointing.as_ref();
+        checkpointing.filter(|checkpointing| checkpointing.handover.is_next_run())
     }
 
     /// Deletes the checkpoints that are no longer needed after this end. Those of a fenced process belong to another run.
@@ -118,6 +129,7 @@ impl JobThread {
         &self,
         socket: Option<HttpSocket>,
         arbiters: &[Arbiter],
+        locked: &mut Vec<OutputLock>,
     ) -> Outcome {
         let server = socket.and_then(|socket| self.serve(socket));
         let workers = self.settings.workers.as_ref();
@@ -126,7 +138,7 @@ impl JobThread {
         let recorder = Rc::new(RefCell::new(recorder));
         let recording = self.settings.figures;
         let recording = recording.then(|| actix_rt::spawn(Recorder::run(recorder.clone())));
-        let outcome = match self.run_attempts(arbiters).await {
+        let outcome = match self.run_attempts(arbiters, locked).await {
             Ok(outcome) => outcome,
             Err(error) => return Outcome::failed(error),
         };
@@ -151,7 +163,11 @@ impl JobThread {
     }
 
     /// Runs the attempts of the job, and ends its workers. Fails if none could start.
-    async fn run_attempts(&self, arbiters: &[Arbiter]) -> Result<Outcome> {
+    async fn run_attempts(
+        &self,
+        arbiters: &[Arbiter],
+        locked: &mut Vec<OutputLock>,
+    ) -> Result<Outcome> {
         if let Some(target) = &self.settings.stop_on_signal {
             self.stop_on_signal(target.clone()).map_err(|error| {
                 Error::internal(format_args!("could not catch signals: {error}"))
@@ -167,11 +183,30 @@ impl JobThread {
             control: &self.control,
             workers: workers.as_ref(),
         };
-        let outcome = attempts.run().await;
+        let outcome = tokio::select! {
+            // A job that has nothing to take over handles its cancellation itself.
+            biased;
+            taken = self.take_over(&attempts, locked) => match taken {
+                Ok(()) => attempts.run().await,
+                Err(error) => Outcome::failed(error),
+            },
+            () = self.control.cancelled() => Outcome::Cancelled { stuck: Vec::new() },
+        };
         if let Some(workers) = &workers {
             workers.end().await;
         }
         Ok(outcome)
+    }
+
+    /// Waits until the job is switched to this run, if it is the next one of a handover, and then locks the outputs.
+    async fn take_over(&self, attempts: &Attempts<'_>, locked: &mut Vec<OutputLock>) -> Result {
+        if let Some((checkpointing, workers)) = self.next_run().zip(attempts.workers) {
+            attempts.take_over(checkpointing, workers).await?;
+            let (job, settings) = (self.telemetry.job.clone(), self.settings.clone());
+            let control = self.control.clone();
+            *locked = blocking(move || outputs::lock(&job, &settings, &control)).await?;
+        }
+        Ok(())
     }
 
     /// Waits until open dashboards have read how the job ended.

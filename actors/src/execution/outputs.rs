@@ -11,7 +11,7 @@ use tidegate_engine::hash::random;
 use tidegate_engine::job::Job;
 use tidegate_engine::sink::{JobRun, OutputLock};
 
-/// The longest wait for locked outputs after a restore: the run that took the savepoint may not have exited yet.
+/// The longest wait for locked outputs after a restore or a handover: the previous run may not have exited yet.
 const LOCK_TIMEOUT: Duration = Duration::from_secs(10);
 
 const RETRY_INTERVAL: Duration = Duration::from_millis(10);
@@ -69,7 +69,8 @@ pub(crate) fn lock(
             .as_ref()
             .is_none_or(Checkpointing::starts_without_checkpoint),
     };
-    let restored = checkpointing.is_some_and(|c| matches!(c.restore, Restore::From(_)));
+    let restored = checkpointing
+        .is_some_and(|c| matches!(c.restore, Restore::From(_)) || c.handover.start().is_some());
     let began = Instant::now();
     loop {
         let locked = catch(|| job.lock_outputs(&run));

@@ -5,46 +5,31 @@
 mod metrics_address;
 mod orders;
 mod region;
+mod session;
 
 pub use region::MasterRegion;
 
 use super::ledger::ClusterLedger;
-use super::{CallError, JobEnd, JobManagers, JobTraits, MasterOrders, MasterReport};
+use super::{JobEnd, JobManagers, JobTraits, MasterOrders, MasterReport};
 use crate::checkpoints::checkpointing::{CheckpointExport, Checkpointing, DiscardAfter};
-use crate::execution::attempt::JobControl;
-use crate::execution::job_result::JobResult;
 use crate::execution::run_settings::RunSettings;
 use crate::execution::runner::{LocalRunner, RunningJob};
 use crate::http::HttpSettings;
-use crate::monitoring::job_report::JobReport;
-use crate::monitoring::journal::{JobRestart, JobStatus, shortened};
-use crate::monitoring::telemetry::Telemetry;
-use crate::pressure::Bottleneck;
+use crate::monitoring::journal::{JobRestart, JobStatus};
 use crate::remote::{WorkerCalls, WorkerSettings};
 use crate::system::pause::pause;
 use crate::tls::TlsSettings;
 use orders::Orders;
 use serde::{Deserialize, Serialize};
+use session::{HEARTBEAT_INTERVAL, Session};
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
-use tidegate_engine::error::{Error, ErrorKind, Result};
+use tidegate_engine::error::{Error, Result};
 use tidegate_engine::job::Job;
 
 /// Environment variable that makes a process the master of a job.
 const ROLE_VARIABLE: &str = "TIDEGATE_MASTER";
-
-/// The time between two checks whether the state of the job has changed. A change is reported immediately.
-const STATUS_POLL_INTERVAL: Duration = Duration::from_millis(20);
-
-/// The longest time between two heartbeats.
-const HEARTBEAT_INTERVAL: Duration = Duration::from_millis(200);
-
-/// The longest time between two heartbeats while a worker is missing: the response may have its exit status.
-const LOST_WORKER_HEARTBEAT_INTERVAL: Duration = Duration::from_millis(40);
-
-/// The highest number of subtasks whose metrics are kept after the end of the job.
-const MAX_KEPT_SUBTASKS: usize = 200;
 
 /// The time for which the master tries to report the end of the job.
 const END_REPORT_TIMEOUT: Duration = Duration::from_secs(3600);
@@ -75,6 +60,12 @@ pub struct MasterRole {
     /// The job's region, and its moves so far; `None` on a cluster without regions.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub region: Option<MasterRegion>,
+    /// `true` if another run still does the job's work, and hands it over to this one.
+    #[serde(default)]
+    pub takes_over: bool,
+    /// The checkpoint from which the run starts after a rollback, even if the storage has a newer one.
+    #[serde(default)]
+    pub resume_at: Option<u64>,
 }
 
 impl MasterRole {
@@ -132,6 +123,11 @@ pub fn lead(role: &MasterRole, job: Job, mut settings: RunSettings, storage: Str
     let managers = managers.with_tls(tls.as_ref().map(TlsSettings::to_jobmanager));
     let managers = Arc::new(managers);
     let left = take_checkpoints(&mut settings);
+    let handover = left
+        .as_ref()
+        .map(|left| left.handover.clone())
+        .unwrap_or_default();
+    handover.set_start(role.takes_over, role.resume_at);
     if let Some(checkpointing) = &mut settings.checkpointing {
         if let Some(region) = &role.region {
             region.prepare(checkpointing)?;
@@ -144,7 +140,7 @@ pub fn lead(role: &MasterRole, job: Job, mut settings: RunSettings, storage: Str
             traits: JobTraits { storage, bound },
         }));
     }
-    let running = match LocalRunner::new(settings).start(job) {
+    let running = match start(role, job, settings) {
         Ok(running) => running,
         Err(error) => {
             let end = JobEnd::without_result(JobStatus::Failed, Some(error));
@@ -162,7 +158,11 @@ pub fn lead(role: &MasterRole, job: Job, mut settings: RunSettings, storage: Str
     let workers = role.slots.len();
     tracing::debug!(job = role.job, run = role.run, workers, "leading a job");
     if let Some(asked) = asked.filter(|http| http.address.is_some()) {
-        metrics_address::serve(asked, running.telemetry().clone());
+        metrics_address::serve(
+            asked,
+            running.telemetry().clone(),
+            role.takes_over.then(|| handover.clone()),
+        );
     }
     let session = Session {
         role: role.clone(),
@@ -173,12 +173,28 @@ pub fn lead(role: &MasterRole, job: Job, mut settings: RunSettings, storage: Str
         control: running.control(),
         orders: Orders::new(role, running.telemetry().clone(), running.control()),
         jobmanager: None,
+        handover,
     };
     let ended = session.run(running)?;
     if let Some((checkpointing, status)) = left.zip(ended) {
         checkpointing.discard(status);
     }
     Ok(())
+}
+
+/// Starts the job's thread.
+fn start(role: &MasterRole, job: Job, settings: RunSettings) -> Result<RunningJob> {
+    let checkpointing = settings
+        .checkpointing
+        .as_ref()
+        .zip(job.settings.checkpoints.as_ref());
+    // Such a run would not wait for the switch, and write beside the present one.
+    if role.takes_over && !checkpointing.is_some_and(|(c, _)| c.takes_checkpoints()) {
+        return Err(Error::user(
+            "the new program takes no checkpoints; give it the job's --checkpoint-dir",
+        ));
+    }
+    LocalRunner::new(settings).start(job)
 }
 
 /// Takes over the deletion of a job's checkpoints from the job's own thread. Until a JobManager has recorded the end, another
@@ -209,6 +225,8 @@ fn report_end(
         restart: None,
         problem: None,
         end: Some(end),
+        support: None,
+        handover: None,
     };
     let began = Instant::now();
     loop {
@@ -219,165 +237,5 @@ fn report_end(
             Err(error) if began.elapsed() > END_REPORT_TIMEOUT => return Err(error.into()),
             _ => pause(HEARTBEAT_INTERVAL),
         }
-    }
-}
-
-/// A master's connection to the JobManagers while its job runs.
-struct Session {
-    role: MasterRole,
-    managers: Arc<JobManagers>,
-    calls: WorkerCalls,
-    telemetry: Telemetry,
-    /// The address of the job's dashboard.
-    address: Option<SocketAddr>,
-    control: Arc<JobControl>,
-    orders: Orders,
-    /// The URL of the JobManager that answered the latest heartbeat.
-    jobmanager: Option<String>,
-}
-
-impl Session {
-    /// Returns the final status of the job, once a JobManager has recorded it.
-    fn run(mut self, running: RunningJob) -> Result<Option<JobStatus>> {
-        let (mut last, mut reported) = (None, Instant::now());
-        while !running.ended() {
-            let report = self.report();
-            let call = report.call.as_ref();
-            let has_lost_workers = call.is_some_and(|call| call.connected.len() < call.lives.len());
-            let interval = if has_lost_workers {
-                LOST_WORKER_HEARTBEAT_INTERVAL
-            } else {
-                HEARTBEAT_INTERVAL
-            };
-            let is_news = last.as_ref() != Some(&report);
-            if !is_news && reported.elapsed() < interval {
-                pause(STATUS_POLL_INTERVAL);
-                continue;
-            }
-            reported = Instant::now();
-            match self.send(&report, is_news) {
-                Ok(orders) if orders.fenced => {
-                    self.control.cancel();
-                    let _ = running.wait();
-                    return Err(Error::fenced("another run of this job has begun"));
-                }
-                Ok(orders) => {
-                    last = Some(report);
-                    self.calls.report(orders.ends);
-                    self.calls.set_unreachable(orders.unreachable);
-                    self.orders.carry_out(orders.orders);
-                    if let Some(export) = self.telemetry.checkpoints.export() {
-                        export.keep_shared(&orders.held);
-                    }
-                }
-                // The job keeps running. `send` has tried all JobManagers for some seconds.
-                Err(error) => tracing::warn!("{error}"),
-            }
-        }
-        // The result of a savepoint that has ended the job must arrive before the end.
-        if !self.orders.results().is_empty() {
-            let _ = self.send(&self.report(), true);
-        }
-        let last = last_report(&self.telemetry);
-        let end = end_of(running.wait(), last);
-        report_end(&self.managers, self.role.run, &self.role.job, end)
-    }
-
-    fn report(&self) -> MasterReport {
-        let (status, attempt, _) = self.telemetry.journal.status();
-        MasterReport {
-            run: self.role.run,
-            // The final status is reported together with the result.
-            status: if status.has_ended() {
-                JobStatus::Running
-            } else {
-                status
-            },
-            attempt,
-            checkpoints: self.telemetry.job.settings.checkpoints.is_some(),
-            address: self.address,
-            call: self.calls.wanted(),
-            answers: self.orders.results(),
-            restart: self.latest_restart(status, attempt),
-            problem: self.problem(status),
-            end: None,
-        }
-    }
-
-    /// Returns the latest failure that did not end the job.
-    fn latest_restart(&self, status: JobStatus, attempt: u32) -> Option<JobRestart> {
-        let failure = self.telemetry.journal.latest_failure()?;
-        let has_restarted = status == JobStatus::Restarting || failure.attempt < attempt;
-        // The journal begins with the restarts of earlier runs, which the JobManagers have reported.
-        let mut earlier = self.role.restarts.iter();
-        let is_new = earlier.all(|known| known.at != failure.at);
-        (has_restarted && is_new).then(|| JobRestart {
-            run: self.role.run,
-            attempt: failure.attempt,
-            at: failure.at,
-            reason: shortened(failure.text),
-            operator: failure.operator,
-        })
-    }
-
-    /// Returns the reason why the running job needs attention.
-    fn problem(&self, status: JobStatus) -> Option<String> {
-        let latest = self.telemetry.live.latest();
-        let diagnosis = &latest.diagnosis;
-        // Failures are reported as restarts.
-        let is_other = diagnosis.problem && diagnosis.kind != Bottleneck::Failure;
-        (status == JobStatus::Running && is_other).then(|| shortened(diagnosis.text.clone()))
-    }
-
-    /// Sends a heartbeat, and returns the desired state of the job.
-    fn send(&mut self, report: &MasterReport, is_news: bool) -> Result<MasterOrders, CallError> {
-        let path = format!("/tidegate/v1/internal/masters/{}", self.role.job);
-        let orders: MasterOrders = if is_news && self.role.region.is_some() {
-            self.managers.report_news(&path, report)?
-        } else {
-            self.managers.report(&path, report)?
-        };
-        self.log_jobmanager(report.attempt);
-        self.orders.forget(&report.answers);
-        self.managers.update_urls(orders.jobmanagers.clone());
-        Ok(orders)
-    }
-
-    /// Logs that another JobManager answers the heartbeats, as after the loss of a leader.
-    fn log_jobmanager(&mut self, attempt: u32) {
-        let jobmanager = self.managers.preferred_url();
-        if jobmanager != self.jobmanager {
-            let (MasterRole { job, run, .. }, url) = (&self.role, jobmanager.as_deref());
-            tracing::debug!(job, run, attempt, url, "reporting to another JobManager");
-            self.jobmanager = jobmanager;
-        }
-    }
-}
-
-/// Returns the report that is kept after the end of the job.
-fn last_report(telemetry: &Telemetry) -> JobReport {
-    let mut report = JobReport::new(telemetry, false);
-    // All JobManagers store it.
-    if report.subtasks.len() > MAX_KEPT_SUBTASKS {
-        report.subtasks.clear();
-    }
-    report
-}
-
-fn end_of(outcome: Result<JobResult>, mut last: JobReport) -> JobEnd {
-    let (status, error, result) = match outcome {
-        Ok(result) => (JobStatus::Finished, None, Some(result)),
-        Err(error) if error.kind() == ErrorKind::Cancelled => {
-            (JobStatus::Canceled, Some(error), None)
-        }
-        Err(error) => (JobStatus::Failed, Some(error), None),
-    };
-    // The last metrics may be older than the end of the job.
-    (last.description.job.status, last.figures.status) = (status, status);
-    JobEnd {
-        status,
-        error,
-        result,
-        last: Some(Arc::new(last)),
     }
 }

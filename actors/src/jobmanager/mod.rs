@@ -12,7 +12,13 @@ mod master;
 mod protocol;
 mod regions;
 mod submission;
+mod upgrade;
 
+pub use crate::checkpoints::handover::{
+    HandoverOptions, HandoverOrder, HandoverReport, HandoverStep, HandoverSupport,
+};
+#[doc(hidden)]
+pub use crate::execution::attempt::find_losses;
 pub use crate::execution::signals::is_crash;
 pub use crate::monitoring::job_report::JobReport;
 pub use client::{CallError, JobManagers};
@@ -28,6 +34,9 @@ pub use regions::{
     JobRegionStatus, RegionEndpoint, RegionMove, RegionStatus, RegionsStatus, check_region_name,
 };
 pub use submission::{Submission, artifact_hash, follow, submit};
+pub use upgrade::{
+    HandoverStatus, ListedJob, Rescaled, Upgrade, UpgradeRequest, find_running_job, follow_handover,
+};
 
 /// Environment variable with the parallelism of vertices, by number, that overrides the program's.
 pub const PARALLELISM_VARIABLE: &str = "TIDEGATE_PARALLELISM";

@@ -1,6 +1,7 @@
 //! The requests of programs, masters and TaskManagers to the JobManagers, and the responses.
 
 use super::copies::{CopyOrder, CopyReport};
+use crate::checkpoints::handover::{HandoverOrder, HandoverReport, HandoverSupport};
 use crate::execution::job_result::JobResult;
 use crate::monitoring::job_report::JobReport;
 use crate::monitoring::journal::{JobRestart, JobStatus};
@@ -39,6 +40,12 @@ pub struct JobSpec {
 }
 
 impl JobSpec {
+    /// Returns `true` if both have the same program, arguments and environment. The other fields may change while a job runs.
+    pub fn has_program_of(&self, other: &JobSpec) -> bool {
+        (&self.artifact, &self.arguments, &self.environment)
+            == (&other.artifact, &other.arguments, &other.environment)
+    }
+
     /// Returns the region that the job's user has chosen.
     pub fn region(&self) -> Option<&str> {
         let mut variables = self.environment.iter().rev();
@@ -139,6 +146,12 @@ pub struct MasterReport {
     pub problem: Option<String>,
     /// The end of the job. The master repeats it until a JobManager has recorded it.
     pub end: Option<JobEnd>,
+    /// The ability to hand the job over; `None` for an older program.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub support: Option<HandoverSupport>,
+    /// The result of the step of a handover that this master has carried out.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub handover: Option<HandoverReport>,
 }
 
 /// A complete checkpoint that the JobManagers must record.
@@ -199,6 +212,9 @@ pub struct MasterOrders {
     /// Checkpoints that must stay: they count as copies, because another region shares the job's storage.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub held: Vec<u64>,
+    /// The handover in progress.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub handover: Option<HandoverOrder>,
 }
 
 /// The end of a process.

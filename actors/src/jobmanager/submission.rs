@@ -53,8 +53,21 @@ pub fn artifact_hash(mut file: &File) -> io::Result<String> {
     Ok(hex(&hash.finalize()))
 }
 
-/// Submits this program as a job, and returns the job's id. The program is sent only if the cluster doesn't have it yet.
+/// Submits this program as a job, and returns the job's id.
 pub fn submit(managers: &JobManagers, job: &Job, submission: &Submission) -> Result<String> {
+    let spec = upload(managers, job, submission)?;
+    // The client chooses the id, so a submission that is sent twice starts only one job.
+    let id = submission.id.clone().unwrap_or_else(random_id);
+    let () = managers.post(&format!("/tidegate/v1/jobs/{id}/submit"), &spec)?;
+    Ok(id)
+}
+
+/// Sends this program to the cluster unless it has it, and returns the description of its job.
+pub(super) fn upload(
+    managers: &JobManagers,
+    job: &Job,
+    submission: &Submission,
+) -> Result<JobSpec> {
     // Reject a job that needs a single process before its program is sent.
     job.check_distributed()?;
     let unread = |error| Error::internal(format_args!("could not read this program: {error}"));
@@ -67,7 +80,7 @@ pub fn submit(managers: &JobManagers, job: &Job, submission: &Submission) -> Res
     }
     let folder = std::env::current_dir().unwrap_or_default();
     let slots = job.tasks.iter().map(|task| task.parallelism).max();
-    let spec = JobSpec {
+    Ok(JobSpec {
         name: job.name.clone(),
         artifact,
         arguments: submission.arguments.clone(),
@@ -79,11 +92,7 @@ pub fn submit(managers: &JobManagers, job: &Job, submission: &Submission) -> Res
             .sum(),
         checkpoints: job.settings.checkpoints.is_some(),
         parallelism: BTreeMap::new(),
-    };
-    // The client chooses the id, so a submission that is sent twice starts only one job.
-    let id = submission.id.clone().unwrap_or_else(random_id);
-    let () = managers.post(&format!("/tidegate/v1/jobs/{id}/submit"), &spec)?;
-    Ok(id)
+    })
 }
 
 /// Waits until a job has ended, and returns its result.

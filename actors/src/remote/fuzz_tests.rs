@@ -112,6 +112,7 @@ fn control_frames(job: &Job) -> [Vec<u8>; 5] {
         restored: None,
         begun,
         checkpoints: true,
+        rehearsal: None,
     }));
     let order = ToWorker::Order {
         attempt: 1,

@@ -20,6 +20,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 use tidegate_engine::build::Begun;
+use tidegate_engine::checkpoint::Rehearsal;
 use tidegate_engine::error::{Error, Result};
 use tidegate_engine::graph::TaskId;
 use tidegate_engine::job::Job;
@@ -76,6 +77,8 @@ pub(crate) struct AttemptPlan {
     pub number: u32,
     pub restored: Option<RestoredFrom>,
     pub begun: Begun,
+    /// `None` if the subtasks work for real.
+    pub rehearsal: Option<Rehearsal>,
 }
 
 impl Workers {
@@ -141,6 +144,7 @@ impl Workers {
             restored: plan.restored,
             begun: plan.begun,
             checkpoints: receivers.coordinator.is_some(),
+            rehearsal: plan.rehearsal,
         };
         send_to_all(
             &connected,

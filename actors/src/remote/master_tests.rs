@@ -100,6 +100,7 @@ fn an_attempt_fails_if_its_worker_was_lost_just_before() {
             number: 1,
             restored: None,
             begun: Begun::default(),
+            rehearsal: None,
         };
         let receivers = Receivers::new(1, supervisor.start(), None, telemetry);
         workers.begin(plan, receivers);

@@ -11,8 +11,8 @@ use std::net::SocketAddr;
 use std::path::Path;
 use tidegate_engine::build::Begun;
 use tidegate_engine::channel::WireBarrier;
-use tidegate_engine::checkpoint::Notice;
 use tidegate_engine::checkpoint::codec::{decode, encode_into};
+use tidegate_engine::checkpoint::{HandoverNotice, Notice, Rehearsal};
 use tidegate_engine::error::{Error, Result};
 use tidegate_engine::graph::{JobGraph, TaskId};
 use tidegate_engine::metrics::MetricSample;
@@ -75,6 +75,8 @@ pub(super) struct AttemptOrder {
     pub begun: Begun,
     /// `true` if the subtasks report to a checkpoint coordinator.
     pub checkpoints: bool,
+    /// `None` if the subtasks work for real.
+    pub rehearsal: Option<Rehearsal>,
 }
 
 /// The data that a worker needs to restart a pipelined region.
@@ -119,6 +121,7 @@ pub(super) enum WireOrder {
         at: Timestamp,
     },
     Notify(Notice),
+    Handover(HandoverNotice),
     EndInput,
     Release,
     Throttle(Option<f64>),
@@ -136,6 +139,7 @@ impl From<Order> for WireOrder {
                 at: trigger.at,
             },
             Order::Notify(notice) => WireOrder::Notify(notice),
+            Order::Handover(notice) => WireOrder::Handover(notice),
             Order::EndInput => WireOrder::EndInput,
             Order::Release => WireOrder::Release,
             Order::Throttle(rate) => WireOrder::Throttle(rate),
@@ -177,6 +181,7 @@ impl Storages {
                 at,
             }),
             WireOrder::Notify(notice) => Order::Notify(notice),
+            WireOrder::Handover(notice) => Order::Handover(notice),
             WireOrder::EndInput => Order::EndInput,
             WireOrder::Release => Order::Release,
             WireOrder::Throttle(rate) => Order::Throttle(rate),
@@ -269,6 +274,7 @@ mod tests {
             restored: None,
             begun: Begun::default(),
             checkpoints: false,
+            rehearsal: None,
         };
         let counts = [0, 1, 2].map(|worker| order.workers_on_machine_of(worker));
         assert_eq!(counts, [2, 1, 2]);

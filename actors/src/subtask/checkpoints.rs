@@ -6,7 +6,7 @@ use crate::subtask::snapshots::{Figures, SubtaskCheckpointCoordinator};
 use crate::system::failpoints::failpoint;
 use actix::prelude::*;
 use std::time::{Duration, Instant};
-use tidegate_engine::checkpoint::{Notice, SubtaskRef};
+use tidegate_engine::checkpoint::Notice;
 use tidegate_engine::error::{Result, catch};
 use tidegate_engine::graph::TaskId;
 use tidegate_engine::task::Subtask;
@@ -15,10 +15,7 @@ impl SubtaskActor {
     /// Creates the subtask's checkpoint coordinator, if the job takes checkpoints.
     pub(super) fn enable_checkpoints(&mut self) {
         self.checkpoints = self.shared.reports.checkpoint.clone().map(|coordinator| {
-            let me = SubtaskRef {
-                task: self.exit.task,
-                subtask: self.exit.subtask,
-            };
+            let me = self.reference();
             let job = &self.shared.job;
             let group = self.shared.metrics.root().add_group("checkpoint");
             let group = group.add_label("job", &job.name);

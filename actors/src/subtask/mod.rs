@@ -3,6 +3,7 @@
 pub mod addresses;
 mod checkpoints;
 mod outbox;
+mod preloaded;
 mod rest;
 pub mod snapshots;
 
@@ -23,7 +24,7 @@ use std::task::{Context as TaskContext, Poll};
 use std::time::{Duration, Instant};
 use tidegate_engine::build::{Begun, BuildContext};
 use tidegate_engine::channel::{EdgeId, Message as EdgeMessage};
-use tidegate_engine::checkpoint::{Participant, RestoredJob};
+use tidegate_engine::checkpoint::{Participant, Rehearsal, RestoredJob, SubtaskRef};
 use tidegate_engine::clock::Clock;
 use tidegate_engine::error::{Error, Result, catch};
 use tidegate_engine::flow::{RateLimiter, StageControl};
@@ -68,6 +69,8 @@ pub struct Shared {
     pub begun: Arc<Begun>,
     /// The coordinator of RocksDB databases, if state can spill.
     pub state: Option<Arc<StateCoordinator>>,
+    /// The rehearsal of a handover; `None` if the subtasks work for real.
+    pub rehearsal: Option<Rehearsal>,
 }
 
 /// The actor of one subtask.
@@ -161,32 +164,46 @@ impl SubtaskActor {
         build.memory = self.shared.memory.clone();
         build.stages = self.shared.stages.clone();
         build.begun = self.shared.begun.clone();
-        let checkpoints = job.settings.checkpoints.as_ref();
-        let mode = checkpoints.map(|c| c.mode).unwrap_or_default();
-        let restored = self.shared.restored.clone();
-        let participant = Participant::new(self.exit.subtask, mode, restored);
-        let participant = match &self.shared.state {
-            Some(state) => {
-                let participant =
-                    participant.spilling(state.spill(&local_task_manager(), &job.name));
-                match job.settings.state {
-                    StateBackend::Auto(_) => participant.spill_on_request(),
-                    _ => participant,
-                }
-            }
-            None => participant,
-        };
+        let participant = self.create_participant();
         build.participant = participant.clone();
         let head = job.build(TaskId(self.exit.task), &mut build)?;
-        let mut subtask = Subtask::new(head, job.settings.slice, participant);
+        let mut subtask = Subtask::new(head, job.settings.slice, participant.clone());
         // The time that a record takes is still unknown, and a long slice holds up other subtasks.
         if job.settings.slice_micros > 0 {
             subtask.begin_short();
         }
         subtask.open()?;
+        participant.drop_preloaded_tables();
+        if self.shared.rehearsal == Some(Rehearsal::Preload) {
+            preloaded::keep(self.reference(), participant);
+        }
         self.subtask = Some(subtask);
         self.enable_checkpoints();
         Ok(())
+    }
+
+    fn reference(&self) -> SubtaskRef {
+        SubtaskRef {
+            task: self.exit.task,
+            subtask: self.exit.subtask,
+        }
+    }
+
+    fn create_participant(&self) -> Participant {
+        let Shared { job, restored, .. } = &self.shared;
+        let checkpoints = job.settings.checkpoints.as_ref();
+        let mode = checkpoints.map(|c| c.mode).unwrap_or_default();
+        let participant = Participant::new(self.exit.subtask, mode, restored.clone())
+            .rehearsing(self.shared.rehearsal)
+            .following(preloaded::remove(self.reference()));
+        let Some(state) = &self.shared.state else {
+            return participant;
+        };
+        let participant = participant.spilling(state.spill(&local_task_manager(), &job.name));
+        match job.settings.state {
+            StateBackend::Auto(_) => participant.spill_on_request(),
+            _ => participant,
+        }
     }
 
     fn end(&mut self, status: ExitStatus, ctx: &mut Context<Self>) {
@@ -346,12 +363,20 @@ impl Handler<Order> for SubtaskActor {
 
     fn handle(&mut self, order: Order, ctx: &mut Self::Context) {
         match order {
+            // All subtasks have loaded their tables.
+            Order::Start if self.shared.rehearsal == Some(Rehearsal::Preload) => {
+                self.end(ExitStatus::Finished, ctx)
+            }
             Order::Start => {
                 self.started = true;
                 self.schedule(ctx);
             }
             Order::Trigger(trigger) => self.trigger(trigger, ctx),
             Order::Notify(notice) => self.notify(notice, ctx),
+            Order::Handover(notice) => self.call_between_steps(ctx, |subtask| {
+                subtask.announce(notice);
+                Ok(())
+            }),
             Order::EndInput => self.call_between_steps(ctx, |subtask| {
                 subtask.drain();
                 Ok(())

@@ -183,6 +183,9 @@ pub struct JobSummary {
     /// Its region, on a cluster with regions.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub region: String,
+    /// The step of the rescale or upgrade in progress.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub handover: Option<String>,
 }
 
 impl JobSummary {
@@ -203,6 +206,11 @@ impl JobSummary {
             problem: job.end.is_none().then(problem).flatten(),
             loss: job.restarts.last().cloned(),
             region: job.placement.region.clone(),
+            handover: job
+                .handovers
+                .current
+                .as_ref()
+                .map(|current| current.step.to_string()),
         }
     }
 }
@@ -260,12 +268,7 @@ pub(super) async fn add_job(manager: &Manager, id: &str, spec: JobSpec) -> Resul
     if let Some(region) = spec.region() {
         check_region(manager, region).map_err(|error| Failure::Invalid(error.to_string()))?;
     }
-    let is_same = |known: &JobRecord| {
-        let known = &known.spec;
-        // The other fields may have changed since.
-        (&known.artifact, &known.arguments, &known.environment)
-            == (&spec.artifact, &spec.arguments, &spec.environment)
-    };
+    let is_same = |known: &JobRecord| known.spec.has_program_of(&spec);
     let submit = Command::Submit {
         job: id.to_owned(),
         spec: spec.clone(),
@@ -292,15 +295,20 @@ pub(super) fn check_id(job: &str) -> Result<(), Failure> {
     Err(Failure::Invalid(reason))
 }
 
-async fn submit(job: Path<String>, spec: Json<JobSpec>, manager: Data<Manager>) -> Answer {
-    check_id(&job)?;
-    // Users who may start stored programs must not be able to run other code.
+/// Rejects variables that load code. Users who may start stored programs must not be able to run other code.
+pub(super) fn check_environment(spec: &JobSpec) -> Result<(), Failure> {
     let loads_code = |name: &str| name.starts_with("LD_") || name == "GCONV_PATH";
     if let Some((name, _)) = spec.environment.iter().find(|(name, _)| loads_code(name)) {
         return Err(Failure::Invalid(format!(
             "{name} can load other code into the program; set it where the TaskManagers start"
         )));
     }
+    Ok(())
+}
+
+async fn submit(job: Path<String>, spec: Json<JobSpec>, manager: Data<Manager>) -> Answer {
+    check_id(&job)?;
+    check_environment(&spec)?;
     add_job(&manager, &job, spec.into_inner()).await?;
     Ok(HttpResponse::Ok().finish())
 }

@@ -14,6 +14,7 @@ mod flink;
 mod forward;
 mod founding;
 mod guard;
+mod handovers;
 mod health;
 mod history;
 mod job_info;
@@ -50,6 +51,7 @@ mod sessions;
 mod settings;
 mod taskmanagers;
 mod tokens;
+mod upgrade;
 
 pub use flink::job_settings;
 pub use history::{ClusterHistory, LostTaskManager, PastLeader};

@@ -5,7 +5,7 @@ use super::manager::Manager;
 use super::permission::Permission::Internal;
 use super::route::{Entry, get_as};
 use crate::program_files;
-use crate::registry::Registry;
+use crate::registry::{JobRecord, Registry};
 use actix_web::HttpResponse;
 use actix_web::web::Data;
 use futures_util::TryStreamExt;
@@ -32,7 +32,7 @@ async fn needed(manager: Data<Manager>) -> HttpResponse {
 }
 
 fn needed_programs(registry: &Registry) -> BTreeSet<String> {
-    let of_jobs = registry.jobs.values().map(|job| &job.spec.artifact);
+    let of_jobs = registry.jobs.values().flat_map(JobRecord::artifacts);
     let stored = registry.programs.values().map(|program| &program.artifact);
     let all = of_jobs.chain(stored);
     all.map(|hash| hash.to_lowercase()).collect()
@@ -52,7 +52,7 @@ pub(super) async fn run(manager: Arc<Manager>) {
 async fn fetch_missing(manager: &Manager) {
     let named: BTreeSet<String> = manager.replica.read(|registry| {
         let jobs = registry.jobs.values().filter(|job| job.end.is_none());
-        let of_jobs = jobs.map(|job| &job.spec.artifact);
+        let of_jobs = jobs.flat_map(JobRecord::artifacts);
         let stored = registry.programs.values().map(|program| &program.artifact);
         of_jobs.chain(stored).cloned().collect()
     });

@@ -2,6 +2,7 @@
 
 use super::certificates::may_come_from;
 use super::failure::{Answer, Failure};
+use super::handovers;
 use super::manager::Manager;
 use super::peers;
 use super::permission::Permission::{Internal, JobManager};
@@ -11,12 +12,12 @@ use super::regions::copies;
 use super::route::{Entry, post};
 use super::scheduler::{log_decision, orders_for};
 use crate::raft::WireMessage;
-use crate::registry::{Command, JobRecord, Refused, Registry};
+use crate::registry::{Command, Handover, JobRecord, Refused, Registry, WorkerSite};
 use actix_web::web::{Bytes, Data, Json, Path};
 use actix_web::{HttpRequest, HttpResponse};
 use std::sync::PoisonError;
 use tidegate_actors::jobmanager::{
-    CheckpointNotice, MasterOrders, MasterReport, TaskManagerOrders, TaskManagerReport,
+    CheckpointNotice, MasterOrders, MasterReport, OrderAction, TaskManagerOrders, TaskManagerReport,
 };
 use tidegate_actors::ledger::Recording;
 use tidegate_actors::remote::WorkerEnd;
@@ -176,6 +177,12 @@ async fn master(job: Path<String>, report: Json<MasterReport>, manager: Data<Man
     let known = manager
         .replica
         .read(|registry| registry.jobs.get(&job).cloned());
+    if let Some(record) = &known
+        && let Some(handover) = waiting_handover(record, run)
+    {
+        handovers::hear_next_master(&manager, &job, (record, handover), &mut report).await?;
+        return Ok(orders_for_master(&manager, &job, &report));
+    }
     let Some(record) = known.filter(|record| record.run == run) else {
         // A leader that was replaced unnoticed does not know the latest run, and must not end it.
         manager.replica.confirm().await?;
@@ -184,47 +191,79 @@ async fn master(job: Path<String>, report: Json<MasterReport>, manager: Data<Man
             run,
             "rejected the report of a master whose run was replaced"
         );
-        return Ok(HttpResponse::Ok().json(MasterOrders {
-            fenced: true,
-            ..MasterOrders::default()
-        }));
+        return Ok(orders_for_master(&manager, &job, &report));
     };
-    let ended = MasterOrders {
-        ended: true,
-        ..MasterOrders::default()
-    };
-    // The master repeats its last report until it receives this answer.
+    // The master repeats its last report until it hears that the job has ended.
     if record.end.is_some() {
-        return Ok(HttpResponse::Ok().json(ended));
+        return Ok(orders_for_master(&manager, &job, &report));
     }
+    let (problem, support) = (report.problem.take(), report.support.take());
     manager
         .sessions
-        .record_heartbeat(master_key(&job, run), report.problem.take());
+        .record_heartbeat(master_key(&job, run), problem, support);
     let region = &record.placement.region;
     if !region.is_empty() {
         manager.regions.note_report(region);
     }
     if let Some(end) = report.end.take() {
         let (end, at) = (Box::new(end), now());
-        let command = Command::End { job, run, end, at };
+        let command = Command::End {
+            job: job.clone(),
+            run,
+            end,
+            at,
+        };
         log_decision(&command);
         manager.change(command).await?;
-        return Ok(HttpResponse::Ok().json(ended));
+    } else {
+        record_news(&manager, &job, &record, &report).await?;
+        copies::note_arrival(&manager, &record, &report);
+        if let Some(handover) = &record.handovers.current {
+            handovers::record_step(&manager, &job, handover, report.handover.take()).await?;
+        }
     }
-    record_news(&manager, &job, &record, &report).await?;
-    copies::note_arrival(&manager, &record, &report);
-    // `record` may lack the answers of this report, but masters start no order twice.
-    let open = record.orders.iter().filter(|order| order.answer.is_none());
-    Ok(HttpResponse::Ok().json(MasterOrders {
-        fenced: false,
-        ended: false,
-        orders: open.map(|order| order.order.clone()).collect(),
-        ends: worker_ends(&manager, &job, &report),
-        unreachable: unreachable_workers(&manager, &record),
-        jobmanagers: manager
-            .replica
-            .read(|registry| manager.urls_for(registry, region)),
-        held: copies::shared_checkpoints(&record),
+    Ok(orders_for_master(&manager, &job, &report))
+}
+
+/// Returns the handover in which this run waits for the switch.
+fn waiting_handover(record: &JobRecord, run: u64) -> Option<&Handover> {
+    let current = record.handovers.current.as_deref();
+    current.filter(|handover| handover.run == run && record.run != run)
+}
+
+/// Answers with the desired state of the run that has sent this report.
+fn orders_for_master(manager: &Manager, job: &str, report: &MasterReport) -> HttpResponse {
+    let orders = manager.replica.read(|registry| {
+        let record = registry.jobs.get(job)?;
+        let is_present = record.run == report.run;
+        if !is_present {
+            waiting_handover(record, report.run)?;
+        }
+        // A rollback couldn't undo a stop or a savepoint, so they wait for the first checkpoint of the new run.
+        let may_start = |action: &OrderAction| {
+            is_present
+                && (!record.handovers.can_go_back()
+                    || matches!(action, OrderAction::Cancel | OrderAction::Checkpoint))
+        };
+        let open = record
+            .orders
+            .iter()
+            .filter(|asked| asked.answer.is_none() && may_start(&asked.order.action));
+        let workers = if is_present { &record.workers[..] } else { &[] };
+        Some(MasterOrders {
+            fenced: false,
+            ended: record.end.is_some(),
+            orders: open.map(|asked| asked.order.clone()).collect(),
+            ends: worker_ends(manager, job, report),
+            unreachable: unreachable_workers(registry, workers),
+            jobmanagers: manager.urls_for(registry, &record.placement.region),
+            held: copies::shared_checkpoints(record),
+            handover: record.handovers.current.as_deref().map(Handover::order),
+        })
+    });
+    HttpResponse::Ok().json(orders.unwrap_or_else(|| MasterOrders {
+        fenced: true,
+        ..MasterOrders::default()
     }))
 }
 
@@ -286,17 +325,15 @@ fn worker_ends(manager: &Manager, job: &str, report: &MasterReport) -> Vec<Worke
 }
 
 /// Returns the workers whose TaskManager is lost.
-fn unreachable_workers(manager: &Manager, job: &JobRecord) -> Vec<u32> {
-    manager.replica.read(|registry| {
-        let is_lost = |id| {
-            registry
-                .taskmanagers
-                .get(id)
-                .is_some_and(|one| one.lost.is_some())
-        };
-        let workers = (0..).zip(&job.workers);
-        workers
-            .filter_map(|(worker, site)| is_lost(&site.taskmanager).then_some(worker))
-            .collect()
-    })
+fn unreachable_workers(registry: &Registry, workers: &[WorkerSite]) -> Vec<u32> {
+    let is_lost = |id| {
+        registry
+            .taskmanagers
+            .get(id)
+            .is_some_and(|one| one.lost.is_some())
+    };
+    let workers = (0..).zip(workers);
+    workers
+        .filter_map(|(worker, site)| is_lost(&site.taskmanager).then_some(worker))
+        .collect()
 }

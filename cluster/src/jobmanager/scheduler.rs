@@ -2,6 +2,7 @@
 //! TaskManagers and masters report: it proposes a command for each difference.
 
 mod decision_log;
+mod handovers;
 mod history;
 mod masters;
 mod orders;
@@ -174,7 +175,12 @@ impl<'a> View<'a> {
         commands: &mut Vec<Command>,
     ) {
         for (id, job) in running.iter().filter(|(_, job)| job.run > 0) {
-            self.schedule_job(id, job, free, commands);
+            if !self.roll_back(id, job, commands) {
+                self.schedule_job(id, job, free, commands);
+            }
+        }
+        for (id, job) in running {
+            self.schedule_next_run(id, job, free, commands);
         }
     }
 
@@ -258,7 +264,7 @@ impl<'a> View<'a> {
         self.explain_freeze(id, job, commands);
         commands.push(Command::Begin {
             job: id.to_owned(),
-            run: job.run + 1,
+            run: job.next_run(),
             // The master has no subtasks, so it needs no slot.
             master: workers[0].taskmanager.clone(),
             workers,
@@ -355,9 +361,9 @@ fn running_jobs(registry: &Registry) -> Vec<(&String, &JobRecord)> {
     running
 }
 
-/// Removes the slots of a job's workers from the free ones.
+/// Removes the slots of a job's workers, those of its next run too, from the free ones.
 fn subtract_slots(job: &JobRecord, free: &mut BTreeMap<&str, u32>) {
-    for site in &job.workers {
+    for site in job.workers.iter().chain(job.handovers.next_workers()) {
         if let Some(free) = free.get_mut(site.taskmanager.as_str()) {
             *free = free.saturating_sub(site.slots);
         }

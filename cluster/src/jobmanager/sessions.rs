@@ -6,7 +6,7 @@ use std::net::IpAddr;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 use tidegate_actors::jobmanager::{
-    ProcessEnd, ProcessOrder, ProcessReport, TaskManagerReport, is_crash,
+    HandoverSupport, ProcessEnd, ProcessOrder, ProcessReport, TaskManagerReport, is_crash,
 };
 
 /// The most that the time between two reports of a TaskManager adds to the silence of its masters: in a longer gap, the whole
@@ -35,6 +35,7 @@ struct Heartbeat {
     seen: Instant,
     /// The reason why its job needs attention.
     problem: Option<String>,
+    support: Option<HandoverSupport>,
 }
 
 #[derive(Default)]
@@ -140,16 +141,30 @@ impl Sessions {
             .collect()
     }
 
-    /// Records the heartbeat of a master, with the reason why its job needs attention.
-    pub fn record_heartbeat(&self, master: String, problem: Option<String>) {
+    /// Records the heartbeat of a master, with the reason why its job needs attention, and its support of handovers.
+    pub fn record_heartbeat(
+        &self,
+        master: String,
+        problem: Option<String>,
+        support: Option<HandoverSupport>,
+    ) {
         let seen = Instant::now();
-        let heartbeat = Heartbeat { seen, problem };
+        let heartbeat = Heartbeat {
+            seen,
+            problem,
+            support,
+        };
         self.lock().masters.insert(master, heartbeat);
     }
 
     /// Returns the reason why the job of a master needs attention.
     pub fn problem_of(&self, master: &str) -> Option<String> {
         self.lock().masters.get(master)?.problem.clone()
+    }
+
+    /// Returns the ability of a master to hand its job over; `None` if it has sent no heartbeat.
+    pub fn support_of(&self, master: &str) -> Option<Option<HandoverSupport>> {
+        Some(self.lock().masters.get(master)?.support.clone())
     }
 
     /// Returns `true` if a master has sent a heartbeat within the timeout. It may run even if its TaskManager does not answer.
@@ -327,7 +342,7 @@ mod tests {
             None,
             "workers report to it"
         );
-        sessions.record_heartbeat(keys[0].to_owned(), None);
+        sessions.record_heartbeat(keys[0].to_owned(), None, None);
         sessions.report("tm", report(&keys));
         assert_eq!(silence(), Some(Duration::ZERO));
         let began = Instant::now();

@@ -66,7 +66,9 @@ pub(super) fn taskmanager_statuses(manager: &Manager) -> Vec<TaskManagerStatus> 
         let running = registry.jobs.iter().filter(|(id, job)| {
             job.end.is_none() && job.run > 0 && has_live_master(&manager.sessions, id, job)
         });
-        for site in running.flat_map(|(_, job)| &job.workers) {
+        for site in
+            running.flat_map(|(_, job)| job.workers.iter().chain(job.handovers.next_workers()))
+        {
             *used.entry(site.taskmanager.clone()).or_default() += site.slots;
         }
     });

@@ -282,7 +282,7 @@ impl<'a> RegionView<'a> {
         let stopped = if is_failover { since } else { self.now };
         let mut change = RegionMove::default();
         (change.from, change.to) = (job.placement.region.clone(), to.to_owned());
-        (change.at, change.since, change.run) = (self.now, since, job.run + 1);
+        (change.at, change.since, change.run) = (self.now, since, job.next_run());
         change.is_failover = is_failover;
         change.checkpoint = copy.map_or(0, |copy| copy.id);
         change.last_checkpoint = job.highest_checkpoint();

@@ -1,6 +1,6 @@
 //! The changes of the record, and the reasons for which the record rejects one.
 
-use super::{Activation, Member, Program, RegionChange, Token, WorkerSite};
+use super::{Activation, HandoverChange, Member, Program, RegionChange, Token, WorkerSite};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr};
@@ -51,7 +51,7 @@ pub enum Command {
     Begin {
         /// The job's id.
         job: String,
-        /// The number of the latest run plus one. Any other number is rejected.
+        /// The [next number](super::JobRecord::next_run). Any other one is rejected.
         run: u64,
         /// The TaskManager that starts the master.
         master: String,
@@ -308,6 +308,15 @@ pub enum Command {
         /// The name of the folder.
         folder: String,
     },
+    /// Starts, advances or aborts the handover of a job to its next run.
+    Handover {
+        /// The job's id.
+        job: String,
+        /// The change.
+        change: HandoverChange,
+        /// Time of the change.
+        at: i64,
+    },
 }
 
 /// The reasons for which the record rejects a command.
@@ -334,4 +343,9 @@ pub enum Refused {
     /// The job's checkpoints or its region have changed since a move or a copy was decided.
     #[error("job {0} has moved on since this was decided")]
     Outdated(String),
+    /// The job has a handover in progress.
+    #[error(
+        "the job is being rescaled or upgraded; wait for the end, or abort that before its switch with `tidegate upgrade --replace`"
+    )]
+    HandingOver,
 }

@@ -1,6 +1,6 @@
 //! A job in the record of a cluster.
 
-use super::{Placement, Refused};
+use super::{Handovers, Placement, Refused};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -123,6 +123,9 @@ pub struct JobRecord {
     /// The job's region, and its copies in others.
     #[serde(default, skip_serializing_if = "Placement::is_unused")]
     pub placement: Placement,
+    /// The handover in progress, and what remains of earlier ones.
+    #[serde(default, skip_serializing_if = "Handovers::is_unused")]
+    pub handovers: Handovers,
 }
 
 impl JobRecord {
@@ -152,6 +155,7 @@ impl JobRecord {
             waits: None,
             restarts: Vec::new(),
             placement: Placement::default(),
+            handovers: Handovers::default(),
         }
     }
 
@@ -209,6 +213,7 @@ impl JobRecord {
         workers: Vec<WorkerSite>,
         at: i64,
     ) {
+        self.handovers.interrupt("the job has restarted");
         let is_replaced = std::mem::take(&mut self.is_replaced);
         // The master of a rescaled job was not lost.
         let was_quick = self.run > 0 && !is_replaced && at - self.began < QUICK_LOSS_MS;
@@ -226,6 +231,13 @@ impl JobRecord {
 
     /// Replaces the actual state by the one that the master reports.
     pub(super) fn update(&mut self, report: MasterReport, at: i64) {
+        if let Some(restart) = report
+            .restart
+            .as_ref()
+            .filter(|_| self.handovers.can_go_back())
+        {
+            return self.abort_handover(format!("the new run has failed: {}", restart.reason), at);
+        }
         self.spec.checkpoints = report.checkpoints;
         self.set_status(report.status, at);
         (self.attempt, self.address, self.call) = (report.attempt, report.address, report.call);
@@ -257,6 +269,7 @@ impl JobRecord {
             self.checkpoints.drain(..excess);
             self.crashes.count = 0;
             self.placement.restore_from = None;
+            self.finish_handover();
         }
         Ok(())
     }
@@ -288,12 +301,13 @@ impl JobRecord {
 
     /// Ends the job for good.
     pub(super) fn end_with(&mut self, end: JobEnd, at: i64) {
+        self.handovers.interrupt("the job has ended");
         self.set_status(end.status, at);
         (self.end, self.ended) = (Some(end), Some(at));
         (self.address, self.call, self.waits) = (None, None, None);
     }
 
-    fn set_status(&mut self, status: JobStatus, at: i64) {
+    pub(super) fn set_status(&mut self, status: JobStatus, at: i64) {
         if self.status != status || self.times.is_empty() {
             self.times.insert(status.to_string(), at);
         }

@@ -4,6 +4,7 @@
 use super::{JobRecord, Refused, Registry, WorkerSite};
 use std::collections::BTreeMap;
 use tidegate_actors::jobmanager::{CheckpointEntry, JobEnd, JobOrder, JobSpec, MasterReport};
+use tidegate_actors::journal::{JobStatus, shortened};
 
 /// The ended jobs that the record keeps.
 pub(super) const MAX_ENDED_JOBS: usize = 1000;
@@ -27,7 +28,7 @@ impl Registry {
     ) -> Result<(), Refused> {
         let record = self.running_job(job)?;
         // The scheduler repeats a decision without an answer, and only one of the two may count.
-        if run != record.run + 1 {
+        if run != record.next_run() {
             return Err(Refused::OtherRun(run));
         }
         if let Some(reason) = loss {
@@ -70,6 +71,7 @@ impl Registry {
         (slots, subtasks): (u32, u32),
     ) -> Result<(), Refused> {
         let record = self.job_in_run(job, run)?;
+        record.handovers.interrupt("the job has restarted");
         record.spec.parallelism = parallelism;
         (record.spec.slots, record.spec.subtasks) = (slots, subtasks);
         record.is_replaced = true;
@@ -106,7 +108,13 @@ impl Registry {
         end: JobEnd,
         at: i64,
     ) -> Result<(), Refused> {
-        self.job_in_run(job, run)?.end_with(end, at);
+        let record = self.job_in_run(job, run)?;
+        if end.status == JobStatus::Failed && record.handovers.can_go_back() {
+            let error = record.describe_end_of_run(end);
+            record.abort_handover(shortened(format!("the new run has failed: {error}")), at);
+            return Ok(());
+        }
+        record.end_with(end, at);
         self.leave_copies(job, at);
         self.forget_ended_jobs();
         Ok(())

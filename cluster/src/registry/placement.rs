@@ -183,7 +183,7 @@ impl Registry {
         change: RegionMove,
     ) -> Result<(), Refused> {
         let record = self.running_job(job)?;
-        if run != record.run + 1 {
+        if run != record.next_run() {
             return Err(Refused::OtherRun(run));
         }
         if !record.allows(&change) {

@@ -27,6 +27,8 @@ struct Held {
     read: BTreeMap<CheckpointId, Instant>,
     /// Checkpoints that count as copies, because another region shares this storage.
     shared: Vec<CheckpointId>,
+    /// The checkpoint that the next run loads, or resumes from.
+    handover: Option<CheckpointId>,
 }
 
 impl Holds {
@@ -42,12 +44,17 @@ impl Holds {
         }
     }
 
+    pub fn set_handover(&self, id: Option<CheckpointId>) {
+        self.lock().handover = id;
+    }
+
     /// Returns all checkpoints that must stay now.
     pub fn held(&self) -> Vec<CheckpointId> {
         let held = self.lock();
         let read = held.read.iter().filter(|(_, at)| at.elapsed() < HOLD_TIME);
         read.map(|(id, _)| id)
             .chain(&held.shared)
+            .chain(&held.handover)
             .copied()
             .collect()
     }

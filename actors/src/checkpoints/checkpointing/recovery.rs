@@ -11,8 +11,9 @@ use tidegate_engine::channel::EdgeId;
 use tidegate_engine::checkpoint::load::Newest;
 use tidegate_engine::checkpoint::storage::checkpoint_folder;
 use tidegate_engine::checkpoint::{
-    self as checkpoint, BarrierKind, CheckpointError, CheckpointId, CheckpointSelector,
-    CheckpointStorage, FilesOrigin, Loaded, PrefixStorage, RestoredJob,
+    self as checkpoint, BarrierKind, CheckpointError, CheckpointId, CheckpointMetadata,
+    CheckpointSelector, CheckpointStorage, FilesOrigin, Loaded, PrefixStorage, RestoredJob,
+    retention,
 };
 use tidegate_engine::error::Error;
 use tidegate_engine::graph::OperatorId;
@@ -162,6 +163,27 @@ impl Checkpointing {
         };
         let loaded = checkpoint::load(&**storage, CheckpointSelector::Folder(folder));
         Ok(Some(self.prepare(loaded.map_err(Error::user)?, storage)))
+    }
+
+    /// Reads the index of a checkpoint that another run of the job has just taken. Nothing is claimed or recorded.
+    pub(crate) fn read_for_rehearsal(
+        &self,
+        id: CheckpointId,
+    ) -> Result<(CheckpointMetadata, Restored), CheckpointError> {
+        let mut loaded = checkpoint::load_index(&*self.storage, CheckpointSelector::Id(id))?;
+        loaded.job = loaded.job.without_in_flight_records();
+        Ok((loaded.metadata.clone(), self.prepare(loaded, &self.storage)))
+    }
+
+    /// Marks the checkpoints as aborted that were stored after the one from which a handover lets this run start. They were
+    /// never recorded, and may be those of another program.
+    pub(crate) fn abort_unrecorded(&self) -> Result<(), Error> {
+        let start = self.handover.start();
+        let aborted = start.map(|start| retention::abort_after(&*self.storage, start));
+        aborted
+            .transpose()
+            .map(drop)
+            .map_err(|error| self.unreadable(error))
     }
 
     /// Prepares a loaded checkpoint for an attempt. It was looked up in `storage`, but may refer to another one.

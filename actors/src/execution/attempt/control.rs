@@ -62,8 +62,7 @@ impl JobControl {
 
     /// Requests a checkpoint now. Returns `false` if the job is not running, or takes none.
     pub fn request_checkpoint(&self) -> bool {
-        let coordinator = self.current().coordinator.clone();
-        coordinator.is_some_and(|coordinator| {
+        self.coordinator().is_some_and(|coordinator| {
             coordinator.do_send(CheckpointEvent(Event::CheckpointRequested));
             true
         })
@@ -79,9 +78,7 @@ impl JobControl {
     ) -> Result<String, String> {
         // With room for the answer, the coordinator never waits for a requester that has gone.
         let (reply, answer) = std::sync::mpsc::sync_channel(1);
-        // `cancel` needs the lock while this thread waits for the answer.
-        let coordinator = self.current().coordinator.clone();
-        let Some(coordinator) = coordinator else {
+        let Some(coordinator) = self.coordinator() else {
             return Err("the job is not running now, or takes no checkpoints".to_owned());
         };
         coordinator.do_send(TakeSavepoint {
@@ -94,6 +91,11 @@ impl JobControl {
         answer.recv().map_err(gone)?
     }
 
+    /// Returns the checkpoint coordinator of the running attempt.
+    pub(super) fn coordinator(&self) -> Option<Addr<CheckpointCoordinator>> {
+        self.current().coordinator.clone()
+    }
+
     /// Returns `true` if an attempt is running that takes checkpoints.
     pub(crate) fn takes_savepoints(&self) -> bool {
         self.current().coordinator.is_some()
@@ -104,7 +106,7 @@ impl JobControl {
     }
 
     /// Waits until the job is cancelled.
-    pub(super) async fn cancelled(&self) {
+    pub(in crate::execution) async fn cancelled(&self) {
         self.cancelled.notified().await;
     }
 

@@ -39,6 +39,7 @@ impl InitialState {
             number: attempt,
             restored: self.restored.map(|restored| restored.from),
             begun: self.begun,
+            rehearsal: None,
         }
     }
 }
@@ -105,7 +106,9 @@ fn read_checkpoint(
     let token = match &ownership {
         None => {
             let token = FencingToken::acquire(checkpointing.storage.clone());
-            Arc::new(token.map_err(|error| checkpointing.unreadable(error))?)
+            let token = token.map_err(|error| checkpointing.unreadable(error))?;
+            checkpointing.abort_unrecorded()?;
+            Arc::new(token)
         }
         // A newer run owns the folder, and this one would delete its files.
         Some(ownership) => {

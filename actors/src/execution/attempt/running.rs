@@ -176,6 +176,7 @@ impl Attempts<'_> {
             begun: Arc::new(state.begun),
             state: self.telemetry.state.coordinator().cloned(),
             source_rate: self.settings.source_rate,
+            rehearsal: None,
         };
         let start = |task: TaskId| {
             let start = |number: u32| {

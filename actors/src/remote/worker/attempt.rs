@@ -13,7 +13,7 @@ use crate::subtask::{Shared, SubtaskActor};
 use crate::system::blocking::blocking;
 use actix::prelude::*;
 use std::sync::Arc;
-use tidegate_engine::checkpoint::{CheckpointSelector, RestoredJob, load_by_key_group};
+use tidegate_engine::checkpoint::{CheckpointSelector, Rehearsal, RestoredJob, load_by_key_group};
 use tidegate_engine::error::{Error, Result};
 use tidegate_engine::flow::StageControl;
 use tidegate_engine::graph::TaskId;
@@ -56,7 +56,9 @@ impl Worker {
         let backend = own_memory.state_backend(&self.job.settings.state);
         self.state.start(&backend)?;
         self.memory.borrow_mut().state = self.state.coordinator().map(|s| s.memory().clone());
-        let restored = self.restore(order.restored.clone()).await?;
+        let restored = self
+            .restore(order.restored.clone(), order.rehearsal)
+            .await?;
         let peers = self.connect_to_peers(&order, peers).await?;
         let links: Vec<Link> = peers.iter().map(|peer| peer.link.clone()).collect();
         let all: Vec<TaskId> = self.job.task_ids().collect();
@@ -66,7 +68,10 @@ impl Worker {
             clock: self.settings.clock.clone(),
             directory: SubtaskAddresses::default(),
             reports: self.start_reporter(order.number, &all, order.checkpoints, master),
-            metrics: self.metrics.clone(),
+            // The counters of a rehearsal would add to those of the job.
+            metrics: order
+                .rehearsal
+                .map_or_else(|| self.metrics.clone(), |_| Default::default()),
             stages: StageControl::default(),
             memory: self.memory.borrow().budget.clone(),
             network: own_memory.network.clone(),
@@ -75,6 +80,7 @@ impl Worker {
             begun: Arc::new(order.begun),
             state: self.state.coordinator().cloned(),
             source_rate: self.settings.source_rate,
+            rehearsal: order.rehearsal,
         };
         *self.attempts.borrow_mut() = vec![order.number; all.len()];
         // The reporter runs on this thread, so the master gets no report before all subtasks have an address.
@@ -118,7 +124,7 @@ impl Worker {
 
     /// Starts the subtasks of a pipelined region again, after they have ended in all workers.
     pub(super) async fn restart_region(&self, order: RegionOrder, master: &Link) -> Result {
-        let restored = self.restore(order.restored).await?;
+        let restored = self.restore(order.restored, None).await?;
         let running = self.running.borrow();
         let Some(RunningAttempt { shared, links, .. }) = &*running else {
             return Ok(());
@@ -200,7 +206,11 @@ impl Worker {
     }
 
     /// Reads the checkpoint from which an attempt resumes, if there is one.
-    async fn restore(&self, from: Option<RestoredFrom>) -> Result<Option<Arc<RestoredJob>>> {
+    async fn restore(
+        &self,
+        from: Option<RestoredFrom>,
+        rehearsal: Option<Rehearsal>,
+    ) -> Result<Option<Arc<RestoredJob>>> {
         let Some(from) = from else {
             return Ok(None);
         };
@@ -210,8 +220,11 @@ impl Worker {
             allow_non_restored_state: from.allow_non_restored_state,
         };
         let read = move || {
-            let loaded = load_by_key_group(&*storage, CheckpointSelector::Folder(&from.folder))
-                .map_err(Error::user)?;
+            let folder = CheckpointSelector::Folder(&from.folder);
+            let mut loaded = load_by_key_group(&*storage, folder).map_err(Error::user)?;
+            if rehearsal.is_some() {
+                loaded.job = loaded.job.without_in_flight_records();
+            }
             Ok(Some(Arc::new(restore_job(loaded, storage, options))))
         };
         blocking(read).await

@@ -8,7 +8,7 @@ use crate::jobmanager::manager::Manager;
 use crate::jobmanager::masters::plan_vertices;
 use crate::jobmanager::orders::give_order;
 use crate::jobmanager::permission::Permission::Change;
-use crate::jobmanager::rescale::rescale;
+use crate::jobmanager::rescale::{Way, rescale};
 use crate::jobmanager::route::{Entry, get, get_as, patch, post, put};
 use crate::registry::OrderRecord;
 use actix_web::http::Method;
@@ -320,6 +320,6 @@ async fn require(
         vertices.insert(view.vertex(vertex)?.id, requirement.parallelism.upper);
     }
     let (plan, _) = plan_vertices(&manager, &id).await?;
-    rescale(&manager, &id, &plan, vertices).await?;
+    rescale(&manager, &id, &plan, vertices, &Way::default()).await?;
     ok(json!({}))
 }

@@ -2,7 +2,7 @@
 //! do logs nothing.
 
 use super::View;
-use crate::registry::{Activation, Command, RegionChange, Registry};
+use crate::registry::{Activation, Command, HandoverChange, RegionChange, Registry};
 use std::collections::HashMap;
 
 /// Logs a decision about a job.
@@ -30,6 +30,16 @@ pub(in crate::jobmanager) fn log_decision(command: &Command) {
                 }
             }
         }
+        Command::Handover { job, change, .. } => match change {
+            HandoverChange::Prepare { run, .. } => tracing::info!(job, run, "starting a handover"),
+            HandoverChange::Assign(run, next) => {
+                tracing::debug!(job, run, master = next.master, "placing the next run")
+            }
+            HandoverChange::Advance(run, _, step) => tracing::info!(job, run, "handover: {step}"),
+            HandoverChange::Abort(run, reason) => {
+                tracing::warn!(job, run, "aborting the handover: {reason}")
+            }
+        },
         Command::Move {
             job,
             run,

@@ -15,7 +15,7 @@ use tidegate_engine::checkpoint::restart::MAX_CRASHES;
 use tidegate_engine::error::Error;
 
 /// The shortest time in which a program must build its job and report.
-const MIN_START_TIMEOUT: Duration = Duration::from_secs(60);
+pub(super) const MIN_START_TIMEOUT: Duration = Duration::from_secs(60);
 /// The longest such time, which programs that start slowly get after some runs.
 const MAX_START_TIMEOUT: Duration = Duration::from_secs(3600);
 

@@ -1,13 +1,13 @@
 //! The desired state of TaskManagers: the processes that each one must run, according to the record.
 
 use crate::jobmanager::process_key::{master_key, worker_key};
-use crate::registry::{JobRecord, Registry};
+use crate::registry::{JobRecord, Registry, WorkerSite};
 use std::time::Duration;
 use tidegate_actors::jobmanager::{
     JobSpec, MasterRegion, MasterRole, PARALLELISM_VARIABLE, ProcessOrder, TaskManagerReport,
 };
 use tidegate_actors::journal::JobRestart;
-use tidegate_actors::remote::{SubtaskRanges, worker_environment};
+use tidegate_actors::remote::{SubtaskRanges, WorkerCall, worker_environment};
 use tidegate_engine::clock::Clock;
 
 /// Returns the environment variables for all processes of a job.
@@ -47,11 +47,11 @@ fn latest_restarts(job: &JobRecord) -> Vec<JobRestart> {
 }
 
 /// Returns the region of a job's master. `fallback` is that of its TaskManager, for a job that the record has not placed.
-fn master_region(job: &JobRecord, fallback: Option<&str>) -> Option<MasterRegion> {
+fn master_region(job: &JobRecord, run: u64, fallback: Option<&str>) -> Option<MasterRegion> {
     let placement = &job.placement;
     let name = Some(placement.region.as_str()).filter(|name| !name.is_empty());
     let last_move = placement.last_move.as_ref();
-    let planned = last_move.filter(|change| change.run == job.run && !change.is_failover);
+    let planned = last_move.filter(|change| change.run == run && !change.is_failover);
     Some(MasterRegion {
         name: name.or(fallback)?.to_owned(),
         epoch: placement.epoch,
@@ -74,47 +74,103 @@ pub(in crate::jobmanager) fn orders_for(
     let mut orders = Vec::new();
     let jobs = registry.jobs.iter();
     for (id, job) in jobs.filter(|(id, job)| job.end.is_none() || is_cleaning_up(id, job, report)) {
-        let order = |key: String, more: Vec<(String, String)>| ProcessOrder {
-            key,
-            job: id.clone(),
-            artifact: job.spec.artifact.clone(),
-            arguments: job.spec.arguments.clone(),
-            environment: environment(&job.spec).chain(more).collect(),
-            folder: job.spec.folder.clone(),
-        };
-        let slots: Vec<u32> = job.workers.iter().map(|site| site.slots).collect();
-        if job.master.as_deref() == Some(taskmanager) {
-            let role = MasterRole {
-                job: id.clone(),
-                run: job.run,
-                jobmanagers: urls.to_vec(),
-                token: token.to_owned(),
-                host: report.host,
-                slots: slots.clone(),
-                has_stopped: job.has_stopped(),
-                crashes: job.crashes.count,
-                restarts: latest_restarts(job),
-                region: master_region(job, region),
-            };
-            orders.push(order(master_key(id, job.run), vec![role.environment()]));
-        }
-        // Workers start after the master has reported the address to which they connect.
-        let Some(call) = &job.call else { continue };
-        let ranges = SubtaskRanges::of_slots(&slots);
-        for (worker, site) in job.workers.iter().enumerate() {
-            let worker = worker as u32;
-            let Some(life) = call
-                .lives
-                .get(&worker)
-                .filter(|_| site.taskmanager == taskmanager)
-            else {
-                continue;
-            };
-            let variables = worker_environment(worker, &ranges, call.master, &call.token);
-            let variables = variables.map(|(name, value)| (name.to_owned(), value));
-            let key = worker_key(id, job.run, worker, *life);
-            orders.push(order(key, variables.to_vec()));
+        for run in runs_of(job) {
+            if run.master == Some(taskmanager) {
+                let slots = match run.slots() {
+                    // A check starts no workers, but builds the job as if it did.
+                    slots if slots.is_empty() => vec![run.spec.slots.max(1)],
+                    slots => slots,
+                };
+                let role = MasterRole {
+                    job: id.clone(),
+                    run: run.number,
+                    jobmanagers: urls.to_vec(),
+                    token: token.to_owned(),
+                    host: report.host,
+                    slots,
+                    has_stopped: job.has_stopped(),
+                    crashes: job.crashes.count,
+                    restarts: latest_restarts(job),
+                    region: master_region(job, run.number, region),
+                    takes_over: run.number != job.run,
+                    resume_at: job.handovers.resume_at,
+                };
+                orders.push(run.order(id, master_key(id, run.number), [role.environment()]));
+            }
+            orders.extend(run.worker_orders(id, taskmanager));
         }
     }
     orders
+}
+
+/// The desired processes of one run.
+struct Run<'a> {
+    number: u64,
+    spec: &'a JobSpec,
+    master: Option<&'a str>,
+    workers: &'a [WorkerSite],
+    call: Option<&'a WorkerCall>,
+}
+
+/// Returns the present run of a job, and the one that waits for the switch of a handover.
+fn runs_of(job: &JobRecord) -> impl Iterator<Item = Run<'_>> {
+    let present = Run {
+        number: job.run,
+        spec: &job.spec,
+        master: job.master.as_deref(),
+        workers: &job.workers,
+        call: job.call.as_ref(),
+    };
+    let next = job.handovers.current.as_ref().and_then(|handover| {
+        let next = handover.next.as_ref()?;
+        Some(Run {
+            number: handover.run,
+            spec: &handover.spec,
+            master: Some(&next.master),
+            workers: &next.workers,
+            call: next.call.as_ref(),
+        })
+    });
+    [present].into_iter().chain(next)
+}
+
+impl Run<'_> {
+    fn slots(&self) -> Vec<u32> {
+        self.workers.iter().map(|site| site.slots).collect()
+    }
+
+    fn order(
+        &self,
+        job: &str,
+        key: String,
+        more: impl IntoIterator<Item = (String, String)>,
+    ) -> ProcessOrder {
+        ProcessOrder {
+            key,
+            job: job.to_owned(),
+            artifact: self.spec.artifact.clone(),
+            arguments: self.spec.arguments.clone(),
+            environment: environment(self.spec).chain(more).collect(),
+            folder: self.spec.folder.clone(),
+        }
+    }
+
+    /// Returns the workers of a TaskManager. They start after the master has reported the address to which they connect.
+    fn worker_orders(&self, job: &str, taskmanager: &str) -> Vec<ProcessOrder> {
+        let sites = (0..)
+            .zip(self.workers)
+            .filter(|(_, site)| site.taskmanager == taskmanager);
+        let order = |(worker, _)| {
+            let call = self.call?;
+            let key = worker_key(job, self.number, worker, *call.lives.get(&worker)?);
+            let ranges = SubtaskRanges::of_slots(&self.slots());
+            let variables = worker_environment(worker, &ranges, call.master, &call.token);
+            Some(self.order(
+                job,
+                key,
+                variables.map(|(name, value)| (name.to_owned(), value)),
+            ))
+        };
+        sites.filter_map(order).collect()
+    }
 }

@@ -309,7 +309,7 @@ fn a_frozen_master_is_replaced_after_its_timeout() {
         if has_reported {
             run(&mut registry, "job0", 1);
         }
-        report(&sessions, &[(master_key("job0", 1), None)]);
+        report(&sessions, &[(master_key("job0", 1), None, None)]);
         sessions.extend_silence(silence);
         decide_after(&sessions, &mut registry, &slots);
         assert_eq!(registry.jobs["job0"].run, 1, "it may only be slow");

@@ -1,0 +1,183 @@
+//! The two checkpoints of a handover: the base that the next run loads, and the pause with the changes since then.
+
+use super::CheckpointCoordinator;
+use crate::protocol::Order;
+use actix::prelude::*;
+use std::sync::Arc;
+use std::time::Duration;
+use tidegate_engine::checkpoint::{
+    BaseCheckpoint, CheckpointId, CheckpointMetadata, Event, HandoverNotice, Notice,
+};
+use tokio::sync::oneshot;
+
+/// The time from a notice to its barrier. A barrier from another worker could otherwise arrive first, and the subtask would
+/// save its whole state.
+const NOTICE_TIME: Duration = Duration::from_millis(50);
+
+/// The bounds of the time until the first checkpoint of the next run. The run can be rolled back meanwhile.
+const MIN_FIRST_DELAY: Duration = Duration::from_millis(500);
+const MAX_FIRST_DELAY: Duration = Duration::from_secs(30);
+
+const NOT_RUNNING: &str = "the job is restarting or ending";
+
+/// The checkpoint that was taken, or the reason why it wasn't.
+type Reply = oneshot::Sender<Result<CheckpointId, String>>;
+
+/// Takes a checkpoint, from which on tables track their changes. It is kept until [`EndHandover`].
+#[derive(Message)]
+#[rtype(result = "()")]
+pub(crate) struct TakeBase(pub Reply);
+
+/// Pauses the sources with a checkpoint that may take this long.
+#[derive(Message)]
+#[rtype(result = "()")]
+pub(crate) struct Pause(pub Duration, pub Reply);
+
+/// Lets the sources continue, and stops the tracking of changes.
+#[derive(Message)]
+#[rtype(result = "()")]
+pub(crate) struct EndHandover;
+
+/// The coordinator's part in a handover.
+#[derive(Default)]
+pub(super) struct Handover {
+    /// The latest base. It outlives the handover, as a pause may still be pending then.
+    base: Option<Arc<CheckpointMetadata>>,
+    awaited: Option<Awaited>,
+}
+
+struct Awaited {
+    /// The lowest number that the checkpoint can have.
+    from: CheckpointId,
+    is_base: bool,
+    reply: Reply,
+}
+
+impl Handover {
+    /// Fails the request whose checkpoint a failure has prevented.
+    pub fn fail(&mut self) {
+        if let Some(awaited) = self.awaited.take() {
+            let _ = awaited.reply.send(Err(NOT_RUNNING.to_owned()));
+        }
+    }
+
+    /// Adds the files of the base to a checkpoint in which tables have saved only their changes.
+    pub fn add_base(&self, metadata: &mut CheckpointMetadata) {
+        let base = self.base.as_ref();
+        metadata.base = base.and_then(|base| BaseCheckpoint::of(base, &metadata.subtasks));
+    }
+}
+
+/// Returns the time until the first checkpoint of a run that began to load its state `since_loading` ago. That checkpoint
+/// writes what was loaded, and should be complete when the previous run's next one would have been.
+pub(super) fn first_delay(interval: Option<Duration>, since_loading: Duration) -> Duration {
+    let interval = interval.unwrap_or(Duration::MAX);
+    let delay = interval.saturating_sub(since_loading);
+    delay.clamp(MIN_FIRST_DELAY.min(interval), MAX_FIRST_DELAY)
+}
+
+impl CheckpointCoordinator {
+    /// Answers the request that waits for this checkpoint.
+    pub(super) fn notify_handover(&mut self, notice: Notice) {
+        let (Notice::Completed { id, .. } | Notice::Aborted { id }) = notice;
+        let Some(awaited) = self.handover.awaited.take_if(|awaited| awaited.from <= id) else {
+            return;
+        };
+        let result = match notice {
+            Notice::Completed { last: true, .. } => Err("the job has ended".to_owned()),
+            Notice::Completed { .. } => Ok(id),
+            Notice::Aborted { .. } => {
+                let failed = self.core.history().latest.failed.as_ref();
+                let reason = failed.and_then(|failed| failed.failure_message.as_deref());
+                Err(format!(
+                    "checkpoint {id} failed: {}",
+                    reason.unwrap_or_default()
+                ))
+            }
+        };
+        if awaited.is_base && result.is_ok() {
+            self.handover.base = self.published.get(&id).cloned();
+            self.checkpointing.hold_for_handover(Some(id));
+        }
+        // The handover may have been aborted meanwhile.
+        let _ = awaited.reply.send(result);
+    }
+
+    fn announce(&self, notice: HandoverNotice) {
+        self.directory.order_all(&Order::Handover(notice));
+    }
+}
+
+impl Handler<TakeBase> for CheckpointCoordinator {
+    type Result = ();
+
+    fn handle(&mut self, TakeBase(reply): TakeBase, ctx: &mut Self::Context) {
+        if !self.core.can_hand_over() {
+            return drop(reply.send(Err(NOT_RUNNING.to_owned())));
+        }
+        let (from, is_base) = (self.core.next_id(), true);
+        self.handover.awaited = Some(Awaited {
+            from,
+            is_base,
+            reply,
+        });
+        self.announce(HandoverNotice::Track(from));
+        ctx.run_later(NOTICE_TIME, move |actor, ctx| {
+            // A periodic checkpoint may have started meanwhile.
+            let pending = actor.core.under_way().map(|(id, _)| id).max();
+            if actor.handover.awaited.is_some() && pending < Some(from) {
+                actor.handle_event(Event::CheckpointRequested, ctx);
+            }
+        });
+    }
+}
+
+impl Handler<Pause> for CheckpointCoordinator {
+    type Result = ();
+
+    fn handle(&mut self, Pause(timeout, reply): Pause, ctx: &mut Self::Context) {
+        let Some(id) = self.core.pause(self.clock.now() + NOTICE_TIME, timeout) else {
+            return drop(reply.send(Err(NOT_RUNNING.to_owned())));
+        };
+        let (from, is_base) = (id, false);
+        self.handover.awaited = Some(Awaited {
+            from,
+            is_base,
+            reply,
+        });
+        let base = self.handover.base.as_ref().map(|base| base.id);
+        self.announce(HandoverNotice::Pause { id, base });
+        self.handle_event(Event::Tick, ctx);
+    }
+}
+
+impl Handler<EndHandover> for CheckpointCoordinator {
+    type Result = ();
+
+    fn handle(&mut self, _: EndHandover, ctx: &mut Self::Context) {
+        self.handover.awaited = None;
+        self.core.resume();
+        self.announce(HandoverNotice::None);
+        self.handle_event(Event::Tick, ctx);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_first_checkpoint_keeps_the_rhythm_of_the_previous_run() {
+        let delay = |interval: Option<u64>, loading| {
+            first_delay(
+                interval.map(Duration::from_millis),
+                Duration::from_millis(loading),
+            )
+            .as_millis()
+        };
+        assert_eq!(delay(Some(10_000), 3_000), 7_000);
+        assert_eq!(delay(Some(1_000), 3_000), 500);
+        assert_eq!(delay(Some(100), 3_000), 100);
+        assert_eq!(delay(None, 3_000), 30_000);
+    }
+}

@@ -1,0 +1,194 @@
+//! The steps of a handover, in which the next run of a job loads the state while the present one works, and then takes over.
+//!
+//! The record of the JobManagers has the step, and both masters receive it with their orders. The master whose turn it is
+//! carries it out, and reports the step that follows. A [`HandoverBoard`] connects a master's session with its job's thread.
+
+use serde::{Deserialize, Serialize};
+use std::fmt;
+use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::time::Instant;
+use tidegate_engine::checkpoint::{CheckpointId, Rehearsal};
+use tokio::sync::watch;
+
+/// A step of a handover.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum HandoverStep {
+    /// The processes of the next run start and connect.
+    Start,
+    /// The present run takes a checkpoint for this rehearsal, and tracks its changes from then on.
+    Copy(Rehearsal),
+    /// The next run checks that checkpoint, and tries or loads it.
+    Rehearse {
+        /// The rehearsal.
+        rehearsal: Rehearsal,
+        /// The number of the checkpoint.
+        checkpoint: u64,
+        /// Its folder or address.
+        location: String,
+        /// The records per second that the present run reads; 0 if no trial needs them.
+        rate: u64,
+    },
+    /// The present run pauses its sources, and saves the changes.
+    Pause,
+    /// The next run has taken over from this checkpoint. Until it has completed one itself, the job can go back.
+    Switched(u64),
+    /// The check has found nothing, and no more was requested.
+    Checked,
+}
+
+impl fmt::Display for HandoverStep {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            HandoverStep::Start => f.write_str("starting the next run"),
+            HandoverStep::Copy(_) => f.write_str("taking a checkpoint"),
+            HandoverStep::Rehearse {
+                rehearsal,
+                checkpoint,
+                ..
+            } => match rehearsal {
+                Rehearsal::Check => write!(f, "checking the state of checkpoint {checkpoint}"),
+                Rehearsal::Trial => write!(f, "trying the program from checkpoint {checkpoint}"),
+                Rehearsal::Preload => write!(f, "loading checkpoint {checkpoint}"),
+            },
+            HandoverStep::Pause => f.write_str("pausing to save the changes"),
+            HandoverStep::Switched(checkpoint) => write!(
+                f,
+                "switched after checkpoint {checkpoint}; waiting for the first checkpoint of the new run"
+            ),
+            HandoverStep::Checked => f.write_str("checked"),
+        }
+    }
+}
+
+/// The choices of the user who has requested a handover.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+#[serde(default)]
+pub struct HandoverOptions {
+    /// `true` if the handover ends after the check.
+    pub check: bool,
+    /// `true` or `false` overrides whether there is a trial run. By default, only jobs with asynchronous calls have none.
+    pub trial: Option<bool>,
+    /// `true` if the next run may be slower than its input in the trial.
+    pub allow_slower: bool,
+    /// `true` if sources that can't be replayed may lose records.
+    pub not_replayable: bool,
+    /// `true` if a handover in progress is aborted.
+    pub replace: bool,
+}
+
+/// The ability of a program to hand its job over.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct HandoverSupport {
+    /// The names of the sources that can't be replayed.
+    pub forgetful: Vec<String>,
+}
+
+/// The handover in progress, for the masters of both runs.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct HandoverOrder {
+    /// The next run.
+    pub run: u64,
+    /// The step.
+    pub step: HandoverStep,
+    /// The user's choices.
+    pub options: HandoverOptions,
+}
+
+/// The result of a step.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct HandoverReport {
+    /// The next run.
+    pub run: u64,
+    /// The step that was carried out.
+    pub step: HandoverStep,
+    /// The step that follows, or the reason why the handover must be aborted.
+    pub next: Result<HandoverStep, String>,
+}
+
+/// The latest order and result of a master.
+#[derive(Default)]
+pub(crate) struct HandoverBoard {
+    order: watch::Sender<Option<HandoverOrder>>,
+    state: Mutex<State>,
+}
+
+#[derive(Default)]
+struct State {
+    report: Option<HandoverReport>,
+    /// `true` until the job is switched to this run.
+    is_next_run: bool,
+    /// The checkpoint from which this run must start, although the storage may have newer ones that were never recorded.
+    start: Option<CheckpointId>,
+    /// The time at which this run began to load the state, until its first checkpoint is scheduled.
+    loading_since: Option<Instant>,
+}
+
+impl HandoverBoard {
+    fn state(&self) -> MutexGuard<'_, State> {
+        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Publishes the order of the JobManagers.
+    pub fn set_order(&self, order: Option<HandoverOrder>) {
+        self.order
+            .send_if_modified(|known| std::mem::replace(known, order.clone()) != order);
+    }
+
+    /// Returns a receiver of the orders. The present one counts as new.
+    pub fn orders(&self) -> watch::Receiver<Option<HandoverOrder>> {
+        let mut orders = self.order.subscribe();
+        orders.mark_changed();
+        orders
+    }
+
+    /// Returns `true` while the job waits for a step of the JobManagers, or soon will.
+    pub fn is_urgent(&self) -> bool {
+        let order = self.order.borrow();
+        match order.as_ref().map(|order| &order.step) {
+            None => false,
+            Some(HandoverStep::Switched(_)) => self.is_next_run(),
+            Some(_) => true,
+        }
+    }
+
+    /// Sets the result of an order.
+    pub fn set_result(&self, order: &HandoverOrder, next: Result<HandoverStep, String>) {
+        let (run, step) = (order.run, order.step.clone());
+        self.state().report = Some(HandoverReport { run, step, next });
+    }
+
+    /// Returns the result of the present order, if it has one.
+    pub fn report(&self) -> Option<HandoverReport> {
+        let order = self.order.borrow().clone()?;
+        let report = self.state().report.clone();
+        report.filter(|report| report.run == order.run && report.step == order.step)
+    }
+
+    /// Returns `true` while another run still does the job's work.
+    pub fn is_next_run(&self) -> bool {
+        self.state().is_next_run
+    }
+
+    /// Makes this run wait for the job, if `is_next_run`, and start from checkpoint `start`.
+    pub fn set_start(&self, is_next_run: bool, start: Option<u64>) {
+        let mut state = self.state();
+        (state.is_next_run, state.start) = (is_next_run, start.map(CheckpointId));
+    }
+
+    /// Returns the checkpoint from which this run must start, if the JobManagers have named one.
+    pub fn start(&self) -> Option<CheckpointId> {
+        self.state().start
+    }
+
+    /// Notes that this run begins to load the state.
+    pub fn start_loading(&self) {
+        self.state().loading_since = Some(Instant::now());
+    }
+
+    /// Returns the time at which this run began to load the state; `None` at later calls.
+    pub fn take_loading_time(&self) -> Option<Instant> {
+        self.state().loading_since.take()
+    }
+}

@@ -1,0 +1,147 @@
+//! The present run's side of a handover: takes the checkpoints that the next run needs, and pauses for the switch.
+
+use super::{records_read, sources};
+use crate::checkpoints::checkpointing::Checkpointing;
+use crate::checkpoints::coordinator::{CheckpointCoordinator, EndHandover, Pause, TakeBase};
+use crate::checkpoints::handover::{HandoverOrder, HandoverStep};
+use crate::execution::attempt::Attempts;
+use crate::system::failpoints::failpoint;
+use actix::Addr;
+use std::convert::Infallible;
+use std::time::{Duration, Instant};
+use tidegate_engine::checkpoint::storage::checkpoint_folder;
+use tidegate_engine::checkpoint::{CheckpointId, Rehearsal};
+use tokio::sync::oneshot;
+use tokio::time::{sleep, sleep_until, timeout};
+
+/// The longest pause, beside twice the time of the base: state that tracks no changes is saved whole again.
+const PAUSE_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// The longest wait for the switch after the pause. Without a majority of JobManagers, the job must keep running.
+const SWITCH_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// The shortest time over which the rate of the sources is measured.
+const RATE_TIME: Duration = Duration::from_secs(1);
+
+type Taken = Result<CheckpointId, String>;
+
+impl Attempts<'_> {
+    /// Carries out the steps of all handovers in which this run is the present one.
+    pub(in crate::execution::attempt) async fn give_way(
+        &self,
+        checkpointing: &Checkpointing,
+    ) -> Infallible {
+        let mut orders = checkpointing.handover.orders();
+        // The next run of the handover for which the subtasks are prepared, and the time that its base took.
+        let (mut next_run, mut base_time) = (None, Duration::ZERO);
+        loop {
+            let order = orders.borrow_and_update().clone();
+            let order = order.filter(|order| order.run > self.settings.run);
+            let run = order.as_ref().map(|order| order.run);
+            if next_run.is_some() && next_run != run {
+                checkpointing.hold_for_handover(None);
+                self.resume();
+            }
+            next_run = run;
+            let step = async {
+                if let Some(order) = &order {
+                    self.carry_out(order, checkpointing, &mut base_time).await;
+                }
+                std::future::pending().await
+            };
+            // The board lives as long as `checkpointing`, so only another order ends the step.
+            tokio::select! {
+                _ = orders.changed() => {}
+                () = step => {}
+            }
+        }
+    }
+
+    async fn carry_out(
+        &self,
+        order: &HandoverOrder,
+        checkpointing: &Checkpointing,
+        base_time: &mut Duration,
+    ) {
+        let board = &checkpointing.handover;
+        match order.step {
+            HandoverStep::Copy(rehearsal) => {
+                let began = Instant::now();
+                let copied = self.take_base(rehearsal, checkpointing).await;
+                *base_time = began.elapsed();
+                board.set_result(order, copied);
+            }
+            HandoverStep::Pause => {
+                let reason = match self.pause(PAUSE_TIMEOUT + 2 * *base_time).await {
+                    Ok(checkpoint) => {
+                        // A rollback needs it, although the next run may have stored a newer one when this one cleans up.
+                        checkpointing.hold_for_handover(Some(checkpoint));
+                        board.set_result(order, Ok(HandoverStep::Switched(checkpoint.0)));
+                        sleep(SWITCH_TIMEOUT).await;
+                        format!("no JobManager has switched the runs within {SWITCH_TIMEOUT:?}")
+                    }
+                    Err(reason) => format!("could not pause the job: {reason}"),
+                };
+                // Resuming is always safe: the record switches only from its newest checkpoint, and then rejects ours.
+                self.resume();
+                board.set_result(order, Err(reason));
+            }
+            _ => {}
+        }
+    }
+
+    async fn take_base(
+        &self,
+        rehearsal: Rehearsal,
+        checkpointing: &Checkpointing,
+    ) -> Result<HandoverStep, String> {
+        let (began, before) = (Instant::now(), records_read(&sources(self.telemetry)));
+        failpoint!("handover::before_base");
+        let taken = self.request(|coordinator, reply| coordinator.do_send(TakeBase(reply)));
+        let taken = taken.await;
+        let checkpoint =
+            taken.map_err(|reason| format!("could not take a checkpoint: {reason}"))?;
+        failpoint!("handover::after_base");
+        let mut rate = 0;
+        if rehearsal == Rehearsal::Trial {
+            sleep_until((began + RATE_TIME).into()).await;
+            let read = records_read(&sources(self.telemetry)).saturating_sub(before);
+            rate = (read as f64 / began.elapsed().as_secs_f64()) as u64;
+        }
+        Ok(HandoverStep::Rehearse {
+            rehearsal,
+            checkpoint: checkpoint.0,
+            location: checkpointing
+                .storage
+                .location(&checkpoint_folder(checkpoint)),
+            rate,
+        })
+    }
+
+    async fn pause(&self, longest: Duration) -> Taken {
+        failpoint!("handover::before_pause");
+        let paused = self.request(|coordinator, reply| coordinator.do_send(Pause(longest, reply)));
+        // The coordinator's own timeout names the slow subtask, but doesn't cover the wait for the JobManagers.
+        let paused = timeout(longest + SWITCH_TIMEOUT, paused).await;
+        failpoint!("handover::after_pause");
+        paused.unwrap_or_else(|_| Err("its checkpoint was not recorded in time".to_owned()))
+    }
+
+    /// Requests a checkpoint from the coordinator of the running attempt, and waits for it.
+    async fn request(
+        &self,
+        send: impl FnOnce(Addr<CheckpointCoordinator>, oneshot::Sender<Taken>),
+    ) -> Taken {
+        let restarts = || "the job is restarting".to_owned();
+        let coordinator = self.control.coordinator().ok_or_else(restarts)?;
+        let (reply, answer) = oneshot::channel();
+        send(coordinator, reply);
+        answer.await.unwrap_or_else(|_| Err(restarts()))
+    }
+
+    fn resume(&self) {
+        if let Some(coordinator) = self.control.coordinator() {
+            coordinator.do_send(EndHandover);
+        }
+    }
+}

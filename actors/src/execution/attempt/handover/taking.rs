@@ -1,0 +1,167 @@
+//! The next run's side of a handover. Until the switch it claims nothing, and no sink is opened or recovered.
+
+use super::check::check;
+use super::trial::Trial;
+use crate::checkpoints::checkpointing::Checkpointing;
+use crate::checkpoints::handover::{HandoverOptions, HandoverOrder, HandoverStep};
+use crate::execution::attempt::Attempts;
+use crate::execution::supervisor::{Outcome, Supervisor};
+use crate::protocol::Cancel;
+use crate::remote::{AttemptPlan, Receivers, RestoredFrom, Workers};
+use crate::subtask::addresses::SubtaskAddresses;
+use crate::system::blocking::blocking;
+use crate::system::failpoints::failpoint;
+use actix::Actor;
+use tidegate_engine::build::Begun;
+use tidegate_engine::checkpoint::{CheckpointId, Rehearsal};
+use tidegate_engine::error::{Error, Result};
+use tokio::sync::oneshot;
+
+/// The kinds of operators that call other systems, which a trial run would do a second time.
+const CALLING_KINDS: [&str; 2] = ["async_map", "async_egress"];
+
+impl Attempts<'_> {
+    /// Prepares this run, and returns when the job has been switched to it. An error aborts the handover.
+    pub(in crate::execution) async fn take_over(
+        &self,
+        checkpointing: &Checkpointing,
+        workers: &Workers,
+    ) -> Result {
+        let (board, mut orders) = (&checkpointing.handover, checkpointing.handover.orders());
+        // The board lives as long as `checkpointing`.
+        while orders.changed().await.is_ok() {
+            let Some(order) = orders.borrow_and_update().clone() else {
+                continue;
+            };
+            if let HandoverStep::Switched(checkpoint) = order.step {
+                failpoint!("handover::after_switch");
+                board.set_start(false, Some(checkpoint));
+                break;
+            }
+            if let Some(next) = self.prepare_step(&order, checkpointing, workers).await? {
+                board.set_result(&order, Ok(next));
+            }
+        }
+        Ok(())
+    }
+
+    /// Carries out a step, and returns the one that follows; `None` if it is the other run's turn.
+    async fn prepare_step(
+        &self,
+        order: &HandoverOrder,
+        checkpointing: &Checkpointing,
+        workers: &Workers,
+    ) -> Result<Option<HandoverStep>> {
+        let HandoverStep::Rehearse {
+            rehearsal,
+            checkpoint,
+            location,
+            rate,
+        } = order.step.clone()
+        else {
+            if order.step != HandoverStep::Start {
+                return Ok(None);
+            }
+            failpoint!("handover::before_start");
+            let rehearsal = self.first_rehearsal(order.options);
+            if rehearsal != Rehearsal::Check {
+                workers.ready().await?;
+            }
+            return Ok(Some(HandoverStep::Copy(rehearsal)));
+        };
+        let (job, settings) = (self.telemetry.job.clone(), checkpointing.clone());
+        // User code runs here, which may block or panic.
+        let (restored, begun) = blocking(move || {
+            let restored = check(&job, &settings, CheckpointId(checkpoint), &location)?;
+            let begun = (rehearsal == Rehearsal::Trial).then(|| job.begin_sources());
+            Ok((restored, begun.transpose()?.unwrap_or_default()))
+        })
+        .await?;
+        Ok(Some(match rehearsal {
+            Rehearsal::Check => HandoverStep::Checked,
+            Rehearsal::Trial => {
+                let trial = Trial {
+                    rate,
+                    allows_slower: order.options.allow_slower,
+                };
+                let verdict = trial.watch(self.telemetry);
+                let tried = self
+                    .rehearse(workers, (rehearsal, restored, begun), verdict)
+                    .await;
+                tried.map_err(|error| error.within("the trial run failed: ", ""))?;
+                HandoverStep::Copy(Rehearsal::Preload)
+            }
+            Rehearsal::Preload => {
+                failpoint!("handover::before_load");
+                checkpointing.handover.start_loading();
+                let plan = (rehearsal, restored, begun);
+                let loaded = self.rehearse(workers, plan, std::future::pending()).await;
+                loaded.map_err(|error| error.within("could not load the state: ", ""))?;
+                failpoint!("handover::after_load");
+                HandoverStep::Pause
+            }
+        }))
+    }
+
+    fn first_rehearsal(&self, options: HandoverOptions) -> Rehearsal {
+        let job = &self.telemetry.job;
+        let calls = job
+            .operators
+            .iter()
+            .any(|o| CALLING_KINDS.contains(&o.kind.as_str()));
+        // A trial would take the records of such a source away from the present run.
+        let can_try = job.forgetful.is_empty();
+        match options {
+            HandoverOptions { check: true, .. } => Rehearsal::Check,
+            HandoverOptions { trial, .. } if can_try && trial.unwrap_or(!calls) => Rehearsal::Trial,
+            _ => Rehearsal::Preload,
+        }
+    }
+
+    /// Runs the subtasks of a rehearsal until they finish, or until `verdict` is ready.
+    async fn rehearse(
+        &self,
+        workers: &Workers,
+        (rehearsal, restored, begun): (Rehearsal, RestoredFrom, Begun),
+        verdict: impl Future<Output = Result>,
+    ) -> Result {
+        workers.ready().await?;
+        let telemetry = self.telemetry;
+        telemetry.stats.reset();
+        let (directory, (sender, mut outcome)) = (SubtaskAddresses::default(), oneshot::channel());
+        let supervisor = Supervisor::new(
+            telemetry.job.clone(),
+            telemetry.stats.clone(),
+            directory.clone(),
+            self.settings.patience,
+            telemetry.began,
+            move |outcome| drop(sender.send(outcome)),
+        )
+        .start();
+        // Rehearsals don't count as attempts, and workers only need to tell them from all others.
+        let number = u32::MAX - rehearsal as u32;
+        let plan = AttemptPlan {
+            number,
+            restored: Some(restored),
+            begun,
+            rehearsal: Some(rehearsal),
+        };
+        let receivers = Receivers::new(number, supervisor.clone(), None, telemetry.clone());
+        directory.set(workers.begin(plan, receivers));
+        let (verdict, outcome) = tokio::select! {
+            outcome = &mut outcome => (Ok(()), outcome),
+            verdict = verdict => {
+                supervisor.do_send(Cancel);
+                (verdict, outcome.await)
+            }
+        };
+        match outcome.map_err(Error::internal)? {
+            Outcome::Failed { fault, .. } => Err(fault),
+            Outcome::Cancelled { stuck } if !stuck.is_empty() => Err(Error::user(format_args!(
+                "the code of {} did not return",
+                stuck.join(", ")
+            ))),
+            _ => verdict,
+        }
+    }
+}

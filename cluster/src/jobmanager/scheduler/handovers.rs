@@ -1,0 +1,132 @@
+//! Places the next run of a handover beside the present one, and aborts a handover that has lost its master.
+
+use super::masters::{Loss, MIN_START_TIMEOUT};
+use super::{View, place_workers};
+use crate::jobmanager::process_key::master_key;
+use crate::registry::{Command, Handover, HandoverChange, JobRecord, NextRun};
+use std::collections::BTreeMap;
+use tidegate_actors::journal::shortened;
+
+/// The longest time from the switch to the first checkpoint of the new run, beside a multiple of the time before the switch:
+/// both grow with the state.
+const FIRST_CHECKPOINT_TIMEOUT_MS: i64 = 60_000;
+const PREPARATION_FACTOR: i64 = 3;
+
+impl View<'_> {
+    /// Rolls a job back if its new run has lost its master, or takes no checkpoint. Returns `true` if so.
+    pub(super) fn roll_back(&self, id: &str, job: &JobRecord, commands: &mut Vec<Command>) -> bool {
+        let Some(handover) = job
+            .handovers
+            .current
+            .as_ref()
+            .filter(|_| job.handovers.can_go_back())
+        else {
+            return false;
+        };
+        let preparation = handover.since.saturating_sub(handover.requested).max(0);
+        let timeout = FIRST_CHECKPOINT_TIMEOUT_MS + PREPARATION_FACTOR * preparation;
+        let reason = match self.find_loss(id, job) {
+            Some(loss) => format!("the master of the new run {loss}"),
+            None if self.now - handover.since > timeout => {
+                format!(
+                    "the new run has completed no checkpoint within {} s",
+                    timeout / 1000
+                )
+            }
+            None => return false,
+        };
+        commands.push(self.change(id, HandoverChange::Abort(handover.run, shortened(reason))));
+        true
+    }
+
+    /// Schedules the run that waits for the switch, if the job has one.
+    pub(super) fn schedule_next_run(
+        &self,
+        id: &str,
+        job: &JobRecord,
+        free: &mut BTreeMap<&str, u32>,
+        commands: &mut Vec<Command>,
+    ) {
+        let Some(handover) = job
+            .handovers
+            .current
+            .as_ref()
+            .filter(|_| !job.handovers.can_go_back())
+        else {
+            return;
+        };
+        let abort = |reason| HandoverChange::Abort(handover.run, shortened(reason));
+        let change = match &handover.next {
+            Some(next) => self.find_loss_of_next_run(id, handover, next).map(abort),
+            None => match choose_taskmanagers(job, handover, free) {
+                Ok(next) => Some(HandoverChange::Assign(handover.run, next)),
+                // The missing TaskManagers may not have reported to a new leader yet.
+                Err(reason) => self.has_all_reports.then(|| abort(reason)),
+            },
+        };
+        commands.extend(change.map(|change| self.change(id, change)));
+    }
+
+    /// Describes the loss of the master or a TaskManager of the next run. Neither is replaced, as the job loses nothing.
+    fn find_loss_of_next_run(
+        &self,
+        id: &str,
+        handover: &Handover,
+        next: &NextRun,
+    ) -> Option<String> {
+        let key = master_key(id, handover.run);
+        let timeout = next
+            .address
+            .map_or(MIN_START_TIMEOUT, |_| self.sessions.timeout());
+        let silence = self.sessions.silence_of(&next.master, &key);
+        let frozen = silence.filter(|silence| self.has_all_reports && *silence > timeout);
+        let ended = self.sessions.end_of(&key).map(Loss::Ended);
+        if let Some(loss) = ended.or(frozen.map(Loss::Frozen)) {
+            return Some(format!("the master of the next run {loss}"));
+        }
+        let mut sites = next
+            .workers
+            .iter()
+            .map(|site| &site.taskmanager)
+            .chain([&next.master]);
+        let lost = sites.find(|site| self.is_lost(site));
+        lost.map(|site| format!("the next run has lost TaskManager {site}"))
+    }
+
+    fn change(&self, id: &str, change: HandoverChange) -> Command {
+        let (job, at) = (id.to_owned(), self.now);
+        Command::Handover { job, change, at }
+    }
+}
+
+/// Chooses the TaskManagers of the next run, or says why there are none.
+fn choose_taskmanagers(
+    job: &JobRecord,
+    handover: &Handover,
+    free: &mut BTreeMap<&str, u32>,
+) -> Result<NextRun, String> {
+    let needed = if handover.options.check {
+        0
+    } else {
+        handover.spec.slots.max(1)
+    };
+    let all_free: u32 = free.values().sum();
+    if all_free < needed {
+        return Err(format!(
+            "the next run needs {needed} slots beside the present one, and {all_free} are free"
+        ));
+    }
+    let workers = place_workers(needed, free);
+    let master = workers
+        .first()
+        .map(|site| &site.taskmanager)
+        .or(job.master.as_ref());
+    let master = master.ok_or("the job has no master")?.clone();
+    let (call, address) = (None, None);
+    Ok(NextRun {
+        master,
+        workers,
+        call,
+        address,
+    })
+}
