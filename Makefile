@@ -3,7 +3,7 @@
 # Builds with all features go to a cache outside the checkout, so that a fresh clone need not compile RocksDB again.
 # `make demo` and `cargo` by hand share ./target instead. A CARGO_TARGET_DIR of your own wins everywhere.
 CACHE := $(or $(XDG_CACHE_HOME),$(HOME)/.cache)
-ALL_FEATURES := test sim chaos chaos-kafka chaos-cluster failover region-failover region-faults flink-clients rest-latency state-speed s3 platforms golden bench bench-flink bench-workers worker-memory lint docs format clippy page tests house-rules deny advisories package semver dist dist-check dist-test
+ALL_FEATURES := test sim chaos chaos-kafka chaos-cluster failover region-failover region-faults flink-clients rest-latency state-speed s3 platforms golden bench bench-flink bench-workers worker-memory handover-gap lint docs format clippy page tests house-rules deny advisories package semver dist dist-check dist-test
 $(ALL_FEATURES): export CARGO_TARGET_DIR := $(or $(CARGO_TARGET_DIR),$(CACHE)/tidegate/target)
 
 # RocksDB is linked as its project has compiled it, where that can be had; otherwise cargo compiles it.
@@ -91,6 +91,11 @@ bench-workers: setup ## Measure two workers against one process, and their conne
 worker-memory: setup ## Run ten workers behind a slow receiver for MINUTES=n, and print their memory; more than their budget is an error
 	cargo build $(ALL) --example floods
 	TIDEGATE_BUDGET_WORKERS=10 TIDEGATE_BUDGET_SECONDS=$$((60 * $(or $(MINUTES),10))) cargo test $(ALL) --test workers -- --nocapture stay_within_their_memory
+
+handover-gap: setup ## Print the gap that a reader of Kafka sees in a rescale and an upgrade, with KEYS=n of 100 bytes, INTERVAL=ms and BACKEND=name
+	cargo build $(ALL) --bin tidegate --example visits
+	TIDEGATE_KEYS=$(or $(KEYS),100000) TIDEGATE_INTERVAL=$(or $(INTERVAL),1000) TIDEGATE_BACKEND=$(or $(BACKEND),memory) \
+	  cargo test $(ALL) --test cluster -- --ignored --nocapture measure_the_gap
 
 dist: setup ## Build a release in target/dist: an archive, a Debian package and a container image
 	@.ci/setup dist

@@ -19,8 +19,14 @@ pub fn all() -> Vec<String> {
     points.into_iter().collect()
 }
 
-/// The first letters of points that only a job with a server of its own, or with regions, reaches.
-const ELSEWHERE: [&str; 4] = ["object_store::", "kafka_", "postgres_", "export::"];
+/// The first letters of points that only a job with a server of its own, or on a cluster, reaches.
+const ELSEWHERE: [&str; 5] = [
+    "object_store::",
+    "kafka_",
+    "postgres_",
+    "export::",
+    "handover::",
+];
 
 /// The first letters of points that only a job with spilled state reaches.
 const SPILLING: &str = "state_backend::";

@@ -16,6 +16,8 @@ mod faults;
 mod flink_api;
 #[path = "cluster/gaps.rs"]
 mod gaps;
+#[path = "cluster/handovers/mod.rs"]
+mod handovers;
 #[path = "cluster/hangs.rs"]
 mod hangs;
 #[path = "cluster/kubernetes.rs"]

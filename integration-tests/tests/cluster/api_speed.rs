@@ -32,6 +32,8 @@ fn end_jobs(managers: &JobManagers, numbers: std::ops::Range<usize>, last: &JobR
         let path = format!("/tidegate/v1/jobs/{id}/submit");
         managers.post::<_, Value>(&path, &spec).expect("it is new");
         let report = MasterReport {
+            support: None,
+            handover: None,
             run: 0,
             status: JobStatus::Finished,
             attempt: 1,

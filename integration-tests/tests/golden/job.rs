@@ -34,6 +34,13 @@ pub fn env(run: &Run, folder: &Path) -> StreamEnv {
 
 /// Starts a run; its files go into `out`.
 pub fn start(run: &Run, folder: &Path, out: &Path, ledger: &Ledger) -> RunningJob {
+    define(run, folder, out, ledger)
+        .start("golden")
+        .expect("it starts")
+}
+
+/// Returns the environment with the whole job.
+pub fn define(run: &Run, folder: &Path, out: &Path, ledger: &Ledger) -> StreamEnv {
     let env = env(run, folder);
     let whole = Run {
         pace: None,
@@ -44,7 +51,7 @@ pub fn start(run: &Run, folder: &Path, out: &Path, ledger: &Ledger) -> RunningJo
     windows(&env, ledger);
     functions(&env, ledger);
     files(&env, out);
-    env.start("golden").expect("it starts")
+    env
 }
 
 fn timed(env: &StreamEnv, name: &str) -> DataStream<Event> {

@@ -15,6 +15,8 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 use tidegate::actors::checkpoint_storage::load_path;
+use tidegate::actors::jobmanager::find_losses;
+use tidegate::connectors::{BlackHole, Generator};
 use tidegate::engine::checkpoint::index::StateIndex;
 use tidegate::engine::checkpoint::{Checksum, SavepointKind, StateKind};
 use tidegate::engine::state::{RocksDbSettings, StateBackend};
@@ -191,6 +193,34 @@ fn golden_savepoints_hold_every_kind_of_state_on_its_way() {
         let open = hidden.count() > 1 || golden.join(CHECKPOINTS).is_dir();
         assert!(open, "{}: no open parts", golden.display());
     }
+}
+
+#[test]
+fn the_check_of_an_upgrade_accepts_each_golden_program_and_names_what_another_would_lose() {
+    let folder = tempfile::tempdir().expect("a folder");
+    let (out, ledger) = (folder.path().join(OUT), Ledger::default());
+    let same = job::define(&run(3), folder.path(), &out, &ledger)
+        .graph("golden")
+        .expect("it is valid");
+    let other = job::env(&run(3), folder.path());
+    let numbers = other
+        .source("numbers", Generator::new(1, |n| n))
+        .uid("numbers");
+    numbers
+        .key_by(|n| n % 7)
+        .reduce(|sum, n| sum + n)
+        .uid("running")
+        .sink("nothing", BlackHole::default());
+    let other = other.graph("golden").expect("it is valid");
+    for golden in golden() {
+        let losses = |job| find_losses(job, load_path(&saved(&golden)).expect("readable"));
+        assert_eq!(losses(&same), [""; 0], "{}", golden.display());
+        let losses = losses(&other).join("\n");
+        for text in ["'sessions' (", "'meeting' (", "'parts' (", "running"] {
+            assert!(losses.contains(text), "{}: {losses}", golden.display());
+        }
+    }
+    assert!(!out.exists(), "no sink was opened");
 }
 
 /// Rewrites a metadata file with another body, as a later version would: with a checksum that fits.

@@ -96,6 +96,7 @@ const JOBMANAGER: Layers = Layers {
         "plans",
         "masters",
         "regions",
+        "handovers",
         // The routes.
         "metrics",
         "members",
@@ -107,6 +108,7 @@ const JOBMANAGER: Layers = Layers {
         "program_keeper",
         "history",
         "jobs",
+        "upgrade",
         "secrets",
         "job_info",
         "flink",
