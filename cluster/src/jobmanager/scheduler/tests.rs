@@ -309,7 +309,7 @@ fn a_frozen_master_is_replaced_after_its_timeout() {
         if has_reported {
             run(&mut registry, "job0", 1);
         }
-        report(&sessions, &[(master_key("job0", 1), None, None)]);
+        report(&sessions, &[(master_key("job0", 1), None)]);
         sessions.extend_silence(silence);
         decide_after(&sessions, &mut registry, &slots);
         assert_eq!(registry.jobs["job0"].run, 1, "it may only be slow");
@@ -364,7 +364,7 @@ fn a_silent_master_is_kept_by_a_new_leader_and_by_one_without_its_taskmanager() 
         [],
         "it may report to the new leader soon"
     );
-    sessions.record_heartbeat(master_key("job0", 1), None);
+    sessions.record_heartbeat(master_key("job0", 1), None, None);
     (view.slots, view.has_all_reports) = (HashMap::new(), true);
     report(&sessions, &[(master_key("job0", 1), None)]);
     let decisions = view.decide(&registry);

@@ -107,11 +107,10 @@ impl Broker for KafkaBroker {
         let created = config.create_with_context::<_, BaseProducer<Delivery>>(delivery.clone());
         let producer = created.map_err(|error| Error::user(format_args!("Kafka: {error}")))?;
         // Connects first. Without a connection, librdkafka looks for the transaction coordinator only after half a
-        // second.
-        let topic = self.progress.topic();
-        let _ = producer
-            .client()
-            .fetch_metadata(Some(topic), REQUEST_TIMEOUT);
+        // second. It closes the one to the bootstrap server after the first answer, so a second request makes another.
+        let client = producer.client();
+        let connect = || client.fetch_metadata(Some(self.progress.topic()), REQUEST_TIMEOUT);
+        let _ = connect().and_then(|_| connect());
         let (instance, began) = (
             KafkaInstance {
                 producer,
