@@ -95,7 +95,7 @@ pub(super) struct SegmentWindow {
     size: u32,
     /// Segments that were sent and not released yet.
     in_flight: u32,
-    /// Those of them whose release no frame has requested yet. They are fewer than half of the window.
+    /// The used segments whose release no frame has requested yet: fewer than half of the window.
     unrequested: u32,
 }
 

@@ -199,9 +199,14 @@ fn golden_savepoints_hold_every_kind_of_state_on_its_way() {
 fn the_check_of_an_upgrade_accepts_each_golden_program_and_names_what_another_would_lose() {
     let folder = tempfile::tempdir().expect("a folder");
     let (out, ledger) = (folder.path().join(OUT), Ledger::default());
-    let same = job::define(&run(3), folder.path(), &out, &ledger)
-        .graph("golden")
-        .expect("it is valid");
+    let program = |state| {
+        let env = job::define(&Run { state, ..run(3) }, folder.path(), &out, &ledger);
+        env.graph("golden").expect("it is valid")
+    };
+    let (in_memory, spilling) = (
+        program(StateBackend::Memory),
+        program(rocksdb(folder.path())),
+    );
     let other = job::env(&run(3), folder.path());
     let numbers = other
         .source("numbers", Generator::new(1, |n| n))
@@ -214,7 +219,10 @@ fn the_check_of_an_upgrade_accepts_each_golden_program_and_names_what_another_wo
     let other = other.graph("golden").expect("it is valid");
     for golden in golden() {
         let losses = |job| find_losses(job, load_path(&saved(&golden)).expect("readable"));
-        assert_eq!(losses(&same), [""; 0], "{}", golden.display());
+        assert_eq!(losses(&spilling), [""; 0], "{}", golden.display());
+        if !golden.join(CHECKPOINTS).is_dir() {
+            assert_eq!(losses(&in_memory), [""; 0], "{}", golden.display());
+        }
         let losses = losses(&other).join("\n");
         for text in ["'sessions' (", "'meeting' (", "'parts' (", "running"] {
             assert!(losses.contains(text), "{}: {losses}", golden.display());

@@ -63,6 +63,28 @@ struct Seen {
 }
 
 impl Seen {
+    /// Prints the gap of a change, compared with the calm time before it, and the rates around it.
+    fn print(&self, name: &str, (before, began, took): (i64, i64, i64), interval: u64) {
+        let end = now();
+        let [usual, longest] =
+            [(before, began), (began, end)].map(|(from, to)| self.read.longest_silence(from, to));
+        let [pause_before, pause] = [(before, began), (began, end)]
+            .map(|(from, to)| self.processed.longest_silence(from, to));
+        println!(
+            "{name}: gap {} ms ({longest} - {usual}); processing paused {pause} ms (before: {pause_before}); the command took {took} ms",
+            (longest - usual).max(0)
+        );
+        let shown = end - interval as i64 * 2;
+        println!(
+            "  thousands processed in each second: {}",
+            self.processed.rates(began - 2000, shown)
+        );
+        println!(
+            "  thousands read in each second:      {}",
+            self.read.rates(began - 2000, shown)
+        );
+    }
+
     fn add(&mut self, visit: &Visit, first: u64) {
         *self.read.0.entry(now()).or_default() += 1;
         *self.processed.0.entry(visit.at).or_default() += 1;
@@ -138,24 +160,9 @@ fn measure_the_gap() {
         let took = now() - began;
         wait(calm);
         wait_until_caught_up(&seen, start, interval);
-        let (seen, end) = (seen.lock().expect("no panic"), now());
-        let [usual, longest] =
-            [(before, began), (began, end)].map(|(from, to)| seen.read.longest_silence(from, to));
-        let [pause_before, pause] = [(before, began), (began, end)]
-            .map(|(from, to)| seen.processed.longest_silence(from, to));
-        println!(
-            "{name}: gap {} ms ({longest} - {usual}); processing paused {pause} ms (before: {pause_before}); the command took {took} ms",
-            (longest - usual).max(0)
-        );
-        let shown = end - interval as i64 * 2;
-        println!(
-            "  thousands processed in each second: {}",
-            seen.processed.rates(began - 2000, shown)
-        );
-        println!(
-            "  thousands read in each second:      {}",
-            seen.read.rates(began - 2000, shown)
-        );
+        seen.lock()
+            .expect("no panic")
+            .print(name, (before, began, took), interval);
     }
     job.stop();
     wait(calm / 3);

@@ -3,6 +3,7 @@
 use crate::checkpoints::checkpointing::Checkpointing;
 use crate::execution::job_stats::job_stats;
 use crate::remote::RestoredFrom;
+use std::rc::Rc;
 use std::sync::Arc;
 use tidegate_engine::build::BuildContext;
 use tidegate_engine::checkpoint::index::StateIndex;
@@ -13,6 +14,7 @@ use tidegate_engine::clock::Clock;
 use tidegate_engine::error::{Error, Result, catch};
 use tidegate_engine::graph::OperatorId;
 use tidegate_engine::job::Job;
+use tidegate_engine::testing::MemorySpill;
 use tidegate_engine::waker::Waker;
 
 /// Checks that a job can resume from checkpoint `id`, which the present run has stored at `location`. Reads no entries.
@@ -112,6 +114,13 @@ fn changed_states(job: &Job, restored: &Arc<RestoredJob>) -> Vec<Error> {
     let check_task = |task| {
         let participant = Participant::new(0, job.settings.channels.mode, Some(restored.clone()));
         let participant = participant.rehearsing(Some(Rehearsal::Check));
+        // Operators that spill declare further states. Their stores stay empty, so they need no database.
+        let participant = match job.settings.state.rocksdb() {
+            Some(_) => {
+                participant.spilling(Rc::new(MemorySpill::new(u64::MAX).sharing_files(true)))
+            }
+            None => participant,
+        };
         let waker = Waker::new(|| {});
         let mut context =
             BuildContext::new(job.graph().clone(), 0, Clock::System, stats.clone(), waker);
