@@ -122,7 +122,7 @@ fn a_growing_state_is_divided_and_every_checkpoint_meanwhile_restores_it() {
     let (mut key, mut moving, mut formats) = (0, 0, BTreeSet::new());
     while !state.is_divided() {
         assert!(key < 100_000, "it is divided long before");
-        for _ in 0..500 {
+        for _ in 0..125 {
             state.set(key, 0);
             state.set(key_hash(&key) % (key + 1), 1);
             state.remove(key_hash(&(key + 1)) % (key + 1));

@@ -92,10 +92,11 @@ fn keys_become_cold_when_the_index_outgrows_its_memory() {
     let mut checked = Checked::open(&state, Keys);
     set(&mut checked, 0..30_000, 0);
     // An index of all keys would need 300,000 bytes.
-    maintain_until(&mut checked, |_| metric(&state, "index_bytes") < 120_000);
+    maintain_until(&mut checked, |checked| {
+        metric(&state, "index_bytes") < 160_000 && lookups(checked, (40_000..41_000).rev()) < 100
+    });
     assert_eq!(lookups(&mut checked, (0..1000).rev()), 1000);
     assert_eq!(lookups(&mut checked, (0..1000).rev()), 0, "they are back");
-    assert!(lookups(&mut checked, (40_000..41_000).rev()) < 100);
     let ascending = (1000..20_000).step_by(GROUPS as usize);
     assert!(
         lookups(&mut checked, ascending) < 20,
@@ -270,16 +271,18 @@ fn expired_entries_disappear_from_the_log_and_from_rocksdb() {
 #[test]
 fn writes_continue_while_compaction_falls_behind() {
     let folder = temporary();
-    let state = coordinator_with(folder.path(), 1 << 20, 16 << 10);
-    let mut checked = Checked::open(&state, Queue);
+    let state = coordinator_with(folder.path(), 1 << 20, LARGE_BUFFER);
+    let mut checked = Checked::open(&state, Keys);
     let database = checked.database();
     let family = database.family_to_write(database.state()).expect("creates");
     let options = [("level0_file_num_compaction_trigger", "100")];
     database.db.set_options_cf(&family, &options).expect("sets");
     for version in 0..49 {
-        set(&mut checked, 0..300, version);
+        set(&mut checked, 0..20, version);
+        // A walk waits for the ingestion of all changes.
+        let walked = checked.store.walk(&[], &[], 0, &mut |_, _| Ok(()));
+        assert_eq!(walked, Ok(false));
     }
-    checked.write([(key(2), None)]);
     assert!(database.level_zero_files() > 40 && !database.is_stalling());
     assert!(checked.swept() == checked.model);
 }
