@@ -288,7 +288,7 @@ fn main() -> Result<()> {
             .key_by(|visit| visit.number % 700);
         some.reduce(|_, latest| latest)
             .uid("totals")
-            .sink("nothing", BlackHole::default());
+            .sink("nothing", BlackHole);
         visits = all.boxed();
     }
     for (to, is_last) in arguments

@@ -215,7 +215,7 @@ fn the_check_of_an_upgrade_accepts_each_golden_program_and_names_what_another_wo
         .key_by(|n| n % 7)
         .reduce(|sum, n| sum + n)
         .uid("running")
-        .sink("nothing", BlackHole::default());
+        .sink("nothing", BlackHole);
     let other = other.graph("golden").expect("it is valid");
     for golden in golden() {
         let losses = |job| find_losses(job, load_path(&saved(&golden)).expect("readable"));
