@@ -173,7 +173,9 @@ impl<E> FileSink<E> {
     /// ```
     /// use tidegate::prelude::*;
     ///
-    /// let totals = FileSink::lines("/mnt/global/totals").in_all_regions();
+    /// let env = StreamEnv::with_parallelism(1);
+    /// let files = FileSink::lines("/mnt/global/totals").in_all_regions();
+    /// env.source("totals", Values::new([42])).sink("files", files);
     /// ```
     pub fn in_all_regions(mut self) -> Self {
         self.is_in_all_regions = true;
