@@ -47,11 +47,15 @@ fn a_job_moves_when_its_taskmanager_is_removed() {
     let is_free = |one: &&Value| one["free"] == 1;
     let free = used.as_array().into_iter().flatten().find(is_free).cloned();
     // With the free one gone, a job has to move if another one is removed.
-    let free = free.expect("one has no work")["pid"].as_u64();
-    signal(free.expect("it runs"), Signal::KILL);
+    let free = free.expect("one has no work")["pid"]
+        .as_u64()
+        .expect("it runs");
+    signal(free, Signal::KILL);
     until("it is replaced, or was started by hand", || {
-        let count = taskmanagers(&cluster).len();
-        count == 4 || count == 3 && instances(&cluster).len() == 3
+        // While the cluster still counts it, one TaskManager too many would be removed.
+        let listed = taskmanagers(&cluster);
+        let is_complete = listed.len() == 4 || listed.len() == 3 && instances(&cluster).len() == 3;
+        is_complete && !listed.contains(&free)
     });
     assert!(scale(&cluster, 3).starts_with("3 TaskManagers, 3 slots"));
     let (_, runs) = job.ends_well();
