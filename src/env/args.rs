@@ -67,7 +67,7 @@ pub struct EnvArgs {
     /// Print the id of the submitted job and exit without waiting for the job
     #[arg(long, requires = "jobmanager")]
     pub detach: bool,
-    /// Pass this environment variable to the submitted job
+    /// Pass this environment variable to the submitted job; NAME=VALUE gives it another value
     #[arg(long, value_name = "NAME", requires = "jobmanager")]
     pub env: Vec<String>,
     /// Checkpoints and recovery.

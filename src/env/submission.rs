@@ -145,9 +145,16 @@ impl StreamEnv {
     /// Returns the command line and environment of the job's processes. `name` overrides the one in the program.
     fn submission(&self, name: Option<String>) -> Submission {
         let value = |name: &str| Some((name.to_owned(), std::env::var(name).ok()?));
-        let names = self.args.env.iter().map(String::as_str);
-        let names = names.filter(|name| ![JOB_REGION_VARIABLE, JOB_NAME_VARIABLE].contains(name));
-        let environment = names.filter_map(value);
+        let environment = self
+            .args
+            .env
+            .iter()
+            .filter_map(|given| match given.split_once('=') {
+                Some((name, value)) => Some((name.to_owned(), value.to_owned())),
+                None => value(given),
+            });
+        let reserved = [JOB_REGION_VARIABLE, JOB_NAME_VARIABLE];
+        let environment = environment.filter(|(name, _)| !reserved.contains(&name.as_str()));
         let environment = environment.chain(name.map(|name| (JOB_NAME_VARIABLE.to_owned(), name)));
         let environment = environment.chain(value(JOB_REGION_VARIABLE));
         Submission {
