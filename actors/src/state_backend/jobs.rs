@@ -5,6 +5,7 @@ use std::path::Path;
 use std::sync::mpsc::{Receiver, TryRecvError, sync_channel};
 use std::thread::{self, JoinHandle};
 use tidegate_engine::error::{Error, Result};
+use tidegate_engine::memory::trim_system_heap;
 
 /// The background jobs of one state. After one has failed, all later ones fail with its error.
 #[derive(Default)]
@@ -37,6 +38,7 @@ impl Jobs {
             // Fails if the state was dropped meanwhile, which is fine.
             let _ = send.send(earlier.and_then(|()| work()));
             afterwards();
+            trim_system_heap();
         };
         let thread = thread::Builder::new().name("state-export".to_owned());
         let thread = thread.spawn(run);

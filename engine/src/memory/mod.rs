@@ -12,11 +12,13 @@ mod huge_pages;
 mod manager;
 mod pool;
 mod segment;
+mod system_heap;
 
 pub use huge_pages::HugePages;
 pub use manager::{DEFAULT_MAX_MEMORY, MemoryManager, MemoryStats};
 pub use pool::{NetworkBuffer, NetworkBufferPool, NetworkBufferStats};
 pub use segment::{SEGMENT_ALIGNMENT, Segment};
+pub use system_heap::trim_system_heap;
 
 /// The reason for a refused request. A refused request takes nothing from the budget.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
