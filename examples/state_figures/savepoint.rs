@@ -9,8 +9,8 @@ use tidegate::actors::state_backend::StateCoordinator;
 use tidegate::engine::checkpoint::visitor::SnapshotBuilder;
 use tidegate::engine::checkpoint::{
     Barrier, BarrierKind, CheckpointId, CheckpointMetadata, CheckpointSelector, CheckpointedState,
-    FilesOrigin, OperatorSnapshot, StateVisitor, TaskStateSnapshot, Timing, load, publish_to,
-    write_snapshot_to,
+    FilesOrigin, OperatorSnapshot, PrefixStorage, StateVisitor, TaskStateSnapshot, Timing, load,
+    publish_to, write_snapshot_to,
 };
 use tidegate::engine::hash::{key_group, key_hash, owner_of_group};
 use tidegate::engine::state::RocksDbSettings;
@@ -100,7 +100,8 @@ fn restore(
     )?;
     let verified = began.elapsed();
     let origin = FilesOrigin {
-        storage: storage.clone(),
+        // The paths of a savepoint's files start at its folder.
+        storage: Arc::new(PrefixStorage::new(storage.clone(), loaded.folder)),
         is_same_job: false,
     };
     let job = loaded.job.with_files(origin);
