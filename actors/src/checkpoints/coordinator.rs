@@ -3,7 +3,7 @@
 
 mod handover;
 
-pub(crate) use handover::{EndHandover, Pause, TakeBase};
+pub(crate) use handover::{BaseIsLoading, EndHandover, Pause, SubtasksStarted, TakeBase};
 
 use crate::checkpoints::checkpointing::{CheckpointLocation, Checkpointing, Published, TakenOver};
 use crate::checkpoints::fencing::{self, FencingToken};
@@ -16,7 +16,7 @@ use crate::subtask::addresses::SubtaskAddresses;
 use crate::system::failpoints::failpoint;
 use crate::system::program;
 use actix::prelude::*;
-use handover::{Handover, first_delay};
+use handover::Handover;
 use std::collections::{BTreeMap, HashMap};
 use std::sync::mpsc::SyncSender;
 use std::sync::{Arc, OnceLock};
@@ -81,11 +81,10 @@ impl CheckpointCoordinator {
             let task = task as u32;
             (0..spec.parallelism).map(move |subtask| SubtaskRef { task, subtask })
         });
-        let loading = checkpointing.handover.take_loading_time();
-        let delay = loading.map(|since| first_delay(settings.interval, since.elapsed()));
+        let handover = Handover::new(checkpointing.handover.take_loading_time());
         let mut core = Coordinator::new(settings, subtasks.collect(), next_id, clock.now());
-        if let Some(delay) = delay {
-            core = core.first_due(clock.now() + delay);
+        if handover.waits_for_start() {
+            core.set_due(Timestamp::MAX);
         }
         CheckpointCoordinator {
             // Every job takes a last checkpoint, as if one of its sinks needed it to commit.
@@ -106,7 +105,7 @@ impl CheckpointCoordinator {
             timer: None,
             deletion_planned: false,
             publications_finished: Box::new(publications_finished),
-            handover: Handover::default(),
+            handover,
         }
     }
 
@@ -215,7 +214,7 @@ impl CheckpointCoordinator {
             }
             Action::Publish(publication) => self.publish(publication, ctx),
             Action::Resolve { id } => self.resolve(id, ctx),
-            Action::Notify(notice) => self.notify(notice),
+            Action::Notify(notice) => self.notify(notice, ctx),
             Action::Discard { id, files } => self.discard(id, files),
             Action::Subsumed(ids) => self.delete_subsumed(&ids, ctx),
             Action::EndInput => self.directory.order_all(&Order::EndInput),
@@ -236,13 +235,13 @@ impl CheckpointCoordinator {
         }
     }
 
-    fn notify(&mut self, notice: Notice) {
+    fn notify(&mut self, notice: Notice, ctx: &mut Context<Self>) {
         failpoint!("coordinator::before_notify");
         if matches!(notice, Notice::Completed { last: true, .. }) {
             failpoint!("coordinator::before_last_notify");
         }
         self.directory.order_all(&Order::Notify(notice));
-        self.notify_handover(notice);
+        self.notify_handover(notice, ctx);
         failpoint!("coordinator::after_notify");
         if matches!(notice, Notice::Completed { last: true, .. }) {
             failpoint!("coordinator::after_last_notify");

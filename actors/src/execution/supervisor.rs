@@ -3,7 +3,7 @@
 
 mod deadlines;
 
-use crate::checkpoints::coordinator::CheckpointCoordinator;
+use crate::checkpoints::coordinator::{CheckpointCoordinator, SubtasksStarted};
 use crate::monitoring::journal::{JobStatus, Journal};
 use crate::protocol::{
     AttemptFailed, Cancel, CheckpointEvent, ExitStatus, Exited, FailAttempt, FailJob, Observe,
@@ -233,6 +233,9 @@ impl Supervisor {
         let tasks = std::mem::take(&mut self.starting);
         for task in &tasks {
             self.directory.order(*task, usize::MAX, &Order::Start);
+        }
+        if let Some(coordinator) = &self.coordinator {
+            coordinator.do_send(SubtasksStarted);
         }
         // After the restart of a region, the job has never stopped running.
         if tasks.len() == self.job.tasks.len()

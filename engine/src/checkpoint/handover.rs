@@ -5,7 +5,7 @@
 //! entries, and names the files of the base for all others. Any run can resume from that checkpoint; the next one only has to
 //! apply the changes.
 
-use super::barrier::CheckpointId;
+use super::barrier::{Barrier, BarrierKind, CheckpointId};
 use super::keyed::{Entries, KeyedSection};
 use crate::error::Result;
 use serde::{Deserialize, Serialize};
@@ -19,6 +19,8 @@ pub enum HandoverNotice {
     None,
     /// Tables track their changes from the first checkpoint on that has at least this number.
     Track(CheckpointId),
+    /// The next run loads this checkpoint. Later ones may save only the changes since then, which leaves it the processor.
+    Loading(CheckpointId),
     /// Sources pause after the barrier of checkpoint `id`, which may save only the changes since `base`.
     Pause {
         /// The checkpoint.
@@ -51,11 +53,14 @@ pub enum Tracking {
     Stop,
     /// Saves only the changes of tables that have tracked them.
     SaveChanges,
+    /// Does the same for tables whose changes are much cheaper to save than their entries.
+    PreferChanges,
 }
 
 impl HandoverNotice {
-    /// Returns the way in which an operator saves checkpoint `id`. `since` is the checkpoint from which its tables track.
-    pub fn tracking(self, id: CheckpointId, since: &mut Option<CheckpointId>) -> Tracking {
+    /// Returns the way in which an operator saves a checkpoint. `since` is the checkpoint from which its tables track.
+    pub fn tracking(self, barrier: Barrier, since: &mut Option<CheckpointId>) -> Tracking {
+        let id = barrier.id;
         match self {
             HandoverNotice::None if since.take().is_some() => Tracking::Stop,
             HandoverNotice::Track(from) if id >= from && *since < Some(from) => {
@@ -68,6 +73,13 @@ impl HandoverNotice {
             {
                 Tracking::SaveChanges
             }
+            // A savepoint must not depend on the files of a checkpoint.
+            HandoverNotice::Loading(base)
+                if barrier.kind == BarrierKind::Checkpoint
+                    && since.is_some_and(|since| since <= base) =>
+            {
+                Tracking::PreferChanges
+            }
             _ => Tracking::Unchanged,
         }
     }
@@ -78,6 +90,9 @@ pub trait TrackedTable {
     /// Starts to track the keys that change, and forgets earlier ones; or stops.
     fn track_changes(&mut self, is_on: bool);
 
+    /// Returns `true` if the table is in memory, and has tracked changes of a small part of its keys.
+    fn has_few_changes(&self) -> bool;
+
     /// Writes the entries of changed keys, and the keys that were removed. Returns `false` if it hasn't tracked them.
     fn write_changes(
         &mut self,
@@ -87,6 +102,9 @@ pub trait TrackedTable {
 
     /// Removes the keys that [`TrackedTable::write_changes`] has listed as removed.
     fn remove_keys(&mut self, keys: &mut Entries<'_>) -> Result;
+
+    /// Reserves room for the entries that are about to be loaded, so that the table needn't grow meanwhile.
+    fn reserve(&mut self, entries: usize);
 
     /// Moves all entries out.
     fn move_out(&mut self) -> Box<dyn Any>;
@@ -130,30 +148,49 @@ mod tests {
     fn only_tables_that_have_tracked_since_the_base_save_changes() {
         let [three, four, five, nine] = [3, 4, 5, 9].map(CheckpointId);
         let pause = |base| HandoverNotice::Pause { id: nine, base };
+        let at = |id: CheckpointId| Barrier::checkpoint(id.0);
         let mut since = None;
         assert_eq!(
-            pause(Some(four)).tracking(nine, &mut since),
+            pause(Some(four)).tracking(at(nine), &mut since),
             Tracking::Unchanged
         );
         let track = HandoverNotice::Track(four);
-        assert_eq!(track.tracking(three, &mut since), Tracking::Unchanged);
-        assert_eq!(track.tracking(four, &mut since), Tracking::Restart);
-        assert_eq!(track.tracking(five, &mut since), Tracking::Unchanged);
+        assert_eq!(track.tracking(at(three), &mut since), Tracking::Unchanged);
+        assert_eq!(track.tracking(at(four), &mut since), Tracking::Restart);
+        assert_eq!(track.tracking(at(five), &mut since), Tracking::Unchanged);
         for (base, expected) in [
             (Some(four), Tracking::SaveChanges),
             (Some(five), Tracking::SaveChanges),
             (Some(three), Tracking::Unchanged),
             (None, Tracking::Unchanged),
         ] {
-            assert_eq!(pause(base).tracking(nine, &mut since), expected, "{base:?}");
+            assert_eq!(
+                pause(base).tracking(at(nine), &mut since),
+                expected,
+                "{base:?}"
+            );
+        }
+        let savepoint = Barrier {
+            kind: BarrierKind::Savepoint,
+            ..at(nine)
+        };
+        for (base, barrier, expected) in [
+            (four, at(nine), Tracking::PreferChanges),
+            (four, savepoint, Tracking::Unchanged),
+            (three, at(nine), Tracking::Unchanged),
+        ] {
+            assert_eq!(
+                HandoverNotice::Loading(base).tracking(barrier, &mut since),
+                expected
+            );
         }
         let other = nine.next();
         assert_eq!(
-            pause(Some(four)).tracking(other, &mut since),
+            pause(Some(four)).tracking(at(other), &mut since),
             Tracking::Unchanged
         );
         assert_eq!(
-            HandoverNotice::None.tracking(other, &mut since),
+            HandoverNotice::None.tracking(at(other), &mut since),
             Tracking::Stop
         );
         assert_eq!(since, None);

@@ -52,6 +52,10 @@ pub(super) fn load(
             Some(files) => load_entries(from, name, state, &files)?,
             None => {}
         }
+        state.visit_table(&mut |table| {
+            table.reserve(expected_entries(from, &groups));
+            Ok(())
+        })?;
         each_group(from, name, &groups, &mut |entries| state.load(entries))?;
     }
     let [changed, removed] = from.changes(name, (key, &value))?;
@@ -71,6 +75,17 @@ pub(super) fn load(
         })?;
     }
     Ok(())
+}
+
+/// Estimates the entries of these key groups that the subtask owns.
+fn expected_entries(from: &RestoredOperator<'_>, groups: &[RestoredGroup<'_>]) -> usize {
+    let entries = groups.iter().map(RestoredGroup::entries);
+    let entries = entries.fold(0, u64::saturating_add);
+    let readers = match from.is_same_program() {
+        true => 1,
+        false => from.share().parallelism.max(1),
+    };
+    (entries / u64::from(readers)) as usize
 }
 
 /// Gives a state the table that was loaded in advance. Returns `false` if there is none with the base of its changes.

@@ -1,16 +1,17 @@
 //! Distributes restored state over the current subtasks of a new attempt.
 
 mod changes;
+mod group;
+
+pub(crate) use group::RestoredGroup;
 
 use super::barrier::CheckpointId;
-use super::chunked_buffer::ChunkedBuffer;
 use super::handover::is_change;
 use super::identity::Identity;
 use super::incremental::{FilesOrigin, IncrementalSnapshot, RestoredFiles};
 use super::participant::Participant;
 use super::schema::{abbreviated, compare, is_compatible, paths_only};
 use super::snapshot::{IN_FLIGHT, OperatorSnapshot, StateData, StateKind, StateSnapshot};
-use super::stream::StoredGroup;
 use crate::error::{Error, ErrorKind, Result};
 use crate::hash::KeyShare;
 use crate::time::Timestamp;
@@ -197,14 +198,6 @@ fn elements(state: &StateSnapshot) -> impl Iterator<Item = &[u8]> {
     list.iter().map(Vec::as_slice)
 }
 
-/// The entries of a key group, in memory or in a file. [`RestoredOperator::read`] returns their
-/// bytes.
-#[derive(Clone, Copy, Debug)]
-pub(crate) enum RestoredGroup<'a> {
-    Here(&'a ChunkedBuffer),
-    Stored(StoredGroup<'a>),
-}
-
 /// The saved state of one operator, for one current subtask.
 #[derive(Debug)]
 pub struct RestoredOperator<'a> {
@@ -265,7 +258,7 @@ impl<'a> RestoredOperator<'a> {
             match &state.data {
                 StateData::Groups(all) => {
                     let mine = all.iter().filter(|g| self.may_have_keys_in(g.group));
-                    groups.extend(mine.map(|image| RestoredGroup::Here(&image.bytes)));
+                    groups.extend(mine.map(RestoredGroup::Here));
                 }
                 StateData::Stored(stored) => {
                     let mine = stored
@@ -288,7 +281,7 @@ impl<'a> RestoredOperator<'a> {
     /// Returns the entries of a key group.
     pub(crate) fn read(&self, group: RestoredGroup<'a>) -> Result<Cow<'a, [u8]>> {
         match (group, self.origin) {
-            (RestoredGroup::Here(bytes), _) => Ok(bytes.joined()),
+            (RestoredGroup::Here(image), _) => Ok(image.bytes.joined()),
             (RestoredGroup::Stored(stored), Some(origin)) => {
                 let bytes = stored.read(&*origin.storage).map_err(Error::user)?;
                 Ok(Cow::Owned(bytes))

@@ -185,7 +185,10 @@ impl SnapshotBuilder {
                 Tracking::Restart | Tracking::Stop => {
                     table.track_changes(tracking == Tracking::Restart)
                 }
-                Tracking::SaveChanges => has_changes = table.write_changes(changed, removed)?,
+                Tracking::PreferChanges if !table.has_few_changes() => {}
+                Tracking::SaveChanges | Tracking::PreferChanges => {
+                    has_changes = table.write_changes(changed, removed)?
+                }
             }
             Ok(())
         })?;

@@ -124,7 +124,7 @@ where
         let shares_files = barrier.kind == BarrierKind::Checkpoint;
         let handover = checkpoints.participant.handover();
         let mut builder = SnapshotBuilder::new(checkpoints.identity.max_parallelism)
-            .tracking(handover.tracking(barrier.id, &mut checkpoints.tracked_since))
+            .tracking(handover.tracking(barrier, &mut checkpoints.tracked_since))
             .incremental(shares_files)
             .streaming(!shares_files);
         self.guarded(|op, _| {

@@ -207,6 +207,10 @@ impl<K: Key, V: StateValue> TrackedTable for BackedTable<K, V> {
         }
     }
 
+    fn has_few_changes(&self) -> bool {
+        matches!(&self.0, Kind::Tracked(tracked) if tracked.has_few_changes())
+    }
+
     fn write_changes(
         &mut self,
         changed: &mut KeyedSection,
@@ -228,6 +232,12 @@ impl<K: Key, V: StateValue> TrackedTable for BackedTable<K, V> {
             }
         }
         Ok(())
+    }
+
+    fn reserve(&mut self, entries: usize) {
+        if let Kind::Memory(table) = &mut self.0 {
+            table.reserve(entries);
+        }
     }
 
     fn move_out(&mut self) -> Box<dyn Any> {

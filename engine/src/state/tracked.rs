@@ -11,6 +11,9 @@ const MAX_SPILLED_CHANGES: usize = 1 << 22;
 /// Entries that are read before the table enforces the memory limit.
 const READ_AT_ONCE: usize = 1024;
 
+/// Entries for each changed key from which on the changes are few. They are saved in one step, unlike a whole table.
+const MIN_ENTRIES_PER_CHANGE: usize = 4;
+
 /// A table and its changed keys. Its methods are `cold`, so that tables without a handover stay as fast as they are.
 pub(super) struct Tracked<K, V> {
     pub table: BackedTable<K, V>,
@@ -74,6 +77,13 @@ impl<K: Key, V: StateValue> Tracked<K, V> {
     #[inline(never)]
     pub fn remove(&mut self, hash: u64, key: &K) -> Result<Option<V>> {
         self.change(hash, key).remove(hash, key)
+    }
+
+    /// Returns `true` if the table is in memory, and few of its keys have changed. One that spills has incremental checkpoints.
+    pub fn has_few_changes(&self) -> bool {
+        let are_few =
+            |keys: &KeyTable<K, ()>| keys.len() * MIN_ENTRIES_PER_CHANGE < self.table.len();
+        !self.table.spills() && self.changed.as_ref().is_some_and(are_few)
     }
 
     /// Writes the present entry of each changed key, or lists it as removed. Returns `false` after too many changes.

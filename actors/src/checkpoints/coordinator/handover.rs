@@ -4,7 +4,7 @@ use super::CheckpointCoordinator;
 use crate::protocol::Order;
 use actix::prelude::*;
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 use tidegate_engine::checkpoint::{
     BaseCheckpoint, CheckpointId, CheckpointMetadata, Event, HandoverNotice, Notice,
 };
@@ -28,6 +28,11 @@ type Reply = oneshot::Sender<Result<CheckpointId, String>>;
 #[rtype(result = "()")]
 pub(crate) struct TakeBase(pub Reply);
 
+/// Reports that the next run loads the latest base, so that checkpoints may save only the changes since then.
+#[derive(Message)]
+#[rtype(result = "()")]
+pub(crate) struct BaseIsLoading;
+
 /// Pauses the sources with a checkpoint that may take this long.
 #[derive(Message)]
 #[rtype(result = "()")]
@@ -38,12 +43,18 @@ pub(crate) struct Pause(pub Duration, pub Reply);
 #[rtype(result = "()")]
 pub(crate) struct EndHandover;
 
+/// Reports that subtasks have begun to process records.
+#[derive(Message)]
+#[rtype(result = "()")]
+pub(crate) struct SubtasksStarted;
+
 /// The coordinator's part in a handover.
-#[derive(Default)]
 pub(super) struct Handover {
     /// The latest base. It outlives the handover, as a pause may still be pending then.
     base: Option<Arc<CheckpointMetadata>>,
     awaited: Option<Awaited>,
+    /// The time at which this run began to load the state of the previous one, until its subtasks have started.
+    loading_since: Option<Instant>,
 }
 
 struct Awaited {
@@ -54,6 +65,20 @@ struct Awaited {
 }
 
 impl Handover {
+    pub fn new(loading_since: Option<Instant>) -> Self {
+        Handover {
+            base: None,
+            awaited: None,
+            loading_since,
+        }
+    }
+
+    /// Returns `true` if the time of the first checkpoint counts from [`SubtasksStarted`]. An earlier one would have no
+    /// output, and readers would wait for another interval.
+    pub fn waits_for_start(&self) -> bool {
+        self.loading_since.is_some()
+    }
+
     /// Fails the request whose checkpoint a failure has prevented.
     pub fn fail(&mut self) {
         if let Some(awaited) = self.awaited.take() {
@@ -70,7 +95,7 @@ impl Handover {
 
 /// Returns the time until the first checkpoint of a run that began to load its state `since_loading` ago. That checkpoint
 /// writes what was loaded, and should be complete when the previous run's next one would have been.
-pub(super) fn first_delay(interval: Option<Duration>, since_loading: Duration) -> Duration {
+fn first_delay(interval: Option<Duration>, since_loading: Duration) -> Duration {
     let interval = interval.unwrap_or(Duration::MAX);
     let delay = interval.saturating_sub(since_loading);
     delay.clamp(MIN_FIRST_DELAY.min(interval), MAX_FIRST_DELAY)
@@ -78,13 +103,21 @@ pub(super) fn first_delay(interval: Option<Duration>, since_loading: Duration) -
 
 impl CheckpointCoordinator {
     /// Answers the request that waits for this checkpoint.
-    pub(super) fn notify_handover(&mut self, notice: Notice) {
+    pub(super) fn notify_handover(&mut self, notice: Notice, ctx: &mut Context<Self>) {
         let (Notice::Completed { id, .. } | Notice::Aborted { id }) = notice;
         let Some(awaited) = self.handover.awaited.take_if(|awaited| awaited.from <= id) else {
             return;
         };
+        let has_base = self
+            .published
+            .get(&id)
+            .is_some_and(|one| one.base.is_some());
         let result = match notice {
             Notice::Completed { last: true, .. } => Err("the job has ended".to_owned()),
+            // A subtask has missed the notice, and has saved its changes since the previous base.
+            Notice::Completed { .. } if awaited.is_base && has_base => {
+                return ctx.notify(TakeBase(awaited.reply));
+            }
             Notice::Completed { .. } => Ok(id),
             Notice::Aborted { .. } => {
                 let failed = self.core.history().latest.failed.as_ref();
@@ -105,6 +138,18 @@ impl CheckpointCoordinator {
 
     fn announce(&self, notice: HandoverNotice) {
         self.directory.order_all(&Order::Handover(notice));
+    }
+}
+
+impl Handler<SubtasksStarted> for CheckpointCoordinator {
+    type Result = ();
+
+    fn handle(&mut self, _: SubtasksStarted, ctx: &mut Self::Context) {
+        if let Some(since) = self.handover.loading_since.take() {
+            let delay = first_delay(self.core.settings().interval, since.elapsed());
+            self.core.set_due(self.clock.now() + delay);
+            self.handle_event(Event::Tick, ctx);
+        }
     }
 }
 
@@ -129,6 +174,16 @@ impl Handler<TakeBase> for CheckpointCoordinator {
                 actor.handle_event(Event::CheckpointRequested, ctx);
             }
         });
+    }
+}
+
+impl Handler<BaseIsLoading> for CheckpointCoordinator {
+    type Result = ();
+
+    fn handle(&mut self, _: BaseIsLoading, _: &mut Self::Context) {
+        if let Some(base) = &self.handover.base {
+            self.announce(HandoverNotice::Loading(base.id));
+        }
     }
 }
 

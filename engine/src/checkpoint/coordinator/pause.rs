@@ -37,10 +37,9 @@ impl<F: Clone> Coordinator<F> {
         self.pause = None;
     }
 
-    /// Sets the time of the attempt's first periodic checkpoint.
-    pub fn first_due(mut self, at: Timestamp) -> Self {
+    /// Sets the time of the next periodic checkpoint.
+    pub fn set_due(&mut self, at: Timestamp) {
         self.due = at;
-        self
     }
 
     /// Returns the time at which the checkpoint of the pause is triggered, unless an event comes first.

@@ -137,14 +137,14 @@ fn measure_the_gap() {
     );
     let job = Visits::submit(&cluster, &more.split(' ').collect::<Vec<_>>());
     let changes: [(&str, &dyn Fn() -> Ended); 3] = [
+        ("rescale by handover, 2 to 3", &|| {
+            cluster.run(["rescale", &job.id, "3"])
+        }),
+        ("upgrade, 3 to 2", &|| {
+            job.upgrade(&["--allow-slower"], &["--release", "2"])
+        }),
         ("rescale in place, 2 to 3", &|| {
             cluster.run(["rescale", "--in-place", &job.id, "3"])
-        }),
-        ("rescale by handover, 3 to 2", &|| {
-            cluster.run(["rescale", &job.id, "2"])
-        }),
-        ("upgrade", &|| {
-            job.upgrade(&["--allow-slower"], &["--release", "2"])
         }),
     ];
     let calm = Duration::from_millis((INTERVALS * interval).max(10_000));

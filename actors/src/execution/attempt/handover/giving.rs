@@ -2,7 +2,9 @@
 
 use super::{records_read, sources};
 use crate::checkpoints::checkpointing::Checkpointing;
-use crate::checkpoints::coordinator::{CheckpointCoordinator, EndHandover, Pause, TakeBase};
+use crate::checkpoints::coordinator::{
+    BaseIsLoading, CheckpointCoordinator, EndHandover, Pause, TakeBase,
+};
 use crate::checkpoints::handover::{HandoverOrder, HandoverStep};
 use crate::execution::attempt::Attempts;
 use crate::system::failpoints::failpoint;
@@ -102,6 +104,9 @@ impl Attempts<'_> {
         let checkpoint =
             taken.map_err(|reason| format!("could not take a checkpoint: {reason}"))?;
         failpoint!("handover::after_base");
+        if let Some(coordinator) = self.control.coordinator() {
+            coordinator.do_send(BaseIsLoading);
+        }
         let mut rate = 0;
         if rehearsal == Rehearsal::Trial {
             sleep_until((began + RATE_TIME).into()).await;
