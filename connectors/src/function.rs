@@ -32,6 +32,7 @@ pub struct SourceContext<T> {
     parallelism: u32,
     budget: usize,
     emitted: u64,
+    pending: Option<u64>,
     restored: Option<Vec<u8>>,
 }
 
@@ -183,6 +184,27 @@ impl<T> SourceContext<T> {
     /// ```
     pub fn restored_position<P: DeserializeOwned>(&self) -> Result<Option<P>> {
         position_of(self.restored.as_ref())
+    }
+
+    /// Reports the records that have arrived for this subtask, and that it has not emitted yet. The autoscaler sizes
+    /// the job by this backlog.
+    ///
+    /// ```
+    /// use tidegate::connectors::{FunctionSource, SourceContext, SourceStatus};
+    /// use tidegate::{prelude::*, testing};
+    ///
+    /// let mut queue = vec!["c", "b", "a"];
+    /// let letters = FunctionSource::new(move |ctx: &mut SourceContext<&str>| {
+    ///     queue.pop().into_iter().for_each(|letter| ctx.collect(letter));
+    ///     ctx.set_pending(queue.len() as u64);
+    ///     Ok(if queue.is_empty() { SourceStatus::Done } else { SourceStatus::More })
+    /// });
+    /// let output = testing::run(1, |env| env.source("letters", letters))?;
+    /// assert_eq!(output.values(), ["a", "b", "c"]);
+    /// # Ok::<(), Error>(())
+    /// ```
+    pub fn set_pending(&mut self, records: u64) {
+        self.pending = Some(records);
     }
 
     /// Returns the time on the job's clock.
@@ -385,6 +407,7 @@ where
             parallelism: context.parallelism(),
             budget: 0,
             emitted: 0,
+            pending: None,
         };
         Ok(FunctionReader {
             // A fresh clone, so that each attempt begins with the function's first state.
@@ -458,6 +481,10 @@ where
             self.context.emitted - waiting,
             self.context.subtask
         )
+    }
+
+    fn pending(&self) -> Option<u64> {
+        self.context.pending
     }
 
     fn splits(&mut self) -> Result<Vec<Vec<u8>>> {

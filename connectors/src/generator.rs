@@ -95,6 +95,7 @@ impl<T: 'static, F: Fn(u64) -> T + Send + Sync + 'static> Source for Generator<F
             next: stripes.next().unwrap_or(self.count),
             stripes,
             limit: self.per_second.map(|rate| (rate, Instant::now())),
+            parallelism: context.parallelism().into(),
             caught_up: false,
         })
     }
@@ -117,6 +118,7 @@ pub struct GeneratorReader<F> {
     next: u64,
     /// The records per second and the time of the start.
     limit: Option<(f64, Instant)>,
+    parallelism: u64,
     /// `true` if the last poll has emitted all records that were due.
     caught_up: bool,
 }
@@ -175,6 +177,12 @@ impl<T: 'static, F: Fn(u64) -> T + Send + Sync + 'static> SourceReader for Gener
         self.stripes.progress()
     }
 
+    fn pending(&self) -> Option<u64> {
+        let next = self.limit.and(self.stripes.next())?;
+        // The numbers that are due include those of the other subtasks.
+        Some(self.due(next).0 / self.parallelism.max(1))
+    }
+
     fn splits(&mut self) -> Result<Vec<Vec<u8>>> {
         self.stripes.save()
     }
@@ -207,6 +215,17 @@ mod tests {
     fn a_rate_beyond_all_numbers_limits_nothing() {
         let source = Generator::new(3000, |n| n).per_second(1e30);
         assert_eq!(read_all(&source, 1).values, (0..3000).collect::<Vec<_>>());
+    }
+
+    #[test]
+    fn records_that_are_due_are_the_backlog() {
+        let pending = |source: &Generator<fn(u64) -> u64>| {
+            Reading::open(source, 0, 2).unwrap().reader.pending()
+        };
+        let numbers = || Generator::unbounded(std::convert::identity as fn(u64) -> u64);
+        assert_eq!(pending(&numbers()), None, "without a rate, none is due");
+        assert_eq!(pending(&numbers().per_second(0.001)), Some(0));
+        assert!(pending(&numbers().per_second(1e15)) > Some(1000));
     }
 
     #[test]

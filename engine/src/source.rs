@@ -93,6 +93,12 @@ pub trait SourceReader: 'static {
         None
     }
 
+    /// Returns the backlog: the records that have arrived for this reader, and that it has not emitted yet. `None` if
+    /// their number is unknown. The autoscaler sizes jobs by it. Called in each turn, so it must not block.
+    fn pending(&self) -> Option<u64> {
+        None
+    }
+
     /// Announces the checkpoint for which [`SourceReader::splits`] is called next.
     fn begin_checkpoint(&mut self, _checkpoint: CheckpointId) {}
 
@@ -259,6 +265,8 @@ impl<S: Source, D: Collector<S::Item> + Stage> Stage for SourceHead<S, D> {
             let letters = reader.dead_letters();
             let more = letters - std::mem::replace(&mut self.counted_letters, letters);
             self.stats.dead_letters.fetch_add(more, Relaxed);
+            let pending = reader.pending().filter(|_| !self.ended);
+            self.stats.splits.set_pending(pending);
             if let Some((read, all)) = reader.progress() {
                 let read = if self.ended { all } else { read };
                 self.stats.input_read.store(read, Relaxed);

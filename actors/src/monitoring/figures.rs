@@ -62,6 +62,9 @@ pub struct VertexFigures {
     pub busiest: f64,
     /// Waiting batches.
     pub queued: u64,
+    /// The backlog of a source: records that have arrived and are not read yet. `None` if it is unknown.
+    #[serde(skip_serializing_if = "Option::is_none", default)]
+    pub pending: Option<u64>,
     /// Earliest watermark of its subtasks, in milliseconds.
     pub watermark: Option<i64>,
     /// Late records.

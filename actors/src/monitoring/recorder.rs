@@ -288,6 +288,12 @@ impl Recorder {
             vertex.busy = rounded(vertex.busy / f64::max(parallelism, 1.0));
             vertex.blocked = rounded(vertex.blocked / f64::max(parallelism, 1.0));
         }
+        self.telemetry.stats.each(|vertex, _, stats| {
+            if let Some(pending) = stats.splits.pending() {
+                let sum = vertices[vertex].pending.get_or_insert(0);
+                *sum = sum.saturating_add(pending);
+            }
+        });
         for report in self.telemetry.pressure.latest() {
             if let Some(vertex) = vertices.get_mut(report.vertex_id as usize) {
                 vertex.pressure = rounded(report.pressure);

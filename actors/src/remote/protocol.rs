@@ -237,6 +237,8 @@ pub(super) struct SubtaskReport {
     /// The longest turn since the last report, in nanoseconds.
     pub longest_turn: u64,
     pub splits: Vec<SplitSnapshot>,
+    /// The backlog of a source.
+    pub pending: Option<u64>,
 }
 
 /// The metrics of one producer subtask at an edge.

@@ -138,6 +138,9 @@ pub struct JobGraph {
     pub bounded: bool,
     /// Sources that can't be replayed from a checkpointed position.
     pub forgetful: Vec<OperatorId>,
+    /// Vertices whose parallelism the program names itself. It stays when the whole job is rescaled.
+    #[serde(default)]
+    pub fixed: Vec<VertexId>,
     /// The rule by which restored in-flight records find their subtask, for edges that have one.
     pub dealings: HashMap<EdgeId, Repartition>,
 }

@@ -28,6 +28,9 @@ pub struct PlanVertex {
     pub task: u32,
     /// Its subtasks.
     pub parallelism: u32,
+    /// `true` if it keeps this parallelism when the whole job is rescaled.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_fixed: bool,
     /// Its key groups.
     pub max_parallelism: u32,
     /// Its chained operators.
@@ -86,6 +89,7 @@ impl Plan {
                 id,
                 task: vertex.task.0,
                 parallelism: graph.parallelism(VertexId(id)),
+                is_fixed: graph.fixed.contains(&VertexId(id)),
                 max_parallelism: graph.max_parallelism(VertexId(id)),
                 operators: operators.collect(),
                 inputs: inputs.collect(),

@@ -1,6 +1,7 @@
-//! The event time of each split of a source, for readers outside of its subtask.
+//! The event time of each split of a source, and their backlog, for readers outside of its subtask.
 
 use serde::{Deserialize, Serialize};
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 /// The event time of one split.
@@ -18,11 +19,18 @@ pub struct SplitSnapshot {
 
 /// The open splits of one subtask. Clones share them.
 #[derive(Clone, Debug, Default)]
-pub struct SplitBoard(Arc<Mutex<Vec<SplitSnapshot>>>);
+pub struct SplitBoard(Arc<Shared>);
+
+#[derive(Debug, Default)]
+struct Shared {
+    splits: Mutex<Vec<SplitSnapshot>>,
+    /// One more than the pending records; 0 if their number is unknown.
+    pending: AtomicU64,
+}
 
 impl SplitBoard {
     fn lock(&self) -> MutexGuard<'_, Vec<SplitSnapshot>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.splits.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Returns the open splits.
@@ -35,8 +43,20 @@ impl SplitBoard {
         *self.lock() = splits;
     }
 
+    /// Returns the records of these splits that are not read yet; `None` if the source doesn't know them.
+    pub fn pending(&self) -> Option<u64> {
+        self.0.pending.load(Relaxed).checked_sub(1)
+    }
+
+    /// Sets the records that are not read yet.
+    pub fn set_pending(&self, pending: Option<u64>) {
+        let stored = pending.map_or(0, |pending| pending.saturating_add(1));
+        self.0.pending.store(stored, Relaxed);
+    }
+
     /// Removes all splits.
     pub fn clear(&self) {
+        self.set_pending(None);
         self.lock().clear();
     }
 }

@@ -89,4 +89,5 @@ fn publish_subtask(subtask: SubtaskReport, telemetry: &Telemetry) {
     let longest = subtask.longest_turn;
     stats.longest_turn_ns.fetch_max(longest, Relaxed);
     stats.splits.show(subtask.splits);
+    stats.splits.set_pending(subtask.pending);
 }

@@ -80,6 +80,7 @@ fn report_subtask(mut snapshot: SubtaskSnapshot, stats: &JobStats, now: Duration
         turn,
         longest_turn: stats.longest_turn_ns.swap(0, Relaxed),
         splits: stats.splits.snapshot(),
+        pending: stats.splits.pending(),
     }
 }
 

@@ -27,6 +27,8 @@ pub(super) struct Lag(Arc<Shared>);
 struct Shared {
     metrics: MetricGroup,
     total: Gauge,
+    /// `true` once the brokers have answered.
+    is_known: AtomicBool,
     partitions: Mutex<Vec<Arc<Reading>>>,
 }
 
@@ -81,6 +83,7 @@ impl Lag {
     pub(super) fn new(metrics: &MetricGroup) -> Self {
         Lag(Arc::new(Shared {
             total: metrics.gauge("records.lag"),
+            is_known: AtomicBool::new(false),
             metrics: metrics.clone(),
             partitions: Mutex::default(),
         }))
@@ -89,6 +92,12 @@ impl Lag {
     /// Returns the metric group of the source.
     pub(super) fn metrics(&self) -> &MetricGroup {
         &self.0.metrics
+    }
+
+    /// Returns the lag of all partitions at the latest update.
+    pub(super) fn total(&self) -> Option<u64> {
+        let is_known = self.0.is_known.load(SeqCst);
+        is_known.then(|| self.0.total.get() as u64)
     }
 
     /// Adds the metrics of a partition.
@@ -155,6 +164,7 @@ impl Lag {
             total += lag;
         }
         self.0.total.set(total as f64);
+        self.0.is_known.store(true, SeqCst);
     }
 }
 
@@ -209,9 +219,11 @@ mod tests {
             group.gauge("partition.lag").get()
         };
         let total = metrics.gauge("records.lag");
+        assert_eq!(lag.total(), None);
         lag.show(&readings, &at([5, 0, 0]), &at([30, 50, 7]));
         assert_eq!([0, 1, 2].map(gauge), [25.0, 10.0, 0.0]);
         assert_eq!(total.get(), 35.0, "the second is behind its beginning");
+        assert_eq!(lag.total(), Some(35));
         readings[0].reached(29);
         readings[0].at_end();
         readings[1].reached(45);

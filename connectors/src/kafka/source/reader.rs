@@ -361,6 +361,10 @@ impl<D: Deserializer> SourceReader for KafkaReader<D> {
         Ok(Poll::Read(emitted))
     }
 
+    fn pending(&self) -> Option<u64> {
+        self.lag.total()
+    }
+
     fn position(&self) -> String {
         self.decoding.origin.describe().unwrap_or_default()
     }

@@ -2,7 +2,9 @@
 
 use super::{GraphBuilder, GraphError, Job};
 use crate::constants::MOST_KEY_GROUPS;
-use crate::graph::{JobGraph, JobSettings, OperatorId, SOURCE_KIND, TaskId, TaskSpec, Vertex};
+use crate::graph::{
+    JobGraph, JobSettings, OperatorId, SOURCE_KIND, TaskId, TaskSpec, Vertex, VertexId,
+};
 use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
 
@@ -43,6 +45,7 @@ impl GraphBuilder {
             settings,
             bounded: !self.endless,
             forgetful: self.forgetful.clone(),
+            fixed: Vec::new(),
             dealings: self.dealings.clone(),
         };
         if let Some(checkpoints) = &graph.settings.checkpoints {
@@ -53,6 +56,8 @@ impl GraphBuilder {
             // A running job was rescaled, and that counts more than the program.
             if let Some(parallelism) = graph.settings.rescaled.get(&(number as u32)) {
                 vertex.parallelism = Some(*parallelism);
+            } else if vertex.parallelism.is_some() {
+                graph.fixed.push(VertexId(number as u32));
             }
             vertex.parallelism.get_or_insert(graph.settings.parallelism);
             vertex
