@@ -3,7 +3,7 @@
 # Builds with all features go to a cache outside the checkout, so that a fresh clone need not compile RocksDB again.
 # `make demo` and `cargo` by hand share ./target instead. A CARGO_TARGET_DIR of your own wins everywhere.
 CACHE := $(or $(XDG_CACHE_HOME),$(HOME)/.cache)
-ALL_FEATURES := test sim chaos chaos-kafka chaos-cluster failover region-failover region-faults flink-clients rest-latency state-speed s3 platforms golden bench bench-flink bench-workers worker-memory handover-gap lint docs format clippy page tests house-rules deny advisories package semver dist dist-check dist-test
+ALL_FEATURES := test sim chaos chaos-kafka chaos-cluster failover region-failover region-faults flink-clients rest-latency state-speed s3 platforms golden bench bench-flink bench-workers worker-memory handover-gap autoscale lint docs format clippy page tests house-rules deny advisories package semver dist dist-check dist-test
 $(ALL_FEATURES): export CARGO_TARGET_DIR := $(or $(CARGO_TARGET_DIR),$(CACHE)/tidegate/target)
 
 # RocksDB is linked as its project has compiled it, where that can be had; otherwise cargo compiles it.
@@ -96,6 +96,11 @@ handover-gap: setup ## Print the gap that a reader of Kafka sees in a rescale an
 	cargo build $(ALL) --bin tidegate --example visits
 	TIDEGATE_KEYS=$(or $(KEYS),100000) TIDEGATE_INTERVAL=$(or $(INTERVAL),1000) TIDEGATE_BACKEND=$(or $(BACKEND),memory) \
 	  cargo test $(ALL) --test cluster -- --ignored --nocapture measure_the_gap
+
+autoscale: setup ## Print the load and the size of a job on a cluster that sizes itself, for MINUTES=n, with LOAD='options of the example rush'
+	cargo build $(ALL) --bin tidegate --example rush
+	TIDEGATE_MINUTES=$(or $(MINUTES),60) TIDEGATE_LOAD='$(or $(LOAD),--rate 1000 --peak 12000 --rise 1800)' \
+	  cargo test $(ALL) --test cluster -- --ignored --nocapture follow_a_load
 
 dist: setup ## Build a release in target/dist: an archive, a Debian package and a container image
 	@.ci/setup dist

@@ -59,6 +59,8 @@ enum Command {
     Upgrade(cluster::UpgradeArgs),
     /// Change the number of TaskManagers
     Scale(cluster::ScaleArgs),
+    /// Show the load of jobs, and what the autoscaler has decided and why
+    Scaling(cluster::ScalingArgs),
     /// Show the latest log lines of a job's processes, a JobManager or a TaskManager
     Logs(cluster::LogsArgs),
     /// List the JobManagers and TaskManagers of a cluster
@@ -146,6 +148,7 @@ fn main() -> ExitCode {
         Command::Rescale(arguments) => end(cluster::rescale(&arguments)),
         Command::Upgrade(arguments) => end(cluster::upgrade(&arguments)),
         Command::Scale(arguments) => end(cluster::scale(&arguments)),
+        Command::Scaling(arguments) => end(cluster::scaling(&arguments)),
         Command::Region(command) => end(cluster::region(&command)),
         Command::Token(command) => end(cluster::token(&command)),
         Command::Config(command) => end(config_command::run(&command)),

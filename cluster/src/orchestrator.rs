@@ -53,6 +53,8 @@ pub enum TaskManagerDeploymentType {
 pub struct InstanceSettings {
     /// Options of `tidegate taskmanager`.
     pub arguments: Vec<String>,
+    /// The slots that these options give each.
+    pub slots: u32,
     /// The memory limit in bytes; `None` for the whole machine.
     pub memory: Option<u64>,
     /// The processor limit in thousandths of a core. Processes have no such limit.

@@ -13,6 +13,7 @@ mod placement;
 mod pool;
 mod programs;
 mod regions;
+mod scaling;
 mod taskmanagers;
 mod tokens;
 
@@ -29,7 +30,7 @@ pub use tokens::{Role, Token};
 
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
-use tidegate_actors::jobmanager::MasterReport;
+use tidegate_actors::jobmanager::{MasterReport, ScalingDecision};
 
 /// The first version of the record that counts crashes.
 const CRASHES_VERSION: u32 = 2;
@@ -37,7 +38,7 @@ const CRASHES_VERSION: u32 = 2;
 /// The first version of the record that lists TaskManagers and leaders, starts TaskManagers, and forgets old jobs.
 const HISTORY_VERSION: u32 = 3;
 
-/// The first version of the record that has regions and handovers.
+/// The first version of the record that has regions, handovers and decisions of the autoscaler.
 const REGIONS_VERSION: u32 = 4;
 
 /// The record of a cluster.
@@ -71,6 +72,9 @@ pub struct Registry {
     /// The regions, if the cluster has ever had any.
     #[serde(default, skip_serializing_if = "Regions::is_unused")]
     pub regions: Regions,
+    /// The autoscaler's latest decisions about TaskManagers, oldest first.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub decisions: Vec<ScalingDecision>,
 }
 
 impl Registry {
@@ -96,8 +100,8 @@ impl Registry {
             }
             Command::Move { job, run, worker, taskmanager } => self.move_worker(&job, run, worker, taskmanager)?,
             Command::Report { job, run, status, attempt, checkpoints, address, call, answers, restart, at } => {
-                let (problem, end, support, handover) = (None, None, None, None);
-                let report = MasterReport { run, status, attempt, checkpoints, address, call, answers, restart, problem, end, support, handover };
+                let (problem, end, support, handover, load) = (None, None, None, None, None);
+                let report = MasterReport { run, status, attempt, checkpoints, address, call, answers, restart, problem, end, support, handover, load };
                 self.record_report(&job, report, at)?;
             }
             Command::Rescale { job, run, parallelism, slots, subtasks } => {
@@ -122,6 +126,7 @@ impl Registry {
             Command::MoveJobs { jobs, region, activation, at } => self.move_jobs(&jobs, region, activation, at),
             Command::ForgetFolder { region, folder } => self.regions.forget_folder(&region, &folder),
             Command::Handover { job, change, at } => self.change_handover(&job, change, at)?,
+            Command::Decide { job, decision } => self.add_decision(job.as_deref(), *decision)?,
         }
         Ok(())
     }
@@ -145,7 +150,7 @@ impl Registry {
         self.version >= REGIONS_VERSION
     }
 
-    /// Returns `true` if all JobManagers of this record understand [`Command::Handover`].
+    /// Returns `true` if all JobManagers of this record understand [`Command::Handover`] and [`Command::Decide`].
     pub fn knows_handovers(&self) -> bool {
         self.knows_regions()
     }

@@ -168,7 +168,9 @@ fn clock(
             .map_or_else(|| context.restored_position(), |next| Ok(Some(next)))?
             .unwrap_or(0);
         let elapsed = (context.processing_time().millis() - start).max(0) as u64;
-        let end = (fill + elapsed * rate / 1000).clamp(next, next + context.budget() as u64);
+        let due = fill + elapsed * rate / 1000;
+        let end = due.clamp(next, next + context.budget() as u64);
+        context.set_pending(due.saturating_sub(end));
         (next..end).for_each(|number| context.collect(number));
         position = Some(end);
         context.set_position(&end)?;

@@ -2,6 +2,8 @@
 
 #[path = "cluster/api_speed.rs"]
 mod api_speed;
+#[path = "cluster/autoscaler.rs"]
+mod autoscaler;
 #[path = "cluster/commands.rs"]
 mod commands;
 #[path = "cluster/containers.rs"]

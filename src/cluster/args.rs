@@ -99,6 +99,19 @@ pub struct ScaleArgs {
     pub(super) taskmanagers: u32,
 }
 
+/// The options of `tidegate scaling`.
+#[derive(Args)]
+pub struct ScalingArgs {
+    /// Id of a job, or its first characters; without it, all jobs and the TaskManagers
+    #[arg(value_parser = NonEmptyStringValueParser::new())]
+    pub(super) job: Option<String>,
+    #[command(flatten)]
+    pub(super) cluster: ClusterArgs,
+    /// Print JSON
+    #[arg(long)]
+    pub(super) json: bool,
+}
+
 /// The options of `tidegate rescale`.
 #[derive(Args)]
 pub struct RescaleArgs {

@@ -16,12 +16,13 @@ mod regions;
 mod revival;
 mod run;
 mod scale;
+mod scaling;
 mod tokens;
 
 pub(crate) use args::default_url;
 pub use args::{
     ClusterArgs, InfoArgs, JobArgs, ListArgs, LogsArgs, MembersArgs, RegionCommand, RescaleArgs,
-    RunArgs, SavepointArgs, ScaleArgs, StopArgs, TokenCommand, UpgradeArgs,
+    RunArgs, SavepointArgs, ScaleArgs, ScalingArgs, StopArgs, TokenCommand, UpgradeArgs,
 };
 pub(crate) use handovers::{rescale, upgrade};
 pub(crate) use jobs::{cancel, checkpoint, list, logs, resume, savepoint, stop};
@@ -30,6 +31,7 @@ pub(crate) use program::info;
 pub(crate) use regions::region;
 pub(crate) use run::run;
 pub(crate) use scale::scale;
+pub(crate) use scaling::scaling;
 pub(crate) use tokens::token;
 
 use std::time::Duration;

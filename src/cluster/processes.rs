@@ -1,5 +1,6 @@
 //! The commands that run a cluster: `tidegate jobmanager`, `taskmanager` and `cluster start`.
 
+mod autoscaler;
 mod availability;
 mod host;
 mod instances;
@@ -93,6 +94,7 @@ pub(crate) fn check_config(config: &Config) -> Result<(), String> {
     };
     availability::settings(config, options.members.len())?;
     regions::settings(config, config.text("jobmanager.region").unwrap_or_default())?;
+    autoscaler::settings(config)?;
     instances::settings(config, &options).map(drop)
 }
 
@@ -372,11 +374,11 @@ pub(crate) fn run_jobmanager(mut arguments: JobManagerArgs) -> Result<(), String
         token_file,
         members: arguments.members.clone(),
     };
-    availability::log_unused(&config);
     let mut settings = JobManagerSettings {
         regions: None,
         region_endpoint: None,
         orchestrator: instances::settings(&config, &options)?,
+        autoscaler: autoscaler::settings(&config)?,
         availability: availability::settings(&config, arguments.members.len())?,
         listen,
         url: arguments

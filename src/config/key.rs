@@ -47,6 +47,25 @@ pub(super) const fn key(
     }
 }
 
+/// Returns the number of settings in all groups.
+pub(super) const fn count(groups: &[&[Key]]) -> usize {
+    match groups {
+        [] => 0,
+        [first, rest @ ..] => first.len() + count(rest),
+    }
+}
+
+/// Returns the `N` settings of all groups, because `concat` doesn't work in constants.
+pub(super) const fn join<const N: usize>(mut groups: &[&[Key]]) -> [Key; N] {
+    let (mut all, mut filled) = ([key("", "", Kind::Text, ""); N], 0);
+    while let [group, rest @ ..] = groups {
+        let target = all.split_at_mut(filled).1.split_at_mut(group.len()).0;
+        target.copy_from_slice(group);
+        (groups, filled) = (rest, filled + group.len());
+    }
+    all
+}
+
 impl Key {
     pub(super) const fn or(self, variable: &'static str) -> Key {
         Key {

@@ -1,6 +1,6 @@
 //! All settings of the configuration: names, defaults, kinds of values and meaning.
 
-use super::key::{Key, Kind, NumberText, key};
+use super::key::{Key, Kind, NumberText, count, join, key};
 use tidegate_engine::constants::{
     DEFAULT_CHECKPOINT_INTERVAL, DEFAULT_CHECKPOINT_TIMEOUT, DEFAULT_FLUSH_INTERVAL_MS,
     DEFAULT_JOB_RETENTION, DEFAULT_LOG_RETENTION, DEFAULT_MAX_LOG_MEGABYTES,
@@ -19,8 +19,19 @@ macro_rules! text {
     }};
 }
 
+// After the macro, which they use.
+mod autoscaler;
+mod regions;
+mod security;
+
+/// The groups of settings, in the order in which they are shown.
+const GROUPS: &[&[Key]] = &[GENERAL, autoscaler::KEYS, regions::KEYS, security::KEYS];
+
 /// All settings.
-pub const KEYS: &[Key] = &[
+pub const KEYS: &[Key] = &join::<{ count(GROUPS) }>(GROUPS);
+
+/// The settings of jobs, of the cluster's processes, and of their platforms.
+const GENERAL: &[Key] = &[
     key(
         "parallelism.default",
         text!(DEFAULT_PARALLELISM, ""),
@@ -353,164 +364,4 @@ pub const KEYS: &[Key] = &[
         "Silence after which a JobManager is logged as lost, and a TaskManager that the cluster has started is deleted",
     )
     .or("HA_INSTANCE_TIMEOUT"),
-    key(
-        "job.autoscaler.utilization.max",
-        "0.8",
-        Kind::Text,
-        "No effect yet. Utilization above which a job is scaled up",
-    )
-    .or("BACKPRESSURE_SCALE_UP_THRESHOLD"),
-    key(
-        "job.autoscaler.utilization.min",
-        "0.3",
-        Kind::Text,
-        "No effect yet. Utilization below which a job is scaled down",
-    )
-    .or("BACKPRESSURE_SCALE_DOWN_THRESHOLD"),
-    key(
-        "cross-region.enabled",
-        "false",
-        Kind::Flag,
-        "Keeps each job in one region, and copies its checkpoints to a standby region",
-    )
-    .or("CROSS_REGION_ENABLED"),
-    key(
-        "cross-region.primary-region",
-        "",
-        Kind::Text,
-        "Region that runs jobs at first; if empty, the first known one",
-    )
-    .or("CROSS_REGION_PRIMARY"),
-    key(
-        "cross-region.known-regions",
-        "",
-        Kind::Text,
-        "Regions in the order in which they take over, separated by commas",
-    )
-    .or("CROSS_REGION_KNOWN_REGIONS"),
-    key(
-        "cross-region.auto-failover",
-        "true",
-        Kind::Flag,
-        "Moves the jobs of a lost region without a command",
-    )
-    .or("CROSS_REGION_AUTO_FAILOVER"),
-    key(
-        "cross-region.health-check-interval",
-        "30 s",
-        Kind::Time,
-        "Time between two checks of the endpoints of regions",
-    )
-    .or("CROSS_REGION_HEALTH_CHECK_INTERVAL"),
-    key(
-        "cross-region.replication-interval",
-        "60 s",
-        Kind::Time,
-        "Time between two copies of a job's checkpoint",
-    )
-    .or("CROSS_REGION_REPLICATION_INTERVAL"),
-    key(
-        "cross-region.replication-rate",
-        "",
-        Kind::Number,
-        "MiB per second that are copied into each region; if empty, no limit",
-    ),
-    key(
-        "cross-region.failover-delay",
-        "5 s",
-        Kind::Time,
-        "Silence of all TaskManagers and masters of a region after which it is lost",
-    ),
-    key(
-        "cross-region.region-timeout",
-        "5 min",
-        Kind::Time,
-        "Silence after which a region's JobManagers stop voting; a region that was lost must answer for as long before a fail-back",
-    ),
-    key(
-        "cross-region.auto-fail-back",
-        "false",
-        Kind::Flag,
-        "Moves jobs back to the primary region without a command, after a loss has moved them",
-    ),
-    key(
-        "cross-region.copy-retention",
-        "24 h",
-        Kind::Time,
-        "Time after which the folders that a job has left in a move, and the copies of ended jobs, are deleted",
-    ),
-    key(
-        "cross-region.endpoint.host",
-        "",
-        Kind::Text,
-        "Host that this JobManager registers as the endpoint of its region",
-    )
-    .or("REGION_ENDPOINT_HOST"),
-    key(
-        "cross-region.endpoint.port",
-        text!(JOB_MANAGER_HTTP_PORT, ""),
-        Kind::Number,
-        "Port of that endpoint",
-    )
-    .or("REGION_ENDPOINT_PORT"),
-    key(
-        "taskmanager.region",
-        "",
-        Kind::Text,
-        "Region of this TaskManager; if empty, the primary one",
-    ),
-    key(
-        "security.token-file",
-        "",
-        Kind::File,
-        "File with the token of the cluster or of its user",
-    ),
-    key(
-        "security.ssl.internal.enabled",
-        "false",
-        Kind::Flag,
-        "Requires TLS with certificates between the processes of the cluster; `tidegate cluster init` creates them",
-    ),
-    key(
-        "security.ssl.internal.keystore",
-        "",
-        Kind::File,
-        "File with the certificate of this process and its key, as PEM",
-    ),
-    key(
-        "security.ssl.internal.truststore",
-        "",
-        Kind::File,
-        "File with the CA of the cluster, as PEM",
-    ),
-    key(
-        "security.ssl.rest.enabled",
-        "false",
-        Kind::Flag,
-        "Uses TLS for the REST API of JobManagers; always on with security.ssl.internal.enabled",
-    ),
-    key(
-        "security.ssl.rest.authentication-enabled",
-        "false",
-        Kind::Flag,
-        "Rejects clients without a certificate of the cluster; Flink's command line has none",
-    ),
-    key(
-        "security.ssl.rest.keystore",
-        "",
-        Kind::File,
-        "File with the certificate and key of a JobManager's address or of a client; if empty, security.ssl.internal.keystore",
-    ),
-    key(
-        "security.ssl.rest.truststore",
-        "",
-        Kind::File,
-        "File with the CA of the JobManagers' addresses; if empty, security.ssl.internal.truststore",
-    ),
-    key(
-        "security.ssl.required",
-        "true",
-        Kind::Flag,
-        "Refuses to listen without TLS where other machines can connect; set false behind a proxy or in a network that encrypts",
-    ),
 ];

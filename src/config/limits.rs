@@ -21,9 +21,13 @@ pub(super) fn check_limits(name: &str, value: &str) -> Result<(), String> {
         ),
         "taskmanager.cpu.cores" => (is_within(0.01..=4096.0), "a number from 0.01 to 4096"),
         "taskmanager.instances.max" => (is_within(1.0..=1000.0), "at most 1000"),
-        "job.autoscaler.utilization.max" | "job.autoscaler.utilization.min" => {
-            (is_within(0.0..=1.0), "a number from 0 to 1")
-        }
+        "job.autoscaler.utilization.max"
+        | "job.autoscaler.utilization.min"
+        | "job.autoscaler.utilization.target" => (is_within(0.0..=1.0), "a number from 0 to 1"),
+        "job.autoscaler.metrics.window" => (
+            time(value).is_some_and(|time| (3..=300).contains(&time.as_secs())),
+            "a time from 3 s to 5 min",
+        ),
         "kubernetes.namespace" => (
             is_label(value, 63),
             "at most 63 lower-case letters, digits and inner hyphens",

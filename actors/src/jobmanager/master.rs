@@ -5,6 +5,7 @@
 mod metrics_address;
 mod orders;
 mod region;
+mod scaling;
 mod session;
 
 pub use region::MasterRegion;
@@ -20,6 +21,7 @@ use crate::remote::{WorkerCalls, WorkerSettings};
 use crate::system::pause::pause;
 use crate::tls::TlsSettings;
 use orders::Orders;
+use scaling::Scaling;
 use serde::{Deserialize, Serialize};
 use session::{HEARTBEAT_INTERVAL, Session};
 use std::net::{IpAddr, SocketAddr};
@@ -174,6 +176,7 @@ pub fn lead(role: &MasterRole, job: Job, mut settings: RunSettings, storage: Str
         orders: Orders::new(role, running.telemetry().clone(), running.control()),
         jobmanager: None,
         handover,
+        scaling: Scaling::default(),
     };
     let ended = session.run(running)?;
     if let Some((checkpointing, status)) = left.zip(ended) {
@@ -227,6 +230,7 @@ fn report_end(
         end: Some(end),
         support: None,
         handover: None,
+        load: None,
     };
     let began = Instant::now();
     loop {

@@ -11,6 +11,7 @@ mod ledger;
 mod master;
 mod protocol;
 mod regions;
+mod scaling;
 mod submission;
 mod upgrade;
 
@@ -21,6 +22,7 @@ pub use crate::checkpoints::handover::{
 pub use crate::execution::attempt::find_losses;
 pub use crate::execution::signals::is_crash;
 pub use crate::monitoring::job_report::JobReport;
+pub use crate::pressure::JobLoad;
 pub use client::{CallError, JobManagers};
 pub use copies::{CopyEnd, CopyOrder, CopyReport, CopyTask, FetchTask, epoch_folder, storage_in};
 pub use known::{KnownCluster, new_secret};
@@ -33,6 +35,7 @@ pub use protocol::{
 pub use regions::{
     JobRegionStatus, RegionEndpoint, RegionMove, RegionStatus, RegionsStatus, check_region_name,
 };
+pub use scaling::{JobScaling, ScalingAction, ScalingDecision, ScalingOrder, ScalingStatus};
 pub use submission::{Submission, artifact_hash, follow, submit};
 pub use upgrade::{
     HandoverStatus, ListedJob, Rescaled, Upgrade, UpgradeRequest, find_running_job, follow_handover,

@@ -1,10 +1,12 @@
 //! The requests of programs, masters and TaskManagers to the JobManagers, and the responses.
 
 use super::copies::{CopyOrder, CopyReport};
+use super::scaling::ScalingOrder;
 use crate::checkpoints::handover::{HandoverOrder, HandoverReport, HandoverSupport};
 use crate::execution::job_result::JobResult;
 use crate::monitoring::job_report::JobReport;
 use crate::monitoring::journal::{JobRestart, JobStatus};
+use crate::pressure::JobLoad;
 use crate::remote::{WorkerCall, WorkerEnd};
 use crate::system::memory_use::MemoryParts;
 use serde::{Deserialize, Serialize};
@@ -152,6 +154,9 @@ pub struct MasterReport {
     /// The result of the step of a handover that this master has carried out.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub handover: Option<HandoverReport>,
+    /// The job's load, once its attempt has run for a whole window.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub load: Option<JobLoad>,
 }
 
 /// A complete checkpoint that the JobManagers must record.
@@ -215,6 +220,9 @@ pub struct MasterOrders {
     /// The handover in progress.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub handover: Option<HandoverOrder>,
+    /// The orders of the autoscaler; `None` from an older JobManager.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub scaling: Option<ScalingOrder>,
 }
 
 /// The end of a process.

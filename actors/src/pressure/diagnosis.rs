@@ -18,11 +18,11 @@ use tidegate_engine::graph::JobGraph;
 /// Share of blocked time from which on a subtask is under pressure.
 const MIN_BLOCKED_SHARE: f64 = 0.25;
 /// Share of busy time from which on a subtask can hardly do more.
-const MIN_BUSY_SHARE: f64 = 0.75;
+pub(super) const MIN_BUSY_SHARE: f64 = 0.75;
 /// Share of all cores from which on the machine is full.
 const FULL_CORES_SHARE: f64 = 0.85;
 /// Ratio of processor time to busy time below which code blocks its thread instead of computing.
-const MIN_WORKING_RATIO: f64 = 0.4;
+pub(super) const MIN_WORKING_RATIO: f64 = 0.4;
 /// Ratio of processor time to busy time that threads reach unless other programs use the processor.
 const MIN_SUPPLIED_RATIO: f64 = 0.7;
 /// Advice for code that blocks its thread.

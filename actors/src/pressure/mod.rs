@@ -5,12 +5,14 @@
 //! [`PressureMonitor`] measures all of them from the subtasks' metrics and decides. [`BackPressureController`] is the
 //! actor that calls it and sends its decisions to the sources.
 //!
-//! [`diagnose`] names the bottleneck, for users who want to know why a job is slow.
+//! [`diagnose`] names the bottleneck, for users who want to know why a job is slow. [`measure_load`] computes the cores that
+//! it needs, for the autoscaler.
 
 mod controller;
 mod diagnosis;
 mod failures;
 mod handle;
+mod load;
 mod monitor;
 mod reason;
 mod topology;
@@ -19,6 +21,7 @@ pub use controller::{BackPressureController, PressureBoard};
 pub use diagnosis::{Interval, blame_stage, diagnose};
 pub use failures::{add_checkpoints, diagnose_end};
 pub use handle::BackPressureHandle;
+pub use load::{JobLoad, measure_load};
 pub use monitor::{Decision, Measured, PressureMonitor, Tick};
 pub use reason::{Bottleneck, Diagnosis, SteadyDiagnosis};
 pub use topology::JobTopology;

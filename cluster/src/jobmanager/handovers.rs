@@ -2,6 +2,7 @@
 
 use super::failure::Failure;
 use super::manager::Manager;
+use super::orders::is_id;
 use super::process_key::master_key;
 use super::scheduler::log_decision;
 use super::taskmanagers::{TaskManagerStatus, taskmanager_statuses};
@@ -28,9 +29,7 @@ pub(super) fn check_id(id: &str) -> Result<(), Failure> {
             "invalid handover id '{id}': expected 32 hexadecimal digits"
         ))
     };
-    (id.len() == 32 && id.bytes().all(|byte| byte.is_ascii_hexdigit()))
-        .then_some(())
-        .ok_or_else(invalid)
+    is_id(id).then_some(()).ok_or_else(invalid)
 }
 
 /// Returns the TaskManagers on which a job can run: those of its region.
@@ -166,7 +165,7 @@ pub(super) async fn hear_next_master(
     let run = handover.run;
     manager
         .sessions
-        .record_heartbeat(master_key(job, run), None, report.support.take());
+        .record_heartbeat(master_key(job, run), None, report.support.take(), None);
     if let Some(end) = report.end.take() {
         return change(manager, job, abort(run, record.describe_end_of_run(end))).await;
     }

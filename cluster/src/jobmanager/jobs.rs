@@ -4,7 +4,7 @@ use super::failure::{Answer, Failure};
 use super::forward::relay;
 use super::manager::Manager;
 use super::masters::start_response;
-use super::orders::{find, give_order};
+use super::orders::{find, give_order, is_id};
 use super::permission::Permission::{Change, Start};
 use super::process_key::master_key;
 use super::regions::check_region;
@@ -256,11 +256,6 @@ async fn live(manager: Data<Manager>) -> HttpResponse {
     response.content_type("text/event-stream");
     response.insert_header((header::CACHE_CONTROL, "no-store"));
     response.streaming(events)
-}
-
-/// Returns `true` for 32 hexadecimal digits.
-pub(super) fn is_id(text: &str) -> bool {
-    text.len() == 32 && text.bytes().all(|byte| byte.is_ascii_hexdigit())
 }
 
 /// Adds a job to the record. A repeated request has no second effect. Fails if another job has the same id.

@@ -10,6 +10,7 @@ use super::region_watch::{Lead, RegionWatch};
 use super::report_cache::Reports;
 use super::sessions::Sessions;
 use super::settings::JobManagerSettings;
+use crate::autoscaler::Verdict;
 use crate::raft::Replica;
 use crate::regions::RegionView;
 use crate::registry::{Command, Member, Registry};
@@ -43,6 +44,8 @@ pub(super) struct Manager {
     pub regions: RegionWatch,
     /// The hash of the image and the settings that this JobManager gives new TaskManagers.
     pub template_hash: OnceLock<String>,
+    /// The result of the autoscaler's latest check of each job.
+    pub verdicts: Mutex<HashMap<String, Verdict>>,
     pool_problems: Mutex<Vec<PoolProblem>>,
 }
 
@@ -80,6 +83,7 @@ impl Manager {
             reports: Reports::default(),
             regions: RegionWatch::default(),
             template_hash: OnceLock::new(),
+            verdicts: Mutex::default(),
             pool_problems: Mutex::default(),
         })
     }

@@ -74,7 +74,7 @@ pub(super) async fn plan_vertices(
         // Without a master, the program itself returns its plan.
         let plan = plan_of(manager, &record.spec).await?;
         let mut vertices_with = BTreeMap::<u32, usize>::new();
-        for vertex in &plan.vertices {
+        for vertex in plan.vertices.iter().filter(|vertex| !vertex.is_fixed) {
             *vertices_with.entry(vertex.parallelism).or_default() += 1;
         }
         // A plan lacks the parallelism of the job, but most vertices have it.

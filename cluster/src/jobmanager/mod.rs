@@ -45,6 +45,7 @@ mod reports;
 mod rescale;
 mod route;
 mod routes;
+mod scaling;
 mod scheduler;
 mod secrets;
 mod sessions;
@@ -191,6 +192,7 @@ async fn run_tasks(
     // These only act while this JobManager leads.
     tasks.spawn_local(scheduler::run(manager.clone()));
     tasks.spawn_local(membership::run(manager.clone()));
+    tasks.spawn_local(scaling::run(manager.clone()));
     if let Some(settings) = manager.settings.regions.clone() {
         tasks.spawn_local(regions::endpoints::run(manager.clone(), settings));
     }

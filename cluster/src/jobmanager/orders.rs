@@ -14,6 +14,11 @@ const MIN_ID_CHARS: usize = 4;
 /// The longest id of an order.
 const MAX_ORDER_ID_BYTES: usize = 64;
 
+/// Returns `true` for 32 hexadecimal digits.
+pub(super) fn is_id(text: &str) -> bool {
+    text.len() == 32 && text.bytes().all(|byte| byte.is_ascii_hexdigit())
+}
+
 /// Returns a job by its id, or by the first characters of it if no other job has them.
 pub(super) fn find(manager: &Manager, id: &str) -> Result<(String, JobRecord), Failure> {
     manager.replica.read(|registry| {

@@ -17,7 +17,8 @@ use actix_web::web::{Bytes, Data, Json, Path};
 use actix_web::{HttpRequest, HttpResponse};
 use std::sync::PoisonError;
 use tidegate_actors::jobmanager::{
-    CheckpointNotice, MasterOrders, MasterReport, OrderAction, TaskManagerOrders, TaskManagerReport,
+    CheckpointNotice, MasterOrders, MasterReport, OrderAction, ScalingOrder, TaskManagerOrders,
+    TaskManagerReport,
 };
 use tidegate_actors::ledger::Recording;
 use tidegate_actors::remote::WorkerEnd;
@@ -200,7 +201,7 @@ async fn master(job: Path<String>, report: Json<MasterReport>, manager: Data<Man
     let (problem, support) = (report.problem.take(), report.support.take());
     manager
         .sessions
-        .record_heartbeat(master_key(&job, run), problem, support);
+        .record_heartbeat(master_key(&job, run), problem, support, report.load.take());
     let region = &record.placement.region;
     if !region.is_empty() {
         manager.regions.note_report(region);
@@ -259,6 +260,13 @@ fn orders_for_master(manager: &Manager, job: &str, report: &MasterReport) -> Htt
             jobmanagers: manager.urls_for(registry, &record.placement.region),
             held: copies::shared_checkpoints(record),
             handover: record.handovers.current.as_deref().map(Handover::order),
+            scaling: Some(ScalingOrder {
+                window_ms: manager.settings.autoscaler.window.as_millis() as u64,
+                decision: record
+                    .decisions
+                    .last()
+                    .map(|last| (last.at, last.text.clone())),
+            }),
         })
     });
     HttpResponse::Ok().json(orders.unwrap_or_else(|| MasterOrders {

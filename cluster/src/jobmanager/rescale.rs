@@ -38,7 +38,6 @@ pub(super) struct Way {
     handover: Option<String>,
 }
 
-/// Changes the parallelism of all vertices that use that of the job.
 async fn set_parallelism(
     job: Path<String>,
     wanted: Json<u32>,
@@ -56,31 +55,40 @@ async fn set_parallelism(
     {
         return Ok(HttpResponse::Ok().json(Rescaled::Handover));
     }
-    let (vertices, default) = plan_vertices(&manager, &id).await?;
+    let rescaled = rescale_job(&manager, &id, *wanted, &way).await?;
+    Ok(match way.handover {
+        Some(_) => HttpResponse::Ok().json(rescaled),
+        None => HttpResponse::Ok().finish(),
+    })
+}
+
+/// Changes the parallelism of all vertices that use that of the job.
+pub(super) async fn rescale_job(
+    manager: &Manager,
+    id: &str,
+    wanted: u32,
+    way: &Way,
+) -> Result<Rescaled, Failure> {
+    let (vertices, default) = plan_vertices(manager, id).await?;
     // Vertices that were rescaled before no longer have the parallelism of the job.
-    let changed = &record.spec.parallelism;
-    let same = vertices
-        .iter()
-        .filter(|vertex| vertex.parallelism == default || changed.contains_key(&vertex.id));
+    let changed = find(manager, id)?.1.spec.parallelism;
+    let same = vertices.iter().filter(|vertex| {
+        vertex.parallelism == default && !vertex.is_fixed || changed.contains_key(&vertex.id)
+    });
     let same: Vec<&PlanVertex> = same.collect();
     let Some(most) = same.iter().map(|vertex| vertex.max_parallelism).max() else {
         let reason = "all operators of this job name their own parallelism";
         return Err(Failure::Invalid(reason.to_owned()));
     };
-    if *wanted > most {
+    if wanted > most {
         return Err(Failure::Invalid(format!(
             "the job can have a parallelism of {most} at most, its number of key groups"
         )));
     }
     // Some sources and sinks can only have one subtask.
     let same = same.into_iter();
-    let wanted = same.map(|vertex| (vertex.id, (*wanted).min(vertex.max_parallelism)));
-    let wanted: BTreeMap<u32, u32> = wanted.collect();
-    let rescaled = rescale(&manager, &id, &vertices, wanted, &way).await?;
-    Ok(match way.handover {
-        Some(_) => HttpResponse::Ok().json(rescaled),
-        None => HttpResponse::Ok().finish(),
-    })
+    let wanted = same.map(|vertex| (vertex.id, wanted.min(vertex.max_parallelism)));
+    rescale(manager, id, &vertices, wanted.collect(), way).await
 }
 
 /// Changes the parallelism of some vertices, given by number.

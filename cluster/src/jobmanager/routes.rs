@@ -7,7 +7,7 @@ use super::permission::{ANONYMOUS, Permission, Refusal};
 use super::route::{Content, Entry, FORWARDED, get};
 use super::{
     artifacts, flink, forward, health, history, job_info, jobs, logs, members, metrics, openapi,
-    pool, program_keeper, regions, relay, reports, rescale, taskmanagers, tokens, upgrade,
+    pool, program_keeper, regions, relay, reports, rescale, scaling, taskmanagers, tokens, upgrade,
 };
 use actix_web::body::BoxBody;
 use actix_web::dev::{ServiceRequest, ServiceResponse};
@@ -49,6 +49,7 @@ pub(super) fn ours() -> impl Iterator<Item = &'static Entry> {
         program_keeper::ROUTES,
         pool::ROUTES,
         rescale::ROUTES,
+        scaling::ROUTES,
         upgrade::ROUTES,
         regions::ROUTES,
         relay::ROUTES,

@@ -6,7 +6,7 @@ use std::net::IpAddr;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 use tidegate_actors::jobmanager::{
-    HandoverSupport, ProcessEnd, ProcessOrder, ProcessReport, TaskManagerReport, is_crash,
+    HandoverSupport, JobLoad, ProcessEnd, ProcessOrder, ProcessReport, TaskManagerReport, is_crash,
 };
 
 /// The most that the time between two reports of a TaskManager adds to the silence of its masters: in a longer gap, the whole
@@ -36,6 +36,7 @@ struct Heartbeat {
     /// The reason why its job needs attention.
     problem: Option<String>,
     support: Option<HandoverSupport>,
+    load: Option<JobLoad>,
 }
 
 #[derive(Default)]
@@ -141,18 +142,20 @@ impl Sessions {
             .collect()
     }
 
-    /// Records the heartbeat of a master, with the reason why its job needs attention, and its support of handovers.
+    /// Records the heartbeat of a master, with the reason why its job needs attention, its support of handovers, and the load.
     pub fn record_heartbeat(
         &self,
         master: String,
         problem: Option<String>,
         support: Option<HandoverSupport>,
+        load: Option<JobLoad>,
     ) {
         let seen = Instant::now();
         let heartbeat = Heartbeat {
             seen,
             problem,
             support,
+            load,
         };
         self.lock().masters.insert(master, heartbeat);
     }
@@ -160,6 +163,16 @@ impl Sessions {
     /// Returns the reason why the job of a master needs attention.
     pub fn problem_of(&self, master: &str) -> Option<String> {
         self.lock().masters.get(master)?.problem.clone()
+    }
+
+    /// Returns the load of a master's job, unless the master is silent.
+    pub fn load_of(&self, master: &str) -> Option<JobLoad> {
+        let state = self.lock();
+        let heartbeat = state.masters.get(master)?;
+        heartbeat
+            .load
+            .clone()
+            .filter(|_| heartbeat.seen.elapsed() < self.timeout)
     }
 
     /// Returns the ability of a master to hand its job over; `None` if it has sent no heartbeat.
@@ -342,7 +355,7 @@ mod tests {
             None,
             "workers report to it"
         );
-        sessions.record_heartbeat(keys[0].to_owned(), None, None);
+        sessions.record_heartbeat(keys[0].to_owned(), None, None, None);
         sessions.report("tm", report(&keys));
         assert_eq!(silence(), Some(Duration::ZERO));
         let began = Instant::now();

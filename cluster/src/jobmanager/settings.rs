@@ -1,5 +1,6 @@
 //! The settings of a JobManager, and the reasons for which one can't run.
 
+use crate::autoscaler::AutoscalerSettings;
 use crate::log_retention::LogRetention;
 use crate::orchestrator::{OrchestratorError, OrchestratorSettings};
 use crate::raft::{LogError, Replica};
@@ -43,6 +44,8 @@ pub struct JobManagerSettings {
     pub log_retention: LogRetention,
     /// The settings of TaskManagers that it may start; `None` if it must not.
     pub orchestrator: Option<OrchestratorSettings>,
+    /// The thresholds and times by which it sizes jobs and TaskManagers.
+    pub autoscaler: AutoscalerSettings,
     /// Its role, and the times of its health reports.
     pub availability: AvailabilitySettings,
     /// The regions of the cluster; `None` if jobs may run anywhere, and nothing is copied.

@@ -55,6 +55,7 @@ struct Platform {
 fn instance() -> InstanceSettings {
     InstanceSettings {
         arguments: Vec::new(),
+        slots: 2,
         memory: Some(2 << 30),
         millicores: 1500,
     }

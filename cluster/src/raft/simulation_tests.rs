@@ -5,6 +5,7 @@ use super::super::config::{ELECTION_TICK, MAX_ELECTION_TICK};
 use super::super::record::first_snapshot;
 use super::*;
 use crate::captured_log::capture;
+use crate::dice::Dice;
 use crate::registry::{Command, Member as JobManager};
 use rocksdb::{Env, Options};
 use std::collections::BTreeSet;
@@ -20,18 +21,6 @@ const SEEDS: u64 = 200;
 const FAULTY_TICKS: u64 = 1500;
 /// The ticks without faults after that, in which the group must agree again.
 const HEALTHY_TICKS: u64 = 600;
-
-/// Random numbers by xorshift (Marsaglia).
-struct Dice(u64);
-
-impl Dice {
-    fn below(&mut self, n: u64) -> u64 {
-        self.0 ^= self.0 << 13;
-        self.0 ^= self.0 >> 7;
-        self.0 ^= self.0 << 17;
-        self.0 % n
-    }
-}
 
 /// A member and its disk, which survives crashes.
 struct Machine {

@@ -3,6 +3,7 @@
 
 use super::tests::{Leader, NAMES, SLOTS};
 use super::*;
+use crate::dice::Dice;
 use crate::registry::Command;
 use std::collections::{BTreeSet, VecDeque};
 use tidegate_actors::jobmanager::{
@@ -27,18 +28,6 @@ const JOBS: [(&str, Option<&str>, Option<&str>); 3] = [
     ("western", Some("west"), None),
     ("bound", None, Some("sink 'totals' writes files")),
 ];
-
-/// Random numbers by xorshift (Marsaglia).
-struct Dice(u64);
-
-impl Dice {
-    fn below(&mut self, n: u64) -> u64 {
-        self.0 ^= self.0 << 13;
-        self.0 ^= self.0 >> 7;
-        self.0 ^= self.0 << 17;
-        self.0 % n
-    }
-}
 
 /// The TaskManager of a region.
 #[derive(Default)]

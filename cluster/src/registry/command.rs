@@ -5,7 +5,7 @@ use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr};
 use tidegate_actors::jobmanager::{
-    CheckpointEntry, JobEnd, JobOrder, JobSpec, JobTraits, OrderAnswer, RegionMove,
+    CheckpointEntry, JobEnd, JobOrder, JobSpec, JobTraits, OrderAnswer, RegionMove, ScalingDecision,
 };
 use tidegate_actors::journal::{JobRestart, JobStatus};
 use tidegate_actors::remote::WorkerCall;
@@ -316,6 +316,13 @@ pub enum Command {
         change: HandoverChange,
         /// Time of the change.
         at: i64,
+    },
+    /// Records a decision of the autoscaler. Other commands carry it out.
+    Decide {
+        /// The job's id; `None` for the number of TaskManagers.
+        job: Option<String>,
+        /// The decision.
+        decision: Box<ScalingDecision>,
     },
 }
 

@@ -5,7 +5,7 @@ use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use tidegate_actors::jobmanager::{
-    CheckpointEntry, JobEnd, JobOrder, JobSpec, MasterReport, OrderAction,
+    CheckpointEntry, JobEnd, JobOrder, JobSpec, MasterReport, OrderAction, ScalingDecision,
 };
 use tidegate_actors::journal::{JobRestart, JobStatus};
 use tidegate_actors::remote::WorkerCall;
@@ -126,6 +126,9 @@ pub struct JobRecord {
     /// The handover in progress, and what remains of earlier ones.
     #[serde(default, skip_serializing_if = "Handovers::is_unused")]
     pub handovers: Handovers,
+    /// The autoscaler's latest decisions, oldest first.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub decisions: Vec<ScalingDecision>,
 }
 
 impl JobRecord {
@@ -156,6 +159,7 @@ impl JobRecord {
             restarts: Vec::new(),
             placement: Placement::default(),
             handovers: Handovers::default(),
+            decisions: Vec::new(),
         }
     }
 

@@ -191,3 +191,25 @@ fn commands_and_the_record_of_regions_keep_their_stored_form() {
         Some(registry)
     );
 }
+
+#[test]
+fn decisions_keep_their_stored_form_and_are_recorded_once() {
+    let load = r#"{"parallelism":2,"key_groups":128,"arriving":30.0,"processed":20.0,"backlog":7,"busy":2.0,"cpu":1.5,"busiest":1.0,"needed_cores":3.0,"obstacle":null,"has_failing_checkpoints":false,"is_bounded":false}"#;
+    let decision =
+        format!(r#"{{"at":5,"action":"scale_up","from":2,"to":6,"load":{load},"text":"a"}}"#);
+    let mut registry = Registry::default();
+    let (job, spec) = ("a".to_owned(), Default::default());
+    assert_eq!(registry.apply(Command::Submit { job, spec, at: 1 }), Ok(()));
+    for job in ["null", r#""a""#, r#""a""#] {
+        let line = format!(r#"{{"Decide":{{"job":{job},"decision":{decision}}}}}"#);
+        let command: Command = serde_json::from_str(&line).expect(&line);
+        assert_eq!(serde_json::to_string(&command).expect("it is JSON"), line);
+        assert_eq!(registry.apply(command), Ok(()));
+    }
+    let stored = serde_json::to_value(&registry).expect("it is JSON");
+    let expected: Value = serde_json::from_str(&format!("[{decision}]")).expect("it is JSON");
+    assert_eq!(
+        [&stored["decisions"], &stored["jobs"]["a"]["decisions"]],
+        [&expected; 2]
+    );
+}

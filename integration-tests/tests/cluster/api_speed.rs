@@ -34,6 +34,7 @@ fn end_jobs(managers: &JobManagers, numbers: std::ops::Range<usize>, last: &JobR
         let report = MasterReport {
             support: None,
             handover: None,
+            load: None,
             run: 0,
             status: JobStatus::Finished,
             attempt: 1,

@@ -118,6 +118,14 @@ impl Page {
         assert!(beyond <= 1.0, "{view} is {beyond} px wider than the window");
     }
 
+    /// Saves a picture of the page in the folder that `TIDEGATE_SCREENSHOTS` names, if it is set.
+    pub async fn save_picture(&self, name: &str) {
+        if let Ok(folder) = std::env::var("TIDEGATE_SCREENSHOTS") {
+            let picture = self.0.screenshot().await.expect("it takes one");
+            std::fs::write(format!("{folder}/{name}.png"), picture).expect("the folder exists");
+        }
+    }
+
     /// Clicks the first element that a selector finds, as soon as there is one.
     pub async fn click(&self, selector: &str) {
         let found = self

@@ -3,7 +3,7 @@
 use super::browser::{Page, with_browser};
 use integration_tests::cluster::{Cluster, signal};
 use integration_tests::processes::example;
-use integration_tests::until;
+use integration_tests::{rush, until};
 use rustix::process::Signal;
 use serde_json::Value;
 use std::net::SocketAddr;
@@ -192,5 +192,33 @@ fn lost_machines_stay_visible_with_the_reason() {
         page.click("td a[aria-label*=TaskManager]").await;
         page.shows(&format!("TaskManager {id}")).await;
         page.click("main pre").await;
+    });
+}
+
+/// Saves pictures in `TIDEGATE_SCREENSHOTS`.
+#[test]
+fn the_load_of_a_job_and_the_decisions_about_it_are_shown() {
+    let cluster = Cluster::start_with(rush::HASTY, ["--jobmanagers", "1", "--taskmanagers", "1"]);
+    let job = rush::submit(
+        &cluster,
+        "--rate 5000 --peak 5000 --rise 1 --problem database",
+        &[],
+    );
+    let address = address(&cluster.url(1));
+    with_browser(|page| async move {
+        let decision = "orders: stays at 1 slot. 'database' holds the job back";
+        for (name, view, text) in [
+            ("cluster", "#/jobs/scaling".to_owned(), decision),
+            ("job", format!("#/{job}/scaling"), decision),
+            ("graph", format!("#/{job}"), "Backlog of the sources"),
+        ] {
+            for width in [PHONE, 1300] {
+                page.resize(width).await;
+                page.open(address, &view).await;
+                page.shows(text).await;
+                page.fits(&view).await;
+                page.save_picture(&format!("scaling-{name}-{width}")).await;
+            }
+        }
     });
 }

@@ -42,11 +42,9 @@ impl Views<'_> {
             for width in [420, 1300] {
                 self.page.resize(width).await;
                 self.page.fits(view).await;
-                if let Ok(folder) = std::env::var("TIDEGATE_SCREENSHOTS") {
-                    let picture = self.page.0.screenshot().await.expect("it takes one");
-                    fs::write(format!("{folder}/{moment}-{name}-{width}.png"), picture)
-                        .expect("the folder exists");
-                }
+                self.page
+                    .save_picture(&format!("{moment}-{name}-{width}"))
+                    .await;
             }
         }
         println!("{}", self.regions.cluster.run(["region", "status"]).well());

@@ -102,6 +102,7 @@ const JOBMANAGER: Layers = Layers {
         "members",
         "rescale",
         "pool",
+        "scaling",
         "reports",
         "tokens",
         "artifacts",

@@ -1,6 +1,6 @@
-//! The settings for high availability, and those that have no effect yet.
+//! The settings for high availability.
 
-use tidegate::config::{Config, KEYS};
+use tidegate::config::Config;
 use tidegate_cluster::jobmanager::AvailabilitySettings;
 
 /// Returns the settings of a JobManager with this number of members.
@@ -27,14 +27,4 @@ pub(super) fn settings(config: &Config, members: usize) -> Result<AvailabilitySe
         leader_alarm_delay: time("high-availability.leader-election-interval"),
         instance_timeout: time("high-availability.instance-timeout"),
     })
-}
-
-/// Logs the settings that the user has set, and that have no effect in this version.
-pub(super) fn log_unused(config: &Config) {
-    let unused = KEYS
-        .iter()
-        .filter(|key| key.about.starts_with("No effect yet"));
-    for key in unused.filter(|key| config.text(key.name).is_some()) {
-        tracing::warn!("{} has no effect in this version", key.name);
-    }
 }

@@ -57,7 +57,7 @@ fn absolute(path: &Path) -> String {
 }
 
 /// Returns the value of a setting that has a default.
-fn decimal(config: &Config, name: &str) -> f64 {
+pub(super) fn decimal(config: &Config, name: &str) -> f64 {
     config
         .text(name)
         .and_then(|text| text.parse().ok())
@@ -101,7 +101,8 @@ pub(super) fn settings(
     let slots = options
         .slots
         .or(config.number("taskmanager.numberOfTaskSlots"));
-    if let Some(slots) = slots.or(platform.map(|_| cores.ceil() as u32)) {
+    let slots = slots.or(platform.map(|_| cores.ceil() as u32));
+    if let Some(slots) = slots {
         arguments.extend(["--slots".to_owned(), slots.to_string()]);
     }
     let fractions = config
@@ -117,22 +118,17 @@ pub(super) fn settings(
         max_instances,
         instance: InstanceSettings {
             arguments,
+            slots: slots.unwrap_or(tidegate::actors::threads::available_cores() as u32),
             memory: platform.and(config.bytes("taskmanager.memory.process.size")),
             millicores: (cores * 1000.0).round() as u64,
         },
     }))
 }
 
-/// Returns the lowest and the highest number of TaskManagers. Fails if any lower limit is above its upper one.
+/// Returns the lowest and the highest number of TaskManagers. Fails if the first is above the second.
 fn limits(config: &Config) -> Result<(u32, u32), String> {
-    let range = |name| ["min", "max"].map(|end| decimal(config, &format!("{name}.{end}")));
-    let [down, up] = range("job.autoscaler.utilization");
-    if down >= up {
-        return Err(format!(
-            "invalid job.autoscaler.utilization.min '{down}': expected less than job.autoscaler.utilization.max, which is {up}"
-        ));
-    }
-    let [min, max] = range("taskmanager.instances");
+    let [min, max] =
+        ["min", "max"].map(|end| decimal(config, &format!("taskmanager.instances.{end}")));
     if min > max {
         return Err(format!(
             "invalid taskmanager.instances.min '{min}': expected at most taskmanager.instances.max, which is {max}"

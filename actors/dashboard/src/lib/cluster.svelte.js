@@ -17,6 +17,8 @@ class Cluster {
   lost = $state.raw([]);
   /** The status of the regions; `null` if the cluster has none. */
   regions = $state.raw(null);
+  /** The status of the autoscaler; `null` if the JobManagers have none. */
+  scaling = $state.raw(null);
   /** The time of the latest poll, from which ages are computed. */
   now = $state(Date.now());
 }
@@ -48,8 +50,8 @@ async function followJobs(signal, report) {
 async function followMachines(signal) {
   // The server locks out addresses that repeat a wrong token.
   while (!signal.aborted && connection.status !== 'token') {
-    const lists = ['members', 'taskmanagers', 'history', 'regions'].map((path) => get(path).catch(() => null));
-    const [members, taskmanagers, history, regions] = await Promise.all(lists);
+    const lists = ['members', 'taskmanagers', 'history', 'regions', 'scaling'].map((path) => get(path).catch(() => null));
+    const [members, taskmanagers, history, regions, scaling] = await Promise.all(lists);
     if (signal.aborted) return;
     // While no JobManager leads, the latest known state stays visible.
     cluster.members = members ?? cluster.members ?? [];
@@ -57,6 +59,7 @@ async function followMachines(signal) {
     cluster.leaders = history?.leaders ?? cluster.leaders;
     cluster.lost = history?.lost ?? cluster.lost;
     if (regions) cluster.regions = regions.enabled ? regions : null;
+    cluster.scaling = scaling ?? cluster.scaling;
     cluster.now = Date.now();
     await pause(POLL_INTERVAL);
   }

@@ -21,16 +21,16 @@ export async function followInfo(id, signal, receive) {
   }
 }
 
-/** Adds the job's entry in the status of the regions. */
-async function withRegion(info) {
+/** Adds the job's entries in the status of the regions and in that of the autoscaler. */
+async function withStatuses(info) {
   const { id, region, ended } = info.summary;
-  const status = region && ended == null ? await get('regions').catch(() => null) : null;
-  return { ...info, region: status?.jobs.find((job) => job.id === id) };
+  const entryIn = async (path) => (ended == null ? (await get(path).catch(() => null))?.jobs.find((job) => job.id === id) : undefined);
+  return { ...info, region: region ? await entryIn('regions') : undefined, scaling: await entryIn('scaling') };
 }
 
 async function readInfo(id) {
   try {
-    return await withRegion(await get(`jobs/${id}/info`));
+    return await withStatuses(await get(`jobs/${id}/info`));
   } catch (error) {
     if (error.status !== 404) throw error;
   }

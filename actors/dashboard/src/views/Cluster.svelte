@@ -1,5 +1,5 @@
 <script>
-  // A cluster: its health in some sentences, its jobs, its machines and their logs, its regions.
+  // A cluster: its health in some sentences, its jobs, its machines and their logs, its regions, its scaling.
   import { cluster } from '../lib/cluster.svelte.js';
   import { connection } from '../lib/connection.svelte.js';
   import { moment } from '../lib/format.js';
@@ -11,10 +11,12 @@
   import Jobs from './Jobs.svelte';
   import MachineLog from './MachineLog.svelte';
   import Regions from './Regions.svelte';
+  import Scaling from './Scaling.svelte';
   import Tabs from './Tabs.svelte';
   import TaskManagers from './TaskManagers.svelte';
 
-  const view = $derived(['machines', 'log', cluster.regions && 'regions'].includes(route.view) ? route.view : '');
+  const names = $derived({ '': 'Jobs', machines: 'Machines', ...(cluster.scaling && { scaling: 'Scaling' }), ...(cluster.regions && { regions: 'Regions' }) });
+  const view = $derived(['log', ...Object.keys(names)].includes(route.view) ? route.view : '');
   const count = (number, one, several) => `${number} ${number === 1 ? one : several}`;
 
   const running = $derived((cluster.jobs ?? []).filter((job) => job.status === 'RUNNING').length);
@@ -55,13 +57,15 @@
     {#if regions}
       <Finding isProblem={regions.isProblem} title={regions.title}><span>{regions.details.join(' ')}</span></Finding>
     {/if}
-    <Tabs names={{ '': 'Jobs', machines: 'Machines', ...(cluster.regions && { regions: 'Regions' }) }} chosen={view === 'log' ? 'machines' : view} />
+    <Tabs {names} chosen={view === 'log' ? 'machines' : view} />
   {/if}
   {#if view === 'log'}
     <MachineLog />
   {:else if view === 'machines'}
     <JobManagers />
     <TaskManagers />
+  {:else if view === 'scaling'}
+    <Scaling status={cluster.scaling} />
   {:else if view === 'regions'}
     <Regions status={cluster.regions} />
   {:else}

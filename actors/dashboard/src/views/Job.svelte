@@ -12,19 +12,20 @@
   import Finding from './Finding.svelte';
   import Graph from './Graph.svelte';
   import JobLogs from './JobLogs.svelte';
+  import JobScaling from './JobScaling.svelte';
   import Restarts from './Restarts.svelte';
   import Settings from './Settings.svelte';
   import Tabs from './Tabs.svelte';
   import Times from './Times.svelte';
 
-  const VIEWS = { graph: Graph, actors: Actors, checkpoints: Checkpoints, time: Times, events: Events, logs: JobLogs, settings: Settings };
+  const VIEWS = { graph: Graph, actors: Actors, checkpoints: Checkpoints, time: Times, events: Events, scaling: JobScaling, logs: JobLogs, settings: Settings };
   const OF_FIGURES = { graph: 'Graph', actors: 'Actors', checkpoints: 'Checkpoints', time: 'Event time', events: 'Events' };
   const OF_CLUSTER = { logs: 'Logs', settings: 'Settings' };
 
   const now = $derived(shown());
   const summary = $derived(live.info?.summary);
-  const names = $derived({ ...(now && OF_FIGURES), ...(live.info && OF_CLUSTER) });
-  const view = $derived(names[route.view] ? route.view : Object.keys(names)[0]);
+  const names = $derived({ ...(now && OF_FIGURES), ...(live.info?.scaling && { scaling: 'Scaling' }), ...(live.info && OF_CLUSTER) });
+  const view = $derived(names[route.view] ? route.view : Object.keys(names).find((name) => name !== 'scaling'));
   const View = $derived(VIEWS[view]);
   const restarts = $derived(live.info?.restarts ?? []);
   // The list names problems by the diagnosis of some seconds ago, which the figures replace.

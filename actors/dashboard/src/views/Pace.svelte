@@ -22,6 +22,8 @@
   const sum = (ids, field) => (figures) => ids.reduce((all, id) => all + (figures.vertices[id]?.[field] ?? 0), 0);
   const read = $derived(once(sum(sources, 'in_rate')));
   const written = $derived(once(sum(sinks, 'out_rate')));
+  const backlog = $derived(once(sum(sources, 'pending')));
+  const hasBacklog = $derived(sources.some((id) => now.vertices[id]?.pending != null));
   const mark = $derived(route.query.at ? now.at : null);
 
   const lagOf = once((figures) => {
@@ -55,6 +57,9 @@
       format={(value) => value.toFixed(1)}
       series={[{ name: 'busy cores', color: 'busy', values: live.history.map((f) => f.cpu) }]}
     />
+    {#if hasBacklog}
+      <Chart title="Backlog of the sources" {times} {mark} format={short} series={[{ name: 'records', color: 'blocked', values: live.history.map(backlog) }]} />
+    {/if}
     {#if hasLag}
       <Chart title="Event time behind the clock" {times} {mark} format={duration} series={[{ name: 'lag', color: 'blocked', values: lag }]} />
     {/if}

@@ -1,6 +1,7 @@
 //! The heartbeats of a master: it reports the actual state of its job, and receives the desired one.
 
 use super::orders::Orders;
+use super::scaling::Scaling;
 use super::{MasterRole, report_end};
 use crate::checkpoints::handover::{HandoverBoard, HandoverSupport};
 use crate::execution::attempt::JobControl;
@@ -46,6 +47,7 @@ pub(super) struct Session {
     /// The URL of the JobManager that answered the latest heartbeat.
     pub jobmanager: Option<String>,
     pub handover: Arc<HandoverBoard>,
+    pub scaling: Scaling,
 }
 
 impl Session {
@@ -73,6 +75,7 @@ impl Session {
                     self.calls.set_unreachable(orders.unreachable);
                     self.orders.carry_out(orders.orders);
                     self.handover.set_order(orders.handover);
+                    self.scaling.set_order(orders.scaling, &self.telemetry);
                     if let Some(export) = self.telemetry.checkpoints.export() {
                         export.keep_shared(&orders.held);
                     }
@@ -125,6 +128,8 @@ impl Session {
                 forgetful: self.forgetful_sources(),
             }),
             handover: self.handover.report(),
+            // `send` adds it, so that another load doesn't count as news.
+            load: None,
         }
     }
 
@@ -164,6 +169,10 @@ impl Session {
     /// Sends a heartbeat, and returns the desired state of the job.
     fn send(&mut self, report: &MasterReport, is_news: bool) -> Result<MasterOrders, CallError> {
         let path = format!("/tidegate/v1/internal/masters/{}", self.role.job);
+        let report = &MasterReport {
+            load: self.scaling.load(&self.telemetry),
+            ..report.clone()
+        };
         let orders: MasterOrders = if is_news && self.role.region.is_some() {
             self.managers.report_news(&path, report)?
         } else {

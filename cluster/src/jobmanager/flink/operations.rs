@@ -3,10 +3,9 @@
 use super::query::Options;
 use super::view::{job_state, record, view};
 use super::{Answer, FlinkError, body, local_path, ok};
-use crate::jobmanager::jobs::is_id;
 use crate::jobmanager::manager::Manager;
 use crate::jobmanager::masters::plan_vertices;
-use crate::jobmanager::orders::give_order;
+use crate::jobmanager::orders::{give_order, is_id};
 use crate::jobmanager::permission::Permission::Change;
 use crate::jobmanager::rescale::{Way, rescale};
 use crate::jobmanager::route::{Entry, get, get_as, patch, post, put};

@@ -1,9 +1,9 @@
 //! A job with Flink's names and statuses, from the record and the report of its master.
 
 use super::FlinkError;
-use crate::jobmanager::jobs::is_id;
 use crate::jobmanager::manager::Manager;
 use crate::jobmanager::masters::latest_report;
+use crate::jobmanager::orders::is_id;
 use crate::jobmanager::taskmanagers::taskmanager_statuses;
 use crate::registry::{JobRecord, Registry};
 use serde::ser::SerializeMap;

@@ -364,7 +364,7 @@ fn a_silent_master_is_kept_by_a_new_leader_and_by_one_without_its_taskmanager() 
         [],
         "it may report to the new leader soon"
     );
-    sessions.record_heartbeat(master_key("job0", 1), None, None);
+    sessions.record_heartbeat(master_key("job0", 1), None, None, None);
     (view.slots, view.has_all_reports) = (HashMap::new(), true);
     report(&sessions, &[(master_key("job0", 1), None)]);
     let decisions = view.decide(&registry);

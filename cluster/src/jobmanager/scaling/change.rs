@@ -1,0 +1,83 @@
+//! Carries out a decision about a job: waits for the slots, and rescales the job.
+
+use super::record;
+use crate::jobmanager::failure::Failure;
+use crate::jobmanager::handovers::taskmanagers_of;
+use crate::jobmanager::manager::Manager;
+use crate::jobmanager::orders::find;
+use crate::jobmanager::rescale::{Way, rescale_job};
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+use tidegate_actors::jobmanager::{Rescaled, ScalingAction, ScalingDecision};
+use tidegate_actors::journal::shortened;
+use tidegate_engine::clock::Clock;
+
+/// The longest wait for new TaskManagers, which may have to wait for a machine.
+const SLOTS_TIMEOUT: Duration = Duration::from_secs(5 * 60);
+
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
+
+/// Rescales a job once `extra_slots` are free, and records a failure.
+pub(super) async fn carry_out(
+    manager: Arc<Manager>,
+    job: String,
+    decision: ScalingDecision,
+    extra_slots: u32,
+) {
+    match rescale(&manager, &job, &decision, extra_slots).await {
+        Ok(Rescaled::InPlace(reason)) => tracing::info!(
+            job,
+            "autoscaler: the job restarts in place, because {reason}"
+        ),
+        Ok(_) => {}
+        Err(error) => {
+            let (from, to) = (decision.from, decision.to);
+            let failure = ScalingDecision {
+                at: Clock::System.now().0,
+                action: ScalingAction::Fail,
+                from,
+                to: from,
+                load: None,
+                text: shortened(format!("Could not go from {from} to {to} slots: {error}")),
+            };
+            record(&manager, Some(&job), failure).await;
+        }
+    }
+}
+
+async fn rescale(
+    manager: &Manager,
+    job: &str,
+    decision: &ScalingDecision,
+    extra_slots: u32,
+) -> Result<Rescaled, Failure> {
+    let (began, spec) = (Instant::now(), find(manager, job)?.1.spec);
+    let free = loop {
+        let record = find(manager, job)?.1;
+        // A user's change overrides this one.
+        if record.spec != spec || record.handovers.current.is_some() || record.end.is_some() {
+            return Ok(Rescaled::Unchanged);
+        }
+        let pool = manager.replica.read(|registry| registry.pool.clone());
+        let staying = taskmanagers_of(manager, &record)
+            .into_iter()
+            .filter(|one| !pool.is_leaving(&one.instance));
+        let free: u32 = staying.map(|one| one.free).sum();
+        let is_rejected = manager
+            .pool_problems()
+            .iter()
+            .any(|problem| problem.is_lasting);
+        if free >= extra_slots || is_rejected || began.elapsed() > SLOTS_TIMEOUT {
+            break free;
+        }
+        tokio::time::sleep(POLL_INTERVAL).await;
+    };
+    // The TaskManagers that exist are better than none.
+    let to = decision.to.min(free + spec.slots);
+    if to == decision.from {
+        let problem = manager.pool_problems().pop().map(|problem| problem.reason);
+        let reason = problem.unwrap_or_else(|| "no slot has become free within 5 min".to_owned());
+        return Err(Failure::Late(reason));
+    }
+    rescale_job(manager, job, to, &Way::default()).await
+}

@@ -1,0 +1,73 @@
+//! The route that shows the load of all jobs, and the decisions of the autoscaler.
+
+use crate::jobmanager::manager::Manager;
+use crate::jobmanager::process_key::master_key;
+use crate::jobmanager::route::{Entry, get};
+use crate::registry::{JobRecord, Registry};
+use actix_web::HttpResponse;
+use actix_web::web::Data;
+use std::sync::PoisonError;
+use tidegate_actors::jobmanager::{JobScaling, ScalingStatus};
+
+pub(in crate::jobmanager) const ROUTES: &[Entry] = &[get(
+    "/tidegate/v1/scaling",
+    "Returns the load of each job, and the latest decisions of the autoscaler",
+    |r| r.to(status),
+)
+.answers::<ScalingStatus>()];
+
+async fn status(manager: Data<Manager>) -> HttpResponse {
+    let verdicts = manager
+        .verdicts
+        .lock()
+        .unwrap_or_else(PoisonError::into_inner)
+        .clone();
+    let describe = |(id, job): (&String, &JobRecord)| {
+        let verdict = verdicts.get(id);
+        let settings = manager.settings.autoscaler.of_job(&job.spec);
+        JobScaling {
+            id: id.clone(),
+            name: job.spec.name.clone(),
+            is_enabled: settings.is_ok_and(|settings| settings.is_enabled),
+            slots: job.spec.slots,
+            load: manager.sessions.load_of(&master_key(id, job.run)),
+            utilization: verdict.and_then(|verdict| verdict.utilization),
+            text: verdict
+                .map_or("The job has not been checked yet.", |verdict| &verdict.text)
+                .to_owned(),
+            decisions: job.decisions.clone(),
+        }
+    };
+    HttpResponse::Ok().json(manager.replica.read(|registry| {
+        ScalingStatus {
+            text: describe_pool(&manager, registry),
+            decisions: registry.decisions.clone(),
+            jobs: registry
+                .jobs
+                .iter()
+                .filter(|(_, job)| job.end.is_none())
+                .map(describe)
+                .collect(),
+        }
+    }))
+}
+
+fn describe_pool(manager: &Manager, registry: &Registry) -> String {
+    let autoscaler = &manager.settings.autoscaler;
+    let Some(orchestrator) = manager
+        .settings
+        .orchestrator
+        .as_ref()
+        .filter(|_| autoscaler.is_enabled)
+    else {
+        return "The number of TaskManagers stays as it is; with taskmanager.orchestrator, the autoscaler changes it.".to_owned();
+    };
+    let (min, max) = (orchestrator.min_instances, orchestrator.max_instances);
+    let verb = if autoscaler.is_dry_run {
+        "only advises on"
+    } else {
+        "keeps"
+    };
+    let present = registry.pool.kept().count();
+    format!("The autoscaler {verb} {min} to {max} TaskManagers; now {present}.")
+}

@@ -1,0 +1,84 @@
+//! `tidegate scaling`: shows the load of jobs, and the decisions of the autoscaler.
+
+use super::args::ScalingArgs;
+use super::jobs::duration_text;
+use super::{Outcome, failed};
+use crate::table::Table;
+use tidegate::actors::jobmanager::{JobScaling, ScalingStatus};
+use tidegate::actors::progress::grouped;
+use tidegate::engine::clock::Clock;
+
+/// The characters of a job's id in the table.
+const SHORT_ID_CHARS: usize = 8;
+
+/// The latest decisions that are printed.
+const MAX_DECISIONS: usize = 20;
+
+/// Runs the command.
+pub(crate) fn scaling(arguments: &ScalingArgs) -> Outcome {
+    let managers = arguments.cluster.managers()?;
+    let mut status: ScalingStatus = managers.get("/tidegate/v1/scaling")?;
+    if let Some(job) = &arguments.job {
+        status
+            .jobs
+            .retain(|one| one.id.starts_with(job) || job == "current");
+        status.decisions.clear();
+        if status.jobs.is_empty() {
+            return Err(failed(format_args!(
+                "running job {job} not found; `tidegate list` shows all"
+            )));
+        }
+    }
+    if arguments.json {
+        return Ok(serde_json::to_string(&status).map_err(failed)? + "\n");
+    }
+    let mut text = format!("{}\n", status.text);
+    if !status.jobs.is_empty() {
+        text += &format!("\n{}", job_table(&status.jobs));
+    }
+    let decisions = decision_table(&status);
+    if !decisions.is_empty() {
+        text += &format!("\n{}", decisions.render());
+    }
+    Ok(text)
+}
+
+fn job_table(jobs: &[JobScaling]) -> String {
+    let mut table = Table::new(&[
+        "job",
+        "name",
+        ">slots",
+        ">utilization",
+        ">arriving/s",
+        ">processed/s",
+        ">backlog",
+        "status",
+    ]);
+    for job in jobs {
+        let load = job.load.as_ref();
+        let number = |number: Option<u64>| number.map(grouped).unwrap_or_default();
+        table.row([
+            job.id.chars().take(SHORT_ID_CHARS).collect(),
+            job.name.clone(),
+            job.slots.to_string(),
+            job.utilization
+                .map_or(String::new(), |share| format!("{:.0} %", 100.0 * share)),
+            number(load.map(|load| load.arriving.round() as u64)),
+            number(load.map(|load| load.processed.round() as u64)),
+            number(load.and_then(|load| load.backlog)),
+            job.text.clone(),
+        ]);
+    }
+    table.render()
+}
+
+fn decision_table(status: &ScalingStatus) -> Table {
+    let of_jobs = status.jobs.iter().flat_map(|job| &job.decisions);
+    let mut decisions: Vec<_> = of_jobs.chain(&status.decisions).collect();
+    decisions.sort_by_key(|decision| decision.at);
+    let (mut table, now) = (Table::new(&[">ago", "decision"]), Clock::System.now().0);
+    for decision in &decisions[decisions.len().saturating_sub(MAX_DECISIONS)..] {
+        table.row([duration_text(now - decision.at), decision.text.clone()]);
+    }
+    table
+}
