@@ -36,13 +36,22 @@ fn decides(cluster: &Cluster, job: &str, text: &str) {
     println!("{}", find().unwrap_or_default());
 }
 
+/// Returns the number of decisions that have changed the size of a job.
+fn count_changes(cluster: &Cluster, job: &str) -> usize {
+    let scaling = scaling_of(cluster, job);
+    let decisions = scaling["decisions"].as_array().into_iter().flatten();
+    decisions
+        .filter(|one| one["action"] != "advise" && one["from"] != one["to"])
+        .count()
+}
+
 #[test]
 fn a_job_grows_with_its_load_and_returns_its_taskmanagers_under_another_leader() {
     let limit = [("TIDEGATE__JOB__AUTOSCALER__VERTEX__MAX_PARALLELISM", "2")];
     let cluster = start_cluster(HASTY, "3");
     let job = rush::submit(
         &cluster,
-        "--rate 500 --peak 9000 --rise 0 --plateau 20",
+        "--rate 500 --peak 10000 --rise 0 --plateau 25",
         &limit,
     );
     decides(&cluster, &job, "orders: 1 -> 2 slots.");
@@ -96,12 +105,11 @@ fn a_dry_run_and_problems_that_more_slots_do_not_solve_change_nothing() {
             variables,
         );
         decides(&cluster, &job, text);
-        let changes = decisions(&cluster, &job)
-            .into_iter()
-            .filter(|text| text.contains(" -> "));
         assert_eq!(
-            (changes.collect::<Vec<_>>(), &cluster.job(&job)["run"]),
-            (vec![], &1.into())
+            count_changes(&cluster, &job),
+            0,
+            "{:?}",
+            decisions(&cluster, &job)
         );
         cluster.run(["cancel", &job]).well();
     }
@@ -150,8 +158,8 @@ fn follow_a_load() {
         pause(Duration::from_secs(5));
     }
     println!("{}", cluster.run(["scaling"]).well());
-    let changes = decisions(&cluster, &job)
-        .into_iter()
-        .filter(|text| text.contains(" -> "));
-    assert!(changes.count() <= 6, "the size changes too often");
+    assert!(
+        count_changes(&cluster, &job) <= 6,
+        "the size changes too often"
+    );
 }

@@ -118,11 +118,11 @@ fn a_job_without_figures_shows_its_failure_or_what_it_waits_for() {
     let address = address(&cluster.url(1));
     with_browser(|page| async move {
         page.open(address, &format!("#/{waiting}")).await;
-        let text = page.shows("it needs 1000 slots").await;
-        assert!(text.contains("! The job waits"), "{text}");
+        let text = page.shows("! The job waits").await;
+        assert!(text.contains("it needs 1000 slots"), "{text}");
         page.open(address, &format!("#/{failed}")).await;
-        let text = page.shows("five thousand is too much").await;
-        assert!(text.contains("! The job failed"), "{text}");
+        let text = page.shows("! The job failed").await;
+        assert!(text.contains("five thousand is too much"), "{text}");
         page.shows("No checkpoint to resume from").await;
         let views = [
             ("#/jobs".to_owned(), "five thousand is too much"),
