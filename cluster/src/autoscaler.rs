@@ -1,7 +1,7 @@
 //! Decides how many slots each job gets, and how many TaskManagers the cluster runs. It has no clock and sends no request.
 //!
-//! The decisions depend on the leader's view, on earlier decisions in the record, and on [`Trends`]. A new leader starts
-//! without trends, which only delays its first decision.
+//! The decisions depend on the leader's view, on earlier decisions in the record, and on the trends of earlier checks. A new
+//! leader starts without trends, which only delays its first decision.
 
 mod job_rules;
 mod pool_rules;
