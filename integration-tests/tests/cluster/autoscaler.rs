@@ -47,12 +47,17 @@ fn count_changes(cluster: &Cluster, job: &str) -> usize {
 
 #[test]
 fn a_job_grows_with_its_load_and_returns_its_taskmanagers_under_another_leader() {
-    let limit = [("TIDEGATE__JOB__AUTOSCALER__VERTEX__MAX_PARALLELISM", "2")];
+    // With low thresholds, the job needs little of a processor that other tests use, too.
+    let limits = [
+        ("TIDEGATE__JOB__AUTOSCALER__VERTEX__MAX_PARALLELISM", "2"),
+        ("TIDEGATE__JOB__AUTOSCALER__UTILIZATION__MAX", "0.15"),
+        ("TIDEGATE__JOB__AUTOSCALER__UTILIZATION__MIN", "0.08"),
+    ];
     let cluster = start_cluster(HASTY, "3");
     let job = rush::submit(
         &cluster,
-        "--rate 500 --peak 10000 --rise 0 --plateau 25",
-        &limit,
+        "--rate 50 --peak 2000 --rise 0 --plateau 25",
+        &limits,
     );
     decides(&cluster, &job, "orders: 1 -> 2 slots.");
     decides(&cluster, &job, "Adding 2 TaskManagers.");
