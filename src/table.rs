@@ -16,6 +16,16 @@ pub(crate) fn lines(all: &[(&str, Vec<String>)]) -> String {
     text
 }
 
+/// Returns a share between 0 and 1 in percent.
+pub(crate) fn percent(share: f64) -> String {
+    format!("{:.0} %", 100.0 * share)
+}
+
+/// Returns the first characters of a job's id, which commands accept, too.
+pub(crate) fn short_id(id: &str) -> String {
+    id.chars().take(8).collect()
+}
+
 /// Rows of text under a heading.
 pub struct Table {
     rows: Vec<Vec<String>>,

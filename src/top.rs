@@ -2,7 +2,7 @@
 
 use crate::cluster::default_url;
 use crate::show_default::ShowDefault;
-use crate::table::{Table, bytes};
+use crate::table::{Table, bytes, percent};
 use clap::Args;
 use serde::de::DeserializeOwned;
 use std::io::{IsTerminal, stdout};
@@ -122,10 +122,6 @@ fn short(value: f64) -> String {
         _ => 0,
     };
     format!("{rest:.digits$}{unit}")
-}
-
-fn percent(share: f64) -> String {
-    format!("{:.0} %", 100.0 * share)
 }
 
 /// Returns a duration in seconds, or in its two largest units.

@@ -376,7 +376,7 @@ fn commands_say_what_is_wrong() {
     for (words, why) in [
         (&["top", "--once"][..], "no job runs"),
         (&["cancel", "abc"], "give 4 characters or more"),
-        (&["logs", "abcdef"], "there is no job abcdef"),
+        (&["logs", "abcdef"], "job abcdef not found"),
         (&["run", "./nothing"], "could not start ./nothing"),
         // The token must not leave in plain text.
         (

@@ -140,6 +140,12 @@ fn order(arguments: &JobArgs, action: &OrderAction) -> Outcome {
     }
 }
 
+/// Returns the id of a job that is named by the beginning of it, or as `current`.
+pub(super) fn find_job(managers: &JobManagers, name: &str) -> Result<String, CallError> {
+    let job: Job = managers.get(&format!("/tidegate/v1/jobs/{name}/summary"))?;
+    Ok(job.id)
+}
+
 /// Cancels a job, and waits until it has ended.
 pub(crate) fn cancel(arguments: &JobArgs) -> Outcome {
     let managers = arguments.cluster.managers()?;

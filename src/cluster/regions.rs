@@ -3,7 +3,7 @@
 use super::args::{RegionCommand, SwitchArgs};
 use super::jobs::duration_text;
 use super::{Outcome, POLL_INTERVAL, failed};
-use crate::table::Table;
+use crate::table::{Table, short_id};
 use std::time::{Duration, Instant};
 use tidegate::actors::pause::pause;
 use tidegate::config::{JobRegionStatus, RegionStatus, RegionsStatus};
@@ -11,9 +11,6 @@ use tidegate::engine::clock::Clock;
 
 /// The longest wait for jobs to move.
 const MOVE_TIMEOUT: Duration = Duration::from_secs(60);
-
-/// The characters of a job's id in the table.
-const SHORT_ID_CHARS: usize = 8;
 
 /// Runs the command.
 pub(crate) fn region(command: &RegionCommand) -> Outcome {
@@ -138,7 +135,7 @@ fn job_table(jobs: &[JobRegionStatus]) -> String {
     let number = |id: Option<u64>| id.map(|id| id.to_string()).unwrap_or_default();
     for job in jobs {
         table.row([
-            job.id.chars().take(SHORT_ID_CHARS).collect(),
+            short_id(&job.id),
             job.name.clone(),
             job.region.clone(),
             job.standby.clone().unwrap_or_default(),

@@ -1,15 +1,12 @@
 //! `tidegate scaling`: shows the load of jobs, and the decisions of the autoscaler.
 
 use super::args::ScalingArgs;
-use super::jobs::duration_text;
+use super::jobs::{duration_text, find_job};
 use super::{Outcome, failed};
-use crate::table::Table;
+use crate::table::{Table, percent, short_id};
 use tidegate::actors::jobmanager::{JobScaling, ScalingStatus};
 use tidegate::actors::progress::grouped;
 use tidegate::engine::clock::Clock;
-
-/// The characters of a job's id in the table.
-const SHORT_ID_CHARS: usize = 8;
 
 /// The latest decisions that are printed.
 const MAX_DECISIONS: usize = 20;
@@ -19,9 +16,8 @@ pub(crate) fn scaling(arguments: &ScalingArgs) -> Outcome {
     let managers = arguments.cluster.managers()?;
     let mut status: ScalingStatus = managers.get("/tidegate/v1/scaling")?;
     if let Some(job) = &arguments.job {
-        status
-            .jobs
-            .retain(|one| one.id.starts_with(job) || job == "current");
+        let id = find_job(&managers, job)?;
+        status.jobs.retain(|one| one.id == id);
         status.decisions.clear();
         if status.jobs.is_empty() {
             return Err(failed(format_args!(
@@ -58,11 +54,10 @@ fn job_table(jobs: &[JobScaling]) -> String {
         let load = job.load.as_ref();
         let number = |number: Option<u64>| number.map(grouped).unwrap_or_default();
         table.row([
-            job.id.chars().take(SHORT_ID_CHARS).collect(),
+            short_id(&job.id),
             job.name.clone(),
             job.slots.to_string(),
-            job.utilization
-                .map_or(String::new(), |share| format!("{:.0} %", 100.0 * share)),
+            job.utilization.map(percent).unwrap_or_default(),
             number(load.map(|load| load.arriving.round() as u64)),
             number(load.map(|load| load.processed.round() as u64)),
             number(load.and_then(|load| load.backlog)),

@@ -48,6 +48,14 @@ impl JobSpec {
             == (&other.artifact, &other.arguments, &other.environment)
     }
 
+    /// Returns the configuration of the user who submitted the job.
+    pub fn settings(&self) -> BTreeMap<String, String> {
+        let mut variables = self.environment.iter();
+        let settings = variables.find(|(name, _)| name == super::SETTINGS_VARIABLE);
+        let settings = settings.and_then(|(_, text)| serde_json::from_str(text).ok());
+        settings.unwrap_or_default()
+    }
+
     /// Returns the region that the job's user has chosen.
     pub fn region(&self) -> Option<&str> {
         let mut variables = self.environment.iter().rev();

@@ -1,8 +1,7 @@
 //! The thresholds and times of the autoscaler, and those that a job overrides.
 
-use std::collections::BTreeMap;
 use std::time::Duration;
-use tidegate_actors::jobmanager::{JobSpec, SETTINGS_VARIABLE};
+use tidegate_actors::jobmanager::JobSpec;
 
 /// The checks within one window of metrics.
 const CHECKS_PER_WINDOW: u32 = 6;
@@ -46,13 +45,7 @@ impl AutoscalerSettings {
     /// Returns these settings with the values that a job's user has configured, or the reason why they don't fit together.
     /// The times are the cluster's.
     pub(crate) fn of_job(mut self, spec: &JobSpec) -> Result<Self, String> {
-        let variable = spec
-            .environment
-            .iter()
-            .find(|(name, _)| name == SETTINGS_VARIABLE);
-        let values = variable.and_then(|(_, text)| serde_json::from_str(text).ok());
-        let values: BTreeMap<String, String> = values.unwrap_or_default();
-        for (name, value) in &values {
+        for (name, value) in &spec.settings() {
             let invalid = || format!("invalid {name} '{value}'");
             let flag = || value.parse::<bool>().map_err(|_| invalid());
             let share = || value.parse::<f64>().map_err(|_| invalid());

@@ -81,11 +81,7 @@ async fn info(job: Path<String>, manager: Data<Manager>) -> Answer {
 
 /// Returns the configuration of the user who submitted a job.
 fn configuration(spec: &JobSpec) -> BTreeMap<String, String> {
-    let mut variables = spec.environment.iter();
-    let settings = variables.find(|(name, _)| name == SETTINGS_VARIABLE);
-    let settings = settings.and_then(|(_, text)| serde_json::from_str(text).ok());
-    let settings: BTreeMap<String, String> = settings.unwrap_or_default();
-    let shown = settings.into_iter().map(|(name, value)| {
+    let shown = spec.settings().into_iter().map(|(name, value)| {
         let value = if is_secret(&name) {
             HIDDEN.to_owned()
         } else {

@@ -165,7 +165,7 @@ async fn log_of_process(name: Path<String>, manager: Data<Manager>) -> Answer {
             "the ids of several TaskManagers begin with {name}: give more of it"
         ))),
         None => Err(Failure::Missing(format!(
-            "there is no JobManager or TaskManager {name}; `tidegate members` lists them"
+            "JobManager or TaskManager {name} not found; `tidegate members` lists them"
         ))),
     }
 }

@@ -40,7 +40,7 @@ pub(super) fn find(manager: &Manager, id: &str) -> Result<(String, JobRecord), F
                     "'{id}' is too short for a job's id: give {MIN_ID_CHARS} characters or more"
                 )
             }
-            (id, []) => format!("there is no job {id}"),
+            (id, []) => format!("job {id} not found"),
             (id, _) => format!("the ids of several jobs begin with {id}: give more of it"),
         };
         let hint = "`tidegate list --all` lists the jobs";
