@@ -198,7 +198,8 @@ impl Common {
         blocks.set_block_size(largest.min(self.settings.block_size as usize));
         blocks.set_block_cache(&self.memory.blocks);
         blocks.set_cache_index_and_filter_blocks(true);
-        blocks.set_pin_l0_filter_and_index_blocks_in_cache(true);
+        // Pinned blocks may exceed the cache, and most entries of a growing state are at level 0.
+        blocks.set_pin_l0_filter_and_index_blocks_in_cache(!is_filtered);
         blocks.set_index_type(BlockBasedIndexType::TwoLevelIndexSearch);
         blocks.set_partition_filters(true);
         blocks.set_metadata_block_size(largest.min(PARTITION_SIZE));
@@ -298,6 +299,13 @@ impl Database {
     /// Returns the database's folder.
     pub fn path(&self) -> &Path {
         &self.path
+    }
+
+    /// Returns the free bytes on the disk of the database.
+    pub(super) fn free_disk_bytes(&self) -> Result<u64> {
+        let disk = rustix::fs::statvfs(&self.path);
+        let disk = disk.map_err(|error| failed("measure the disk", &self.path, error))?;
+        Ok(disk.f_bavail.saturating_mul(disk.f_frsize))
     }
 
     /// Returns the name of the state.

@@ -160,8 +160,9 @@ impl Drop for Links {
 /// Returns an error if the disk has no room for the write buffers and for a file with `backlog` bytes of the state log.
 /// RocksDB would also fail to flush the buffers, and then reject all further writes.
 fn check_room(database: &Database, backlog: u64) -> Result<(), String> {
-    let disk = rustix::fs::statvfs(database.path()).map_err(|error| error.to_string())?;
-    let free = disk.f_bavail.saturating_mul(disk.f_frsize);
+    let free = database
+        .free_disk_bytes()
+        .map_err(|error| error.to_string())?;
     let needed = database.property("rocksdb.cur-size-all-mem-tables") + backlog + OVERHEAD;
     if free < needed {
         return Err(format!(

@@ -1,59 +1,59 @@
 //! Restores a state from the files of a checkpoint, at any parallelism.
 //!
 //! The files of the largest old subtask become the new database. Entries of key groups that belong to other subtasks
-//! are deleted from it. Entries of further old subtasks are copied. If keys may have moved to other key groups, all
+//! are deleted from it. Entries of further old subtasks are ingested. If keys may have moved to other key groups, all
 //! files are read entry by entry instead.
 
-use super::batch::Batch;
 use super::database::{Database, Db, failed, read_layout};
 use super::export::{FORMATS, MANIFEST, TABLE_FILE};
+use super::ingest::ingest;
 use super::layout::{BEHIND_ALL, ShardLayout, first_key};
+use super::shards::{Shards, write_options};
+use super::sorted_run::{Change, SortedRun};
 use crate::system::failpoints::failpoint;
-use rocksdb::{IteratorMode, WriteOptions};
 use std::fs;
 use std::path::Path;
 use std::sync::Arc;
 use tidegate_engine::checkpoint::{IncrementalSnapshot, RestoredFiles};
 use tidegate_engine::error::{Error, Result};
 
-/// Bytes of entries that are copied with one write batch.
+/// Bytes of entries that are copied at a time.
 const COPY_BATCH_SIZE: usize = 1 << 20;
 
-/// Returns the restored database and its layout, which replace `empty` and `layout`.
-pub(super) fn import(
-    (empty, layout): (&Arc<Database>, &ShardLayout),
-    files: &RestoredFiles<'_>,
-    write: &WriteOptions,
-) -> Result<(Arc<Database>, ShardLayout)> {
+/// Returns the restored state, which replaces `empty`; `None` if there are no files.
+pub(super) fn import(empty: &Shards, files: &RestoredFiles<'_>) -> Result<Option<Arc<Shards>>> {
     let largest = |n: &usize| files.images[*n].index.bytes();
     let Some(first) = (0..files.images.len()).max_by_key(largest) else {
-        return Ok((empty.clone(), layout.clone()));
+        return Ok(None);
     };
     let image = files.images[first];
-    let (database, layout) = open((empty, layout), files, image)?;
+    let (database, layout) = open(empty, files, image)?;
     failpoint!("state_backend::before_clip");
-    clip(&database, &layout, files, image, write)?;
+    clip(&database, &layout, files, image)?;
     failpoint!("state_backend::after_clip");
     // Files that this job has uploaded before need not be uploaded again.
     if files.is_same_job() {
         database.uploaded_files.begin_with(&image.index.files);
     }
+    let shards = Shards::new(database, layout, files.groups.clone());
     for (n, image) in files.images.iter().enumerate() {
         if n != first {
             failpoint!("state_backend::before_copy");
-            copy(&database, &layout, files, image, write)?;
+            copy(&shards, files, image)?;
             failpoint!("state_backend::after_copy");
         }
     }
-    Ok((database, layout))
+    shards.growth.count_restored(shards.estimate());
+    Ok(Some(shards))
 }
 
 /// Opens the files of a snapshot as a new database. Returns it with its layout.
 pub(super) fn open(
-    (current, layout): (&Arc<Database>, &ShardLayout),
+    current: &Shards,
     files: &RestoredFiles<'_>,
     image: &IncrementalSnapshot,
 ) -> Result<(Arc<Database>, ShardLayout)> {
+    let (groups, current) = (current.layout().groups, &current.database);
     let backend = &current.backend;
     let folder = backend.fresh_folder("database")?;
     failpoint!("state_backend::before_fetch");
@@ -65,7 +65,7 @@ pub(super) fn open(
         current.state(),
         current.is_filtered(),
     )?;
-    let layout = database.layout(layout.groups)?;
+    let layout = database.layout(groups)?;
     Ok((database, layout))
 }
 
@@ -105,35 +105,22 @@ fn clip(
     layout: &ShardLayout,
     files: &RestoredFiles<'_>,
     image: &IncrementalSnapshot,
-    write: &WriteOptions,
 ) -> Result {
     let owned = &files.groups;
     // Without any entries, there is nothing to delete.
     let (first, last) = image.index.groups.unwrap_or((owned.start, owned.start));
     if first < owned.start {
-        delete(
-            database,
-            layout,
-            first_key(0),
-            first_key(owned.start),
-            write,
-        )?;
+        delete(database, layout, first_key(0), first_key(owned.start))?;
     }
     if last >= owned.end {
-        delete(database, layout, first_key(owned.end), BEHIND_ALL, write)?;
+        delete(database, layout, first_key(owned.end), BEHIND_ALL)?;
     }
     Ok(())
 }
 
 /// Deletes a range of keys.
-fn delete(
-    database: &Database,
-    layout: &ShardLayout,
-    from: [u8; 2],
-    until: [u8; 2],
-    write: &WriteOptions,
-) -> Result {
-    let db = &database.db;
+fn delete(database: &Database, layout: &ShardLayout, from: [u8; 2], until: [u8; 2]) -> Result {
+    let (db, write) = (&database.db, &write_options());
     for piece in layout.family_ranges(&from, &until) {
         let Some(family) = database.family_to_read(piece.family) else {
             continue;
@@ -152,13 +139,8 @@ fn delete(
 }
 
 /// Copies the entries of this subtask from the files of a snapshot.
-fn copy(
-    database: &Database,
-    layout: &ShardLayout,
-    files: &RestoredFiles<'_>,
-    image: &IncrementalSnapshot,
-    write: &WriteOptions,
-) -> Result {
+fn copy(shards: &Shards, files: &RestoredFiles<'_>, image: &IncrementalSnapshot) -> Result {
+    let database = &shards.database;
     let folder = database.backend.fresh_folder("import")?;
     let _cleanup = TemporaryFolder(&folder);
     fetch(files, image, &folder)?;
@@ -166,23 +148,31 @@ fn copy(
     let options = database.backend.common.database_options();
     let families = Db::list_cf(&options, &folder).map_err(error)?;
     let old = Db::open_cf_for_read_only(&options, &folder, families, false).map_err(error)?;
-    let old_layout = read_layout(&old, ShardLayout::new(database.state(), layout.groups))
+    let undivided = ShardLayout::new(database.state(), shards.layout().groups);
+    let old_layout = read_layout(&old, undivided)
         .map_err(|error| failed("read what was saved", &folder, error))?;
     let owned = (first_key(files.groups.start), first_key(files.groups.end));
-    let mut batch = Batch::new(database);
-    for piece in old_layout.family_ranges(&owned.0, &owned.1) {
-        let Some(from) = old.cf_handle(piece.family) else {
-            continue;
-        };
-        for entry in old.iterator_cf_opt(&from, piece.range(), IteratorMode::Start) {
-            let (key, value) = entry.map_err(error)?;
-            batch.put(layout.family_of(&key), &key, &value)?;
-            if batch.bytes() >= COPY_BATCH_SIZE {
-                std::mem::replace(&mut batch, Batch::new(database)).write(write)?;
+    ingest(shards, 0, |into| {
+        let mut run = SortedRun::default();
+        for piece in old_layout.family_ranges(&owned.0, &owned.1) {
+            let Some(from) = old.cf_handle(piece.family) else {
+                continue;
+            };
+            let mut entries = old.raw_iterator_cf_opt(&from, piece.range());
+            entries.seek_to_first();
+            while let Some((key, value)) = entries.item() {
+                run.push(key, Change::Put(value));
+                if run.bytes() >= COPY_BATCH_SIZE {
+                    into.add(&run)?;
+                    run.clear();
+                }
+                entries.next();
             }
+            entries.status().map_err(error)?;
         }
-    }
-    batch.write(write)
+        into.add(&run)
+    })
+    .map(drop)
 }
 
 /// A folder that is deleted when this is dropped.

@@ -4,6 +4,7 @@
 //! other entries. Ingesting the same changes again does no harm.
 
 use super::database::{Database, failed};
+use super::growth::Written;
 use super::key_filter::PREFETCH_KEYS;
 use super::layout::ShardLayout;
 use super::shards::Shards;
@@ -18,7 +19,7 @@ use tidegate_engine::error::Result;
 /// Name of the file that is being written, in the database's folder. A state has one ingestion at a time.
 const FILE_NAME: &str = "ingested.tmp";
 /// Level-0 files of a column family from which ingestions are delayed. No compaction trigger is higher.
-const MAX_UNDELAYED_FILES: u64 = 40;
+const MAX_UNDELAYED_FILES: u64 = 48;
 /// Interval at which a delayed ingestion checks if compaction has caught up. It waits once for each file too many.
 const DELAY_INTERVAL: Duration = Duration::from_millis(100);
 /// Intervals that an ingestion waits at most, because a turn of the subtask may be waiting for it.
@@ -35,11 +36,12 @@ fn wait_for_compaction(database: &Database) {
 }
 
 /// Ingests the runs that `fill` adds. If the state is being divided, it first moves entries in proportion to `bytes`.
+/// Returns the number of entries and deletions.
 pub(super) fn ingest(
     shards: &Shards,
     bytes: usize,
     fill: impl FnOnce(&mut SortedFiles<'_>) -> Result,
-) -> Result {
+) -> Result<Written> {
     let database = &*shards.database;
     wait_for_compaction(database);
     shards.move_entries(bytes)?;
@@ -51,13 +53,14 @@ pub(super) fn ingest(
         options: &options,
         path: database.path().join(FILE_NAME),
         current: None,
+        written: Written::default(),
     };
     let ingested = fill(&mut files).and_then(|()| files.ingest_current());
     if ingested.is_err() {
         // An incomplete file must not keep a full disk full.
         drop(fs::remove_file(&files.path));
     }
-    ingested
+    ingested.map(|()| files.written)
 }
 
 /// The files of one ingestion.
@@ -68,6 +71,7 @@ pub(super) struct SortedFiles<'a> {
     path: PathBuf,
     /// The open file, and its column family.
     current: Option<(&'a str, SstFileWriter<'a>)>,
+    written: Written,
 }
 
 impl SortedFiles<'_> {
@@ -99,6 +103,8 @@ impl SortedFiles<'_> {
                 }
             };
             for (key, change) in changes {
+                self.written.entries += 1;
+                self.written.removed += u64::from(change == Change::Delete);
                 match change {
                     Change::Put(value) => file.put(key, value).map_err(error)?,
                     _ => file.delete(key).map_err(error)?,

@@ -1,25 +1,30 @@
 //! A Bloom filter for keys in RocksDB. It rules out most missing keys with one access to memory.
 //!
 //! Keys can't be removed, and the filter can't grow. So when it is full, a thread reads all keys from RocksDB into a new
-//! one. The same happens after a restore. Until the new filter is complete, the old one answers.
+//! one. The same happens after a restore. Until the new filter is complete, the old one answers. Its memory is reserved
+//! first, so that the indexes shrink before it is allocated.
 
 use super::database::failed;
-use super::memory::MemoryShare;
+use super::memory::{BackendMemory, MemoryShare};
 use super::scan::visit_snapshot;
 use super::shards::Shards;
+use allocator_api2::vec::Vec as VecIn;
 use std::hint::black_box;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 use std::thread::{self, JoinHandle};
 use tidegate_engine::error::{Error, Result};
 use tidegate_engine::hash::key_hash;
+use tidegate_engine::memory::HugePages;
 
-/// Bits per key of a full filter, which lets about 1.3 % of the missing keys pass.
+/// Bits per key of a full filter, which lets about 1 % of the missing keys pass.
 const BITS_PER_KEY: u64 = 10;
+/// Bits that each key sets.
+const PROBES: u32 = 6;
 /// Keys for which the smallest filter has room.
 const MIN_KEYS: u64 = if cfg!(test) { 1 << 10 } else { 1 << 18 };
-/// Factor by which a new filter is larger than its keys need.
-const GROWTH: u64 = 3;
+/// Factor between one size of a filter and the next.
+const GROWTH: u64 = 4;
 /// Keys whose places in a filter or an index are loaded into the processor's cache together.
 pub(super) const PREFETCH_KEYS: usize = 64;
 const BLOCK_BYTES: u64 = size_of::<Block>() as u64;
@@ -32,22 +37,24 @@ pub(super) fn hash_of(key: &[u8]) -> u64 {
     hash
 }
 
-/// Returns the size of a filter for `keys` keys.
-fn bytes_for(keys: u64) -> u64 {
-    keys.max(MIN_KEYS).saturating_mul(BITS_PER_KEY) / 8
+/// Returns the number of keys that fill a filter of this size.
+fn capacity(bytes: u64) -> u64 {
+    bytes * 8 / BITS_PER_KEY
 }
 
-/// The bits of some keys, within one cache line. Each key sets two bits in each word.
+/// The bits of some keys, within one cache line.
 #[derive(Default)]
-#[repr(align(32))]
-struct Block([AtomicU64; 4]);
+#[repr(align(64))]
+struct Block([AtomicU64; 8]);
 
-struct Bloom(Box<[Block]>);
+struct Bloom(VecIn<Block, HugePages>);
 
 impl Bloom {
     fn new(bytes: u64) -> Self {
-        let blocks = 0..(bytes / BLOCK_BYTES).clamp(1, u64::from(u32::MAX));
-        Bloom(blocks.map(|_| Block::default()).collect())
+        let count = (bytes / BLOCK_BYTES).clamp(1, u64::from(u32::MAX)) as usize;
+        let mut blocks = VecIn::with_capacity_in(count, HugePages);
+        blocks.resize_with(count, Block::default);
+        Bloom(blocks)
     }
 
     fn bytes(&self) -> u64 {
@@ -66,17 +73,19 @@ impl Bloom {
         black_box(words.fold(0, |all, word| all | word));
     }
 
-    /// Returns the words of a key, each with its bits.
+    /// Returns the words of a key, each with its bit.
     fn words(&self, hash: u64) -> impl Iterator<Item = (&AtomicU64, u64)> {
-        let bits = key_hash(&hash);
-        let mask = move |n: usize| 1 << (bits >> (12 * n) & 63) | 1 << (bits >> (12 * n + 6) & 63);
-        let words = self.block(hash).0.iter().enumerate();
-        words.map(move |(n, word)| (word, mask(n)))
+        let (block, bits) = (self.block(hash), key_hash(&hash));
+        let probes = (0..PROBES).map(move |n| bits >> (9 * n));
+        probes.map(move |probe| (&block.0[probe as usize >> 6 & 7], 1 << (probe & 63)))
     }
 
     fn contains(&self, hash: u64) -> bool {
-        let mut words = self.words(hash);
-        words.all(|(word, mask)| word.load(Relaxed) & mask == mask)
+        // Without a branch for each word, which the processor could not predict.
+        let missing = self
+            .words(hash)
+            .map(|(word, bit)| bit & !word.load(Relaxed));
+        missing.fold(0, |all, bit| all | bit) == 0
     }
 
     /// Adds a key while no other thread does. Returns `true` if that has changed the filter.
@@ -116,10 +125,13 @@ pub(super) struct KeyFilter {
     /// `true` from a restore until the filter has its keys.
     is_incomplete: bool,
     keys: u64,
-    /// The number of keys that the last rebuild has read.
+    /// The value of `keys` when the need for a rebuild was last checked. Only new keys make the filter worse.
+    checked_keys: u64,
+    /// The number of keys that the last rebuild has read, and of those that were removed since it began.
     read_keys: u64,
-    /// The number of keys at which the filter is rebuilt.
-    max_keys: u64,
+    removed_keys: u64,
+    /// The size of the next filter, while its memory is reserved but not allocated.
+    reserved: Option<u64>,
     rebuild: Option<Rebuild>,
     share: MemoryShare,
 }
@@ -133,8 +145,10 @@ impl KeyFilter {
             bloom: None,
             is_incomplete: is_restored,
             keys: 0,
+            checked_keys: 0,
             read_keys: 0,
-            max_keys: 0,
+            removed_keys: 0,
+            reserved: None,
             rebuild: None,
         }
     }
@@ -169,14 +183,18 @@ impl KeyFilter {
         }
     }
 
-    /// Adds a key.
-    pub fn insert(&mut self, hash: u64) {
+    /// Gives an empty filter room for this number of keys.
+    pub fn prepare_for(&mut self, keys: u64) {
         if self.is_empty() {
-            let bloom = Bloom::new(bytes_for(0).min(self.max_bytes()));
-            self.max_keys = bloom.bytes() * 8 / BITS_PER_KEY;
+            let bloom = Bloom::new(self.bytes_for(keys));
             self.share.set(bloom.bytes());
             self.bloom = Some(Arc::new(bloom));
         }
+    }
+
+    /// Adds a key.
+    pub fn insert(&mut self, hash: u64) {
+        self.prepare_for(0);
         if let Some(bloom) = &self.bloom {
             self.keys += u64::from(bloom.insert(hash));
         }
@@ -186,22 +204,74 @@ impl KeyFilter {
         }
     }
 
-    fn max_bytes(&self) -> u64 {
-        let memory = &self.shards.database.backend.common.memory;
-        memory.filter_limit(&self.share)
+    /// Counts keys that RocksDB no longer has.
+    pub fn count_removed(&mut self, keys: u64) {
+        self.removed_keys = self.removed_keys.saturating_add(keys);
+    }
+
+    fn memory(&self) -> &BackendMemory {
+        &self.shards.database.backend.common.memory
+    }
+
+    /// Returns the size of a new filter with room for about `keys` keys, as far as memory allows.
+    fn bytes_for(&self, keys: u64) -> u64 {
+        let wanted = keys.max(MIN_KEYS).saturating_mul(BITS_PER_KEY) / 8;
+        let most = self.memory().filter_limit(&self.share);
+        if self.is_incomplete {
+            return wanted.min(most);
+        }
+        // Sizes count from the top, so that a growing state skips a last small step, whose rebuild would read most keys.
+        let mut step = most.min(self.memory().filters_limit() / 2);
+        while step / GROWTH >= wanted {
+            step /= GROWTH;
+        }
+        match (wanted / 3 * 2..=wanted.saturating_mul(2)).contains(&step) {
+            true => step,
+            false => wanted.min(most),
+        }
+    }
+
+    /// Returns the size of the next filter, if the present one needs a successor.
+    fn plan_rebuild(&mut self) -> Option<u64> {
+        let old = self.bloom.as_ref().map_or(0, |old| old.bytes());
+        let has_new_keys = std::mem::replace(&mut self.checked_keys, self.keys) != self.keys;
+        // A rebuild starts early, as more keys arrive meanwhile.
+        if !(self.is_incomplete || has_new_keys && self.keys > capacity(old) / 4 * 3) {
+            return None;
+        }
+        let can_grow = self.memory().filter_limit(&self.share) > old / 2 * 3;
+        // A filter that memory keeps too small must not be rebuilt all the time, or for nothing.
+        let is_outdated = self.keys > 2 * self.read_keys && self.removed_keys > self.keys / 4;
+        (self.is_incomplete || can_grow || is_outdated).then(|| {
+            // RocksDB's estimate may be far too low after many deletions.
+            let left = self.keys.saturating_sub(self.removed_keys);
+            let keys = self.shards.estimate().max(self.read_keys).max(left);
+            // After a restore, it also counts overwritten entries and those of other subtasks.
+            let halves = if self.is_incomplete { 3 } else { 6 };
+            self.bytes_for(keys.saturating_mul(halves) / 2)
+        })
     }
 
     /// Starts a rebuild if the filter is full or incomplete. RocksDB must have received all inserted keys.
     pub fn rebuild_if_needed(&mut self) -> Result {
-        if self.rebuild.is_some() || !(self.is_incomplete || self.keys > self.max_keys) {
+        if self.rebuild.is_some() {
             return Ok(());
         }
-        // RocksDB's estimate may be far too low after many deletions.
-        let keys = self.shards.estimate().max(self.read_keys);
-        let wanted = bytes_for(keys.saturating_mul(GROWTH));
-        let bloom = Arc::new(Bloom::new(wanted.min(self.max_bytes())));
+        let Some(bytes) = self.reserved.or_else(|| self.plan_rebuild()) else {
+            return Ok(());
+        };
         let old = self.bloom.as_ref().map_or(0, |old| old.bytes());
-        self.share.set(old + bloom.bytes());
+        self.share.set(old + bytes);
+        let is_urgent = self.is_incomplete || self.keys > capacity(old) / 4 * 5;
+        self.reserved = (!is_urgent && !self.memory().has_room_for_filters()).then_some(bytes);
+        match self.reserved {
+            Some(_) => Ok(()),
+            None => self.start_rebuild(Arc::new(Bloom::new(bytes))),
+        }
+    }
+
+    fn start_rebuild(&mut self, bloom: Arc<Bloom>) -> Result {
+        self.removed_keys = 0;
         let cancelled = Arc::new(AtomicBool::new(false));
         let shared = (self.shards.clone(), bloom.clone(), cancelled.clone());
         let thread = thread::Builder::new().name("state-filter".to_owned());
@@ -216,6 +286,16 @@ impl KeyFilter {
         Ok(())
     }
 
+    /// Stops a rebuild. It starts again when it is needed.
+    pub fn cancel_rebuild(&mut self) {
+        if let Some(rebuild) = self.rebuild.take() {
+            rebuild.cancelled.store(true, Relaxed);
+            drop(rebuild.thread.join());
+            self.share
+                .set(self.bloom.as_ref().map_or(0, |old| old.bytes()));
+        }
+    }
+
     /// Replaces the filter if its rebuild is complete.
     pub fn finish_rebuild(&mut self) -> Result {
         let Some(rebuild) = self.rebuild.take_if(|r| r.thread.is_finished()) else {
@@ -224,11 +304,6 @@ impl KeyFilter {
         let panicked = |_| Error::internal("the thread that reads the keys of a state panicked");
         self.read_keys = rebuild.thread.join().map_err(panicked)??;
         self.keys = self.read_keys + rebuild.added;
-        self.max_keys = rebuild.bloom.bytes() * 8 / BITS_PER_KEY;
-        // A filter that memory keeps too small must not be rebuilt all the time.
-        if 2 * rebuild.bloom.bytes() + BLOCK_BYTES > self.max_bytes() {
-            self.max_keys = self.max_keys.max(2 * self.keys);
-        }
         self.share.set(rebuild.bloom.bytes());
         (self.bloom, self.is_incomplete) = (Some(rebuild.bloom), false);
         Ok(())
@@ -256,10 +331,7 @@ fn read_keys(shards: &Shards, bloom: &Bloom, cancelled: &AtomicBool) -> Result<u
 
 impl Drop for KeyFilter {
     fn drop(&mut self) {
-        if let Some(rebuild) = self.rebuild.take() {
-            rebuild.cancelled.store(true, Relaxed);
-            drop(rebuild.thread.join());
-        }
+        self.cancel_rebuild();
     }
 }
 

@@ -16,10 +16,10 @@ use tidegate_engine::hash::key_hash;
 use tidegate_engine::metrics::MetricValue;
 
 /// Larger than all changes of a test, so that only checkpoints ingest them.
-const LARGE_BUFFER: u64 = 16 << 20;
+pub(super) const LARGE_BUFFER: u64 = 16 << 20;
 
 /// Sets keys to values of 64 bytes that hardly compress.
-fn set(checked: &mut Checked, keys: Range<u64>, version: u64) {
+pub(super) fn set(checked: &mut Checked, keys: Range<u64>, version: u64) {
     let value = |n: u64| (0..8u64).flat_map(move |i| key_hash(&(n, version, i)).to_le_bytes());
     for first in keys.clone().step_by(500) {
         let keys = first..keys.end.min(first + 500);
@@ -28,7 +28,7 @@ fn set(checked: &mut Checked, keys: Range<u64>, version: u64) {
 }
 
 /// Completes a checkpoint. Returns it with the bytes that it has uploaded.
-fn checkpoint(checked: &mut Checked, id: u64) -> (IncrementalSnapshot, u64) {
+pub(super) fn checkpoint(checked: &mut Checked, id: u64) -> (IncrementalSnapshot, u64) {
     let export = checked.export();
     let stored = checked.upload(export, id).expect("is stored");
     checked.factory.notify_checkpoint(completed(id));
@@ -36,7 +36,7 @@ fn checkpoint(checked: &mut Checked, id: u64) -> (IncrementalSnapshot, u64) {
 }
 
 /// Gives the store turns until `is_done`.
-fn maintain_until(checked: &mut Checked, mut is_done: impl FnMut(&mut Checked) -> bool) {
+pub(super) fn maintain_until(checked: &mut Checked, mut is_done: impl FnMut(&mut Checked) -> bool) {
     let deadline = Instant::now() + Duration::from_secs(60);
     while !is_done(checked) {
         assert!(Instant::now() < deadline, "the store does its work");
@@ -45,7 +45,7 @@ fn maintain_until(checked: &mut Checked, mut is_done: impl FnMut(&mut Checked) -
     }
 }
 
-fn metric(state: &StateCoordinator, name: &str) -> u64 {
+pub(super) fn metric(state: &StateCoordinator, name: &str) -> u64 {
     let sample = state.samples().into_iter().find(|s| s.name == name);
     match sample.map(|sample| sample.value) {
         Some(MetricValue::Gauge(value)) => value as u64,
@@ -54,7 +54,7 @@ fn metric(state: &StateCoordinator, name: &str) -> u64 {
 }
 
 /// Reads keys, and returns the number of lookups in RocksDB that this took.
-fn lookups(checked: &mut Checked, keys: impl Iterator<Item = u64>) -> u64 {
+pub(super) fn lookups(checked: &mut Checked, keys: impl Iterator<Item = u64>) -> u64 {
     let database = checked.database();
     let count = || database.options.get_ticker_count(Ticker::NumberKeysRead);
     let before = count();
@@ -110,10 +110,10 @@ fn a_rebuilt_filter_has_room_for_all_keys_in_rocksdb() {
     let folder = temporary();
     let state = coordinator_with(folder.path(), 150_000, LARGE_BUFFER);
     let mut checked = Checked::open(&state, Keys);
-    // Few of these become cold, but enough to fill the first filter.
-    set(&mut checked, 0..33_000, 0);
+    // Enough of these become cold to fill the first filter. The second one takes memory from the index.
+    set(&mut checked, 0..55_000, 0);
     maintain_until(&mut checked, |checked| {
-        metric(&state, "log_bytes") < 25_000 * 80 && lookups(checked, (50_000..51_000).rev()) < 50
+        metric(&state, "log_bytes") < 20_000 * 80 && lookups(checked, (60_000..61_000).rev()) < 50
     });
     assert!(lookups(&mut checked, (0..1000).rev()) > 900);
 }
@@ -157,9 +157,15 @@ fn after_a_restore_a_filter_spares_the_lookups_of_new_keys() {
         set(&mut checked, 0..2000, 0);
         let (image, _) = checkpoint(&mut checked, 1);
         let mut checked = checked.restored((&state, pattern), (&image, &checked.model), 0..GROUPS);
+        let before = metric(&state, "index_bytes");
         maintain_until(&mut checked, |checked| {
             lookups(checked, (5003..5013).rev()) == 0
         });
+        let filter = metric(&state, "index_bytes").saturating_sub(before);
+        assert!(
+            filter < 2000 * 3,
+            "it leaves the memory to the index: {filter}"
+        );
         assert_eq!(lookups(&mut checked, (0..2000).rev()), 2000);
     }
 }
@@ -277,12 +283,41 @@ fn writes_continue_while_compaction_falls_behind() {
     let family = database.family_to_write(database.state()).expect("creates");
     let options = [("level0_file_num_compaction_trigger", "100")];
     database.db.set_options_cf(&family, &options).expect("sets");
-    for version in 0..49 {
+    for version in 0..57 {
         set(&mut checked, 0..20, version);
         // A walk waits for the ingestion of all changes.
         let walked = checked.store.walk(&[], &[], 0, &mut |_, _| Ok(()));
         assert_eq!(walked, Ok(false));
     }
-    assert!(database.level_zero_files() > 40 && !database.is_stalling());
+    assert!(database.level_zero_files() > 48 && !database.is_stalling());
     assert!(checked.swept() == checked.model);
+}
+
+#[test]
+fn compaction_waits_while_a_state_only_grows_and_is_hardly_read() {
+    for is_read in [false, true] {
+        let folder = temporary();
+        let state = coordinator_with(folder.path(), 20_000, LARGE_BUFFER);
+        let mut checked = Checked::open(&state, Keys);
+        for id in 0..24 {
+            set(&mut checked, id * 250..(id + 1) * 250, 0);
+            checkpoint(&mut checked, id + 1);
+        }
+        let files = |checked: &Checked| checked.database().db.live_files().expect("lists").len();
+        assert_eq!(files(&checked), 24);
+        if is_read {
+            assert!(
+                lookups(&mut checked, (0..1000).rev()) > 500,
+                "these are cold"
+            );
+        } else {
+            for version in 1..4 {
+                set(&mut checked, 0..6000, version);
+                checkpoint(&mut checked, 24 + version);
+            }
+        }
+        checkpoint(&mut checked, 30);
+        maintain_until(&mut checked, |checked| files(checked) < 16);
+        assert!(checked.swept() == checked.model);
+    }
 }

@@ -128,16 +128,28 @@ impl BackendMemory {
         MemoryShare { usage, bytes: 0 }
     }
 
-    /// Returns the bytes that an index may use. Filters go first, as they need less memory per key.
+    /// Returns the bytes that an index may use. Filters go first, as they need less memory per key. They exceed their
+    /// limit during a rebuild, but an index without room would make each ingestion tiny.
     pub fn index_limit(&self, share: &MemoryShare) -> u64 {
-        let filters = self.filters.bytes.load(Relaxed);
+        let filters = self.filters.bytes.load(Relaxed).min(self.filters_limit());
         let (equal, free) = share.equal_and_free(self.lookup_limit().saturating_sub(filters));
         equal.max(free)
     }
 
+    /// Returns the bytes that all filters may use together.
+    pub fn filters_limit(&self) -> u64 {
+        self.lookup_limit() / 6 * 5
+    }
+
+    /// Returns `true` if the indexes have made room for all filters, as far as they can.
+    pub fn has_room_for_filters(&self) -> bool {
+        let filters = self.filters.bytes.load(Relaxed).min(self.filters_limit());
+        self.indexes.bytes.load(Relaxed) + filters <= self.lookup_limit() / 8 * 9
+    }
+
     /// Returns the bytes that a new filter may use. It can't shrink later, so it leaves room for others.
     pub fn filter_limit(&self, share: &MemoryShare) -> u64 {
-        let (equal, free) = share.equal_and_free(self.lookup_limit() / 6 * 5);
+        let (equal, free) = share.equal_and_free(self.filters_limit());
         equal.max(free / 2)
     }
 

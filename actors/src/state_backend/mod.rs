@@ -19,6 +19,8 @@ mod export;
 #[cfg(all(test, feature = "rocksdb"))]
 mod filter_tests;
 #[cfg(feature = "rocksdb")]
+mod growth;
+#[cfg(feature = "rocksdb")]
 mod import;
 #[cfg(all(test, feature = "rocksdb"))]
 mod incremental_tests;
@@ -55,6 +57,8 @@ mod sorted_run;
 mod store;
 #[cfg(all(test, feature = "rocksdb"))]
 mod tests;
+#[cfg(all(test, feature = "rocksdb"))]
+mod warm_up_tests;
 #[cfg(not(feature = "rocksdb"))]
 mod without_rocksdb;
 

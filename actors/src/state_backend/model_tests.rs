@@ -9,6 +9,7 @@ use std::collections::BTreeMap;
 use std::ops::Range;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::SeqCst;
+use std::time::Instant;
 use tidegate_engine::checkpoint::backing_store::{
     AccessPattern, BackingStore, BackingStoreFactory, Export, Scan, WriteBatch,
 };
@@ -97,10 +98,14 @@ impl Checked {
                 Some(_) => batch.put(encode).expect("encodes"),
                 None => batch.delete(|b| encode(b).map(drop)).expect("encodes"),
             }
-            match value {
+            let is_promised = !key_hash(&key).is_multiple_of(3);
+            let old = match value {
                 Some(value) => self.model.insert(key, value),
                 None => self.model.remove(&key),
             };
+            if is_promised && let Some(Ok(length)) = old.map(|old| old.len().try_into()) {
+                batch.set_replaced(length);
+            }
         }
         self.store.write(&batch).expect("writes");
     }
@@ -270,6 +275,10 @@ impl Run<'_> {
         assert!(scanned(restored.store.scan().expect("starts")) == then);
         if self.below(2) == 0 {
             self.checked = restored;
+            if self.below(3) == 0 {
+                // Later steps continue it.
+                self.checked.store.warm_up(Instant::now()).expect("starts");
+            }
         }
     }
 

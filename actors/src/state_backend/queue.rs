@@ -3,6 +3,7 @@
 //! A batch stays in memory until a background job has ingested it, and reads see it there. Small batches and deletions
 //! go through RocksDB's write buffers. They wait for the job if they touch its keys.
 
+use super::growth::Written;
 use super::ingest::ingest;
 use super::jobs::Jobs;
 use super::key_filter::{KeyFilter, hash_of};
@@ -99,7 +100,28 @@ impl QueueStore {
             return self.start_ingestion(changes, jobs);
         }
         self.shards.move_entries(changes.bytes())?;
-        self.shards.write(changes)
+        self.shards.write(changes)?;
+        let written = self.count(changes);
+        self.shards.growth.count_written(&self.shards, written);
+        Ok(())
+    }
+
+    /// Counts a batch that has gone through the write buffers. No key is put twice into a queue.
+    fn count(&mut self, changes: &WriteBatch) -> Written {
+        let mut written = Written::default();
+        for change in changes.iter() {
+            written.entries += 1;
+            match change {
+                WriteOp::Put(..) => written.added += 1,
+                WriteOp::Delete(_) => written.removed += 1,
+                WriteOp::DeleteRange(..) => {
+                    self.shards.growth.count_range_deletion();
+                    self.filter.count_removed(u64::MAX);
+                }
+            }
+        }
+        self.filter.count_removed(written.removed);
+        written
     }
 
     fn touches_pending(&self, change: WriteOp<'_>) -> bool {
@@ -123,7 +145,12 @@ impl QueueStore {
         self.pending = Some(run.clone());
         // The job moves entries to the shards, which a write at the same time would miss.
         self.is_sealed = shards.layout().moving().is_some();
-        let work = move || ingest(&shards, run.bytes(), |files| files.add(&run));
+        let work = move || {
+            let mut written = ingest(&shards, run.bytes(), |files| files.add(&run))?;
+            written.added = written.entries;
+            shards.growth.count_written(&shards, written);
+            Ok(())
+        };
         jobs.start(self.shards.database.path(), work, || {})
     }
 

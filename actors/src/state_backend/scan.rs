@@ -94,6 +94,12 @@ impl ThreadScan {
         Ok((scan, Trigger { start, fixed }))
     }
 
+    /// Removes the next entries. They are empty if none are ready, and `None` at the end.
+    pub fn take_chunk(&mut self, wait: bool) -> Result<Option<WriteBatch>> {
+        let received = self.receive(wait)?;
+        Ok(received.map(|_| std::mem::take(&mut self.current.0)))
+    }
+
     /// Returns `true` if a chunk was received, `false` if none is ready, and `None` at the end.
     fn receive(&mut self, wait: bool) -> Result<Option<bool>> {
         let Some(chunks) = &self.chunks else {

@@ -4,6 +4,7 @@
 
 use super::batch::Batch;
 use super::database::{Database, failed};
+use super::growth::Growth;
 use super::layout::{BEHIND_ALL, ShardLayout, group_of};
 use rocksdb::{ErrorKind, ReadOptions, WriteOptions};
 use std::ops::{ControlFlow, Range};
@@ -31,6 +32,7 @@ pub(super) fn write_options() -> WriteOptions {
 /// A database with its shard layout.
 pub(super) struct Shards {
     pub database: Arc<Database>,
+    pub growth: Growth,
     /// Readers hold the lock, so that no column family is dropped before they have its handle.
     layout: RwLock<ShardLayout>,
     /// Bounds for the first and the last key group with entries.
@@ -46,6 +48,7 @@ impl Shards {
     pub fn new(database: Arc<Database>, layout: ShardLayout, groups: Range<u32>) -> Arc<Self> {
         Arc::new(Shards {
             database,
+            growth: Growth::default(),
             layout: RwLock::new(layout),
             groups: [groups.start, groups.end.saturating_sub(1)].map(AtomicU32::new),
             unchecked: AtomicU64::new(0),
@@ -79,6 +82,7 @@ impl Shards {
         let Some(family) = database.family_to_read(layout.family_of(key)) else {
             return Ok(false);
         };
+        self.growth.count_lookup();
         let found = database.db.get_pinned_cf_opt(&family, key, &self.read);
         let found = found.map_err(|error| failed("read", database.path(), error))?;
         into.extend_from_slice(found.as_deref().unwrap_or_default());

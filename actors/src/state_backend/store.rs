@@ -6,8 +6,9 @@ use super::jobs::Jobs;
 use super::log::{Backlog, StateLog};
 use super::queue::QueueStore;
 use super::scan::ThreadScan;
-use super::shards::{Shards, write_options};
+use super::shards::Shards;
 use std::sync::Arc;
+use std::time::Instant;
 use tidegate_engine::checkpoint::backing_store::{
     AccessPattern, BackingStore, Export, Scan, WriteBatch, sweep_in_order,
 };
@@ -165,15 +166,23 @@ impl BackingStore for RocksStore {
     }
 
     fn import(&mut self, files: &RestoredFiles<'_>) -> Result {
-        if files.images.is_empty() {
-            return Ok(());
-        }
         self.jobs.wait()?;
-        let empty = (&self.shards.database, &self.shards.layout().clone());
-        let (database, layout) = import::import(empty, files, &write_options())?;
-        self.shards = Shards::new(database, layout, files.groups.clone());
-        self.front = Front::new(self.pattern, &self.shards, true);
+        if let Some(shards) = import::import(&self.shards, files)? {
+            self.front = Front::new(self.pattern, &shards, true);
+            self.shards = shards;
+        }
         Ok(())
+    }
+
+    fn forget_uploads(&mut self) {
+        self.shards.database.uploaded_files.clear();
+    }
+
+    fn warm_up(&mut self, deadline: Instant) -> Result {
+        match &mut self.front {
+            Front::Log(log) => log.warm_up(&mut self.jobs, deadline),
+            _ => Ok(()),
+        }
     }
 
     fn scan_files(
@@ -181,8 +190,7 @@ impl BackingStore for RocksStore {
         files: &RestoredFiles<'_>,
         image: &IncrementalSnapshot,
     ) -> Result<Box<dyn Scan>> {
-        let current = (&self.shards.database, &self.shards.layout().clone());
-        let (database, layout) = import::open(current, files, image)?;
+        let (database, layout) = import::open(&self.shards, files, image)?;
         let groups = 0..layout.groups;
         let scan = ThreadScan::begin(&Shards::new(database, layout, groups))?;
         Ok(Box::new(scan))

@@ -9,6 +9,7 @@ use crate::checkpoint::{IncrementalSnapshot, Notice, RestoredFiles};
 use crate::error::{Error, Result};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::time::Instant;
 
 /// The way in which a state uses its backing store.
 #[non_exhaustive]
@@ -85,6 +86,14 @@ pub trait BackingStore: Send {
     fn import(&mut self, _files: &RestoredFiles<'_>) -> Result {
         Err(unreadable())
     }
+
+    /// Makes the first reads of imported entries as fast as later ones. May block until `deadline`.
+    fn warm_up(&mut self, _deadline: Instant) -> Result {
+        Ok(())
+    }
+
+    /// Makes the next export upload all its files. Checkpoints without an export may subsume the one that holds them.
+    fn forget_uploads(&mut self) {}
 
     /// Returns a scan over all entries in the files of one snapshot. Nothing is imported into this store.
     fn scan_files(

@@ -129,6 +129,11 @@ impl UploadedFiles {
         self.known().complete = by_name(files);
     }
 
+    /// Forgets all files, so that the next checkpoint uploads its own.
+    pub fn clear(&self) {
+        *self.known() = UploadedIndex::default();
+    }
+
     /// Returns the uploaded file for a local name, if the newest checkpoint known to be complete holds it.
     pub fn find(&self, name: &str) -> Option<SharedFile> {
         self.known().complete.get(name).cloned()

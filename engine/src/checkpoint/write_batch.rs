@@ -13,10 +13,13 @@ pub struct WriteBatch {
 /// An operation, with the end of its value or of its second key.
 #[derive(Clone, Copy, Debug)]
 enum End {
-    Put(usize),
-    Delete,
+    Put(usize, Replaced),
+    Delete(Replaced),
     DeleteRange(usize),
 }
+
+/// The length of the value that a change replaces, if the store certainly has one.
+type Replaced = Option<u16>;
 
 /// A change of a write batch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -33,15 +36,22 @@ impl WriteBatch {
     /// Adds a write. `encode` appends the key and then the value, and returns the end of the key.
     pub fn put(&mut self, encode: impl FnOnce(&mut Vec<u8>) -> Result<usize>) -> Result {
         let key = encode(&mut self.bytes)?;
-        self.ends.push((key, End::Put(self.bytes.len())));
+        self.ends.push((key, End::Put(self.bytes.len(), None)));
         Ok(())
     }
 
     /// Adds the deletion of the key that `encode` appends.
     pub fn delete(&mut self, encode: impl FnOnce(&mut Vec<u8>) -> Result) -> Result {
         encode(&mut self.bytes)?;
-        self.ends.push((self.bytes.len(), End::Delete));
+        self.ends.push((self.bytes.len(), End::Delete(None)));
         Ok(())
+    }
+
+    /// Promises that the last change replaces a value of this length. The store may then skip a read.
+    pub fn set_replaced(&mut self, length: u16) {
+        if let Some((_, End::Put(_, replaced) | End::Delete(replaced))) = self.ends.last_mut() {
+            *replaced = Some(length);
+        }
     }
 
     /// Adds the deletion of all keys from `from` up to, but without, `to`.
@@ -64,8 +74,8 @@ impl WriteBatch {
         let ends = other.ends.drain(..);
         self.ends.extend(ends.map(|(key, end)| {
             let end = match end {
-                End::Put(end) => End::Put(before + end),
-                End::Delete => End::Delete,
+                End::Put(end, replaced) => End::Put(before + end, replaced),
+                End::Delete(replaced) => End::Delete(replaced),
                 End::DeleteRange(end) => End::DeleteRange(before + end),
             };
             (before + key, end)
@@ -94,14 +104,22 @@ impl WriteBatch {
             let key = &self.bytes[from..*key_end];
             let rest = |until: usize| &self.bytes[*key_end..until];
             from = match end {
-                End::Put(end) | End::DeleteRange(end) => *end,
-                End::Delete => *key_end,
+                End::Put(end, _) | End::DeleteRange(end) => *end,
+                End::Delete(_) => *key_end,
             };
             match end {
-                End::Put(end) => WriteOp::Put(key, rest(*end)),
-                End::Delete => WriteOp::Delete(key),
+                End::Put(end, _) => WriteOp::Put(key, rest(*end)),
+                End::Delete(_) => WriteOp::Delete(key),
                 End::DeleteRange(end) => WriteOp::DeleteRange(key, rest(*end)),
             }
+        })
+    }
+
+    /// Returns the length that [`WriteBatch::set_replaced`] has set for each change, in their order.
+    pub fn replaced(&self) -> impl Iterator<Item = Option<u16>> {
+        self.ends.iter().map(|(_, end)| match end {
+            End::Put(_, replaced) | End::Delete(replaced) => *replaced,
+            End::DeleteRange(_) => None,
         })
     }
 

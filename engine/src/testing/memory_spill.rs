@@ -105,13 +105,17 @@ impl BackingStore for MapBacking {
 
     fn write(&mut self, changes: &WriteBatch) -> Result {
         let mut map = self.map();
-        for change in changes.iter() {
-            match change {
-                WriteOp::Put(key, value) => drop(map.insert(key.to_vec(), value.to_vec())),
-                WriteOp::Delete(key) => drop(map.remove(key)),
+        for (change, replaced) in changes.iter().zip(changes.replaced()) {
+            let old = match change {
+                WriteOp::Put(key, value) => map.insert(key.to_vec(), value.to_vec()),
+                WriteOp::Delete(key) => map.remove(key),
                 WriteOp::DeleteRange(from, to) => {
-                    map.retain(|key, _| &**key < from || &**key >= to)
+                    map.retain(|key, _| &**key < from || &**key >= to);
+                    None
                 }
+            };
+            if let Some(length) = replaced {
+                assert_eq!(old.map(|old| old.len()), Some(length.into()), "as promised");
             }
         }
         Ok(())

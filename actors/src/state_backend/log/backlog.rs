@@ -3,6 +3,7 @@
 //! The records may need more memory than sorting has. So they are read several times, for some key groups each time.
 
 use super::file::{LogReader, Segments};
+use crate::state_backend::growth::Written;
 use crate::state_backend::ingest::{SortedFiles, ingest};
 use crate::state_backend::layout::group_of;
 use crate::state_backend::memory::SORT_BYTES;
@@ -19,6 +20,8 @@ pub(in crate::state_backend) struct Backlog {
     /// RocksDB has all changes before this position.
     pub(super) ingested: Arc<AtomicU64>,
     pub(super) end: u64,
+    /// The number of keys that the records add to RocksDB's, at least.
+    pub(super) new_keys: u64,
 }
 
 /// The changes of some key groups.
@@ -54,15 +57,18 @@ impl Backlog {
         let buffer = shards.database.backend.common.settings.write_buffer_size;
         let rounds = self.plan_rounds(SORT_BYTES.min(buffer))?;
         let bytes = rounds.iter().map(|round| round.bytes).sum();
+        let mut written = Written::default();
         if !rounds.is_empty() {
             shards.divide_if_large(bytes);
-            ingest(shards, bytes, |files| {
+            written = ingest(shards, bytes, |files| {
                 rounds.iter().try_for_each(|round| {
                     memory.with_sort_memory(round.memory(), || self.write_round(round, files))
                 })
             })?;
         }
         self.ingested.store(self.end, Ordering::Release);
+        written.added = self.new_keys;
+        shards.growth.count_written(shards, written);
         Ok(())
     }
 

@@ -58,7 +58,18 @@ impl StateLog {
         self.index.len() > limits.keys || self.bytes() > limits.log_bytes
     }
 
-    fn has_much_garbage(&self) -> bool {
+    /// Returns `true` if copies of cold entries would leave too little room for changes.
+    pub(super) fn is_nearly_full(&self) -> bool {
+        let limits = self.limits();
+        self.index.len() > limits.keys / 8 * 7 || self.bytes() > limits.log_bytes / 2
+    }
+
+    /// Returns `true` if more records wait than one ingestion takes.
+    pub(super) fn has_long_backlog(&self) -> bool {
+        self.file.end() - self.ingested() >= (MAX_BACKLOGS - 1) * self.limits().backlog_bytes
+    }
+
+    pub(super) fn has_much_garbage(&self) -> bool {
         self.bytes() > 2 * self.live_bytes + self.file.segment_bytes()
     }
 
@@ -74,11 +85,14 @@ impl StateLog {
             && (can_clean || !self.is_far_too_large(&limits))
     }
 
-    /// Writes the tail, takes a step of cleaning, and starts an ingestion, each if it is due.
+    /// Writes the tail, takes a step of the warm-up or of cleaning, and starts an ingestion, each if it is due.
     pub fn maintain(&mut self, jobs: &mut Jobs) -> Result {
+        self.continue_warm_up(jobs)?;
         let (is_busy, limits) = (jobs.is_busy()?, self.limits());
         self.cold_keys.finish_rebuild()?;
-        self.cold_keys.rebuild_if_needed()?;
+        if !self.warm_up.is_running() {
+            self.cold_keys.rebuild_if_needed()?;
+        }
         let appended = self.file.end() - self.cleaned_at;
         let budget = STEP_BYTES + CLEANED_PER_APPENDED * appended;
         // Old records may be much larger than new ones, so that this budget drops too few keys.
@@ -87,7 +101,9 @@ impl StateLog {
         } else {
             1
         };
-        self.clean(&limits, urgency * budget)?;
+        if !self.warm_up.is_running() {
+            self.clean(&limits, urgency * budget)?;
+        }
         self.cleaned_at = self.file.end();
         self.file.flush_if_full()?;
         // Only ingested keys can become cold, so the ingestion must start before they have to.
@@ -132,6 +148,7 @@ impl StateLog {
     fn remove_oldest(&mut self, reader: &mut LogReader, hashes: &[u64], must_drop: bool) -> Result {
         self.index.prefetch(hashes);
         if must_drop {
+            self.cold_keys.prepare_for(self.index.len() / 2);
             self.cold_keys.prefetch(hashes);
         }
         for &hash in hashes {

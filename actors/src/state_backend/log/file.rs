@@ -77,7 +77,18 @@ impl Segments {
             let index = (number - self.first) as usize;
             if index == self.files.len() {
                 let path = self.folder.join(format!("state-log-{number}"));
-                let file = File::create_new(&path)?;
+                let mut options = File::options();
+                // Otherwise each read would check if the time of access is due for an update.
+                #[cfg(target_os = "linux")]
+                std::os::unix::fs::OpenOptionsExt::custom_flags(
+                    &mut options,
+                    rustix::fs::OFlags::NOATIME.bits() as i32,
+                );
+                let file = options
+                    .read(true)
+                    .write(true)
+                    .create_new(true)
+                    .open(&path)?;
                 self.files.push_back(Arc::new(Segment { file, path }));
             }
             self.files[index].file.write_all_at(&bytes[range], offset)?;

@@ -3,9 +3,9 @@
 //! Changes are appended to a log, and a hash index finds the newest record of each key. RocksDB receives the changes as
 //! sorted files: at a barrier, and whenever they would fill a write buffer. It remains the format of checkpoints.
 //!
-//! A key that isn't in the index is *cold*: RocksDB has its current value, if it has one. Keys are cold after a restore,
-//! or when the index has outgrown its memory. A filter knows them, so a new key costs no read. A record leaves the log
-//! only after its ingestion. This includes deletions, or the old value would come back.
+//! A key that isn't in the index is *cold*: RocksDB has its current value, if it has one. Keys are cold after a restore
+//! until its warm-up, and when the index has outgrown its memory. A filter knows them, so a new key costs no read. A record
+//! leaves the log only after its ingestion. This includes deletions, or the old value would come back.
 
 mod backlog;
 mod cleaning;
@@ -13,13 +13,15 @@ mod file;
 mod index;
 mod read_ahead;
 mod record;
+mod warm_up;
 
 pub(super) use self::backlog::Backlog;
 
 use self::file::LogFile;
 use self::index::{Index, MAX_SPAN_BYTES};
 use self::read_ahead::ReadAhead;
-use self::record::{Record, Stored};
+use self::record::{Record, Stored, record_bytes};
+use self::warm_up::WarmUp;
 use super::database::failed;
 use super::jobs::Jobs;
 use super::key_filter::{KeyFilter, PREFETCH_KEYS, hash_of};
@@ -62,6 +64,7 @@ pub(super) struct StateLog {
     share: MemoryShare,
     cold_keys: KeyFilter,
     read_ahead: ReadAhead,
+    warm_up: WarmUp,
     /// Recent reads by their hash. Empty until a record is read from a file.
     recent: Vec<Option<RecentRead>>,
     /// RocksDB has all changes before this position.
@@ -91,6 +94,10 @@ impl StateLog {
             share: memory.index_share(),
             cold_keys: KeyFilter::new(shards.clone(), is_restored),
             read_ahead: ReadAhead::default(),
+            warm_up: match is_restored {
+                true => WarmUp::after_restore(shards.estimate()),
+                false => WarmUp::Ended,
+            },
             recent: Vec::new(),
             ingested: Arc::default(),
             sealed: 0,
@@ -111,13 +118,17 @@ impl StateLog {
     pub fn get(&mut self, key: &[u8], into: &mut Vec<u8>) -> Result<bool> {
         let hash = hash_of(key);
         into.clear();
-        // This access to memory overlaps with that of the index.
-        self.cold_keys.prefetch(&[hash]);
+        self.warm_up.count_read();
+        let is_read_ahead = self.read_ahead.is_next(key);
+        if !is_read_ahead {
+            // This access to memory overlaps with that of the index.
+            self.cold_keys.prefetch(&[hash]);
+        }
         if let Some(located) = self.read(hash, key, |value| into.extend_from_slice(value))? {
             self.remember(hash, key, located);
             return Ok(located.live_bytes > 0);
         }
-        if !self.cold_keys.may_contain(hash) {
+        if !is_read_ahead && !self.cold_keys.may_contain(hash) {
             return Ok(false);
         }
         let ingested = self.ingested();
@@ -126,6 +137,7 @@ impl StateLog {
         }
         let found = self.shards.get(key, into)?;
         if found {
+            self.warm_up.count_lookup();
             // The key is in use again, so its next read should be cheap, too.
             let (value, stored) = (Some(into.as_slice()), Stored::Same);
             self.append(hash, None, &Record { key, value, stored })?;
@@ -184,19 +196,37 @@ impl StateLog {
         }
     }
 
+    /// Finds the record of a key that has a value of this length, without reading it. Returns `None` if that isn't possible.
+    fn locate_known(&self, hash: u64, key: &[u8], length: u16) -> Option<Located> {
+        let candidate = |nth| self.index.candidate(hash, nth, self.file.start());
+        // Only a later record could be one that RocksDB will never get.
+        let position = candidate(0).filter(|position| *position < self.sealed)?;
+        // A key that isn't cold is in the index, so a single candidate is its record.
+        (candidate(1).is_none() && !self.cold_keys.may_contain(hash)).then(|| Located {
+            position,
+            live_bytes: record_bytes(key.len(), length.into()),
+            stored: Stored::Older,
+        })
+    }
+
     pub fn write(&mut self, changes: &WriteBatch, jobs: &mut Jobs) -> Result {
-        let changes = changes.iter().map(|change| match change {
-            WriteOp::Put(key, value) => Ok((key, Some(value))),
-            WriteOp::Delete(key) => Ok((key, None)),
+        let changes = changes.iter().zip(changes.replaced());
+        let changes = changes.map(|(change, replaced)| match change {
+            WriteOp::Put(key, value) => Ok((key, Some(value), replaced)),
+            WriteOp::Delete(key) => Ok((key, None, replaced)),
             WriteOp::DeleteRange(..) => Err(Error::internal("a state log can't delete ranges")),
         });
         let mut hashes = Vec::with_capacity(PREFETCH_KEYS);
         for changes in changes.collect::<Result<Vec<_>>>()?.chunks(PREFETCH_KEYS) {
-            hashes.extend(changes.iter().map(|(key, _)| hash_of(key)));
+            hashes.extend(changes.iter().map(|(key, ..)| hash_of(key)));
             self.index.prefetch(&hashes);
             self.cold_keys.prefetch(&hashes);
-            for ((key, value), hash) in changes.iter().zip(hashes.drain(..)) {
-                self.change(hash, key, *value)?;
+            for (&(key, value, replaced), hash) in changes.iter().zip(hashes.drain(..)) {
+                let old = match replaced.and_then(|length| self.locate_known(hash, key, length)) {
+                    None => self.locate(hash, key)?,
+                    known => known,
+                };
+                self.change(hash, old, key, value)?;
             }
         }
         self.maintain(jobs)?;
@@ -207,9 +237,14 @@ impl StateLog {
         Ok(())
     }
 
-    /// Sets the value of a key, or deletes it.
-    fn change(&mut self, hash: u64, key: &[u8], value: Option<&[u8]>) -> Result {
-        let old = self.locate(hash, key)?;
+    /// Sets the value of a key whose newest record is `old`, or deletes it.
+    fn change(
+        &mut self,
+        hash: u64,
+        old: Option<Located>,
+        key: &[u8],
+        value: Option<&[u8]>,
+    ) -> Result {
         let (has_value, may_be_stored) = match old {
             Some(old) => (
                 old.live_bytes > 0,
@@ -222,6 +257,7 @@ impl StateLog {
             return Ok(());
         }
         let stored = if may_be_stored {
+            self.cold_keys.count_removed(u64::from(value.is_none()));
             Stored::Older
         } else {
             self.unsealed_keys += u64::from(value.is_some());
@@ -261,11 +297,12 @@ impl StateLog {
     pub fn seal(&mut self) -> Result<Backlog> {
         self.file.flush()?;
         self.sealed = self.file.end();
-        (self.unsealed_records, self.unsealed_keys) = (0, 0);
+        self.unsealed_records = 0;
         Ok(Backlog {
             segments: self.file.segments.clone(),
             ingested: self.ingested.clone(),
             end: self.sealed,
+            new_keys: std::mem::take(&mut self.unsealed_keys),
         })
     }
 

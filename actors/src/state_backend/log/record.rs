@@ -65,6 +65,18 @@ fn checksum(bytes: &[u8]) -> [u8; CHECKSUM_BYTES] {
     (key_hash(bytes) as u32).to_le_bytes()
 }
 
+/// Returns the size of a record with a key and a value of these lengths.
+pub(super) fn record_bytes(key_length: usize, value_length: usize) -> u64 {
+    let number_bytes = |number: usize| (number | 1).ilog2() as usize / 7 + 1;
+    let header = Header {
+        length: number_bytes(key_length << 2) + number_bytes(value_length + 1),
+        key_length,
+        value_length: Some(value_length),
+        stored: Stored::Older,
+    };
+    header.record_bytes() as u64
+}
+
 impl<'a> Record<'a> {
     /// Appends the record to `into`, whose length is a multiple of [`ALIGNMENT`].
     pub fn encode(&self, into: &mut Vec<u8>) {
@@ -127,5 +139,27 @@ impl Header {
             value: self.value_length.map(|_| value),
             stored: self.stored,
         })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_size_of_a_record_follows_from_its_lengths() {
+        let (bytes, mut encoded) = ([7; 20_000], Vec::new());
+        for key in (0..40).chain(4090..4100) {
+            for value in (0..135).chain(16_378..16_390) {
+                let record = Record {
+                    key: &bytes[..key],
+                    value: Some(&bytes[..value]),
+                    stored: Stored::Same,
+                };
+                encoded.clear();
+                record.encode(&mut encoded);
+                assert_eq!(record_bytes(key, value), encoded.len() as u64);
+            }
+        }
     }
 }

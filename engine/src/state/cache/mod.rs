@@ -25,6 +25,7 @@ use crate::checkpoint::codec::{decode, encode};
 use crate::checkpoint::{Key, StateValue};
 use crate::error::Result;
 use crate::hash::key_hash;
+use std::time::Instant;
 
 /// Buckets that the clock hand may visit in one turn, if few slots are new.
 pub(crate) const STEP: usize = 8192;
@@ -185,6 +186,18 @@ impl<K: Key, V: StateValue> WriteBackCache<K, V> {
     pub fn bucket(&self, bucket: usize) -> Option<(&K, &V)> {
         let slot = self.slots.table.get_bucket(bucket)?;
         Some((&slot.key, slot.value.as_ref()?))
+    }
+
+    /// Writes back all dirty slots, and prepares the store for reads. No snapshot may be in progress.
+    pub fn warm_up(&mut self, deadline: Instant) -> Result {
+        self.slots.write_all(&mut self.store)?;
+        self.store.write_changes()?;
+        self.store.warm_up(deadline)
+    }
+
+    /// Makes the next export upload all its files.
+    pub fn forget_uploads(&mut self) {
+        self.store.forget_uploads();
     }
 
     /// Estimates the number of entries in the store.

@@ -5,10 +5,14 @@ use crate::checkpoint::codec::encode_into;
 use crate::checkpoint::{Key, StateValue};
 use crate::error::Result;
 use crate::hash::{key_group, key_hash};
+use crate::memory::HugePages;
 use hashbrown::HashTable;
 
 /// The budget that it takes to write back one slot. Four buckets that need no write cost 1.
 const WRITE_COST: usize = 8;
+
+/// The size at which [`Slots::write_all`] writes its batch.
+const MAX_BATCH_BYTES: usize = 1 << 20;
 
 /// The value of [`Slots::evicted`] if the number is unknown, as after a restore from files.
 pub(crate) const UNKNOWN: u64 = 1 << 62;
@@ -107,11 +111,24 @@ pub(crate) struct Slot<K, V> {
     pub referenced: bool,
     /// `true` if the store may have an entry of the key.
     pub stored: bool,
+    pub stored_length: StoredLength,
+}
+
+/// The length of a key's value in the store, if the store certainly has one and it is short.
+#[derive(Clone, Copy)]
+pub(crate) struct StoredLength(u16);
+
+impl StoredLength {
+    const UNKNOWN: Self = StoredLength(u16::MAX);
+
+    fn new(length: usize) -> Self {
+        u16::try_from(length).map_or(Self::UNKNOWN, StoredLength)
+    }
 }
 
 /// The slots of one table; see the module.
 pub(crate) struct Slots<K, V> {
-    pub table: HashTable<Slot<K, V>>,
+    pub table: HashTable<Slot<K, V>, HugePages>,
     pub layout: KeyLayout,
     pub dirty: usize,
     clock_hand: usize,
@@ -128,7 +145,7 @@ pub(crate) struct Slots<K, V> {
 impl<K: Key, V: StateValue> Slots<K, V> {
     pub fn new(layout: KeyLayout) -> Self {
         Slots {
-            table: HashTable::new(),
+            table: HashTable::default(),
             layout,
             dirty: 0,
             clock_hand: 0,
@@ -153,7 +170,7 @@ impl<K: Key, V: StateValue> Slots<K, V> {
         hash: u64,
         key: &K,
     ) -> Result<Option<usize>> {
-        let Some(value) = store.get(self.layout, key)? else {
+        let Some((value, length)) = store.get(self.layout, key)? else {
             return Ok(None);
         };
         self.evicted = self.evicted.saturating_sub(1);
@@ -165,6 +182,7 @@ impl<K: Key, V: StateValue> Slots<K, V> {
                 dirty: 0,
                 referenced: true,
                 stored: true,
+                stored_length: StoredLength::new(length),
             },
         )))
     }
@@ -190,6 +208,7 @@ impl<K: Key, V: StateValue> Slots<K, V> {
             dirty: epoch,
             referenced: true,
             stored,
+            stored_length: StoredLength::UNKNOWN,
         };
         self.add_slot(hash, slot)
     }
@@ -275,11 +294,14 @@ impl<K: Key, V: StateValue> Slots<K, V> {
         }
     }
 
-    /// Adds all dirty slots to the write batch.
+    /// Adds all dirty slots to the write batch, and writes it whenever it is large. No snapshot may forbid writes.
     pub fn write_all(&mut self, store: &mut WriteBackStore) -> Result {
         for slot in self.table.iter_mut().filter(|slot| slot.dirty != 0) {
             write_back(slot, self.layout, store, &mut self.groups)?;
             slot.dirty = 0;
+            if store.changes.bytes() > MAX_BATCH_BYTES {
+                store.write_changes()?;
+            }
         }
         self.dirty = 0;
         // The caller writes the batch next, so the slots of removed keys are not needed any more.
@@ -368,7 +390,12 @@ fn write_back<K: Key, V: StateValue>(
     store: &mut WriteBackStore,
     groups: &mut GroupSet,
 ) -> Result {
-    store.write_back(layout, &slot.key, slot.value.as_ref())?;
+    let length = store.write_back(layout, &slot.key, slot.value.as_ref())?;
+    // Numbered tables are also deleted as ranges, which their slots don't know.
+    if layout == KeyLayout::Plain && slot.stored_length.0 != StoredLength::UNKNOWN.0 {
+        store.changes.set_replaced(slot.stored_length.0);
+    }
+    slot.stored_length = length.map_or(StoredLength::UNKNOWN, StoredLength::new);
     if layout != KeyLayout::Plain {
         groups.insert(key_group(key_hash(&slot.key), store.max_parallelism));
     }

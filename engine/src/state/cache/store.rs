@@ -9,6 +9,7 @@ use crate::checkpoint::codec::{decode, encode_into};
 use crate::checkpoint::stream::EntryStream;
 use crate::checkpoint::{IncrementalSnapshot, Key, KeyedSection, RestoredFiles, StateValue};
 use crate::error::Result;
+use std::time::Instant;
 
 /// Bytes beyond the limit from which eviction waits for an export or a busy store. A smaller limit replaces it.
 const MAX_EXCESS_BYTES: u64 = 16 << 20;
@@ -117,15 +118,19 @@ impl WriteBackStore {
         }
     }
 
-    /// Reads the value of `key` from a table with this layout.
-    pub fn get<K: Key, V: StateValue>(&mut self, layout: KeyLayout, key: &K) -> Result<Option<V>> {
+    /// Reads the value of `key` from a table with this layout. Returns it with its encoded length.
+    pub fn get<K: Key, V: StateValue>(
+        &mut self,
+        layout: KeyLayout,
+        key: &K,
+    ) -> Result<Option<(V, usize)>> {
         self.key_bytes.clear();
         layout.encode_key(key, self.max_parallelism, &mut self.key_bytes)?;
         if !self.backing.get(&self.key_bytes, &mut self.value_bytes)? {
             return Ok(None);
         }
         self.seen(self.key_bytes.len() + self.value_bytes.len());
-        decode(&self.value_bytes).map(Some)
+        Ok(Some((decode(&self.value_bytes)?, self.value_bytes.len())))
     }
 
     /// Reads the value of an encoded key.
@@ -134,24 +139,26 @@ impl WriteBackStore {
         Ok(found.then_some(&self.value_bytes))
     }
 
-    /// Adds a value to the write batch, or a deletion if `value` is `None`.
+    /// Adds a value to the write batch, or a deletion if `value` is `None`. Returns the value's encoded length.
     pub fn write_back<K: Key, V: StateValue>(
         &mut self,
         layout: KeyLayout,
         key: &K,
         value: Option<&V>,
-    ) -> Result {
-        let groups = self.max_parallelism;
+    ) -> Result<Option<usize>> {
+        let (groups, mut length) = (self.max_parallelism, None);
         let Some(value) = value else {
             let delete = |bytes: &mut Vec<u8>| layout.encode_key(key, groups, bytes);
-            return self.changes.delete(delete);
+            return self.changes.delete(delete).map(|()| None);
         };
         self.changes.put(|bytes| {
             layout.encode_key(key, groups, bytes)?;
             let key_end = bytes.len();
             encode_into(value, bytes)?;
+            length = Some(bytes.len() - key_end);
             Ok(key_end)
-        })
+        })?;
+        Ok(length)
     }
 
     /// Records the encoded size of an entry, for [`WriteBackStore::heap_bytes`].
@@ -390,5 +397,15 @@ impl WriteBackStore {
     /// Restores the entries from a checkpoint's files.
     pub fn import(&mut self, files: &RestoredFiles<'_>) -> Result {
         self.backing.import(files)
+    }
+
+    /// Prepares the store for reads of imported entries; see [`BackingStore::warm_up`].
+    pub fn warm_up(&mut self, deadline: Instant) -> Result {
+        self.backing.warm_up(deadline)
+    }
+
+    /// Makes the next export upload all its files.
+    pub fn forget_uploads(&mut self) {
+        self.backing.forget_uploads();
     }
 }

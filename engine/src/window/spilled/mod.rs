@@ -120,7 +120,7 @@ impl<K: Key, V: StateValue> SpilledSlices<K, V> {
             if let Some(value) = slot.and_then(|slot| slot.value.as_ref()) {
                 visit(value);
             } else if may_be_evicted(slots, hash, &self.behind)
-                && let Some(value) = self.behind.get(slots.layout, key)?
+                && let Some((value, _)) = self.behind.get(slots.layout, key)?
             {
                 visit(&value);
             }
