@@ -141,11 +141,12 @@ impl CheckpointCopy<'_> {
         let (whole, others): (Vec<_>, Vec<_>) = all
             .filter(|one| one.kind == BarrierKind::Checkpoint)
             .partition(|one| one.complete);
-        // The copy of a handover's pause needs files in the folder of its base, which has no metadata here.
+        // The copy of a handover's pause needs files in the folders of its bases, which have no metadata here.
         let bases = whole
             .iter()
             .filter_map(|one| read_metadata(storage, &one.folder).ok()?.base);
-        let bases: Vec<CheckpointId> = bases.map(|base| base.id).collect();
+        let bases = bases.flat_map(|base| base.subtasks);
+        let bases: Vec<CheckpointId> = bases.map(|file| file.index.barrier.id).collect();
         let mut unfinished = others
             .iter()
             .filter(|one| one.id < id && !bases.contains(&one.id));

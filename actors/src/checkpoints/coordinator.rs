@@ -3,7 +3,7 @@
 
 mod handover;
 
-pub(crate) use handover::{BaseIsLoading, EndHandover, Pause, SubtasksStarted, TakeBase};
+pub(crate) use handover::{BaseIsLoading, Content, EndHandover, Pause, SubtasksStarted, TakeBase};
 
 use crate::checkpoints::checkpointing::{CheckpointLocation, Checkpointing, Published, TakenOver};
 use crate::checkpoints::fencing::{self, FencingToken};
@@ -81,7 +81,7 @@ impl CheckpointCoordinator {
             let task = task as u32;
             (0..spec.parallelism).map(move |subtask| SubtaskRef { task, subtask })
         });
-        let handover = Handover::new(checkpointing.handover.take_loading_time());
+        let handover = Handover::new(checkpointing.handover.take_interval_start());
         let mut core = Coordinator::new(settings, subtasks.collect(), next_id, clock.now());
         if handover.waits_for_start() {
             core.set_due(Timestamp::MAX);

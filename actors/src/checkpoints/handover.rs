@@ -16,7 +16,8 @@ use tokio::sync::watch;
 pub enum HandoverStep {
     /// The processes of the next run start and connect.
     Start,
-    /// The present run takes a checkpoint for this rehearsal, and tracks its changes from then on.
+    /// The present run takes a checkpoint for this rehearsal, and tracks its changes from then on. If the next run has
+    /// loaded one already, this one has only the changes since then.
     Copy(Rehearsal),
     /// The next run checks that checkpoint, and tries or loads it.
     Rehearse {
@@ -26,7 +27,8 @@ pub enum HandoverStep {
         checkpoint: u64,
         /// Its folder or address.
         location: String,
-        /// The records per second that the present run reads; 0 if no trial needs them.
+        /// The records per second that the present run reads. Older versions send 0 for a load, and can't be asked for the
+        /// changes since then.
         rate: u64,
     },
     /// The present run pauses its sources, and saves the changes.
@@ -121,8 +123,8 @@ struct State {
     is_next_run: bool,
     /// The checkpoint from which this run must start, although the storage may have newer ones that were never recorded.
     start: Option<CheckpointId>,
-    /// The time at which this run began to load the state, until its first checkpoint is scheduled.
-    loading_since: Option<Instant>,
+    /// The time from which the interval before this run's first checkpoint counts, until that is scheduled.
+    interval_start: Option<Instant>,
 }
 
 impl HandoverBoard {
@@ -132,8 +134,11 @@ impl HandoverBoard {
 
     /// Publishes the order of the JobManagers.
     pub fn set_order(&self, order: Option<HandoverOrder>) {
-        self.order
-            .send_if_modified(|known| std::mem::replace(known, order.clone()) != order);
+        if *self.order.borrow() != order {
+            // A step may come again, and must then be carried out again.
+            self.state().report = None;
+            self.order.send_replace(order);
+        }
     }
 
     /// Returns a receiver of the orders. The present one counts as new.
@@ -182,13 +187,13 @@ impl HandoverBoard {
         self.state().start
     }
 
-    /// Notes that this run begins to load the state.
-    pub fn start_loading(&self) {
-        self.state().loading_since = Some(Instant::now());
+    /// Sets the time from which the interval before this run's first checkpoint counts.
+    pub fn set_interval_start(&self, start: Instant) {
+        self.state().interval_start = Some(start);
     }
 
-    /// Returns the time at which this run began to load the state; `None` at later calls.
-    pub fn take_loading_time(&self) -> Option<Instant> {
-        self.state().loading_since.take()
+    /// Returns that time; `None` at later calls.
+    pub fn take_interval_start(&self) -> Option<Instant> {
+        self.state().interval_start.take()
     }
 }

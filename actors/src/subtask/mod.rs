@@ -193,9 +193,13 @@ impl SubtaskActor {
         let Shared { job, restored, .. } = &self.shared;
         let checkpoints = job.settings.checkpoints.as_ref();
         let mode = checkpoints.map(|c| c.mode).unwrap_or_default();
+        let (rehearsal, predecessor) = (self.shared.rehearsal, preloaded::remove(self.reference()));
+        let deadline =
+            rehearsal.map(|kind| preloaded::warm_up_deadline(kind, predecessor.is_some()));
         let participant = Participant::new(self.exit.subtask, mode, restored.clone())
-            .rehearsing(self.shared.rehearsal)
-            .following(preloaded::remove(self.reference()));
+            .rehearsing(rehearsal)
+            .warming_up(deadline)
+            .following(predecessor);
         let Some(state) = &self.shared.state else {
             return participant;
         };

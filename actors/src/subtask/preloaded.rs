@@ -4,10 +4,27 @@
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
-use tidegate_engine::checkpoint::{Participant, SubtaskRef};
+use std::time::{Duration, Instant};
+use tidegate_engine::checkpoint::{Participant, Rehearsal, SubtaskRef};
+
+/// The time after its start until which a trial warms up its tables. Its first turn has a timeout, like any other.
+const TRIAL_WARM_UP_TIME: Duration = Duration::from_secs(30);
+
+/// The time for the warm-up of the first load. Changes pile up meanwhile, so a larger state continues to warm up after the switch.
+const LOAD_WARM_UP_TIME: Duration = Duration::from_secs(1);
 
 thread_local! {
     static PRELOADED: RefCell<BTreeMap<SubtaskRef, Participant>> = const { RefCell::new(BTreeMap::new()) };
+}
+
+/// Returns the deadline for the warm-up of a rehearsal that starts now.
+pub(super) fn warm_up_deadline(rehearsal: Rehearsal, has_predecessor: bool) -> Instant {
+    let time = match rehearsal {
+        Rehearsal::Trial => TRIAL_WARM_UP_TIME,
+        Rehearsal::Preload if !has_predecessor => LOAD_WARM_UP_TIME,
+        _ => Duration::ZERO,
+    };
+    Instant::now() + time
 }
 
 /// Keeps the participant that has the tables of a subtask.

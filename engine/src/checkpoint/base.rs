@@ -1,20 +1,22 @@
-//! Checkpoints that have only the changes of some tables, and name the files of an earlier checkpoint for the rest.
+//! Checkpoints that have only the changes of some tables, and name the files of earlier checkpoints for the rest.
 
 use super::barrier::CheckpointId;
 use super::error::CheckpointError;
-use super::handover::changed_state;
+use super::handover::{change_names, changed_state, earlier};
 use super::metadata::{CheckpointMetadata, SubtaskFile};
-use super::snapshot::TaskStateSnapshot;
+use super::snapshot::{OperatorSnapshot, StateSnapshot, TaskStateSnapshot};
 use super::storage::{CheckpointStorage, checkpoint_folder, join};
 use super::stream::read_index;
 use serde::{Deserialize, Serialize};
+use std::collections::HashSet;
 
-/// The parts of an earlier checkpoint that a checkpoint with changes needs. Their files outlive that checkpoint.
+/// The parts of earlier checkpoints that a checkpoint with changes needs. Their files outlive those checkpoints.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct BaseCheckpoint {
-    /// The number of the earlier checkpoint.
+    /// The number of the checkpoint since which the changes were tracked.
     pub id: CheckpointId,
-    /// The files of the subtasks that have saved changes.
+    /// The files of the subtasks that have saved changes. If that checkpoint has only changes, too, the files of its
+    /// own base follow.
     pub subtasks: Vec<SubtaskFile>,
 }
 
@@ -25,54 +27,94 @@ impl BaseCheckpoint {
             let mut states = subtask.index.operators.iter().flat_map(|o| &o.states);
             states.any(|state| changed_state(&state.name).is_some())
         });
-        let needed = with_changes.filter_map(|subtask| find(&base.subtasks, subtask));
-        let subtasks: Vec<SubtaskFile> = needed.cloned().collect();
+        let needed: HashSet<_> = with_changes.map(number).collect();
+        let files = base.all_subtasks().filter(|f| needed.contains(&number(f)));
+        let subtasks: Vec<SubtaskFile> = files.cloned().collect();
         (!subtasks.is_empty()).then_some(BaseCheckpoint {
             id: base.id,
             subtasks,
         })
     }
 
-    /// Returns the folder of the files, in the job's storage.
+    /// Returns the folder of the checkpoint [`BaseCheckpoint::id`], in the job's storage.
     pub fn folder(&self) -> String {
         checkpoint_folder(self.id)
     }
 
-    /// Returns the paths of the subtasks' files in the job's storage.
-    pub fn paths(&self) -> impl Iterator<Item = String> {
-        let files = self.subtasks.iter();
-        files.map(|subtask| join(&self.folder(), &subtask.file.path))
+    /// Iterates over the subtasks' files, each with its folder in the job's storage.
+    pub fn files(&self) -> impl Iterator<Item = (String, &SubtaskFile)> {
+        let folder = |file: &SubtaskFile| checkpoint_folder(file.index.barrier.id);
+        self.subtasks.iter().map(move |file| (folder(file), file))
     }
 
-    /// Adds the states whose changes are in the snapshot of a subtask. Their entries stay in the storage.
+    /// Returns the paths of the subtasks' files in the job's storage.
+    pub fn paths(&self) -> impl Iterator<Item = String> {
+        self.files()
+            .map(|(folder, subtask)| join(&folder, &subtask.file.path))
+    }
+
+    /// Returns `true` if the base has only changes, too.
+    pub(super) fn has_base(&self) -> bool {
+        self.subtasks
+            .iter()
+            .any(|file| file.index.barrier.id != self.id)
+    }
+
+    /// Adds the states whose changes are in the snapshot of a subtask, and their earlier changes. All entries stay in the
+    /// storage.
     pub(super) fn complete(
         &self,
         storage: &dyn CheckpointStorage,
         subtask: &SubtaskFile,
         image: &mut TaskStateSnapshot,
     ) -> Result<(), CheckpointError> {
-        let base = find(&self.subtasks, subtask);
-        let base = base.map(|file| read_index(storage, &self.folder(), file));
-        let mut earlier = base.transpose()?.map_or(Vec::new(), |base| base.operators);
+        let files = self.files().filter(|(_, f)| number(f) == number(subtask));
+        let bases = files.map(|(folder, file)| Ok(read_index(storage, &folder, file)?.operators));
+        let mut bases = bases.collect::<Result<Vec<_>, CheckpointError>>()?;
         for operator in &mut image.operators {
             let changed = operator.states.iter();
             let changed = changed.filter_map(|state| changed_state(&state.name));
             for name in changed.map(str::to_owned).collect::<Vec<_>>() {
-                let same = earlier.iter_mut().find(|same| same.uid == operator.uid);
-                let state =
-                    same.and_then(|same| same.states.extract_if(.., |s| s.name == name).next());
-                operator.states.push(state.ok_or_else(|| {
+                if !add_earlier(operator, &name, &mut bases) {
                     let reason = format!("operator '{}' has no state '{name}' in it", operator.uid);
-                    CheckpointError::damaged(&storage.location(&self.folder()), "the base", reason)
-                })?);
+                    let location = storage.location(&self.folder());
+                    return Err(CheckpointError::damaged(&location, "the base", reason));
+                }
             }
         }
         Ok(())
     }
 }
 
-/// Returns the file that the same subtask has written for another checkpoint.
-fn find<'a>(files: &'a [SubtaskFile], subtask: &SubtaskFile) -> Option<&'a SubtaskFile> {
-    let number = |file: &SubtaskFile| (file.index.task, file.index.subtask);
-    files.iter().find(|file| number(file) == number(subtask))
+/// Moves the changes of a state from `bases` to `operator`, newest first, and then the whole state. Returns `false` if a
+/// part is missing.
+fn add_earlier(
+    operator: &mut OperatorSnapshot,
+    name: &str,
+    bases: &mut [Vec<OperatorSnapshot>],
+) -> bool {
+    let mut layer = name.to_owned();
+    for base in bases {
+        let Some(same) = base.iter_mut().find(|same| same.uid == operator.uid) else {
+            return false;
+        };
+        let mut take = |name: &str| same.states.extract_if(.., |s| s.name == name).next();
+        if let Some(whole) = take(name) {
+            operator.states.push(whole);
+            return true;
+        }
+        layer = earlier(&layer);
+        for (saved, name) in change_names(name).into_iter().zip(change_names(&layer)) {
+            let Some(changes) = take(&saved) else {
+                return false;
+            };
+            operator.states.push(StateSnapshot { name, ..changes });
+        }
+    }
+    false
+}
+
+/// Returns the numbers that the files of one subtask have in all checkpoints.
+fn number(file: &SubtaskFile) -> (u32, u32) {
+    (file.index.task, file.index.subtask)
 }

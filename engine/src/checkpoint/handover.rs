@@ -1,15 +1,16 @@
 //! The engine's part in a handover: one run of a job passes its state to the next one, which loads most of it in advance.
 //!
 //! The present run takes a *base* checkpoint, and its tables remember the keys that change from then on. The next run loads
-//! the base in a [`Rehearsal`] and keeps the tables. Then the present run pauses with a checkpoint that has only the changed
-//! entries, and names the files of the base for all others. Any run can resume from that checkpoint; the next one only has to
-//! apply the changes.
+//! the base in a [`Rehearsal`] and keeps the tables. The next base has only the changed entries, and names the files of the
+//! previous one for all others. Any run can resume from it; the next run only has to apply the changes. Once these are few,
+//! the present run pauses with a last checkpoint of that kind.
 
 use super::barrier::{Barrier, BarrierKind, CheckpointId};
 use super::keyed::{Entries, KeyedSection};
 use crate::error::Result;
 use serde::{Deserialize, Serialize};
 use std::any::Any;
+use std::time::Instant;
 
 /// The step of a handover, for the subtasks of the present run. A subtask that misses a notice saves all of its state.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -17,7 +18,8 @@ pub enum HandoverNotice {
     /// No handover is in progress. Sources that have paused continue.
     #[default]
     None,
-    /// Tables track their changes from the first checkpoint on that has at least this number.
+    /// Tables track their changes from the first checkpoint on that has at least this number. If this notice follows
+    /// [`HandoverNotice::Loading`], that checkpoint saves only the changes until then.
     Track(CheckpointId),
     /// The next run loads this checkpoint. Later ones may save only the changes since then, which leaves it the processor.
     Loading(CheckpointId),
@@ -90,21 +92,41 @@ pub trait TrackedTable {
     /// Starts to track the keys that change, and forgets earlier ones; or stops.
     fn track_changes(&mut self, is_on: bool);
 
-    /// Returns `true` if the table is in memory, and has tracked changes of a small part of its keys.
+    /// Returns `true` if the table has tracked its changes, and they are much cheaper to save than its entries.
     fn has_few_changes(&self) -> bool;
 
     /// Writes the entries of changed keys, and the keys that were removed. Returns `false` if it hasn't tracked them.
+    #[deprecated(note = "use `start_changes` and `continue_changes`")]
     fn write_changes(
         &mut self,
         changed: &mut KeyedSection,
         removed: &mut KeyedSection,
-    ) -> Result<bool>;
+    ) -> Result<bool> {
+        Ok(self.start_changes(false) && self.continue_changes([changed, removed], usize::MAX)?)
+    }
 
-    /// Removes the keys that [`TrackedTable::write_changes`] has listed as removed.
+    /// Starts a snapshot of the changes. If it `restarts` the tracking, the next one lacks them. Returns `false` if the
+    /// table hasn't tracked them.
+    fn start_changes(&mut self, _restarts: bool) -> bool {
+        false
+    }
+
+    /// Writes up to `budget` changes as they were at the start: entries into the first section, and removed keys into the
+    /// second. Returns `true` once all are written.
+    fn continue_changes(&mut self, _into: [&mut KeyedSection; 2], _budget: usize) -> Result<bool> {
+        Ok(true)
+    }
+
+    /// Removes the keys that [`TrackedTable::continue_changes`] has listed as removed.
     fn remove_keys(&mut self, keys: &mut Entries<'_>) -> Result;
 
     /// Reserves room for the entries that are about to be loaded, so that the table needn't grow meanwhile.
     fn reserve(&mut self, entries: usize);
+
+    /// Does the work that would slow down the first reads and the first checkpoint after a load, until `deadline` at most.
+    fn warm_up(&mut self, _deadline: Instant) -> Result {
+        Ok(())
+    }
 
     /// Moves all entries out.
     fn move_out(&mut self) -> Box<dyn Any>;
@@ -128,6 +150,12 @@ pub(super) const NO_VALUE: &str = "()";
 /// Returns the names of the changed entries and of the removed keys of a state.
 pub(super) fn change_names(state: &str) -> [String; 2] {
     [CHANGED, REMOVED].map(|end| format!("{state}{end}"))
+}
+
+/// Returns the name under which a restore finds the changes that precede those of `layer`. The newest ones have the name of
+/// their state.
+pub(super) fn earlier(layer: &str) -> String {
+    format!("{layer} (earlier)")
 }
 
 /// Returns the state whose changed entries have this name.

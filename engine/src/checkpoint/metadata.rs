@@ -22,9 +22,11 @@ use crate::time::Timestamp;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// The newest format. A checkpoint is written in the oldest one that can describe it: 1 without shared files, and 2
-/// without a base.
-pub const FORMAT: u32 = 3;
+/// The newest format. A checkpoint is written in the oldest one that can describe it: 1 without shared files, 2
+/// without a base, and 3 if the base has none.
+pub const FORMAT: u32 = 4;
+
+const WITH_ONE_BASE: u32 = 3;
 
 const WITHOUT_BASE: u32 = 2;
 
@@ -125,8 +127,7 @@ impl CheckpointMetadata {
             .subtasks
             .iter()
             .map(move |file| (folder.to_owned(), file));
-        let base = self.base.iter();
-        files.chain(base.flat_map(|base| base.subtasks.iter().map(|file| (base.folder(), file))))
+        files.chain(self.base.iter().flat_map(BaseCheckpoint::files))
     }
 
     /// Collects the shared files from the indexes of all subtasks, and chooses the format.
@@ -136,7 +137,8 @@ impl CheckpointMetadata {
         let files: BTreeMap<_, _> = files.map(|f| (&f.file.path, &f.file)).collect();
         self.shared = files.into_values().cloned().collect();
         let format = match (&self.base, self.shared.is_empty()) {
-            (Some(_), _) => FORMAT,
+            (Some(base), _) if base.has_base() => FORMAT,
+            (Some(_), _) => WITH_ONE_BASE,
             (None, false) => WITHOUT_BASE,
             (None, true) => WITHOUT_SHARED,
         };

@@ -5,7 +5,7 @@
 //! its own. Only the program that saved them can rely on the old key groups. It reads just its own
 //! groups, and takes the files of a backing store as they are.
 
-use super::handover::Rehearsal;
+use super::handover::{Rehearsal, earlier};
 use super::incremental::RestoredFiles;
 use super::keyed::{CheckpointedState, Entries, KeyedSection};
 use super::restore::{RestoredGroup, RestoredOperator};
@@ -13,6 +13,7 @@ use super::schema::is_compatible;
 use super::snapshot::StateData;
 use super::stream::ENTRIES;
 use crate::error::{Error, Result};
+use std::iter::successors;
 
 /// Loads the subtask's share of the keyed state `name`.
 pub(super) fn load(
@@ -44,6 +45,7 @@ pub(super) fn load(
     if rehearsal == Some(Rehearsal::Check) || rehearsal == Some(Rehearsal::Preload) && !is_table {
         return Ok(());
     }
+    let mut layers = vec![name.to_owned()];
     if !adopt_preloaded(from, name, state)? {
         // Some subtasks may have spilled and others not. Files go first, because an import replaces all entries.
         match from.files(name) {
@@ -57,16 +59,23 @@ pub(super) fn load(
             Ok(())
         })?;
         each_group(from, name, &groups, &mut |entries| state.load(entries))?;
+        let all = successors(Some(name.to_owned()), |layer| Some(earlier(layer)));
+        layers = all.take_while(|layer| from.has_changes(layer)).collect();
     }
-    let [changed, removed] = from.changes(name, (key, &value))?;
-    if !is_table && !removed.is_empty() {
-        let reason = "its operator can't apply the changes of a handover; start from an earlier or later checkpoint";
-        return Err(from.in_state(name, Error::user(reason)));
+    for layer in layers.iter().rev() {
+        let [changed, removed] = from.changes(layer, (key, &value))?;
+        if !is_table && !removed.is_empty() {
+            let reason = "its operator can't apply the changes of a handover; start from an earlier or later checkpoint";
+            return Err(from.in_state(name, Error::user(reason)));
+        }
+        each_group(from, name, &removed, &mut |keys| {
+            state.visit_table(&mut |table| table.remove_keys(keys))
+        })?;
+        each_group(from, name, &changed, &mut |entries| state.load(entries))?;
     }
-    each_group(from, name, &removed, &mut |keys| {
-        state.visit_table(&mut |table| table.remove_keys(keys))
-    })?;
-    each_group(from, name, &changed, &mut |entries| state.load(entries))?;
+    if let Some(deadline) = from.participant.warm_up_deadline() {
+        state.visit_table(&mut |table| table.warm_up(deadline))?;
+    }
     if rehearsal == Some(Rehearsal::Preload) {
         state.visit_table(&mut |table| {
             from.participant

@@ -72,8 +72,9 @@ pub struct SnapshotBuilder {
     shares_files: bool,
     streams: bool,
     tracking: Tracking,
-    /// The states of which only the changes are saved.
-    changed: Vec<String>,
+    has_loaded_base: bool,
+    /// The states of which only the changes are saved, each with the position of its changed entries in `states`.
+    changed: Vec<(String, usize)>,
 }
 
 #[derive(Debug)]
@@ -95,6 +96,12 @@ impl SnapshotBuilder {
     /// Sets the way in which the snapshot treats the changes of tables.
     pub fn tracking(mut self, tracking: Tracking) -> Self {
         self.tracking = tracking;
+        self
+    }
+
+    /// Lets tables that restart their tracking save only their changes, because the next run has all other entries.
+    pub(crate) fn after_loaded_base(mut self, is_loaded: bool) -> Self {
+        self.has_loaded_base = is_loaded;
         self
     }
 
@@ -173,22 +180,19 @@ impl SnapshotBuilder {
         Ok(&mut self.states[last])
     }
 
-    /// Starts the snapshot of a keyed state. Changes are written immediately.
+    /// Starts the snapshot of a keyed state, or of its changes.
     fn start_keyed(&mut self, name: &str, state: &mut (impl CheckpointedState + ?Sized)) -> Result {
         let (key, value) = (state.types().0, state.value_type());
-        let mut sections = [(); 2].map(|()| KeyedSection::new(self.max_parallelism));
         let (tracking, mut has_changes) = (self.tracking, false);
         state.visit_table(&mut |table| {
-            let [changed, removed] = &mut sections;
-            match tracking {
-                Tracking::Unchanged => {}
-                Tracking::Restart | Tracking::Stop => {
-                    table.track_changes(tracking == Tracking::Restart)
-                }
-                Tracking::PreferChanges if !table.has_few_changes() => {}
-                Tracking::SaveChanges | Tracking::PreferChanges => {
-                    has_changes = table.write_changes(changed, removed)?
-                }
+            has_changes = match tracking {
+                Tracking::Unchanged | Tracking::Stop => false,
+                Tracking::Restart => self.has_loaded_base && table.start_changes(true),
+                Tracking::SaveChanges => table.start_changes(false),
+                Tracking::PreferChanges => table.has_few_changes() && table.start_changes(false),
+            };
+            if !has_changes && matches!(tracking, Tracking::Restart | Tracking::Stop) {
+                table.track_changes(tracking == Tracking::Restart);
             }
             Ok(())
         })?;
@@ -196,12 +200,42 @@ impl SnapshotBuilder {
             self.add_state(name, StateKind::Keyed, (key, &value))?;
             return state.start_snapshot();
         }
-        let states = change_names(name).into_iter().zip([&*value, NO_VALUE]);
-        for ((name, value), section) in states.zip(sections) {
-            let captured = self.add_state(&name, StateKind::Keyed, (key, value))?;
-            (captured.section, captured.complete) = (Some(section), true);
+        self.changed.push((name.to_owned(), self.states.len()));
+        for (name, value) in change_names(name).into_iter().zip([&*value, NO_VALUE]) {
+            self.add_state(&name, StateKind::Keyed, (key, value))?;
         }
-        self.changed.push(name.to_owned());
+        Ok(())
+    }
+
+    /// Continues the snapshot of a keyed state, or of its changes, by about `budget` entries.
+    fn save_keyed(
+        &mut self,
+        name: &str,
+        state: &mut (impl CheckpointedState + ?Sized),
+        budget: usize,
+    ) -> Result {
+        if let Some((_, position)) = self.changed.iter().find(|(changed, _)| changed == name) {
+            if let [changed, removed, ..] = &mut self.states[*position..]
+                && let (Some(entries), Some(keys)) = (&mut changed.section, &mut removed.section)
+            {
+                state.visit_table(&mut |table| {
+                    changed.complete = table.continue_changes([entries, keys], budget)?;
+                    Ok(())
+                })?;
+                removed.complete = changed.complete;
+            }
+            return Ok(());
+        }
+        let captured = self.find(name)?;
+        if let (false, Some(section)) = (captured.complete, &mut captured.section) {
+            // `write_snapshot` sets this again while it waits for another thread.
+            section.wait(false);
+            captured.complete = state.write_snapshot(section, budget)?;
+            if captured.complete && section.bytes() > 0 {
+                let (key, value) = state.types();
+                check_readable(key).and_then(|()| check_readable(value))?;
+            }
+        }
         Ok(())
     }
 
@@ -319,20 +353,7 @@ impl<'a> StateVisitor<'a> {
     pub fn keyed(&mut self, name: &str, state: &mut (impl CheckpointedState + ?Sized)) -> Result {
         match &mut self.0 {
             Mode::StartSnapshot(builder) => builder.start_keyed(name, state),
-            Mode::WriteSnapshot(builder, _) if builder.changed.iter().any(|n| n == name) => Ok(()),
-            Mode::WriteSnapshot(builder, budget) => {
-                let captured = builder.find(name)?;
-                if let (false, Some(section)) = (captured.complete, &mut captured.section) {
-                    // `write_snapshot` sets this again while it waits for another thread.
-                    section.wait(false);
-                    captured.complete = state.write_snapshot(section, *budget)?;
-                    if captured.complete && section.bytes() > 0 {
-                        let (key, value) = state.types();
-                        check_readable(key).and_then(|()| check_readable(value))?;
-                    }
-                }
-                Ok(())
-            }
+            Mode::WriteSnapshot(builder, budget) => builder.save_keyed(name, state, *budget),
             Mode::AbortSnapshot => {
                 state.abort_snapshot();
                 Ok(())

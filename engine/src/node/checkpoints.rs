@@ -123,7 +123,10 @@ where
         }
         let shares_files = barrier.kind == BarrierKind::Checkpoint;
         let handover = checkpoints.participant.handover();
+        let since = checkpoints.tracked_since;
+        let is_loaded = since.is_some_and(|since| checkpoints.participant.is_loaded_until(since));
         let mut builder = SnapshotBuilder::new(checkpoints.identity.max_parallelism)
+            .after_loaded_base(is_loaded && shares_files)
             .tracking(handover.tracking(barrier, &mut checkpoints.tracked_since))
             .incremental(shares_files)
             .streaming(!shares_files);

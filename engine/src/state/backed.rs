@@ -13,6 +13,7 @@ use crate::checkpoint::{
 use crate::error::Result;
 use crate::hash::key_hash;
 use std::any::Any;
+use std::time::Instant;
 
 /// Entries that move to the cache before it enforces the memory limit.
 const MOVED_AT_ONCE: usize = 1024;
@@ -181,6 +182,13 @@ impl<K: Key, V: StateValue> BackedTable<K, V> {
         }
     }
 
+    /// Makes the next snapshot of all entries independent of earlier ones.
+    pub(super) fn forget_uploads(&mut self) {
+        if let Kind::Cache(cache) = &mut self.0 {
+            cache.forget_uploads();
+        }
+    }
+
     fn checkpointed(&mut self) -> &mut dyn CheckpointedState {
         match &mut self.0 {
             Kind::Memory(table) => table,
@@ -211,14 +219,17 @@ impl<K: Key, V: StateValue> TrackedTable for BackedTable<K, V> {
         matches!(&self.0, Kind::Tracked(tracked) if tracked.has_few_changes())
     }
 
-    fn write_changes(
-        &mut self,
-        changed: &mut KeyedSection,
-        removed: &mut KeyedSection,
-    ) -> Result<bool> {
+    fn start_changes(&mut self, restarts: bool) -> bool {
         match &mut self.0 {
-            Kind::Tracked(tracked) => tracked.write_changes(changed, removed),
-            _ => Ok(false),
+            Kind::Tracked(tracked) => tracked.start_changes(restarts),
+            _ => false,
+        }
+    }
+
+    fn continue_changes(&mut self, into: [&mut KeyedSection; 2], budget: usize) -> Result<bool> {
+        match &mut self.0 {
+            Kind::Tracked(tracked) => tracked.continue_changes(into, budget),
+            _ => Ok(true),
         }
     }
 
@@ -237,6 +248,13 @@ impl<K: Key, V: StateValue> TrackedTable for BackedTable<K, V> {
     fn reserve(&mut self, entries: usize) {
         if let Kind::Memory(table) = &mut self.0 {
             table.reserve(entries);
+        }
+    }
+
+    fn warm_up(&mut self, deadline: Instant) -> Result {
+        match &mut self.0 {
+            Kind::Cache(cache) => cache.warm_up(deadline),
+            _ => Ok(()),
         }
     }
 
@@ -266,6 +284,9 @@ impl<K: Key, V: StateValue> CheckpointedState for BackedTable<K, V> {
     }
 
     fn abort_snapshot(&mut self) {
+        if let Kind::Tracked(tracked) = &mut self.0 {
+            tracked.abort_changes();
+        }
         self.checkpointed().abort_snapshot();
     }
 

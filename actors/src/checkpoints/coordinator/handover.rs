@@ -1,4 +1,4 @@
-//! The two checkpoints of a handover: the base that the next run loads, and the pause with the changes since then.
+//! The checkpoints of a handover: the bases that the next run loads, and the pause with the changes since the last one.
 
 use super::CheckpointCoordinator;
 use crate::protocol::Order;
@@ -8,6 +8,7 @@ use std::time::{Duration, Instant};
 use tidegate_engine::checkpoint::{
     BaseCheckpoint, CheckpointId, CheckpointMetadata, Event, HandoverNotice, Notice,
 };
+use tidegate_engine::time::Timestamp;
 use tokio::sync::oneshot;
 
 /// The time from a notice to its barrier. A barrier from another worker could otherwise arrive first, and the subtask would
@@ -18,6 +19,10 @@ const NOTICE_TIME: Duration = Duration::from_millis(50);
 const MIN_FIRST_DELAY: Duration = Duration::from_millis(500);
 const MAX_FIRST_DELAY: Duration = Duration::from_secs(30);
 
+/// The divisor of the checkpoint interval during a handover, and the intervals for which it lasts in the next run. Checkpoints
+/// take longer while two runs share a machine or one catches up, and readers must not wait longer for their output.
+const HURRY_FACTOR: u32 = 3;
+
 const NOT_RUNNING: &str = "the job is restarting or ending";
 
 /// The checkpoint that was taken, or the reason why it wasn't.
@@ -26,7 +31,16 @@ type Reply = oneshot::Sender<Result<CheckpointId, String>>;
 /// Takes a checkpoint, from which on tables track their changes. It is kept until [`EndHandover`].
 #[derive(Message)]
 #[rtype(result = "()")]
-pub(crate) struct TakeBase(pub Reply);
+pub(crate) struct TakeBase(pub Content, pub Reply);
+
+/// The content of a checkpoint of a handover.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Content {
+    /// All entries.
+    Whole,
+    /// The changes since the previous base, which the next run has loaded.
+    Changes,
+}
 
 /// Reports that the next run loads the latest base, so that checkpoints may save only the changes since then.
 #[derive(Message)]
@@ -53,30 +67,34 @@ pub(super) struct Handover {
     /// The latest base. It outlives the handover, as a pause may still be pending then.
     base: Option<Arc<CheckpointMetadata>>,
     awaited: Option<Awaited>,
-    /// The time at which this run began to load the state of the previous one, until its subtasks have started.
-    loading_since: Option<Instant>,
+    /// The time from which the first interval after a handover counts, until the subtasks have started.
+    interval_start: Option<Instant>,
+    /// The end of the shorter checkpoint interval.
+    hurries_until: Timestamp,
 }
 
 struct Awaited {
     /// The lowest number that the checkpoint can have.
     from: CheckpointId,
-    is_base: bool,
+    /// `None` for the pause.
+    base: Option<Content>,
     reply: Reply,
 }
 
 impl Handover {
-    pub fn new(loading_since: Option<Instant>) -> Self {
+    pub fn new(interval_start: Option<Instant>) -> Self {
         Handover {
             base: None,
             awaited: None,
-            loading_since,
+            interval_start,
+            hurries_until: Timestamp::MIN,
         }
     }
 
     /// Returns `true` if the time of the first checkpoint counts from [`SubtasksStarted`]. An earlier one would have no
     /// output, and readers would wait for another interval.
     pub fn waits_for_start(&self) -> bool {
-        self.loading_since.is_some()
+        self.interval_start.is_some()
     }
 
     /// Fails the request whose checkpoint a failure has prevented.
@@ -93,18 +111,23 @@ impl Handover {
     }
 }
 
-/// Returns the time until the first checkpoint of a run that began to load its state `since_loading` ago. That checkpoint
-/// writes what was loaded, and should be complete when the previous run's next one would have been.
-fn first_delay(interval: Option<Duration>, since_loading: Duration) -> Duration {
+/// Returns the time until the first checkpoint after a handover, if `elapsed` of its interval has passed.
+fn first_delay(interval: Option<Duration>, elapsed: Duration) -> Duration {
     let interval = interval.unwrap_or(Duration::MAX);
-    let delay = interval.saturating_sub(since_loading);
+    let delay = interval.saturating_sub(elapsed);
     delay.clamp(MIN_FIRST_DELAY.min(interval), MAX_FIRST_DELAY)
 }
 
 impl CheckpointCoordinator {
-    /// Answers the request that waits for this checkpoint.
+    /// Schedules the next checkpoint of a handover, and answers the request that waits for this one.
     pub(super) fn notify_handover(&mut self, notice: Notice, ctx: &mut Context<Self>) {
         let (Notice::Completed { id, .. } | Notice::Aborted { id }) = notice;
+        let now = self.clock.now();
+        if let Some(interval) = self.core.settings().interval
+            && now < self.handover.hurries_until
+        {
+            self.core.set_due(now + interval / HURRY_FACTOR);
+        }
         let Some(awaited) = self.handover.awaited.take_if(|awaited| awaited.from <= id) else {
             return;
         };
@@ -115,8 +138,8 @@ impl CheckpointCoordinator {
         let result = match notice {
             Notice::Completed { last: true, .. } => Err("the job has ended".to_owned()),
             // A subtask has missed the notice, and has saved its changes since the previous base.
-            Notice::Completed { .. } if awaited.is_base && has_base => {
-                return ctx.notify(TakeBase(awaited.reply));
+            Notice::Completed { .. } if awaited.base == Some(Content::Whole) && has_base => {
+                return ctx.notify(TakeBase(Content::Whole, awaited.reply));
             }
             Notice::Completed { .. } => Ok(id),
             Notice::Aborted { .. } => {
@@ -128,7 +151,7 @@ impl CheckpointCoordinator {
                 ))
             }
         };
-        if awaited.is_base && result.is_ok() {
+        if awaited.base.is_some() && result.is_ok() {
             self.handover.base = self.published.get(&id).cloned();
             self.checkpointing.hold_for_handover(Some(id));
         }
@@ -145,9 +168,12 @@ impl Handler<SubtasksStarted> for CheckpointCoordinator {
     type Result = ();
 
     fn handle(&mut self, _: SubtasksStarted, ctx: &mut Self::Context) {
-        if let Some(since) = self.handover.loading_since.take() {
-            let delay = first_delay(self.core.settings().interval, since.elapsed());
-            self.core.set_due(self.clock.now() + delay);
+        if let Some(since) = self.handover.interval_start.take() {
+            let (interval, now) = (self.core.settings().interval, self.clock.now());
+            self.core
+                .set_due(now + first_delay(interval, since.elapsed()));
+            self.handover.hurries_until =
+                now + interval.unwrap_or_default().saturating_mul(HURRY_FACTOR);
             self.handle_event(Event::Tick, ctx);
         }
     }
@@ -156,16 +182,17 @@ impl Handler<SubtasksStarted> for CheckpointCoordinator {
 impl Handler<TakeBase> for CheckpointCoordinator {
     type Result = ();
 
-    fn handle(&mut self, TakeBase(reply): TakeBase, ctx: &mut Self::Context) {
+    fn handle(&mut self, TakeBase(content, reply): TakeBase, ctx: &mut Self::Context) {
         if !self.core.can_hand_over() {
             return drop(reply.send(Err(NOT_RUNNING.to_owned())));
         }
-        let (from, is_base) = (self.core.next_id(), true);
-        self.handover.awaited = Some(Awaited {
-            from,
-            is_base,
-            reply,
-        });
+        let (from, base) = (self.core.next_id(), Some(content));
+        self.handover.awaited = Some(Awaited { from, base, reply });
+        self.handover.hurries_until = Timestamp::MAX;
+        if content == Content::Whole {
+            // Otherwise the subtasks would consider the base of a trial loaded.
+            self.announce(HandoverNotice::None);
+        }
         self.announce(HandoverNotice::Track(from));
         ctx.run_later(NOTICE_TIME, move |actor, ctx| {
             // A periodic checkpoint may have started meanwhile.
@@ -194,12 +221,8 @@ impl Handler<Pause> for CheckpointCoordinator {
         let Some(id) = self.core.pause(self.clock.now() + NOTICE_TIME, timeout) else {
             return drop(reply.send(Err(NOT_RUNNING.to_owned())));
         };
-        let (from, is_base) = (id, false);
-        self.handover.awaited = Some(Awaited {
-            from,
-            is_base,
-            reply,
-        });
+        let (from, base) = (id, None);
+        self.handover.awaited = Some(Awaited { from, base, reply });
         let base = self.handover.base.as_ref().map(|base| base.id);
         self.announce(HandoverNotice::Pause { id, base });
         self.handle_event(Event::Tick, ctx);
@@ -211,6 +234,7 @@ impl Handler<EndHandover> for CheckpointCoordinator {
 
     fn handle(&mut self, _: EndHandover, ctx: &mut Self::Context) {
         self.handover.awaited = None;
+        self.handover.hurries_until = Timestamp::MIN;
         self.core.resume();
         self.announce(HandoverNotice::None);
         self.handle_event(Event::Tick, ctx);

@@ -1,6 +1,7 @@
 //! Handovers on the job's thread. The present run gives way (`giving.rs`). The next run checks the state (`check.rs`), tries
 //! its program (`trial.rs`), loads the state, and waits for its turn (`taking.rs`).
 
+mod catch_up;
 mod check;
 mod giving;
 mod taking;

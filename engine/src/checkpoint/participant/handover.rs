@@ -8,6 +8,7 @@ use std::any::Any;
 use std::cell::{Cell, RefCell};
 use std::collections::HashMap;
 use std::rc::Rc;
+use std::time::Instant;
 
 /// Tables by the uid of their operator and the name of their state.
 type Tables = HashMap<(String, String), Box<dyn Any>>;
@@ -15,7 +16,10 @@ type Tables = HashMap<(String, String), Box<dyn Any>>;
 #[derive(Default)]
 pub(super) struct Handover {
     notice: Cell<HandoverNotice>,
+    /// The checkpoint that the next run has loaded, or still loads.
+    loaded: Cell<Option<CheckpointId>>,
     rehearsal: Option<Rehearsal>,
+    warm_up_deadline: Option<Instant>,
     /// The errors that a check has found.
     problems: RefCell<Vec<Error>>,
     /// The tables that this subtask has loaded for its successor.
@@ -29,6 +33,14 @@ impl Participant {
     pub fn rehearsing(mut self, rehearsal: Option<Rehearsal>) -> Self {
         if let Some(shared) = Rc::get_mut(&mut self.0) {
             shared.handover.rehearsal = rehearsal;
+        }
+        self
+    }
+
+    /// Lets tables warm up after their load, until `deadline`. Must be called before any stage has a clone.
+    pub fn warming_up(mut self, deadline: Option<Instant>) -> Self {
+        if let Some(shared) = Rc::get_mut(&mut self.0) {
+            shared.handover.warm_up_deadline = deadline;
         }
         self
     }
@@ -58,7 +70,23 @@ impl Participant {
 
     /// Sets the step of the handover.
     pub fn set_handover(&self, notice: HandoverNotice) {
-        self.0.handover.notice.set(notice);
+        let handover = &self.0.handover;
+        handover.notice.set(notice);
+        match notice {
+            HandoverNotice::Loading(base) => handover.loaded.set(Some(base)),
+            HandoverNotice::Track(_) => {}
+            _ => handover.loaded.set(None),
+        }
+    }
+
+    /// Returns `true` if the next run has loaded a checkpoint that includes all changes before checkpoint `since`.
+    pub(crate) fn is_loaded_until(&self, since: CheckpointId) -> bool {
+        Some(since) <= self.0.handover.loaded.get()
+    }
+
+    /// Returns the time until which tables warm up; `None` if they don't.
+    pub(in crate::checkpoint) fn warm_up_deadline(&self) -> Option<Instant> {
+        self.0.handover.warm_up_deadline
     }
 
     /// Passes an error on, unless the subtask only checks its state.

@@ -36,6 +36,12 @@ impl<'a> RestoredOperator<'a> {
         Ok(groups)
     }
 
+    /// Returns `true` if a subtask has saved changes under this name.
+    pub(in crate::checkpoint) fn has_changes(&self, name: &str) -> bool {
+        let [changed, _] = change_names(name);
+        !self.states(&changed).is_empty()
+    }
+
     /// Returns the base of a state, if all subtasks have saved only its changes.
     pub(in crate::checkpoint) fn base_of(&self, name: &str) -> Option<CheckpointId> {
         let [changed, _] = change_names(name);

@@ -99,17 +99,7 @@ pub(super) fn read_topic(
     topic: &Topic,
     mut each: impl FnMut(Option<Visit>) -> bool + Send + 'static,
 ) {
-    let mut config = ClientConfig::new();
-    config
-        .set("bootstrap.servers", servers)
-        .set("group.id", &topic.name);
-    config
-        .set("isolation.level", "read_committed")
-        .set("enable.auto.commit", "false");
-    config
-        .set("fetch.wait.max.ms", "10")
-        .set("fetch.queue.backoff.ms", "10");
-    let consumer: BaseConsumer = config.create().expect("its settings are valid");
+    let consumer = committed_consumer(servers, topic);
     let mut partitions = TopicPartitionList::new();
     partitions
         .add_partition_offset(&topic.name, 0, Offset::Beginning)
@@ -122,6 +112,21 @@ pub(super) fn read_topic(
         };
         while each(next()) {}
     });
+}
+
+/// Returns a consumer that sees only committed records.
+pub(super) fn committed_consumer(servers: &str, topic: &Topic) -> BaseConsumer {
+    let mut config = ClientConfig::new();
+    config
+        .set("bootstrap.servers", servers)
+        .set("group.id", &topic.name);
+    config
+        .set("isolation.level", "read_committed")
+        .set("enable.auto.commit", "false");
+    config
+        .set("fetch.wait.max.ms", "10")
+        .set("fetch.queue.backoff.ms", "10");
+    config.create().expect("its settings are valid")
 }
 
 fn receive_topic(servers: &str, topic: &Topic) -> Received {

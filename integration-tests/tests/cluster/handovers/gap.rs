@@ -1,15 +1,16 @@
 //! Measures the gap that a reader of a Kafka topic sees when a job is rescaled in place, rescaled by a handover, and upgraded.
 
-use super::connectors::read_topic;
+use super::connectors::{committed_consumer, read_topic};
 use super::{Visits, assert_has, start_cluster};
 use crate::wait;
 use integration_tests::dice::number;
 use integration_tests::kafka::{Topic, broker};
 use integration_tests::processes::Ended;
 use integration_tests::visits::Visit;
-use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, Mutex, Weak};
+use std::thread;
 use std::time::Duration;
+use tidegate::connectors::kafka::rdkafka::consumer::Consumer;
 use tidegate::engine::clock::Clock;
 
 /// The records per second.
@@ -18,19 +19,49 @@ const RATE: &str = "100000";
 /// The checkpoint intervals before and after each change.
 const INTERVALS: u64 = 3;
 
+/// The time that a checkpoint and the reader may take together, if the job has caught up.
+const MAX_DELAY_MS: i64 = 5_000;
+
+/// The fewest new offsets that count as output.
+const MIN_VISIBLE_RECORDS: i64 = 100;
+
 fn now() -> i64 {
     Clock::System.now().0
 }
 
-/// The number of records in each millisecond in which there were any.
+/// The number of records in each millisecond since the first one. It costs the reader less than a map.
 #[derive(Default)]
-struct Timeline(BTreeMap<i64, u64>);
+struct Timeline {
+    first: i64,
+    counts: Vec<u64>,
+}
 
 impl Timeline {
+    fn add(&mut self, at: i64) {
+        if self.counts.is_empty() {
+            // Records of other subtasks may be older than the first one that is read.
+            self.first = at - 60_000;
+        }
+        let index = (at - self.first) as usize;
+        if index >= self.counts.len() {
+            self.counts.resize(index + 1, 0);
+        }
+        self.counts[index] += 1;
+    }
+
+    fn iter(&self) -> impl Iterator<Item = (i64, u64)> {
+        (self.first..).zip(self.counts.iter().copied())
+    }
+
     /// Returns the longest time without a record that has ended in this time.
     fn longest_silence(&self, from: i64, to: i64) -> i64 {
-        let pairs = self.0.keys().zip(self.0.keys().skip(1));
-        let silences = pairs.filter(|(_, end)| (from..to).contains(end));
+        let times = || {
+            self.iter()
+                .filter(|(_, count)| *count > 0)
+                .map(|(at, _)| at)
+        };
+        let silences = times().zip(times().skip(1));
+        let silences = silences.filter(|(_, end)| (from..to).contains(end));
         silences
             .map(|(start, end)| end - start)
             .max()
@@ -40,10 +71,10 @@ impl Timeline {
     /// Returns the thousands of records in each second.
     fn rates(&self, from: i64, to: i64) -> String {
         let count = |second| {
-            self.0
-                .range(second..second + 1000)
-                .map(|(_, count)| count)
-                .sum::<u64>()
+            let counts = self
+                .iter()
+                .filter(|(at, _)| (second..second + 1000).contains(at));
+            counts.map(|(_, count)| count).sum::<u64>()
         };
         let rates = (from..to)
             .step_by(1000)
@@ -54,6 +85,8 @@ impl Timeline {
 
 #[derive(Default)]
 struct Seen {
+    /// The times at which a reader that takes no time would have got records.
+    visible: Timeline,
     /// The times at which the reader got records, and at which the job had processed them.
     read: Timeline,
     processed: Timeline,
@@ -66,14 +99,18 @@ impl Seen {
     /// Prints the gap of a change, compared with the calm time before it, and the rates around it.
     fn print(&self, name: &str, (before, began, took): (i64, i64, i64), interval: u64) {
         let end = now();
-        let [usual, longest] =
-            [(before, began), (began, end)].map(|(from, to)| self.read.longest_silence(from, to));
-        let [pause_before, pause] = [(before, began), (began, end)]
-            .map(|(from, to)| self.processed.longest_silence(from, to));
+        let silences = |timeline: &Timeline| {
+            [(before, began), (began, end)].map(|(from, to)| timeline.longest_silence(from, to))
+        };
+        let [visible, read] = [&self.visible, &self.read].map(|timeline| {
+            let [usual, longest] = silences(timeline);
+            format!("{} ms ({longest} - {usual})", (longest - usual).max(0))
+        });
+        let [pause_before, pause] = silences(&self.processed);
         println!(
-            "{name}: gap {} ms ({longest} - {usual}); processing paused {pause} ms (before: {pause_before}); the command took {took} ms",
-            (longest - usual).max(0)
+            "{name}: gap {visible}; processing paused {pause} ms (before: {pause_before}); the command took {took} ms"
         );
+        println!("  gap of the reader that parses each record: {read}");
         let shown = end - interval as i64 * 2;
         println!(
             "  thousands processed in each second: {}",
@@ -86,8 +123,8 @@ impl Seen {
     }
 
     fn add(&mut self, visit: &Visit, first: u64) {
-        *self.read.0.entry(now()).or_default() += 1;
-        *self.processed.0.entry(visit.at).or_default() += 1;
+        self.read.add(now());
+        self.processed.add(visit.at);
         self.wrong += u64::from(!visit.is_right);
         let index = (visit.number as u64).saturating_sub(first) as usize;
         self.counts.resize(self.counts.len().max(index + 1), 0);
@@ -95,11 +132,29 @@ impl Seen {
     }
 }
 
-/// Waits until the reader gets records that were due at most one and a half intervals ago.
+/// Notes the times at which more records of the topic become visible to a reader with exactly once.
+fn watch_commits(servers: &str, topic: &Topic, seen: Weak<Mutex<Seen>>) {
+    let (consumer, name) = (committed_consumer(servers, topic), topic.name.clone());
+    thread::spawn(move || {
+        let mut known = 0;
+        while let Some(seen) = seen.upgrade() {
+            let offsets = consumer.fetch_watermarks(&name, 0, Duration::from_secs(5));
+            let end = offsets.map_or(known, |(_, end)| end);
+            // Markers of transactions without output count as offsets, too.
+            if end > known + MIN_VISIBLE_RECORDS {
+                known = end;
+                seen.lock().expect("no panic").visible.add(now());
+            }
+            wait(Duration::from_millis(25));
+        }
+    });
+}
+
+/// Waits until the reader gets records that were due at most one interval and [`MAX_DELAY_MS`] ago.
 fn wait_until_caught_up(seen: &Mutex<Seen>, start: i64, interval: u64) {
     let (rate, began): (i64, _) = (RATE.parse().expect("a number"), now());
     let due = || start + seen.lock().expect("no panic").counts.len() as i64 * 1000 / rate;
-    while now() < start || now() - due() > interval as i64 * 3 / 2 {
+    while now() < start || now() - due() > interval as i64 + MAX_DELAY_MS {
         assert!(now() - began < 600_000, "the job keeps up with its input");
         wait(Duration::from_millis(50));
     }
@@ -122,6 +177,7 @@ fn measure_the_gap() {
         Topic::new(servers, "gap", 1),
         Arc::new(Mutex::new(Seen::default())),
     );
+    watch_commits(servers, &topic, Arc::downgrade(&seen));
     let into = Arc::downgrade(&seen);
     read_topic(servers, &topic, move |visit| {
         let add = |seen: Arc<Mutex<Seen>>| {
@@ -147,7 +203,7 @@ fn measure_the_gap() {
             cluster.run(["rescale", "--in-place", &job.id, "3"])
         }),
     ];
-    let calm = Duration::from_millis((INTERVALS * interval).max(10_000));
+    let calm = Duration::from_millis((INTERVALS * interval).max(20_000));
     println!(
         "{keys} keys in {backend}, {RATE} records per second, a checkpoint each {interval} ms"
     );

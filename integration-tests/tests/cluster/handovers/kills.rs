@@ -1,6 +1,6 @@
 //! Processes die at each failpoint of a handover.
 
-use super::{Visits, start_cluster};
+use super::{Visits, assert_has, start_cluster};
 use crate::taskmanagers;
 use integration_tests::cluster::Cluster;
 use integration_tests::dice::{Dice, number};
@@ -30,12 +30,13 @@ fn kill(cluster: &Cluster, waiting: u64, dice: &mut Dice) -> &'static str {
             "another process of the job",
         ),
     };
-    // It may have ended by itself.
-    let _ = kill_process(
-        Pid::from_raw(victim as i32).expect("it has one"),
-        Signal::KILL,
-    );
+    kill_pid(victim);
     name
+}
+
+fn kill_pid(pid: u64) {
+    // It may have ended by itself.
+    let _ = kill_process(Pid::from_raw(pid as i32).expect("it has one"), Signal::KILL);
 }
 
 /// Hands the job over, and kills a process at a failpoint. Returns the victim and the end; `None` if the point wasn't reached.
@@ -80,7 +81,7 @@ fn hand_over(
     })
 }
 
-/// `TIDEGATE_HANDOVERS=200` does it more often.
+/// `TIDEGATE_HANDOVERS=200` does it more often, and `TIDEGATE_BACKEND=rocksdb` with another backend.
 #[test]
 fn a_kill_at_any_failpoint_of_a_handover_loses_and_doubles_nothing() {
     let points = handover_points();
@@ -95,6 +96,8 @@ fn a_kill_at_any_failpoint_of_a_handover_loses_and_doubles_nothing() {
         "300",
         "--keys",
         "400",
+        "--state-backend",
+        &std::env::var("TIDEGATE_BACKEND").unwrap_or_else(|_| "memory".to_owned()),
     ];
     let job = Visits::submit(&cluster, &more);
     let mut ends = BTreeMap::<_, u32>::new();
@@ -125,4 +128,53 @@ fn a_kill_at_any_failpoint_of_a_handover_loses_and_doubles_nothing() {
         "{rounds} handovers, {} records: 0 lost, 0 doubled",
         job.output().len()
     );
+}
+
+/// The checkpoints of a handover have no files of RocksDB, and subsume those that have.
+#[test]
+fn a_job_in_rocksdb_takes_checkpoints_again_after_an_aborted_handover() {
+    let cluster = start_cluster();
+    let folder = cluster.folder().join("failpoints");
+    fs::create_dir(&folder).expect("a folder");
+    let more = [
+        "--failpoints",
+        folder.to_str().expect("text"),
+        "--state-backend",
+        "rocksdb",
+    ];
+    let job = Visits::submit(&cluster, &[&more[..], &["--rate", "300"]].concat());
+    let reached = folder.join(REACHED);
+    let wait_at = |point: &str| {
+        fs::write(folder.join(point), "").expect("a file");
+        let _ = fs::remove_file(&reached);
+        until(point, || reached.exists());
+    };
+    let newest = || {
+        let folders = fs::read_dir(job.checkpoints())
+            .expect("it exists")
+            .flatten();
+        let complete = folders.map(|entry| entry.path().join("_metadata"));
+        complete
+            .filter_map(|path| Some((path.metadata().ok()?.modified().ok()?, path)))
+            .max()
+    };
+    job.flows(1);
+    thread::scope(|scope| {
+        fs::write(folder.join("handover::before_load"), "").expect("a file");
+        let upgrade = scope.spawn(|| job.upgrade(&["--trial", "never"], &["--release", "2"]));
+        until("the next run starts to load", || reached.exists());
+        (0..2).for_each(|_| job.flows(1));
+        wait_at("handover::before_changes");
+        job.flows(1);
+        let (_, metadata) = newest().expect("the job has a checkpoint");
+        until("all checkpoints with files are subsumed", || {
+            !metadata.exists()
+        });
+        let waiting = fs::read_to_string(&reached).expect("it waits");
+        kill_pid(waiting.parse().expect("a number"));
+        let ended = upgrade.join().expect("it ends");
+        assert_has(&ended, 1, &["The job keeps running as before"]);
+    });
+    (0..3).for_each(|_| job.flows(1));
+    assert_eq!(job.ends_exactly_once(), [1]);
 }

@@ -15,8 +15,8 @@ use std::process::Command;
 use tidegate::actors::checkpoint_storage::load_path;
 use tidegate::engine::clock::Clock;
 
-/// A checkpoint of the example with a base, as version 0.1.0 has stored it.
-const GOLDEN: &str = "tests/golden/handover";
+/// Checkpoints of the example as version 0.1.0 has stored them: with a base, and with a base that has one, too.
+const GOLDEN: [&str; 2] = ["tests/golden/handover", "tests/golden/handover-rounds"];
 
 /// A job of the example `visits` on a cluster.
 struct Visits<'a> {
@@ -169,14 +169,16 @@ fn assert_has(ended: &Ended, code: i32, texts: &[&str]) {
     );
 }
 
-/// Returns the folder of the job's checkpoint that has only changes.
+/// Returns the folder of the job's newest checkpoint that has only changes.
 fn find_pause(checkpoints: &Path) -> Option<PathBuf> {
     let folders = fs::read_dir(checkpoints)
         .ok()?
         .flatten()
         .map(|entry| entry.path());
-    let mut folders = folders.filter(|folder| folder.join("_metadata").exists());
-    folders.find(|folder| load_path(folder).is_ok_and(|loaded| loaded.metadata.base.is_some()))
+    let folders = folders.filter(|folder| folder.join("_metadata").exists());
+    let bases =
+        folders.filter_map(|folder| Some((load_path(&folder).ok()?.metadata.base?.id, folder)));
+    bases.max().map(|(_, folder)| folder)
 }
 
 fn rescales_without_a_restart(more: &[&str], first: i64) {
@@ -278,6 +280,10 @@ fn the_pause_saves_only_the_changes_and_any_run_can_resume_from_it() {
         .map(|subtask| subtask.file.length)
         .sum();
     assert!(changes < all / 4, "{changes} of {all} bytes");
+    assert_eq!(
+        metadata.format_version, 4,
+        "the next run has caught up first"
+    );
     if let Some(golden) = std::env::var_os("TIDEGATE_GOLDEN_HANDOVER") {
         let copied = Command::new("cp")
             .arg("-r")
@@ -293,8 +299,10 @@ fn the_pause_saves_only_the_changes_and_any_run_can_resume_from_it() {
 }
 
 #[test]
-fn the_golden_checkpoint_with_a_base_opens() {
-    resumes_from(&find_pause(Path::new(GOLDEN)).expect("the repository has one"));
+fn the_golden_checkpoints_with_a_base_open() {
+    for golden in GOLDEN {
+        resumes_from(&find_pause(Path::new(golden)).expect("the repository has one"));
+    }
 }
 
 /// Resumes in one process from a checkpoint of a job with 1000 keys, and checks the state of all of them.

@@ -3,7 +3,7 @@
 use super::{records_read, sources};
 use crate::checkpoints::checkpointing::Checkpointing;
 use crate::checkpoints::coordinator::{
-    BaseIsLoading, CheckpointCoordinator, EndHandover, Pause, TakeBase,
+    BaseIsLoading, CheckpointCoordinator, Content, EndHandover, Pause, TakeBase,
 };
 use crate::checkpoints::handover::{HandoverOrder, HandoverStep};
 use crate::execution::attempt::Attempts;
@@ -27,6 +27,15 @@ const RATE_TIME: Duration = Duration::from_secs(1);
 
 type Taken = Result<CheckpointId, String>;
 
+/// The progress of one handover.
+#[derive(Default)]
+struct Progress {
+    /// The longest time that a base has taken.
+    base_time: Duration,
+    /// `true` once the next run has received a base to load.
+    is_loading: bool,
+}
+
 impl Attempts<'_> {
     /// Carries out the steps of all handovers in which this run is the present one.
     pub(in crate::execution::attempt) async fn give_way(
@@ -34,8 +43,8 @@ impl Attempts<'_> {
         checkpointing: &Checkpointing,
     ) -> Infallible {
         let mut orders = checkpointing.handover.orders();
-        // The next run of the handover for which the subtasks are prepared, and the time that its base took.
-        let (mut next_run, mut base_time) = (None, Duration::ZERO);
+        // The next run of the handover for which the subtasks are prepared.
+        let (mut next_run, mut progress) = (None, Progress::default());
         loop {
             let order = orders.borrow_and_update().clone();
             let order = order.filter(|order| order.run > self.settings.run);
@@ -43,11 +52,12 @@ impl Attempts<'_> {
             if next_run.is_some() && next_run != run {
                 checkpointing.hold_for_handover(None);
                 self.resume();
+                progress = Progress::default();
             }
             next_run = run;
             let step = async {
                 if let Some(order) = &order {
-                    self.carry_out(order, checkpointing, &mut base_time).await;
+                    self.carry_out(order, checkpointing, &mut progress).await;
                 }
                 std::future::pending().await
             };
@@ -63,18 +73,23 @@ impl Attempts<'_> {
         &self,
         order: &HandoverOrder,
         checkpointing: &Checkpointing,
-        base_time: &mut Duration,
+        progress: &mut Progress,
     ) {
         let board = &checkpointing.handover;
         match order.step {
             HandoverStep::Copy(rehearsal) => {
                 let began = Instant::now();
-                let copied = self.take_base(rehearsal, checkpointing).await;
-                *base_time = began.elapsed();
+                let content = match progress.is_loading {
+                    true => Content::Changes,
+                    false => Content::Whole,
+                };
+                let copied = self.take_base(rehearsal, content, checkpointing).await;
+                progress.base_time = progress.base_time.max(began.elapsed());
+                progress.is_loading = rehearsal == Rehearsal::Preload;
                 board.set_result(order, copied);
             }
             HandoverStep::Pause => {
-                let reason = match self.pause(PAUSE_TIMEOUT + 2 * *base_time).await {
+                let reason = match self.pause(PAUSE_TIMEOUT + 2 * progress.base_time).await {
                     Ok(checkpoint) => {
                         // A rollback needs it, although the next run may have stored a newer one when this one cleans up.
                         checkpointing.hold_for_handover(Some(checkpoint));
@@ -95,31 +110,35 @@ impl Attempts<'_> {
     async fn take_base(
         &self,
         rehearsal: Rehearsal,
+        content: Content,
         checkpointing: &Checkpointing,
     ) -> Result<HandoverStep, String> {
         let (began, before) = (Instant::now(), records_read(&sources(self.telemetry)));
         failpoint!("handover::before_base");
-        let taken = self.request(|coordinator, reply| coordinator.do_send(TakeBase(reply)));
+        let taken =
+            self.request(|coordinator, reply| coordinator.do_send(TakeBase(content, reply)));
         let taken = taken.await;
         let checkpoint =
             taken.map_err(|reason| format!("could not take a checkpoint: {reason}"))?;
-        failpoint!("handover::after_base");
+        match content {
+            Content::Whole => failpoint!("handover::after_base"),
+            Content::Changes => failpoint!("handover::after_changes"),
+        }
         if let Some(coordinator) = self.control.coordinator() {
             coordinator.do_send(BaseIsLoading);
         }
-        let mut rate = 0;
         if rehearsal == Rehearsal::Trial {
             sleep_until((began + RATE_TIME).into()).await;
-            let read = records_read(&sources(self.telemetry)).saturating_sub(before);
-            rate = (read as f64 / began.elapsed().as_secs_f64()) as u64;
         }
+        let read = records_read(&sources(self.telemetry)).saturating_sub(before);
+        let rate = (read as f64 / began.elapsed().as_secs_f64()) as u64;
         Ok(HandoverStep::Rehearse {
             rehearsal,
             checkpoint: checkpoint.0,
             location: checkpointing
                 .storage
                 .location(&checkpoint_folder(checkpoint)),
-            rate,
+            rate: rate.max(u64::from(rehearsal == Rehearsal::Preload)),
         })
     }
 

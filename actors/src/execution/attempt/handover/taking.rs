@@ -1,5 +1,6 @@
 //! The next run's side of a handover. Until the switch it claims nothing, and no sink is opened or recovered.
 
+use super::catch_up::CatchUp;
 use super::check::check;
 use super::trial::Trial;
 use crate::checkpoints::checkpointing::Checkpointing;
@@ -12,6 +13,7 @@ use crate::subtask::addresses::SubtaskAddresses;
 use crate::system::blocking::blocking;
 use crate::system::failpoints::failpoint;
 use actix::Actor;
+use std::time::Instant;
 use tidegate_engine::build::Begun;
 use tidegate_engine::checkpoint::{CheckpointId, Rehearsal};
 use tidegate_engine::error::{Error, Result};
@@ -28,6 +30,7 @@ impl Attempts<'_> {
         workers: &Workers,
     ) -> Result {
         let (board, mut orders) = (&checkpointing.handover, checkpointing.handover.orders());
+        let mut catch_up = CatchUp::start(Instant::now());
         // The board lives as long as `checkpointing`.
         while orders.changed().await.is_ok() {
             let Some(order) = orders.borrow_and_update().clone() else {
@@ -38,7 +41,11 @@ impl Attempts<'_> {
                 board.set_start(false, Some(checkpoint));
                 break;
             }
-            if let Some(next) = self.prepare_step(&order, checkpointing, workers).await? {
+            let next = self.prepare_step(&order, checkpointing, workers, &mut catch_up);
+            if let Some(next) = next.await? {
+                if catch_up.rounds == 0 {
+                    catch_up = CatchUp::start(Instant::now());
+                }
                 board.set_result(&order, Ok(next));
             }
         }
@@ -51,6 +58,7 @@ impl Attempts<'_> {
         order: &HandoverOrder,
         checkpointing: &Checkpointing,
         workers: &Workers,
+        catch_up: &mut CatchUp,
     ) -> Result<Option<HandoverStep>> {
         let HandoverStep::Rehearse {
             rehearsal,
@@ -86,21 +94,39 @@ impl Attempts<'_> {
                 };
                 let verdict = trial.watch(self.telemetry);
                 let tried = self
-                    .rehearse(workers, (rehearsal, restored, begun), verdict)
+                    .rehearse(workers, 0, (rehearsal, restored, begun), verdict)
                     .await;
                 tried.map_err(|error| error.within("the trial run failed: ", ""))?;
                 HandoverStep::Copy(Rehearsal::Preload)
             }
             Rehearsal::Preload => {
-                failpoint!("handover::before_load");
-                checkpointing.handover.start_loading();
-                let plan = (rehearsal, restored, begun);
-                let loaded = self.rehearse(workers, plan, std::future::pending()).await;
-                loaded.map_err(|error| error.within("could not load the state: ", ""))?;
-                failpoint!("handover::after_load");
-                HandoverStep::Pause
+                catch_up.start_load(Instant::now());
+                self.preload(workers, catch_up.rounds, restored).await?;
+                let now = Instant::now();
+                checkpointing
+                    .handover
+                    .set_interval_start(catch_up.interval_start(now));
+                match rate > 0 && catch_up.repeat(now) {
+                    true => HandoverStep::Copy(Rehearsal::Preload),
+                    false => HandoverStep::Pause,
+                }
             }
         }))
+    }
+
+    /// Loads a checkpoint into the tables that the subtasks of the previous round have left.
+    async fn preload(&self, workers: &Workers, round: u32, restored: RestoredFrom) -> Result {
+        match round {
+            0 => failpoint!("handover::before_load"),
+            _ => failpoint!("handover::before_changes"),
+        }
+        let plan = (Rehearsal::Preload, restored, Begun::default());
+        let loaded = self
+            .rehearse(workers, 1 + round, plan, std::future::pending())
+            .await;
+        loaded.map_err(|error| error.within("could not load the state: ", ""))?;
+        failpoint!("handover::after_load");
+        Ok(())
     }
 
     fn first_rehearsal(&self, options: HandoverOptions) -> Rehearsal {
@@ -118,10 +144,11 @@ impl Attempts<'_> {
         }
     }
 
-    /// Runs the subtasks of a rehearsal until they finish, or until `verdict` is ready.
+    /// Runs the subtasks of a rehearsal until they finish, or until `verdict` is ready. Each one has another `serial`.
     async fn rehearse(
         &self,
         workers: &Workers,
+        serial: u32,
         (rehearsal, restored, begun): (Rehearsal, RestoredFrom, Begun),
         verdict: impl Future<Output = Result>,
     ) -> Result {
@@ -139,7 +166,7 @@ impl Attempts<'_> {
         )
         .start();
         // Rehearsals don't count as attempts, and workers only need to tell them from all others.
-        let number = u32::MAX - rehearsal as u32;
+        let number = u32::MAX - 1 - serial;
         let plan = AttemptPlan {
             number,
             restored: Some(restored),
