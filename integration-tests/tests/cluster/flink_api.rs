@@ -324,7 +324,8 @@ fn settings_that_apply_to_a_job_have_the_names_of_the_configuration() {
 #[test]
 fn a_running_job_gets_another_parallelism() {
     let cluster = Cluster::start(["--jobmanagers", "1", "--slots", "2"]);
-    let job = Flights::submit(&cluster, &[]).flows();
+    // The job must outlast two handovers, even on a busy machine.
+    let job = Flights::submit(&cluster, &["--source-rate", "2000"]).flows();
     let wide = cluster.run(["rescale", &job.id, "4"]).well();
     assert!(wide.ends_with("parallelism 4\n"), "{wide}");
     let parallelism = || {

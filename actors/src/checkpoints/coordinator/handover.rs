@@ -19,9 +19,12 @@ const NOTICE_TIME: Duration = Duration::from_millis(50);
 const MIN_FIRST_DELAY: Duration = Duration::from_millis(500);
 const MAX_FIRST_DELAY: Duration = Duration::from_secs(30);
 
-/// The divisor of the checkpoint interval during a handover, and the intervals for which it lasts in the next run. Checkpoints
-/// take longer while two runs share a machine or one catches up, and readers must not wait longer for their output.
+/// The divisor of the checkpoint interval during a handover. Checkpoints take longer while two runs share a machine or one
+/// catches up, and readers must not wait longer for their output.
 const HURRY_FACTOR: u32 = 3;
+
+/// The time for which the next run keeps that shorter interval.
+const HURRY_TIME: Duration = Duration::from_secs(60);
 
 const NOT_RUNNING: &str = "the job is restarting or ending";
 
@@ -172,8 +175,7 @@ impl Handler<SubtasksStarted> for CheckpointCoordinator {
             let (interval, now) = (self.core.settings().interval, self.clock.now());
             self.core
                 .set_due(now + first_delay(interval, since.elapsed()));
-            self.handover.hurries_until =
-                now + interval.unwrap_or_default().saturating_mul(HURRY_FACTOR);
+            self.handover.hurries_until = now + HURRY_TIME;
             self.handle_event(Event::Tick, ctx);
         }
     }

@@ -18,8 +18,8 @@ use tidegate_engine::error::Result;
 const ENTRIES_PER_LOOKUP: u64 = 128;
 /// Lookups that no state is warmed up for.
 const MIN_LOOKUPS: u64 = if cfg!(test) { 100 } else { 4096 };
-/// Entries that are copied for each read. The job and the warm-up then share the time, and a load doesn't wait for it.
-const ENTRIES_PER_READ: i64 = 24;
+/// Entries that are copied for each read. The job keeps a third of the time, and a load doesn't wait for the copy.
+const ENTRIES_PER_READ: i64 = 64;
 /// Chunks of the scan that one turn copies at most.
 const CHUNKS_PER_TURN: usize = 16;
 

@@ -16,7 +16,10 @@ use tidegate::engine::clock::Clock;
 /// The records per second.
 const RATE: &str = "100000";
 
-/// The checkpoint intervals before and after each change.
+/// The time before each change with which it is compared.
+const CALM_TIME: Duration = Duration::from_secs(60);
+
+/// The checkpoint intervals after each change, before the job must have caught up.
 const INTERVALS: u64 = 3;
 
 /// The time that a checkpoint and the reader may take together, if the job has caught up.
@@ -210,7 +213,7 @@ fn measure_the_gap() {
     for (name, change) in changes {
         wait_until_caught_up(&seen, start, interval);
         let before = now();
-        wait(calm);
+        wait(CALM_TIME);
         let began = now();
         assert_has(&change(), 0, &[]);
         let took = now() - began;
