@@ -1,6 +1,7 @@
 //! `tidegate rescale` and `tidegate upgrade`: hand a running job over to another parallelism or program.
 
 use super::args::{RescaleArgs, UpgradeArgs};
+use super::jobs::summary;
 use super::program::start_error;
 use super::{Outcome, failed};
 use std::io::{self, IsTerminal};
@@ -50,8 +51,7 @@ pub(crate) fn rescale(arguments: &RescaleArgs) -> Outcome {
 /// Hands a job over to another program, or checks if that is possible.
 pub(crate) fn upgrade(arguments: &UpgradeArgs) -> Outcome {
     let managers = arguments.job.cluster.managers()?;
-    let job: ListedJob =
-        managers.get(&format!("/tidegate/v1/jobs/{}/summary", arguments.job.job))?;
+    let job: ListedJob = summary(&managers, &arguments.job.job)?;
     let options = HandoverOptions {
         check: arguments.check,
         trial: arguments.trial.as_ref().map(|when| when == "always"),

@@ -4,6 +4,7 @@ use super::args::{ClusterArgs, JobArgs, ListArgs, LogsArgs, SavepointArgs, StopA
 use super::{Outcome, POLL_INTERVAL, failed};
 use crate::table::Table;
 use serde::Deserialize;
+use serde::de::DeserializeOwned;
 use std::time::{Duration, Instant};
 use tidegate::actors::jobmanager::{CallError, JobManagers, OrderAction};
 use tidegate::actors::journal::JobStatus;
@@ -140,17 +141,24 @@ fn order(arguments: &JobArgs, action: &OrderAction) -> Outcome {
     }
 }
 
-/// Returns the id of a job that is named by the beginning of it, or as `current`.
+/// Returns the summary of a job that is named by its id, by the beginning of it, or as `current`.
+pub(super) fn summary<T: DeserializeOwned>(
+    managers: &JobManagers,
+    name: &str,
+) -> Result<T, CallError> {
+    managers.get(&format!("/tidegate/v1/jobs/{name}/summary"))
+}
+
+/// Returns the whole id of the job with this name; see [`summary`].
 pub(super) fn find_job(managers: &JobManagers, name: &str) -> Result<String, CallError> {
-    let job: Job = managers.get(&format!("/tidegate/v1/jobs/{name}/summary"))?;
-    Ok(job.id)
+    summary(managers, name).map(|job: Job| job.id)
 }
 
 /// Cancels a job, and waits until it has ended.
 pub(crate) fn cancel(arguments: &JobArgs) -> Outcome {
     let managers = arguments.cluster.managers()?;
     // After the end of the job, `current` may be another one.
-    let job: Job = managers.get(&format!("/tidegate/v1/jobs/{}/summary", arguments.job))?;
+    let job: Job = summary(&managers, &arguments.job)?;
     let orders = format!("/tidegate/v1/jobs/{}/orders", job.id);
     let _: String = managers.post(&orders, &OrderAction::Cancel)?;
     let ended = wait_for_end(&managers, &job.id)?.ok_or_else(|| {
@@ -169,7 +177,7 @@ pub(crate) fn cancel(arguments: &JobArgs) -> Outcome {
 fn wait_for_end(managers: &JobManagers, id: &str) -> Result<Option<Job>, CallError> {
     let began = Instant::now();
     while began.elapsed() < END_TIMEOUT {
-        let now: Job = managers.get(&format!("/tidegate/v1/jobs/{id}/summary"))?;
+        let now: Job = summary(managers, id)?;
         if now.status.has_ended() {
             return Ok(Some(now));
         }
@@ -207,7 +215,7 @@ pub(crate) fn checkpoint(job: String, cluster: ClusterArgs, json: bool) -> Outco
 /// Stops a job with a savepoint, and returns its location.
 pub(crate) fn stop(arguments: &StopArgs) -> Outcome {
     let managers = arguments.job.cluster.managers()?;
-    let job: Job = managers.get(&format!("/tidegate/v1/jobs/{}/summary", arguments.job.job))?;
+    let job: Job = summary(&managers, &arguments.job.job)?;
     let folder = arguments.savepoint_path.as_deref();
     let action = OrderAction::Stop {
         folder: folder.map(absolute).transpose()?,
