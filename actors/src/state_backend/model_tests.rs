@@ -285,16 +285,21 @@ impl Run<'_> {
     /// Lets the ingestion of a checkpoint fail, maybe after it has written some of its files.
     fn fail_checkpoint(&mut self, id: u64) {
         // Waits for other ingestions, whose failure would end the job.
-        let export = self.checked.export();
-        self.checked.upload(export, id).expect("is stored");
+        let (then, export) = (self.checked.model.clone(), self.checked.export());
+        let (image, _) = self.checked.upload(export, id).expect("is stored");
         let changes = (0..40).map(|n| (key(n), (n % 2 == id % 2).then(|| vec![id as u8])));
         self.checked.write(changes);
         let database = self.checked.database();
         database.failing_file.store(1 + self.below(3), SeqCst);
-        let export = self.checked.export();
-        let uploaded = self.checked.upload(export, id);
+        let export = self.checked.store.export().ok().flatten();
+        let uploaded = export.map_or(Err(String::new()), |e| self.checked.upload(e, id));
         let has_failed = database.failing_file.swap(0, SeqCst) == 0;
         assert_eq!(uploaded.is_err(), has_failed);
+        // The changes may have started an ingestion of their own. If that one has failed, the job restarts.
+        if uploaded.is_err_and(|reason| !reason.contains("as planned")) {
+            let target = (self.state, self.pattern);
+            self.checked = self.checked.restored(target, (&image, &then), 0..GROUPS);
+        }
     }
 
     fn step(&mut self, id: u64) {
