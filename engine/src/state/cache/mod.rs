@@ -29,6 +29,10 @@ use std::time::Instant;
 
 /// Buckets that the clock hand may visit in one turn, if few slots are new.
 pub(crate) const STEP: usize = 8192;
+/// Slots that are evicted together, and the divisor that limits them in a small table. In a large write, the store can
+/// keep the entries of a key group together.
+const EVICTED_AT_ONCE: usize = 8192;
+const EVICTED_DIVISOR: usize = 32;
 /// Slots whose size is measured at a time.
 const SAMPLED_SLOTS: usize = 16;
 /// Size from which a table counts with all its buckets, and not only with those that its slots need.
@@ -293,12 +297,13 @@ impl<K: Key, V: StateValue> WriteBackCache<K, V> {
             }
             _ => return self.store.write_gathered(),
         };
+        let batch = (self.slots.table.len() / EVICTED_DIVISOR).min(EVICTED_AT_ONCE);
         // Each new slot pays for eight visits, so that eviction keeps pace with growth.
-        let steps = STEP.max(made * 8);
+        let steps = STEP.max(made.max(batch) * 8);
         // Two rounds are enough: the first one clears the `referenced` marks.
         let mut steps = steps.min(self.slots.table.num_buckets() * 2);
         let slot_bytes = Slots::<K, V>::slot_bytes(&self.store);
-        let mut evict = over.div_ceil(slot_bytes).max(crowding);
+        let mut evict = over.div_ceil(slot_bytes).max(crowding).max(batch as u64);
         let store = &mut self.store;
         while self.slots.evict(store, &mut steps, &mut evict)? {}
         // Only the batch has the values of evicted slots, and the next look-up reads the store.

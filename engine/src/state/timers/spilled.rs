@@ -268,7 +268,7 @@ impl SpilledTimers {
         // Large batches cost less, so other tables make room first.
         let min_batch = match memory.pressure() {
             1.0.. => 1,
-            _ => (memory.limit() as usize / 8 / UNSORTED_TIMER_BYTES).max(1),
+            _ => (memory.limit() as usize / 6 / UNSORTED_TIMER_BYTES).max(1),
         };
         let may_evict = is_short && !self.store.must_delay_writes();
         // The earliest timers stay, as they fire next.

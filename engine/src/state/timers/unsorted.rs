@@ -12,6 +12,8 @@ pub(super) struct UnsortedTimers {
     positions: HashTable<u32>,
     /// A lower bound for all timers.
     earliest: Option<EncodedTimer>,
+    /// The number of timers that were last evicted together. The next ones get as much room at once.
+    expected: usize,
 }
 
 impl UnsortedTimers {
@@ -28,6 +30,10 @@ impl UnsortedTimers {
     pub fn insert(&mut self, timer: EncodedTimer, registration: u64) {
         if self.earliest.as_ref().is_none_or(|first| timer < *first) {
             self.earliest = Some(timer.clone());
+        }
+        if self.timers.capacity() == 0 {
+            self.timers.reserve(self.expected);
+            self.positions = HashTable::with_capacity(self.expected);
         }
         let (hash, position) = (key_hash(&timer), self.timers.len() as u32);
         self.timers.push((timer, registration));
@@ -60,7 +66,9 @@ impl UnsortedTimers {
     /// Removes and returns the timers before `bound`, or all if there is none.
     pub fn take_before(&mut self, bound: Option<&EncodedTimer>) -> Vec<(EncodedTimer, u64)> {
         let Some(bound) = bound else {
-            return std::mem::take(self).timers;
+            let timers = std::mem::take(self).timers;
+            self.expected = timers.len();
+            return timers;
         };
         let mut taken = Vec::new();
         if self.earliest.as_ref().is_some_and(|first| first < bound) {
