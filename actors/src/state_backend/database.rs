@@ -63,6 +63,8 @@ const FILTERED_BLOCK_SIZE: usize = 4 << 10;
 const MANIFEST_SIZE: usize = 256 << 10;
 /// Background threads of RocksDB for all databases together.
 const BACKGROUND_JOBS: i32 = 2;
+/// Bytes that a compaction reads ahead in each of its files, of which it may have hundreds.
+const COMPACTION_READ_BYTES: usize = 256 << 10;
 /// Closes a database without writing its buffers to files, which are deleted next. The crate has no setter for it.
 const NO_FLUSH_AT_SHUTDOWN: &str = "avoid_flush_during_shutdown=true";
 
@@ -178,6 +180,7 @@ impl Common {
         options.set_level_zero_slowdown_writes_trigger(unstalled + SLOWDOWN_BEYOND);
         options.set_level_zero_stop_writes_trigger(unstalled + STOP_BEYOND);
         options.set_max_background_jobs(BACKGROUND_JOBS);
+        options.set_compaction_readahead_size(COMPACTION_READ_BYTES);
         // Universal compaction rewrites an entry two or three times in all, leveled compaction ten times per level.
         // The next checkpoint must upload everything that was rewritten.
         options.set_compaction_style(DBCompactionStyle::Universal);

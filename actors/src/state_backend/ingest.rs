@@ -18,17 +18,16 @@ use tidegate_engine::error::Result;
 
 /// Name of the file that is being written, in the database's folder. A state has one ingestion at a time.
 const FILE_NAME: &str = "ingested.tmp";
-/// Level-0 files of a column family from which ingestions are delayed. No compaction trigger is higher.
-const MAX_UNDELAYED_FILES: u64 = 48;
 /// Interval at which a delayed ingestion checks if compaction has caught up. It waits once for each file too many.
 const DELAY_INTERVAL: Duration = Duration::from_millis(100);
 /// Intervals that an ingestion waits at most, because a turn of the subtask may be waiting for it.
 const MAX_DELAY_INTERVALS: u64 = 40;
 
 /// Gives compaction time to catch up. RocksDB doesn't delay ingestions, so files would pile up.
-fn wait_for_compaction(database: &Database) {
+fn wait_for_compaction(shards: &Shards) {
+    let allowed = shards.growth.max_undelayed_files();
     for waited in 0..MAX_DELAY_INTERVALS {
-        if database.level_zero_files() <= MAX_UNDELAYED_FILES + waited {
+        if shards.database.level_zero_files() <= allowed + waited {
             return;
         }
         std::thread::park_timeout(DELAY_INTERVAL);
@@ -43,7 +42,7 @@ pub(super) fn ingest(
     fill: impl FnOnce(&mut SortedFiles<'_>) -> Result,
 ) -> Result<Written> {
     let database = &*shards.database;
-    wait_for_compaction(database);
+    wait_for_compaction(shards);
     shards.move_entries(bytes)?;
     let layout = shards.layout().clone();
     let options = database.backend.common.file_options();

@@ -231,7 +231,8 @@ fn a_damaged_record_is_an_error_and_reaches_no_checkpoint() {
     let file = std::fs::File::options().write(true).open(path);
     let damaged = file.and_then(|file| file.write_all_at(b"damage", 20));
     damaged.expect("writes");
-    let error = checked.store.get(&key(2), &mut Vec::new());
+    // The first key of the first key group.
+    let error = checked.store.get(&key(GROUPS.into()), &mut Vec::new());
     assert!(error.expect_err("fails").message().contains("is damaged"));
     let export = checked.export();
     let reason = checked.upload(export, 1).expect_err("is declined");
@@ -320,4 +321,59 @@ fn compaction_waits_while_a_state_only_grows_and_is_hardly_read() {
         maintain_until(&mut checked, |checked| files(checked) < 16);
         assert!(checked.swept() == checked.model);
     }
+}
+
+#[test]
+fn a_large_state_that_only_grows_keeps_more_files() {
+    let folder = temporary();
+    let state = coordinator_with(folder.path(), 20_000, LARGE_BUFFER);
+    let mut checked = Checked::open(&state, Keys);
+    let database = checked.database();
+    // These keys make the state large.
+    set(&mut checked, 100_000..120_000, 0);
+    for id in 0..80 {
+        set(&mut checked, id * 100..(id + 1) * 100, 0);
+        checkpoint(&mut checked, id + 1);
+    }
+    let files = || database.db.live_files().expect("lists").len();
+    assert!(files() > 80, "{}", files());
+    lookups(&mut checked, (100_000..101_000).rev());
+    checkpoint(&mut checked, 100);
+    maintain_until(&mut checked, |_| files() < 16);
+    assert!(checked.swept() == checked.model);
+}
+
+#[test]
+fn missing_keys_cost_no_lookup_even_if_the_bloom_filter_is_too_small() {
+    let folder = temporary();
+    let state = coordinator_with(folder.path(), 4000, LARGE_BUFFER);
+    for pattern in [Keys, Queue] {
+        let mut checked = Checked::open(&state, pattern);
+        set(&mut checked, 0..7000, 0);
+        // Keys with colliding hashes pass any filter.
+        let missing = (20_000..25_000).rev().filter(|n| n % 61 != 0);
+        assert!(lookups(&mut checked, missing) <= 1);
+        assert_eq!(lookups(&mut checked, (0..1000).rev()), 1000);
+    }
+}
+
+#[test]
+fn ascending_reads_cache_blocks_of_the_log_and_see_later_changes() {
+    let folder = temporary();
+    let state = coordinator_with(folder.path(), 1 << 20, LARGE_BUFFER);
+    let mut checked = Checked::open(&state, Keys);
+    let group = |numbers: Range<u64>| numbers.step_by(GROUPS as usize);
+    set(&mut checked, 0..8000, 0);
+    let memory_after = |checked: &mut Checked, keys| {
+        assert_eq!(lookups(checked, group(keys)), 0);
+        checked.store.maintain().expect("works");
+        metric(&state, "index_bytes")
+    };
+    let index = memory_after(&mut checked, 0..0);
+    let blocks = memory_after(&mut checked, 0..3000) - index;
+    // The records of a key group are adjacent, so most blocks of this part of the log are not read.
+    assert!((1..3000 * 80 / 4).contains(&blocks), "{blocks}");
+    set(&mut checked, 2000..6000, 1);
+    memory_after(&mut checked, 3008..8000);
+    assert_eq!(memory_after(&mut checked, 0..1), index);
 }

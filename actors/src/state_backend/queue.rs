@@ -16,6 +16,8 @@ use tidegate_engine::error::Result;
 
 /// Entries from which a batch becomes a file. Smaller files would cost more in compactions than they save.
 const MIN_FILE_ENTRIES: u64 = 16_384;
+/// Files like the first one for which the first filter has room.
+const EXPECTED_FILES: u64 = 8;
 /// Approximate memory of an entry in a write buffer. A batch that would fill the buffer becomes a file, too.
 const BUFFERED_ENTRY_BYTES: u64 = 64;
 
@@ -40,16 +42,17 @@ impl QueueStore {
         }
     }
 
-    pub fn get(&self, key: &[u8], into: &mut Vec<u8>) -> Result<bool> {
+    pub fn get(&mut self, key: &[u8], into: &mut Vec<u8>) -> Result<bool> {
+        let hash = hash_of(key);
         into.clear();
-        if !self.filter.may_contain(hash_of(key)) {
+        if !self.filter.may_contain(hash) {
             return Ok(false);
         }
         if let Some(Change::Put(value)) = self.pending.as_ref().and_then(|run| run.find(key)) {
             into.extend_from_slice(value);
             return Ok(true);
         }
-        self.shards.get(key, into)
+        self.filter.look_up(hash, key, into)
     }
 
     /// Estimates the number of entries.
@@ -91,6 +94,10 @@ impl QueueStore {
             WriteOp::Put(key, _) => Some(hash_of(key)),
             _ => None,
         });
+        if is_file {
+            self.filter
+                .prepare_for(EXPECTED_FILES * changes.len() as u64);
+        }
         self.filter.extend(&Vec::from_iter(hashes));
         // The layout must not change during an ingestion.
         if self.pending.is_none() {

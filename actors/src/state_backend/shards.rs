@@ -82,7 +82,7 @@ impl Shards {
         let Some(family) = database.family_to_read(layout.family_of(key)) else {
             return Ok(false);
         };
-        self.growth.count_lookup();
+        self.growth.count_read();
         let found = database.db.get_pinned_cf_opt(&family, key, &self.read);
         let found = found.map_err(|error| failed("read", database.path(), error))?;
         into.extend_from_slice(found.as_deref().unwrap_or_default());
@@ -149,6 +149,7 @@ impl Shards {
             let Some(family) = database.family_to_read(piece.family) else {
                 continue;
             };
+            self.growth.count_read();
             let mut range = piece.range();
             range.set_max_skippable_internal_keys(max_skipped);
             let mut entries = database.db.raw_iterator_cf_opt(&family, range);

@@ -114,11 +114,17 @@ impl StateLog {
         if is_due && !is_busy && self.file.flush().is_ok() {
             self.start_ingestion(jobs)?;
         }
-        self.share.set(self.index.bytes());
+        self.count_memory();
         let database = &self.shards.database;
         database.log_bytes.store(self.bytes(), Relaxed);
         database.log_keys.store(self.unsealed_keys, Relaxed);
         Ok(())
+    }
+
+    /// Reports the memory of the index and of the cached blocks.
+    pub(super) fn count_memory(&mut self) {
+        self.share
+            .set(self.index.bytes() + self.file.blocks.bytes());
     }
 
     /// Removes about `budget` bytes of the oldest records, as far as that is necessary and they are ingested.
@@ -149,15 +155,30 @@ impl StateLog {
         self.index.prefetch(hashes);
         if must_drop {
             self.cold_keys.prepare_for(self.index.len() / 2);
-            self.cold_keys.prefetch(hashes);
         }
+        let mut cold = Vec::with_capacity(hashes.len());
+        let removed = self.remove_records(reader, hashes, must_drop.then_some(&mut cold));
+        // Even after an error, as the index no longer has these keys.
+        self.cold_keys.extend(&cold);
+        removed
+    }
+
+    /// Removes one record for each hash. With a list for `cold` keys, current values are dropped instead of copied.
+    fn remove_records(
+        &mut self,
+        reader: &mut LogReader,
+        hashes: &[u64],
+        mut cold: Option<&mut Vec<u64>>,
+    ) -> Result {
         for &hash in hashes {
             let Some((record, positions)) = reader.next(&self.file.segments)? else {
                 break;
             };
-            if must_drop || record.value.is_none() {
-                if self.index.replace(hash, positions.start, None) && record.value.is_some() {
-                    self.cold_keys.insert(hash);
+            if record.value.is_none() {
+                self.index.replace(hash, positions.start, None);
+            } else if let Some(cold) = &mut cold {
+                if self.index.replace(hash, positions.start, None) {
+                    cold.push(hash);
                     self.live_bytes -= positions.end - positions.start;
                 }
             } else if self.index.contains(hash, positions.start) {

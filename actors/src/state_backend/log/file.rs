@@ -1,5 +1,6 @@
 //! The bytes of the state log: a sequence of files of equal size, and a tail in memory. A record may span files.
 
+use super::block_cache::{BlockCache, MAX_READ_BYTES};
 use super::record::{Header, MAX_HEADER_BYTES, Record};
 use crate::state_backend::database::failed;
 use std::collections::VecDeque;
@@ -18,6 +19,8 @@ const MAX_TAIL_BYTES: usize = 8 << 20;
 const CHUNK_BYTES: u64 = 64 << 10;
 /// Bytes that the first read of a single record gets at most.
 const MAX_FIRST_READ_BYTES: usize = 16 << 10;
+/// Divisor of a file's size for the memory of cached blocks.
+const BLOCKS_DIVISOR: u64 = 16;
 
 /// One file, deleted on drop.
 struct Segment {
@@ -105,6 +108,7 @@ impl Segments {
 /// A log to which records are appended.
 pub(super) struct LogFile {
     pub segments: Segments,
+    pub blocks: BlockCache,
     /// The position of the oldest record.
     start: u64,
     /// The position of the first record in `tail`.
@@ -126,6 +130,7 @@ impl LogFile {
                 first: 0,
                 files: VecDeque::new(),
             },
+            blocks: BlockCache::new(segment_bytes / BLOCKS_DIVISOR),
             start: 0,
             written: 0,
             tail: Vec::new(),
@@ -209,7 +214,15 @@ impl LogFile {
         let first = self.first_read.max(MAX_HEADER_BYTES).min(available);
         self.buffer.resize(first, 0);
         self.buffer.shrink_to(2 * MAX_FIRST_READ_BYTES);
-        self.segments.read(position, &mut self.buffer)?;
+        let read = |position, into: &mut [u8]| self.segments.read(position, into);
+        let cached = match first <= MAX_READ_BYTES {
+            true => self.blocks.get(position, self.start..self.written, read)?,
+            false => None,
+        };
+        match cached {
+            Some(bytes) => self.buffer.copy_from_slice(&bytes[..first]),
+            None => read(position, &mut self.buffer)?,
+        }
         let size = Header::decode(&self.buffer).map(|header| header.record_bytes());
         let size = size.filter(|size| *size <= available);
         let size = size.ok_or_else(|| self.segments.damaged(position))?;

@@ -8,6 +8,7 @@
 //! leaves the log only after its ingestion. This includes deletions, or the old value would come back.
 
 mod backlog;
+mod block_cache;
 mod cleaning;
 mod file;
 mod index;
@@ -25,6 +26,7 @@ use self::warm_up::WarmUp;
 use super::database::failed;
 use super::jobs::Jobs;
 use super::key_filter::{KeyFilter, PREFETCH_KEYS, hash_of};
+use super::layout::group_of;
 use super::memory::MemoryShare;
 use super::shards::Shards;
 use std::sync::Arc;
@@ -125,7 +127,10 @@ impl StateLog {
             self.cold_keys.prefetch(&[hash]);
         }
         if let Some(located) = self.read(hash, key, |value| into.extend_from_slice(value))? {
-            self.remember(hash, key, located);
+            if located.position < self.file.written() {
+                self.file.blocks.count_read(key);
+                self.remember(hash, key, located);
+            }
             return Ok(located.live_bytes > 0);
         }
         if !is_read_ahead && !self.cold_keys.may_contain(hash) {
@@ -135,7 +140,7 @@ impl StateLog {
         if let Some(found) = self.read_ahead.get(&self.shards, ingested, key, into)? {
             return Ok(found);
         }
-        let found = self.shards.get(key, into)?;
+        let found = self.cold_keys.look_up(hash, key, into)?;
         if found {
             self.warm_up.count_lookup();
             // The key is in use again, so its next read should be cheap, too.
@@ -168,7 +173,7 @@ impl StateLog {
     }
 
     fn remember(&mut self, hash: u64, key: &[u8], located: Located) {
-        if key.len() <= RECENT_KEY_BYTES && located.position < self.file.written() {
+        if key.len() <= RECENT_KEY_BYTES {
             let mut read = RecentRead {
                 located,
                 key: [0; RECENT_KEY_BYTES],
@@ -216,8 +221,11 @@ impl StateLog {
             WriteOp::Delete(key) => Ok((key, None, replaced)),
             WriteOp::DeleteRange(..) => Err(Error::internal("a state log can't delete ranges")),
         });
+        let mut changes = changes.collect::<Result<Vec<_>>>()?;
+        // For the block cache. The sort is stable, so the changes of one key keep their order.
+        changes.sort_by_cached_key(|(key, ..)| group_of(key));
         let mut hashes = Vec::with_capacity(PREFETCH_KEYS);
-        for changes in changes.collect::<Result<Vec<_>>>()?.chunks(PREFETCH_KEYS) {
+        for changes in changes.chunks(PREFETCH_KEYS) {
             hashes.extend(changes.iter().map(|(key, ..)| hash_of(key)));
             self.index.prefetch(&hashes);
             self.cold_keys.prefetch(&hashes);

@@ -136,7 +136,7 @@ impl StateLog {
         }
         let has_backlog = jobs.is_busy()? || self.ingested() < self.file.end();
         self.append_cold(&chunk)?;
-        self.share.set(self.index.bytes());
+        self.count_memory();
         // RocksDB has these records, so no ingestion needs to read them.
         if !has_backlog && self.file.flush().is_ok() {
             (self.sealed, self.unsealed_records) = (self.file.end(), 0);
