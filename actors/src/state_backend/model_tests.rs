@@ -295,7 +295,7 @@ impl Run<'_> {
         let uploaded = export.map_or(Err(String::new()), |e| self.checked.upload(e, id));
         let has_failed = database.failing_file.swap(0, SeqCst) == 0;
         assert_eq!(uploaded.is_err(), has_failed);
-        // The changes may have started an ingestion of their own. If that one has failed, the job restarts.
+        // The changes may have started a separate ingestion. If that one has failed, the job restarts.
         if uploaded.is_err_and(|reason| !reason.contains("as planned")) {
             let target = (self.state, self.pattern);
             self.checked = self.checked.restored(target, (&image, &then), 0..GROUPS);
