@@ -1,5 +1,6 @@
 //! A Bloom filter that has all bits of a key in one cache line. One thread may read it while another fills it.
 
+use super::range_of;
 use allocator_api2::vec::Vec as VecIn;
 use std::hint::black_box;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
@@ -30,7 +31,7 @@ impl Bloom {
     }
 
     fn block(&self, hash: u64) -> &Block {
-        &self.0[(((hash >> 32) * self.0.len() as u64) >> 32) as usize]
+        &self.0[range_of(hash, self.0.len())]
     }
 
     /// Loads the blocks of some keys into the processor's cache. These loads overlap, unlike those of single inserts.

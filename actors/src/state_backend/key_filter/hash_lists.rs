@@ -6,6 +6,7 @@
 //!
 //! The lists only spare reads of RocksDB. So one that is too long or damaged, or that the disk can't take, lets all keys pass.
 
+use super::range_of;
 use std::fs::{self, File};
 use std::io;
 use std::os::unix::fs::FileExt;
@@ -60,10 +61,6 @@ impl HashLists {
         self.lists.len()
     }
 
-    fn list_of(&self, hash: u64) -> usize {
-        (((hash >> 32) * self.lists.len() as u64) >> 32) as usize
-    }
-
     /// Returns the position in the file of the byte at `offset` in a list.
     fn position(&self, number: usize, offset: usize) -> u64 {
         let extent = (offset / EXTENT_BYTES * self.lists.len() + number) as u64;
@@ -71,7 +68,7 @@ impl HashLists {
     }
 
     pub fn insert(&mut self, hash: u64) {
-        let number = self.list_of(hash);
+        let number = range_of(hash, self.len());
         let list = &mut self.lists[number];
         if list.is_abandoned {
             return;
@@ -108,7 +105,7 @@ impl HashLists {
 
     /// Returns `false` if `hash` was never inserted.
     pub fn may_contain(&mut self, hash: u64) -> bool {
-        let hashes = self.hashes(self.list_of(hash));
+        let hashes = self.hashes(range_of(hash, self.len()));
         // Without an early exit, so that the processor compares several entries at once.
         hashes.is_none_or(|hashes| hashes.fold(false, |found, other| found | (other == hash)))
     }

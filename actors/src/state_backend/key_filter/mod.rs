@@ -40,6 +40,11 @@ pub(super) fn hash_of(key: &[u8]) -> u64 {
     hash
 }
 
+/// Returns which of `count` equal ranges contains `hash`.
+fn range_of(hash: u64, count: usize) -> usize {
+    (((hash >> 32) * count as u64) >> 32) as usize
+}
+
 /// Returns the number of keys that fill a filter of this size.
 fn capacity(bytes: u64) -> u64 {
     bytes * 8 / BITS_PER_KEY

@@ -3,8 +3,9 @@
 //! The changes of each write are appended in the order of key groups. So a block has many records of the group that is being
 //! read, and one system call fetches them all. Other reads would not come back to a block, and bypass the cache.
 
+use super::streak::{MIN_STREAK, Streak};
 use crate::state_backend::layout::group_of;
-use std::collections::HashMap;
+use std::collections::hash_map::{Entry, HashMap};
 use std::hash::BuildHasherDefault;
 use std::ops::Range;
 use tidegate_engine::error::Result;
@@ -15,8 +16,6 @@ const BLOCK_BYTES: usize = 1024;
 /// Size of the largest read that a block always contains. Blocks overlap by as much.
 pub(super) const MAX_READ_BYTES: usize = 256;
 const STORED_BYTES: usize = BLOCK_BYTES + MAX_READ_BYTES;
-/// Ascending reads from which blocks are cached.
-const MIN_STREAK: u32 = 8;
 
 /// Blocks with records of one key group; see the module.
 #[derive(Default)]
@@ -24,8 +23,7 @@ pub(super) struct BlockCache {
     max_blocks: usize,
     /// The blocks by their position in the log.
     blocks: HashMap<u64, Box<[u8; STORED_BYTES]>, BuildHasherDefault<KeyHasher>>,
-    last_key: Vec<u8>,
-    streak: u32,
+    streak: Streak,
 }
 
 impl BlockCache {
@@ -42,15 +40,11 @@ impl BlockCache {
 
     /// Records that the value of `key` was read from a file.
     pub fn count_read(&mut self, key: &[u8]) {
-        let is_ascending = *key > *self.last_key;
-        self.streak = match is_ascending {
-            true => self.streak.saturating_add(1),
-            false => 0,
-        };
-        if !is_ascending || group_of(key) != group_of(&self.last_key) {
+        let is_other_group = group_of(key) != group_of(&self.streak.last_key);
+        self.streak.count(key);
+        if is_other_group || self.streak.reads == 0 {
             self.blocks.clear();
         }
-        key.clone_into(&mut self.last_key);
     }
 
     /// Returns at least [`MAX_READ_BYTES`] bytes from `position`, unless a block isn't worth reading. `read` fills a
@@ -64,16 +58,20 @@ impl BlockCache {
         let offset = position % BLOCK_BYTES as u64;
         let start = position - offset;
         let is_written = written.start <= start && start + STORED_BYTES as u64 <= written.end;
-        if self.streak < MIN_STREAK || !is_written {
+        if self.streak.reads < MIN_STREAK || !is_written {
             return Ok(None);
         }
-        if self.blocks.len() < self.max_blocks && !self.blocks.contains_key(&start) {
-            let mut block = Box::new([0; STORED_BYTES]);
-            read(start, &mut *block)?;
-            self.blocks.insert(start, block);
-        }
-        let block = self.blocks.get(&start);
-        Ok(block.map(|block| &block[offset as usize..]))
+        let is_full = self.blocks.len() >= self.max_blocks;
+        let block = match self.blocks.entry(start) {
+            Entry::Occupied(entry) => entry.into_mut(),
+            Entry::Vacant(_) if is_full => return Ok(None),
+            Entry::Vacant(entry) => {
+                let mut block = Box::new([0; STORED_BYTES]);
+                read(start, &mut *block)?;
+                entry.insert(block)
+            }
+        };
+        Ok(Some(&block[offset as usize..]))
     }
 }
 

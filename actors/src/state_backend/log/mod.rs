@@ -14,6 +14,7 @@ mod file;
 mod index;
 mod read_ahead;
 mod record;
+mod streak;
 mod warm_up;
 
 pub(super) use self::backlog::Backlog;

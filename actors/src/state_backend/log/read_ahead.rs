@@ -3,14 +3,14 @@
 //! An iterator costs a tenth of a lookup for each key, but far more to start. So reading ahead starts small, grows while
 //! its entries are used, and waits longer after each attempt that was of no use.
 
+use super::streak::{MIN_STREAK, Streak};
 use crate::state_backend::layout::{first_key, group_of};
 use crate::state_backend::shards::Shards;
 use crate::state_backend::sorted_run::{Change, SortedRun};
 use std::ops::ControlFlow;
 use tidegate_engine::error::Result;
 
-/// Ascending reads after which reading ahead starts. The number doubles after each useless attempt.
-const MIN_STREAK: u32 = 8;
+/// The ascending reads after which reading ahead starts double after each useless attempt, up to this number.
 const MAX_STREAK: u32 = 1 << 14;
 /// Entries that are read at a time.
 const MIN_ENTRIES: usize = 64;
@@ -31,8 +31,7 @@ pub(super) struct ReadAhead {
     /// The number of the entry that is probably requested next.
     next: usize,
     used: usize,
-    last_key: Vec<u8>,
-    streak: u32,
+    streak: Streak,
     required_streak: u32,
 }
 
@@ -63,12 +62,8 @@ impl ReadAhead {
         if let Some(found) = self.find(key, into) {
             return Ok(Some(found));
         }
-        self.streak = match *key > *self.last_key {
-            true => self.streak.saturating_add(1),
-            false => 0,
-        };
-        key.clone_into(&mut self.last_key);
-        if self.streak < self.required_streak.max(MIN_STREAK) {
+        self.streak.count(key);
+        if self.streak.reads < self.required_streak.max(MIN_STREAK) {
             return Ok(None);
         }
         let (read, used) = (self.entries.len(), std::mem::take(&mut self.used));
@@ -90,7 +85,7 @@ impl ReadAhead {
 
     fn back_off(&mut self) {
         self.required_streak = (2 * self.required_streak.max(MIN_STREAK)).min(MAX_STREAK);
-        self.streak = 0;
+        self.streak.reads = 0;
     }
 
     /// Reads up to `count` entries of the key group of `from`.
