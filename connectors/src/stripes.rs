@@ -16,6 +16,13 @@ struct Stripe {
     end: u64,
 }
 
+impl Stripe {
+    /// Returns the number of subtasks for which the stripe was made: it jumps over one block of each other one.
+    fn stride(&self, block: u64) -> u64 {
+        self.jump / block + 1
+    }
+}
+
 /// The numbers that one subtask emits, each once.
 #[derive(Clone, Debug)]
 pub(crate) struct Stripes {
@@ -66,8 +73,7 @@ impl Stripes {
         // Uncut stripes have the most numbers left: they come first, so that subtasks get equal shares.
         all.sort_by_key(|stripe| (stripe.end != count, stripe.next));
         let uncut = all.iter().filter(|stripe| stripe.end == count);
-        // A stripe jumps over one block of each other subtask, which tells how many there were.
-        let stride = all.first().map_or(0, |stripe| stripe.jump / block + 1);
+        let stride = all.first().map_or(0, |stripe| stripe.stride(block));
         // A stripe that is missing was finished: new stripes after the farthest one would repeat its numbers.
         let is_complete = stride > 0 && uncut.count() as u64 == stride;
         let (me, of) = share;
@@ -84,11 +90,15 @@ impl Stripes {
             }
             new = new_stripe(farthest, share, block, count);
         }
-        let mine = all
-            .into_iter()
-            .skip(me as usize)
-            .step_by(of.max(1) as usize);
+        // A subtask keeps its stripe while the parallelism stays. Idempotency keys depend on the subtask of a record.
+        let owner = |number: u64, stripe: &Stripe| match stripe.stride(block) == of {
+            true if stripe.end == count => stripe.next / block % of,
+            _ => number % of,
+        };
+        let numbered = (0..).zip(all);
+        let mine = numbered.filter(|(number, stripe)| owner(*number, stripe) == me);
         let stripes = mine
+            .map(|(_, stripe)| stripe)
             .chain(new)
             .filter(|stripe| stripe.next < stripe.end)
             .collect();
@@ -152,9 +162,10 @@ impl Stripes {
     }
 }
 
-/// Returns the stripe of one subtask from number `from` on.
+/// Returns the stripe of one subtask from number `from` on. Block `n` belongs to subtask `n % of`.
 fn new_stripe(from: u64, (me, of): (u64, u64), block: u64, count: u64) -> Option<Stripe> {
-    let next = from.saturating_add(me.saturating_mul(block));
+    let skipped = (me + of - from / block % of) % of;
+    let next = from.saturating_add(skipped.saturating_mul(block));
     (next < count).then(|| Stripe {
         next,
         stripe_end: next.saturating_add(block).min(count),
@@ -216,6 +227,17 @@ mod tests {
     }
 
     #[test]
+    fn a_subtask_keeps_its_stripe_while_another_one_is_ahead_or_finished() {
+        let (mut first, second) = (Stripes::fresh((0, 2), 4, 16), Stripes::fresh((1, 2), 4, 16));
+        for (emitted, next) in [(4, Some(8)), (12, None)] {
+            first.emitted(emitted);
+            let saved = [first.save().unwrap(), second.save().unwrap()].concat();
+            let restored = |me| Stripes::restored(&saved, (me, 2), 4, 16).unwrap().next();
+            assert_eq!((restored(0), restored(1)), (next, Some(4)));
+        }
+    }
+
+    #[test]
     fn another_parallelism_shares_the_remaining_numbers() {
         let mut stripes = Stripes::fresh((0, 1), 4, 100);
         stripes.emitted(2);
@@ -223,7 +245,7 @@ mod tests {
         let share = |me| Stripes::restored(&saved, (me, 2), 4, 100).unwrap();
         assert_eq!(
             (share(0).run(9), share(1).run(9)),
-            (Some((2, 4)), Some((8, 12)))
+            (Some((2, 4)), Some((4, 8)))
         );
         assert!(Stripes::restored(&saved, (0, 1), 4, 99).is_err());
     }
