@@ -38,8 +38,8 @@ mod kafka;
 #[allow(dead_code, reason = "some of it is for other tests")]
 mod worker;
 
-use integration_tests::PATIENCE;
 use integration_tests::dice::{Dice, number};
+use integration_tests::{PATIENCE, until};
 use kafka::{Orders, broker, verify};
 use std::fs;
 use std::path::Path;
@@ -158,13 +158,12 @@ fn a_recovery_that_comes_later_than_the_transaction_timeout_loses_nothing() {
         "{}",
         worker.complaint()
     );
-    let open = || kafka::open_transactions(&address, &orders.output);
-    assert!(!open().is_empty(), "it died before the end of one");
-    let began = Instant::now();
-    while began.elapsed() < worker::TRANSACTION_TIMEOUT || !open().is_empty() {
-        assert!(began.elapsed() < PATIENCE, "the broker aborts none");
-        std::thread::park_timeout(Duration::from_millis(100));
-    }
+    // On a busy machine, the transaction expires before Kafka's tool has started. So it may never be seen open.
+    until("the broker aborts the transaction", || {
+        let all = kafka::transactions(&address, &orders.output);
+        all.iter().any(|line| line.contains("CompleteAbort"))
+            && kafka::open_transactions(&address, &orders.output).is_empty()
+    });
     let mut worker = Worker::start(&orders, folder.path(), 3, false);
     assert!(
         matches!(worker.live(PATIENCE), Life::Ended(Some(0), _)),

@@ -199,6 +199,15 @@ fn assign(consumer: &BaseConsumer, topic: &str) -> i32 {
 
 /// Returns the transactional ids of this topic's job that have an open transaction.
 pub fn open_transactions(address: &str, prefix: &str) -> Vec<String> {
+    let ended = |line: &String| {
+        line.contains("CompleteCommit") || line.contains("CompleteAbort") || line.contains("Empty")
+    };
+    let all = transactions(address, prefix).into_iter();
+    all.filter(|line| !ended(line)).collect()
+}
+
+/// Returns the transactional ids of this topic's job, each with the state of its last transaction.
+pub fn transactions(address: &str, prefix: &str) -> Vec<String> {
     let tool = root().join(".ci/kafka");
     let class = "org.apache.kafka.tools.TransactionsCommand";
     let listed = Command::new(tool)
@@ -217,10 +226,7 @@ pub fn open_transactions(address: &str, prefix: &str) -> Vec<String> {
         !ours.is_empty(),
         "the broker knows no transaction of {prefix}: {text}"
     );
-    let ended = |line: &String| {
-        line.contains("CompleteCommit") || line.contains("CompleteAbort") || line.contains("Empty")
-    };
-    ours.into_iter().filter(|line| !ended(line)).collect()
+    ours
 }
 
 /// Returns an unused topic name.
