@@ -11,11 +11,11 @@ ROCKSDB := $(CACHE)/tidegate/rocksdb
 $(ALL_FEATURES): export ROCKSDB_LIB_DIR = $(ROCKSDB)
 $(ALL_FEATURES): export ROCKSDB_COMPILE = $(shell [ -e $(ROCKSDB)/librocksdb.so ] || echo 1)
 
-# One profile for everything: what a run has compiled, the tests, the lints and the docs use again.
+# All checks share the profile `ci`, which compiles quickly; what measures speed is optimised in full.
 # `--workspace` everywhere, as another selection of packages may ask for other features of a
 # dependency and would compile it twice.
-PROFILE := --release
-ALL := $(PROFILE) --workspace
+ALL := --profile ci --workspace
+FAST := --release --workspace
 
 .DEFAULT_GOAL := help
 .PHONY: help setup demo kafka $(ALL_FEATURES)
@@ -89,18 +89,18 @@ bench-workers: setup ## Measure two workers against one process, and their conne
 	"$$(.ci/example nexmark full)" --bench --bench-only workers
 
 worker-memory: setup ## Run ten workers behind a slow receiver for MINUTES=n, and print their memory; more than their budget is an error
-	cargo build $(ALL) --example floods
-	TIDEGATE_BUDGET_WORKERS=10 TIDEGATE_BUDGET_SECONDS=$$((60 * $(or $(MINUTES),10))) cargo test $(ALL) --test workers -- --nocapture stay_within_their_memory
+	cargo build $(FAST) --example floods
+	TIDEGATE_BUDGET_WORKERS=10 TIDEGATE_BUDGET_SECONDS=$$((60 * $(or $(MINUTES),10))) cargo test $(FAST) --test workers -- --nocapture stay_within_their_memory
 
 handover-gap: setup ## Print the gap that a reader of Kafka sees in a rescale and an upgrade, with KEYS=n of 100 bytes, INTERVAL=ms and BACKEND=name
-	cargo build $(ALL) --bin tidegate --example visits
+	cargo build $(FAST) --bin tidegate --example visits
 	TIDEGATE_KEYS=$(or $(KEYS),100000) TIDEGATE_INTERVAL=$(or $(INTERVAL),1000) TIDEGATE_BACKEND=$(or $(BACKEND),memory) \
-	  cargo test $(ALL) --test cluster -- --ignored --nocapture measure_the_gap
+	  cargo test $(FAST) --test cluster -- --ignored --nocapture measure_the_gap
 
 autoscale: setup ## Print the load and the size of a job on a cluster that sizes itself, for MINUTES=n, with LOAD='options of the example rush'
-	cargo build $(ALL) --bin tidegate --example rush
+	cargo build $(FAST) --bin tidegate --example rush
 	TIDEGATE_MINUTES=$(or $(MINUTES),60) TIDEGATE_LOAD='$(or $(LOAD),--rate 1000 --peak 12000 --rise 1800)' \
-	  cargo test $(ALL) --test cluster -- --ignored --nocapture follow_a_load
+	  cargo test $(FAST) --test cluster -- --ignored --nocapture follow_a_load
 
 dist: setup ## Build a release in target/dist: an archive, a Debian package and a container image
 	@.ci/setup dist

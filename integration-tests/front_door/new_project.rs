@@ -49,7 +49,7 @@ fn target() -> PathBuf {
     let target = test
         .ancestors()
         .nth(3)
-        .expect("tests are in target/release/deps");
+        .expect("tests are in target/PROFILE/deps");
     target.join("compile-errors")
 }
 

@@ -2,8 +2,8 @@
 //! they took.
 //!
 //! Cargo tells a package's tests where its own binaries are, and not where another package's
-//! examples are. They lie beside the tests: `release/deps/bad_input-1a2b` and
-//! `release/examples/flights`.
+//! examples are. They lie beside the tests: `ci/deps/bad_input-1a2b` and
+//! `ci/examples/flights`.
 
 use crate::PATIENCE;
 use std::ffi::OsStr;
@@ -92,11 +92,11 @@ pub fn command() -> PathBuf {
 
 fn built(name: &str) -> PathBuf {
     let test = std::env::current_exe().expect("Linux knows a process's executable");
-    let folder = test.ancestors().nth(2).expect("tests are in release/deps");
+    let folder = test.ancestors().nth(2).expect("tests are in PROFILE/deps");
     let path = folder.join(name);
     assert!(
         path.is_file(),
-        "{} is missing: run `cargo build --release --workspace --bins --examples`",
+        "{} is missing: run `cargo build --workspace --bins --examples` with the profile of this test",
         path.display()
     );
     path

@@ -18,7 +18,7 @@ fn target() -> PathBuf {
     let folder = test
         .ancestors()
         .nth(3)
-        .expect("tests are in target/release/deps");
+        .expect("tests are in target/PROFILE/deps");
     folder.join("compile-errors")
 }
 

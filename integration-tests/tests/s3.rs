@@ -92,7 +92,7 @@ impl Server {
 /// The command, which lies beside the folder of the tests.
 fn tidegate() -> PathBuf {
     let test = std::env::current_exe().expect("Linux knows it");
-    let folder = test.ancestors().nth(2).expect("tests are in release/deps");
+    let folder = test.ancestors().nth(2).expect("tests are in PROFILE/deps");
     folder.join("tidegate")
 }
 
