@@ -158,8 +158,14 @@ fn a_job_that_is_rescaled_while_its_processes_die_gives_the_right_answer() {
     let rounds = number("TIDEGATE_RESCALES").unwrap_or(4);
     let cluster = Cluster::start(["--taskmanagers", "2", "--slots", "3"]);
     let mut dice = Dice::new("rescale");
-    let rate = (9_000 / rounds.max(1)).max(100).to_string();
+    let rate = (3_000 / rounds.max(1)).clamp(100, 750).to_string();
     let job = Flights::submit(&cluster, &["--source-rate", &rate]).flows();
+    // Each of the later rescales may be aborted by its kill.
+    signal(job.processes("TIDEGATE_WORKER=")[0], Signal::KILL);
+    until("a job that has lost a worker is rescaled", || {
+        cluster.job(&job.id)["attempt"].as_u64() > Some(1)
+            && cluster.run(["rescale", &job.id, "3"]).code == Some(0)
+    });
     let mut rescaled = 0;
     for _ in 0..rounds {
         let parallelism = (1 + dice.below(5)).to_string();
@@ -185,10 +191,6 @@ fn a_job_that_is_rescaled_while_its_processes_die_gives_the_right_answer() {
         });
     }
     job.ends_well();
-    assert!(
-        rescaled > 0,
-        "a job that loses a worker can be rescaled later"
-    );
     println!(
         "rescale: {rescaled} of {rounds} times while a worker was killed, and the answer is right"
     );
