@@ -12,7 +12,7 @@ use integration_tests::{PATIENCE, until};
 use s3_mock::{MockS3, Reaction};
 use std::io::{Read, Write};
 use std::net::{TcpListener, TcpStream};
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::process::{Child, Command, Stdio};
 use std::thread;
 use std::time::{Duration, Instant};
@@ -83,17 +83,10 @@ impl Server {
     }
 
     fn tidegate(&self, arguments: &[&str]) -> Command {
-        let mut command = self.command(tidegate());
+        let mut command = self.command(integration_tests::processes::command());
         command.args(arguments);
         command
     }
-}
-
-/// The command, which lies beside the folder of the tests.
-fn tidegate() -> PathBuf {
-    let test = std::env::current_exe().expect("Linux knows it");
-    let folder = test.ancestors().nth(2).expect("tests are in PROFILE/deps");
-    folder.join("tidegate")
 }
 
 fn flights(server: &Server, output: &Path, more: &[&str]) -> Command {
@@ -238,7 +231,7 @@ fn a_job_goes_on_although_its_checkpoints_are_published_late() {
     assert_eq!(rows(&output), rows(&expected));
     let place = format!("s3://{}/state/flights", s3_mock::BUCKET);
     let look = |verb| {
-        let mut command = Command::new(tidegate());
+        let mut command = Command::new(integration_tests::processes::command());
         command.envs(server.environment());
         run_command(command.args(["checkpoint", verb, &place])).well()
     };
