@@ -158,11 +158,13 @@ fn a_recovery_that_comes_later_than_the_transaction_timeout_loses_nothing() {
         "{}",
         worker.complaint()
     );
+    let died = Instant::now();
     // On a busy machine, the transaction expires before Kafka's tool has started. So it may never be seen open.
     until("the broker aborts the transaction", || {
         let all = kafka::transactions(&address, &orders.output);
-        all.iter().any(|line| line.contains("CompleteAbort"))
-            && kafka::open_transactions(&address, &orders.output).is_empty()
+        died.elapsed() >= worker::TRANSACTION_TIMEOUT
+            && all.iter().any(|line| line.contains("CompleteAbort"))
+            && all.iter().all(|line| kafka::has_ended(line))
     });
     let mut worker = Worker::start(&orders, folder.path(), 3, false);
     assert!(

@@ -199,11 +199,13 @@ fn assign(consumer: &BaseConsumer, topic: &str) -> i32 {
 
 /// Returns the transactional ids of this topic's job that have an open transaction.
 pub fn open_transactions(address: &str, prefix: &str) -> Vec<String> {
-    let ended = |line: &String| {
-        line.contains("CompleteCommit") || line.contains("CompleteAbort") || line.contains("Empty")
-    };
     let all = transactions(address, prefix).into_iter();
-    all.filter(|line| !ended(line)).collect()
+    all.filter(|line| !has_ended(line)).collect()
+}
+
+/// Returns `true` if a line of [`transactions`] has no open transaction.
+pub fn has_ended(line: &str) -> bool {
+    line.contains("CompleteCommit") || line.contains("CompleteAbort") || line.contains("Empty")
 }
 
 /// Returns the transactional ids of this topic's job, each with the state of its last transaction.
