@@ -8,6 +8,9 @@ use std::path::Path;
 use std::process::{Child, Command, Stdio};
 use tidegate_actors::private_file;
 
+/// The flag `PF_EXITING` in `/proc/PID/stat`.
+const EXITING: u64 = 4;
+
 /// A process that runs this program.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LocalProcess {
@@ -25,6 +28,19 @@ impl LocalProcess {
         let command = String::from_utf8_lossy(&command);
         let arguments = self.arguments.iter().map(String::as_str);
         command.split('\0').skip(1).eq(arguments.chain([""]))
+    }
+
+    /// Returns `true` if the process has begun to exit, and may still hold its ports and locks. It is not alive then.
+    pub fn is_exiting(&self) -> bool {
+        let stat = fs::read_to_string(format!("/proc/{}/stat", self.pid)).unwrap_or_default();
+        // The name comes first, in parentheses, and may contain anything.
+        let (_, fields) = stat.rsplit_once(") ").unwrap_or_default();
+        let fields: Vec<&str> = fields.split(' ').collect();
+        let number = |index: usize| fields.get(index)?.parse::<u64>().ok();
+        let (state, flags, threads) = (fields[0], number(6), number(17));
+        // The main thread may be a zombie before the others have closed the files.
+        let has_exited = state == "Z" && threads == Some(1);
+        flags.is_some_and(|flags| flags & EXITING != 0) && !has_exited
     }
 
     /// Starts or restarts the process, with one more environment variable if given. Its output is appended to a log.
@@ -50,5 +66,48 @@ impl LocalProcess {
         {
             let _ = rustix::process::kill_process(pid, signal);
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use std::io::Write;
+    use std::time::{Duration, Instant};
+    use tidegate_actors::pause::pause;
+
+    fn until(what: &str, holds: impl Fn() -> bool) {
+        let began = Instant::now();
+        while !holds() {
+            assert!(began.elapsed() < Duration::from_secs(60), "in vain: {what}");
+            pause(Duration::from_millis(2));
+        }
+    }
+
+    #[test]
+    fn a_process_is_exiting_from_the_end_of_its_main_thread_to_that_of_its_last() {
+        // Each line on the standard input ends one thread, the main thread first.
+        let script = "import ctypes, os, threading; os.read(0, 1); \
+                      threading.Thread(target=lambda: (os.read(0, 1), os._exit(0))).start(); \
+                      ctypes.CDLL(None).pthread_exit(None)";
+        let arguments = vec!["-c".to_owned(), script.to_owned()];
+        let mut command = Command::new("python3");
+        let command = command.args(&arguments).stdin(Stdio::piped());
+        let mut child = command.spawn().unwrap();
+        let mut input = child.stdin.take().unwrap();
+        let pid = child.id();
+        let process = LocalProcess { pid, arguments };
+        until("it runs", || process.is_alive());
+        assert!(!process.is_exiting());
+
+        input.write_all(b"\n").unwrap();
+        until("its main thread ends", || process.is_exiting());
+        until("it has no command line", || !process.is_alive());
+        assert!(process.is_exiting());
+
+        input.write_all(b"\n").unwrap();
+        until("its last thread ends", || !process.is_exiting());
+        assert!(child.wait().unwrap().success());
+        assert!(!process.is_exiting());
     }
 }

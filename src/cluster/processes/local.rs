@@ -20,7 +20,7 @@ use tidegate_cluster::orchestrator::{processes, remove_containers};
 /// Timeout for the processes of a cluster to become ready.
 const START_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// Time from SIGTERM to SIGKILL.
+/// Time from SIGTERM to SIGKILL, and the longest wait for a process that is exiting.
 const GRACE_PERIOD: Duration = Duration::from_secs(10);
 
 /// The file that lists the processes of a cluster.
@@ -32,6 +32,18 @@ const INSTANCES: &str = "instances";
 /// Interval between two checks of the processes.
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
+/// Returns `true` if a process runs. If it is exiting, waits until it has released its ports and its folder.
+fn is_running(process: &LocalProcess) -> bool {
+    if process.is_alive() {
+        return true;
+    }
+    let began = Instant::now();
+    while process.is_exiting() && began.elapsed() < GRACE_PERIOD {
+        pause(POLL_INTERVAL);
+    }
+    false
+}
+
 /// A process of a cluster on this machine.
 #[derive(Debug, Serialize, Deserialize)]
 struct Process {
@@ -42,7 +54,7 @@ struct Process {
 
 impl Process {
     fn is_alive(&self) -> bool {
-        self.process.is_alive()
+        is_running(&self.process)
     }
 
     /// Returns the value of an option.
@@ -391,7 +403,7 @@ fn stop_containers(directory: &Path) -> Result<usize, String> {
 fn stop_instances(directory: &Path) -> usize {
     let folder = directory.join(INSTANCES);
     let mut alive = processes(&folder);
-    alive.retain(|_, process| process.is_alive());
+    alive.retain(|_, process| is_running(process));
     let count = alive.len();
     // After SIGTERM, they would wait for their replacements.
     alive
@@ -400,7 +412,7 @@ fn stop_instances(directory: &Path) -> usize {
     let began = Instant::now();
     while !alive.is_empty() {
         pause(POLL_INTERVAL);
-        alive.retain(|_, process| process.is_alive());
+        alive.retain(|_, process| is_running(process));
         if began.elapsed() > GRACE_PERIOD {
             alive
                 .values()
