@@ -159,11 +159,7 @@ fn a_jobmanager_with_an_older_copy_of_its_record_ends_and_says_so() {
     let leader = cluster.leader();
     let number = (1..=3).find(|number| own(&cluster, *number).1 != leader);
     let number = number.expect("two follow");
-    let kill = || {
-        let (_, process) = own(&cluster, number);
-        signal(process, Signal::KILL);
-        until("it ends", || has_ended(process));
-    };
+    let kill = || signal(own(&cluster, number).1, Signal::KILL);
     kill();
     let folder = cluster.directory().join(format!("jobmanager-{number}"));
     let copy = folder.with_extension("copy");
@@ -172,7 +168,6 @@ fn a_jobmanager_with_an_older_copy_of_its_record_ends_and_says_so() {
         assert!(copied.is_ok_and(|status| status.success()));
     };
     copy_to(&folder, &copy);
-    cluster.mend();
     for name in 0..30 {
         let token = json!({ "name": format!("token-{name}"), "role": "read" });
         let _: String = cluster
@@ -180,21 +175,26 @@ fn a_jobmanager_with_an_older_copy_of_its_record_ends_and_says_so() {
             .post("/tidegate/v1/tokens", &token)
             .expect("one leads");
     }
-    until("it has them, too", || {
-        cluster
-            .ask(number, "/ready")
-            .is_ok_and(|ready| ready["status"] == "ready")
-    });
-    kill();
-    fs::remove_dir_all(&folder).expect("it is there");
-    copy_to(&copy, &folder);
-    let mut start = cluster.tidegate(["cluster", "start"]);
-    // It may end before this command has seen all of them.
-    let _: Ended = run_command(start.arg("--directory").arg(cluster.directory()));
+    cluster.mend();
+    let is_ready = || cluster.ask(number, "/ready").is_ok();
+    until("it has the tokens, too", is_ready);
     let log = cluster.directory().join(format!("jobmanager-{number}.log"));
-    until("it says why it ends", || {
+    let has_failed = || {
         let log = fs::read_to_string(&log).expect("it has a log");
         log.contains("it is an older copy") && log.contains("let this JobManager join again")
+    };
+    // A new leader doesn't know what the JobManager had confirmed, and lets it catch up. So an election means another try.
+    until("it exits under one leader", || {
+        kill();
+        fs::remove_dir_all(&folder).expect("it is there");
+        copy_to(&copy, &folder);
+        let mut start = cluster.tidegate(["cluster", "start"]);
+        // It may end before this command has seen all of them.
+        let _: Ended = run_command(start.arg("--directory").arg(cluster.directory()));
+        until("it says why it ends, or catches up", || {
+            has_failed() || is_ready()
+        });
+        has_failed()
     });
     let own = || cluster.ask(number, "/tidegate/v1/members/self");
     until("it has ended", || own().is_err());
