@@ -2,7 +2,7 @@
 
 use crate::machines::{Machines, Process};
 use crate::network::{Network, address};
-use crate::processes::{Ended, command, run_command};
+use crate::processes::{Ended, command, has_ended, run_command};
 use crate::until;
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::Value;
@@ -18,6 +18,9 @@ use tidegate::actors::tls::TlsFiles;
 
 /// The free ports of a cluster on this machine: one for each JobManager that a test may add.
 const PORTS: u16 = 9;
+
+/// The number of lines that a failed test prints from the end of each log.
+const LOG_TAIL: usize = 25;
 
 /// Clusters run one after the other, as their processes need the machine.
 static ONE: RwLock<()> = RwLock::new(());
@@ -54,7 +57,7 @@ fn free_ports(count: u16) -> u16 {
     found.expect("some ports are free")
 }
 
-/// Sends a signal to a process.
+/// Sends a signal to a process. After SIGKILL, waits until it has ended: `tidegate cluster start` would skip it before that.
 ///
 /// # Panics
 ///
@@ -62,6 +65,9 @@ fn free_ports(count: u16) -> u16 {
 pub fn signal(process: u64, signal: Signal) {
     let pid = Pid::from_raw(process as i32).expect("a process has a number");
     kill_process(pid, signal).expect("the process lives");
+    if signal == Signal::KILL {
+        until("a killed process ends", || has_ended(process));
+    }
 }
 
 impl Cluster {
@@ -100,6 +106,8 @@ impl Cluster {
         has_tls: bool,
         variables: &[(&str, &str)],
     ) -> Self {
+        // The search binds ports, which would disturb another cluster that is starting.
+        let turn = take_turn();
         let port = free_ports(PORTS);
         let scheme = if has_tls { "https" } else { "http" };
         let url = |port| format!("{scheme}://127.0.0.1:{port}");
@@ -108,7 +116,7 @@ impl Cluster {
             urls: (port..port + PORTS).map(url).collect(),
             has_tls,
             machines: None,
-            _turn: Some(take_turn()),
+            _turn: Some(turn),
         };
         if has_tls {
             cluster.init([""; 0]);
@@ -345,7 +353,7 @@ impl Cluster {
         one.get(path)
     }
 
-    /// Starts the processes that have ended.
+    /// Starts the processes that have ended, if there are any.
     ///
     /// # Panics
     ///
@@ -354,13 +362,10 @@ impl Cluster {
         if let Some(machines) = &self.machines {
             return self.mend_machines(machines);
         }
-        until("killed processes have closed their ports", || {
-            let mut command = self.tidegate(["cluster", "start"]);
-            let ended = run_command(command.arg("--directory").arg(self.directory()));
-            let is_early = ended.stderr.contains("Address already in use");
-            assert!(is_early || ended.code == Some(0), "{ended:#?}");
-            !is_early
-        });
+        let mut command = self.tidegate(["cluster", "start"]);
+        let ended = run_command(command.arg("--directory").arg(self.directory()));
+        let is_complete = ended.stderr.contains("already runs");
+        assert!(is_complete || ended.code == Some(0), "{ended:#?}");
     }
 
     fn mend_machines(&self, machines: &Machines) {
@@ -379,10 +384,27 @@ impl Cluster {
             voters.count() == 3 && reported.len() >= taskmanagers
         });
     }
+
+    /// Prints the last lines of each process's log.
+    fn print_logs(&self) {
+        let entries = std::fs::read_dir(self.directory()).into_iter().flatten();
+        let mut logs: Vec<_> = entries.flatten().map(|entry| entry.path()).collect();
+        logs.retain(|path| path.extension().is_some_and(|e| e == "log"));
+        logs.sort();
+        for log in logs {
+            let text = std::fs::read_to_string(&log).unwrap_or_default();
+            let lines: Vec<&str> = text.lines().collect();
+            let tail = &lines[lines.len().saturating_sub(LOG_TAIL)..];
+            eprintln!("end of {}:\n{}", log.display(), tail.join("\n"));
+        }
+    }
 }
 
 impl Drop for Cluster {
     fn drop(&mut self) {
+        if std::thread::panicking() {
+            self.print_logs();
+        }
         if let Some(machines) = &self.machines {
             machines.kill(|_| true);
             return;

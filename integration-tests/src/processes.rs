@@ -31,10 +31,13 @@ pub fn children(parent: u32) -> Vec<u32> {
     pids.filter(|pid| parent_of(*pid) == Some(parent)).collect()
 }
 
-/// Returns `true` if a process has ended, even if nobody has waited for it.
+/// Returns `true` if a process has ended, even if nobody has waited for it. Its ports and files are closed then.
 pub fn has_ended(process: u64) -> bool {
-    let words = std::fs::read(format!("/proc/{process}/cmdline"));
-    words.unwrap_or_default().is_empty()
+    let Ok(status) = std::fs::read_to_string(format!("/proc/{process}/status")) else {
+        return true;
+    };
+    // The main thread may be a zombie while other threads still hold the files.
+    status.contains("State:\tZ") && status.contains("Threads:\t1\n")
 }
 
 /// Returns the ports at which a process listens.

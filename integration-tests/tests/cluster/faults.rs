@@ -8,7 +8,7 @@ use super::{Flights, pids, taskmanagers, wait};
 use integration_tests::cluster::{Cluster, signal};
 use integration_tests::dice::{Dice, number};
 use integration_tests::network::{Network, is_possible, with_machines};
-use integration_tests::processes::example;
+use integration_tests::processes::{example, has_ended};
 use integration_tests::until;
 use rustix::process::{Pid, Signal, kill_process};
 use std::fs;
@@ -120,7 +120,7 @@ fn harm(dice: &mut Dice, process: u64) {
     // It may have ended by itself.
     if dice.below(4) > 0 {
         let _ = kill_process(pid, Signal::KILL);
-        return;
+        return until("it ends", || has_ended(process));
     }
     let _ = kill_process(pid, Signal::STOP);
     wait(Duration::from_millis(500 + dice.below(3500)));
