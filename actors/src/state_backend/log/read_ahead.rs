@@ -10,7 +10,7 @@ use crate::state_backend::sorted_run::{Change, SortedRun};
 use std::ops::ControlFlow;
 use tidegate_engine::error::Result;
 
-/// The ascending reads after which reading ahead starts double after each useless attempt, up to this number.
+/// Reading ahead starts after a streak of ascending reads. Each useless attempt doubles that streak, up to this number.
 const MAX_STREAK: u32 = 1 << 14;
 /// Entries that are read at a time.
 const MIN_ENTRIES: usize = 64;
