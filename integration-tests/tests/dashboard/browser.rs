@@ -24,6 +24,18 @@ const ARGUMENTS: [&str; 9] = [
     "--window-size=1300,900",
 ];
 
+/// Notes whether the next click misses the elements of a selector, and keeps such a click from having any effect.
+const WATCH_CLICK: &str = "
+    const [selector] = arguments;
+    window.hasMissed = true;
+    const watch = (event) => {
+        window.hasMissed = !event.target.closest(selector);
+        if (!window.hasMissed) return;
+        event.preventDefault();
+        event.stopPropagation();
+    };
+    addEventListener('click', watch, { capture: true, once: true });";
+
 struct Driver(Child);
 
 impl Drop for Driver {
@@ -126,8 +138,18 @@ impl Page {
         }
     }
 
-    /// Clicks the first element that a selector finds, as soon as there is one.
+    /// Clicks the first element that a selector finds, as soon as there is one. Repeats a click that misses, because elements
+    /// move when new figures arrive.
     pub async fn click(&self, selector: &str) {
+        let began = Instant::now();
+        while !self.try_click(selector).await {
+            assert!(began.elapsed() < PATIENCE, "each click misses {selector}");
+            println!("a click has missed {selector}");
+        }
+    }
+
+    /// Clicks once. Returns `false` if the click has missed the element.
+    async fn try_click(&self, selector: &str) -> bool {
         let found = self
             .0
             .wait()
@@ -136,6 +158,8 @@ impl Page {
         let found = found
             .await
             .unwrap_or_else(|error| panic!("{selector}: {error}"));
+        let watches = self.0.execute(WATCH_CLICK, vec![selector.into()]).await;
+        watches.expect("the page runs scripts");
         // A box of the graph is a group, whose middle WebDriver may take for covered.
         if let Err(error) = found.click().await {
             let script = format!(
@@ -144,6 +168,7 @@ impl Page {
             self.run(&script).await;
             println!("{selector} was clicked by a script: {error}");
         }
+        self.run("return window.hasMissed === true").await == false
     }
 
     /// Types into a field.
