@@ -100,6 +100,8 @@ fn main() -> Result<()> {
         .fold(0, move |total: &mut u64, _, order| {
             match problem {
                 Some(Problem::Blocking) => pause(ORDER_COST * 10),
+                // On a busy machine, the processor would be a second bottleneck.
+                Some(Problem::Database) => *total += 1,
                 _ => *total = total.wrapping_add(price(order)),
             }
             *total
