@@ -252,11 +252,15 @@ fn dies_at(point: &str, nth: u64, spills: bool, expected: &[String]) -> bool {
 #[test]
 fn letters_that_a_checkpoint_covers_are_written_before_it_is_complete() {
     for complete in 1..4 {
-        let folder = prepared();
         let slow = "dead_letters::before_write=sleep(100)";
         let failpoints = format!("{slow};coordinator::after_notify={complete}*exit");
-        let died = live(folder.path(), 2, &failpoints, (false, false));
-        assert!(died.code().is_none(), "{died}");
+        let dies = |folder: &tempfile::TempDir| {
+            let ended = live(folder.path(), 2, &failpoints, (false, false));
+            assert!(ended.code().is_none() || ended.success(), "{ended}");
+            !ended.success()
+        };
+        let folder = (0..ROUNDS).map(|_| prepared()).find(dies);
+        let folder = folder.expect("the process reaches the failpoint");
         assert!(live(folder.path(), 1, "", (false, false)).success());
         assert_letters(folder.path(), &failpoints);
     }
