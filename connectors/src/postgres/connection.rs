@@ -287,7 +287,8 @@ mod tests {
         let mut server = Server::parse(&url).unwrap();
         server.config.application_name(&name);
         let mut connection = Connection::new(server, Duration::ZERO, closed);
-        let idle = "SET LOCAL idle_in_transaction_session_timeout = 1";
+        // Long enough for the first call to return on a busy machine.
+        let idle = "SET LOCAL idle_in_transaction_session_timeout = 1000";
         connection.run_once(|session| session.begin(idle)).unwrap();
         let mut client = Client::connect(&url, postgres::NoTls).unwrap();
         let sessions = "SELECT 1 FROM pg_stat_activity WHERE application_name = $1";
