@@ -353,7 +353,7 @@ impl Cluster {
         one.get(path)
     }
 
-    /// Starts the processes that have ended, if there are any.
+    /// Starts the processes that have ended.
     ///
     /// # Panics
     ///
@@ -364,8 +364,7 @@ impl Cluster {
         }
         let mut command = self.tidegate(["cluster", "start"]);
         let ended = run_command(command.arg("--directory").arg(self.directory()));
-        let is_complete = ended.stderr.contains("already runs");
-        assert!(is_complete || ended.code == Some(0), "{ended:#?}");
+        assert_eq!(ended.code, Some(0), "{ended:#?}");
     }
 
     fn mend_machines(&self, machines: &Machines) {

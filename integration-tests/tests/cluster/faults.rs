@@ -197,7 +197,10 @@ fn chaos(cluster: &Cluster) {
             let job = Flights::submit_to(cluster, &output, &["--source-rate", "1500"]);
             while began.elapsed() < duration && cluster.job(&job.id)["ended"].is_null() {
                 wait(Duration::from_millis(200 + dice.below(1500)));
-                let all = match dice.below(14) {
+                let kind = dice.below(14);
+                // Without namespaces, `mend` fails unless a JobManager or TaskManager has ended.
+                let mut needs_mend = cluster.network().is_some();
+                let all = match kind {
                     0..4 => pids(cluster, "members"),
                     4..6 => taskmanagers(cluster),
                     6..9 => job.processes("TIDEGATE_WORKER="),
@@ -207,12 +210,15 @@ fn chaos(cluster: &Cluster) {
                 if !all.is_empty() {
                     let victim = all[dice.below(all.len() as u64) as usize];
                     harm(&mut dice, victim);
+                    needs_mend |= kind < 6 && has_ended(victim);
                     killed += 1;
                 } else if let Some(network) = cluster.network() {
                     cut(&mut dice, network);
                     cuts += 1;
                 }
-                cluster.mend();
+                if needs_mend {
+                    cluster.mend();
+                }
                 longest = longest.max(recovers(cluster, &job));
             }
             job.ends_well();

@@ -176,7 +176,10 @@ fn a_jobmanager_with_an_older_copy_of_its_record_ends_and_says_so() {
             .expect("one leads");
     }
     cluster.mend();
-    let is_ready = || cluster.ask(number, "/ready").is_ok();
+    let is_ready = || {
+        let answer = cluster.ask(number, "/ready");
+        answer.is_ok_and(|ready| ready["status"] == "ready")
+    };
     until("it has the tokens, too", is_ready);
     let log = cluster.directory().join(format!("jobmanager-{number}.log"));
     let has_failed = || {
