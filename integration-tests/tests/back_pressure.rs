@@ -166,7 +166,8 @@ fn a_sink_that_opens_again_gets_every_record() {
     assert_eq!(sink.taken.load(SeqCst), 200_000);
 }
 
-fn busy(configure: impl FnOnce(&mut StreamEnv)) -> (u64, bool, Duration) {
+/// Runs a job that must end within 30 seconds. Returns the sum of its numbers, and whether it was held.
+fn busy(configure: impl FnOnce(&mut StreamEnv)) -> (u64, bool) {
     let mut env = StreamEnv::with_parallelism(2);
     env.run_settings_mut().cores = 2;
     configure(&mut env);
@@ -190,28 +191,31 @@ fn busy(configure: impl FnOnce(&mut StreamEnv)) -> (u64, bool, Duration) {
     let mut held = false;
     while !job.ended() {
         held |= job.pressure().iter().any(|r| r.held);
+        if began.elapsed() > Duration::from_secs(30) {
+            job.cancel();
+            panic!("the job is starved: {:?}", job.pressure());
+        }
         thread::park_timeout(Duration::from_millis(5));
     }
     job.wait().expect("the job ends");
-    (sum.load(SeqCst), held, began.elapsed())
+    (sum.load(SeqCst), held)
 }
 
 #[test]
 fn a_busy_job_is_not_held_and_a_held_one_is_not_starved() {
     let _alone = alone();
     let wanted = 300_000 * 299_999 / 2;
-    let (sum, held, _) = busy(|_| ());
+    let (sum, held) = busy(|_| ());
     assert_eq!((sum, held), (wanted, false));
 
     // The whole budget is taken: as pressed as memory can be, from the first interval to the last.
     let budget = MemoryManager::new(1 << 20);
     let _all = budget.allocate(1 << 20).expect("the budget is free");
-    let (sum, held, took) = busy(|env| {
+    let (sum, held) = busy(|env| {
         env.run_settings_mut().memory.budget = budget.clone();
         env.run_settings_mut().pressure.interval = Duration::from_millis(5);
     });
     assert_eq!((sum, held), (wanted, true));
-    assert!(took < Duration::from_secs(30), "{took:?}");
 }
 
 #[test]

@@ -21,6 +21,8 @@ const MIN_INTERVALS: u32 = 2;
 const ERROR_RATE_RECORDS: f64 = 100.0;
 /// Lowest rate of a throttled source, in records per second and subtask.
 const MIN_RATE: f64 = 100.0;
+/// Intervals in which a source must have read before its rate is known. In the first, it may only just have started.
+const MEASURED_INTERVALS: u32 = 4;
 
 /// The metrics of a vertex, summed over its subtasks.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -74,6 +76,10 @@ struct Watched {
     unfunded: u64,
     /// Records per second received, smoothed.
     rate: Option<f64>,
+    /// Intervals in which it has received records since it started.
+    active_intervals: u32,
+    /// `true` if the latest interval is one of them.
+    is_active: bool,
     /// Share of the records that failed, smoothed.
     error_rate: f64,
     /// Time without a received record, while some are in flight.
@@ -112,6 +118,8 @@ impl PressureMonitor {
                 flow: CreditBasedFlowController::new(flow.unwrap_or_default()),
                 unfunded: 0,
                 rate: None,
+                active_intervals: 0,
+                is_active: false,
                 error_rate: 0.0,
                 stalled: Duration::ZERO,
                 pressure: 0.0,
@@ -198,12 +206,12 @@ impl PressureMonitor {
         let credits: u64 = producers.map(|p| now[*p].credits).sum();
         let watched = &mut self.vertices[id];
         // Lower counters show that its region has restarted, and new subtasks have no limit.
-        watched.held &= numbers.records_in >= last.records_in;
+        if numbers.records_in < last.records_in {
+            watched.held = false;
+            watched.active_intervals = 0;
+        }
         let rate = received as f64 / seconds;
-        watched.rate = Some(match watched.rate {
-            Some(before) => before + SMOOTHING * (rate - before),
-            None => rate,
-        });
+        watched.update_rate(rate);
         let tried = (received + failed) as f64;
         if tried > 0.0 {
             let change = failed as f64 / tried - watched.error_rate;
@@ -287,7 +295,7 @@ impl PressureMonitor {
             let worst = errors.max(memory);
             let held = self.vertices[id].held;
             // The gap between `critical` and `high` keeps a source from being held and released in turns.
-            if !held && worst >= self.settings.critical {
+            if !held && worst >= self.settings.critical && self.vertices[id].has_rate() {
                 let rate = self.sustained(id);
                 self.vertices[id].held = true;
                 tick.decisions.push(Decision::Hold { vertex: id, rate });
@@ -321,6 +329,22 @@ impl PressureMonitor {
 }
 
 impl Watched {
+    /// Adds the rate of an interval, in records per second.
+    fn update_rate(&mut self, rate: f64) {
+        self.rate = Some(match self.rate {
+            Some(before) => before + SMOOTHING * (rate - before),
+            None => rate,
+        });
+        self.is_active = rate > 0.0;
+        self.active_intervals = self.active_intervals.saturating_add(self.is_active.into());
+    }
+
+    /// Returns whether a source has a rate at which it can be held. One that is starting, idle or blocked has none:
+    /// it would get [`MIN_RATE`], and keep that for as long as memory stays full.
+    fn has_rate(&self) -> bool {
+        self.is_active && self.active_intervals >= MEASURED_INTERVALS
+    }
+
     /// Runs one round of the credit cycle with the measured numbers.
     fn update_account(&mut self, name: &str, arrived: u64, processed: u64, rate: f64) {
         let bounded = |n: u64| u32::try_from(n).unwrap_or(u32::MAX);

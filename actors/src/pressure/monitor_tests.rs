@@ -171,7 +171,7 @@ fn critical_memory_limits_the_source_to_the_slowest_vertex_until_it_is_below_hig
 }
 
 #[test]
-fn a_filter_does_not_lower_the_rate_and_a_blocked_job_keeps_the_minimum() {
+fn a_filter_does_not_lower_the_rate() {
     let mut monitor = monitor(ThrottlePolicy::OnCritical);
     for tick in 1..=30 {
         let mut now = flowing(tick);
@@ -184,19 +184,61 @@ fn a_filter_does_not_lower_the_rate_and_a_blocked_job_keeps_the_minimum() {
     }
     let rate = monitor.sustained(0);
     assert!((99_000.0..101_000.0).contains(&rate), "{rate}");
+}
 
-    let mut stopped = self::monitor(ThrottlePolicy::OnCritical);
-    let decisions = stopped
-        .tick(&blocked(1), TICK_INTERVAL, around(1.0))
-        .decisions;
-    assert!(matches!(decisions[..], [Decision::Hold { rate, .. }] if rate >= MIN_RATE));
+/// Gives the monitor these intervals with full memory, and returns the rates at which it holds the source.
+fn holds(monitor: &mut PressureMonitor, ticks: impl Iterator<Item = Vec<Measured>>) -> Vec<f64> {
+    let decisions = ticks.flat_map(|now| monitor.tick(&now, TICK_INTERVAL, around(1.0)).decisions);
+    let rates = decisions.map(|decision| match decision {
+        Decision::Hold { vertex: 0, rate } => rate,
+        other => panic!("{other:?}"),
+    });
+    rates.collect()
+}
+
+#[test]
+fn a_source_that_starts_with_full_memory_is_held_at_the_rate_that_it_reaches() {
+    let mut monitor = monitor(ThrottlePolicy::OnCritical);
+    for start in ["the start", "a restart"] {
+        let opening = (0..30).map(|_| vec![Measured::default(); 3]);
+        let rates = holds(&mut monitor, opening.chain((0..30).map(flowing)));
+        let is_fair = matches!(rates[..], [rate] if (60_000.0..=100_000.0).contains(&rate));
+        assert!(is_fair, "after {start}: {rates:?}");
+    }
+}
+
+#[test]
+fn a_source_that_reads_nothing_is_held_when_it_reads_again() {
+    let mut monitor = monitor(ThrottlePolicy::OnCritical);
+    for tick in 1..=60 {
+        monitor.tick(&flowing(tick.min(30)), TICK_INTERVAL, around(0.0));
+    }
+    assert_eq!(holds(&mut monitor, (0..30).map(|_| flowing(30))), [0.0; 0]);
+    let rates = holds(&mut monitor, (31..60).map(flowing));
+    assert!(matches!(rates[..], [rate] if rate >= 30_000.0), "{rates:?}");
+}
+
+#[test]
+fn a_slow_source_keeps_the_minimum() {
+    let trickle = |records_in| {
+        let each = Measured {
+            records_in,
+            ..Measured::default()
+        };
+        vec![each; 3]
+    };
+    let mut monitor = monitor(ThrottlePolicy::OnCritical);
+    assert_eq!(holds(&mut monitor, (1..30).map(trickle)), [MIN_RATE]);
 }
 
 #[test]
 fn errors_after_a_source_throttle_it_and_its_own_errors_do_not() {
     for (failing, held) in [(0, false), (1, true), (2, true)] {
         let mut monitor = monitor(ThrottlePolicy::OnCritical);
-        let mut now = flowing(1);
+        for tick in 1..=5 {
+            monitor.tick(&flowing(tick), TICK_INTERVAL, around(0.0));
+        }
+        let mut now = flowing(6);
         now[failing].dead_letters = 1_000_000;
         let decisions = monitor.tick(&now, TICK_INTERVAL, around(0.0)).decisions;
         assert_eq!(
@@ -208,11 +250,13 @@ fn errors_after_a_source_throttle_it_and_its_own_errors_do_not() {
 }
 
 #[test]
-fn single_failures_while_nothing_else_moves_throttle_no_source() {
+fn single_failures_while_little_else_moves_throttle_no_source() {
     let mut monitor = monitor(ThrottlePolicy::OnCritical);
     monitor.tick(&flowing(1), TICK_INTERVAL, around(0.0));
     for failures in 1..=20 {
         let mut now = flowing(1);
+        // A source that reads nothing would not be held anyway.
+        now[0].records_in += failures;
         now[2].dead_letters = failures;
         let decisions = monitor.tick(&now, TICK_INTERVAL, around(0.0)).decisions;
         assert_eq!(decisions, [], "after {failures} failures");
@@ -222,9 +266,11 @@ fn single_failures_while_nothing_else_moves_throttle_no_source() {
 #[test]
 fn without_throttling_the_monitor_only_measures() {
     let mut monitor = monitor(ThrottlePolicy::Off);
-    let seen = monitor.tick(&flowing(1), TICK_INTERVAL, around(1.0));
-    assert_eq!(seen.decisions, []);
-    assert_eq!(seen.reports[0].sample.memory, 1.0);
+    for tick in 1..=10 {
+        let seen = monitor.tick(&flowing(tick), TICK_INTERVAL, around(1.0));
+        assert_eq!(seen.decisions, []);
+        assert_eq!(seen.reports[0].sample.memory, 1.0);
+    }
 }
 
 #[test]
