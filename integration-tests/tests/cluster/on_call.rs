@@ -19,10 +19,20 @@ const SOON: [(&str, &str); 2] = [
     ("TIDEGATE__LOG__RETENTION", "1 s"),
 ];
 
+/// Waits until all JobManagers have stored a log with this text. Processes send new lines only twice a second.
+fn wait_until_stored(cluster: &Cluster, name: &str, text: &str) {
+    until(&format!("the log {name} is stored"), || {
+        (1..=3).all(|number| {
+            let file = format!("jobmanager-{number}/logs/{name}.log");
+            fs::read_to_string(cluster.directory().join(file)).is_ok_and(|log| log.contains(text))
+        })
+    });
+}
+
 #[test]
 fn causes_and_logs_outlive_the_job_and_its_machines() {
     let cluster = Cluster::start([""; 0]);
-    let job = Flights::submit(&cluster, &[]).flows();
+    let job = Flights::submit(&cluster, &["--source-rate", "2000"]).flows();
     signal(job.processes("TIDEGATE_WORKER=")[0], Signal::KILL);
     let worker = "at 127.0.0.1 ended: signal: 9 (SIGKILL)";
     let restarts =
@@ -47,10 +57,7 @@ fn causes_and_logs_outlive_the_job_and_its_machines() {
         shown.stdout.contains(master)
     });
     job.ends_well();
-    let logs = || cluster.run(["logs", &job.id]).well();
-    until("the last lines have arrived", || {
-        logs().contains("==> 2/master <==")
-    });
+    wait_until_stored(&cluster, &format!("{}/2/master", job.id), "");
     for taskmanager in taskmanagers(&cluster) {
         signal(taskmanager, Signal::KILL);
     }
@@ -58,7 +65,7 @@ fn causes_and_logs_outlive_the_job_and_its_machines() {
         taskmanagers(&cluster).is_empty()
     });
     signal(cluster.leader(), Signal::KILL);
-    let left = logs();
+    let left = cluster.run(["logs", &job.id]).well();
     for text in [
         "==> 1/worker-0-1 <==",
         "==> 1/master <==",
@@ -76,8 +83,11 @@ fn lost_taskmanagers_and_leaders_are_listed() {
     until("the record lists both TaskManagers", || {
         members().matches("reports").count() == 2
     });
-    let lost = taskmanagers(&cluster)[0];
-    signal(lost, Signal::KILL);
+    let lost = &cluster.get("/tidegate/v1/taskmanagers")[0];
+    let id = lost["id"].as_str().expect("it has an id");
+    wait_until_stored(&cluster, id, "reporting to");
+    wait_until_stored(&cluster, "jobmanager-1", "leads");
+    signal(lost["pid"].as_u64().expect("it runs"), Signal::KILL);
     until("it is lost", || {
         members().contains("ago: it has not reported for 2 s")
     });
@@ -87,11 +97,8 @@ fn lost_taskmanagers_and_leaders_are_listed() {
     });
     assert!(members().contains("was lost"), "{}", members());
     let history = cluster.get("/tidegate/v1/history");
-    let id = history["lost"][0]["id"]
-        .as_str()
-        .expect("it is listed")
-        .to_owned();
-    let log = cluster.run(["logs", &id]).well();
+    assert_eq!(history["lost"][0]["id"], id, "{history}");
+    let log = cluster.run(["logs", id]).well();
     assert!(log.contains("reporting to"), "{log}");
     assert!(
         cluster.run(["logs", "1"]).well().contains("leads"),
