@@ -16,6 +16,16 @@ use std::time::{Duration, Instant};
 /// The time between two looks at the memory of a running process.
 const GLANCE: Duration = Duration::from_millis(1);
 
+/// A process that is killed when this is dropped, also after a failed test.
+pub struct Running(pub Child);
+
+impl Drop for Running {
+    fn drop(&mut self) {
+        let _ = self.0.kill();
+        let _ = self.0.wait();
+    }
+}
+
 /// Returns the processes that a process has started and that have not ended.
 pub fn children(parent: u32) -> Vec<u32> {
     let entries = std::fs::read_dir("/proc").into_iter().flatten().flatten();

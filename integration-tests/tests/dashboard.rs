@@ -11,12 +11,12 @@ mod regions;
 #[path = "dashboard/tools.rs"]
 mod tools;
 
-use browser::with_browser;
+use browser::Browser;
 use integration_tests::PATIENCE;
-use integration_tests::processes::example;
+use integration_tests::processes::{Running, example};
 use std::io::Read;
 use std::net::{SocketAddr, TcpListener, TcpStream};
-use std::process::{Child, Command, Stdio};
+use std::process::{Command, Stdio};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
 use std::thread;
@@ -60,6 +60,7 @@ fn slow_server() -> String {
 
 #[test]
 fn a_slow_sink_is_named_and_every_view_shows_its_part() {
+    let browser = Browser::reserve();
     let folder = tempfile::tempdir().expect("a folder");
     let checkpoints = tidegate::CheckpointArgs {
         checkpoint_dir: Some(folder.path().to_owned()),
@@ -81,7 +82,7 @@ fn a_slow_sink_is_named_and_every_view_shows_its_part() {
         .map(line)
         .sink("warehouse", SocketSink::connect(slow_server()));
     let (job, address) = start(&env, "slow orders");
-    with_browser(|page| async move {
+    browser.run(|page| async move {
         page.open(address, "").await;
         page.shows("'warehouse' holds the job back").await;
         page.click("a.vertex:last-of-type").await;
@@ -122,6 +123,7 @@ fn a_slow_sink_is_named_and_every_view_shows_its_part() {
 
 #[test]
 fn a_failure_is_shown_with_its_cause_and_the_last_figures_stay() {
+    let browser = Browser::reserve();
     let mut env = StreamEnv::with_parallelism(1);
     served(&mut env, "0", None);
     let fails = Arc::new(AtomicBool::new(false));
@@ -133,7 +135,7 @@ fn a_failure_is_shown_with_its_cause_and_the_last_figures_stay() {
         })
         .sink("out", BlackHole);
     let (job, address) = start(&env, "fragile");
-    with_browser(|page| async move {
+    browser.run(|page| async move {
         page.open(address, "#/current/events").await;
         page.shows("all subtasks run").await;
         fails.store(true, SeqCst);
@@ -148,16 +150,13 @@ fn a_failure_is_shown_with_its_cause_and_the_last_figures_stay() {
 
 #[test]
 fn a_lost_connection_is_told_and_comes_back() {
+    let browser = Browser::reserve();
     let free = TcpListener::bind("127.0.0.1:0").and_then(|socket| socket.local_addr());
     let address = free.expect("a free port");
     let begin = || {
         let mut job = Command::new(example("bottlenecks"));
         job.args(["none", "--metrics", &address.to_string()]);
-        job.stderr(Stdio::null()).spawn().expect("it starts")
-    };
-    let end = |mut job: Child| {
-        job.kill().expect("it runs");
-        job.wait().expect("it ends");
+        Running(job.stderr(Stdio::null()).spawn().expect("it starts"))
     };
     let job = begin();
     let began = Instant::now();
@@ -165,27 +164,27 @@ fn a_lost_connection_is_told_and_comes_back() {
         assert!(began.elapsed() < PATIENCE, "it isn't served");
         thread::park_timeout(Duration::from_millis(5));
     }
-    with_browser(|page| async move {
+    browser.run(|page| async move {
         page.open(address, "").await;
         page.shows("The job keeps up with its input").await;
-        end(job);
+        drop(job);
         page.shows("The connection is lost").await;
-        let again = begin();
+        let _again = begin();
         page.shows("The first seconds are measured").await;
         let text = page.shows("The job keeps up with its input").await;
         assert!(!text.contains("The connection is lost"), "{text}");
-        end(again);
     });
 }
 
 #[test]
 fn the_page_asks_for_a_missing_token() {
+    let browser = Browser::reserve();
     let mut env = StreamEnv::with_parallelism(1);
     served(&mut env, "0", Some("secret"));
     env.source("numbers", Generator::unbounded(|n| n).per_second(1_000.0))
         .sink("out", BlackHole);
     let (job, address) = start(&env, "guarded");
-    with_browser(|page| async move {
+    browser.run(|page| async move {
         page.open(address, "").await;
         let text = page.shows("This page needs a token").await;
         assert!(!text.contains("guarded"), "{text}");
@@ -206,6 +205,7 @@ fn the_page_asks_for_a_missing_token() {
 #[test]
 fn markup_in_names_and_records_is_text() {
     const MARKUP: &str = "<img src=x onerror=\"document.title='broken'\">";
+    let browser = Browser::reserve();
     let mut env = StreamEnv::with_parallelism(2);
     served(&mut env, "0", None);
     let numbers = Generator::unbounded(|n| format!("{MARKUP}{n}")).per_second(5_000.0);
@@ -214,7 +214,7 @@ fn markup_in_names_and_records_is_text() {
         .reduce(|_, b| b)
         .sink("out", BlackHole);
     let (job, address) = start(&env, MARKUP);
-    with_browser(|page| async move {
+    browser.run(|page| async move {
         page.open(address, "#/current/graph?edge=0").await;
         page.shows("Look at records").await;
         page.click("section button:not([disabled]) ~ button, .panel > button")

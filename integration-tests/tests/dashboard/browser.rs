@@ -2,10 +2,12 @@
 
 use fantoccini::{Client, ClientBuilder, Locator};
 use hyper_util::client::legacy::connect::HttpConnector;
+use integration_tests::processes::Running;
 use std::io::{BufRead, BufReader};
 use std::net::SocketAddr;
-use std::process::{Child, Command, Stdio};
-use std::sync::{Mutex, PoisonError};
+use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
+use std::process::{Command, Stdio};
+use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
 /// The longest wait for something to appear on a page.
@@ -36,53 +38,66 @@ const WATCH_CLICK: &str = "
     };
     addEventListener('click', watch, { capture: true, once: true });";
 
-struct Driver(Child);
-
-impl Drop for Driver {
-    fn drop(&mut self) {
-        let _ = self.0.kill();
-        let _ = self.0.wait();
-    }
-}
-
-/// One browser at a time: several would only wait for the same two cores.
+/// One test at a time: the jobs and browsers of several would only wait for the same two cores.
 static TURN: Mutex<()> = Mutex::new(());
+
+/// The turn of a test to use a browser.
+pub struct Browser {
+    _turn: MutexGuard<'static, ()>,
+}
 
 /// A page in the browser.
 pub struct Page(pub Client);
 
-/// Runs a test in a browser. Skips it with a word where the machine has no `chromedriver`.
-pub fn with_browser<F: Future<Output = ()>>(test: impl FnOnce(Page) -> F) {
-    let _turn = TURN.lock().unwrap_or_else(PoisonError::into_inner);
-    let started = Command::new("chromedriver")
-        .arg("--port=0")
-        .stdout(Stdio::piped())
-        .spawn();
-    let Ok(mut child) = started else {
-        println!("NOT TESTED: this machine has no chromedriver (Debian's package chromium-driver)");
-        return;
-    };
-    let said = BufReader::new(child.stdout.take().expect("it is piped"));
-    let driver = Driver(child);
+impl Browser {
+    /// Waits until no other test uses a browser. Call it first: a job that is already running would slow that test down.
+    pub fn reserve() -> Self {
+        let _turn = TURN.lock().unwrap_or_else(PoisonError::into_inner);
+        Browser { _turn }
+    }
+
+    /// Runs a test in a new browser. Skips it with a word where the machine has no `chromedriver`.
+    pub fn run<F: Future<Output = ()>>(&self, test: impl FnOnce(Page) -> F) {
+        let Some((_driver, port)) = start_driver() else {
+            println!(
+                "NOT TESTED: this machine has no chromedriver (Debian's package chromium-driver)"
+            );
+            return;
+        };
+        let runtime = tokio::runtime::Builder::new_current_thread();
+        let runtime = { runtime }.enable_all().build().expect("a runtime");
+        let client = runtime.block_on(connect(port));
+        // The browser would outlive its driver, so it is closed after a failure, too.
+        let run = || runtime.block_on(test(Page(client.clone())));
+        let result = catch_unwind(AssertUnwindSafe(run));
+        let closed = runtime.block_on(client.close());
+        result.unwrap_or_else(|panic| resume_unwind(panic));
+        closed.expect("the browser ends");
+    }
+}
+
+/// Starts `chromedriver`, and returns it with its port; `None` if it isn't installed.
+fn start_driver() -> Option<(Running, u16)> {
+    let mut driver = Command::new("chromedriver");
+    let driver = driver.arg("--port=0").stdout(Stdio::piped()).spawn();
+    let mut driver = Running(driver.ok()?);
+    let said = BufReader::new(driver.0.stdout.take().expect("it is piped"));
     let port = said.lines().map_while(Result::ok).find_map(|line| {
         let port = line.split_once("successfully on port ")?.1;
         port.trim_end_matches('.').parse::<u16>().ok()
     });
-    let port = port.expect("chromedriver tells its port");
-    let runtime = tokio::runtime::Builder::new_current_thread();
-    let runtime = { runtime }.enable_all().build().expect("a runtime");
-    runtime.block_on(async {
-        let options = serde_json::json!({ "args": ARGUMENTS });
-        let capabilities = [("goog:chromeOptions".to_owned(), options)];
-        let client = ClientBuilder::new(HttpConnector::new())
-            .capabilities(capabilities.into_iter().collect())
-            .connect(&format!("http://127.0.0.1:{port}"))
-            .await
-            .expect("the browser starts");
-        test(Page(client.clone())).await;
-        client.close().await.expect("the browser ends");
-    });
-    drop(driver);
+    Some((driver, port.expect("chromedriver tells its port")))
+}
+
+/// Starts a browser through the driver at this port.
+async fn connect(port: u16) -> Client {
+    let options = serde_json::json!({ "args": ARGUMENTS });
+    let capabilities = [("goog:chromeOptions".to_owned(), options)];
+    ClientBuilder::new(HttpConnector::new())
+        .capabilities(capabilities.into_iter().collect())
+        .connect(&format!("http://127.0.0.1:{port}"))
+        .await
+        .expect("the browser starts")
 }
 
 impl Page {

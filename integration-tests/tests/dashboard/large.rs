@@ -1,11 +1,11 @@
 //! Jobs with very many vertices or subtasks: the page must stay fluid.
 
-use super::browser::{Page, with_browser};
+use super::browser::{Browser, Page};
 use integration_tests::PATIENCE;
-use integration_tests::processes::example;
+use integration_tests::processes::{Running, example};
 use std::io::{BufRead, BufReader};
 use std::net::SocketAddr;
-use std::process::{Child, Command, Stdio};
+use std::process::{Command, Stdio};
 use tidegate::prelude::*;
 
 /// The longest that the figures of a second may take to the screen, in milliseconds. It takes some dozens; the rest is
@@ -26,7 +26,7 @@ const MEASURE: &str = "
     return 0";
 
 /// Starts the example `large`, and returns it with the address of its dashboard.
-fn start(size: &str) -> (Child, SocketAddr) {
+fn start(size: &str) -> (Running, SocketAddr) {
     let mut job = Command::new(example("large"));
     job.args([size, "--parallelism", "1", "--metrics", "0"]);
     let mut job = job.stderr(Stdio::piped()).spawn().expect("it starts");
@@ -35,7 +35,7 @@ fn start(size: &str) -> (Child, SocketAddr) {
         let address = line.split_once("http://")?.1;
         address.trim_end_matches('/').parse().ok()
     });
-    (job, address.expect("it tells its address"))
+    (Running(job), address.expect("it tells its address"))
 }
 
 /// Checks that the figures of each second are on the screen soon.
@@ -60,28 +60,24 @@ async fn is_fluid(page: &Page, what: &str) {
     assert!(median < DRAWN, "{what}: {times:?}");
 }
 
-fn end(mut job: Child) {
-    job.kill().expect("it runs");
-    job.wait().expect("it ends");
-}
-
 #[test]
 fn a_graph_of_200_vertices_stays_fluid() {
-    let (job, address) = start("vertices");
-    with_browser(|page| async move {
+    let browser = Browser::reserve();
+    let (_job, address) = start("vertices");
+    browser.run(|page| async move {
         page.open(address, "#/current/graph").await;
         page.shows("row 9, step 1").await;
         let vertices = "return document.querySelectorAll('a.vertex').length";
         assert_eq!(page.run(vertices).await, 200);
         is_fluid(&page, "200 vertices").await;
     });
-    end(job);
 }
 
 #[test]
 fn a_vertex_of_1600_subtasks_stays_fluid_and_shows_each() {
-    let (job, address) = start("subtasks");
-    with_browser(|page| async move {
+    let browser = Browser::reserve();
+    let (_job, address) = start("subtasks");
+    browser.run(|page| async move {
         page.open(address, "#/current/graph?vertex=1").await;
         page.shows("subtask 12").await;
         is_fluid(&page, "1,600 subtasks").await;
@@ -90,5 +86,4 @@ fn a_vertex_of_1600_subtasks_stays_fluid_and_shows_each() {
         page.run(down).await;
         page.shows("subtask 1599").await;
     });
-    end(job);
 }

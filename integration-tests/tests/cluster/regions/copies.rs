@@ -4,7 +4,7 @@ use super::{LATE_FAILOVER, files_below, limit, metric, run_region};
 use crate::wait;
 use integration_tests::dice::number;
 use integration_tests::network::{TEST, address};
-use integration_tests::processes::{Ended, example};
+use integration_tests::processes::{Ended, Running, example};
 use integration_tests::regions::{Node, Regions};
 use integration_tests::tally::Tally;
 use integration_tests::wan::Region::{East, West};
@@ -14,7 +14,7 @@ use serde_json::Value;
 use std::fs::{self, File};
 use std::io::Write;
 use std::path::{Path, PathBuf};
-use std::process::{Child, Command, Stdio};
+use std::process::{Command, Stdio};
 use std::time::Instant;
 
 /// The options of a job whose checkpoints share files of RocksDB.
@@ -94,16 +94,6 @@ fn flip_a_byte(regions: &Regions, job: &Tally<'_>) {
     });
     job.wait_for_copy();
     check_copy(regions, job);
-}
-
-/// A process that is killed when this is dropped.
-pub(super) struct Running(pub Child);
-
-impl Drop for Running {
-    fn drop(&mut self) {
-        let _ = self.0.kill();
-        let _ = self.0.wait();
-    }
 }
 
 /// Loses East, and continues the job in a single process from the newest copy in West's folder.

@@ -1,12 +1,12 @@
 //! HAProxy in front of the regions, with the configuration from the manual: clients and a producer follow each failover.
 
-use super::copies::{IN_ROCKSDB, Running};
+use super::copies::IN_ROCKSDB;
 use super::{QUICK_FAILOVER, opposite};
 use crate::faults::Stops;
 use crate::wait;
 use integration_tests::dice::number;
 use integration_tests::network::{TEST, address};
-use integration_tests::processes::root;
+use integration_tests::processes::{Running, root};
 use integration_tests::regions::Regions;
 use integration_tests::tally::Tally;
 use integration_tests::wan::Region::{self, East, Europe, West};
