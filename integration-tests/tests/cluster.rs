@@ -67,6 +67,9 @@ use std::process::Command;
 use std::thread;
 use std::time::{Duration, Instant};
 
+/// The options of a job that outlasts its test, even on a busy machine.
+const SLOW: &[&str] = &["--source-rate", "50"];
+
 /// A job on a cluster that counts a month of flights.
 struct Flights<'a> {
     cluster: &'a Cluster,
@@ -76,7 +79,7 @@ struct Flights<'a> {
 }
 
 impl<'a> Flights<'a> {
-    /// Submits the job. It takes about three seconds, and a checkpoint each 100 ms.
+    /// Submits the job. It takes about seven seconds, and a checkpoint each 100 ms.
     fn submit(cluster: &'a Cluster, more: &[&str]) -> Self {
         Self::submit_to(cluster, "out", more)
     }
@@ -312,7 +315,7 @@ fn a_job_that_needs_more_slots_waits_and_says_how_many() {
 #[test]
 fn savepoints_and_checkpoints_are_taken_by_command_and_a_job_goes_on_from_one() {
     let cluster = Cluster::start(["--jobmanagers", "1", "--taskmanagers", "1", "--slots", "2"]);
-    let first = Flights::submit(&cluster, &[]).flows();
+    let first = Flights::submit(&cluster, SLOW).flows();
     let taken = cluster.run(["checkpoint", &first.id]).well();
     assert!(taken.starts_with("checkpoint: "), "{taken}");
     let savepoints = cluster.folder().join("savepoints");
@@ -340,7 +343,7 @@ fn savepoints_and_checkpoints_are_taken_by_command_and_a_job_goes_on_from_one() 
 #[test]
 fn a_job_without_a_taskmanager_restarts_later_or_is_cancelled_now() {
     let cluster = Cluster::start(["--taskmanagers", "1", "--slots", "2", "--jobmanagers", "1"]);
-    let job = Flights::submit(&cluster, &[]).flows();
+    let job = Flights::submit(&cluster, SLOW).flows();
     signal(taskmanagers(&cluster)[0], Signal::KILL);
     cluster.until(&job.id, "RESTARTING");
     until("it says why it waits", || {

@@ -180,6 +180,7 @@ fn a_job_shows_its_numbers_while_it_runs() {
         let watermark = text.contains("tidegate_subtask_watermark_lag_seconds{");
         if total(&text, "tidegate_kafka_records_consumed_total") > 1_000.0
             && total(&text, "tidegate_subtask_records_out_total") > 1_000.0
+            && in_vertex(&text, "tidegate_subtask_bytes_in_total", "1") > 0.0
             && watermark
         {
             break text;
@@ -400,18 +401,15 @@ fn metrics_have_the_names_of_flink_on_demand() {
     let began = Instant::now();
     let text = loop {
         let text = get(address, "/metrics?names=flink");
-        if text.contains("flink_taskmanager_job_task_numRecordsIn{") {
+        // The subtasks start one by one, and their series start at 0.
+        let has_counted = total(&text, "flink_taskmanager_job_task_numRecordsIn") > 0.0;
+        if has_counted && text.contains("subtask_index=\"1\"") {
             break text;
         }
         assert!(began.elapsed() < Duration::from_secs(60), "{text}");
         thread::park_timeout(Duration::from_millis(20));
     };
-    assert!(total(&text, "flink_taskmanager_job_task_numRecordsIn") > 0.0);
-    for part in [
-        "job_name=\"served\"",
-        "subtask_index=\"1\"",
-        "flink_jobmanager_job_uptime{",
-    ] {
+    for part in ["job_name=\"served\"", "flink_jobmanager_job_uptime{"] {
         assert!(text.contains(part), "{part} in\n{text}");
     }
     job.cancel();

@@ -1,7 +1,7 @@
 //! Scripts and tools made for Flink find what they know: the same paths, fields and types. Flink's own clients refuse an
 //! answer with one unknown field. `make flink-clients` runs them.
 
-use super::{Flights, taskmanagers};
+use super::{Flights, SLOW, taskmanagers};
 use integration_tests::cluster::Cluster;
 use integration_tests::{processes::example, until};
 use serde_json::{Value, json};
@@ -32,11 +32,12 @@ const LEFT_OUT: [&str; 9] = [
 #[test]
 fn answers_are_what_the_description_of_the_api_says() {
     let cluster = Cluster::start(["--jobmanagers", "1", "--taskmanagers", "1", "--slots", "2"]);
-    let job = Flights::submit(&cluster, &["--source-rate", "50"]).flows();
+    let options = [SLOW, &["--checkpoint-interval", "1000"]].concat();
+    let job = Flights::submit(&cluster, &options).flows();
     let text = |answer: &Value| answer.as_str().expect("it is a text").to_owned();
     let vertex = text(&cluster.get(&format!("/jobs/{}", job.id))["vertices"][1]["id"]);
     let taskmanager = text(&cluster.get("/taskmanagers")["taskmanagers"][0]["id"]);
-    // The job takes one each 100 ms, and remembers ten.
+    // The job takes one each second, and remembers ten.
     let checkpoint = || {
         let checkpoints = cluster.get(&format!("/jobs/{}/checkpoints", job.id));
         checkpoints["latest"]["completed"]["id"].to_string()
@@ -90,7 +91,7 @@ fn answers_are_what_the_description_of_the_api_says() {
 #[test]
 fn metrics_are_those_of_the_chosen_subtasks_jobs_and_taskmanagers() {
     let cluster = Cluster::start(["--jobmanagers", "1", "--taskmanagers", "2", "--slots", "2"]);
-    let submit = |output| Flights::submit_to(&cluster, output, &["--source-rate", "50"]).flows();
+    let submit = |output| Flights::submit_to(&cluster, output, SLOW).flows();
     let [job, _other] = ["one", "other"].map(submit);
     let id = |answer: &Value| answer["id"].as_str().expect("it has an id").to_owned();
     let vertex = id(&cluster.get(&format!("/jobs/{}", job.id))["vertices"][1]);
@@ -357,7 +358,7 @@ fn tokens_allow_what_their_role_says_and_nothing_once_they_are_removed() {
         let mut command = cluster.tidegate(words);
         integration_tests::processes::run_command(command.env("TIDEGATE_TOKEN", token))
     };
-    let job = Flights::submit(&cluster, &[]).flows();
+    let job = Flights::submit(&cluster, SLOW).flows();
     run(&reader, &["list"]).well();
     let refused = run(&reader, &["cancel", &job.id]);
     assert!(

@@ -21,13 +21,22 @@ fn links(cluster: &Cluster) -> &Network {
     cluster.network().expect("each process has a machine")
 }
 
-/// Returns the machine of the leader, and its term.
-fn leader(cluster: &Cluster) -> (u8, u64) {
-    let found = (1..=3).find_map(|machine| {
+/// Returns the machine of the leader, and its term, if a JobManager leads now.
+fn find_leader(cluster: &Cluster) -> Option<(u8, u64)> {
+    (1..=3).find_map(|machine| {
         let own = cluster.ask(machine, "/tidegate/v1/members/self").ok()?;
         (own["leader"] == true).then(|| (machine as u8, own["term"].as_u64().unwrap_or(0)))
+    })
+}
+
+/// Waits for a leader, as a busy machine may cause an election at any time. Returns its machine and its term.
+fn leader(cluster: &Cluster) -> (u8, u64) {
+    let mut found = None;
+    until("a JobManager leads", || {
+        found = find_leader(cluster);
+        found.is_some()
     });
-    found.unwrap_or((0, 0))
+    found.expect("one leads")
 }
 
 fn others(machine: u8) -> [u8; 2] {
@@ -140,7 +149,7 @@ fn jobs_go_on_without_a_majority_and_commands_say_why_they_do_not() {
         let job = Flights::submit(&cluster, &["--source-rate", "1500"]).flows();
         links(&cluster).isolate(2);
         links(&cluster).isolate(3);
-        until("nobody leads", || leader(&cluster) == (0, 0));
+        until("nobody leads", || find_leader(&cluster).is_none());
         let listed = cluster.run(["list"]);
         assert_eq!(listed.code, Some(1), "{listed:#?}");
         for words in ["no JobManager leads", "its running jobs keep running"] {
@@ -165,7 +174,6 @@ fn terms_do_not_grow_while_links_are_cut_in_one_direction_or_flap() {
         let (first, term) = leader(&cluster);
         let [second, third] = others(first);
         let grown = |since: u64, what: &str| {
-            until("one leads", || leader(&cluster).1 > 0);
             let (_, now) = leader(&cluster);
             println!("links: {} terms while {what}", now - since);
             now - since

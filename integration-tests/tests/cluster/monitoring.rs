@@ -32,7 +32,7 @@ pub(super) fn sum(texts: &[String], series: &str) -> f64 {
 #[test]
 fn only_the_leader_has_the_series_of_the_cluster_and_its_jobs() {
     let cluster = Cluster::start([""; 0]);
-    let job = Flights::submit(&cluster, &[]).flows();
+    let job = Flights::submit(&cluster, &["--source-rate", "2000"]).flows();
     let addresses = [1, 2, 3].map(|n| cluster.url(n).replace("http://", ""));
     let all = || -> Vec<String> {
         let texts = addresses.iter().map(|address| metrics(&cluster, address));

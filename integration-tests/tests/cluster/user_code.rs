@@ -1,6 +1,6 @@
 //! User code that misbehaves on a cluster costs its own job an attempt, and nobody else anything.
 
-use super::{Flights, pids, taskmanagers, wait};
+use super::{Flights, SLOW, pids, taskmanagers, wait};
 use integration_tests::cluster::{Cluster, signal};
 use integration_tests::dice::{Dice, number};
 use integration_tests::processes::example;
@@ -125,7 +125,7 @@ fn a_job_that_fails_again_and_again_is_restarted_ever_more_seldom() {
 #[test]
 fn a_job_goes_on_from_a_savepoint_that_was_moved_when_it_fails_before_its_next_checkpoint() {
     let cluster = Cluster::start(["--jobmanagers", "1", "--taskmanagers", "1", "--slots", "2"]);
-    let first = Flights::submit(&cluster, &[]).flows();
+    let first = Flights::submit(&cluster, SLOW).flows();
     let savepoints = cluster.folder().join("savepoints");
     let stopped = cluster.run(["stop", &first.id, "-p", &savepoints.to_string_lossy()]);
     let stopped = stopped.well();
