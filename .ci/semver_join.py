@@ -97,6 +97,20 @@ def resolve_aliases(index, paths):
                 paths[item["id"]]["kind"] = "struct"
 
 
+def resolve_result(value, alias, target):
+    """Replaces the uses of Tidegate's `Result` with that of the standard library.
+
+    cargo-semver-checks finds no public path to this alias, and would take each trait that requires a method with it for sealed.
+    """
+    if isinstance(value, dict):
+        if value.get("resolved_path", {}).get("id") == alias:
+            value["resolved_path"]["id"] = target
+        value = list(value.values())
+    if isinstance(value, list):
+        for part in value:
+            resolve_result(part, alias, target)
+
+
 def main():
     folder, output = map(pathlib.Path, sys.argv[1:])
     joined = Joined()
@@ -107,6 +121,8 @@ def main():
             whole, first = description, root
     joined.index[first]["inner"]["module"]["is_crate"] = True
     resolve_aliases(joined.index, joined.paths)
+    alias = joined.ids["type_alias", "tidegate_engine", "error", "Result"]
+    resolve_result(joined.index, alias, joined.ids["enum", "core", "result", "Result"])
     whole |= {"root": first, "index": joined.index, "paths": joined.paths, "external_crates": joined.crates}
     output.write_text(json.dumps(whole))
 
