@@ -6,14 +6,14 @@
 #[path = "../../actors/src/checkpoint_storage/s3_mock.rs"]
 mod s3_mock;
 
-use integration_tests::processes::{example, root, run_command};
+use integration_tests::processes::{Running, example, root, run_command};
 use integration_tests::tables::rows;
 use integration_tests::{PATIENCE, until};
 use s3_mock::{MockS3, Reaction};
 use std::io::{Read, Write};
 use std::net::{TcpListener, TcpStream};
 use std::path::Path;
-use std::process::{Child, Command, Stdio};
+use std::process::{Command, Stdio};
 use std::thread;
 use std::time::{Duration, Instant};
 
@@ -23,15 +23,8 @@ const SIGNED: &str = "Authorization: AWS4-HMAC-SHA256 Credential=test/20261123/u
 
 /// An S3 server of this machine.
 struct Server {
-    process: Child,
+    _process: Running,
     port: u16,
-}
-
-impl Drop for Server {
-    fn drop(&mut self) {
-        let _ = self.process.kill();
-        let _ = self.process.wait();
-    }
 }
 
 impl Server {
@@ -47,7 +40,10 @@ impl Server {
             .stderr(Stdio::null())
             .spawn()
             .expect("the server can be started");
-        let server = Server { process, port };
+        let server = Server {
+            _process: Running(process),
+            port,
+        };
         let began = Instant::now();
         while TcpStream::connect(("127.0.0.1", port)).is_err() {
             assert!(began.elapsed() < PATIENCE, "the server does not listen");

@@ -2,7 +2,7 @@
 
 use super::{Flights, wait};
 use integration_tests::cluster::{Cluster, signal};
-use integration_tests::processes::{children, command, example, has_ended};
+use integration_tests::processes::{Running, children, command, example, has_ended};
 use integration_tests::tables::rows;
 use integration_tests::until;
 use rustix::process::Signal;
@@ -10,7 +10,7 @@ use std::fs;
 use std::net::TcpListener;
 use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
-use std::process::{Child, Command, ExitStatus, Stdio};
+use std::process::{Command, ExitStatus, Stdio};
 use std::time::{Duration, Instant};
 
 /// The longest that a TaskManager may take to stop in a test. Without a handler for signals, it never would.
@@ -33,7 +33,7 @@ const CONTAINER: [&str; 8] = [
 
 /// A TaskManager that is no part of `tidegate cluster start`.
 struct TaskManager {
-    child: Child,
+    child: Running,
     /// `true` if it is the first process of its namespace.
     is_first: bool,
 }
@@ -60,12 +60,12 @@ impl TaskManager {
         start.arg("taskmanager").args(arguments);
         start.env("TIDEGATE_TOKEN", token).env("RUST_LOG", "info");
         start.stdin(Stdio::null());
-        let child = start.spawn().expect("it can be started");
+        let child = Running(start.spawn().expect("it can be started"));
         TaskManager { child, is_first }
     }
 
     fn pid(&self) -> u64 {
-        let own = self.child.id();
+        let own = self.child.0.id();
         match self.is_first {
             true => children(own).first().copied().unwrap_or(own).into(),
             false => own.into(),
@@ -77,19 +77,12 @@ impl TaskManager {
         let began = Instant::now();
         signal(self.pid(), by);
         loop {
-            if let Some(status) = self.child.try_wait().expect("it is a child") {
+            if let Some(status) = self.child.0.try_wait().expect("it is a child") {
                 return (status, began.elapsed());
             }
             assert!(began.elapsed() < STOP, "it ignores the signal");
             wait(Duration::from_millis(5));
         }
-    }
-}
-
-impl Drop for TaskManager {
-    fn drop(&mut self) {
-        let _ = self.child.kill();
-        let _ = self.child.wait();
     }
 }
 

@@ -2,7 +2,9 @@
 
 use super::{Flights, wait};
 use integration_tests::cluster::{Cluster, signal};
-use integration_tests::processes::{Ended, children, command, has_ended, root, run_command};
+use integration_tests::processes::{
+    Ended, Running, children, command, has_ended, root, run_command,
+};
 use integration_tests::{PATIENCE, until};
 use rustix::process::Signal;
 use serde_json::{Value, json};
@@ -10,7 +12,7 @@ use std::fs::{self, File};
 use std::io::{Read, Write};
 use std::net::{TcpListener, TcpStream};
 use std::path::{Path, PathBuf};
-use std::process::{Child, Command, Stdio};
+use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
 use tempfile::TempDir;
 
@@ -216,7 +218,7 @@ const TOKEN: &str = "a-token-of-tests";
 
 /// A JobManager that a test starts by itself, perhaps as process 1 of a container.
 struct Alone {
-    child: Child,
+    child: Running,
     log: PathBuf,
     port: u16,
 }
@@ -258,17 +260,17 @@ impl Alone {
             .stdout(file.try_clone().expect("it is open"))
             .stderr(file)
             .spawn();
-        let child = child.expect("unshare is there");
+        let child = Running(child.expect("unshare is there"));
         Alone { child, log, port }
     }
 
     /// Sends it SIGTERM, and returns how long it takes to end.
     fn stop(&mut self) -> Duration {
-        let process = children(self.child.id());
+        let process = children(self.child.0.id());
         let began = Instant::now();
         signal(process[0].into(), Signal::TERM);
         until("it ends", || {
-            self.child.try_wait().expect("it is a child").is_some()
+            self.child.0.try_wait().expect("it is a child").is_some()
         });
         began.elapsed()
     }
@@ -294,13 +296,6 @@ impl Alone {
             let (found, text) = self.get(path);
             found == status && text.contains(words)
         });
-    }
-}
-
-impl Drop for Alone {
-    fn drop(&mut self) {
-        let _ = self.child.kill();
-        let _ = self.child.wait();
     }
 }
 

@@ -2,12 +2,12 @@
 
 use crate::kafka::Orders;
 use integration_tests::dice::number;
-use integration_tests::processes::children;
+use integration_tests::processes::{Running, children};
 use rustix::process::{Pid, Signal, kill_process};
 use std::collections::BTreeSet;
 use std::fs::{self, File};
 use std::path::{Path, PathBuf};
-use std::process::{Child, Command, Stdio};
+use std::process::{Command, Stdio};
 use std::sync::atomic::{AtomicU32, Ordering::SeqCst};
 use std::sync::{Arc, Mutex, PoisonError, mpsc};
 use std::thread;
@@ -41,7 +41,7 @@ pub enum Life {
 
 /// A running process.
 pub struct Worker {
-    child: Child,
+    child: Running,
     folder: PathBuf,
     stderr: PathBuf,
 }
@@ -166,7 +166,7 @@ impl Worker {
         command.envs(more.iter().map(|(name, value)| (name, value)));
         let child = command.spawn().expect("this program can be started");
         Worker {
-            child,
+            child: Running(child),
             folder: folder.to_owned(),
             stderr,
         }
@@ -176,7 +176,7 @@ impl Worker {
     pub fn live(&mut self, until: Duration) -> Life {
         let mut life = self.live_on(until / 2);
         if matches!(life, Life::Killed) {
-            let worker = children(self.child.id()).first().copied();
+            let worker = children(self.child.0.id()).first().copied();
             if let Some(worker) = worker.and_then(|worker| Pid::from_raw(worker as i32)) {
                 // The worker may have just exited.
                 let _ = kill_process(worker, Signal::KILL);
@@ -184,8 +184,8 @@ impl Worker {
             life = self.live_on(until / 2);
         }
         if matches!(life, Life::Killed) {
-            let _ = self.child.kill();
-            let _ = self.child.wait();
+            let _ = self.child.0.kill();
+            let _ = self.child.0.wait();
         }
         life
     }
@@ -194,7 +194,7 @@ impl Worker {
     pub fn live_on(&mut self, until: Duration) -> Life {
         let began = Instant::now();
         while began.elapsed() < until {
-            if let Some(status) = self.child.try_wait().expect("it is this process's child") {
+            if let Some(status) = self.child.0.try_wait().expect("it is this process's child") {
                 return Life::Ended(status.code(), self.complaint());
             }
             thread::park_timeout(Duration::from_millis(1));
@@ -205,7 +205,7 @@ impl Worker {
     /// Sends the process a signal.
     pub fn signal(&self, name: &str) {
         let sent = Command::new("kill")
-            .args([format!("-{name}"), self.child.id().to_string()])
+            .args([format!("-{name}"), self.child.0.id().to_string()])
             .status();
         assert!(sent.expect("kill is there").success());
     }
@@ -245,13 +245,6 @@ impl Worker {
             .filter(|f| f.join("_metadata").is_file());
         let number = |f: PathBuf| f.file_name()?.to_str()?.strip_prefix("chk-")?.parse().ok();
         complete.filter_map(number).max().unwrap_or(0)
-    }
-}
-
-impl Drop for Worker {
-    fn drop(&mut self) {
-        let _ = self.child.kill();
-        let _ = self.child.wait();
     }
 }
 

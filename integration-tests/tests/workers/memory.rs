@@ -2,14 +2,14 @@
 
 use super::{pid, resident_bytes};
 use integration_tests::dice::number;
-use integration_tests::processes::{children, example};
+use integration_tests::processes::{Running, children, example};
 use integration_tests::tables::rows;
 use integration_tests::until;
 use rustix::process::{Signal, kill_process};
 use std::fs;
 use std::io::{Read, Write};
 use std::net::TcpStream;
-use std::process::{Child, Command, Stdio};
+use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
 
 /// The memory of each worker.
@@ -20,8 +20,9 @@ const CURVE_ROWS: u32 = 20;
 
 /// The example `floods`, with one subtask in each worker.
 struct Floods {
+    /// It ends before its folder is deleted.
+    process: Running,
     folder: tempfile::TempDir,
-    process: Child,
 }
 
 impl Floods {
@@ -44,8 +45,8 @@ impl Floods {
             .stdout(Stdio::null())
             .stderr(log)
             .spawn();
-        let process = process.expect("the example can be started");
-        Floods { folder, process }
+        let process = Running(process.expect("the example can be started"));
+        Floods { process, folder }
     }
 
     fn log(&self) -> String {
@@ -63,13 +64,6 @@ impl Floods {
             stream.read_to_string(&mut text).ok().map(|_| text)
         };
         Metrics(read().unwrap_or_default())
-    }
-}
-
-impl Drop for Floods {
-    fn drop(&mut self) {
-        let _ = self.process.kill();
-        let _ = self.process.wait();
     }
 }
 
@@ -104,7 +98,7 @@ fn workers_stay_within_their_memory_behind_a_slow_receiver() {
     let (began, mut rows, mut peak) = (Instant::now(), 0, 0);
     println!("seconds, records read, most MiB of a worker, most segments of a worker");
     while rows < CURVE_ROWS {
-        let resident = children(job.process.id()).into_iter().map(resident_bytes);
+        let resident = children(job.process.0.id()).into_iter().map(resident_bytes);
         peak = resident.max().expect("the workers live").max(peak);
         assert!(peak <= WORKER_BYTES, "{} MiB: {}", peak >> 20, job.log());
         if began.elapsed() >= time * (rows + 1) / CURVE_ROWS {
@@ -149,13 +143,16 @@ fn channels_with_one_segment_deliver_each_record_once_across_kills() {
             until("another checkpoint is complete", || {
                 completed() > before + 1.0
             });
-            let workers = children(job.process.id());
+            let workers = children(job.process.0.id());
             kill_process(pid(workers[victim]), Signal::KILL).expect("it is alive");
         }
         until("the job ends", || {
-            job.process.try_wait().is_ok_and(|status| status.is_some())
+            job.process
+                .0
+                .try_wait()
+                .is_ok_and(|status| status.is_some())
         });
-        let status = job.process.wait().expect("it has ended");
+        let status = job.process.0.wait().expect("it has ended");
         assert!(status.success(), "{barriers}: {}", job.log());
         let mut expected: Vec<String> = (0..RECORDS).map(|n| n.to_string()).collect();
         expected.sort();
