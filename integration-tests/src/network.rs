@@ -5,6 +5,7 @@
 //! the test runs in a user namespace, and all is gone when it ends.
 
 use crate::cluster::take_turn;
+use crate::this_test;
 use std::fs::File;
 use std::io::Read;
 use std::net::Ipv4Addr;
@@ -13,6 +14,9 @@ use std::process::{Command, Stdio};
 
 /// Tells a test that it runs in its network.
 const INSIDE: &str = "TIDEGATE_TEST_NETWORK";
+
+/// The advice for a machine without network namespaces.
+pub const ADVICE: &str = "install iproute2, and allow user namespaces";
 
 /// The number of the test itself.
 pub const TEST: u8 = 100;
@@ -46,7 +50,7 @@ pub(crate) fn must(command: &mut Command) {
     assert!(ended.status.success(), "{command:?}: {complaint}");
 }
 
-/// Returns `true` if this machine gives a user network namespaces. `.ci/tests` asks in the same way.
+/// Returns `true` if this machine gives a user network namespaces.
 pub fn is_possible() -> bool {
     let mut probe = Command::new("unshare");
     probe.args([
@@ -61,17 +65,17 @@ pub fn is_possible() -> bool {
     probe.output().is_ok_and(|ended| ended.status.success())
 }
 
-/// Runs a test with this many machines. The test starts itself again in a network of its own. `test` is its whole name.
+/// Runs a test with this many machines. The test starts itself again in a network of its own.
 ///
 /// # Panics
 ///
 /// If the body does.
-pub fn with_machines(test: &str, machines: u8, body: impl FnOnce(Network)) {
+pub fn with_machines(machines: u8, body: impl FnOnce(Network)) {
     if is_inside() {
         return body(Network::new(machines));
     }
     let _turn = take_turn();
-    run_inside(test);
+    run_inside();
 }
 
 /// Returns `true` if this process is a test that has started itself again.
@@ -79,17 +83,18 @@ pub(crate) fn is_inside() -> bool {
     std::env::var_os(INSIDE).is_some()
 }
 
-/// Runs a test again in new namespaces, and fails if that run fails.
-pub(crate) fn run_inside(test: &str) {
+/// Runs this test again in new namespaces, and fails if that run fails.
+pub(crate) fn run_inside() {
     if !is_possible() {
-        println!("NOT TESTED: {test}, as this machine has no network namespaces");
-        return;
+        return this_test::skip("clusters on several machines", ADVICE);
     }
+
+    let test = this_test::name();
     let mut again = Command::new("unshare");
     again
         .args(["--map-root-user", "--net", "--mount"])
         .arg(std::env::current_exe().expect("Linux knows it"))
-        .args(["--exact", test, "--nocapture", "--test-threads=1"])
+        .args(["--exact", &test, "--nocapture", "--test-threads=1"])
         .env(INSIDE, "1")
         .stdin(Stdio::null());
     let ended = again.output().expect("it has just worked");

@@ -2,8 +2,9 @@
 
 use crate::PATIENCE;
 use crate::dice::Dice;
+use crate::this_test;
 use std::path::Path;
-use std::process::{Child, Command, Stdio};
+use std::process::{Child, Stdio};
 use std::sync::Arc;
 use std::thread;
 use std::time::{Duration, Instant};
@@ -27,14 +28,16 @@ pub fn recovering(parallelism: u32, checkpoints: &Path) -> StreamEnv {
 
 /// A test of the running test program that runs as a process of its own. It is ignored otherwise.
 pub struct Victim {
+    module: &'static str,
     test: &'static str,
     variables: Vec<(String, String)>,
 }
 
 impl Victim {
-    /// Names the test.
-    pub fn new(test: &'static str) -> Self {
+    /// Names the test, with its `module_path!()`.
+    pub fn new(module: &'static str, test: &'static str) -> Self {
         Victim {
+            module,
             test,
             variables: Vec::new(),
         }
@@ -47,9 +50,8 @@ impl Victim {
     }
 
     fn start(&self, life: usize) -> Child {
-        let mut command = Command::new(std::env::current_exe().expect("Linux knows it"));
+        let mut command = this_test::child(self.module, self.test);
         command
-            .args(["--exact", self.test, "--ignored", "--nocapture"])
             .envs(self.variables.iter().cloned())
             .env("TIDEGATE_VICTIM_LIFE", life.to_string())
             .stdin(Stdio::null())

@@ -6,6 +6,7 @@
 use crate::cluster::share_turn;
 use crate::dice::Dice;
 use crate::network::{Network, TEST, address, is_inside, must, run_inside};
+use crate::this_test::skip;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::net::Ipv4Addr;
@@ -74,13 +75,12 @@ struct Links {
 /// A packet, and the time of its arrival.
 type Delayed = (Instant, Vec<u8>);
 
-/// Runs a test with this many independent sets of regions. `test` is its whole name, as in
-/// [`with_machines`](crate::network::with_machines). Such tests mostly wait, so they run beside each other.
+/// Runs a test with this many independent sets of regions.
 ///
 /// # Panics
 ///
 /// If the body does.
-pub fn with_wans(test: &str, count: u8, body: impl FnOnce(Vec<Wan>)) {
+pub fn with_wans(count: u8, body: impl FnOnce(Vec<Wan>)) {
     if is_inside() {
         let network = Arc::new(Network::new(3 * count));
         let wans = (0..count).map(|index| Wan::new(network.clone(), 1 + 3 * index));
@@ -88,18 +88,20 @@ pub fn with_wans(test: &str, count: u8, body: impl FnOnce(Vec<Wan>)) {
     }
     let _turn = share_turn();
     if !is_possible() {
-        println!("NOT TESTED: {test}, as this machine has no network namespaces with TUN devices");
-        return;
+        return skip(
+            "regions",
+            "install iproute2, and allow user namespaces and /dev/net/tun",
+        );
     }
-    run_inside(test);
+    run_inside();
 }
 
 /// Runs a test with three regions. See [`with_wans`].
-pub fn with_wan(test: &str, body: impl FnOnce(Wan)) {
-    with_wans(test, 1, |mut wans| body(wans.remove(0)));
+pub fn with_wan(body: impl FnOnce(Wan)) {
+    with_wans(1, |mut wans| body(wans.remove(0)));
 }
 
-/// Returns `true` if a user may create TUN devices in a network namespace. `.ci/tests` asks in the same way.
+/// Returns `true` if a user may create TUN devices in a network namespace.
 fn is_possible() -> bool {
     let mut probe = Command::new("unshare");
     probe.args("--map-root-user --net ip tuntap add mode tun".split(' '));

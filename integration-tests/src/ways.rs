@@ -4,6 +4,7 @@
 //! worker shares no memory with the test.
 
 use crate::processes::children;
+use crate::this_test;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use std::cell::Cell;
@@ -21,15 +22,15 @@ const CASE: &str = "TIDEGATE_TEST_CASE";
 
 /// The cases of a test, each of which runs both ways.
 pub struct Cases {
-    test: &'static str,
+    test: String,
     next: Cell<u32>,
 }
 
 impl Cases {
-    /// Returns the cases of the test with this name.
-    pub fn of(test: &'static str) -> Self {
+    /// Returns the cases of the running test.
+    pub fn of_this_test() -> Self {
         Cases {
-            test,
+            test: this_test::name(),
             next: Cell::new(0),
         }
     }
@@ -54,7 +55,7 @@ impl Cases {
             let folder = tempfile::tempdir().expect("there is room for files");
             let environment = format!("{case} {}", folder.path().display());
             let command = WorkerCommand {
-                arguments: [self.test, "--exact", "--test-threads=1"]
+                arguments: [&self.test, "--exact", "--test-threads=1"]
                     .map(str::to_owned)
                     .into(),
                 environment: vec![(CASE.to_owned(), environment)],

@@ -115,7 +115,7 @@ fn victim_with_letters() {
 
 /// Runs a job until it has ended, and kills its process up to `kills` times. Returns the number of kills.
 fn run_to_the_end(victim: &'static str, folder: &Path, kills: u64, dice: &mut Dice) -> u64 {
-    let victim = Victim::new(victim).variable(FOLDER, folder.to_string_lossy());
+    let victim = Victim::new(module_path!(), victim).variable(FOLDER, folder.to_string_lossy());
     victim.run(kills, Duration::from_millis(700), dice)
 }
 

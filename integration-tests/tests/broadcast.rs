@@ -78,7 +78,7 @@ fn every_subtask_sees_the_whole_broadcast_state() {
     let want: Vec<_> = (0..500)
         .map(|key| (key, 40, rules.get(&(key % 10)).copied()))
         .collect();
-    let cases = Cases::of("every_subtask_sees_the_whole_broadcast_state");
+    let cases = Cases::of_this_test();
     for parallelism in [1, 2, 3] {
         cases.run(|way| {
             let env = way.env(parallelism);
@@ -140,7 +140,7 @@ impl BroadcastProcessFunction<u64, String> for Echo {
 
 #[test]
 fn a_plain_stream_goes_to_one_subtask_and_the_broadcast_one_to_all() {
-    let cases = Cases::of("a_plain_stream_goes_to_one_subtask_and_the_broadcast_one_to_all");
+    let cases = Cases::of_this_test();
     for parallelism in [1, 2, 3] {
         cases.run(|way| {
             let env = way.env(parallelism);

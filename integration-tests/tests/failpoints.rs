@@ -5,6 +5,7 @@
 //! The process that dies is this very test, started anew with the name of the point in `FAILPOINTS`.
 
 use integration_tests::failpoints;
+use integration_tests::this_test;
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::{Command, ExitStatus, Stdio};
@@ -143,9 +144,8 @@ fn live(
     failpoints: &str,
     (stops, spills): (bool, bool),
 ) -> ExitStatus {
-    let mut command = Command::new(std::env::current_exe().expect("Linux knows it"));
+    let mut command = this_test::child(module_path!(), "victim");
     command
-        .args(["--exact", "victim", "--ignored", "--nocapture"])
         .env(FOLDER, folder)
         .env(PARALLELISM, parallelism.to_string())
         .env("FAILPOINTS", failpoints)

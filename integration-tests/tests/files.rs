@@ -2,6 +2,7 @@
 
 use flate2::{Compression, write::GzEncoder};
 use integration_tests::processes::run_command;
+use integration_tests::this_test;
 use serde::{Deserialize, Serialize};
 use std::fs;
 use std::io::Write;
@@ -130,13 +131,7 @@ fn a_column_that_matches_no_field_leads_to_a_warning() {
     let folder = tempfile::tempdir().unwrap();
     let path = folder.path().join("people.csv");
     fs::write(&path, "ID,full name\n1,Ann\n2,Bob\n").unwrap();
-    let mut job = Command::new(std::env::current_exe().expect("Linux knows it"));
-    job.args([
-        "--exact",
-        "job_with_another_column",
-        "--ignored",
-        "--nocapture",
-    ]);
+    let mut job = this_test::child(module_path!(), "job_with_another_column");
     let ended = run_command(job.env("TIDEGATE_PEOPLE", path).env_remove("RUST_LOG"));
     let warning = "warning: could not find a column for field 'name', read as empty: the columns are 'ID', \
                    'full name'; name the right one with #[serde(rename = \"..\")]";

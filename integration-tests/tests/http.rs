@@ -61,7 +61,7 @@ fn kill_while_delivering(stage: &str) {
             0 => status("503 Busy", ""),
             _ => status("200 OK", ""),
         });
-        let victim = Victim::new("victim")
+        let victim = Victim::new(module_path!(), "victim")
             .variable("TIDEGATE_VICTIM_FOLDER", folder.path().to_string_lossy())
             .variable("TIDEGATE_VICTIM_URL", &server.url)
             .variable("TIDEGATE_VICTIM_STAGE", stage)

@@ -82,7 +82,7 @@ fn flights_meet_the_weather_of_their_hour() {
         }
     }
     assert_eq!(want.len(), 8, "each airport has good and bad weather");
-    let cases = Cases::of("flights_meet_the_weather_of_their_hour");
+    let cases = Cases::of_this_test();
     for parallelism in [1, 2, 3] {
         cases.run(|way| {
             let env = way.env(parallelism);
@@ -129,7 +129,7 @@ fn an_outer_join_is_a_co_group_with_an_empty_side() {
     }
     let want: Vec<_> = counts.into_iter().collect();
     assert!(want.iter().any(|(_, (_, weather))| *weather == 0));
-    let cases = Cases::of("an_outer_join_is_a_co_group_with_an_empty_side");
+    let cases = Cases::of_this_test();
     for parallelism in [1, 2, 3] {
         cases.run(|way| {
             let env = way.env(parallelism);

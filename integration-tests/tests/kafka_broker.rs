@@ -61,12 +61,6 @@ impl Drop for Own {
     }
 }
 
-#[test]
-#[ignore = "the process that the tests start"]
-fn the_worker() {
-    worker::work();
-}
-
 /// Lets a process run for a moment. Fails if it exits.
 fn alive(worker: &mut Worker, how_long: Duration) {
     if let Life::Ended(code, complaint) = worker.live_on(how_long) {

@@ -49,12 +49,6 @@ use worker::{Life, Worker};
 /// The parallelism of each next process, in turn.
 const PARALLELISM: [u32; 3] = [2, 3, 1];
 
-#[test]
-#[ignore = "the process that the tests kill"]
-fn the_worker() {
-    worker::work();
-}
-
 /// K12, and other kill points by chance.
 #[test]
 fn killed_at_random_moments() {

@@ -87,7 +87,7 @@ fn bursts_of(n: u64) -> Vec<(u64, i64, u64)> {
 
 #[test]
 fn keyed_state_and_timers_give_the_same_at_every_parallelism() {
-    let cases = Cases::of("keyed_state_and_timers_give_the_same_at_every_parallelism");
+    let cases = Cases::of_this_test();
     for parallelism in [1, 2, 3] {
         cases.run(|way| {
             let env = way.env(parallelism);
@@ -206,7 +206,7 @@ fn prices_of(orders: u64, changes: u64) -> Vec<(u64, i64, u64, u64)> {
 #[test]
 fn two_streams_share_state_and_timers_of_a_key() {
     let want = prices_of(20_000, 900);
-    let cases = Cases::of("two_streams_share_state_and_timers_of_a_key");
+    let cases = Cases::of_this_test();
     for parallelism in [1, 2, 3] {
         cases.run(|way| {
             let env = way.env(parallelism);

@@ -87,7 +87,7 @@ fn assert_counts(counts: &Gather<(u64, u64)>) {
 
 #[test]
 fn a_part_that_fails_restarts_while_the_other_goes_on() {
-    Cases::of("a_part_that_fails_restarts_while_the_other_goes_on").run(|way| {
+    Cases::of_this_test().run(|way| {
         let env = env(way);
         let orders = add_part(&env, way, "orders", &[100, 200, 300]);
         let payments = add_part(&env, way, "payments", &[]);
@@ -111,7 +111,7 @@ fn a_part_that_fails_restarts_while_the_other_goes_on() {
 
 #[test]
 fn parts_that_fail_together_lose_and_double_nothing() {
-    Cases::of("parts_that_fail_together_lose_and_double_nothing").run(|way| {
+    Cases::of_this_test().run(|way| {
         let env = env(way);
         let often: Vec<u64> = (1..12).map(|n| n * 35).collect();
         let orders = add_part(&env, way, "orders", &often);

@@ -95,7 +95,7 @@ fn per_user(results: Vec<(u64, u64)>) -> BTreeMap<u64, (u64, u64)> {
 fn count_windows_are_complete_at_every_parallelism() {
     let mut clicks_of = BTreeMap::new();
     clicks().for_each(|c| *clicks_of.entry(c.user).or_insert(0u64) += 1);
-    let cases = Cases::of("count_windows_are_complete_at_every_parallelism");
+    let cases = Cases::of_this_test();
     for parallelism in [1, 2, 3] {
         cases.run(|way| {
             let env = way.env(parallelism);
@@ -137,7 +137,7 @@ fn count_windows_are_complete_at_every_parallelism() {
 
 #[test]
 fn a_trigger_and_an_evictor_change_when_and_what_a_window_emits() {
-    let cases = Cases::of("a_trigger_and_an_evictor_change_when_and_what_a_window_emits");
+    let cases = Cases::of_this_test();
     for parallelism in [1, 2, 3] {
         cases.run(|way| {
             let env = way.env(parallelism);

@@ -45,7 +45,7 @@ fn a_keyed_sliding_count_is_that_of_the_model() {
             *want.entry((start, n % 37)).or_insert(0u64) += 1;
         }
     }
-    let cases = Cases::of("a_keyed_sliding_count_is_that_of_the_model");
+    let cases = Cases::of_this_test();
     for parallelism in [1, 2, 3] {
         cases.run(|way| {
             let env = way.env(parallelism);
@@ -81,7 +81,7 @@ fn windows_over_all_records_are_those_of_the_model() {
             *entry = n.max(*entry);
         }
     }
-    let cases = Cases::of("windows_over_all_records_are_those_of_the_model");
+    let cases = Cases::of_this_test();
     for parallelism in [1, 2, 3] {
         cases.run(|way| {
             let env = way.env(parallelism);

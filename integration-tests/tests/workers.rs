@@ -370,7 +370,7 @@ fn resident_bytes(process: u32) -> u64 {
 /// `TIDEGATE_STALL=60` makes the sink stop for a minute.
 #[test]
 fn a_sink_that_stops_leaves_the_memory_of_workers_flat() {
-    let cases = Cases::of("a_sink_that_stops_leaves_the_memory_of_workers_flat");
+    let cases = Cases::of_this_test();
     let stall = Duration::from_secs(number("TIDEGATE_STALL").unwrap_or(4));
     cases.run(|way| {
         let env = way.env(2);
@@ -415,7 +415,7 @@ fn a_sink_that_stops_leaves_the_memory_of_workers_flat() {
 /// `TIDEGATE_KILLS=100` measures more kills.
 #[test]
 fn records_flow_again_soon_after_a_worker_was_killed() {
-    let cases = Cases::of("records_flow_again_soon_after_a_worker_was_killed");
+    let cases = Cases::of_this_test();
     cases.run(|way| {
         let mut env = way.env(2);
         let storage = Arc::new(LocalStorage::new(way.path("checkpoints")));

@@ -34,8 +34,7 @@ fn create_token(cluster: &Cluster, name: &str) -> bool {
 
 #[test]
 fn a_jobmanager_whose_disk_is_full_ends_and_nothing_confirmed_is_lost() {
-    let name = "disks::a_jobmanager_whose_disk_is_full_ends_and_nothing_confirmed_is_lost";
-    with_machines(name, 5, |network| {
+    with_machines(5, |network| {
         let cluster = Cluster::spread(network, 1);
         let job = Flights::submit(&cluster, &["--source-rate", "1500"]).flows();
         let leader = cluster.leader();
@@ -120,8 +119,7 @@ fn a_jobmanager_with_a_damaged_record_refuses_to_start_and_joins_anew() {
 
 #[test]
 fn a_jobmanager_that_was_removed_while_it_was_cut_off_ends_when_it_is_back() {
-    let name = "disks::a_jobmanager_that_was_removed_while_it_was_cut_off_ends_when_it_is_back";
-    with_machines(name, 4, |network| {
+    with_machines(4, |network| {
         let cluster = Cluster::spread(network, 1);
         let first = cluster.leader();
         let machine = (1..=3).find(|machine| cluster.process(*machine) != first);

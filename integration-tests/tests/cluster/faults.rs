@@ -161,9 +161,8 @@ fn recovers(cluster: &Cluster, job: &Flights<'_>) -> Duration {
 
 #[test]
 fn jobs_give_the_right_answer_while_random_processes_die_and_links_are_cut() {
-    let name = "faults::jobs_give_the_right_answer_while_random_processes_die_and_links_are_cut";
     match is_possible() {
-        true => with_machines(name, 6, |network| chaos(&Cluster::spread(network, 2))),
+        true => with_machines(6, |network| chaos(&Cluster::spread(network, 2))),
         false => {
             println!("NOT TESTED: cut links, as this machine has no network namespaces");
             chaos(&Cluster::start(["--taskmanagers", "3", "--slots", "2"]));

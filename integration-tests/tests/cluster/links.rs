@@ -92,8 +92,7 @@ fn assert_answers_nothing(cluster: &Cluster, machine: u8, job: &str) {
 
 #[test]
 fn a_leader_that_is_cut_off_steps_down_and_the_majority_goes_on() {
-    let name = "links::a_leader_that_is_cut_off_steps_down_and_the_majority_goes_on";
-    with_machines(name, 5, |network| {
+    with_machines(5, |network| {
         let cluster = Cluster::spread(network, 1);
         let job = Flights::submit(&cluster, &["--source-rate", "1500"]).flows();
         wait_for_copies_of_the_program(&cluster);
@@ -143,8 +142,7 @@ fn a_leader_that_is_cut_off_steps_down_and_the_majority_goes_on() {
 
 #[test]
 fn jobs_go_on_without_a_majority_and_commands_say_why_they_do_not() {
-    let name = "links::jobs_go_on_without_a_majority_and_commands_say_why_they_do_not";
-    with_machines(name, 5, |network| {
+    with_machines(5, |network| {
         let cluster = Cluster::spread(network, 1);
         let job = Flights::submit(&cluster, &["--source-rate", "1500"]).flows();
         links(&cluster).isolate(2);
@@ -167,8 +165,7 @@ fn jobs_go_on_without_a_majority_and_commands_say_why_they_do_not() {
 
 #[test]
 fn terms_do_not_grow_while_links_are_cut_in_one_direction_or_flap() {
-    let name = "links::terms_do_not_grow_while_links_are_cut_in_one_direction_or_flap";
-    with_machines(name, 5, |network| {
+    with_machines(5, |network| {
         let cluster = Cluster::spread(network, 1);
         let job = Flights::submit(&cluster, &["--source-rate", "1500"]).flows();
         let (first, term) = leader(&cluster);
@@ -207,8 +204,7 @@ fn terms_do_not_grow_while_links_are_cut_in_one_direction_or_flap() {
 
 #[test]
 fn taskmanagers_that_lose_each_other_end_the_attempt_and_the_job_goes_on() {
-    let name = "links::taskmanagers_that_lose_each_other_end_the_attempt_and_the_job_goes_on";
-    with_machines(name, 6, |network| {
+    with_machines(6, |network| {
         let cluster = Cluster::spread(network, 1);
         let slow = ["--parallelism", "3", "--source-rate", "700"];
         let job = Flights::submit(&cluster, &slow).flows();

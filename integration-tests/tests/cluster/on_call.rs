@@ -278,8 +278,7 @@ fn an_expired_certificate_is_named() {
 
 #[test]
 fn a_machine_that_is_cut_off_is_named() {
-    let name = "on_call::a_machine_that_is_cut_off_is_named";
-    with_machines(name, 5, |network| {
+    with_machines(5, |network| {
         let cluster = Cluster::spread(network, 2);
         let job = Flights::submit(&cluster, &["--source-rate", "1500"]).flows();
         let master = job.processes("TIDEGATE_MASTER=")[0] as u32;

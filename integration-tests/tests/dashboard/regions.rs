@@ -54,64 +54,60 @@ impl Views<'_> {
 #[test]
 fn regions_are_explained_before_during_and_after_a_loss() {
     let browser = Browser::reserve();
-    with_wan(
-        "regions::regions_are_explained_before_during_and_after_a_loss",
-        |wan| {
-            // The loss lasts until the test has seen it.
-            let regions = &Regions::start(wan, &[("cross-region.auto-failover", "false")]);
-            let job = &Tally::submit(regions, &[]);
-            browser.run(|page| async move {
-                let views = Views {
-                    page,
-                    regions,
-                    job: &job.id,
-                };
-                views.log_in().await;
-                let before = [
-                    "us-west-2 can take over 1 of 1 jobs.",
-                    "The active region is us-east-1.",
-                    "has only JobManagers",
-                ];
-                views
-                    .check(
-                        "before",
-                        &before,
-                        &[
-                            "In us-east-1: a loss would repeat",
-                            "us-west-2 has a copy of checkpoint",
-                        ],
-                    )
-                    .await;
+    with_wan(|wan| {
+        // The loss lasts until the test has seen it.
+        let regions = &Regions::start(wan, &[("cross-region.auto-failover", "false")]);
+        let job = &Tally::submit(regions, &[]);
+        browser.run(|page| async move {
+            let views = Views {
+                page,
+                regions,
+                job: &job.id,
+            };
+            views.log_in().await;
+            let before = [
+                "us-west-2 can take over 1 of 1 jobs.",
+                "The active region is us-east-1.",
+                "has only JobManagers",
+            ];
+            views
+                .check(
+                    "before",
+                    &before,
+                    &[
+                        "In us-east-1: a loss would repeat",
+                        "us-west-2 has a copy of checkpoint",
+                    ],
+                )
+                .await;
 
-                regions.lose(East);
-                let advice = "`tidegate region failover us-west-2` moves the job";
-                views
-                    .check(
-                        "during",
-                        &["! us-east-1 is lost", "LOST", advice],
-                        &["! The job waits", advice],
-                    )
-                    .await;
+            regions.lose(East);
+            let advice = "`tidegate region failover us-west-2` moves the job";
+            views
+                .check(
+                    "during",
+                    &["! us-east-1 is lost", "LOST", advice],
+                    &["! The job waits", advice],
+                )
+                .await;
 
-                let moved = regions.cluster.run(["region", "failover", West.name()]);
-                assert_eq!(moved.code, Some(0), "{moved:#?}");
-                job.check_failover(East, West, 0);
-                regions.restore(East);
-                let event =
-                    "region us-east-1 was lost; the job resumes in us-west-2 from checkpoint";
-                let after = [
-                    "us-east-1 can take over 1 of 1 jobs.",
-                    "us-west-2, instead of us-east-1",
-                    event,
-                ];
-                views
-                    .check(
-                        "after",
-                        &after,
-                        &["In us-west-2: a loss would repeat", event],
-                    )
-                    .await;
-            });
-        },
-    );
+            let moved = regions.cluster.run(["region", "failover", West.name()]);
+            assert_eq!(moved.code, Some(0), "{moved:#?}");
+            job.check_failover(East, West, 0);
+            regions.restore(East);
+            let event = "region us-east-1 was lost; the job resumes in us-west-2 from checkpoint";
+            let after = [
+                "us-east-1 can take over 1 of 1 jobs.",
+                "us-west-2, instead of us-east-1",
+                event,
+            ];
+            views
+                .check(
+                    "after",
+                    &after,
+                    &["In us-west-2: a loss would repeat", event],
+                )
+                .await;
+        });
+    });
 }

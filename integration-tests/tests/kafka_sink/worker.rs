@@ -3,6 +3,7 @@
 use crate::kafka::Orders;
 use integration_tests::dice::number;
 use integration_tests::processes::{Running, children};
+use integration_tests::this_test;
 use rustix::process::{Pid, Signal, kill_process};
 use std::collections::BTreeSet;
 use std::fs::{self, File};
@@ -137,15 +138,9 @@ impl Worker {
         let lives = fs::read_dir(folder).map_or(0, Iterator::count);
         let stderr = folder.join(format!("stderr-{lives}"));
         let log = File::create(&stderr).expect("the log can be written");
-        let mut command = Command::new(std::env::current_exe().expect("Linux knows it"));
+        let mut command = this_test::child(module_path!(), "the_worker");
         command
-            .args([
-                "--exact",
-                "the_worker",
-                "--ignored",
-                "--nocapture",
-                "--quiet",
-            ])
+            .arg("--quiet")
             .env("WORKER_INPUT", &orders.input)
             .env("WORKER_OUTPUT", &orders.output)
             .env("WORKER_FOLDER", folder.join("checkpoints"))
@@ -254,7 +249,9 @@ fn told(name: &str) -> String {
 }
 
 /// Runs the process's job: it reads orders, counts them per key, and writes each count.
-pub fn work() {
+#[test]
+#[ignore = "the process that the tests kill"]
+fn the_worker() {
     die_at();
     hold_at();
     if std::env::var("WORKER_LARGE").is_ok() {

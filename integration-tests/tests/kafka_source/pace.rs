@@ -2,6 +2,7 @@
 
 use super::{numbered, source_of};
 use integration_tests::kafka::{Topic, broker};
+use integration_tests::this_test;
 use integration_tests::until;
 use std::sync::atomic::{AtomicI64, Ordering::SeqCst};
 use std::sync::{Arc, Mutex};
@@ -173,10 +174,7 @@ fn what_is_fetched_ahead_is_bounded_for_all_partitions_together() {
         (0..8).for_each(|partition| topic.append(partition, None, Some(&value), 1));
     }
     topic.flush();
-    let program = std::env::current_exe().expect("Linux knows it");
-    let name = "pace::the_paused_reader";
-    let read = std::process::Command::new(program)
-        .args(["--exact", name, "--ignored", "--nocapture"])
+    let read = this_test::child(module_path!(), "the_paused_reader")
         .env("READER_TOPIC", &topic.name)
         .env("TIDEGATE_KAFKA", broker)
         .output()

@@ -47,7 +47,7 @@ fn each_row_is_there_once_after_kills() {
         let folder = tempfile::tempdir().expect("a folder");
         // No unique index: a second insert would show.
         let table = schema.table(&format!("numbers{rounds}"), "n bigint, text text");
-        let victim = Victim::new("kills::victim")
+        let victim = Victim::new(module_path!(), "victim")
             .variable("TIDEGATE_VICTIM_FOLDER", folder.path().to_string_lossy())
             .variable("TIDEGATE_VICTIM_TABLE", &table);
         killed += victim.run(kills - killed, Duration::from_millis(900), &mut dice);

@@ -56,8 +56,7 @@ fn wait_until_active(regions: &Regions, active: Region) {
 
 #[test]
 fn the_status_follows_endpoints_and_moves_and_mistakes_are_named() {
-    let name = "regions::commands::the_status_follows_endpoints_and_moves_and_mistakes_are_named";
-    with_wan(name, |wan| {
+    with_wan(|wan| {
         let regions = Regions::start(
             wan,
             &[

@@ -131,8 +131,7 @@ fn restore_from_the_standby(regions: &Regions, job: &Tally<'_>) {
 
 #[test]
 fn a_job_notices_nothing_while_the_store_of_its_copies_fails() {
-    let name = "regions::copies::a_job_notices_nothing_while_the_store_of_its_copies_fails";
-    with_wan(name, |wan| {
+    with_wan(|wan| {
         let regions = Regions::new(wan, &[LATE_FAILOVER]);
         let disk = regions.disk(West);
         mount("tmpfs", &disk, "tmpfs", MountFlags::empty(), c"size=32m")
@@ -193,8 +192,7 @@ fn die_at(regions: &Regions, nodes: &[Node], point: &str, mut provoke: impl FnMu
 
 #[test]
 fn a_copy_resumes_when_its_copier_or_its_master_dies_at_any_step() {
-    let name = "regions::copies::a_copy_resumes_when_its_copier_or_its_master_dies_at_any_step";
-    with_wan(name, |wan| {
+    with_wan(|wan| {
         let regions = Regions::start(wan, &[LATE_FAILOVER]);
         let job = Tally::submit(&regions, &["--parallelism", "2", "--kilobytes", "64"]);
         job.wait_for_copy();
@@ -237,8 +235,7 @@ fn a_copy_resumes_when_its_copier_or_its_master_dies_at_any_step() {
 
 #[test]
 fn a_copy_resumes_when_its_relay_or_the_leader_dies() {
-    let name = "regions::copies::a_copy_resumes_when_its_relay_or_the_leader_dies";
-    with_wan(name, |wan| {
+    with_wan(|wan| {
         let regions = Regions::start(wan, &[LATE_FAILOVER]);
         let job = Tally::submit(&regions, &["--kilobytes", "64"]);
         job.wait_for_copy();
@@ -264,8 +261,7 @@ fn a_copy_resumes_when_its_relay_or_the_leader_dies() {
 
 #[test]
 fn a_slow_copy_completes_although_its_checkpoint_is_long_subsumed() {
-    let name = "regions::copies::a_slow_copy_completes_although_its_checkpoint_is_long_subsumed";
-    with_wan(name, |wan| {
+    with_wan(|wan| {
         let regions = Regions::new(
             wan,
             &[LATE_FAILOVER, ("cross-region.replication-interval", "1 h")],
@@ -306,59 +302,56 @@ fn a_slow_copy_completes_although_its_checkpoint_is_long_subsumed() {
 
 #[test]
 fn copies_keep_up_with_the_checkpoints_of_many_jobs() {
-    with_wan(
-        "regions::copies::copies_keep_up_with_the_checkpoints_of_many_jobs",
-        |wan| {
-            let count = number("TIDEGATE_JOBS").unwrap_or(3);
-            let duration = limit("TIDEGATE_COPYING_MS", 3);
-            let slots = count.to_string();
-            let regions = Regions::start(
-                wan,
-                &[LATE_FAILOVER, ("taskmanager.numberOfTaskSlots", &slots)],
-            );
-            let options = [
-                "--checkpoint-interval",
-                "1000",
-                "--source-rate",
-                "100",
-                "--kilobytes",
-                "64",
-            ];
-            let jobs: Vec<Tally<'_>> = (0..count)
-                .map(|_| Tally::submit(&regions, &options))
-                .collect();
-            jobs.last().expect("there are jobs").wait_for_copy();
-            let copies = || {
-                (
-                    metric(&regions, "tidegate_replication_copies_total"),
-                    Instant::now(),
-                )
-            };
-            let first = copies();
-            wait(duration);
-            let last = copies();
-            let per_minute = 60.0 * (last.0 - first.0) / (last.1 - first.1).as_secs_f64();
-            let [half, most, longest] = ["0.5", "0.99", "1"].map(|quantile| {
-                metric(
-                    &regions,
-                    &format!(
-                        "tidegate_replication_seconds{{region=\"{West}\",quantile=\"{quantile}\"}}"
-                    ),
-                )
-            });
-            println!(
-                "region-failover: {count} jobs for {duration:?}: {per_minute:.0} checkpoints a minute were copied, \
+    with_wan(|wan| {
+        let count = number("TIDEGATE_JOBS").unwrap_or(3);
+        let duration = limit("TIDEGATE_COPYING_MS", 3);
+        let slots = count.to_string();
+        let regions = Regions::start(
+            wan,
+            &[LATE_FAILOVER, ("taskmanager.numberOfTaskSlots", &slots)],
+        );
+        let options = [
+            "--checkpoint-interval",
+            "1000",
+            "--source-rate",
+            "100",
+            "--kilobytes",
+            "64",
+        ];
+        let jobs: Vec<Tally<'_>> = (0..count)
+            .map(|_| Tally::submit(&regions, &options))
+            .collect();
+        jobs.last().expect("there are jobs").wait_for_copy();
+        let copies = || {
+            (
+                metric(&regions, "tidegate_replication_copies_total"),
+                Instant::now(),
+            )
+        };
+        let first = copies();
+        wait(duration);
+        let last = copies();
+        let per_minute = 60.0 * (last.0 - first.0) / (last.1 - first.1).as_secs_f64();
+        let [half, most, longest] = ["0.5", "0.99", "1"].map(|quantile| {
+            metric(
+                &regions,
+                &format!(
+                    "tidegate_replication_seconds{{region=\"{West}\",quantile=\"{quantile}\"}}"
+                ),
+            )
+        });
+        println!(
+            "region-failover: {count} jobs for {duration:?}: {per_minute:.0} checkpoints a minute were copied, \
              {half:.2} s after their completion (p99 {most:.2} s, longest {longest:.2} s)"
-            );
-            // A new leader counts from 0, and a busy machine may elect one.
-            if let Some(least) = number("TIDEGATE_COPIES_PER_MINUTE") {
-                assert!(per_minute >= least as f64 && longest > 0.0);
-            }
-            assert!(longest < 60.0);
-            for job in &jobs {
-                job.wait_for_copy();
-                job.check_undisturbed(East);
-            }
-        },
-    );
+        );
+        // A new leader counts from 0, and a busy machine may elect one.
+        if let Some(least) = number("TIDEGATE_COPIES_PER_MINUTE") {
+            assert!(per_minute >= least as f64 && longest > 0.0);
+        }
+        assert!(longest < 60.0);
+        for job in &jobs {
+            job.wait_for_copy();
+            job.check_undisturbed(East);
+        }
+    });
 }

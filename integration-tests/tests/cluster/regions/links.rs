@@ -30,8 +30,7 @@ fn check_traffic(regions: &Regions) {
 
 #[test]
 fn the_leader_stays_and_checkpoints_complete_over_slow_links_that_lose_packets() {
-    let name = "regions::links::the_leader_stays_and_checkpoints_complete_over_slow_links_that_lose_packets";
-    with_wan(name, |wan| {
+    with_wan(|wan| {
         let regions = start(wan);
         // The second job would fit better into the empty TaskManager of the other region.
         let jobs = [(); 2].map(|()| Tally::submit(&regions, &["--parallelism", "2"]));
@@ -105,8 +104,7 @@ fn flap(regions: &Regions) {
 
 #[test]
 fn no_job_moves_while_one_link_is_cut_or_a_region_flaps() {
-    let name = "regions::links::no_job_moves_while_one_link_is_cut_or_a_region_flaps";
-    with_wan(name, |wan| {
+    with_wan(|wan| {
         let regions = start(wan);
         let job = Tally::submit(&regions, &[]);
         job.wait_for_copy();

@@ -68,9 +68,8 @@ fn lose_in_turns(wan: Wan, remaining: &AtomicU64) -> Vec<Loss> {
 
 #[test]
 fn records_flow_elsewhere_soon_after_the_active_region_is_lost() {
-    let name = "regions::losses::records_flow_elsewhere_soon_after_the_active_region_is_lost";
     let clusters = number("TIDEGATE_CLUSTERS").unwrap_or(1).clamp(1, 16);
-    with_wans(name, clusters as u8, |wans| {
+    with_wans(clusters as u8, |wans| {
         let remaining = &AtomicU64::new(number("TIDEGATE_LOSSES").unwrap_or(1).max(1));
         let losses: Vec<Loss> = thread::scope(|scope| {
             let start = |wan| scope.spawn(move || lose_in_turns(wan, remaining));
@@ -97,8 +96,7 @@ fn records_flow_elsewhere_soon_after_the_active_region_is_lost() {
 
 #[test]
 fn a_region_that_is_cut_off_commits_nothing_unrecorded_and_gets_its_jobs_back_later() {
-    let name = "regions::losses::a_region_that_is_cut_off_commits_nothing_unrecorded_and_gets_its_jobs_back_later";
-    with_wan(name, |wan| {
+    with_wan(|wan| {
         let region_timeout = Duration::from_secs(6);
         let back = [
             ("cross-region.auto-fail-back", "true"),
@@ -154,54 +152,50 @@ fn a_region_that_is_cut_off_commits_nothing_unrecorded_and_gets_its_jobs_back_la
 
 #[test]
 fn jobs_that_cannot_move_wait_and_say_why() {
-    with_wan(
-        "regions::losses::jobs_that_cannot_move_wait_and_say_why",
-        |wan| {
-            let regions = Regions::start(
-                wan,
-                &[QUICK_FAILOVER, ("taskmanager.numberOfTaskSlots", "6")],
-            );
-            let path = |name: &str| {
-                regions
-                    .local_disk()
-                    .join(name)
-                    .to_string_lossy()
-                    .into_owned()
-            };
-            File::create(regions.disk(West).join("blocked")).expect("there is room");
-            let filler = Tally::submit_with(&regions, &[IN_WEST], &["--parallelism", "4"]);
-            let large = Tally::submit(&regions, &["--parallelism", "3"]);
-            let bound = Tally::submit(&regions, &["--files", &path("files")]);
-            let uncopied = Tally::submit(&regions, &["--checkpoint-dir", &path("blocked")]);
-            let old =
-                Tally::submit_with(&regions, &[("FAILPOINTS", "export::unknown=return")], &[]);
-            let reasons = [
-                (&large, "it needs 3 slots, and 2 are free in us-west-2"),
-                (&bound, "its sink 'totals' writes files of us-east-1"),
-                (&uncopied, "us-west-2 has no copy of its checkpoints"),
-                (
-                    &old,
-                    "its program is too old for copies; build job tally anew",
-                ),
-            ];
-            for (job, reason) in reasons {
-                job.wait_for_output(East);
-                job.wait_for_status(reason, |status| status["obstacle"] == reason);
-            }
-            large.wait_for_copy();
-            regions.lose(East);
-            for (job, reason) in reasons {
-                let reason = format!("region us-east-1 is lost, and {reason}");
-                job.wait_for_status(&reason, |status| status["waits"] == reason);
-                assert!(regions.cluster.run(["list"]).well().contains(&reason));
-            }
-            println!("{}", run_region(&regions, &["status"]));
-            regions.cluster.run(["cancel", &filler.id]).well();
-            large.check_failover(East, West, 0);
-            regions.restore(East);
-            for job in [bound, uncopied, old] {
-                assert_eq!(job.wait_for_output(East), 0, "it resumes where it was");
-            }
-        },
-    );
+    with_wan(|wan| {
+        let regions = Regions::start(
+            wan,
+            &[QUICK_FAILOVER, ("taskmanager.numberOfTaskSlots", "6")],
+        );
+        let path = |name: &str| {
+            regions
+                .local_disk()
+                .join(name)
+                .to_string_lossy()
+                .into_owned()
+        };
+        File::create(regions.disk(West).join("blocked")).expect("there is room");
+        let filler = Tally::submit_with(&regions, &[IN_WEST], &["--parallelism", "4"]);
+        let large = Tally::submit(&regions, &["--parallelism", "3"]);
+        let bound = Tally::submit(&regions, &["--files", &path("files")]);
+        let uncopied = Tally::submit(&regions, &["--checkpoint-dir", &path("blocked")]);
+        let old = Tally::submit_with(&regions, &[("FAILPOINTS", "export::unknown=return")], &[]);
+        let reasons = [
+            (&large, "it needs 3 slots, and 2 are free in us-west-2"),
+            (&bound, "its sink 'totals' writes files of us-east-1"),
+            (&uncopied, "us-west-2 has no copy of its checkpoints"),
+            (
+                &old,
+                "its program is too old for copies; build job tally anew",
+            ),
+        ];
+        for (job, reason) in reasons {
+            job.wait_for_output(East);
+            job.wait_for_status(reason, |status| status["obstacle"] == reason);
+        }
+        large.wait_for_copy();
+        regions.lose(East);
+        for (job, reason) in reasons {
+            let reason = format!("region us-east-1 is lost, and {reason}");
+            job.wait_for_status(&reason, |status| status["waits"] == reason);
+            assert!(regions.cluster.run(["list"]).well().contains(&reason));
+        }
+        println!("{}", run_region(&regions, &["status"]));
+        regions.cluster.run(["cancel", &filler.id]).well();
+        large.check_failover(East, West, 0);
+        regions.restore(East);
+        for job in [bound, uncopied, old] {
+            assert_eq!(job.wait_for_output(East), 0, "it resumes where it was");
+        }
+    });
 }

@@ -40,51 +40,48 @@ fn check_files(folder: &Path) -> usize {
 
 #[test]
 fn planned_moves_lose_and_double_nothing() {
-    with_wan(
-        "regions::moves::planned_moves_lose_and_double_nothing",
-        |wan| {
-            let moves = number("TIDEGATE_MOVES").unwrap_or(2);
-            let rate = number("TIDEGATE_SOURCE_RATE").unwrap_or(10_000).to_string();
-            let regions = Regions::start(wan, &[LATE_FAILOVER]);
-            let fast = Tally::submit(&regions, &["--parallelism", "2", "--source-rate", &rate]);
-            let files = regions.cluster.folder().join("files");
-            let shared = files.to_string_lossy();
-            let stored = Tally::submit(
-                &regions,
-                &[&IN_ROCKSDB[..], &["--files", &shared, "--in-all-regions"]].concat(),
+    with_wan(|wan| {
+        let moves = number("TIDEGATE_MOVES").unwrap_or(2);
+        let rate = number("TIDEGATE_SOURCE_RATE").unwrap_or(10_000).to_string();
+        let regions = Regions::start(wan, &[LATE_FAILOVER]);
+        let fast = Tally::submit(&regions, &["--parallelism", "2", "--source-rate", &rate]);
+        let files = regions.cluster.folder().join("files");
+        let shared = files.to_string_lossy();
+        let stored = Tally::submit(
+            &regions,
+            &[&IN_ROCKSDB[..], &["--files", &shared, "--in-all-regions"]].concat(),
+        );
+        stored.wait_for_copy();
+        fast.wait_for_output(East);
+        let (began, first) = (SystemTime::now(), fast.receiver.output().complete());
+        let (mut active, mut gaps) = (East, Vec::new());
+        for _ in 0..moves {
+            let ordered = SystemTime::now();
+            active = opposite(active);
+            run_region(&regions, &["failover", active.name()]);
+            let both = [&fast, &stored];
+            assert_eq!(
+                both.map(|job| job.wait_for_output(active)),
+                [0, 0],
+                "records came twice"
             );
-            stored.wait_for_copy();
-            fast.wait_for_output(East);
-            let (began, first) = (SystemTime::now(), fast.receiver.output().complete());
-            let (mut active, mut gaps) = (East, Vec::new());
-            for _ in 0..moves {
-                let ordered = SystemTime::now();
-                active = opposite(active);
-                run_region(&regions, &["failover", active.name()]);
-                let both = [&fast, &stored];
-                assert_eq!(
-                    both.map(|job| job.wait_for_output(active)),
-                    [0, 0],
-                    "records came twice"
-                );
-                let gap = both.map(|job| job.receiver.output().longest_gap(ordered));
-                gaps.push(gap[0].max(gap[1]));
-            }
-            let records = fast.receiver.output().complete() - first;
-            let rate = records as f64 / began.elapsed().unwrap_or_default().as_secs_f64();
-            regions.cluster.run(["stop", &stored.id]).well();
-            let (lines, half, longest) = (
-                check_files(&files),
-                quantile(&mut gaps, 0.5),
-                quantile(&mut gaps, 1.0),
-            );
-            println!(
-                "region-failover: {moves} planned moves at {rate:.0} records a second: none of {records} records and {lines} \
+            let gap = both.map(|job| job.receiver.output().longest_gap(ordered));
+            gaps.push(gap[0].max(gap[1]));
+        }
+        let records = fast.receiver.output().complete() - first;
+        let rate = records as f64 / began.elapsed().unwrap_or_default().as_secs_f64();
+        regions.cluster.run(["stop", &stored.id]).well();
+        let (lines, half, longest) = (
+            check_files(&files),
+            quantile(&mut gaps, 0.5),
+            quantile(&mut gaps, 1.0),
+        );
+        println!(
+            "region-failover: {moves} planned moves at {rate:.0} records a second: none of {records} records and {lines} \
              lines of files was lost or doubled; commits paused for {half:.1?} (longest {longest:.1?})"
-            );
-            assert!(longest < limit("TIDEGATE_MOVE_GAP_MS", 60), "{gaps:?}");
-        },
-    );
+        );
+        assert!(longest < limit("TIDEGATE_MOVE_GAP_MS", 60), "{gaps:?}");
+    });
 }
 
 /// Orders a move to `target`, and loses a region up to 3 s later: before, during or after the job's restart.
@@ -122,22 +119,19 @@ fn lose_during_a_move(
 
 #[test]
 fn a_job_has_one_run_after_a_region_is_lost_during_its_move() {
-    with_wan(
-        "regions::moves::a_job_has_one_run_after_a_region_is_lost_during_its_move",
-        |wan| {
-            let mut dice = Dice::new("regions");
-            let regions = Regions::start(wan, &[QUICK_FAILOVER]);
-            let job = Tally::submit(&regions, &[]);
-            let mut active = East;
-            for _ in 0..number("TIDEGATE_MOVES").unwrap_or(2) / 2 {
-                let target = opposite(active);
-                lose_during_a_move(&regions, &job, target, target, &mut dice);
-                lose_during_a_move(&regions, &job, target, active, &mut dice);
-                active = target;
-            }
-            job.wait_for_output(active);
-            let masters = job_processes(&regions, opposite(active), "TIDEGATE_MASTER=");
-            assert_eq!(masters, [0; 0], "the job has another run");
-        },
-    );
+    with_wan(|wan| {
+        let mut dice = Dice::new("regions");
+        let regions = Regions::start(wan, &[QUICK_FAILOVER]);
+        let job = Tally::submit(&regions, &[]);
+        let mut active = East;
+        for _ in 0..number("TIDEGATE_MOVES").unwrap_or(2) / 2 {
+            let target = opposite(active);
+            lose_during_a_move(&regions, &job, target, target, &mut dice);
+            lose_during_a_move(&regions, &job, target, active, &mut dice);
+            active = target;
+        }
+        job.wait_for_output(active);
+        let masters = job_processes(&regions, opposite(active), "TIDEGATE_MASTER=");
+        assert_eq!(masters, [0; 0], "the job has another run");
+    });
 }

@@ -95,8 +95,7 @@ fn return_with_old_data(regions: &Regions) {
 
 #[test]
 fn a_region_is_excluded_returns_with_old_data_and_takes_its_jobs_back_by_command() {
-    let name = "regions::returns::a_region_is_excluded_returns_with_old_data_and_takes_its_jobs_back_by_command";
-    with_wan(name, |wan| {
+    with_wan(|wan| {
         let regions = Regions::start(
             wan,
             &[QUICK_FAILOVER, ("cross-region.region-timeout", "6 s")],
@@ -160,34 +159,28 @@ fn upgrade(regions: &Regions, node: Node) {
 
 #[test]
 fn no_job_notices_an_upgrade_region_by_region() {
-    with_wan(
-        "regions::returns::no_job_notices_an_upgrade_region_by_region",
-        |wan| {
-            let regions = Regions::new(wan, &[LATE_FAILOVER]);
-            Node::all().for_each(|node| {
-                regions.set_variable(node, "TIDEGATE_TEST_VERSION", BEFORE_REGIONS)
-            });
-            regions.found();
-            let job = Tally::submit(&regions, &[]);
-            job.wait_for_output(East);
-            let in_region = |region| Node::all().filter(move |node| node.region() == region);
-            in_region(Europe)
-                .chain(in_region(West))
-                .for_each(|node| upgrade(&regions, node));
-            let status = job.wait_for_status("it is listed", |_| true);
-            assert!(
-                status["copy_checkpoint"].is_null(),
-                "older JobManagers can't read this: {status}"
-            );
-            let mut eastern = EASTERN;
-            let (leader, _) = regions.leader();
-            eastern.sort_by_key(|node| *node == leader);
-            eastern.into_iter().for_each(|node| upgrade(&regions, node));
-            job.wait_for_copy();
-            job.check_undisturbed(East);
-            println!(
-                "regions: the job noticed no upgrade, and its copies started after the last one"
-            );
-        },
-    );
+    with_wan(|wan| {
+        let regions = Regions::new(wan, &[LATE_FAILOVER]);
+        Node::all()
+            .for_each(|node| regions.set_variable(node, "TIDEGATE_TEST_VERSION", BEFORE_REGIONS));
+        regions.found();
+        let job = Tally::submit(&regions, &[]);
+        job.wait_for_output(East);
+        let in_region = |region| Node::all().filter(move |node| node.region() == region);
+        in_region(Europe)
+            .chain(in_region(West))
+            .for_each(|node| upgrade(&regions, node));
+        let status = job.wait_for_status("it is listed", |_| true);
+        assert!(
+            status["copy_checkpoint"].is_null(),
+            "older JobManagers can't read this: {status}"
+        );
+        let mut eastern = EASTERN;
+        let (leader, _) = regions.leader();
+        eastern.sort_by_key(|node| *node == leader);
+        eastern.into_iter().for_each(|node| upgrade(&regions, node));
+        job.wait_for_copy();
+        job.check_undisturbed(East);
+        println!("regions: the job noticed no upgrade, and its copies started after the last one");
+    });
 }

@@ -137,44 +137,41 @@ fn lose_regions(regions: &Regions, job: &Tally<'_>) {
 
 #[test]
 fn clients_and_a_producer_continue_behind_a_load_balancer() {
-    with_wan(
-        "regions::traffic::clients_and_a_producer_continue_behind_a_load_balancer",
-        |wan| {
-            let regions = Regions::new(wan, &[QUICK_FAILOVER]);
-            let Some(_proxy) = start_proxy(&regions) else {
-                return println!("NOT TESTED: a load balancer, as this machine has no haproxy");
-            };
-            // Other tests share one folder of programs, to save time. Here each region has to fetch the program.
-            for region in Region::ALL {
-                fs::create_dir(regions.disk(region).join("programs")).expect("there is room");
-            }
-            let programs = regions.cluster.folder().join("programs");
-            std::os::unix::fs::symlink(regions.local_disk().join("programs"), programs)
-                .expect("there is room");
-            regions.found();
-            let port = PRODUCER_PORT.to_string();
-            let job = Tally::submit(
-                &regions,
-                &[
-                    &IN_ROCKSDB[..],
-                    &["--port", &port, "--source-rate", "50000"],
-                ]
-                .concat(),
-            );
-            let stop = AtomicBool::new(false);
-            let times = thread::scope(|scope| {
-                let stops = Stops(&stop);
-                scope.spawn(|| produce(&stop));
-                let client = scope.spawn(|| list_jobs(&regions, &stop));
-                lose_regions(&regions, &job);
-                drop(stops);
-                client.join().expect("no call fails")
-            });
-            let longest = times.iter().max().expect("it has called");
-            println!(
-                "regions: none of {} calls through the proxy failed; the longest took {longest:.1?}",
-                times.len()
-            );
-        },
-    );
+    with_wan(|wan| {
+        let regions = Regions::new(wan, &[QUICK_FAILOVER]);
+        let Some(_proxy) = start_proxy(&regions) else {
+            return println!("NOT TESTED: a load balancer, as this machine has no haproxy");
+        };
+        // Other tests share one folder of programs, to save time. Here each region has to fetch the program.
+        for region in Region::ALL {
+            fs::create_dir(regions.disk(region).join("programs")).expect("there is room");
+        }
+        let programs = regions.cluster.folder().join("programs");
+        std::os::unix::fs::symlink(regions.local_disk().join("programs"), programs)
+            .expect("there is room");
+        regions.found();
+        let port = PRODUCER_PORT.to_string();
+        let job = Tally::submit(
+            &regions,
+            &[
+                &IN_ROCKSDB[..],
+                &["--port", &port, "--source-rate", "50000"],
+            ]
+            .concat(),
+        );
+        let stop = AtomicBool::new(false);
+        let times = thread::scope(|scope| {
+            let stops = Stops(&stop);
+            scope.spawn(|| produce(&stop));
+            let client = scope.spawn(|| list_jobs(&regions, &stop));
+            lose_regions(&regions, &job);
+            drop(stops);
+            client.join().expect("no call fails")
+        });
+        let longest = times.iter().max().expect("it has called");
+        println!(
+            "regions: none of {} calls through the proxy failed; the longest took {longest:.1?}",
+            times.len()
+        );
+    });
 }
