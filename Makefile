@@ -135,7 +135,7 @@ page: ## Compare the dashboard's page with its sources; `.ci/page update` builds
 tests: setup ## Run all tests, among them the house rules and the examples in the docs
 	@.ci/tests
 
-house-rules: setup ## Run only the house rules: integration-tests/tests/house_rules.rs
+house-rules: setup ## Run only the house rules: integration-tests/tests/house_rules/main.rs
 	cargo test $(ALL) --test house_rules
 
 deny: setup ## Check the licences and sources of the dependencies with cargo-deny

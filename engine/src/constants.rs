@@ -1,7 +1,7 @@
 //! Defaults, limits and ports that several files need, each with its reason.
 //!
 //! The `Default` of the settings, `--help`, `tidegate info` and `tidegate config show` read them, and
-//! `integration-tests/tests/defaults.rs` compares the documents with them. A number that only one algorithm needs is
+//! `integration-tests/tests/house_rules/defaults.rs` compares the documents with them. A number that only one algorithm needs is
 //! defined next to that algorithm.
 
 use std::time::Duration;

@@ -1,0 +1,4 @@
+//! The `tidegate` command without a cluster.
+
+mod checkpoint_command;
+mod new_project;

@@ -1,0 +1,8 @@
+//! The examples and users' own crates, built and run as a user does.
+
+mod bad_input;
+mod compile_errors;
+mod examples;
+mod flights;
+mod nexmark;
+mod rocksdb_command;

@@ -1,0 +1,14 @@
+//! Jobs that fail, are killed or outgrow their memory, and still give the answer of an undisturbed run.
+
+mod async_calls;
+mod attempt_log;
+mod chaos;
+mod claims;
+mod failpoints;
+mod larger_than_memory;
+mod pipelined_regions;
+mod restarts;
+mod sink_files;
+mod state_backend;
+mod unaligned;
+mod workers;
