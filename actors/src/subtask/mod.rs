@@ -2,6 +2,8 @@
 
 pub mod addresses;
 mod checkpoints;
+#[cfg(feature = "failpoints")]
+mod hold;
 mod outbox;
 mod preloaded;
 mod rest;
@@ -268,6 +270,8 @@ impl SubtaskActor {
         self.account_rest(began);
         self.begin_turn(began);
         let now = self.shared.clock.now();
+        #[cfg(feature = "failpoints")]
+        self.apply_hold();
         let allowance = self.read_allowance(began);
         let Some(subtask) = &mut self.subtask else {
             return;

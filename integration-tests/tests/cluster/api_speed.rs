@@ -1,7 +1,7 @@
 //! The REST API stays quick with many jobs and checkpoints. `make rest-latency` measures it.
 
+use super::Flights;
 use super::faults::quantile;
-use super::{Flights, SLOW};
 use integration_tests::cluster::Cluster;
 use integration_tests::dice::number;
 use serde_json::Value;
@@ -72,7 +72,7 @@ fn p99(managers: &JobManagers, path: &str) -> Duration {
 #[test]
 fn rest_answers_are_quick_with_a_thousand_jobs() {
     let cluster = Cluster::start(["--jobmanagers", "1", "--taskmanagers", "1", "--slots", "2"]);
-    let job = Flights::submit(&cluster, SLOW).flows();
+    let job = Flights::submit(&cluster, &[]).flows();
     let report = cluster.get(&format!("/tidegate/v1/jobs/{}/report", job.id));
     let mut report: JobReport = serde_json::from_value(report).expect("a report");
     let taken = report.checkpoints.history.front().cloned();

@@ -36,7 +36,7 @@ fn create_token(cluster: &Cluster, name: &str) -> bool {
 fn a_jobmanager_whose_disk_is_full_ends_and_nothing_confirmed_is_lost() {
     with_machines(5, |network| {
         let cluster = Cluster::spread(network, 1);
-        let job = Flights::submit(&cluster, &["--source-rate", "1500"]).flows();
+        let job = Flights::submit(&cluster, &[]).flows();
         let leader = cluster.leader();
         let machine = (1..=3).find(|machine| cluster.process(*machine) == leader);
         let machine = machine.expect("it is one of three");
@@ -87,7 +87,7 @@ fn a_jobmanager_whose_disk_is_full_ends_and_nothing_confirmed_is_lost() {
 #[test]
 fn a_jobmanager_with_a_damaged_record_refuses_to_start_and_joins_anew() {
     let cluster = Cluster::start([""; 0]);
-    let job = Flights::submit(&cluster, &["--source-rate", "800"]).flows();
+    let job = Flights::submit(&cluster, &[]).flows();
     let own = cluster
         .ask(2, "/tidegate/v1/members/self")
         .expect("it answers");

@@ -34,7 +34,7 @@ fn a_job_has_the_right_answer_while_containers_come_and_go() {
         &[DOCKER, ("TIDEGATE__DOCKER__VOLUMES", &volumes)],
         ["--taskmanagers", "0"],
     );
-    let job = Flights::submit(&cluster, &["--parallelism", "1", "--source-rate", "100"]).flows();
+    let job = Flights::submit(&cluster, &["--parallelism", "1"]).flows();
     let runs = |run: u64| {
         until("the next run has started", || {
             let now = cluster.job(&job.id);

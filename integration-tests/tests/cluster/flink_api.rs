@@ -1,7 +1,7 @@
 //! Scripts and tools made for Flink find what they know: the same paths, fields and types. Flink's own clients refuse an
 //! answer with one unknown field. `make flink-clients` runs them.
 
-use super::{Flights, SLOW, taskmanagers};
+use super::{Flights, taskmanagers};
 use integration_tests::cluster::Cluster;
 use integration_tests::{processes::example, until};
 use serde_json::{Value, json};
@@ -32,7 +32,7 @@ const LEFT_OUT: [&str; 9] = [
 #[test]
 fn answers_are_what_the_description_of_the_api_says() {
     let cluster = Cluster::start(["--jobmanagers", "1", "--taskmanagers", "1", "--slots", "2"]);
-    let options = [SLOW, &["--checkpoint-interval", "1000"]].concat();
+    let options = ["--checkpoint-interval", "1000"];
     let job = Flights::submit(&cluster, &options).flows();
     let text = |answer: &Value| answer.as_str().expect("it is a text").to_owned();
     let vertex = text(&cluster.get(&format!("/jobs/{}", job.id))["vertices"][1]["id"]);
@@ -91,7 +91,7 @@ fn answers_are_what_the_description_of_the_api_says() {
 #[test]
 fn metrics_are_those_of_the_chosen_subtasks_jobs_and_taskmanagers() {
     let cluster = Cluster::start(["--jobmanagers", "1", "--taskmanagers", "2", "--slots", "2"]);
-    let submit = |output| Flights::submit_to(&cluster, output, SLOW).flows();
+    let submit = |output| Flights::submit_to(&cluster, output, &[]).flows();
     let [job, _other] = ["one", "other"].map(submit);
     let id = |answer: &Value| answer["id"].as_str().expect("it has an id").to_owned();
     let vertex = id(&cluster.get(&format!("/jobs/{}", job.id))["vertices"][1]);
@@ -325,8 +325,7 @@ fn settings_that_apply_to_a_job_have_the_names_of_the_configuration() {
 #[test]
 fn a_running_job_gets_another_parallelism() {
     let cluster = Cluster::start(["--jobmanagers", "1", "--slots", "2"]);
-    // The job must outlast two handovers, even on a busy machine.
-    let job = Flights::submit(&cluster, &["--source-rate", "2000"]).flows();
+    let job = Flights::submit(&cluster, &[]).flows();
     let wide = cluster.run(["rescale", &job.id, "4"]).well();
     assert!(wide.ends_with("parallelism 4\n"), "{wide}");
     let parallelism = || {
@@ -358,7 +357,7 @@ fn tokens_allow_what_their_role_says_and_nothing_once_they_are_removed() {
         let mut command = cluster.tidegate(words);
         integration_tests::processes::run_command(command.env("TIDEGATE_TOKEN", token))
     };
-    let job = Flights::submit(&cluster, SLOW).flows();
+    let job = Flights::submit(&cluster, &[]).flows();
     run(&reader, &["list"]).well();
     let refused = run(&reader, &["cancel", &job.id]);
     assert!(

@@ -23,7 +23,7 @@ fn runs_again(job: &Flights<'_>, run: u64) {
 #[test]
 fn a_master_that_hangs_is_replaced_and_killed() {
     let cluster = Cluster::start(["--slots", "2"]);
-    let job = Flights::submit(&cluster, &["--source-rate", "2000"]).flows();
+    let job = Flights::submit(&cluster, &[]).flows();
     let frozen = job.processes("TIDEGATE_MASTER=")[0];
     signal(frozen, Signal::STOP);
     // The next master takes the savepoint.
@@ -38,9 +38,9 @@ fn a_master_that_hangs_is_replaced_and_killed() {
 #[test]
 fn a_new_leader_replaces_a_master_that_hangs_and_no_other() {
     let cluster = Cluster::start(["--slots", "4"]);
-    let job = Flights::submit(&cluster, &["--source-rate", "1000"]).flows();
+    let job = Flights::submit(&cluster, &[]).flows();
     let frozen = job.processes("TIDEGATE_MASTER=")[0];
-    let other = Flights::submit_to(&cluster, "other", &["--source-rate", "1000"]).flows();
+    let other = Flights::submit_to(&cluster, "other", &[]).flows();
     signal(frozen, Signal::STOP);
     signal(cluster.leader(), Signal::KILL);
     runs_again(&job, 2);
@@ -87,7 +87,7 @@ fn a_master_without_checkpoints_may_wake_up() {
 #[test]
 fn a_taskmanager_that_hangs_alone_costs_its_jobs_nothing() {
     let cluster = Cluster::start(["--jobmanagers", "1", "--slots", "2"]);
-    let job = Flights::submit(&cluster, &["--source-rate", "1500"]).flows();
+    let job = Flights::submit(&cluster, &[]).flows();
     let all = taskmanagers(&cluster);
     all.iter()
         .for_each(|process| signal(*process, Signal::STOP));
@@ -100,7 +100,7 @@ fn a_taskmanager_that_hangs_alone_costs_its_jobs_nothing() {
 #[test]
 fn a_job_whose_master_crashes_again_and_again_ends_with_the_signal_and_advice() {
     let cluster = Cluster::start(["--jobmanagers", "1", "--taskmanagers", "1", "--slots", "2"]);
-    let options = ["--source-rate", "100", "--checkpoint-interval", "600000"];
+    let options = ["--checkpoint-interval", "600000"];
     let job = Flights::submit(&cluster, &options);
     for run in 1..=3 {
         runs_again(&job, run);
@@ -123,7 +123,7 @@ fn a_job_whose_master_crashes_again_and_again_ends_with_the_signal_and_advice() 
 #[test]
 fn a_worker_is_replaced_before_its_timeout_if_its_taskmanager_is_silent_too() {
     let cluster = Cluster::start(["--jobmanagers", "1", "--taskmanagers", "3", "--slots", "1"]);
-    let job = Flights::submit(&cluster, &["--source-rate", "2000"]).flows();
+    let job = Flights::submit(&cluster, &[]).flows();
     let mut machines = super::taskmanagers(&cluster)
         .into_iter()
         .map(|one| (one, integration_tests::processes::children(one as u32)));

@@ -94,7 +94,7 @@ fn assert_answers_nothing(cluster: &Cluster, machine: u8, job: &str) {
 fn a_leader_that_is_cut_off_steps_down_and_the_majority_goes_on() {
     with_machines(5, |network| {
         let cluster = Cluster::spread(network, 1);
-        let job = Flights::submit(&cluster, &["--source-rate", "1500"]).flows();
+        let job = Flights::submit(&cluster, &[]).flows();
         wait_for_copies_of_the_program(&cluster);
         let (old, term) = leader(&cluster);
         links(&cluster).isolate(old);
@@ -144,7 +144,7 @@ fn a_leader_that_is_cut_off_steps_down_and_the_majority_goes_on() {
 fn jobs_go_on_without_a_majority_and_commands_say_why_they_do_not() {
     with_machines(5, |network| {
         let cluster = Cluster::spread(network, 1);
-        let job = Flights::submit(&cluster, &["--source-rate", "1500"]).flows();
+        let job = Flights::submit(&cluster, &[]).flows();
         links(&cluster).isolate(2);
         links(&cluster).isolate(3);
         until("nobody leads", || find_leader(&cluster).is_none());
@@ -167,7 +167,7 @@ fn jobs_go_on_without_a_majority_and_commands_say_why_they_do_not() {
 fn terms_do_not_grow_while_links_are_cut_in_one_direction_or_flap() {
     with_machines(5, |network| {
         let cluster = Cluster::spread(network, 1);
-        let job = Flights::submit(&cluster, &["--source-rate", "1500"]).flows();
+        let job = Flights::submit(&cluster, &[]).flows();
         let (first, term) = leader(&cluster);
         let [second, third] = others(first);
         let grown = |since: u64, what: &str| {
@@ -206,8 +206,7 @@ fn terms_do_not_grow_while_links_are_cut_in_one_direction_or_flap() {
 fn taskmanagers_that_lose_each_other_end_the_attempt_and_the_job_goes_on() {
     with_machines(6, |network| {
         let cluster = Cluster::spread(network, 1);
-        let slow = ["--parallelism", "3", "--source-rate", "700"];
-        let job = Flights::submit(&cluster, &slow).flows();
+        let job = Flights::submit(&cluster, &["--parallelism", "3"]).flows();
         let master = job.processes("TIDEGATE_MASTER=")[0];
         let home = |machine: &u8| {
             let process = cluster.process(*machine) as u32;

@@ -7,6 +7,7 @@ mod containers;
 mod disks;
 mod docker;
 mod faults;
+mod flights;
 mod flink_api;
 mod gaps;
 mod handovers;
@@ -29,105 +30,14 @@ mod upgrades;
 mod user_code;
 mod witness;
 
+use flights::Flights;
 use integration_tests::cluster::{Cluster, signal};
-use integration_tests::processes::{children, example, root};
-use integration_tests::tables::rows;
+use integration_tests::processes::{children, example};
 use integration_tests::until;
 use rustix::process::Signal;
 use std::fs;
-use std::process::Command;
 use std::thread;
 use std::time::{Duration, Instant};
-
-/// The options of a job that outlasts its test, even on a busy machine.
-const SLOW: &[&str] = &["--source-rate", "50"];
-
-/// A job on a cluster that counts a month of flights.
-struct Flights<'a> {
-    cluster: &'a Cluster,
-    id: String,
-    /// The folder of its answer.
-    output: String,
-}
-
-impl<'a> Flights<'a> {
-    /// Submits the job. It takes about seven seconds, and a checkpoint each 100 ms.
-    fn submit(cluster: &'a Cluster, more: &[&str]) -> Self {
-        Self::submit_to(cluster, "out", more)
-    }
-
-    fn submit_to(cluster: &'a Cluster, output: &str, more: &[&str]) -> Self {
-        let data = root().join("examples/data/flights-2013-01.csv");
-        let mut command = Command::new(example("flights"));
-        command
-            .args(["--query", "carrier-day", "--input"])
-            .arg(data)
-            .arg("--output")
-            .arg(cluster.folder().join(output))
-            .arg("--checkpoint-dir")
-            .arg(cluster.folder().join("checkpoints"))
-            .args(more);
-        for (option, value) in [
-            ("--parallelism", "2"),
-            ("--source-rate", "4000"),
-            ("--checkpoint-interval", "100"),
-        ] {
-            if !more.contains(&option) {
-                command.args([option, value]);
-            }
-        }
-        let id = cluster.submit(&mut command);
-        assert_eq!(id.len(), 32, "{id}");
-        Flights {
-            cluster,
-            id,
-            output: output.to_owned(),
-        }
-    }
-
-    fn has_checkpoint(&self) -> bool {
-        let folder = self.cluster.folder().join("checkpoints").join(&self.id);
-        let listed = fs::read_dir(folder).into_iter().flatten().flatten();
-        let mut listed = listed.map(|entry| entry.path().join("_metadata"));
-        listed.any(|metadata| metadata.is_file())
-    }
-
-    /// Waits until records flow, and a checkpoint is complete.
-    fn flows(self) -> Self {
-        until("the job has a checkpoint", || self.has_checkpoint());
-        self.cluster.until(&self.id, "RUNNING");
-        self
-    }
-
-    /// Waits for a good end with the right answer. Returns attempts and runs.
-    fn ends_well(&self) -> (u64, u64) {
-        until("the job ends", || {
-            !self.cluster.job(&self.id)["ended"].is_null()
-        });
-        let job = self.cluster.job(&self.id);
-        let logs = || self.cluster.run(["logs", &self.id]).stdout;
-        assert_eq!(job["status"], "FINISHED", "{job}: {}", logs());
-        let expected = root().join("examples/data/expected/carrier-day-delays.csv");
-        assert!(
-            rows(&self.cluster.folder().join(&self.output)) == rows(&expected),
-            "the answer differs: {}",
-            logs()
-        );
-        (
-            job["attempt"].as_u64().unwrap_or(0),
-            job["run"].as_u64().unwrap_or(0),
-        )
-    }
-
-    /// Returns the processes of the job with a variable in their environment.
-    fn processes(&self, variable: &str) -> Vec<u64> {
-        let of_taskmanagers = taskmanagers(self.cluster);
-        let all = of_taskmanagers.iter().flat_map(|pid| children(*pid as u32));
-        all.filter(|pid| has_variable(*pid, variable))
-            .map(u64::from)
-            .collect()
-    }
-}
 
 /// Returns `true` if a variable of a process starts with this text.
 fn has_variable(pid: u32, variable: &str) -> bool {
@@ -243,6 +153,7 @@ fn a_job_goes_on_elsewhere_when_its_taskmanager_dies() {
         .iter()
         .find(|pid| children(**pid as u32).contains(&(master as u32)));
     signal(*home.expect("a TaskManager runs the master"), Signal::KILL);
+    until("another master leads", || cluster.job(&job.id)["run"] == 2);
     assert_eq!(job.ends_well(), (2, 2));
     assert_names(&job, "which ran the job's master, is unreachable");
 }
@@ -287,7 +198,7 @@ fn a_job_that_needs_more_slots_waits_and_says_how_many() {
 #[test]
 fn savepoints_and_checkpoints_are_taken_by_command_and_a_job_goes_on_from_one() {
     let cluster = Cluster::start(["--jobmanagers", "1", "--taskmanagers", "1", "--slots", "2"]);
-    let first = Flights::submit(&cluster, SLOW).flows();
+    let first = Flights::submit(&cluster, &[]).flows();
     let taken = cluster.run(["checkpoint", &first.id]).well();
     assert!(taken.starts_with("checkpoint: "), "{taken}");
     let savepoints = cluster.folder().join("savepoints");
@@ -315,7 +226,7 @@ fn savepoints_and_checkpoints_are_taken_by_command_and_a_job_goes_on_from_one() 
 #[test]
 fn a_job_without_a_taskmanager_restarts_later_or_is_cancelled_now() {
     let cluster = Cluster::start(["--taskmanagers", "1", "--slots", "2", "--jobmanagers", "1"]);
-    let job = Flights::submit(&cluster, SLOW).flows();
+    let job = Flights::submit(&cluster, &[]).flows();
     signal(taskmanagers(&cluster)[0], Signal::KILL);
     cluster.until(&job.id, "RESTARTING");
     until("it says why it waits", || {

@@ -32,7 +32,7 @@ fn wait_until_stored(cluster: &Cluster, name: &str, text: &str) {
 #[test]
 fn causes_and_logs_outlive_the_job_and_its_machines() {
     let cluster = Cluster::start([""; 0]);
-    let job = Flights::submit(&cluster, &["--source-rate", "2000"]).flows();
+    let job = Flights::submit(&cluster, &[]).flows();
     signal(job.processes("TIDEGATE_WORKER=")[0], Signal::KILL);
     let worker = "at 127.0.0.1 ended: signal: 9 (SIGKILL)";
     let restarts =
@@ -151,6 +151,7 @@ fn jobs_logs_and_programs_are_deleted_when_nothing_needs_them() {
     let options = ["--jobmanagers", "1", "--taskmanagers", "1"];
     let cluster = Cluster::start_with(&SOON, options);
     let job = Flights::submit(&cluster, &[]);
+    job.release();
     until("the job has ended and is forgotten", || {
         cluster.jobs().is_empty()
     });
@@ -231,7 +232,9 @@ fn a_stopped_cluster_can_be_moved() {
             .arg(&new),
     )
     .well();
-    assert_eq!(cluster.job(&job.id)["status"], "FINISHED");
+    let listed = cluster.json(["list", "--all"]);
+    assert_eq!(listed[0]["id"], job.id);
+    assert_eq!(listed[0]["status"], "FINISHED");
     assert!(!old.exists(), "nothing appears in the old place");
     run_command(
         cluster
@@ -280,7 +283,7 @@ fn an_expired_certificate_is_named() {
 fn a_machine_that_is_cut_off_is_named() {
     with_machines(5, |network| {
         let cluster = Cluster::spread(network, 2);
-        let job = Flights::submit(&cluster, &["--source-rate", "1500"]).flows();
+        let job = Flights::submit(&cluster, &[]).flows();
         let master = job.processes("TIDEGATE_MASTER=")[0] as u32;
         let runs_it = |machine: &u8| children(cluster.process(*machine) as u32).contains(&master);
         let machine = [4, 5].into_iter().find(runs_it).expect("one runs it");

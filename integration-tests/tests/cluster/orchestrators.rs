@@ -110,7 +110,7 @@ fn a_taskmanager_exits_after_sigterm_when_its_job_has_moved_to_its_replacement()
         &[("TASKMANAGER_DEPLOYMENT_TYPE", "process")],
         ["--jobmanagers", "1", "--taskmanagers", "0"],
     );
-    let job = Flights::submit(&cluster, &["--parallelism", "1", "--source-rate", "2500"]).flows();
+    let job = Flights::submit(&cluster, &["--parallelism", "1"]).flows();
     let first = cluster.get("/tidegate/v1/taskmanagers")[0].clone();
     assert_eq!(
         (&first["slots"], &first["memory_total"]),

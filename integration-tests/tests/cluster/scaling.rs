@@ -41,8 +41,7 @@ fn instances(cluster: &Cluster) -> BTreeSet<String> {
 fn a_job_moves_when_its_taskmanager_is_removed() {
     let cluster = Cluster::start(["--taskmanagers", "1", "--slots", "1"]);
     assert_eq!(scale(&cluster, 4), "4 TaskManagers, 4 slots\n");
-    let slow = ["--parallelism", "3", "--source-rate", "1000"];
-    let job = Flights::submit(&cluster, &slow).flows();
+    let job = Flights::submit(&cluster, &["--parallelism", "3"]).flows();
     let used = cluster.get("/tidegate/v1/taskmanagers");
     let is_free = |one: &&Value| one["free"] == 1;
     let free = used.as_array().into_iter().flatten().find(is_free).cloned();
@@ -80,7 +79,7 @@ fn settles(cluster: &Cluster, wanted: usize) {
 #[test]
 fn exactly_as_many_taskmanagers_run_as_wanted_while_leaders_die() {
     let cluster = Cluster::start(["--taskmanagers", "1", "--slots", "2"]);
-    let job = Flights::submit(&cluster, &["--source-rate", "1500"]).flows();
+    let job = Flights::submit(&cluster, &[]).flows();
     let kills = std::env::var("TIDEGATE_KILLS").ok();
     let kills = kills.and_then(|kills| kills.parse().ok()).unwrap_or(4);
     let mut names = BTreeSet::new();
@@ -99,7 +98,6 @@ fn exactly_as_many_taskmanagers_run_as_wanted_while_leaders_die() {
         "scaling: {kills} leaders died, and {} TaskManagers came and went",
         names.len()
     );
-    until("the job ends", || !cluster.job(&job.id)["ended"].is_null());
     assert_eq!(job.ends_well(), (1, 1), "the job has noticed something");
 }
 

@@ -3,7 +3,7 @@
 //!
 //! `routes.txt` says who may call each route. The routes come from the code, so a new one needs a line there.
 
-use super::{Flights, SLOW, taskmanagers};
+use super::{Flights, taskmanagers};
 use integration_tests::cluster::{Cluster, signal};
 use integration_tests::processes::{listening_ports, run_command};
 use integration_tests::{PATIENCE, until};
@@ -179,7 +179,7 @@ fn disturb(port: u16) -> JoinHandle<Duration> {
 fn a_cluster_with_certificates_runs_jobs_and_turns_strangers_away_at_each_port() {
     let cluster = Cluster::start_with_tls(["--slots", "1"]);
     assert_eq!(Flights::submit(&cluster, &[]).ends_well(), (1, 1));
-    let job = Flights::submit_to(&cluster, "slow", SLOW).flows();
+    let job = Flights::submit_to(&cluster, "slow", &[]).flows();
     let jobmanagers = super::pids(&cluster, "members");
     for port in jobmanagers.iter().flat_map(|pid| listening_ports(*pid)) {
         knock(&cluster, port, None);

@@ -36,7 +36,7 @@ fn versions(cluster: &Cluster) -> Vec<u64> {
 #[test]
 fn jobmanagers_are_upgraded_one_by_one_and_go_back_until_the_last_one_is() {
     let cluster = Cluster::start([""; 0]);
-    let job = Flights::submit(&cluster, &["--source-rate", "600"]).flows();
+    let job = Flights::submit(&cluster, &[]).flows();
     until("they know each other's version", || {
         versions(&cluster) == [4, 4, 4]
     });

@@ -1,6 +1,6 @@
 //! User code that misbehaves on a cluster costs its own job an attempt, and nobody else anything.
 
-use super::{Flights, SLOW, pids, taskmanagers, wait};
+use super::{Flights, pids, taskmanagers, wait};
 use integration_tests::cluster::{Cluster, signal};
 use integration_tests::dice::{Dice, number};
 use integration_tests::processes::example;
@@ -34,7 +34,7 @@ fn submit(cluster: &Cluster, deed: &str, more: &[&str]) -> String {
 #[test]
 fn whatever_user_code_does_costs_its_own_job_an_attempt() {
     let cluster = Cluster::start(["--taskmanagers", "2", "--slots", "4"]);
-    let neighbour = Flights::submit(&cluster, &["--source-rate", "1500"]).flows();
+    let neighbour = Flights::submit(&cluster, &[]).flows();
     let processes = [pids(&cluster, "members"), taskmanagers(&cluster)];
     let deeds = ["panic", "loop", "stack", "memory"];
     let jobs = deeds.map(|deed| {
@@ -125,7 +125,7 @@ fn a_job_that_fails_again_and_again_is_restarted_ever_more_seldom() {
 #[test]
 fn a_job_goes_on_from_a_savepoint_that_was_moved_when_it_fails_before_its_next_checkpoint() {
     let cluster = Cluster::start(["--jobmanagers", "1", "--taskmanagers", "1", "--slots", "2"]);
-    let first = Flights::submit(&cluster, SLOW).flows();
+    let first = Flights::submit(&cluster, &[]).flows();
     let savepoints = cluster.folder().join("savepoints");
     let stopped = cluster.run(["stop", &first.id, "-p", &savepoints.to_string_lossy()]);
     let stopped = stopped.well();
@@ -158,8 +158,7 @@ fn a_job_that_is_rescaled_while_its_processes_die_gives_the_right_answer() {
     let rounds = number("TIDEGATE_RESCALES").unwrap_or(4);
     let cluster = Cluster::start(["--taskmanagers", "2", "--slots", "3"]);
     let mut dice = Dice::new("rescale");
-    let rate = (3_000 / rounds.max(1)).clamp(100, 750).to_string();
-    let job = Flights::submit(&cluster, &["--source-rate", &rate]).flows();
+    let job = Flights::submit(&cluster, &[]).flows();
     // Each of the later rescales may be aborted by its kill.
     signal(job.processes("TIDEGATE_WORKER=")[0], Signal::KILL);
     until("a job that has lost a worker is rescaled", || {
