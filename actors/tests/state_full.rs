@@ -83,7 +83,9 @@ fn a_checkpoint_is_declined_and_the_next_one_succeeds_once_there_is_room() {
         tempfile::tempdir().expect("a folder"),
         tempfile::tempdir().expect("a folder"),
     );
-    let _disk = SmallDisk::at(small.path(), c"size=16m");
+    let Some(_disk) = SmallDisk::at(small.path(), c"size=16m") else {
+        return;
+    };
     let storage = LocalStorage::new(large.path());
     let mut table = table(small.path(), 64 << 20);
     fill(&mut table, 0..30_000).expect("fits");
@@ -110,7 +112,9 @@ fn a_checkpoint_is_declined_and_the_next_one_succeeds_once_there_is_room() {
 #[test]
 fn state_that_can_not_be_written_is_an_error_with_advice() {
     let folder = tempfile::tempdir().expect("a folder");
-    let _disk = SmallDisk::at(folder.path(), c"size=16m");
+    let Some(_disk) = SmallDisk::at(folder.path(), c"size=16m") else {
+        return;
+    };
     let mut table = table(folder.path(), 1 << 20);
     let fault = fill(&mut table, 0..1_000_000).expect_err("more than the disk holds");
     for words in ["can't write", "No space left on device", "--state-dir"] {

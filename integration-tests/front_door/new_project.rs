@@ -34,6 +34,7 @@ fn cargo(folder: &Path, arguments: &[&str]) -> String {
     let output = Command::new(env!("CARGO"))
         .args(arguments)
         .env("CARGO_TARGET_DIR", target())
+        .env_remove("CARGO_INCREMENTAL")
         .current_dir(folder)
         .output()
         .expect("cargo runs");

@@ -2,38 +2,22 @@
 
 use crate::machines::{Machines, Process};
 use crate::network::{Network, address};
+use crate::ports::{self, LEASED_PORTS};
 use crate::processes::{Ended, command, has_ended, run_command};
-use crate::until;
+use crate::{PATIENCE, until};
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::Value;
 use std::ffi::OsStr;
-use std::net::TcpListener;
 use std::path::Path;
 use std::process::Command;
-use std::sync::{Arc, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
-use std::time::Duration;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
 use tempfile::TempDir;
 use tidegate::actors::jobmanager::{CallError, JobManagers};
 use tidegate::actors::tls::TlsFiles;
 
-/// The free ports of a cluster on this machine: one for each JobManager that a test may add.
-const PORTS: u16 = 9;
-
 /// The number of lines that a failed test prints from the end of each log.
 const LOG_TAIL: usize = 25;
-
-/// Clusters run one after the other, as their processes need the machine.
-static ONE: RwLock<()> = RwLock::new(());
-
-/// Waits until no other cluster runs.
-pub(crate) fn take_turn() -> RwLockWriteGuard<'static, ()> {
-    ONE.write().unwrap_or_else(PoisonError::into_inner)
-}
-
-/// Waits until no clusters run but those of other callers of this function.
-pub(crate) fn share_turn() -> RwLockReadGuard<'static, ()> {
-    ONE.read().unwrap_or_else(PoisonError::into_inner)
-}
 
 /// A cluster. It is stopped when this is dropped.
 pub struct Cluster {
@@ -43,18 +27,6 @@ pub struct Cluster {
     has_tls: bool,
     /// Its processes, if they run in network namespaces.
     machines: Option<Machines>,
-    /// `None` in network namespaces, whose turn the process outside holds.
-    _turn: Option<RwLockWriteGuard<'static, ()>>,
-}
-
-/// Returns the first of some free ports in a row.
-fn free_ports(count: u16) -> u16 {
-    let free = |port: u16| TcpListener::bind(("127.0.0.1", port)).is_ok();
-    // Outside of the range from which the system takes ports for connections.
-    let start = 12_000 + std::process::id() as u16 % 10_000;
-    let mut candidates = (start..30_000).step_by(usize::from(count));
-    let found = candidates.find(|port| (0..count).all(|n| free(port + n)));
-    found.expect("some ports are free")
 }
 
 /// Sends a signal to a process. After SIGKILL, waits until it has ended: `tidegate cluster start` would skip it before that.
@@ -106,17 +78,14 @@ impl Cluster {
         has_tls: bool,
         variables: &[(&str, &str)],
     ) -> Self {
-        // The search binds ports, which would disturb another cluster that is starting.
-        let turn = take_turn();
-        let port = free_ports(PORTS);
+        let port = ports::lease();
         let scheme = if has_tls { "https" } else { "http" };
         let url = |port| format!("{scheme}://127.0.0.1:{port}");
         let cluster = Cluster {
             folder: tempfile::tempdir().expect("there is room for files"),
-            urls: (port..port + PORTS).map(url).collect(),
+            urls: (port..port + LEASED_PORTS).map(url).collect(),
             has_tls,
             machines: None,
-            _turn: Some(turn),
         };
         if has_tls {
             cluster.init([""; 0]);
@@ -179,7 +148,6 @@ impl Cluster {
             urls,
             has_tls: false,
             machines: Some(machines),
-            _turn: None,
         };
         let directory = cluster.directory();
         std::fs::create_dir_all(&directory).expect("there is room for files");
@@ -279,33 +247,47 @@ impl Cluster {
     ///
     /// Panics where it fails.
     pub fn json<I: IntoIterator<Item: AsRef<OsStr>>>(&self, words: I) -> Value {
-        let ended = run_command(self.tidegate(words).arg("--json"));
+        let mut command = self.tidegate(words);
+        command.arg("--json");
+
+        // A command gives up after 10 s without a leader, and a busy machine may need longer to elect one.
+        let began = Instant::now();
+        let mut ended = run_command(&mut command);
+        while ended.stderr.contains("no JobManager") && began.elapsed() < PATIENCE {
+            ended = run_command(&mut command);
+        }
+
         assert_eq!(ended.code, Some(0), "{ended:#?}");
         serde_json::from_str(&ended.stdout).expect("it prints JSON")
     }
 
-    /// Asks a JobManager for JSON.
+    /// Asks a JobManager for JSON. Waits for a leader, as there may be an election at any time.
     ///
     /// # Panics
     ///
     /// Panics where none answers.
     pub fn get(&self, path: &str) -> Value {
-        self.managers()
+        let mut managers = self.client(&self.urls);
+        managers.patience = PATIENCE;
+        managers
             .get(path)
             .unwrap_or_else(|error| panic!("{path}: {error}"))
     }
 
     /// Returns a client that knows the token.
     pub fn managers(&self) -> JobManagers {
+        self.client(&self.urls[..3])
+    }
+
+    fn client(&self, urls: &[String]) -> JobManagers {
         let token = std::fs::read_to_string(self.directory().join("token"));
-        let urls = (1..=3).map(|number| self.url(number)).collect();
         let tls = self.has_tls.then(|| self.certificates("client"));
-        JobManagers::new(urls, token.ok()).with_tls(tls)
+        JobManagers::new(urls.to_vec(), token.ok()).with_tls(tls)
     }
 
     /// Returns all jobs, with those that have ended.
     pub fn jobs(&self) -> Vec<Value> {
-        let jobs = self.json(["list", "--all"]);
+        let jobs = self.get("/tidegate/v1/jobs");
         jobs.as_array().cloned().unwrap_or_default()
     }
 
@@ -328,7 +310,7 @@ impl Cluster {
 
     /// Returns the JobManagers as the leader sees them.
     pub fn members(&self) -> Vec<Value> {
-        let members = self.json(["members"]);
+        let members = self.get("/tidegate/v1/members");
         members.as_array().cloned().unwrap_or_default()
     }
 
@@ -338,11 +320,14 @@ impl Cluster {
     ///
     /// Panics where no JobManager leads.
     pub fn leader(&self) -> u64 {
-        let members = self.members();
-        let leader = members.iter().find(|member| member["leader"] == true);
-        leader
-            .and_then(|leader| leader["pid"].as_u64())
-            .expect("one leads")
+        let mut process = None;
+        until("a JobManager leads", || {
+            let members = self.members();
+            let leader = members.iter().find(|member| member["leader"] == true);
+            process = leader.and_then(|leader| leader["pid"].as_u64());
+            process.is_some()
+        });
+        process.expect("one leads")
     }
 
     /// Asks one JobManager alone, and only once.

@@ -1,6 +1,7 @@
 //! A real Kafka broker for tests, with a separate topic for each test.
 
 use crate::processes::root;
+use crate::this_test::skip;
 use crate::{PATIENCE, until};
 use rdkafka::config::ClientConfig;
 use rdkafka::consumer::{BaseConsumer, CommitMode, Consumer};
@@ -41,7 +42,8 @@ pub fn broker() -> Option<&'static str> {
     match BROKER.get_or_init(start) {
         Ok(address) => Some(address),
         Err(why) => {
-            eprintln!("NOT TESTED against Kafka, because the broker can't be started: {why}");
+            eprintln!("could not start a broker: {why}");
+            skip("Kafka", "install default-jdk-headless and maven");
             None
         }
     }

@@ -4,7 +4,6 @@
 //! that lead from one namespace to another, so that a cluster asks for no certificates. It takes no rights to make them:
 //! the test runs in a user namespace, and all is gone when it ends.
 
-use crate::cluster::take_turn;
 use crate::this_test;
 use std::fs::File;
 use std::io::Read;
@@ -74,7 +73,6 @@ pub fn with_machines(machines: u8, body: impl FnOnce(Network)) {
     if is_inside() {
         return body(Network::new(machines));
     }
-    let _turn = take_turn();
     run_inside();
 }
 

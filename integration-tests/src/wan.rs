@@ -3,7 +3,6 @@
 //! Each region is a machine of [`Network`]. Its packets to other regions leave through a TUN device, and threads of the
 //! test deliver them later, as kernels without `netem` can't. The test itself reaches all regions without delay.
 
-use crate::cluster::share_turn;
 use crate::dice::Dice;
 use crate::network::{Network, TEST, address, is_inside, must, run_inside};
 use crate::this_test::skip;
@@ -86,7 +85,6 @@ pub fn with_wans(count: u8, body: impl FnOnce(Vec<Wan>)) {
         let wans = (0..count).map(|index| Wan::new(network.clone(), 1 + 3 * index));
         return body(wans.collect());
     }
-    let _turn = share_turn();
     if !is_possible() {
         return skip(
             "regions",

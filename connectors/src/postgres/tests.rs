@@ -20,7 +20,7 @@ const TEST_TIMEOUT: Duration = Duration::from_secs(20);
 pub(super) fn real_server() -> Option<String> {
     let url = std::env::var("TIDEGATE_POSTGRES").unwrap_or_default();
     if url.is_empty() || url == "none" {
-        eprintln!("NOT TESTED against PostgreSQL: TIDEGATE_POSTGRES has no URL");
+        println!("NOT TESTED: PostgreSQL; install postgresql, or set TIDEGATE_POSTGRES to a URL");
         return None;
     }
     Some(url)

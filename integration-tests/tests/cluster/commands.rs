@@ -2,18 +2,16 @@
 
 use super::pids;
 use integration_tests::cluster::{Cluster, signal};
+use integration_tests::ports;
 use integration_tests::processes::{example, root};
 use integration_tests::until;
 use rustix::process::Signal;
-use std::net::TcpListener;
 use std::time::{Duration, Instant};
 
 #[test]
 fn a_command_gives_up_soon_if_nothing_listens() {
     let cluster = Cluster::start(["--jobmanagers", "1", "--taskmanagers", "1"]);
-    let free = TcpListener::bind("127.0.0.1:0").expect("a free port");
-    let url = format!("http://{}", free.local_addr().expect("it has one"));
-    drop(free);
+    let url = format!("http://127.0.0.1:{}", ports::lease());
     let began = Instant::now();
     let ended = cluster.run(["list", "--jobmanager", &url]);
     let why = format!("no JobManager answers at {url}");

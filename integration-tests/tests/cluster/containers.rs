@@ -4,6 +4,7 @@ use super::{Flights, wait};
 use integration_tests::cluster::{Cluster, signal};
 use integration_tests::processes::{Running, children, command, example, has_ended};
 use integration_tests::tables::rows;
+use integration_tests::this_test::skip;
 use integration_tests::until;
 use rustix::process::Signal;
 use std::fs;
@@ -48,9 +49,7 @@ impl TaskManager {
         if is_first {
             start.args(CONTAINER).arg(command());
         } else {
-            println!(
-                "NOT TESTED: the first process of a container, as this machine has no namespaces"
-            );
+            skip("the first process of a container", "allow user namespaces");
             start = Command::new(command());
         }
         Self::start(&mut start, arguments, token, is_first)
@@ -133,7 +132,7 @@ fn a_taskmanager_that_has_to_stop_leaves_its_jobs_to_others() {
     let mut contained = TaskManager::contain(&arguments, &token(&cluster));
     until("it reports", || super::taskmanagers(&cluster).len() == 2);
     // The emptiest TaskManager gets the job.
-    let job = Flights::submit(&cluster, &["--source-rate", "1500"]).flows();
+    let job = Flights::submit(&cluster, &[]).flows();
     let own = children(contained.pid() as u32);
     let worker = own.iter().find(|pid| {
         let variables = fs::read(format!("/proc/{pid}/environ")).unwrap_or_default();
@@ -192,7 +191,7 @@ fn an_idle_taskmanager_stops_at_once_although_its_jobmanager_hangs() {
 #[test]
 fn a_worker_moves_when_its_taskmanager_has_to_stop() {
     let cluster = Cluster::start(["--jobmanagers", "1", "--taskmanagers", "3", "--slots", "2"]);
-    let job = Flights::submit(&cluster, &["--parallelism", "4", "--source-rate", "1500"]).flows();
+    let job = Flights::submit(&cluster, &["--parallelism", "4"]).flows();
     let (master, workers) = (
         job.processes("TIDEGATE_MASTER="),
         job.processes("TIDEGATE_WORKER="),
@@ -233,7 +232,7 @@ fn a_job_that_takes_all_memory_restarts_and_its_neighbour_notices_nothing() {
     start.env("TIDEGATE_MEMORY", (600 << 20).to_string());
     let _limited = TaskManager::start(&mut start, &arguments, &token(&cluster), false);
     until("it reports", || super::taskmanagers(&cluster).len() == 2);
-    let neighbour = Flights::submit(&cluster, &["--source-rate", "1500"]).flows();
+    let neighbour = Flights::submit(&cluster, &[]).flows();
     let mut command = Command::new(example("hoards"));
     let output = cluster.folder().join("numbers");
     command.arg("--output").arg(&output);

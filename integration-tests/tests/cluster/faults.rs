@@ -7,8 +7,9 @@ use super::witness::Witness;
 use super::{Flights, pids, taskmanagers, wait};
 use integration_tests::cluster::{Cluster, signal};
 use integration_tests::dice::{Dice, number};
-use integration_tests::network::{Network, is_possible, with_machines};
+use integration_tests::network::{ADVICE, Network, is_possible, with_machines};
 use integration_tests::processes::{example, has_ended};
+use integration_tests::this_test::skip;
 use integration_tests::until;
 use rustix::process::{Pid, Signal, kill_process};
 use std::fs;
@@ -164,7 +165,7 @@ fn jobs_give_the_right_answer_while_random_processes_die_and_links_are_cut() {
     match is_possible() {
         true => with_machines(6, |network| chaos(&Cluster::spread(network, 2))),
         false => {
-            println!("NOT TESTED: cut links, as this machine has no network namespaces");
+            skip("cut links", ADVICE);
             chaos(&Cluster::start(["--taskmanagers", "3", "--slots", "2"]));
         }
     }
@@ -193,6 +194,7 @@ fn chaos(cluster: &Cluster) {
         let _stops = Stops(&stop);
         while jobs == 0 || began.elapsed() < duration {
             let output = format!("out-{jobs}");
+            // The job ends by itself, so that faults can hit its end, too.
             let job = Flights::submit_to(cluster, &output, &["--source-rate", "1500"]);
             while began.elapsed() < duration && cluster.job(&job.id)["ended"].is_null() {
                 wait(Duration::from_millis(200 + dice.below(1500)));

@@ -5,12 +5,13 @@ use integration_tests::cluster::{Cluster, signal};
 use integration_tests::processes::{
     Ended, Running, children, command, has_ended, root, run_command,
 };
-use integration_tests::{PATIENCE, until};
+use integration_tests::this_test::skip;
+use integration_tests::{PATIENCE, ports, until};
 use rustix::process::Signal;
 use serde_json::{Value, json};
 use std::fs::{self, File};
 use std::io::{Read, Write};
-use std::net::{TcpListener, TcpStream};
+use std::net::TcpStream;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
@@ -27,7 +28,7 @@ fn own(cluster: &Cluster, jobmanager: u16) -> (String, u64) {
 #[test]
 fn jobmanagers_leave_down_to_the_last_one_and_the_job_goes_on() {
     let cluster = Cluster::start(["--jobmanagers", "4"]);
-    let job = Flights::submit(&cluster, &["--source-rate", "600"]).flows();
+    let job = Flights::submit(&cluster, &[]).flows();
     let all: Vec<(String, u64)> = (1..=4).map(|number| own(&cluster, number)).collect();
     let leader = cluster.leader();
     let followers = all.iter().filter(|(_, process)| *process != leader);
@@ -93,7 +94,7 @@ fn commands_of(section: &str) -> Vec<String> {
 #[test]
 fn the_guide_founds_a_new_cluster_when_most_jobmanagers_are_lost() {
     let cluster = Cluster::start([""; 0]);
-    let job = Flights::submit(&cluster, &["--source-rate", "500"]).flows();
+    let job = Flights::submit(&cluster, &[]).flows();
     let processes: Vec<u64> = (1..=3).map(|number| own(&cluster, number).1).collect();
     let folder = |number: u16| cluster.directory().join(format!("jobmanager-{number}"));
     let follow = |number: u16, commands: &str| {
@@ -207,12 +208,6 @@ fn a_jobmanager_with_an_older_copy_of_its_record_ends_and_says_so() {
     cluster.mend();
 }
 
-/// Returns a port that nobody uses.
-fn free_port() -> u16 {
-    let listener = TcpListener::bind("127.0.0.1:0").expect("a port is free");
-    listener.local_addr().expect("it has an address").port()
-}
-
 /// The token of the JobManagers that a test starts by itself.
 const TOKEN: &str = "a-token-of-tests";
 
@@ -300,11 +295,11 @@ impl Alone {
 }
 
 /// Returns folders for some JobManagers, if this machine gives a user process namespaces.
-fn containers<const N: usize>(test: &str) -> Option<[TempDir; N]> {
+fn containers<const N: usize>() -> Option<[TempDir; N]> {
     let mut probe = Command::new("unshare");
     probe.args(["--map-root-user", "--pid", "--fork", "--mount-proc", "true"]);
     if !probe.output().is_ok_and(|ended| ended.status.success()) {
-        println!("NOT TESTED: {test}, as this machine has no process namespaces");
+        skip("the first process of a container", "allow user namespaces");
         return None;
     }
     Some([(); N].map(|()| tempfile::tempdir().expect("there is room for files")))
@@ -312,10 +307,10 @@ fn containers<const N: usize>(test: &str) -> Option<[TempDir; N]> {
 
 #[test]
 fn a_jobmanager_that_waits_as_process_1_ends_when_it_is_told_to() {
-    let Some([folder]) = containers("a JobManager that waits as process 1") else {
+    let Some([folder]) = containers() else {
         return;
     };
-    let (port, other) = (free_port(), free_port());
+    let (port, other) = (ports::lease(), ports::lease());
     let mut waits = Alone::contained(&folder, port, &[port, other]);
     waits.until("/ready", 503, "waits for the others");
     waits.until("/health", 503, "no leader");
@@ -325,10 +320,10 @@ fn a_jobmanager_that_waits_as_process_1_ends_when_it_is_told_to() {
 
 #[test]
 fn a_removed_jobmanager_stays_in_its_container_and_says_why_it_is_not_ready() {
-    let Some([first, second]) = containers("a removed JobManager in a container") else {
+    let Some([first, second]) = containers() else {
         return;
     };
-    let ports = [free_port(), free_port()];
+    let ports = [ports::lease(), ports::lease()];
     let mut one = Alone::contained(&first, ports[0], &ports);
     let mut other = Alone::contained(&second, ports[1], &ports);
     one.until("/ready", 200, "\"ready\"");
@@ -360,7 +355,7 @@ fn a_removed_jobmanager_stays_in_its_container_and_says_why_it_is_not_ready() {
     one.until("/health", 200, "running");
     one.stop();
     // Its record names another address now.
-    let port = free_port();
+    let port = ports::lease();
     let mut moved = Alone::contained(&first, port, &[port]);
     moved.until("/ready", 503, "start it with that address");
     let took = moved.stop();
@@ -370,8 +365,8 @@ fn a_removed_jobmanager_stays_in_its_container_and_says_why_it_is_not_ready() {
 #[test]
 fn a_jobmanager_whose_url_is_not_among_its_members_does_not_start() {
     let folder = tempfile::tempdir().expect("there is room for files");
-    let members = [free_port(), free_port()];
-    let mut start = Alone::command(Command::new(command()), &folder, free_port(), &members);
+    let members = [ports::lease(), ports::lease()];
+    let mut start = Alone::command(Command::new(command()), &folder, ports::lease(), &members);
     let told = run_command(&mut start).in_one_line(&["is not among its members", "--url"]);
     assert!(told.contains(&members[1].to_string()), "{told}");
     let mut everywhere = Command::new(command());
@@ -399,7 +394,7 @@ fn a_jobmanager_joins_a_cluster_by_any_of_its_members() {
     let mut port = cluster.url(1);
     let port = port.split_off(port.rfind(':').expect("it has a port") + 1);
     let members = [port.parse().expect("a number")];
-    let mut join = Alone::command(Command::new(command()), &folder, free_port(), &members);
+    let mut join = Alone::command(Command::new(command()), &folder, ports::lease(), &members);
     fs::copy(
         cluster.directory().join("token"),
         folder.path().join("token"),

@@ -2,10 +2,11 @@
 
 use super::Flights;
 use integration_tests::cluster::Cluster;
+use integration_tests::ports;
 use integration_tests::until;
 use std::fs;
 use std::io::{Read, Write};
-use std::net::{TcpListener, TcpStream};
+use std::net::TcpStream;
 
 /// Returns the metrics that a server has, with its headers.
 fn metrics(cluster: &Cluster, address: &str) -> Option<String> {
@@ -32,7 +33,7 @@ pub(super) fn sum(texts: &[String], series: &str) -> f64 {
 #[test]
 fn only_the_leader_has_the_series_of_the_cluster_and_its_jobs() {
     let cluster = Cluster::start([""; 0]);
-    let job = Flights::submit(&cluster, &["--source-rate", "2000"]).flows();
+    let job = Flights::submit(&cluster, &[]).flows();
     let addresses = [1, 2, 3].map(|n| cluster.url(n).replace("http://", ""));
     let all = || -> Vec<String> {
         let texts = addresses.iter().map(|address| metrics(&cluster, address));
@@ -63,9 +64,7 @@ fn only_the_leader_has_the_series_of_the_cluster_and_its_jobs() {
 #[test]
 fn a_job_serves_its_metrics_where_its_user_wants_them() {
     let cluster = Cluster::start(["--jobmanagers", "1"]);
-    let free = TcpListener::bind("127.0.0.1:0").expect("a free port");
-    let address = free.local_addr().expect("it has one").to_string();
-    drop(free);
+    let address = format!("127.0.0.1:{}", ports::lease());
     let job = Flights::submit(&cluster, &["--metrics", &address]).flows();
     until("the job serves its metrics", || {
         let text = metrics(&cluster, &address).unwrap_or_default();

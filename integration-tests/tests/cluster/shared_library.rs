@@ -2,6 +2,7 @@
 
 use integration_tests::cluster::Cluster;
 use integration_tests::processes::{example, run_command};
+use integration_tests::this_test::skip;
 use integration_tests::until;
 use std::fs;
 use std::os::unix::fs::PermissionsExt;
@@ -46,7 +47,7 @@ fn link_by_name(program: &Path, library: &Path, copy: &Path) {
 fn programs_find_the_library_of_their_taskmanager() {
     let program = example("counts");
     let Some(library) = library_of(&program) else {
-        println!("NOT TESTED: RocksDB as a shared library, as it was compiled into the programs");
+        skip("RocksDB as a shared library", "install maven");
         return;
     };
     let cluster = Cluster::start(["--jobmanagers", "1", "--taskmanagers", "1", "--slots", "1"]);

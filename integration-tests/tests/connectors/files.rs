@@ -7,7 +7,6 @@ use serde::{Deserialize, Serialize};
 use std::fs;
 use std::io::Write;
 use std::path::Path;
-use std::process::Command;
 use std::time::Duration;
 use tidegate::connectors::{
     AsyncSource, AsyncSourceContext, BlackHole, DeadLetters, FunctionSource, SourceContext,

@@ -9,13 +9,15 @@ mod pooler;
 mod rules;
 
 use integration_tests::processes::root;
+use integration_tests::servers;
+use integration_tests::this_test::skip;
 use integration_tests::until;
 use postgres::{Client, NoTls, Row};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::process::Command;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, AtomicU64, Ordering::SeqCst};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use tidegate::actors::checkpoint_storage::LocalStorage;
 use tidegate::actors::checkpointing::Checkpointing;
 use tidegate::connectors::{Generator, PostgresSink, Values};
@@ -23,28 +25,19 @@ use tidegate::engine::checkpoint::{CheckpointSettings, RestartStrategy};
 use tidegate::operator::Sink;
 use tidegate::prelude::*;
 
-/// A schema of one test's own. Tests run one after the other, as some of them stop the server.
+/// A schema of one test's own.
 struct Schema {
     url: String,
     name: String,
-    _alone: MutexGuard<'static, ()>,
 }
 
 impl Schema {
     /// Returns `None`, and says so, if there is no server.
     fn new(name: &str) -> Option<Schema> {
-        static ALONE: Mutex<()> = Mutex::new(());
-        let url = std::env::var("TIDEGATE_POSTGRES").unwrap_or_default();
-        if url.is_empty() || url == "none" {
-            eprintln!(
-                "NOT TESTED against PostgreSQL: TIDEGATE_POSTGRES has no URL; .ci/postgres prints one"
-            );
-            return None;
-        }
+        let url = servers::postgres()?;
         let schema = Schema {
             url,
             name: format!("{name}_{}", std::process::id()),
-            _alone: ALONE.lock().unwrap_or_else(PoisonError::into_inner),
         };
         schema.execute(&format!("CREATE SCHEMA {}", schema.name));
         Some(schema)
@@ -81,8 +74,9 @@ impl Schema {
     fn is_ours(&self) -> bool {
         let ours = control("status") == self.url;
         if !ours {
-            eprintln!(
-                "NOT TESTED: a restart, as .ci/postgres did not start the server at TIDEGATE_POSTGRES"
+            skip(
+                "restarts of PostgreSQL",
+                "unset TIDEGATE_POSTGRES, so that `make test` starts the server",
             );
         }
         ours

@@ -1,17 +1,19 @@
 //! Checkpoints in S3, from end to end: a job as a process that is killed and goes on from a bucket, and the commands
-//! that look into one. The server is moto; `make s3` (`.ci/s3`) installs it and starts this. A server that answers late
+//! that look into one. The server is moto, which `make test` installs. A server that answers late
 //! is part of the tests.
 
 #[allow(dead_code, reason = "unit tests need more of it")]
 #[path = "../../../actors/src/checkpoint_storage/s3_mock.rs"]
 mod s3_mock;
 
+use integration_tests::ports;
 use integration_tests::processes::{Running, example, root, run_command};
+use integration_tests::servers;
 use integration_tests::tables::rows;
 use integration_tests::{PATIENCE, until};
 use s3_mock::{MockS3, Reaction};
 use std::io::{Read, Write};
-use std::net::{TcpListener, TcpStream};
+use std::net::TcpStream;
 use std::path::Path;
 use std::process::{Command, Stdio};
 use std::thread;
@@ -28,11 +30,9 @@ struct Server {
 }
 
 impl Server {
-    fn start() -> Self {
-        let program = std::env::var_os("TIDEGATE_S3_SERVER").expect("run `make s3`");
-        let free = TcpListener::bind("127.0.0.1:0").expect("a free port");
-        let port = free.local_addr().expect("it is bound").port();
-        drop(free);
+    fn start() -> Option<Self> {
+        let program = servers::s3_program()?;
+        let port = ports::lease();
         let process = Command::new(program)
             .args(["-H", "127.0.0.1", "-p", &port.to_string()])
             .stdin(Stdio::null())
@@ -50,7 +50,7 @@ impl Server {
             thread::park_timeout(Duration::from_millis(20));
         }
         assert!(server.request("PUT", "", &[]).starts_with("HTTP/1.1 200"));
-        server
+        Some(server)
     }
 
     /// A request with a signature of no worth, which this server does not look at.
@@ -104,9 +104,10 @@ fn count_sessions(command: &mut Command, output: &Path) {
 }
 
 #[test]
-#[ignore = "it needs an S3 server: `make s3`"]
 fn a_job_goes_on_from_a_bucket_and_the_commands_look_into_it() {
-    let server = Server::start();
+    let Some(server) = Server::start() else {
+        return;
+    };
     let folder = tempfile::tempdir().expect("a folder");
     let output = folder.path().join("out");
     let place = format!("s3://{BUCKET}/state/here/flights");

@@ -3,11 +3,11 @@
 use fantoccini::{Client, ClientBuilder, Locator};
 use hyper_util::client::legacy::connect::HttpConnector;
 use integration_tests::processes::Running;
+use integration_tests::this_test::skip;
 use std::io::{BufRead, BufReader};
 use std::net::SocketAddr;
 use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
 use std::process::{Command, Stdio};
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
 /// The longest wait for something to appear on a page.
@@ -38,42 +38,24 @@ const WATCH_CLICK: &str = "
     };
     addEventListener('click', watch, { capture: true, once: true });";
 
-/// One test at a time: the jobs and browsers of several would only wait for the same two cores.
-static TURN: Mutex<()> = Mutex::new(());
-
-/// The turn of a test to use a browser.
-pub struct Browser {
-    _turn: MutexGuard<'static, ()>,
-}
-
 /// A page in the browser.
 pub struct Page(pub Client);
 
-impl Browser {
-    /// Waits until no other test uses a browser. Call it first: a job that is already running would slow that test down.
-    pub fn reserve() -> Self {
-        let _turn = TURN.lock().unwrap_or_else(PoisonError::into_inner);
-        Browser { _turn }
-    }
-
-    /// Runs a test in a new browser. Skips it with a word where the machine has no `chromedriver`.
-    pub fn run<F: Future<Output = ()>>(&self, test: impl FnOnce(Page) -> F) {
-        let Some((_driver, port)) = start_driver() else {
-            println!(
-                "NOT TESTED: this machine has no chromedriver (Debian's package chromium-driver)"
-            );
-            return;
-        };
-        let runtime = tokio::runtime::Builder::new_current_thread();
-        let runtime = { runtime }.enable_all().build().expect("a runtime");
-        let client = runtime.block_on(connect(port));
-        // The browser would outlive its driver, so it is closed after a failure, too.
-        let run = || runtime.block_on(test(Page(client.clone())));
-        let result = catch_unwind(AssertUnwindSafe(run));
-        let closed = runtime.block_on(client.close());
-        result.unwrap_or_else(|panic| resume_unwind(panic));
-        closed.expect("the browser ends");
-    }
+/// Runs a test in a new browser. Skips it with a word where the machine has no `chromedriver`.
+pub fn run<F: Future<Output = ()>>(test: impl FnOnce(Page) -> F) {
+    let Some((_driver, port)) = start_driver() else {
+        skip("the dashboard", "install chromium and chromium-driver");
+        return;
+    };
+    let runtime = tokio::runtime::Builder::new_current_thread();
+    let runtime = { runtime }.enable_all().build().expect("a runtime");
+    let client = runtime.block_on(connect(port));
+    // The browser would outlive its driver, so it is closed after a failure, too.
+    let run = || runtime.block_on(test(Page(client.clone())));
+    let result = catch_unwind(AssertUnwindSafe(run));
+    let closed = runtime.block_on(client.close());
+    result.unwrap_or_else(|panic| resume_unwind(panic));
+    closed.expect("the browser ends");
 }
 
 /// Starts `chromedriver`, and returns it with its port; `None` if it isn't installed.

@@ -1,6 +1,6 @@
 //! The dashboard of a cluster: its jobs, its machines, and jobs without figures.
 
-use super::browser::{Browser, Page};
+use super::browser::{self, Page};
 use integration_tests::cluster::{Cluster, signal};
 use integration_tests::processes::example;
 use integration_tests::{rush, until};
@@ -44,7 +44,6 @@ async fn fit_a_phone(page: &Page, address: SocketAddr, views: &[(String, &str)])
 
 #[test]
 fn the_page_of_a_cluster_shows_jobs_machines_and_the_leader() {
-    let browser = Browser::reserve();
     let cluster = Cluster::start(["--taskmanagers", "1", "--slots", "2"]);
     let submit = || {
         let mut job = Command::new(example("bottlenecks"));
@@ -53,13 +52,13 @@ fn the_page_of_a_cluster_shows_jobs_machines_and_the_leader() {
     let first = submit();
     cluster.until(&first, "RUNNING");
     let address = address(&cluster.url(2));
-    browser.run(|page| async move {
+    browser::run(|page| async move {
         // The only job is shown at once.
         page.open(address, "").await;
         page.shows("The job keeps up with its input").await;
     });
     submit();
-    browser.run(|page| async move {
+    browser::run(|page| async move {
         page.open(address, "").await;
         page.shows("it needs 2 slots, and 0 are free").await;
         page.shows("0 of 2 slots are free").await;
@@ -79,14 +78,13 @@ fn the_page_of_a_cluster_shows_jobs_machines_and_the_leader() {
 
 #[test]
 fn each_view_of_a_long_list_of_jobs_is_a_link() {
-    let browser = Browser::reserve();
     let cluster = Cluster::start(["--jobmanagers", "1", "--taskmanagers", "1"]);
     for number in 0..60 {
         submit_waiting(&cluster, number, &format!("job {number}"));
     }
     submit_waiting(&cluster, 60, "needle");
     let address = address(&cluster.url(1));
-    browser.run(|page| async move {
+    browser::run(|page| async move {
         let hash = "return location.hash";
         let first = "return document.querySelector('tbody a').innerText";
         page.open(address, "#/jobs").await;
@@ -112,14 +110,13 @@ fn each_view_of_a_long_list_of_jobs_is_a_link() {
 
 #[test]
 fn a_job_without_figures_shows_its_failure_or_what_it_waits_for() {
-    let browser = Browser::reserve();
     let cluster = Cluster::start(["--jobmanagers", "1", "--taskmanagers", "1"]);
     let mut program = Command::new(example("panics"));
     let failed = cluster.submit(program.args(["--parallelism", "2"]));
     cluster.until(&failed, "FAILED");
     let waiting = submit_waiting(&cluster, 1, &"long-".repeat(40));
     let address = address(&cluster.url(1));
-    browser.run(|page| async move {
+    browser::run(|page| async move {
         page.open(address, &format!("#/{waiting}")).await;
         let text = page.shows("! The job waits").await;
         assert!(text.contains("it needs 1000 slots"), "{text}");
@@ -141,7 +138,6 @@ fn a_job_without_figures_shows_its_failure_or_what_it_waits_for() {
 
 #[test]
 fn a_stopped_job_resumes_from_its_page() {
-    let browser = Browser::reserve();
     let cluster = Cluster::start(["--jobmanagers", "1", "--taskmanagers", "1"]);
     let mut program = Command::new(example("bottlenecks"));
     let program = program.args(["none", "--checkpoint-interval", "500", "--checkpoint-dir"]);
@@ -150,7 +146,7 @@ fn a_stopped_job_resumes_from_its_page() {
     cluster.run(["stop", &stopped]).well();
     cluster.until(&stopped, "FINISHED");
     let address = address(&cluster.url(1));
-    browser.run(|page| async move {
+    browser::run(|page| async move {
         page.open(address, &format!("#/{stopped}/settings")).await;
         page.shows("savepoint-").await;
         page.click("header button[aria-haspopup]").await;
@@ -164,7 +160,6 @@ fn a_stopped_job_resumes_from_its_page() {
 
 #[test]
 fn lost_machines_stay_visible_with_the_reason() {
-    let browser = Browser::reserve();
     let cluster = Cluster::start(["--taskmanagers", "2", "--slots", "1"]);
     // The job has a process on each of them, so each has a log.
     let mut program = Command::new(example("bottlenecks"));
@@ -181,7 +176,7 @@ fn lost_machines_stay_visible_with_the_reason() {
     let id = lost["id"].as_str().expect("a text").to_owned();
     signal(lost["pid"].as_u64().expect("a number"), Signal::KILL);
     let leader = cluster.leader();
-    browser.run(|page| async move {
+    browser::run(|page| async move {
         page.open(address, "#/jobs/machines").await;
         page.shows("it has not reported").await;
         let text = page.shows("1 TaskManager is lost").await;
@@ -203,7 +198,6 @@ fn lost_machines_stay_visible_with_the_reason() {
 /// Saves pictures in `TIDEGATE_SCREENSHOTS`.
 #[test]
 fn the_load_of_a_job_and_the_decisions_about_it_are_shown() {
-    let browser = Browser::reserve();
     let cluster = Cluster::start_with(rush::HASTY, ["--jobmanagers", "1", "--taskmanagers", "1"]);
     let job = rush::submit(
         &cluster,
@@ -211,7 +205,7 @@ fn the_load_of_a_job_and_the_decisions_about_it_are_shown() {
         &[],
     );
     let address = address(&cluster.url(1));
-    browser.run(|page| async move {
+    browser::run(|page| async move {
         let decision = "orders: stays at 1 slot. 'database' holds the job back";
         for (name, view, text) in [
             ("cluster", "#/jobs/scaling".to_owned(), decision),

@@ -1,6 +1,6 @@
 //! Jobs with very many vertices or subtasks: the page must stay fluid.
 
-use super::browser::{Browser, Page};
+use super::browser::{self, Page};
 use integration_tests::PATIENCE;
 use integration_tests::processes::{Running, example};
 use std::io::{BufRead, BufReader};
@@ -62,9 +62,8 @@ async fn is_fluid(page: &Page, what: &str) {
 
 #[test]
 fn a_graph_of_200_vertices_stays_fluid() {
-    let browser = Browser::reserve();
     let (_job, address) = start("vertices");
-    browser.run(|page| async move {
+    browser::run(|page| async move {
         page.open(address, "#/current/graph").await;
         page.shows("row 9, step 1").await;
         let vertices = "return document.querySelectorAll('a.vertex').length";
@@ -75,9 +74,8 @@ fn a_graph_of_200_vertices_stays_fluid() {
 
 #[test]
 fn a_vertex_of_1600_subtasks_stays_fluid_and_shows_each() {
-    let browser = Browser::reserve();
     let (_job, address) = start("subtasks");
-    browser.run(|page| async move {
+    browser::run(|page| async move {
         page.open(address, "#/current/graph?vertex=1").await;
         page.shows("subtask 12").await;
         is_fluid(&page, "1,600 subtasks").await;

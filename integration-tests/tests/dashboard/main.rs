@@ -6,8 +6,8 @@ mod large;
 mod regions;
 mod tools;
 
-use browser::Browser;
 use integration_tests::PATIENCE;
+use integration_tests::ports;
 use integration_tests::processes::{Running, example};
 use std::io::Read;
 use std::net::{SocketAddr, TcpListener, TcpStream};
@@ -55,7 +55,6 @@ fn slow_server() -> String {
 
 #[test]
 fn a_slow_sink_is_named_and_every_view_shows_its_part() {
-    let browser = Browser::reserve();
     let folder = tempfile::tempdir().expect("a folder");
     let checkpoints = tidegate::CheckpointArgs {
         checkpoint_dir: Some(folder.path().to_owned()),
@@ -77,7 +76,7 @@ fn a_slow_sink_is_named_and_every_view_shows_its_part() {
         .map(line)
         .sink("warehouse", SocketSink::connect(slow_server()));
     let (job, address) = start(&env, "slow orders");
-    browser.run(|page| async move {
+    browser::run(|page| async move {
         page.open(address, "").await;
         page.shows("'warehouse' holds the job back").await;
         page.click("a.vertex:last-of-type").await;
@@ -118,7 +117,6 @@ fn a_slow_sink_is_named_and_every_view_shows_its_part() {
 
 #[test]
 fn a_failure_is_shown_with_its_cause_and_the_last_figures_stay() {
-    let browser = Browser::reserve();
     let mut env = StreamEnv::with_parallelism(1);
     served(&mut env, "0", None);
     let fails = Arc::new(AtomicBool::new(false));
@@ -130,7 +128,7 @@ fn a_failure_is_shown_with_its_cause_and_the_last_figures_stay() {
         })
         .sink("out", BlackHole);
     let (job, address) = start(&env, "fragile");
-    browser.run(|page| async move {
+    browser::run(|page| async move {
         page.open(address, "#/current/events").await;
         page.shows("all subtasks run").await;
         fails.store(true, SeqCst);
@@ -145,9 +143,7 @@ fn a_failure_is_shown_with_its_cause_and_the_last_figures_stay() {
 
 #[test]
 fn a_lost_connection_is_told_and_comes_back() {
-    let browser = Browser::reserve();
-    let free = TcpListener::bind("127.0.0.1:0").and_then(|socket| socket.local_addr());
-    let address = free.expect("a free port");
+    let address = SocketAddr::from(([127, 0, 0, 1], ports::lease()));
     let begin = || {
         let mut job = Command::new(example("bottlenecks"));
         job.args(["none", "--metrics", &address.to_string()]);
@@ -159,7 +155,7 @@ fn a_lost_connection_is_told_and_comes_back() {
         assert!(began.elapsed() < PATIENCE, "it isn't served");
         thread::park_timeout(Duration::from_millis(5));
     }
-    browser.run(|page| async move {
+    browser::run(|page| async move {
         page.open(address, "").await;
         page.shows("The job keeps up with its input").await;
         drop(job);
@@ -173,13 +169,12 @@ fn a_lost_connection_is_told_and_comes_back() {
 
 #[test]
 fn the_page_asks_for_a_missing_token() {
-    let browser = Browser::reserve();
     let mut env = StreamEnv::with_parallelism(1);
     served(&mut env, "0", Some("secret"));
     env.source("numbers", Generator::unbounded(|n| n).per_second(1_000.0))
         .sink("out", BlackHole);
     let (job, address) = start(&env, "guarded");
-    browser.run(|page| async move {
+    browser::run(|page| async move {
         page.open(address, "").await;
         let text = page.shows("This page needs a token").await;
         assert!(!text.contains("guarded"), "{text}");
@@ -200,7 +195,6 @@ fn the_page_asks_for_a_missing_token() {
 #[test]
 fn markup_in_names_and_records_is_text() {
     const MARKUP: &str = "<img src=x onerror=\"document.title='broken'\">";
-    let browser = Browser::reserve();
     let mut env = StreamEnv::with_parallelism(2);
     served(&mut env, "0", None);
     let numbers = Generator::unbounded(|n| format!("{MARKUP}{n}")).per_second(5_000.0);
@@ -209,7 +203,7 @@ fn markup_in_names_and_records_is_text() {
         .reduce(|_, b| b)
         .sink("out", BlackHole);
     let (job, address) = start(&env, MARKUP);
-    browser.run(|page| async move {
+    browser::run(|page| async move {
         page.open(address, "#/current/graph?edge=0").await;
         page.shows("Look at records").await;
         page.click("section button:not([disabled]) ~ button, .panel > button")

@@ -1,6 +1,6 @@
 //! The dashboard of a cluster over regions: before, during and after the loss of one.
 
-use super::browser::{Browser, Page};
+use super::browser::{self, Page};
 use integration_tests::regions::Regions;
 use integration_tests::tally::Tally;
 use integration_tests::wan::Region::{East, West};
@@ -53,12 +53,11 @@ impl Views<'_> {
 
 #[test]
 fn regions_are_explained_before_during_and_after_a_loss() {
-    let browser = Browser::reserve();
     with_wan(|wan| {
         // The loss lasts until the test has seen it.
         let regions = &Regions::start(wan, &[("cross-region.auto-failover", "false")]);
         let job = &Tally::submit(regions, &[]);
-        browser.run(|page| async move {
+        browser::run(|page| async move {
             let views = Views {
                 page,
                 regions,

@@ -1,6 +1,6 @@
 //! Tools of the dashboard that show a part of a job on demand.
 
-use super::browser::Browser;
+use super::browser;
 use super::{served, start};
 use integration_tests::PATIENCE;
 use std::time::Instant;
@@ -17,14 +17,13 @@ fn appraise(order: u64) -> u64 {
 
 #[test]
 fn a_flame_graph_names_the_function_that_works() {
-    let browser = Browser::reserve();
     let mut env = StreamEnv::with_parallelism(2);
     served(&mut env, "0", None);
     env.source("orders", Generator::unbounded(|n| n))
         .map(appraise)
         .sink("out", BlackHole);
     let (job, address) = start(&env, "appraisals");
-    browser.run(|page| async move {
+    browser::run(|page| async move {
         page.open(address, "#/current/graph?vertex=0&subtask=1")
             .await;
         page.shows("Take a flame graph").await;
@@ -39,7 +38,6 @@ fn a_flame_graph_names_the_function_that_works() {
 #[test]
 fn a_saved_page_shows_the_job_without_a_server() {
     const MARKUP: &str = "</script><b id=broken>";
-    let browser = Browser::reserve();
     let mut env = StreamEnv::with_parallelism(3);
     served(&mut env, "0", None);
     env.source("numbers", Generator::unbounded(|n| n).per_second(3_000.0))
@@ -49,7 +47,7 @@ fn a_saved_page_shows_the_job_without_a_server() {
     let (job, address) = start(&env, "kept");
     let folder = tempfile::tempdir().expect("a folder");
     let path = folder.path().join("kept.html");
-    browser.run(|page| async move {
+    browser::run(|page| async move {
         page.open(address, "").await;
         page.shows("The job keeps up with its input").await;
         // The browser would keep a download for itself.

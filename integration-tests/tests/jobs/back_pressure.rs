@@ -2,8 +2,8 @@
 //! stays where it is; a job that is merely busy is never held back.
 
 use integration_tests::until;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::SeqCst};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::thread;
 use std::time::{Duration, Instant};
 use tidegate::RunningJob;
@@ -16,13 +16,6 @@ use tidegate::prelude::*;
 
 /// Long enough for tens of thousands of turns, if there were any.
 const A_WHILE: Duration = Duration::from_millis(500);
-
-/// Keeps other tests from running: they would spoil the figures of memory and of rates.
-fn alone() -> MutexGuard<'static, ()> {
-    static ONE_AT_A_TIME: Mutex<()> = Mutex::new(());
-    let guard = ONE_AT_A_TIME.lock();
-    guard.unwrap_or_else(PoisonError::into_inner)
-}
 
 fn wait_a_while() {
     let began = Instant::now();
@@ -101,7 +94,6 @@ fn blocked(count: u64, slice: usize, sink: &Gated) -> StreamEnv {
 
 #[test]
 fn a_blocked_sink_lets_an_exact_number_through() {
-    let _alone = alone();
     // A batch has half of the first credits, so that one is on its way while another fills.
     const CREDITS: u64 = 1_000;
     const BATCH: u64 = CREDITS / 2;
@@ -154,7 +146,6 @@ fn a_blocked_sink_lets_an_exact_number_through() {
 
 #[test]
 fn a_sink_that_opens_again_gets_every_record() {
-    let _alone = alone();
     let sink = Gated::new(1);
     let job = blocked(200_000, 4096, &sink)
         .start("opens again")
@@ -203,7 +194,6 @@ fn busy(configure: impl FnOnce(&mut StreamEnv)) -> (u64, bool) {
 
 #[test]
 fn a_busy_job_is_not_held_and_a_held_one_is_not_starved() {
-    let _alone = alone();
     let wanted = 300_000 * 299_999 / 2;
     let (sum, held) = busy(|_| ());
     assert_eq!((sum, held), (wanted, false));
@@ -220,7 +210,6 @@ fn a_busy_job_is_not_held_and_a_held_one_is_not_starved() {
 
 #[test]
 fn a_held_source_keeps_its_rate_until_memory_is_free_again() {
-    let _alone = alone();
     let slow = Arc::new(AtomicBool::new(true));
     let is_slow = slow.clone();
     let budget = MemoryManager::new(1 << 20);

@@ -3,8 +3,8 @@
 use integration_tests::until;
 use serde::{Deserialize, Serialize};
 use std::hash::{Hash, Hasher};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::SeqCst};
-use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 use tidegate::ErrorKind;
 use tidegate::actors::checkpoint_storage::LocalStorage;
@@ -15,9 +15,6 @@ use tidegate::engine::checkpoint::CheckpointSettings;
 use tidegate::engine::sink::{LockContext, OutputLock};
 use tidegate::operator::{Collector, OpenContext, Operator, Sink, SinkWriter, StateVisitor};
 use tidegate::prelude::*;
-
-/// Threads are counted over the whole process, so these jobs run one after the other.
-static ONE_AT_A_TIME: Mutex<()> = Mutex::new(());
 
 /// The names of this process's threads that belong to jobs.
 fn job_threads() -> Vec<String> {
@@ -49,7 +46,6 @@ fn endless() -> Generator<impl Fn(u64) -> u64 + Send + Sync + 'static> {
 
 #[test]
 fn a_loop_without_end_is_named_in_time() {
-    let _alone = ONE_AT_A_TIME.lock().unwrap_or_else(PoisonError::into_inner);
     let release = Arc::new(AtomicBool::new(false));
     let released = release.clone();
     let env = impatient(2, 300);
@@ -78,7 +74,6 @@ fn a_loop_without_end_is_named_in_time() {
 
 #[test]
 fn a_loop_while_opening_is_seen_too() {
-    let _alone = ONE_AT_A_TIME.lock().unwrap_or_else(PoisonError::into_inner);
     #[derive(Clone)]
     struct OpensForEver(Arc<AtomicBool>);
     impl Operator<u64> for OpensForEver {
@@ -117,7 +112,6 @@ fn a_loop_while_opening_is_seen_too() {
 
 #[test]
 fn a_loop_at_a_barrier_is_seen_too() {
-    let _alone = ONE_AT_A_TIME.lock().unwrap_or_else(PoisonError::into_inner);
     struct FlushesForEver(Arc<AtomicBool>);
     impl Sink<u64> for FlushesForEver {
         type Writer = FlushesForEver;
@@ -154,7 +148,6 @@ fn a_loop_at_a_barrier_is_seen_too() {
 
 #[test]
 fn a_job_whose_thread_panics_has_ended() {
-    let _alone = ONE_AT_A_TIME.lock().unwrap_or_else(PoisonError::into_inner);
     struct PanicsWhenUnlocked;
     impl Drop for PanicsWhenUnlocked {
         fn drop(&mut self) {
@@ -187,7 +180,6 @@ fn a_job_whose_thread_panics_has_ended() {
 
 #[test]
 fn a_panic_leaves_no_thread_behind() {
-    let _alone = ONE_AT_A_TIME.lock().unwrap_or_else(PoisonError::into_inner);
     let env = impatient(4, 60_000);
     env.source("numbers", endless())
         .key_by(|n| *n % 100)
@@ -210,7 +202,6 @@ fn a_panic_leaves_no_thread_behind() {
 
 #[test]
 fn cancelling_ends_a_job_without_end() {
-    let _alone = ONE_AT_A_TIME.lock().unwrap_or_else(PoisonError::into_inner);
     let env = impatient(2, 60_000);
     env.source("numbers", endless())
         .rebalance()
@@ -232,7 +223,6 @@ fn cancelling_ends_a_job_without_end() {
 
 #[test]
 fn cancelling_a_job_that_is_stuck_says_where_and_returns() {
-    let _alone = ONE_AT_A_TIME.lock().unwrap_or_else(PoisonError::into_inner);
     let (inside, release) = (
         Arc::new(AtomicBool::new(false)),
         Arc::new(AtomicBool::new(false)),
@@ -263,7 +253,6 @@ fn cancelling_a_job_that_is_stuck_says_where_and_returns() {
 
 #[test]
 fn two_failures_have_one_root_cause() {
-    let _alone = ONE_AT_A_TIME.lock().unwrap_or_else(PoisonError::into_inner);
     let failed = Arc::new(AtomicUsize::new(0));
     let count = failed.clone();
     let env = impatient(2, 60_000);
@@ -314,7 +303,6 @@ impl Operator<u64> for PanicsWhenDropped {
 
 #[test]
 fn a_panic_in_drop_fails_the_job_and_hides_no_earlier_cause() {
-    let _alone = ONE_AT_A_TIME.lock().unwrap_or_else(PoisonError::into_inner);
     for (fails, wanted) in [(false, "dropped badly"), (true, "the first cause")] {
         let env = impatient(2, 60_000);
         let numbers = env.source("numbers", Generator::new(10_000, |n| n));
@@ -341,7 +329,6 @@ impl Hash for PanickyKey {
 
 #[test]
 fn a_key_that_panics_while_it_is_hashed_fails_its_job_alone() {
-    let _alone = ONE_AT_A_TIME.lock().unwrap_or_else(PoisonError::into_inner);
     let env = impatient(2, 60_000);
     env.source("numbers", endless())
         .key_by(|n| PanickyKey(*n))
@@ -369,7 +356,6 @@ fn a_key_that_panics_while_it_is_hashed_fails_its_job_alone() {
 
 #[test]
 fn a_job_runs_inside_of_a_runtime_that_is_there() {
-    let _alone = ONE_AT_A_TIME.lock().unwrap_or_else(PoisonError::into_inner);
     let run = || {
         let env = impatient(2, 60_000);
         let out = Collect::new();

@@ -1,5 +1,6 @@
 //! Metrics of a running job over HTTP: its own and those of user code, behind a token if asked.
 
+use integration_tests::PATIENCE;
 use integration_tests::processes::root;
 use std::io::{Read, Write};
 use std::net::{SocketAddr, TcpStream};
@@ -185,7 +186,7 @@ fn a_job_shows_its_numbers_while_it_runs() {
         {
             break text;
         }
-        assert!(began.elapsed() < Duration::from_secs(20), "{text}");
+        assert!(began.elapsed() < PATIENCE, "{text}");
         thread::park_timeout(Duration::from_millis(10));
     };
     let series = r#"tidegate_kafka_records_consumed_total{job="served",job_name="served",operator="counts",subtask="1",vertex="numbers -> watermarks -> counts",vertex_id="0"} "#;
@@ -272,7 +273,7 @@ fn checkpoints_are_shown_across_a_restart_and_counted() {
             if holds(&seen) {
                 return seen;
             }
-            assert!(began.elapsed() < Duration::from_secs(60), "{what}: {text}");
+            assert!(began.elapsed() < PATIENCE, "{what}: {text}");
             thread::park_timeout(Duration::from_millis(5));
         }
     };
@@ -406,7 +407,7 @@ fn metrics_have_the_names_of_flink_on_demand() {
         if has_counted && text.contains("subtask_index=\"1\"") {
             break text;
         }
-        assert!(began.elapsed() < Duration::from_secs(60), "{text}");
+        assert!(began.elapsed() < PATIENCE, "{text}");
         thread::park_timeout(Duration::from_millis(20));
     };
     for part in ["job_name=\"served\"", "flink_jobmanager_job_uptime{"] {

@@ -10,8 +10,8 @@ use serde_json::Value;
 use std::collections::BTreeMap;
 use std::fs;
 use std::path::Path;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::SeqCst};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::thread;
 use std::time::Instant;
 use tidegate::RunningJob;
@@ -21,13 +21,6 @@ use tidegate::pipeline::*;
 use tidegate::prelude::*;
 
 const PROGRAMS: [&str; 3] = ["pipeline", "pipeline_standard", "pipeline_manual"];
-
-/// Keeps other tests from running: they would spoil the figures of memory and of rates.
-fn alone() -> MutexGuard<'static, ()> {
-    static ONE_AT_A_TIME: Mutex<()> = Mutex::new(());
-    let guard = ONE_AT_A_TIME.lock();
-    guard.unwrap_or_else(PoisonError::into_inner)
-}
 
 /// Returns the seconds of a measurement, if one was asked for.
 fn measured_seconds() -> Option<u64> {
@@ -54,7 +47,6 @@ fn payments(folder: &Path) -> BTreeMap<u64, Value> {
 
 #[test]
 fn three_ways_to_charge_payments_end_alike() {
-    let _alone = alone();
     const RECORDS: u64 = 900;
     // The service fails by the number of a payment alone, unless it falls silent in the middle.
     let charge = |program: &'static str| {
@@ -204,7 +196,6 @@ fn start(
 
 #[test]
 fn a_slow_sink_gets_all_that_it_can_take_and_nothing_piles_up() {
-    let _alone = alone();
     const RATE: f64 = 10_000.0;
     let seconds = measured_seconds().unwrap_or(4);
     let records = seconds * RATE as u64;
@@ -246,7 +237,6 @@ fn a_slow_sink_gets_all_that_it_can_take_and_nothing_piles_up() {
 
 #[test]
 fn a_sink_that_recovers_soon_has_its_full_rate_again() {
-    let _alone = alone();
     const RATE: f64 = 10_000.0;
     const WINDOW: Duration = Duration::from_millis(50);
     let sink = Steady::new(RATE);
@@ -289,7 +279,6 @@ fn a_sink_that_recovers_soon_has_its_full_rate_again() {
 
 #[test]
 fn a_source_stops_within_milliseconds_after_the_first_refused_credit() {
-    let _alone = alone();
     const LIMIT: Duration = Duration::from_millis(5);
     let began = Instant::now();
     let nanos = move || began.elapsed().as_nanos() as u64;
@@ -352,7 +341,6 @@ fn a_source_stops_within_milliseconds_after_the_first_refused_credit() {
 
 #[test]
 fn stages_keep_their_latencies_at_the_rates_that_they_are_made_for() {
-    let _alone = alone();
     for (rate, stage, most_ms) in [
         (1_000.0, "gateway", 10.0),
         (2_000.0, "key_gen", 5.0),

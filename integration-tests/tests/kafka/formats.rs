@@ -119,7 +119,7 @@ fn send_changes(topic: &Topic, first: &[u8]) {
 
 #[test]
 fn a_running_job_follows_the_changes_of_its_schema() {
-    let Some((broker, url, _turn)) = servers() else {
+    let Some((broker, url)) = servers() else {
         return;
     };
     let (topic, folder) = (
@@ -196,7 +196,7 @@ fn check_dead_letters(letters: &str) {
 /// `TIDEGATE_OUTAGE_SECONDS=60` has the full length, and the default timeout after it.
 #[test]
 fn only_partitions_with_an_unknown_id_wait_for_the_registry() {
-    let Some((broker, url, _turn)) = servers() else {
+    let Some((broker, url)) = servers() else {
         return;
     };
     let seconds = integration_tests::dice::number("TIDEGATE_OUTAGE_SECONDS").unwrap_or(2);
@@ -249,7 +249,7 @@ fn only_partitions_with_an_unknown_id_wait_for_the_registry() {
 
 #[test]
 fn a_sink_starts_only_with_a_schema_that_fits() {
-    let Some((broker, url, _turn)) = servers() else {
+    let Some((broker, url)) = servers() else {
         return;
     };
     let (topic, registry) = (Topic::new(broker, "fit", 1), SchemaRegistry::new(url));

@@ -8,6 +8,7 @@ mod progress;
 mod rights;
 
 use crate::topics::{self, broker, fresh_topic, read_all};
+use integration_tests::PATIENCE;
 use integration_tests::kafka::Topic;
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -419,10 +420,7 @@ fn a_topic_that_is_deleted_while_it_is_written_is_one_clear_error() {
                 topic.remove();
                 removed = true;
             }
-            assert!(
-                started.elapsed() < Duration::from_secs(60),
-                "the job keeps running"
-            );
+            assert!(started.elapsed() < PATIENCE, "the job keeps running");
             std::thread::park_timeout(Duration::from_millis(20));
         }
         let said = job.wait().expect_err("it fails").to_string();

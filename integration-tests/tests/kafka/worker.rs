@@ -1,6 +1,7 @@
 //! The process that the tests kill: the test program itself, controlled by environment variables.
 
 use crate::topics::Orders;
+use integration_tests::PATIENCE;
 use integration_tests::dice::number;
 use integration_tests::processes::{Running, children};
 use integration_tests::this_test;
@@ -212,11 +213,7 @@ impl Worker {
             if let Life::Ended(code, complaint) = self.live_on(Duration::from_millis(5)) {
                 panic!("ended with {code:?}: {complaint}");
             }
-            assert!(
-                began.elapsed() < Duration::from_secs(60),
-                "{}",
-                self.complaint()
-            );
+            assert!(began.elapsed() < PATIENCE, "{}", self.complaint());
         }
     }
 

@@ -125,7 +125,10 @@ fn the_whole_year_is_answered_where_it_is_there() {
         incomplete: 9_430,
     };
     if !year.flights.is_file() {
-        println!("skipped: {} is not there", year.flights.display());
+        // No script can install these data, so their absence is not a failure in CI.
+        println!(
+            "NOT TESTED (optional): a whole year of flights; put its files into ../shared/data"
+        );
         return;
     }
     for query in QUERIES {

@@ -307,7 +307,9 @@ fn a_full_disk_makes_the_job_wait_and_loses_no_letter() {
     let folder = tempfile::tempdir().expect("a folder");
     let (folder, letters) = (folder.path(), folder.path().join("letters"));
     fs::create_dir(&letters).expect("a folder");
-    let disk = SmallDisk::at(&letters, c"size=1m");
+    let Some(disk) = SmallDisk::at(&letters, c"size=1m") else {
+        return;
+    };
     let filler = letters.join("filler");
     let full = fs::write(&filler, vec![0; 2 << 20]).expect_err("it has one MiB");
     assert_eq!(full.raw_os_error(), Some(28), "{full}");

@@ -1,6 +1,7 @@
 //! A two-phase sink that keeps its output in separate files until the commit. Checkpoints and savepoints contain these
 //! files, also after a move, and a recovery reads them.
 
+use integration_tests::PATIENCE;
 use std::collections::VecDeque;
 use std::path::Path;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -149,7 +150,7 @@ fn checkpoints(folder: &Path, at_least: usize) {
         complete.count()
     };
     while complete() < at_least {
-        assert!(started.elapsed() < Duration::from_secs(60), "no checkpoint");
+        assert!(started.elapsed() < PATIENCE, "no checkpoint");
         std::thread::park_timeout(Duration::from_millis(5));
     }
 }
@@ -160,7 +161,7 @@ fn recovered(sink: &Filed, folder: &Path, restore: Restore) -> Vec<String> {
     let started = std::time::Instant::now();
     let mut seen = Vec::new();
     while seen.is_empty() && !job.ended() {
-        assert!(started.elapsed() < Duration::from_secs(60), "nothing came");
+        assert!(started.elapsed() < PATIENCE, "nothing came");
         std::thread::park_timeout(Duration::from_millis(5));
         seen = sink.seen();
     }

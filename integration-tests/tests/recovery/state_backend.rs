@@ -1,5 +1,6 @@
 //! Whole jobs whose state is larger than the memory it may use: the same answers as in memory.
 
+use integration_tests::PATIENCE;
 use integration_tests::processes::{example, run_command};
 use integration_tests::until;
 use std::collections::BTreeMap;
@@ -109,10 +110,7 @@ fn state_that_spills_is_seen_in_metrics_and_observations_and_checkpoints_share_i
         let complete = listed.into_iter().rfind(|listed| listed.complete);
         match complete {
             Some(newest) if stored > 0 && shared > 0 => break newest,
-            _ => assert!(
-                began.elapsed() < Duration::from_secs(60),
-                "nothing to be seen"
-            ),
+            _ => assert!(began.elapsed() < PATIENCE, "nothing to be seen"),
         }
         std::thread::park_timeout(Duration::from_millis(1));
     };

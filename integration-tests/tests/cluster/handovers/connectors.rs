@@ -3,6 +3,7 @@
 use super::{Visits, assert_exactly_once, assert_has, parse, start_cluster};
 use integration_tests::kafka::{Topic, broker};
 use integration_tests::processes::example;
+use integration_tests::servers;
 use integration_tests::until;
 use integration_tests::visits::Visit;
 use postgres::{Client, NoTls};
@@ -216,13 +217,8 @@ fn kafka_is_read_and_written_exactly_once_and_at_least_once_repeats_only_after_a
 
 #[test]
 fn a_generator_resumes_and_postgresql_has_each_row_once() {
-    let Some(url) = std::env::var("TIDEGATE_POSTGRES")
-        .ok()
-        .filter(|url| url.contains("://"))
-    else {
-        return eprintln!(
-            "NOT TESTED against PostgreSQL: TIDEGATE_POSTGRES has no URL; .ci/postgres prints one"
-        );
+    let Some(url) = servers::postgres() else {
+        return;
     };
     let mut client = Client::connect(&url, NoTls).expect("the server answers");
     let table = format!("visits_{}", std::process::id());

@@ -9,6 +9,7 @@ use integration_tests::network::{TEST, address};
 use integration_tests::processes::{Running, root};
 use integration_tests::regions::Regions;
 use integration_tests::tally::Tally;
+use integration_tests::this_test::skip;
 use integration_tests::wan::Region::{self, East, Europe, West};
 use integration_tests::wan::with_wan;
 use serde_json::Value;
@@ -140,7 +141,7 @@ fn clients_and_a_producer_continue_behind_a_load_balancer() {
     with_wan(|wan| {
         let regions = Regions::new(wan, &[QUICK_FAILOVER]);
         let Some(_proxy) = start_proxy(&regions) else {
-            return println!("NOT TESTED: a load balancer, as this machine has no haproxy");
+            return skip("a load balancer", "install haproxy");
         };
         // Other tests share one folder of programs, to save time. Here each region has to fetch the program.
         for region in Region::ALL {

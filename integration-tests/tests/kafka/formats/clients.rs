@@ -114,7 +114,7 @@ fn exchange_files(folder: &Path, descriptors: &[u8]) -> Result {
 
 #[test]
 fn other_clients_read_our_records_and_we_read_theirs() {
-    let Some((broker, url, _turn)) = servers() else {
+    let Some((broker, url)) = servers() else {
         return;
     };
     let (folder, registry) = (tempfile::tempdir().unwrap(), SchemaRegistry::new(url));

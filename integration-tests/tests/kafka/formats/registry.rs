@@ -2,10 +2,11 @@
 
 use integration_tests::kafka::broker;
 use integration_tests::processes::root;
+use integration_tests::servers::schema_registry;
 use integration_tests::until;
 use std::net::{Shutdown, TcpListener, TcpStream};
-use std::process::{Command, Stdio};
-use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
+use std::process::Command;
+use std::sync::{Arc, Mutex, OnceLock};
 use std::time::Duration;
 use std::{io, thread};
 use tidegate::connectors::format::{Avro, Encoder, FormatContext, SchemaRegistry, Subject};
@@ -16,33 +17,16 @@ pub fn script() -> Command {
     Command::new(root().join(".ci/formats"))
 }
 
-/// Returns the addresses of the broker and the registry. Tests take turns, because the registry's database fails
-/// registrations that overlap.
-pub fn servers() -> Option<(&'static str, &'static str, MutexGuard<'static, ()>)> {
-    static TURN: Mutex<()> = Mutex::new(());
-    let turn = TURN.lock().unwrap_or_else(PoisonError::into_inner);
-    Some((broker()?, registry()?, turn))
+/// Returns the addresses of the broker and the registry.
+pub fn servers() -> Option<(&'static str, &'static str)> {
+    Some((broker()?, registry()?))
 }
 
-/// Returns the URL of a registry that ends with this process; `None` if it can't be installed.
+/// Returns the URL of the registry, as soon as it answers; `None` if this machine has none.
 pub fn registry() -> Option<&'static str> {
     static URL: OnceLock<Option<String>> = OnceLock::new();
     let start = || {
-        script()
-            .arg("install")
-            .status()
-            .ok()
-            .filter(|status| status.success())?;
-        // Below the ports that the system gives to connections.
-        let port = (30_100..31_000).find(|port| TcpListener::bind(("127.0.0.1", *port)).is_ok())?;
-        let mut command = Command::new("setpriv");
-        command
-            .args(["--pdeathsig", "KILL"])
-            .arg(script().get_program())
-            .args(["registry", &port.to_string()]);
-        // The signal follows the end of the thread that has started the process.
-        thread::spawn(move || command.stdout(Stdio::null()).stderr(Stdio::null()).status());
-        let url = format!("http://127.0.0.1:{port}{PATH}");
+        let url = format!("http://{}{PATH}", schema_registry()?);
         until("the registry answers", || {
             thread::park_timeout(Duration::from_millis(200));
             // The first registration is slow, and may time out on a busy machine.

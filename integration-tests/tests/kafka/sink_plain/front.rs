@@ -5,10 +5,6 @@ use integration_tests::kafka::broker;
 use integration_tests::processes::{example, root};
 use std::collections::{BTreeMap, BTreeSet};
 use std::process::Command;
-use std::sync::{Mutex, PoisonError};
-
-/// One example at a time.
-static ALONE: Mutex<()> = Mutex::new(());
 
 /// Runs an example. Returns `true` if it ended well, and all its output. Its memory isn't measured, because that would
 /// slow the broker down.
@@ -30,7 +26,6 @@ fn well((well, said): (bool, String)) -> String {
 #[test]
 fn the_orders_example_does_what_its_head_says() {
     let Some(address) = broker() else { return };
-    let _alone = ALONE.lock().unwrap_or_else(PoisonError::into_inner);
     let name = fresh_topic("orders-example");
     let (topic, output) = (format!("{name}-in"), format!("{name}-out"));
     let orders = |more: &[&str]| {
@@ -55,7 +50,6 @@ fn the_orders_example_does_what_its_head_says() {
 #[test]
 fn the_example_with_two_sinks_writes_the_same_to_both() {
     let Some(address) = broker() else { return };
-    let _alone = ALONE.lock().unwrap_or_else(PoisonError::into_inner);
     let prefix = format!("{}-", fresh_topic("events-example"));
     let events = |more: &[&str]| {
         let always = ["--bootstrap", address, "--prefix", &prefix];

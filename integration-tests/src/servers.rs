@@ -1,0 +1,30 @@
+//! Servers that `make test` provides, and names in variables. Without one, a test is reported as skipped.
+
+use crate::this_test::skip;
+
+/// Returns the URL of a PostgreSQL server. `.ci/postgres` starts one.
+pub fn postgres() -> Option<String> {
+    let advice = "install postgresql, or set TIDEGATE_POSTGRES to a URL";
+    find("TIDEGATE_POSTGRES", "PostgreSQL", advice)
+}
+
+/// Returns the program of an S3 server, which each test starts for itself.
+pub fn s3_program() -> Option<String> {
+    let advice = "install python3-venv, and run `make s3`";
+    find("TIDEGATE_S3_SERVER", "a real S3 server", advice)
+}
+
+/// Returns the address of a schema registry, which may still be starting.
+pub fn schema_registry() -> Option<String> {
+    let advice = "install maven and python3-venv, and run `make test-slow`";
+    find("TIDEGATE_TEST_REGISTRY", "a real schema registry", advice)
+}
+
+fn find(variable: &str, what: &str, advice: &str) -> Option<String> {
+    let value = std::env::var(variable).unwrap_or_default();
+    if value.is_empty() || value == "none" {
+        skip(what, advice);
+        return None;
+    }
+    Some(value)
+}
