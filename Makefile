@@ -3,7 +3,7 @@
 # Builds with all features go to a cache outside the checkout, so that a fresh clone need not compile RocksDB again.
 # `make demo` and `cargo` by hand share ./target instead. A CARGO_TARGET_DIR of your own wins everywhere.
 CACHE := $(or $(XDG_CACHE_HOME),$(HOME)/.cache)
-ALL_FEATURES := test sim chaos chaos-kafka chaos-cluster failover region-failover region-faults flink-clients rest-latency state-speed s3 platforms golden bench bench-flink bench-workers worker-memory handover-gap autoscale lint docs format clippy page tests house-rules deny advisories package semver dist dist-check dist-test
+ALL_FEATURES := check test test-slow doc-examples sim chaos chaos-kafka chaos-cluster failover region-failover region-faults flink-clients rest-latency state-speed s3 platforms golden bench bench-flink bench-workers worker-memory handover-gap autoscale lint docs format clippy page tests house-rules deny advisories package semver dist dist-check dist-test
 $(ALL_FEATURES): export CARGO_TARGET_DIR := $(or $(CARGO_TARGET_DIR),$(CACHE)/tidegate/target)
 
 # RocksDB is linked as its project has compiled it, where that can be had; otherwise cargo compiles it.
@@ -17,16 +17,26 @@ $(ALL_FEATURES): export ROCKSDB_COMPILE = $(shell [ -e $(ROCKSDB)/librocksdb.so 
 ALL := --profile ci --workspace
 FAST := --release --workspace
 
-.DEFAULT_GOAL := help
-.PHONY: help setup demo kafka $(ALL_FEATURES)
+# Tests and examples are compiled without optimisation.
+$(ALL_FEATURES): export RUSTC_WORKSPACE_WRAPPER := $(CURDIR)/.ci/rustc
 
-# The steps of `test` and `lint` are meant to run in the order in which they are written.
+# In tests, every channel is held to the grammar of streams, and every batch is encoded as if it went to another process.
+check test test-slow tests s3 doc-examples: export TIDEGATE_CHECK_GRAMMAR := 1
+check test test-slow tests s3 doc-examples: export TIDEGATE_CHECK_WIRE := 1
+
+LOOP := python3 -B .ci/loop --began $(shell date +%s)
+
+.DEFAULT_GOAL := help
+.PHONY: help setup setup-test scripts demo kafka $(ALL_FEATURES)
+
+# The steps of `lint` are meant to run in the order in which they are written.
 .NOTPARALLEL:
+
+##@ Start
 
 help: ## Explain the targets (this text)
 	@echo 'Tidegate: make TARGET, where TARGET is one of'
-	@echo
-	@awk -F ':.*## ' '/^[a-z0-9-]+:.*## / { printf "  %-15s %s\n", $$1, $$2 }' Makefile
+	@awk -F ':.*## ' '/^##@ / { printf "\n%s\n", substr($$0, 5) } /^[a-z0-9-]+:.*## / { printf "  %-15s %s\n", $$1, $$2 }' Makefile
 	@echo
 	@echo 'Build output: ./target for demo and for cargo by hand, $(CACHE)/tidegate/target for the others;'
 	@echo 'CARGO_TARGET_DIR chooses another folder for all.'
@@ -35,18 +45,73 @@ setup: ## Install the tools that are missing, naming each; silent when all is th
 	@.ci/setup
 	@.ci/rocksdb $(ROCKSDB)
 
+setup-test:
+	@.ci/setup test
+	@.ci/rocksdb $(ROCKSDB)
+
 demo: ## Run the flights job on a bundled month of real data and compare with its answer
 	@.ci/demo
 
 kafka: setup ## Start an Apache Kafka broker on localhost:9092 (.ci/kafka stop ends it)
 	@.ci/kafka
 
-ifdef TEST
-test: setup
-	@RELEASE='$(RELEASE)' .ci/test '$(TEST)'
-else
-test: setup format page clippy package deny docs s3 tests platforms dist-check ## Everything CI checks; TEST=name runs only the tests with that in their name
-endif
+##@ Check
+
+check: setup ## After an edit: format, house rules, clippy, and the unit tests of the changed crates
+	@$(LOOP) check
+
+# A selection may contain slow tests, which need more tools.
+test: $(if $(CHANGED)$(SUITE)$(TEST),setup,setup-test) ## Unit tests, whole jobs, kills, Kafka, PostgreSQL, S3, clusters; or only CHANGED=1, SUITE=name, TEST=name
+	@$(LOOP) test
+
+test-slow: setup ## The rest of CI: lints, docs, packages, regions, browser, registry, Docker and Kubernetes, limits of time
+	@$(LOOP) test-slow
+
+##@ Parts of the checks
+
+lint: setup format clippy scripts house-rules deny ## Format, clippy, Python, house rules, licences
+
+format: setup ## Check the formatting (cargo fmt --all mends it)
+	cargo fmt --all --check
+
+clippy: setup ## Run clippy on all targets; a warning is an error
+	cargo clippy $(ALL) --exclude engine-docs --all-targets -- -D warnings
+
+scripts: setup ## Check Python files with ruff and mypy, and test the scripts that run the tests
+	@.ci/scripts
+
+house-rules: setup ## Run only the house rules: integration-tests/tests/house_rules/main.rs
+	cargo test $(ALL) --test house_rules
+
+page: ## Check the dashboard's sources, and compare its page with them; `.ci/page update` builds it
+	@.ci/page
+
+deny: setup ## Check the licences and sources of the dependencies with cargo-deny
+	@.ci/deny
+
+package: setup ## Make the packages of the crates, and check that they compile as users get them
+	@.ci/package
+
+docs: setup ## Build the API documentation; a warning is an error
+	RUSTDOCFLAGS='-D warnings' cargo doc $(ALL) --no-deps
+
+# The package engine-docs runs those of the engine.
+doc-examples: setup ## Run the examples in the API documentation
+	cargo test $(ALL) --exclude tidegate-engine --doc --no-fail-fast -- --test-threads 4
+
+tests: setup ## Run all suites of tests, quick and slow, and the examples in the docs
+	@$(LOOP) tests
+
+s3: setup ## Test checkpoints in S3 against a server of this machine (moto, installed into the cache)
+	@TEST=s3:: $(LOOP) test
+
+platforms: setup ## Test TaskManagers in a real Docker and a real Kubernetes, isolated from this machine's network; needs root
+	@.ci/platforms
+
+dist-check: setup ## Pack the program as the tests compile it, and run it from another folder
+	@.ci/release/dist-check
+
+##@ Faults
 
 sim: setup ## Simulate checkpoints and recovery under crashes: SEEDS=n of them, from SEED=s on
 	@SEEDS='$(SEEDS)' SEED='$(SEED)' .ci/sim
@@ -69,28 +134,27 @@ region-failover: setup ## Lose a region LOSSES=n times, move jobs and copy check
 region-faults: setup ## Delay, drop and cut the traffic between regions, for FAULT_SECONDS=n in each way
 	@FAULT_SECONDS='$(FAULT_SECONDS)' .ci/regions faults
 
+##@ Measure
+
+bench: setup ## Measure the NEXMark queries against bare loops, and against other engines if PEERS_DIR has their sources, outside the checkout
+	"$$(.ci/example nexmark full)" --bench
+	@.ci/bench/peers
+
+bench-flink: setup ## Compare with Apache Flink on this machine, and print the rows of the table in README.md
+	@.ci/bench/flink
+
+bench-workers: setup ## Measure two workers against one process, and their connection against a bare TCP stream
+	"$$(.ci/example nexmark full)" --bench --bench-only workers
+
 rest-latency: setup ## Measure the REST API with 1,000 jobs and 10,000 checkpoints; more than 20 ms is an error
 	@TIDEGATE_REST_P99_MS=20 .ci/cluster rest_answers rest-latency
 
 state-speed: setup ## Measure the state of jobs on a cluster: less than 1,000,000 operations per second or acknowledgements after 10 ms are an error
 	@TIDEGATE_STATE_OPERATIONS=1000000 TIDEGATE_ACKNOWLEDGED_MS=10 .ci/cluster state_keeps_up state-speed
 
-flink-clients: setup ## Let Flink's own command, dashboard and autoscaler manage a cluster, and check what they say
-	@.ci/flink-clients
-
-bench: setup ## Measure the NEXMark queries against bare loops, and against other engines where they are prepared
-	"$$(.ci/example nexmark full)" --bench
-	@.ci/bench-peers
-
-bench-flink: setup ## Compare with Apache Flink on this machine, and print the rows of the table in README.md
-	@.ci/bench-flink
-
-bench-workers: setup ## Measure two workers against one process, and their connection against a bare TCP stream
-	"$$(.ci/example nexmark full)" --bench --bench-only workers
-
 worker-memory: setup ## Run ten workers behind a slow receiver for MINUTES=n, and print their memory; more than their budget is an error
 	cargo build $(FAST) --example floods
-	TIDEGATE_BUDGET_WORKERS=10 TIDEGATE_BUDGET_SECONDS=$$((60 * $(or $(MINUTES),10))) cargo test $(FAST) --test workers -- --nocapture stay_within_their_memory
+	TIDEGATE_BUDGET_WORKERS=10 TIDEGATE_BUDGET_SECONDS=$$((60 * $(or $(MINUTES),10))) cargo test $(FAST) --test recovery -- --nocapture stay_within_their_memory
 
 handover-gap: setup ## Print the gap that a reader of Kafka sees in a rescale and an upgrade, with KEYS=n of 100 bytes, INTERVAL=ms and BACKEND=name
 	cargo build $(FAST) --bin tidegate --example visits
@@ -102,53 +166,23 @@ autoscale: setup ## Print the load and the size of a job on a cluster that sizes
 	TIDEGATE_MINUTES=$(or $(MINUTES),60) TIDEGATE_LOAD='$(or $(LOAD),--rate 1000 --peak 12000 --rise 1800)' \
 	  cargo test $(FAST) --test cluster -- --ignored --nocapture follow_a_load
 
-dist: setup ## Build a release in target/dist: an archive, a Debian package and a container image
-	@.ci/setup dist
-	@.ci/dist
-
-dist-test: dist ## Install what `make dist` has built on clean systems, and run a job there
-	@.ci/dist-test
-
-dist-check: setup ## Pack the program that the tests have compiled, and run it from another folder
-	@.ci/dist-check
-
-lint: setup format clippy house-rules deny ## Format, clippy, house rules, licences
-
-docs: setup ## Build the API documentation; a warning is an error
-	RUSTDOCFLAGS='-D warnings' cargo doc $(ALL) --no-deps
-
-format: setup ## Check the formatting (cargo fmt --all mends it)
-	cargo fmt --all --check
-
-clippy: setup ## Run clippy on all targets; a warning is an error
-	cargo clippy $(ALL) --all-targets -- -D warnings
-
-package: setup ## Make the packages of the crates, and check that they compile as users get them
-	@.ci/package
+##@ Release
 
 semver: setup ## Compare the public API with that of the released version (cargo-semver-checks, installed into the cache)
 	@.ci/semver
 
-page: ## Compare the dashboard's page with its sources; `.ci/page update` builds it
-	@.ci/page
-
-tests: setup ## Run all tests, among them the house rules and the examples in the docs
-	@.ci/tests
-
-house-rules: setup ## Run only the house rules: integration-tests/tests/house_rules/main.rs
-	cargo test $(ALL) --test house_rules
-
-deny: setup ## Check the licences and sources of the dependencies with cargo-deny
-	@.ci/deny
-
 advisories: setup ## Look for known vulnerabilities of the dependencies; needs the network
 	@.ci/deny advisories
 
-s3: setup ## Test checkpoints in S3 against a server of this machine (moto, installed into the cache)
-	@.ci/s3
-
-platforms: setup ## Test TaskManagers in a real Docker and a real Kubernetes, isolated from this machine's network; needs root
-	@.ci/platforms
+flink-clients: setup ## Let Flink's own command, dashboard and autoscaler manage a cluster, and check what they say
+	@.ci/flink-clients
 
 golden: setup ## Make a golden savepoint of today's format, NAME=n; see integration-tests/tests/golden/README.md
 	TIDEGATE_GOLDEN_KIND='$(KIND)' TIDEGATE_GOLDEN='$(or $(NAME),$(error name it: make golden NAME=0.2.0))' cargo test $(ALL) --test savepoints -- --ignored make_golden
+
+dist: setup ## Build a release in target/dist: an archive, a Debian package and a container image
+	@.ci/setup dist
+	@.ci/release/dist
+
+dist-test: dist ## Install what `make dist` has built on clean systems, and run a job there
+	@.ci/release/dist-test

@@ -81,7 +81,7 @@ def start_docker():
           bridge="none", iptables="false", exec_opt="native.cgroupdriver=cgroupfs", cgroup_parent=f"/{WORK.name}/docker")
     wait_for("docker info")
     tags = [
-        build_image(f"tidegate:{run('.ci/dist version')}", BUILT / "tidegate"),
+        build_image(f"tidegate:{run('.ci/release/dist version')}", BUILT / "tidegate"),
         build_image("ticks:1", BUILT / "examples/ticks"),
         build_image("pause:1", Path(shutil.which("sleep")), "infinity"),
     ]
