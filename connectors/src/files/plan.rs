@@ -309,8 +309,19 @@ pub(crate) fn unreadable(path: &Path, error: &io::Error) -> Error {
         (ErrorKind::PermissionDenied, _) => "; let this user read it".to_owned(),
         _ => String::new(),
     };
-    let message = format_args!("can't read {}: {error}{hint}", path.display());
+    let message = format_args!("can't read {}: {error}{hint}", without_login(path));
     Error::file(error, message)
+}
+
+/// Returns a path for a message. If it is a URL by mistake, its password must not reach logs and reports.
+fn without_login(path: &Path) -> String {
+    let text = path.to_string_lossy();
+    if let Some((scheme, rest)) = text.split_once("://")
+        && let Some((_login, address)) = rest.rsplit_once('@')
+    {
+        return format!("{scheme}://******@{address}");
+    }
+    text.into_owned()
 }
 
 /// Returns the error of a split whose file can't be opened.

@@ -207,7 +207,10 @@ fn info_names_the_arguments_of_a_job_without_secrets() {
             .args(["--query", "carrier-day", "--input", input, "--output"])
             .arg(cluster.folder().join("out")),
     );
+    // The reason for the failure names the input, too.
+    cluster.until(&job, "FAILED");
     let shown = cluster.run(["info", &job]).well();
+    assert!(shown.contains("http://******@127.0.0.1:9/"), "{shown}");
     assert!(shown.contains("--query carrier-day"), "{shown}");
     assert!(shown.contains("http://ann:******@127.0.0.1:9/"), "{shown}");
     assert!(!shown.contains("hunter2"), "{shown}");
