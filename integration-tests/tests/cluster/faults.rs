@@ -1,6 +1,6 @@
 //! Leaders that die while records flow, and a cluster of which random processes die or hang.
 //!
-//! `make failover KILLS=100` and `make chaos-cluster MINUTES=60` do more of it than `make test`.
+//! `make failover KILLS=100` and `make chaos-cluster MINUTES=60` do more of it than CI.
 
 use super::gaps::Gaps;
 use super::witness::Witness;

@@ -10,6 +10,9 @@ use std::path::PathBuf;
 use std::process::Command;
 use std::time::Duration;
 
+/// Names the file that a held job waits for.
+pub const RELEASE_VARIABLE: &str = "TIDEGATE_TEST_RELEASE_FILE";
+
 /// The time for which a job keeps running after the last fault. It exceeds the heartbeat timeout, so a cluster that
 /// restarts the job by mistake does so before the job ends.
 const AFTERMATH: Duration = Duration::from_secs(3);
@@ -47,7 +50,7 @@ impl<'a> Flights<'a> {
 
         if !more.contains(&"--source-rate") {
             let file = release_file(cluster, output);
-            let hold = format!("TIDEGATE_TEST_RELEASE_FILE={}", file.display());
+            let hold = format!("{RELEASE_VARIABLE}={}", file.display());
             command.args(["--env", &hold]);
         }
 

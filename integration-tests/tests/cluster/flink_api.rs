@@ -1,6 +1,7 @@
 //! Scripts and tools made for Flink find what they know: the same paths, fields and types. Flink's own clients refuse an
 //! answer with one unknown field. `make flink-clients` runs them.
 
+use super::flights::RELEASE_VARIABLE;
 use super::{Flights, taskmanagers};
 use integration_tests::cluster::Cluster;
 use integration_tests::{processes::example, until};
@@ -214,7 +215,7 @@ fn submission(id: &str, folder: &str) -> Value {
     let output = format!("{folder}/out");
     json!({
         "jobId": id,
-        "programArgsList": ["--query", "carrier-day", "--input", data, "--output", output, "--source-rate", "800"],
+        "programArgsList": ["--query", "carrier-day", "--input", data, "--output", output],
         "flinkConfiguration": {
             "parallelism.default": "2",
             "state.checkpoints.dir": format!("file://{folder}/checkpoints"),
@@ -244,9 +245,21 @@ fn assert_repeated_orders_count_once(cluster: &Cluster, job: &str, savepoints: &
     assert_eq!(taken.count(), 1);
 }
 
+/// Asserts that a job runs with the settings of [`submission`].
+fn assert_settings_apply(cluster: &Cluster, id: &str) {
+    let configured = cluster.get(&format!("/jobs/{id}/checkpoints/config"));
+    assert_eq!(configured["interval"], 200, "{configured}");
+    let vertices = &cluster.get(&format!("/jobs/{id}"))["vertices"];
+    assert_eq!(vertices[0]["parallelism"], 2, "{vertices}");
+}
+
 #[test]
 fn a_client_that_repeats_its_requests_gets_one_job_and_one_savepoint() {
-    let cluster = Cluster::start(["--taskmanagers", "1", "--slots", "4"]);
+    // Flink's request has no variables, so the job inherits this one from its TaskManager.
+    let hold = tempfile::tempdir().expect("a folder");
+    let release = hold.path().join("released");
+    let variables = [(RELEASE_VARIABLE, &*release.to_string_lossy())];
+    let cluster = Cluster::start_with(&variables, ["--taskmanagers", "1", "--slots", "4"]);
     // Any JobManager takes the requests, also one that doesn't lead.
     let post = |port: u16, path: &str, more: &[&str]| curl(&cluster, port, path, more);
     let form = format!("jarfile=@{}", example("flights").display());
@@ -289,10 +302,7 @@ fn a_client_that_repeats_its_requests_gets_one_job_and_one_savepoint() {
         output: "out".to_owned(),
     };
     let job = job.flows();
-    let configured = cluster.get(&format!("/jobs/{id}/checkpoints/config"));
-    assert_eq!(configured["interval"], 200, "{configured}");
-    let vertices = &cluster.get(&format!("/jobs/{id}"))["vertices"];
-    assert_eq!(vertices[0]["parallelism"], 2, "{vertices}");
+    assert_settings_apply(&cluster, &id);
     assert_repeated_orders_count_once(&cluster, &id, &format!("{folder}/savepoints"));
     // What a program can't use is refused, and nothing starts.
     request["jobId"] = json!("c".repeat(32));
@@ -306,6 +316,7 @@ fn a_client_that_repeats_its_requests_gets_one_job_and_one_savepoint() {
         "{refused}"
     );
     assert_id_is_taken(&cluster, &id);
+    std::fs::write(&release, "").expect("there is room");
     assert_eq!(job.ends_well(), (1, 1));
     let refused = start(1, &json!({ "jobId": chosen }));
     assert!(refused.contains("and has ended"), "{refused}");

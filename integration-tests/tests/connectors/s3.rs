@@ -1,6 +1,6 @@
 //! Checkpoints in S3, from end to end: a job as a process that is killed and goes on from a bucket, and the commands
-//! that look into one. The server is moto, which `make test` installs. A server that answers late
-//! is part of the tests.
+//! that look into one. The server is moto, which `make test` installs. A server that answers late is
+//! part of the tests.
 
 #[allow(dead_code, reason = "unit tests need more of it")]
 #[path = "../../../actors/src/checkpoint_storage/s3_mock.rs"]
