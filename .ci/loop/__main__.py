@@ -44,6 +44,7 @@ SERVERS_OF_SUITES = {
     "clusters": ["kafka", "postgres"],
     "broker-faults": ["kafka"],
     "registry": ["kafka", "registry"],
+    "timing": ["kafka"],
 }
 SERVERS_OF_PROGRAMS = {
     "tidegate_connectors": ["postgres"],
@@ -101,7 +102,7 @@ def plan_named(machine: Machine, text: str) -> dict[str, Action]:
         raise not_found
 
     targets = cargo.only([program.package for program in programs])
-    targets += sorted({program.option() for program in programs})
+    targets += sorted({"--lib", *(program.option() for program in programs)})
     options = ["--stress-count", os.environ["TIMES"]] if os.environ.get("TIMES") else []
 
     def run(step: Step) -> None:

@@ -54,13 +54,13 @@ def build(targets: Sequence[str]) -> None:
 def run_tests(
     step: Step, machine: Machine, targets: Sequence[str], selection: Selection, options: Sequence[str] = ()
 ) -> None:
-    if machine.nextest is None:
+    if not machine.has_nextest:
         print("could not install cargo-nextest, so tests run once each, and one after the other", flush=True)
         run_without_nextest(step, machine, targets, selection)
         return
 
     JUNIT.unlink(missing_ok=True)
-    command = [machine.nextest, "nextest", "run", "--cargo-profile", "ci", "--no-tests", "pass", *targets, *options]
+    command = ["cargo", "nextest", "run", "--cargo-profile", "ci", "--no-tests", "pass", *targets, *options]
     ended = subprocess.run([*command, "--filterset", selection.filterset()], env=machine.environment, check=False)
 
     if JUNIT.exists():

@@ -44,7 +44,7 @@ SLOW_STEPS = {
     "broker-faults": r"^connectors/src/kafka/sink/|/kafka/(broker_faults|topics|worker)",
     "platforms": r"orchestrator/|jobmanager/pool|kubernetes|/docker\.rs|^\.ci/platforms",
     "timing": r"^actors/src/pressure/|^engine/src/exchange/"
-    r"|^integration-tests/tests/(cluster|dashboard|jobs|recovery)/",
+    r"|^integration-tests/tests/(cluster|dashboard|jobs|kafka|recovery)/",
 }
 
 

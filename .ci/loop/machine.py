@@ -8,7 +8,6 @@ import subprocess
 import tempfile
 from collections.abc import Iterable
 from contextlib import ExitStack, suppress
-from functools import cached_property
 from pathlib import Path
 
 CACHE = Path(os.environ.get("XDG_CACHE_HOME") or Path.home() / ".cache") / "tidegate"
@@ -53,6 +52,7 @@ class Machine:
 
         seed = os.environ.get("SEED") or DEFAULT_SEED
         self.environment = {"TIDEGATE_CHAOS_SEED": seed, "PROPTEST_RNG_SEED": seed, **os.environ, "TMPDIR": folder}
+        self.has_nextest = self.install_nextest()
 
     def wait_for_other_runs(self) -> None:
         """Takes turns with other runs, which would stop the same servers."""
@@ -64,10 +64,11 @@ class Machine:
             print("waiting for another run of the tests to finish", flush=True)
             fcntl.flock(lock, fcntl.LOCK_EX)
 
-    @cached_property
-    def nextest(self) -> str | None:
+    def install_nextest(self) -> bool:
         folder = last_line(".ci/tool", "cargo", "cargo-nextest")
-        return folder and f"{folder}/cargo-nextest"
+        if folder:
+            self.environment["PATH"] += os.pathsep + folder
+        return folder is not None
 
     def provide(self, servers: Iterable[str]) -> None:
         """Starts the servers that no variable names yet. Tests report those that can't be started."""

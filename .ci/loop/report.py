@@ -55,11 +55,13 @@ def minutes(seconds: float) -> str:
 class Report:
     def __init__(self, began: float) -> None:
         self.began = began
-        self.steps = [Step("setup", seconds=time.time() - began)]
+        self.steps: list[Step] = []
         self.notes: list[str] = []
 
     def run(self, actions: dict[str, Action]) -> None:
         """Runs the steps, also those after a failed one. Only a failed build ends the run."""
+        self.steps.append(Step("setup", seconds=time.time() - self.began))
+
         for number, (name, action) in enumerate(actions.items(), 1):
             print(f"\n==> {name}: step {number} of {len(actions)}, at {minutes(time.time() - self.began)}", flush=True)
             step = Step(name)

@@ -55,6 +55,7 @@ TIMING = [
         "containers::an_idle_taskmanager_stops",
         "faults::another_jobmanager_leads_within",
         "links::a_leader_that_is_cut_off",
+        "links::taskmanagers_that_lose",
         "membership::a_jobmanager_that_waits_as_process_1",
         "membership::a_jobmanager_whose_url_is_not_among",
         "membership::a_removed_jobmanager_stays",
@@ -78,11 +79,14 @@ TIMING = [
         "pipeline::stages_keep_their_latencies",
         "placement::without_a_flush_interval",
     ),
+    *integration("kafka", "source::trouble::what_can_not_be_read"),
     *integration(
         "recovery",
         "attempt_log::",
         "unaligned::a_sink_that_takes_nothing",
+        "workers::a_master_that_was_stopped",
         "workers::a_sink_that_stops",
+        "workers::a_worker_that_hangs",
         "workers::memory::workers_stay_within",
     ),
 ]

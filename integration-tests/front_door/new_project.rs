@@ -31,7 +31,7 @@ fn error_of(folder: &Path, arguments: &[&str]) -> String {
 
 /// Runs cargo in a folder as a user does, and returns its standard output.
 fn cargo(folder: &Path, arguments: &[&str]) -> String {
-    let output = Command::new(env!("CARGO"))
+    let output = Command::new("cargo")
         .args(arguments)
         .env("CARGO_TARGET_DIR", target())
         .env_remove("CARGO_INCREMENTAL")
