@@ -17,6 +17,8 @@ fn saved(folder: &Path, backend: &str) -> [PathBuf; 2] {
         .args(["--state-backend", backend, "--checkpoint-interval", "20"])
         .arg("--checkpoint-dir")
         .arg(&checkpoints)
+        .arg("--state-dir")
+        .arg(folder.join("state"))
         .arg("--savepoint-dir")
         .arg(folder.join("savepoints"))
         .stdout(Stdio::piped())
@@ -56,6 +58,8 @@ fn every_count_goes_on_in_the_next_version_which_need_not_take_checkpoints() {
                 let ended = run_command(
                     Command::new(example("sensors"))
                         .args(["--parallelism", parallelism, "--state-backend", backend])
+                        .arg("--state-dir")
+                        .arg(folder.path().join("state"))
                         .arg("--restore")
                         .arg(&place),
                 );

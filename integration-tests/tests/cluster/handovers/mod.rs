@@ -36,6 +36,7 @@ fn arguments(cluster: &Cluster, more: &[&str]) -> Vec<String> {
     let defaults = [
         ("--to", format!("files={}", path("out"))),
         ("--checkpoint-dir", path("checkpoints")),
+        ("--state-dir", path("tables")),
         ("--checkpoint-interval", "200".to_owned()),
         ("--parallelism", "2".to_owned()),
         ("--start", Clock::System.now().0.to_string()),
