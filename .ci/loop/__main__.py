@@ -132,6 +132,9 @@ def plan_check(machine: Machine) -> dict[str, Action]:
 
 
 def plan_command(command: str, machine: Machine, report: Report) -> dict[str, Action]:
+    if forgotten := SUITES.keys() - {*QUICK_STEPS, *SLOW_STEPS}:
+        raise StepFailed(f"CI would not run {', '.join(sorted(forgotten))}; add a step in .ci/loop/__main__.py")
+
     if command == "check":
         return plan_check(machine)
     if command == "test-slow":
