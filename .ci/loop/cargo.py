@@ -78,9 +78,16 @@ def read_results(step: Step, junit: str) -> None:
 
         if any(child.tag in ("failure", "error") for child in case):
             step.failed += 1
-            step.errors.append(name)
+            step.errors.append(f"{name}{first_panic(case.findtext('system-err', ''))}")
         elif case.find("skipped") is None:
             step.passed += 1
+
+
+def first_panic(stderr: str) -> str:
+    """Returns the start of a test's first panic for the summary, as a shortened log may have nothing else."""
+    _, found, message = stderr.partition("panicked at ")
+    lines = (found + message).partition("stack backtrace:")[0].splitlines()
+    return "".join(f"\n    {line[:300]}" for line in lines[:8])
 
 
 def run_without_nextest(step: Step, machine: Machine, targets: Sequence[str], selection: Selection) -> None:
