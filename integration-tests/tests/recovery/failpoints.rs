@@ -5,6 +5,7 @@
 //! The process that dies is this very test, started anew with the name of the point in `FAILPOINTS`.
 
 use integration_tests::failpoints;
+use integration_tests::rationed::Rationed;
 use integration_tests::this_test;
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -24,8 +25,10 @@ use tidegate::engine::state::{RocksDbSettings, StateBackend};
 use tidegate::prelude::*;
 
 const RECORDS: u64 = 2_000;
-/// Records per second of each subtask, so that there are some checkpoints on the way.
+/// Records per second of each subtask, so that barriers meet records on their way.
 const RATE: f64 = 5_000.0;
+/// Records of each subtask between two checkpoints, at most. Many points lie in later checkpoints.
+const RATION: usize = 120;
 const KEYS: u64 = 17;
 /// Keys that have a running total.
 const TOTALS: u64 = 200;
@@ -81,7 +84,7 @@ fn run(folder: &Path, parallelism: u32, stops: bool, spills: bool) {
     env.run_settings_mut().checkpointing = Some(checkpointing);
     env.run_settings_mut().source_rate = Some(RATE);
     let (windows, all) = env
-        .source("records", Generator::new(RECORDS, |n| n))
+        .source("records", Rationed(Generator::new(RECORDS, |n| n), RATION))
         .watermarks(WatermarkStrategy::monotonous().timestamps(|n: &u64| *n as i64))
         .fork();
     windows
@@ -104,11 +107,9 @@ fn run(folder: &Path, parallelism: u32, stops: bool, spills: bool) {
         .sink("one", FileSink::lines(folder.join("one.txt")).single_file())
         .parallelism(1);
     let lines = FileSource::json_lines::<u64>(folder.join("lines"));
-    env.source(
-        "lines",
-        lines.on_error(DeadLetters::file(folder.join("letters"))),
-    )
-    .sink("nothing", BlackHole);
+    let lines = lines.on_error(DeadLetters::file(folder.join("letters")));
+    env.source("lines", Rationed(lines, 2 * RATION))
+        .sink("nothing", BlackHole);
     let job = env.start("victim").expect("it starts");
     if stops {
         while !job.ended() && job.savepoint(SavepointKind::Stop, None).is_err() {
