@@ -251,6 +251,7 @@ fn verify(all: &[Found], as_json: bool) -> Result<Report, CheckpointError> {
             incomplete.push(found.location());
         }
     }
+    let without_parameters = without_parameters(all);
     let damaged: Vec<&Verified> = files.iter().filter(|f| f.problem.is_some()).collect();
     let good = damaged.is_empty();
     let complete = all.len() - incomplete.len();
@@ -264,6 +265,7 @@ fn verify(all: &[Found], as_json: bool) -> Result<Report, CheckpointError> {
         pretty(&json!({
             "good": good, "complete": complete, "incomplete": incomplete, "files": files,
             "unknown_types": unknown,
+            "without_parameters": without_parameters,
         }))
     } else {
         let mut text = String::new();
@@ -277,6 +279,9 @@ fn verify(all: &[Found], as_json: bool) -> Result<Report, CheckpointError> {
             text += &format!(
                 "ignored  {location}: it was never completed, so no job resumes from it\n"
             );
+        }
+        for location in &without_parameters {
+            text += &format!("older    {location}: {LACKS_PARAMETERS}\n");
         }
         text += &unknown_types::render(&unknown);
         let names: Vec<&str> = damaged.iter().map(|f| f.location.as_str()).collect();
@@ -295,6 +300,19 @@ fn verify(all: &[Found], as_json: bool) -> Result<Report, CheckpointError> {
         text
     };
     Ok(Report { text, good })
+}
+
+const LACKS_PARAMETERS: &str = "it lacks the parameters of its operators, such as sizes of windows, so a change of them \
+    goes unnoticed; resume with the same ones, and the next checkpoint records them";
+
+/// Returns the locations of the checkpoints that earlier versions took.
+fn without_parameters(all: &[Found]) -> Vec<String> {
+    let lacks_them = |found: &&Found| {
+        found
+            .metadata()
+            .is_ok_and(|metadata| metadata.parameters.is_none())
+    };
+    all.iter().filter(lacks_them).map(Found::location).collect()
 }
 
 /// Checks the files of a checkpoint. Returns its states with unknown types.

@@ -1,6 +1,7 @@
 //! The environment of a job: settings from the command line, sources, and execution.
 
 mod args;
+mod later_options;
 mod settings;
 mod submission;
 #[cfg(test)]
@@ -383,6 +384,7 @@ impl StreamEnv {
             run.checkpointing = self.args.checkpoints.checkpointing(name)?;
             if let Some(checkpointing) = &mut run.checkpointing {
                 checkpointing.discard_after = discard_after(&self.config, false);
+                checkpointing.rewind_event_time = later_options::rewound_event_time();
             }
         }
         if run.stop_on_signal.is_none() {

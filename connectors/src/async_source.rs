@@ -12,6 +12,7 @@ use std::task::Poll as Ready;
 use std::thread::{self, JoinHandle};
 use std::time::Duration;
 use tidegate_engine::build::OpenContext;
+use tidegate_engine::checkpoint::StateParameters;
 use tidegate_engine::error::{Error, Result, catch};
 use tidegate_engine::source::{Source, SourceReader};
 use tidegate_engine::stage::{Collector, Poll};
@@ -205,6 +206,10 @@ where
 
     fn replayable(&self) -> bool {
         self.replayable
+    }
+
+    fn state_parameters(&self) -> StateParameters {
+        StateParameters::of_kind("function")
     }
 }
 

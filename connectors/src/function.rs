@@ -6,7 +6,7 @@ use serde::de::DeserializeOwned;
 use std::marker::PhantomData;
 use std::time::Duration;
 use tidegate_engine::build::{OpenContext, Prototype};
-use tidegate_engine::checkpoint::codec;
+use tidegate_engine::checkpoint::{StateParameters, codec};
 use tidegate_engine::clock::Clock;
 use tidegate_engine::error::Result;
 use tidegate_engine::source::{Source, SourceReader};
@@ -425,6 +425,10 @@ where
 
     fn replayable(&self) -> bool {
         self.replayable
+    }
+
+    fn state_parameters(&self) -> StateParameters {
+        StateParameters::of_kind("function")
     }
 }
 

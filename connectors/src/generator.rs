@@ -4,6 +4,7 @@ use crate::stripes::Stripes;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 use tidegate_engine::build::OpenContext;
+use tidegate_engine::checkpoint::StateParameters;
 use tidegate_engine::error::{Error, Result};
 use tidegate_engine::source::{Source, SourceReader};
 use tidegate_engine::stage::{Collector, Poll};
@@ -107,6 +108,10 @@ impl<T: 'static, F: Fn(u64) -> T + Send + Sync + 'static> Source for Generator<F
     fn bounded(&self) -> bool {
         // `Generator::unbounded` asks for this many.
         self.count != u64::MAX
+    }
+
+    fn state_parameters(&self) -> StateParameters {
+        StateParameters::of_kind("generator").fixed("number of records", self.count)
     }
 }
 

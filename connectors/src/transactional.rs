@@ -6,7 +6,8 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 use std::fmt;
 use tidegate_engine::build::{OpenContext, Prototype};
-use tidegate_engine::checkpoint::{CheckpointId, codec};
+use tidegate_engine::checkpoint::schema::has_same_schema;
+use tidegate_engine::checkpoint::{CheckpointId, StateParameters, codec, stored_name};
 use tidegate_engine::error::Result;
 use tidegate_engine::sink::Sink;
 
@@ -144,6 +145,11 @@ pub trait TransactionalSink<T>: Clone + Send + 'static {
             .into_iter()
             .try_for_each(|transaction| self.commit(transaction))
     }
+
+    /// Returns the target of the transactions. A job refuses to resume with another one while the checkpoint holds some.
+    fn state_parameters(&self) -> StateParameters {
+        StateParameters::default()
+    }
 }
 
 /// Runs a [`TransactionalSink`] as the sink of a stream.
@@ -210,6 +216,15 @@ impl<T: Send + 'static, S: TransactionalSink<T>> Sink<T> for Transactional<S> {
         } else {
             writer
         })
+    }
+
+    fn state_parameters(&self) -> StateParameters {
+        let transaction = stored_name::<S::Transaction>();
+        let is_readable = move |saved: &str| has_same_schema(saved, transaction);
+
+        StateParameters::of_kind("transactional sink")
+            .changeable("type of transaction", transaction, is_readable)
+            .and(self.0.get().state_parameters())
     }
 }
 

@@ -3,6 +3,7 @@
 use crate::stripes::Stripes;
 use std::sync::Arc;
 use tidegate_engine::build::OpenContext;
+use tidegate_engine::checkpoint::StateParameters;
 use tidegate_engine::error::Result;
 use tidegate_engine::source::{Source, SourceReader};
 use tidegate_engine::stage::{Collector, Poll};
@@ -90,6 +91,10 @@ impl<T: Clone + Send + Sync + 'static> Source for Values<T> {
 
     fn replayable(&self) -> bool {
         true
+    }
+
+    fn state_parameters(&self) -> StateParameters {
+        StateParameters::of_kind("values").fixed("number of records", self.values.len())
     }
 }
 

@@ -2,7 +2,7 @@
 //!
 //! Accumulators can be merged, because overlapping windows share their slices.
 
-use crate::checkpoint::StateValue;
+use crate::checkpoint::{StateParameters, StateValue};
 use std::any::Any;
 use std::cmp::Ordering;
 use std::ops::Add;
@@ -25,7 +25,15 @@ pub trait Aggregator<T>: Clone + Send + 'static {
 
     /// Returns the result of the accumulated records.
     fn result(&self, acc: &Self::Acc) -> Self::Out;
+
+    /// Returns the parameters on which accumulators depend. A job refuses to resume from windows with other ones.
+    fn state_parameters(&self) -> StateParameters {
+        StateParameters::default()
+    }
 }
+
+/// The parameter that tells built-in aggregators apart whose accumulators have the same type.
+const AGGREGATE: &str = "aggregate";
 
 /// Counts the records.
 #[derive(Clone, Copy, Debug, Default)]
@@ -54,6 +62,10 @@ impl<T> Aggregator<T> for Count {
     fn result(&self, acc: &u64) -> u64 {
         *acc
     }
+
+    fn state_parameters(&self) -> StateParameters {
+        StateParameters::default().fixed(AGGREGATE, "count")
+    }
 }
 
 /// An aggregator made of functions; see [`aggregate_with`].
@@ -63,6 +75,8 @@ pub struct Folded<A, Add, Merge, Finish> {
     add: Add,
     merge: Merge,
     finish: Finish,
+    /// The name of a built-in aggregator.
+    name: Option<&'static str>,
 }
 
 /// Creates an aggregator that starts from `initial` and works by `add(accumulator, record)`, `merge(into, other)` and
@@ -97,6 +111,7 @@ where
         add,
         merge,
         finish: result,
+        name: None,
     }
 }
 
@@ -129,6 +144,13 @@ where
     #[inline(always)]
     fn result(&self, acc: &A) -> V {
         (self.finish)(acc)
+    }
+
+    fn state_parameters(&self) -> StateParameters {
+        match self.name {
+            Some(name) => StateParameters::default().fixed(AGGREGATE, name),
+            None => StateParameters::default(),
+        }
     }
 }
 
@@ -184,12 +206,13 @@ where
     V: StateValue + Default + Copy + Add<Output = V> + Send,
     F: Fn(&T) -> V + Clone + Send + 'static,
 {
-    aggregate_with(
-        V::default(),
-        move |acc: &mut V, record: T| *acc = *acc + value(&record),
-        |into, other| *into = *into + *other,
-        |acc| *acc,
-    )
+    Folded {
+        initial: V::default(),
+        add: move |acc: &mut V, record: T| *acc = *acc + value(&record),
+        merge: |into: &mut V, other: &V| *into = *into + *other,
+        finish: |acc: &V| *acc,
+        name: Some("sum"),
+    }
 }
 
 /// Computes the least value that `value` reads from the records, in the order of [`max`]: NaN only if there is no
@@ -200,7 +223,7 @@ where
     V: StateValue + PartialOrd + Clone + Send,
     F: Fn(&T) -> V + Clone + Send + 'static,
 {
-    best(value, |new, old| is_less(new, old))
+    best("min", value, |new, old| is_less(new, old))
 }
 
 /// Computes the greatest value that `value` reads from the records. NaN is greater than all numbers, and 0 is greater
@@ -224,7 +247,7 @@ where
     V: StateValue + PartialOrd + Clone + Send,
     F: Fn(&T) -> V + Clone + Send + 'static,
 {
-    best(value, |new, old| is_less(old, new))
+    best("max", value, |new, old| is_less(old, new))
 }
 
 /// Compares in a total order, even if some values are not ordered by themselves, as Java's `Double.compare` does.
@@ -249,6 +272,7 @@ fn is_negative_zero<V: 'static>(value: &V) -> bool {
 }
 
 fn best<T, V, F>(
+    name: &'static str,
     value: F,
     better: impl Fn(&V, &V) -> bool + Copy + Send + 'static,
 ) -> impl Aggregator<T, Acc = Option<V>, Out = V>
@@ -262,19 +286,20 @@ where
             *acc = Some(new);
         }
     };
-    aggregate_with(
-        None,
-        move |acc: &mut Option<V>, record: T| keep(acc, value(&record)),
-        move |into, other: &Option<V>| {
+    Folded {
+        name: Some(name),
+        initial: None,
+        add: move |acc: &mut Option<V>, record: T| keep(acc, value(&record)),
+        merge: move |into: &mut Option<V>, other: &Option<V>| {
             if let Some(new) = other {
                 keep(into, new.clone());
             }
         },
-        |acc| {
+        finish: |acc: &Option<V>| {
             acc.clone()
                 .expect("a window is emitted for keys that have a record")
         },
-    )
+    }
 }
 
 /// Computes the arithmetic mean of the values that `value` reads from the records.

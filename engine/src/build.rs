@@ -2,8 +2,9 @@
 
 use crate::alignment::{AlignmentMember, WatermarkAlignment};
 use crate::channel::{EdgeId, Record};
+use crate::checkpoint::codec::decode;
 use crate::checkpoint::visitor::Opaque;
-use crate::checkpoint::{CheckpointId, Identity, Participant, SPLITS, StateVisitor};
+use crate::checkpoint::{CheckpointId, INPUT_IDS, Identity, Participant, SPLITS, StateVisitor};
 use crate::clock::Clock;
 use crate::error::{Error, Result};
 use crate::exchange::{ChannelStateDescriptor, EdgeParallelism, StreamPartitioner};
@@ -177,7 +178,7 @@ impl BuildContext {
         let Some(dealing) = dealing else {
             // Such an edge can't replay restored in-flight records, and they must not be lost silently.
             let restored = self.participant.restored();
-            let left = |uid: &str| restored.is_some_and(|job| job.uids().any(|known| known == uid));
+            let left = |uid: &str| restored.is_some_and(|job| job.has_state_of(uid));
             if left(&identity.uid) {
                 return Err(self.job.not_dealt_out(edge));
             }
@@ -324,9 +325,27 @@ impl OpenContext<'_> {
         let job = self.build.participant.restored()?;
         let uid = self.build.job.uid(self.operator);
         // An empty list may mean that all splits are finished, and not that the source is new.
-        let known = job.uids().any(|known| known == uid);
+        let known = job.has_state_of(&uid);
         let all = job.all_elements(&uid, SPLITS);
         known.then(|| all.into_iter().map(<[u8]>::to_vec).collect())
+    }
+
+    /// Returns the restored [`SourceReader::input_ids`](crate::source::SourceReader::input_ids) of all subtasks.
+    pub fn restored_input_ids(&self) -> Result<Vec<(String, String)>> {
+        let Some(job) = self.build.participant.restored() else {
+            return Ok(Vec::new());
+        };
+        let uid = self.build.job.uid(self.operator);
+        job.all_elements(&uid, INPUT_IDS)
+            .into_iter()
+            .map(decode)
+            .collect()
+    }
+
+    /// Returns `true` if the user allows to drop restored state that the job can't use.
+    pub fn allows_non_restored_state(&self) -> bool {
+        let restored = self.build.participant.restored();
+        restored.is_some_and(|job| job.allows_non_restored_state())
     }
 
     /// Returns the checkpoint from which this attempt was restored; 0 for none. Names that contain it and the subtask's

@@ -6,7 +6,7 @@
 
 use crate::build::OpenContext;
 use crate::channel::{AnyBatch, EdgeId, Message, Outbox, Signal};
-use crate::checkpoint::{CheckpointId, StateVisitor};
+use crate::checkpoint::{CheckpointId, StateParameters, StateVisitor};
 use crate::error::Result;
 use crate::stage::Collector;
 use crate::time::Timestamp;
@@ -123,6 +123,11 @@ pub trait Operator<In>: Sized + 'static {
     /// `Ok(())`.
     fn state(&mut self, state: &mut StateVisitor<'_>) -> Result;
 
+    /// Returns the parameters on which its state depends. A job refuses to resume from state with other ones.
+    fn state_parameters(&self) -> StateParameters {
+        StateParameters::default()
+    }
+
     /// Returns `true` if pending output waits for room. A barrier waits until all of it has left, so
     /// [`Operator::state`] never sees half of it. [`Operator::resume`] continues the output.
     fn emitting(&self) -> bool {
@@ -157,6 +162,11 @@ pub trait OperatorFactory<In>: Clone + Send + 'static {
 
     /// Returns a new operator that is not opened yet.
     fn operator(self) -> Self::Op;
+
+    /// Returns [`Operator::state_parameters`] of the operators.
+    fn operator_parameters(&self) -> StateParameters {
+        StateParameters::default()
+    }
 }
 
 impl<In, Op: Operator<In> + Clone + Send> OperatorFactory<In> for Op {
@@ -164,6 +174,10 @@ impl<In, Op: Operator<In> + Clone + Send> OperatorFactory<In> for Op {
 
     fn operator(self) -> Op {
         self
+    }
+
+    fn operator_parameters(&self) -> StateParameters {
+        self.state_parameters()
     }
 }
 

@@ -8,8 +8,8 @@ use crate::build::OpenContext;
 use crate::channel::Signal;
 use crate::checkpoint::visitor::{Opaque, SnapshotBuilder};
 use crate::checkpoint::{
-    Barrier, BarrierKind, CheckpointId, Identity, Notice, OperatorSnapshot, Participant, SPLITS,
-    StateVisitor,
+    Barrier, BarrierKind, CheckpointId, DRAINED, INPUT_IDS, Identity, Notice, OperatorSnapshot,
+    Participant, SPLITS, StateParameters, StateVisitor,
 };
 use crate::error::{Error, Result};
 use crate::observe::SubtaskStats;
@@ -42,6 +42,17 @@ pub trait Source: Send + Sync + 'static {
     /// reader is opened. The subtasks of all processes find the result in [`OpenContext::begun`].
     fn begin(&self) -> Result<Vec<u8>> {
         Ok(Vec::new())
+    }
+
+    /// Returns the parameters on which its positions depend. A job refuses to resume from positions with other ones.
+    fn state_parameters(&self) -> StateParameters {
+        StateParameters::default()
+    }
+
+    /// Fails if the source can't continue at the saved `splits` of all subtasks. Called before a job resumes or is
+    /// upgraded. `may_drop` is `true` if the user allows to drop positions in inputs that the source no longer reads.
+    fn check_splits(&self, _splits: &[Vec<u8>], _may_drop: bool) -> Result {
+        Ok(())
     }
 
     /// Returns an alternative if the source works only in the process that started the job. Such a job can't have
@@ -114,6 +125,12 @@ pub trait SourceReader: 'static {
         Vec::new()
     }
 
+    /// Returns the name and the id of each input that may be replaced by another one with the same name. After a restore,
+    /// [`OpenContext::restored_input_ids`] returns them.
+    fn input_ids(&self) -> Vec<(String, String)> {
+        Vec::new()
+    }
+
     /// Returns `true` once all dead letters, such as records that could not be parsed, have left this process. A
     /// checkpoint waits for that after [`SourceReader::splits`] and [`SourceReader::close`].
     fn flushed(&mut self) -> Result<bool> {
@@ -182,6 +199,8 @@ impl<S: Source, D> SourceHead<S, D> {
 
     /// Joins the subtask's checkpoints.
     pub fn participate(mut self, participant: Participant, identity: Identity) -> Self {
+        // A job that has failed right after its drain must only commit its output.
+        self.drained = participant.restored().is_some_and(|job| job.is_drained());
         self.participant = participant;
         self.identity = Some(identity);
         self
@@ -201,6 +220,7 @@ impl<S: Source, D> SourceHead<S, D> {
         if !self.participant.begin(barrier) {
             return Ok(());
         }
+
         // An empty list tells a restored source that it has finished. Without a list it would begin again.
         let splits = if self.ended {
             Vec::new()
@@ -210,8 +230,18 @@ impl<S: Source, D> SourceHead<S, D> {
             self.participant.positions(barrier, reader.positions());
             splits
         };
+        let mut input_ids = reader.input_ids();
+
         let mut capture = SnapshotBuilder::new(identity.max_parallelism);
-        StateVisitor::start_snapshot(&mut capture).list(SPLITS, &mut Opaque(splits))?;
+        let mut visitor = StateVisitor::start_snapshot(&mut capture);
+        visitor.list(SPLITS, &mut Opaque(splits))?;
+        if !input_ids.is_empty() {
+            visitor.union(INPUT_IDS, &mut input_ids)?;
+        }
+        if self.drained {
+            visitor.union(DRAINED, &mut vec![true])?;
+        }
+
         let image = identity.image(&self.name, Timestamp::MIN, capture.into_states());
         self.saving.push_back((barrier, image));
         self.hand_over().map(drop)

@@ -19,7 +19,7 @@ const MAX_KEY_GROUPS: i64 = MOST_KEY_GROUPS as i64;
 /// The options of every job. Add them to a program's own options with clap's `flatten`: see
 /// [`StreamEnv::new`](crate::StreamEnv::new).
 #[derive(Args, Clone, Debug, Default)]
-#[command(arg = super::submission::upgrade_option())]
+#[command(args = super::later_options::all())]
 pub struct EnvArgs {
     /// Subtasks of each operator that doesn't set its own parallelism
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..=MAX_KEY_GROUPS),

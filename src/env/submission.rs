@@ -1,9 +1,7 @@
 //! Jobs on a cluster: the program submits itself, and JobManagers start it again as the job's master and workers.
 
-use super::{JOB_NAME_VARIABLE, StreamEnv};
+use super::{JOB_NAME_VARIABLE, StreamEnv, later_options};
 use crate::{eprintln, logging, stdout};
-use clap::Arg;
-use clap::builder::NonEmptyStringValueParser;
 use std::path::Path;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use tidegate_actors::checkpoint_storage::S3;
@@ -17,31 +15,6 @@ use tidegate_engine::job::Job;
 
 /// `true` once this process has submitted a job.
 static SUBMITTED: AtomicBool = AtomicBool::new(false);
-
-/// The option that names the job which this program takes over.
-const UPGRADE_OPTION: &str = "--job-upgrade";
-
-/// Describes [`UPGRADE_OPTION`]. It has no field in `EnvArgs`, as programs may list all of those.
-pub(super) fn upgrade_option() -> Arg {
-    Arg::new("job_upgrade")
-        .long(UPGRADE_OPTION.trim_start_matches('-'))
-        .value_name("NAME")
-        .value_parser(NonEmptyStringValueParser::new())
-        .requires("jobmanager")
-        .help("Start the job under this name, or hand a running one over to this program if that or its arguments differ")
-}
-
-/// Returns the value of [`UPGRADE_OPTION`] in a command line.
-fn upgraded_job(mut arguments: impl Iterator<Item = String>) -> Option<String> {
-    while let Some(argument) = arguments.next().filter(|argument| argument != "--") {
-        match argument.split_once('=') {
-            Some((UPGRADE_OPTION, name)) => return Some(name.to_owned()),
-            None if argument == UPGRADE_OPTION => return arguments.next(),
-            _ => {}
-        }
-    }
-    None
-}
 
 /// Hands a running job over to this program, and waits for the result.
 fn upgrade(managers: &JobManagers, id: &str, program: (&Job, &Submission)) -> Result {
@@ -91,9 +64,9 @@ pub(super) fn without_submission(arguments: impl Iterator<Item = String>) -> Vec
             None => (argument.as_str(), false),
         };
         match name {
-            "--detach" => {}
-            "--jobmanager" | "--env" | UPGRADE_OPTION if has_value => {}
-            "--jobmanager" | "--env" | UPGRADE_OPTION => drop(arguments.next()),
+            "--detach" | later_options::WITHOUT_STATE => {}
+            "--jobmanager" | "--env" | later_options::UPGRADE if has_value => {}
+            "--jobmanager" | "--env" | later_options::UPGRADE => drop(arguments.next()),
             _ => kept.push(argument),
         }
     }
@@ -115,7 +88,7 @@ impl StreamEnv {
         logging::install();
         self.check_restore()?;
         let managers = self.config.jobmanagers(url)?;
-        let upgraded = upgraded_job(std::env::args().skip(1));
+        let upgraded = later_options::upgraded_job();
         let running = upgraded
             .as_ref()
             .map(|job| find_running_job(&managers, job));
@@ -195,6 +168,7 @@ impl StreamEnv {
         run.checkpointing = checkpoints.checkpointing(&folder)?;
         if let Some(checkpointing) = &mut run.checkpointing {
             checkpointing.discard_after = super::discard_after(&self.config, true);
+            checkpointing.rewind_event_time = later_options::rewound_event_time();
             if role.run > 1 {
                 // The previous run took newer checkpoints than the one that `--restore` names.
                 checkpointing.go_on();

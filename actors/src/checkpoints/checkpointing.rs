@@ -30,6 +30,7 @@ use tidegate_engine::checkpoint::{
 };
 use tidegate_engine::clock::Clock;
 use tidegate_engine::error::Error;
+use tidegate_engine::time::Timestamp;
 
 /// A folder of a checkpoint storage.
 #[derive(Clone)]
@@ -104,6 +105,10 @@ pub struct Checkpointing {
     pub restore: Restore,
     /// `true` if state without an operator is ignored. Otherwise it is an error.
     pub allow_non_restored_state: bool,
+    /// The time to which restored event time is set back. That happens once: checkpoints remember the time.
+    pub rewind_event_time: Option<Timestamp>,
+    /// The time to which event time was last set back, by this run or an earlier one.
+    rewound_to: Arc<Mutex<Option<Timestamp>>>,
     /// The restart strategy after a failure.
     pub restart: RestartStrategy,
     /// `true` if only the failed region restarts: the tasks between which records flow. `false` restarts the whole job.
@@ -145,6 +150,8 @@ impl Checkpointing {
             storage,
             restore: Restore::Nothing,
             allow_non_restored_state: false,
+            rewind_event_time: None,
+            rewound_to: Arc::default(),
             restart: RestartStrategy::default(),
             restarts_regions: true,
             only_restores: false,

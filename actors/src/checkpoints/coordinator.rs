@@ -283,6 +283,8 @@ impl CheckpointCoordinator {
         } = publication;
         let mut metadata = CheckpointMetadata::new(id, kind, self.job.name.as_str());
         metadata.graph_hash = self.job.hash();
+        metadata.parameters = Some(self.job.saved_parameters());
+        metadata.rewound_to = self.checkpointing.rewound_to();
         metadata.program = program::identifier().map(str::to_owned);
         metadata.attempt = self.number.attempt;
         metadata.created = publication.triggered;

@@ -108,6 +108,8 @@ pub(crate) struct RestoredFrom {
     pub is_own: bool,
     /// `true` if non-restored state is allowed.
     pub allow_non_restored_state: bool,
+    /// The time to which event time is set back.
+    pub rewind: Option<Timestamp>,
 }
 
 /// An [`Order`] that can be encoded: storages are given by their location.

@@ -9,6 +9,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 use tidegate_engine::build::OpenContext;
 use tidegate_engine::channel::Record;
+use tidegate_engine::checkpoint::StateParameters;
 use tidegate_engine::error::{Error, Result};
 use tidegate_engine::operators::DeadLetter;
 use tidegate_engine::sink::{LockContext, OutputLock, RecoveryContext, Sink};
@@ -100,5 +101,9 @@ impl<T: Record> Sink<DeadLetter<T>> for LetterSink {
 
     fn open(&self, context: &mut OpenContext<'_>) -> Result<FileWriter<LetterOut>> {
         Sink::<DeadLetter<T>>::open(&self.files, context)
+    }
+
+    fn state_parameters(&self) -> StateParameters {
+        Sink::<DeadLetter<T>>::state_parameters(&self.files)
     }
 }

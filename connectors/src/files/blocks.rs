@@ -17,7 +17,7 @@ use std::os::unix::ffi::OsStrExt;
 use std::path::Path;
 use std::sync::Arc;
 use tidegate_engine::build::OpenContext;
-use tidegate_engine::checkpoint::codec;
+use tidegate_engine::checkpoint::{StateParameters, codec};
 use tidegate_engine::error::{Error, Result};
 use tidegate_engine::source::Source;
 
@@ -201,5 +201,9 @@ impl<F: BlockFormat> Source for BlockFileSource<F> {
 
     fn replayable(&self) -> bool {
         true
+    }
+
+    fn state_parameters(&self) -> StateParameters {
+        StateParameters::of_kind("files of blocks").and(self.inputs.parameters())
     }
 }

@@ -12,9 +12,10 @@ use std::ffi::OsStr;
 use std::fs::File;
 use std::io::ErrorKind;
 use std::os::unix::fs::MetadataExt;
-use std::path::{Path, PathBuf};
+use std::path::{Component, Path, PathBuf};
 use std::sync::Arc;
 use std::{fmt, fs, io};
+use tidegate_engine::checkpoint::StateParameters;
 use tidegate_engine::error::{Error, Result};
 
 /// A file, or a range of one, that one subtask reads.
@@ -148,6 +149,23 @@ impl Inputs {
         }
         Ok(remove_repetitions(files))
     }
+
+    /// Returns the parameters of a source that reads these inputs once. Its checkpoints list only the files that are left, so
+    /// it would never read other ones.
+    pub(crate) fn parameters(&self) -> StateParameters {
+        let paths: BTreeSet<String> = self.paths.iter().map(|path| path_parameter(path)).collect();
+
+        StateParameters::default()
+            .fixed("input", Vec::from_iter(paths).join(", "))
+            .fixed("recursion into folders", self.recursive)
+    }
+}
+
+/// Returns a path as the value of a parameter, which is the same for `out`, `out/` and `./out`. It stays relative, as
+/// another machine may have another working folder.
+pub(super) fn path_parameter(path: &Path) -> String {
+    let parts = path.components().filter(|part| *part != Component::CurDir);
+    parts.collect::<PathBuf>().display().to_string()
 }
 
 /// Fails for the URL of an object, which the file system would treat as a folder with the name `s3:`.

@@ -3,10 +3,10 @@
 use super::format::Encode;
 use super::lock::FileLock;
 use super::part_files::{
-    PartFiles, Target, file_error, folder_of, is_checkpointed, is_hidden, is_part_name, remove,
-    sync_folder,
+    PartFiles, Target, file_error, folder_of, hidden, is_checkpointed, is_hidden, is_part_name,
+    remove, sync_folder,
 };
-use super::plan::check_local;
+use super::plan::{check_local, path_parameter};
 use super::staged::{
     Committable, SingleFileState, StagedFile, StagedParts, commit_part_files, wrong_output_kind,
 };
@@ -20,6 +20,7 @@ use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
 use std::time::Duration;
 use tidegate_engine::build::OpenContext;
+use tidegate_engine::checkpoint::StateParameters;
 use tidegate_engine::checkpoint::codec::{decode, encode};
 use tidegate_engine::error::{Error, Result};
 use tidegate_engine::sink::{LockContext, OutputLock, RecoveryContext, Sink};
@@ -432,6 +433,30 @@ impl<T: 'static, E: Encode<T>> Sink<T> for FileSink<E> {
             writer
         })
     }
+
+    fn state_parameters(&self) -> StateParameters {
+        let kind = if self.single {
+            "single file"
+        } else {
+            "part files"
+        };
+
+        // Output may move together with its path, and the recovery fails for each file that is missing there.
+        let path = self.path.clone();
+        let may_have_moved = move |_: &str| has_output(&path);
+        StateParameters::of_kind(kind).changeable(
+            "path",
+            path_parameter(&self.path),
+            may_have_moved,
+        )
+    }
+}
+
+/// Returns `true` if a path has a single file, or a folder with parts.
+fn has_output(path: &Path) -> bool {
+    let mut entries = fs::read_dir(path).into_iter().flatten().flatten();
+    let has_parts = entries.any(|entry| entry.file_name().to_string_lossy().contains("part-"));
+    has_parts || path.is_file() || hidden(path).exists()
 }
 
 /// Creates a folder and its missing ancestors. With `sync`, they survive a power failure.

@@ -20,7 +20,7 @@ use serde::Serialize;
 use std::sync::OnceLock;
 use std::time::Duration;
 use tidegate_engine::build::OpenContext;
-use tidegate_engine::checkpoint::codec;
+use tidegate_engine::checkpoint::{StateParameters, codec};
 use tidegate_engine::error::Result;
 use tidegate_engine::hash::random;
 use tidegate_engine::operators::AsyncSettings;
@@ -208,5 +208,10 @@ impl<T: Serialize + Send + 'static> Sink<T> for HttpSink<T> {
             .timeout(self.timeout)
             .retry(client::retry_with(self.retries, first, longest));
         HttpWriter::open(context, &self.client, keys, settings, &self.on_error)
+    }
+
+    fn state_parameters(&self) -> StateParameters {
+        // Open requests go to the present URL, so that a wrong one can be corrected.
+        StateParameters::of_kind("HTTP")
     }
 }

@@ -36,7 +36,7 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::thread;
 use std::time::Duration;
 use tidegate_engine::build::OpenContext;
-use tidegate_engine::checkpoint::codec;
+use tidegate_engine::checkpoint::{StateParameters, codec};
 use tidegate_engine::error::{Error, Result};
 use tidegate_engine::sink::{JobRun, LockContext, OutputLock, RecoveryContext, Sink};
 use transactions::{Rows, Target};
@@ -308,5 +308,19 @@ impl<T: Serialize + DeserializeOwned + Send + 'static> Sink<T> for PostgresSink<
         let writer = Transactional::new(rows).open(context)?;
         // The thread must not keep waiting for a database that is down when the job ends.
         Ok(writer.interrupt_with(open))
+    }
+
+    fn state_parameters(&self) -> StateParameters {
+        // Waiting rows name their own table and columns. The host is left out, as a database may get another address.
+        let database = self.server().ok().and_then(|server| {
+            let name = server.config.get_dbname().or(server.config.get_user());
+            name.map(str::to_owned)
+        });
+
+        let parameters = StateParameters::of_kind("PostgreSQL");
+        match database {
+            Some(database) => parameters.fixed("database", database),
+            None => parameters,
+        }
     }
 }

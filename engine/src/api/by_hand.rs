@@ -12,6 +12,7 @@ use super::union::gate;
 use super::upstream::{FromSource, Upstream, node};
 use crate::build::{BuildContext, Prototype};
 use crate::channel::Record;
+use crate::checkpoint::StateParameters;
 use crate::exchange::{ByKey, EdgeOut, Forward, Keyed, StreamPartitioner};
 use crate::graph::{SOURCE_KIND, VertexId};
 use crate::job::GraphRef;
@@ -303,7 +304,7 @@ impl ActorGraph {
         Op: Operator<In> + Clone + Send,
         Op::Out: Clone,
     {
-        let position = GraphPosition::enter(&self.graph, name, "operator");
+        let position = self.enter_operator(name, op.state_parameters());
         let handle = self.handle::<In, Op::Out>(position);
         handle.emits();
         let (branches, sides) = (handle.branches.clone(), handle.sides.clone());
@@ -350,7 +351,7 @@ impl ActorGraph {
         Op: Operator<Keyed<K, In>> + Clone + Send,
         Op::Out: Clone,
     {
-        let position = GraphPosition::enter(&self.graph, name, "operator");
+        let position = self.enter_operator(name, op.state_parameters());
         let vertex = self.handle::<In, Op::Out>(position);
         vertex.emits();
         let (branches, sides) = (vertex.branches.clone(), vertex.sides.clone());
@@ -368,6 +369,13 @@ impl ActorGraph {
             vertex,
             key_selector,
         }
+    }
+
+    fn enter_operator(&self, name: &str, parameters: StateParameters) -> GraphPosition {
+        let position = GraphPosition::enter(&self.graph, name, "operator");
+        self.graph
+            .edit(|g| g.resumption.add_parameters(position.operator, parameters));
+        position
     }
 
     /// Adds a vertex that writes to a sink.

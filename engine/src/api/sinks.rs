@@ -5,9 +5,12 @@ use super::stream::{DataStream, GraphPosition};
 use super::upstream::{StageFactory, Upstream};
 use crate::build::BuildContext;
 use crate::checkpoint::RestoredJob;
+use crate::error::{Error, Result};
 use crate::graph::{JobGraph, OperatorId};
 use crate::job::{GraphRef, RegionBound};
-use crate::sink::{JobRun, LockContext, RecoveryContext, Sink, SinkStage};
+use crate::sink::{
+    JobRun, LockContext, RecoveryContext, Sink, SinkStage, SinkWriter, committables,
+};
 use std::sync::Arc;
 
 /// The sink at the end of a stream, to name it or to set its parallelism; made by [`DataStream::sink`].
@@ -31,6 +34,8 @@ pub(super) fn enter_sink<T: Send + 'static, S: Sink<T>>(
         if checked.is_region_bound() {
             g.set_region_bound(operator, RegionBound::Sink);
         }
+        g.resumption
+            .add_parameters(operator, checked.state_parameters());
         g.add_check(operator, Arc::new(move || checked.check()));
         let lock =
             move |job: &JobGraph, run: &JobRun| locked.lock(&LockContext::new(job, operator, run));
@@ -49,7 +54,38 @@ pub(super) fn enter_sink<T: Send + 'static, S: Sink<T>>(
         };
         // A task runs as many subtasks as its widest vertex, so this one may have no writer. A rehearsal has none.
         let writes = cx.has_subtask(operator) && cx.participant.rehearsal().is_none();
-        let writer = writes.then(open).transpose()?;
+        let mut writer = writes.then(open).transpose()?;
+        if writer
+            .as_mut()
+            .is_some_and(|writer| writer.two_phase().is_none())
+        {
+            check_nothing_waits(cx, operator).map_err(|error| error.at(&name))?;
+        }
+
+        /// Fails if the checkpoint holds output of a sink that commits none now. Earlier versions and sinks of users save no
+        /// parameters that would show this.
+        fn check_nothing_waits(cx: &BuildContext, sink: OperatorId) -> Result {
+            // Without checkpoints, sinks commit restored output although their writers have no second phase.
+            let Some(restored) = cx
+                .participant
+                .restored()
+                .filter(|_| cx.job.settings.checkpoints.is_some())
+            else {
+                return Ok(());
+            };
+
+            if restored.allows_non_restored_state()
+                || committables(restored, &cx.job.uid(sink))?.is_empty()
+            {
+                return Ok(());
+            }
+            Err(Error::user(format_args!(
+                "could not resume from checkpoint {}: it holds output that this sink can't commit; keep the earlier sink, or drop the \
+         output with --allow-non-restored-state",
+                restored.id
+            )))
+        }
+
         let stage = SinkStage::<T, S::Writer>::new(writer, name, cx.stats_of(operator));
         stage.participate(cx.participant.clone(), cx.identity(operator))
     }

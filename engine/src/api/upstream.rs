@@ -60,6 +60,15 @@ impl<S: Source> Upstream for FromSource<S> {
             if checked.is_region_bound() {
                 g.set_region_bound(operator, RegionBound::Source);
             }
+
+            let resumed = source.clone();
+            let check_splits =
+                move |splits: &[Vec<u8>], may_drop| resumed.check_splits(splits, may_drop);
+            g.resumption
+                .add_split_check(operator, Arc::new(check_splits));
+            g.resumption
+                .add_parameters(operator, source.state_parameters());
+
             let begins = source.clone();
             g.add_recovery(operator, Arc::new(move |_, _| begins.begin()));
             g.add_check(operator, Arc::new(move || checked.check()));
@@ -104,7 +113,11 @@ where
     where
         D: Collector<Self::Out> + Stage + 'static,
     {
-        let (prototype, operator) = (Prototype::new(self.op), self.operator);
+        let operator = self.operator;
+        let parameters = self.op.operator_parameters();
+        graph.edit(|g| g.resumption.add_parameters(operator, parameters));
+
+        let prototype = Prototype::new(self.op);
         self.up.attach(graph, move |cx| {
             let down = make(cx)?;
             node::<U::Out, Op::Op, D>(cx, operator, prototype.get().operator(), down)

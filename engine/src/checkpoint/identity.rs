@@ -5,6 +5,12 @@ use crate::time::Timestamp;
 
 /// The name of the state that holds the splits of a source.
 pub const SPLITS: &str = "splits";
+/// The name of the state that holds the ids of a source's inputs.
+pub(crate) const INPUT_IDS: &str = "input ids";
+/// The name of the state that only a drained source has.
+pub(crate) const DRAINED: &str = "drained";
+/// The end of the name under which the time to live of a state is saved.
+pub(crate) const TIME_TO_LIVE: &str = " (time to live)";
 
 /// The identity of an operator's subtask in checkpoints.
 #[derive(Clone, Debug)]

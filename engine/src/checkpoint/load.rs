@@ -101,6 +101,7 @@ fn load_with(
     }
     let mut job = RestoredJob::new(metadata.id, operators);
     job.base = metadata.base.as_ref().map(|base| base.id);
+    job.parameters.clone_from(&metadata.parameters);
     Ok(Loaded {
         metadata,
         job,

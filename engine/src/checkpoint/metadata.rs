@@ -16,6 +16,7 @@ use super::base::BaseCheckpoint;
 use super::checksum::Checksum;
 use super::error::CheckpointError;
 use super::index::SubtaskIndex;
+use super::parameters::SavedParameters;
 use super::storage::join;
 use crate::hash::KEY_HASH_VERSION;
 use crate::time::Timestamp;
@@ -92,6 +93,12 @@ pub struct CheckpointMetadata {
     /// The earlier checkpoint with the tables of which this one has only the changes.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub base: Option<BaseCheckpoint>,
+    /// The parameters of the operators by uid; `None` if an earlier version took the checkpoint.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub parameters: Option<BTreeMap<String, SavedParameters>>,
+    /// The time to which event time was last set back. The same request has no second effect.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub rewound_to: Option<Timestamp>,
 }
 
 impl CheckpointMetadata {
@@ -112,6 +119,8 @@ impl CheckpointMetadata {
             subtasks: Vec::new(),
             shared: Vec::new(),
             base: None,
+            parameters: None,
+            rewound_to: None,
         }
     }
 
@@ -164,7 +173,7 @@ impl CheckpointMetadata {
 
     /// Returns the content of the metadata file.
     pub fn encode(&self) -> Vec<u8> {
-        let body = serde_json::to_vec(self).expect("it has no map and no float");
+        let body = serde_json::to_vec(self).expect("it has no float, and keys are text");
         let mut bytes = header(self.format_version, body.len()).into_bytes();
         bytes.extend(body);
         bytes.extend(trailer(&bytes).into_bytes());

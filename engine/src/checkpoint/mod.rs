@@ -29,6 +29,7 @@ mod keyed;
 pub mod load;
 pub mod metadata;
 mod ownership;
+mod parameters;
 mod participant;
 mod pending_commits;
 mod prefix_storage;
@@ -57,6 +58,7 @@ pub use coordinator::Coordinator;
 pub use error::CheckpointError;
 pub use handover::{HandoverNotice, Rehearsal};
 pub use history::CheckpointHistory;
+pub(crate) use identity::{DRAINED, INPUT_IDS, TIME_TO_LIVE};
 pub use identity::{Identity, SPLITS};
 pub use incremental::{
     FilesIndex, FilesOrigin, IncrementalSnapshot, LocalFiles, RestoredFiles, SharedFile,
@@ -65,6 +67,8 @@ pub use incremental::{
 pub use keyed::{CheckpointedState, EncodedEntries, Entries, KeyedSection, Named, OpenBacking};
 pub use load::{CheckpointSelector, Loaded, latest, load, load_by_key_group, load_index, newest};
 pub use metadata::{CheckpointMetadata, FileRef, SubtaskFile};
+pub(crate) use parameters::Millis;
+pub use parameters::{SavedParameters, StateParameters};
 pub use participant::{Participant, Timing};
 pub use pending_commits::PendingCommits;
 pub use prefix_storage::PrefixStorage;

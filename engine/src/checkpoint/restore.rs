@@ -2,13 +2,15 @@
 
 mod changes;
 mod group;
+mod meaning;
 
 pub(crate) use group::RestoredGroup;
 
 use super::barrier::CheckpointId;
 use super::handover::is_change;
-use super::identity::Identity;
+use super::identity::{Identity, TIME_TO_LIVE};
 use super::incremental::{FilesOrigin, IncrementalSnapshot, RestoredFiles};
+use super::parameters::SavedParameters;
 use super::participant::Participant;
 use super::schema::{abbreviated, compare, is_compatible, paths_only};
 use super::snapshot::{IN_FLIGHT, OperatorSnapshot, StateData, StateKind, StateSnapshot};
@@ -16,7 +18,7 @@ use crate::error::{Error, ErrorKind, Result};
 use crate::hash::KeyShare;
 use crate::time::Timestamp;
 use std::borrow::Cow;
-use std::collections::HashMap;
+use std::collections::{BTreeMap, HashMap};
 
 /// A checkpoint or savepoint that a job resumes from.
 #[derive(Debug, Default)]
@@ -35,6 +37,10 @@ pub struct RestoredJob {
     is_failover: bool,
     /// The checkpoint from which some tables come, if this one has only their changes.
     pub(super) base: Option<CheckpointId>,
+    /// The parameters of the operators by uid; `None` if an earlier version took the checkpoint.
+    pub(super) parameters: Option<BTreeMap<String, SavedParameters>>,
+    /// The time to which this restore sets event time back.
+    rewind: Option<Timestamp>,
 }
 
 impl RestoredJob {
@@ -185,6 +191,7 @@ impl RestoredJob {
             origin: self.origin.as_ref(),
             has_loaded_entries: false,
             base: self.base,
+            rewind: self.rewind,
             participant: Participant::default(),
         }))
     }
@@ -212,18 +219,12 @@ pub struct RestoredOperator<'a> {
     /// `true` if the operator has loaded keyed state that was not saved in files.
     pub(super) has_loaded_entries: bool,
     base: Option<CheckpointId>,
+    rewind: Option<Timestamp>,
     /// The subtask that loads the state.
     pub(super) participant: Participant,
 }
 
 impl<'a> RestoredOperator<'a> {
-    /// Returns the lowest watermark of the old subtasks.
-    pub fn watermark(&self) -> Timestamp {
-        // Restored keys may come from the subtask that was furthest behind. Their records must not be late.
-        let seen = self.images.iter().map(|image| image.watermark);
-        seen.min().unwrap_or(Timestamp::MIN)
-    }
-
     /// Returns the value type that a state was saved with.
     pub(super) fn value_type(&self, name: &str) -> Option<&'a str> {
         let first = self.states(name).into_iter().next();
@@ -424,6 +425,7 @@ impl<'a> RestoredOperator<'a> {
         // Dropping empty state loses nothing.
         let left = states.filter(|s| !self.requested.contains(&s.name) && s.data.bytes() > 0);
         let left = left.filter(|s| self.base.is_none() || !is_change(&s.name));
+        let left = left.filter(|s| !s.name.ends_with(TIME_TO_LIVE));
         let mut names: Vec<String> = left.map(|s| format!("'{}'", s.name)).collect();
         names.sort_unstable();
         names.dedup();

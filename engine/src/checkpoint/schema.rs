@@ -13,8 +13,8 @@ mod trace;
 mod tracer;
 mod values;
 
-pub use compare::unknown_fields;
 pub(crate) use compare::{compare, is_compatible, of_any_path};
+pub use compare::{has_same_schema, unknown_fields};
 
 use crate::error::{Error, Result};
 use serde::de::DeserializeOwned;

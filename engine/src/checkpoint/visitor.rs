@@ -324,6 +324,15 @@ impl<'a> StateVisitor<'a> {
         }
     }
 
+    /// Returns the time to which event time is set back while state is loaded, if a user has asked for that. An operator
+    /// that saves a watermark of its own must lower it.
+    pub fn rewound_event_time(&self) -> Option<Timestamp> {
+        match &self.0 {
+            Mode::Load(from) => from.rewind(),
+            _ => None,
+        }
+    }
+
     /// Skips all saved state. An adapter calls this if it shares the id of a stateful operator,
     /// which loads the state.
     pub(crate) fn skip_all(&mut self) {

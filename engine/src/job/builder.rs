@@ -2,6 +2,7 @@
 
 mod validation;
 
+use super::resumption::Resumption;
 use super::{Check, Factory, GraphError, Job, Locking, Recovery, RegionBound};
 use crate::channel::{EdgeId, EdgeKind, Record, Wire, wire};
 use crate::exchange::{Repartition, StreamPartitioner};
@@ -37,6 +38,7 @@ pub struct GraphBuilder {
     local: Vec<(OperatorId, &'static str)>,
     /// Sources and sinks that need the files of their region.
     bound: Vec<(OperatorId, RegionBound)>,
+    pub(crate) resumption: Resumption,
 }
 
 /// A shared handle to a graph under construction.

@@ -4,17 +4,19 @@
 //! [`Job`], in which every parallelism is known. The runner makes a deployment of that.
 
 mod builder;
+mod resumption;
 
 pub use builder::{GraphBuilder, GraphRef};
 
 use crate::build::{Begun, BuildContext};
 use crate::channel::{EdgeId, Wire};
-use crate::checkpoint::RestoredJob;
+use crate::checkpoint::{RestoredJob, SavedParameters};
 use crate::error::{Error, Result};
 use crate::graph::{JobGraph, OperatorId, SOURCE_KIND, TaskId};
 use crate::sink::{JobRun, OutputLock};
 use crate::stage::Head;
-use std::collections::HashMap;
+use resumption::Resumption;
+use std::collections::{BTreeMap, HashMap};
 use std::fmt;
 use std::ops::Deref;
 use std::sync::Arc;
@@ -51,6 +53,7 @@ pub struct Job {
     wires: Arc<HashMap<EdgeId, &'static dyn Wire>>,
     local: Vec<(OperatorId, &'static str)>,
     bound: Vec<(OperatorId, RegionBound)>,
+    resumption: Resumption,
 }
 
 impl Deref for Job {
@@ -78,6 +81,24 @@ impl Job {
             check().map_err(|error| error.at(&self.operators[operator.0 as usize].name))?;
         }
         Ok(())
+    }
+
+    /// Returns the parameters of all operators by uid, for the metadata of a checkpoint.
+    #[doc(hidden)]
+    pub fn saved_parameters(&self) -> BTreeMap<String, SavedParameters> {
+        self.resumption.to_saved(&self.graph)
+    }
+
+    /// Describes each operator, source and sink that would misread its state in a checkpoint. Changes nothing outside.
+    #[doc(hidden)]
+    pub fn find_conflicts(&self, restored: &RestoredJob) -> Vec<String> {
+        (0..self.operators.len() as u32)
+            .map(OperatorId)
+            .filter_map(|operator| {
+                self.resumption
+                    .find_conflict(&self.graph, operator, restored)
+            })
+            .collect()
     }
 
     /// Locks the outputs of all sinks for one run of the job, or none of them.

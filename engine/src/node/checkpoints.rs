@@ -44,7 +44,10 @@ where
         if participant.must_spill_from_start() {
             self.spill(&participant, &identity)?;
         }
-        if let Some(job) = participant.restored().cloned() {
+
+        if let Some(job) = participant.restored().cloned()
+            && !job.drops_state_of(&identity.uid, &self.op.state_parameters())
+        {
             let restored = job.share_of(&identity);
             if let Some(saved) = restored.map_err(|error| self.named(error))? {
                 let mut saved = saved.loaded_by(&participant);

@@ -8,7 +8,9 @@
 mod sweep;
 
 use crate::build::OpenContext;
-use crate::checkpoint::{Key, Named, StateValue, StateVisitor, stored_name};
+use crate::checkpoint::{
+    Key, Millis, Named, StateParameters, StateValue, StateVisitor, stored_name,
+};
 use crate::error::{Error, Result};
 use crate::exchange::{Either, Keyed};
 use crate::operator::{Operator, Progress};
@@ -446,6 +448,12 @@ where
         } else {
             Ok(())
         }
+    }
+
+    fn state_parameters(&self) -> StateParameters {
+        StateParameters::of_kind("interval join")
+            .fixed("lower bound", Millis(self.interval.lower))
+            .fixed("upper bound", Millis(self.interval.upper))
     }
 }
 

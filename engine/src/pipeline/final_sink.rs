@@ -2,7 +2,7 @@
 
 use super::check_limit;
 use crate::build::OpenContext;
-use crate::checkpoint::StateVisitor;
+use crate::checkpoint::{StateParameters, StateVisitor};
 use crate::error::Result;
 use crate::flow::{StageKind, StageLimits};
 use crate::operators::{Accounts, StageMember};
@@ -132,6 +132,10 @@ impl<T: 'static, S: Sink<T>> Sink<T> for Acknowledged<S> {
             self.settings.clone(),
             member,
         ))
+    }
+
+    fn state_parameters(&self) -> StateParameters {
+        self.sink.state_parameters()
     }
 }
 

@@ -14,7 +14,7 @@ pub use stage::SinkStage;
 pub use two_phase::{TwoPhaseCommit, committables};
 
 use crate::build::OpenContext;
-use crate::checkpoint::StateVisitor;
+use crate::checkpoint::{StateParameters, StateVisitor};
 use crate::error::Result;
 use crate::time::Timestamp;
 
@@ -56,6 +56,12 @@ pub trait Sink<T>: Send + Sync + 'static {
         committables: Option<Vec<Vec<u8>>>,
     ) -> Result<Vec<u8>> {
         self.recover(committables).map(|()| Vec::new())
+    }
+
+    /// Returns the kind and the target of the sink. A job refuses to resume with other ones while the checkpoint holds
+    /// output of this sink.
+    fn state_parameters(&self) -> StateParameters {
+        StateParameters::default()
     }
 
     /// Returns an alternative if the sink works only in the process that started the job, as one that collects records

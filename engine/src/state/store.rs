@@ -316,7 +316,8 @@ impl<K: Key, C: StateEntry> StateTable for Table<K, C> {
             migrations: migrations.of::<C::Element>(&self.name)?,
             format: None,
         };
-        visitor.keyed(&self.name, &mut checkpointed)
+        visitor.keyed(&self.name, &mut checkpointed)?;
+        self.life.state(visitor, &self.name)
     }
 
     /// Spreads the steps so that one pass takes about the time to live, however large the table is.

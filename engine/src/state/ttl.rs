@@ -3,10 +3,14 @@
 //! The lifetime is part of a handle's type. So state without a time to live stores no timestamps, and access to it
 //! reads no clock. Expired state is never visible, even while it still uses memory.
 
-use crate::checkpoint::StateValue;
+use crate::checkpoint::{StateValue, StateVisitor, TIME_TO_LIVE};
 use crate::clock::Clock;
-use crate::time::Timestamp;
+use crate::error::Result;
+use crate::time::{Timestamp, millis};
 use serde::{Deserialize, Serialize, Serializer};
+use std::sync::Arc;
+use std::sync::atomic::AtomicI64;
+use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
 /// The time to live of a value, an element of a list or an entry of a map, in processing time.
@@ -48,7 +52,11 @@ impl StateTtl {
 
     /// Adds the clock that tells the age of state.
     pub(super) fn with(self, clock: Clock) -> Expiring {
-        Expiring { ttl: self, clock }
+        Expiring {
+            ttl: self,
+            clock,
+            oldest: Arc::new(AtomicI64::new(i64::MIN)),
+        }
     }
 }
 
@@ -72,6 +80,12 @@ pub trait Lifetime: sealed::Sealed + 'static {
 
     /// Returns the time to live, if there is one.
     fn after(&self) -> Option<Duration>;
+
+    /// Saves or loads the time to live of the state `name`.
+    #[doc(hidden)]
+    fn state(&self, _visitor: &mut StateVisitor<'_>, _name: &str) -> Result {
+        Ok(())
+    }
 
     /// Wraps a value whose life begins at `since`, or now.
     fn keep<V: StateValue>(&self, value: V, since: Option<Timestamp>) -> Self::Kept<V>;
@@ -176,6 +190,8 @@ impl Lifetime for Forever {
 pub struct Expiring {
     ttl: StateTtl,
     clock: Clock,
+    /// Lives that began before this time ended under an earlier, shorter time to live.
+    oldest: Arc<AtomicI64>,
 }
 
 /// A value, and the time at which its life began.
@@ -218,8 +234,21 @@ impl<V: Serialize> Serialize for StampedList<V> {
 }
 
 impl Expiring {
+    fn oldest(&self) -> Timestamp {
+        Timestamp(self.oldest.load(Relaxed))
+    }
+
+    /// Returns the processing time. New values must live even if the clock has gone far back.
+    fn now(&self) -> Timestamp {
+        self.clock.now().max(self.oldest())
+    }
+
     fn is_live(&self, since: Timestamp) -> bool {
-        self.clock.now() < since + self.ttl.after
+        self.is_live_at(since, self.now())
+    }
+
+    fn is_live_at(&self, since: Timestamp, now: Timestamp) -> bool {
+        since >= self.oldest() && now < since + self.ttl.after
     }
 }
 
@@ -236,8 +265,22 @@ impl Lifetime for Expiring {
         Some(self.ttl.after)
     }
 
+    fn state(&self, visitor: &mut StateVisitor<'_>, name: &str) -> Result {
+        let present = millis(self.ttl.after);
+        let mut saved = (present, self.oldest().0);
+        visitor.value(&format!("{name}{TIME_TO_LIVE}"), &mut saved, Ord::max)?;
+
+        // Checkpoints may contain expired values, which a longer time must not bring back.
+        let (earlier, mut oldest) = saved;
+        if earlier < present {
+            oldest = oldest.max(self.now().0.saturating_sub(earlier).saturating_add(1));
+        }
+        self.oldest.store(oldest, Relaxed);
+        Ok(())
+    }
+
     fn keep<V: StateValue>(&self, value: V, since: Option<Timestamp>) -> Stamped<V> {
-        let at = since.unwrap_or_else(|| self.clock.now());
+        let at = since.unwrap_or_else(|| self.now());
         Stamped { at, value }
     }
 
@@ -246,7 +289,7 @@ impl Lifetime for Expiring {
     }
 
     fn renew<'a, V: StateValue>(&self, kept: &'a mut Stamped<V>) -> &'a mut V {
-        kept.at = self.clock.now();
+        kept.at = self.now();
         &mut kept.value
     }
 
@@ -259,9 +302,8 @@ impl Lifetime for Expiring {
     }
 
     fn expired<V: StateValue>(&self, list: &StampedList<V>) -> usize {
-        let now = self.clock.now();
-        list.stamps
-            .partition_point(|at| *at + self.ttl.after <= now)
+        let now = self.now();
+        list.stamps.partition_point(|at| !self.is_live_at(*at, now))
     }
 
     fn drop_first<V: StateValue>(&self, list: &mut StampedList<V>, count: usize) {
@@ -271,7 +313,7 @@ impl Lifetime for Expiring {
 
     fn push<V: StateValue>(&self, list: &mut StampedList<V>, value: V, since: Option<Timestamp>) {
         // `expired` searches the stamps, so they must stay sorted even if the wall clock goes back.
-        let at = since.unwrap_or_else(|| self.clock.now());
+        let at = since.unwrap_or_else(|| self.now());
         let last = list.stamps.last().copied().unwrap_or(Timestamp::MIN);
         list.elements.push(value);
         list.stamps.push(at.max(last));
@@ -286,7 +328,7 @@ impl Lifetime for Expiring {
         self.drop_first(list, expired);
         let result = change(&mut list.elements);
         list.stamps.clear();
-        list.stamps.resize(list.elements.len(), self.clock.now());
+        list.stamps.resize(list.elements.len(), self.now());
         result
     }
 }

@@ -307,7 +307,16 @@ where
     fn state(&mut self, state: &mut StateVisitor<'_>) -> Result {
         let mut reached = (self.idle, self.emitted);
         state.value("emitted", &mut reached, behind)?;
-        self.strategy.generator.state(state)?;
+
+        match state.rewound_event_time() {
+            None => self.strategy.generator.state(state)?,
+            Some(to) => {
+                // The generator remembers the time that is left behind, so a clone takes its state.
+                self.strategy.generator.clone().state(state)?;
+                reached.1 = reached.1.min(to);
+            }
+        }
+
         // Only the source may end the input, so a restored `Timestamp::MAX` is ignored.
         if state.loads() && reached.1 != Timestamp::MAX && reached.1 != Timestamp::MIN {
             self.emitted = reached.1;

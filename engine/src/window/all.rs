@@ -11,7 +11,7 @@ use crate::build::OpenContext;
 use crate::channel::Signal;
 use crate::checkpoint::codec::{decode, encode};
 use crate::checkpoint::visitor::CheckpointedList;
-use crate::checkpoint::{StateVisitor, stored_name};
+use crate::checkpoint::{StateParameters, StateVisitor, stored_name};
 use crate::error::Result;
 use crate::exchange::Keyed;
 use crate::hash::key_hash;
@@ -43,7 +43,7 @@ pub enum PartialResult<T, A> {
 /// their records immediately, as a separate partial result.
 pub struct PartialAggregation<T, A: Aggregator<T>> {
     aggregator: A,
-    time: TimeKind,
+    spec: AlignedWindows,
     layout: SliceLayout,
     /// Allowed lateness in milliseconds.
     lateness: i64,
@@ -65,7 +65,7 @@ impl<T, A: Aggregator<T>> Clone for PartialAggregation<T, A> {
         PartialAggregation {
             aggregator,
             current,
-            time: self.time,
+            spec: self.spec,
             layout: self.layout,
             lateness: self.lateness,
             keeps_late: self.keeps_late,
@@ -86,7 +86,7 @@ impl<T: 'static, A: Aggregator<T>> PartialAggregation<T, A> {
         PartialAggregation {
             current: aggregator.create(),
             aggregator,
-            time: spec.time(),
+            spec,
             layout: spec.layout(),
             lateness: millis(lateness),
             keeps_late,
@@ -113,7 +113,7 @@ impl<T: 'static, A: Aggregator<T>> PartialAggregation<T, A> {
     where
         C: Collector<PartialResult<T, A::Acc>>,
     {
-        if self.time == TimeKind::Processing {
+        if self.spec.time() == TimeKind::Processing {
             return self.emit_single(at, value, out);
         }
         if at == Timestamp::MIN {
@@ -207,6 +207,13 @@ impl<T: 'static, A: Aggregator<T>> Operator<T> for PartialAggregation<T, A> {
     fn state(&mut self, state: &mut StateVisitor<'_>) -> Result {
         state.list("slices", self)
     }
+
+    fn state_parameters(&self) -> StateParameters {
+        self.spec
+            .parameters()
+            .and(self.aggregator.state_parameters())
+            .auxiliary()
+    }
 }
 
 /// Saves and loads the slices that were not sent yet.
@@ -269,6 +276,10 @@ impl<T: 'static, A: Aggregator<T>> Aggregator<A::Acc> for MergeAccumulators<T, A
 
     fn result(&self, acc: &A::Acc) -> A::Out {
         self.inner.result(acc)
+    }
+
+    fn state_parameters(&self) -> StateParameters {
+        self.inner.state_parameters()
     }
 }
 
@@ -380,6 +391,10 @@ impl<T: 'static, A: Aggregator<T>> Operator<PartialResult<T, A::Acc>> for FinalA
 
     fn state(&mut self, state: &mut StateVisitor<'_>) -> Result {
         self.windows.state(state)
+    }
+
+    fn state_parameters(&self) -> StateParameters {
+        self.windows.state_parameters()
     }
 }
 

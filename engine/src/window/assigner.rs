@@ -5,6 +5,7 @@
 
 use super::{AlignedWindows, Session, SessionGap, TimeKind, TimeTrigger, TimeWindow};
 use super::{Evictor, NeverTrigger, NoEvictor, Trigger};
+use crate::checkpoint::{Millis, StateParameters};
 use crate::error::{Error, Result};
 use crate::time::Timestamp;
 
@@ -40,6 +41,11 @@ pub trait WindowAssigner<T>: Clone + Send + 'static {
     /// Returns a sentence that describes an invalid setting, or `None` if the windows are valid.
     fn problem(&self) -> Option<String> {
         None
+    }
+
+    /// Returns the parameters of the windows. A job refuses to resume from windows with other ones.
+    fn state_parameters(&self) -> StateParameters {
+        StateParameters::of_kind("custom windows")
     }
 }
 
@@ -82,6 +88,10 @@ impl<T: 'static> WindowAssigner<T> for AlignedWindows {
     fn problem(&self) -> Option<String> {
         AlignedWindows::problem(self)
     }
+
+    fn state_parameters(&self) -> StateParameters {
+        self.parameters()
+    }
 }
 
 impl<T: 'static, G: SessionGap<T>> WindowAssigner<T> for Session<G> {
@@ -119,6 +129,14 @@ impl<T: 'static, G: SessionGap<T>> WindowAssigner<T> for Session<G> {
     fn problem(&self) -> Option<String> {
         let short = self.gap.fixed().is_some_and(|gap| gap < 1);
         short.then(|| "a session with a gap of 0 ms never grows; give it at least 1 ms".to_owned())
+    }
+
+    fn state_parameters(&self) -> StateParameters {
+        let gap = self.gap.fixed().map(|gap| Millis(gap).to_string());
+
+        StateParameters::of_kind("session windows")
+            .fixed("time", self.time.name())
+            .fixed("gap", gap.as_deref().unwrap_or("dynamic"))
     }
 }
 
@@ -159,6 +177,10 @@ impl<T: 'static> WindowAssigner<T> for GlobalWindows {
 
     fn default_evictor(&self) -> NoEvictor {
         NoEvictor
+    }
+
+    fn state_parameters(&self) -> StateParameters {
+        StateParameters::of_kind("global windows")
     }
 }
 

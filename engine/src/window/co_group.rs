@@ -9,7 +9,7 @@ use super::schedule::WindowSchedule;
 use super::slices::Slices;
 use super::{AlignedWindows, LateRecords, TimeWindow};
 use crate::build::OpenContext;
-use crate::checkpoint::{Key, StateValue, StateVisitor, stored_name};
+use crate::checkpoint::{Key, StateParameters, StateValue, StateVisitor, stored_name};
 use crate::error::Result;
 use crate::exchange::{Either, Keyed};
 use crate::operator::{Operator, Progress};
@@ -302,9 +302,19 @@ where
         let reached = self.schedule.layout.first_open(self.schedule.watermark);
         let (slices, values) = (&mut self.slices, stored_name::<(A, B)>());
         slices.state(state, &mut self.schedule.next_window, reached, None, values)?;
+
+        if let Some(to) = state.rewound_event_time() {
+            self.schedule.rewind(to, &mut self.slices);
+        }
         if state.loads() {
             self.schedule.update(&self.slices);
         }
         Ok(())
+    }
+
+    fn state_parameters(&self) -> StateParameters {
+        self.spec
+            .parameters()
+            .allowed_lateness(self.schedule.lateness)
     }
 }

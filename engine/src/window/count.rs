@@ -6,7 +6,7 @@
 use super::{CountEvictor, CountTrigger, GlobalWindows, TimeKind, TimeWindow};
 use super::{WindowAssigner, Windowed};
 use crate::aggregator::Aggregator;
-use crate::checkpoint::{Key, Named, StateVisitor, stored_name};
+use crate::checkpoint::{Key, Named, StateParameters, StateVisitor, stored_name};
 use crate::error::Result;
 use crate::exchange::Keyed;
 use crate::operator::Operator;
@@ -72,6 +72,12 @@ impl<T: 'static> WindowAssigner<T> for CountWindow {
 
     fn problem(&self) -> Option<String> {
         CountWindow::problem(self)
+    }
+
+    fn state_parameters(&self) -> StateParameters {
+        StateParameters::of_kind("count windows")
+            .fixed("size", self.size)
+            .fixed("slide", self.slide)
     }
 }
 
@@ -180,6 +186,10 @@ where
     fn state(&mut self, state: &mut StateVisitor<'_>) -> Result {
         let types = (stored_name::<K>(), stored_name::<A::Acc>());
         state.keyed("counted", &mut Named(&mut self.counted, types))
+    }
+
+    fn state_parameters(&self) -> StateParameters {
+        WindowAssigner::<T>::state_parameters(&self.spec).and(self.aggregator.state_parameters())
     }
 }
 

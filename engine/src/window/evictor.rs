@@ -1,6 +1,7 @@
 //! Evictors remove records from a window before or after the window function sees them.
 
 use super::TimeWindow;
+use crate::checkpoint::{Millis, StateParameters};
 use crate::time::{Timestamp, millis};
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -16,13 +17,30 @@ pub trait Evictor<T>: Clone + Send + 'static {
 
     /// Removes records after the window function has seen them. Keeps all by default.
     fn evict_after(&mut self, _elements: &mut Elements<T>, _window: TimeWindow) {}
+
+    /// Returns the parameters that decide which records windows keep. A job refuses to resume with other ones.
+    fn state_parameters(&self) -> StateParameters {
+        named("a custom one")
+    }
 }
+
+/// Returns the parameters of an evictor that this text describes.
+fn named(evictor: &str) -> StateParameters {
+    // Windows that have kept all of their records suit any evictor.
+    StateParameters::default().changeable("evictor", evictor, |saved| saved == NONE)
+}
+
+const NONE: &str = "none";
 
 /// Removes nothing.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct NoEvictor;
 
-impl<T> Evictor<T> for NoEvictor {}
+impl<T> Evictor<T> for NoEvictor {
+    fn state_parameters(&self) -> StateParameters {
+        named(NONE)
+    }
+}
 
 /// Keeps the records that arrived last, up to a certain number.
 #[derive(Clone, Copy, Debug)]
@@ -68,6 +86,10 @@ impl<T> Evictor<T> for CountEvictor {
     fn evict_after(&mut self, elements: &mut Elements<T>, _window: TimeWindow) {
         keep_last(elements, self.after);
     }
+
+    fn state_parameters(&self) -> StateParameters {
+        named(&format!("the last {} records", self.before.min(self.after)))
+    }
 }
 
 /// Keeps the records whose event time is close to the latest one in the window.
@@ -109,6 +131,10 @@ impl<T> Evictor<T> for TimeEvictor {
         if self.after {
             self.evict(elements);
         }
+    }
+
+    fn state_parameters(&self) -> StateParameters {
+        named(&format!("the last {}", Millis::from(self.keep)))
     }
 }
 
@@ -164,6 +190,10 @@ impl<T, F: Fn(&T, &T) -> f64 + Clone + Send + 'static> Evictor<T> for DeltaEvict
         if self.after {
             self.evict(elements);
         }
+    }
+
+    fn state_parameters(&self) -> StateParameters {
+        named(&format!("a delta below {}", self.threshold))
     }
 }
 

@@ -9,7 +9,7 @@ use super::trigger::{TimerRequest, Trigger, TriggerContext, TriggerResult};
 use super::{GlobalWindows, LateRecords, TimeKind, TimeWindow, WindowAssigner};
 use crate::build::OpenContext;
 use crate::channel::Signal;
-use crate::checkpoint::{Key, Named, StateVisitor, stored_name};
+use crate::checkpoint::{Key, Named, StateParameters, StateVisitor, stored_name};
 use crate::clock::Clock;
 use crate::error::{Error, Result};
 use crate::exchange::Keyed;
@@ -368,9 +368,21 @@ where
         // After a restore, the lowest watermark counts. With a higher one, open windows of slower
         // subtasks would count as dropped.
         state.value("watermark", &mut self.watermark, Timestamp::min)?;
+        if let Some(to) = state.rewound_event_time() {
+            self.watermark = self.watermark.min(to);
+        }
+
         let types = (stored_name::<K>(), stored_name::<(Fun::Pane, Tr::State)>());
         state.keyed("panes", &mut Named(&mut self.panes, types))?;
         self.panes.due_state(state)
+    }
+
+    fn state_parameters(&self) -> StateParameters {
+        self.assigner
+            .state_parameters()
+            .allowed_lateness(self.lateness)
+            .and(self.trigger.state_parameters())
+            .and(self.function.state_parameters())
     }
 }
 

@@ -58,6 +58,7 @@ pub use triggers::{
     TimeTrigger,
 };
 
+use crate::checkpoint::{Millis, StateParameters};
 use crate::error::Error;
 use crate::time::{Timestamp, millis};
 use serde::ser::SerializeStruct;
@@ -150,6 +151,16 @@ pub enum TimeKind {
     Event,
     /// Processing time: the clock of the machine that processes the record.
     Processing,
+}
+
+impl TimeKind {
+    /// Returns the name under which checkpoints save it.
+    fn name(self) -> &'static str {
+        match self {
+            TimeKind::Event => "event time",
+            TimeKind::Processing => "processing time",
+        }
+    }
 }
 
 /// Windows that begin at the same times for all keys. [`Tumbling`] and [`Sliding`] create them.
@@ -249,6 +260,17 @@ impl AlignedWindows {
         // divide by 0.
         let size = self.size.max(1);
         SliceLayout::new(size, self.slide.clamp(1, size), self.offset)
+    }
+
+    fn parameters(&self) -> StateParameters {
+        // Offsets that differ by whole slides give the same windows.
+        let offset = self.offset.rem_euclid(self.slide.max(1));
+
+        StateParameters::of_kind("time windows")
+            .fixed("time", self.time.name())
+            .fixed("size", Millis(self.size))
+            .fixed("slide", Millis(self.slide))
+            .fixed("offset", Millis(offset))
     }
 }
 

@@ -5,7 +5,7 @@
 
 use super::{Elements, Evictor, GlobalWindows, TimeWindow, Windowed};
 use crate::aggregator::Aggregator;
-use crate::checkpoint::StateValue;
+use crate::checkpoint::{StateParameters, StateValue};
 use crate::error::Result;
 use crate::stage::Collector;
 use crate::time::Timestamp;
@@ -52,6 +52,11 @@ pub trait PaneFunction<K, T>: Clone + 'static {
         pane: &mut Self::Pane,
         out: &mut C,
     ) -> Result;
+
+    /// Returns the parameters on which the contents depend.
+    fn state_parameters(&self) -> StateParameters {
+        StateParameters::default()
+    }
 }
 
 /// Stores an accumulator per window and emits its result.
@@ -93,6 +98,10 @@ where
                 value: self.0.result(pane),
             },
         )
+    }
+
+    fn state_parameters(&self) -> StateParameters {
+        self.0.state_parameters()
     }
 }
 
@@ -238,6 +247,10 @@ where
             out.collect(at, result)?;
         }
         Ok(())
+    }
+
+    fn state_parameters(&self) -> StateParameters {
+        self.evictor.state_parameters()
     }
 }
 

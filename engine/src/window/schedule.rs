@@ -41,6 +41,13 @@ impl WindowSchedule {
         self.next_window = self.next_window.max(first_open);
     }
 
+    /// Opens the windows again that end after `to`, because event time is set back.
+    pub fn rewind<K, V>(&mut self, to: Timestamp, slices: &mut Slices<K, V>) {
+        let first_open = self.layout.first_open(to);
+        self.next_window = self.next_window.min(first_open);
+        slices.fired_windows.rewind(first_open);
+    }
+
     /// Returns the first slice that is needed by a window that can still fire or be refined.
     pub fn first_needed(&self) -> i64 {
         let mut window = self.next_window;

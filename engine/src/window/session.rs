@@ -7,6 +7,7 @@
 //! therefore not late downstream. A record exactly at `end` only joins the session if it arrives
 //! before that.
 
+use super::assigner::WindowAssigner;
 use super::deadlines::{Deadline, DeadlineQueue};
 use super::session_list::{KeySessions, LiveSession, SessionAction};
 use super::session_spec::{FixedGap, Session, SessionGap};
@@ -14,7 +15,9 @@ use super::{LateRecords, TimeKind, TimeWindow, Windowed};
 use crate::aggregator::Aggregator;
 use crate::build::OpenContext;
 use crate::channel::Signal;
-use crate::checkpoint::{CheckpointedState, Key, Named, StateVisitor, stored_name};
+use crate::checkpoint::{
+    CheckpointedState, Key, Named, StateParameters, StateVisitor, stored_name,
+};
 use crate::clock::Clock;
 use crate::error::{Error, Result};
 use crate::exchange::Keyed;
@@ -421,6 +424,13 @@ where
             self.live = self.due.len();
         }
         Ok(())
+    }
+
+    fn state_parameters(&self) -> StateParameters {
+        self.spec
+            .state_parameters()
+            .allowed_lateness(self.lateness)
+            .and(self.aggregator.state_parameters())
     }
 }
 

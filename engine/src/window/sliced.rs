@@ -11,7 +11,7 @@ use super::spilled::Firing;
 use super::{AlignedWindows, LateRecords, TimeKind, TimeWindow, Windowed};
 use crate::aggregator::Aggregator;
 use crate::build::OpenContext;
-use crate::checkpoint::{Key, StateVisitor, stored_name};
+use crate::checkpoint::{Key, StateParameters, StateVisitor, stored_name};
 use crate::clock::Clock;
 use crate::error::Result;
 use crate::exchange::Keyed;
@@ -306,9 +306,22 @@ where
             by_clock,
             values,
         )?;
+
+        if let Some(to) = state.rewound_event_time()
+            && !self.in_processing_time
+        {
+            self.schedule.rewind(to, &mut self.slices);
+        }
         if state.loads() {
             self.schedule.update(&self.slices);
         }
         Ok(())
+    }
+
+    fn state_parameters(&self) -> StateParameters {
+        self.spec
+            .parameters()
+            .allowed_lateness(self.schedule.lateness)
+            .and(self.aggregator.state_parameters())
     }
 }

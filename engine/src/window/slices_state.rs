@@ -76,6 +76,18 @@ impl<K> Default for FiredWindows<K> {
     }
 }
 
+impl<K> FiredWindows<K> {
+    /// Forgets which keys were ahead, if any has fired `first_open`.
+    pub fn rewind(&mut self, first_open: i64) {
+        if self.until > first_open {
+            *self = FiredWindows {
+                max_parallelism: self.max_parallelism,
+                ..FiredWindows::default()
+            };
+        }
+    }
+}
+
 impl<K: Hash + Eq> FiredWindows<K> {
     /// Returns `true` if no key is ahead of this window.
     #[inline]

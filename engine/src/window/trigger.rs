@@ -2,7 +2,7 @@
 //! that it set.
 
 use super::{TimeKind, TimeWindow};
-use crate::checkpoint::StateValue;
+use crate::checkpoint::{StateParameters, StateValue};
 use crate::time::Timestamp;
 
 /// Decision of a trigger about its window.
@@ -171,4 +171,14 @@ pub trait Trigger<T>: Clone + Send + 'static {
     /// Cleans up before the window is dropped. Its state and timers are deleted without help from
     /// the trigger.
     fn clear(&mut self, _window: TimeWindow, _state: &mut Self::State) {}
+
+    /// Returns the parameters on which its state and its timers depend. A job refuses to resume with other ones.
+    fn state_parameters(&self) -> StateParameters {
+        named("a custom one")
+    }
+}
+
+/// Returns the parameters of a trigger that this text describes.
+pub(super) fn named(trigger: &str) -> StateParameters {
+    StateParameters::default().fixed("trigger", trigger)
 }

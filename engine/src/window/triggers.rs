@@ -1,8 +1,8 @@
 //! The built-in triggers.
 
-use super::trigger::{Trigger, TriggerContext, TriggerResult};
+use super::trigger::{Trigger, TriggerContext, TriggerResult, named};
 use super::{TimeKind, TimeWindow};
-use crate::checkpoint::StateValue;
+use crate::checkpoint::{StateParameters, StateValue};
 use crate::time::{Timestamp, millis};
 use std::time::Duration;
 
@@ -92,6 +92,10 @@ impl<T> Trigger<T> for TimeTrigger {
             context.register(self.0, window.max_timestamp());
         }
     }
+
+    fn state_parameters(&self) -> StateParameters {
+        named(self.0.name())
+    }
 }
 
 fn fire_if(condition: bool) -> TriggerResult {
@@ -122,6 +126,10 @@ impl<T> Trigger<T> for NeverTrigger {
 
     fn can_merge(&self) -> bool {
         true
+    }
+
+    fn state_parameters(&self) -> StateParameters {
+        named("never")
     }
 }
 
@@ -161,6 +169,10 @@ impl<T> Trigger<T> for CountTrigger {
 
     fn merge(&mut self, into: &mut u64, other: u64) {
         *into += other;
+    }
+
+    fn state_parameters(&self) -> StateParameters {
+        named(&format!("every {} records", self.0))
     }
 }
 
@@ -237,6 +249,12 @@ impl<T, Tr: Trigger<T>> Trigger<T> for PurgingTrigger<Tr> {
     fn clear(&mut self, window: TimeWindow, state: &mut Tr::State) {
         self.0.clear(window, state);
     }
+
+    fn state_parameters(&self) -> StateParameters {
+        self.0
+            .state_parameters()
+            .map_value("trigger", |inner| format!("{inner}, purging"))
+    }
 }
 
 /// Fires when a record differs too much from the record of the last firing.
@@ -280,6 +298,11 @@ where
             *last = Some(value.clone());
         }
         fire_if(fires)
+    }
+
+    fn state_parameters(&self) -> StateParameters {
+        // Its state is a record, which any threshold can use.
+        named("delta")
     }
 }
 
@@ -429,5 +452,10 @@ impl<T> Trigger<T> for ContinuousTrigger {
         if window.max_timestamp() > context.time(self.kind) {
             context.register(self.kind, window.max_timestamp());
         }
+    }
+
+    fn state_parameters(&self) -> StateParameters {
+        // Its state is the time of the next firing, from which any interval can count.
+        named(&format!("continuous in {}", self.kind.name()))
     }
 }

@@ -6,7 +6,7 @@ use crate::remote::RestoredFrom;
 use crate::system::failpoints::failpoint;
 use crate::system::program;
 use std::collections::BTreeSet;
-use std::sync::Arc;
+use std::sync::{Arc, PoisonError};
 use tidegate_engine::channel::EdgeId;
 use tidegate_engine::checkpoint::load::Newest;
 use tidegate_engine::checkpoint::storage::checkpoint_folder;
@@ -18,6 +18,7 @@ use tidegate_engine::checkpoint::{
 use tidegate_engine::error::Error;
 use tidegate_engine::graph::OperatorId;
 use tidegate_engine::job::Job;
+use tidegate_engine::time::Timestamp;
 
 /// The state from which an attempt starts, and its location for other processes.
 #[derive(Clone)]
@@ -44,6 +45,8 @@ pub(crate) struct RestoreOptions {
     pub is_own: bool,
     /// `true` if state without an operator is ignored. Otherwise it is an error.
     pub allow_non_restored_state: bool,
+    /// The time to which event time is set back.
+    pub rewind: Option<Timestamp>,
 }
 
 /// Prepares a loaded checkpoint of `storage` for the subtasks.
@@ -58,6 +61,7 @@ pub(crate) fn restore_job(
     let job = loaded
         .job
         .allow_non_restored_state(options.allow_non_restored_state)
+        .rewinding(options.rewind)
         .of_same_program(same);
     let checkpoint = loaded.metadata.kind == BarrierKind::Checkpoint;
     job.with_files(FilesOrigin {
@@ -133,12 +137,48 @@ impl Checkpointing {
                 job.name
             )));
         }
-        tracing::info!(
-            job = job.name,
-            checkpoint = loaded.metadata.id.0,
-            "restored"
-        );
-        Ok(Some(self.prepare(loaded, storage)))
+
+        let restored = self.prepare(loaded, storage);
+        let checkpoint = restored.job.id.0;
+        let conflicts = job.find_conflicts(&restored.job);
+        if !conflicts.is_empty() {
+            return Err(Error::user(format_args!(
+                "could not resume from checkpoint {checkpoint}: {}",
+                conflicts.join(". ")
+            )));
+        }
+
+        tracing::info!(job = job.name, checkpoint, "restored");
+        Ok(Some(restored))
+    }
+
+    /// Fails if the first attempt would continue a job whose input has ended, although more input may exist.
+    pub(crate) fn check_not_drained(&self, job: &Job, restored: &Restored) -> Result<(), Error> {
+        // A run that was interrupted after its last savepoint only completes its output.
+        let may_complete = match self.restore {
+            _ if self.resumes && restored.from.is_own => true,
+            Restore::From(_) => false,
+            Restore::Latest | Restore::Nothing => self.resumes || job.bounded,
+        };
+        let is_drained = restored.job.is_drained() || !job.bounded && restored.job.has_ended();
+        if may_complete || !is_drained {
+            return Ok(());
+        }
+
+        Err(Error::user(format_args!(
+            "could not resume from {}: the job was drained, so its input has ended and all of its windows have fired; start a \
+             new job without --restore, and stop jobs that are to be resumed without --drain",
+            restored.location.location()
+        )))
+    }
+
+    /// Returns the time to which event time was last set back, for the metadata of a checkpoint.
+    pub(crate) fn rewound_to(&self) -> Option<Timestamp> {
+        let earlier = *self
+            .rewound_to
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner);
+        self.rewind_event_time.or(earlier)
     }
 
     /// Restores the state of a later attempt: the newest checkpoint that this process took, or else the state of the
@@ -188,6 +228,12 @@ impl Checkpointing {
 
     /// Prepares a loaded checkpoint for an attempt. It was looked up in `storage`, but may refer to another one.
     fn prepare(&self, loaded: Loaded, storage: &Arc<dyn CheckpointStorage>) -> Restored {
+        let rewound_to = loaded.metadata.rewound_to;
+        *self
+            .rewound_to
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner) = rewound_to;
+
         let storage = loaded
             .other_storage
             .clone()
@@ -197,12 +243,14 @@ impl Checkpointing {
             // `--restore PATH` may also name a checkpoint of the job's own storage.
             is_own: location == self.storage.permanent_location(""),
             allow_non_restored_state: self.allow_non_restored_state,
+            rewind: self.rewind_event_time.filter(|to| Some(*to) != rewound_to),
         };
         let from = RestoredFrom {
             storage: location,
             folder: loaded.folder.clone(),
             is_own: options.is_own,
             allow_non_restored_state: options.allow_non_restored_state,
+            rewind: options.rewind,
         };
         let location = CheckpointLocation {
             storage: storage.clone(),

@@ -70,10 +70,11 @@ impl Attempts<'_> {
         }
         let checkpoints = self.checkpointing().map(|(c, s)| (c.clone(), s.retained));
         let restores = self.settings.checkpointing.clone();
+        let is_first = ownership.is_none();
+
         let work = move || {
-            let (restored, checkpoints) = match (checkpoints, restores) {
+            let (restored, checkpoints) = match (checkpoints, &restores) {
                 (Some((checkpointing, retained)), _) => {
-                    let is_first = ownership.is_none();
                     let (restored, setup) = read_checkpoint(&checkpointing, &job, ownership)?;
                     // One sweep for each process is enough, as most orphans come from earlier processes that died.
                     if is_first {
@@ -85,7 +86,13 @@ impl Attempts<'_> {
                 (None, Some(checkpointing)) => (checkpointing.restore_first(&job)?, None),
                 (None, None) => (None, None),
             };
+
             let begun = recover_connectors(&job, restored.as_ref())?;
+            // Not earlier: the last output of a drained job must be committed even if that job has died.
+            if is_first && let Some((checkpointing, restored)) = restores.zip(restored.as_ref()) {
+                checkpointing.check_not_drained(&job, restored)?;
+            }
+
             Ok(Recovered {
                 state: InitialState { restored, begun },
                 checkpoints,

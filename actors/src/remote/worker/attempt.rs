@@ -218,6 +218,7 @@ impl Worker {
         let options = RestoreOptions {
             is_own: from.is_own,
             allow_non_restored_state: from.allow_non_restored_state,
+            rewind: from.rewind,
         };
         let read = move || {
             let folder = CheckpointSelector::Folder(&from.folder);

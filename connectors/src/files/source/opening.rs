@@ -15,7 +15,7 @@ use encoding_rs::Encoding;
 use std::fs::File;
 use std::sync::{Arc, PoisonError};
 use tidegate_engine::build::OpenContext;
-use tidegate_engine::checkpoint::codec;
+use tidegate_engine::checkpoint::{StateParameters, codec};
 use tidegate_engine::error::{Error, Result};
 use tidegate_engine::source::{Source, SourceReader};
 
@@ -180,5 +180,16 @@ where
         let matches = has_patterns.then(|| self.inputs.list(true).unwrap_or_default());
         let mut matches = matches.iter().flatten();
         !paths.iter().any(|path| is_stream(path)) && !matches.any(|path| is_stream(path))
+    }
+
+    fn state_parameters(&self) -> StateParameters {
+        let files = StateParameters::of_kind("files");
+        match self.follow {
+            // Followed files are known by their content, wherever they are. But those that were read once are forgotten.
+            Some(_) => files.fixed("mode", "following"),
+            None => files
+                .changeable("mode", "reading once", |_| true)
+                .and(self.inputs.parameters()),
+        }
     }
 }

@@ -57,8 +57,8 @@ use std::hash::BuildHasher;
 use std::sync::{Arc, Mutex, PoisonError};
 use takeover::Takeover;
 use tidegate_engine::build::OpenContext;
-use tidegate_engine::checkpoint::CheckpointMode;
 use tidegate_engine::checkpoint::codec::{decode, encode};
+use tidegate_engine::checkpoint::{CheckpointMode, StateParameters};
 use tidegate_engine::error::{Error, Result};
 use tidegate_engine::sink::{RecoveryContext, Sink};
 use writer::{Closing, Commits, DeliveryMode, Plain};
@@ -158,9 +158,14 @@ impl<T: 'static> KafkaSink<T> {
             let topic = Some(&*self.settings.topic).filter(|topic| !topic.is_empty());
             session.formats.push(format.begin(topic)?);
         }
+
+        let committables = committables.into_iter().flatten().map(Committable::decode);
+        let committables = committables.collect::<Result<Vec<_>>>()?;
         if self.settings.guarantee != DeliveryGuarantee::ExactlyOnce {
+            check_nothing_waits(&committables)?;
             return Ok(session);
         }
+
         let Some(checkpoints) = context.checkpoints() else {
             return Err(Error::user(
                 "exactly-once into Kafka needs checkpoints: what is committed is what one covers. Take some, \
@@ -184,8 +189,7 @@ impl<T: 'static> KafkaSink<T> {
         let owner = Owner(RandomState::new().hash_one(context.job()));
         let broker = self.broker(self.settings_for(&session), &id, owner)?;
         let restored = context.restored_from().map(|checkpoint| checkpoint.0);
-        let committables = committables.into_iter().flatten().map(Committable::decode);
-        let committables = committables.collect::<Result<Vec<_>>>()?;
+
         Takeover::new(owner, context.parallelism(), restored, committables)
             .allow_reemit(self.settings.allow_reemit || context.is_failover())
             .run(&broker, &Checkpointed(context))?;
@@ -258,6 +262,17 @@ impl<T: 'static> KafkaSink<T> {
     }
 }
 
+/// Fails if a sink without transactions finds output in its checkpoint. It can't tell if that was committed.
+fn check_nothing_waits(committables: &[Committable]) -> Result {
+    match committables.iter().map(|one| one.records).sum::<u64>() {
+        0 => Ok(()),
+        records => Err(Error::user(format_args!(
+            "could not resume without transactions: the checkpoint holds {records} records for one; keep .exactly_once(..), \
+             or drop them: give the sink another uid, and add --allow-non-restored-state"
+        ))),
+    }
+}
+
 impl<T: 'static> Sink<T> for KafkaSink<T> {
     type Writer = KafkaWriter<T>;
 
@@ -305,5 +320,22 @@ impl<T: 'static> Sink<T> for KafkaSink<T> {
             DeliveryMode::Staged(Box::new(staged)),
         )
         .warm_up()
+    }
+
+    fn state_parameters(&self) -> StateParameters {
+        let settings = &self.settings;
+        if settings.guarantee != DeliveryGuarantee::ExactlyOnce {
+            return StateParameters::of_kind("Kafka without transactions");
+        }
+
+        // With other markers, waiting output is sent again.
+        let allow_reemit = settings.allow_reemit;
+        let progress_topic = settings.progress_topic.as_deref().unwrap_or("the default");
+        StateParameters::of_kind("Kafka, exactly once")
+            .fixed("topic", &settings.topic)
+            .changeable("transactional id prefix", &settings.prefix, move |_| {
+                allow_reemit
+            })
+            .changeable("progress topic", progress_topic, move |_| allow_reemit)
     }
 }

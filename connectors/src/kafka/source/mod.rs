@@ -37,11 +37,14 @@ use lag::Lag;
 use listen::{Clients, Listener};
 use rdkafka::config::ClientConfig;
 use serde::de::DeserializeOwned;
+use settings::Topics;
 use split::{Restored, Split, owner};
+use std::collections::BTreeSet;
 use std::fmt::Display;
 use std::sync::Arc;
 use std::time::Duration;
 use tidegate_engine::build::OpenContext;
+use tidegate_engine::checkpoint::StateParameters;
 use tidegate_engine::error::{Error, Result};
 use tidegate_engine::source::Source;
 
@@ -206,25 +209,28 @@ impl KafkaSource {
 }
 
 impl<D> KafkaSource<D> {
-    /// Fails if the splits of a checkpoint contradict the settings.
-    fn check_restored(&self, splits: &[Split]) -> Result {
-        if let Some(split) = splits
-            .iter()
-            .find(|s| !self.search.topics.contains(&s.topic))
-        {
+    /// Decodes the splits of a checkpoint. Fails if they contradict the settings, unless they may be dropped.
+    fn restore(&self, saved: &[Vec<u8>], may_drop: bool) -> Result<Restored> {
+        let mut restored = Restored::decode(saved)?;
+
+        let is_unnamed = |split: &mut Split| !self.search.topics.contains(&split.topic);
+        let unnamed = restored.splits.extract_if(.., is_unnamed);
+        let unnamed: BTreeSet<_> = unnamed.map(|split| format!("'{}'", split.topic)).collect();
+        if !unnamed.is_empty() && !may_drop {
             return Err(Error::user(format_args!(
-                "the checkpoint has a position in the topic '{}', which the source does not name any more; name \
-                 it, or start without the checkpoint",
-                split.topic
+                "the checkpoint has a position in the topic {}, which the source does not name any more; name it, or drop \
+                 only these positions with --allow-non-restored-state",
+                Vec::from_iter(unnamed).join(" and ")
             )));
         }
-        if !self.search.bounded && splits.iter().any(|split| split.end.is_some()) {
+
+        if !self.search.bounded && restored.splits.iter().any(|split| split.end.is_some()) {
             return Err(Error::user(
                 "the checkpoint was taken while the topics were read up to an end; they can't be followed from \
                  there: keep .bounded(true), or start without the checkpoint",
             ));
         }
-        Ok(())
+        Ok(restored)
     }
 }
 
@@ -244,11 +250,14 @@ impl<D: Deserializer> Source for KafkaSource<D> {
         let share = (context.subtask(), context.parallelism());
         // All splits, because each subtask picks its partitions by the rule in `owner`.
         let restored = context.all_restored_splits();
-        let restored = restored.map(|saved| Restored::decode(&saved)).transpose()?;
+        let may_drop = context.allows_non_restored_state();
+        let restored = restored
+            .map(|saved| self.restore(&saved, may_drop))
+            .transpose()?;
         let splits = restored
             .as_ref()
             .map_or(&[][..], |restored| &restored.splits);
-        self.check_restored(splits)?;
+
         let bad = self.on_error.open_in(context)?;
         let mut deserializer = self.deserializer.clone();
         deserializer.open_reader(context)?;
@@ -306,6 +315,27 @@ impl<D: Deserializer> Source for KafkaSource<D> {
 
     fn bounded(&self) -> bool {
         self.search.bounded
+    }
+
+    fn check_splits(&self, splits: &[Vec<u8>], may_drop: bool) -> Result {
+        self.restore(splits, may_drop).map(drop)
+    }
+
+    fn state_parameters(&self) -> StateParameters {
+        // A bounded source forgets the partitions that it has finished, and looks for no others.
+        let kafka = StateParameters::of_kind("Kafka");
+        if !self.search.bounded {
+            return kafka.fixed("mode", ".bounded(false)");
+        }
+
+        let bounded = kafka.changeable("mode", ".bounded(true)", |_| true);
+        match self.search.topics.clone() {
+            Topics::Pattern(pattern) => bounded.fixed("input", pattern),
+            Topics::List(topics) => bounded.changeable("input", topics.join(", "), move |saved| {
+                let was_read = |topic: &String| saved.split(", ").any(|saved| saved == topic);
+                topics.iter().all(was_read)
+            }),
+        }
     }
 }
 

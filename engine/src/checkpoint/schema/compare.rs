@@ -24,6 +24,11 @@ pub(crate) fn is_compatible(saved: &str, now: &str) -> bool {
     compare(saved, now).is_some()
 }
 
+/// Returns `true` if values saved under the name `saved` can be read as `now`, whatever the paths of the two types are.
+pub fn has_same_schema(saved: &str, now: &str) -> bool {
+    is_compatible(saved, of_any_path(now).as_deref().unwrap_or(now))
+}
+
 /// Returns the fields whose types a stored name doesn't tell, such as `last.price`. A program in which
 /// one of them has changed since would misread the state.
 pub fn unknown_fields(name: &str) -> Vec<String> {

@@ -28,6 +28,7 @@ impl GraphBuilder {
                 wires: Arc::new(self.wires.clone()),
                 local: self.local.clone(),
                 bound: self.bound.clone(),
+                resumption: self.resumption.clone(),
             });
         }
         let job = name.to_owned();

@@ -60,6 +60,7 @@ fn losses(
     if !may_drop {
         losses = missing_operators(job, metadata, restored);
     }
+    losses.extend(job.find_conflicts(restored));
     losses.extend(changed_states(job, restored).iter().map(Error::to_string));
     losses
 }

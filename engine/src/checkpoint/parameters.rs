@@ -1,0 +1,167 @@
+//! The parameters that give saved state its meaning, such as the size of a window.
+//!
+//! The metadata of a checkpoint has those of each operator, source and sink as text. A job resumes only if it accepts them.
+
+use crate::time::millis;
+use std::collections::BTreeMap;
+use std::fmt::{self, Display};
+use std::sync::Arc;
+use std::time::Duration;
+
+/// The parameters of one operator in a checkpoint: values by name.
+pub type SavedParameters = BTreeMap<String, String>;
+
+/// The parameter that says what has written the state. The others can be compared only if this one is equal.
+const KIND: &str = "kind";
+
+/// The parameters on which the saved state of an operator, source or sink depends. Checkpoints store them, and a job that
+/// has other values refuses to resume. Values must not contain secrets.
+///
+/// A parameter that only one of the two programs has is not compared, so a later version may add some.
+///
+/// ```
+/// use tidegate::operator::StateParameters;
+///
+/// let histogram = |width: u32| StateParameters::of_kind("histogram").fixed("bucket width", width);
+/// let saved = histogram(10).to_saved();
+///
+/// assert!(histogram(10).differences(&saved).is_empty());
+/// assert_eq!(histogram(25).differences(&saved), ["its bucket width was 10 and is 25 now"]);
+/// ```
+#[derive(Clone, Default)]
+#[must_use]
+pub struct StateParameters {
+    parameters: Vec<Parameter>,
+    is_auxiliary: bool,
+}
+
+/// Returns `true` for a saved value that differs, and from which the operator resumes exactly nevertheless.
+type Accepts = Arc<dyn Fn(&str) -> bool + Send + Sync>;
+
+#[derive(Clone)]
+struct Parameter {
+    name: String,
+    value: String,
+    accepts: Accepts,
+}
+
+impl StateParameters {
+    /// Creates the parameters of an operator whose state no other kind of operator can use.
+    pub fn of_kind(kind: &str) -> Self {
+        StateParameters::default().fixed(KIND, kind)
+    }
+
+    /// Adds a parameter that must not change.
+    pub fn fixed(self, name: &str, value: impl Display) -> Self {
+        self.changeable(name, value, |_| false)
+    }
+
+    /// Adds a parameter that may change if `accepts` returns `true` for the saved value.
+    pub fn changeable(
+        mut self,
+        name: &str,
+        value: impl Display,
+        accepts: impl Fn(&str) -> bool + Send + Sync + 'static,
+    ) -> Self {
+        self.parameters.push(Parameter {
+            name: name.to_owned(),
+            value: value.to_string(),
+            accepts: Arc::new(accepts),
+        });
+        self
+    }
+
+    /// Adds the parameters of a part of the operator, such as its trigger.
+    pub fn and(mut self, part: StateParameters) -> Self {
+        self.parameters.extend(part.parameters);
+        self
+    }
+
+    /// Replaces the value of a parameter, for a part that wraps another one.
+    pub(crate) fn map_value(mut self, name: &str, map: impl FnOnce(&str) -> String) -> Self {
+        if let Some(parameter) = self.parameters.iter_mut().find(|one| one.name == name) {
+            parameter.value = map(&parameter.value);
+        }
+        self
+    }
+
+    /// Adds the allowed lateness of windows. It can't grow: a late record would open a dropped window again, whose result
+    /// would then lack all other records.
+    pub(crate) fn allowed_lateness(self, lateness: i64) -> Self {
+        let was_longer =
+            move |saved: &str| Millis::parse(saved).is_some_and(|saved| saved.0 > lateness);
+        self.changeable("allowed lateness", Millis(lateness), was_longer)
+    }
+
+    /// Marks an operator that only prepares the input of the next one, which has the same parameters. Users can't give it
+    /// another uid, so it drops state that doesn't fit whenever non-restored state is allowed.
+    pub(crate) fn auxiliary(mut self) -> Self {
+        self.is_auxiliary = true;
+        self
+    }
+
+    pub(crate) fn is_auxiliary(&self) -> bool {
+        self.is_auxiliary
+    }
+
+    /// Returns the values as a checkpoint stores them.
+    pub fn to_saved(&self) -> SavedParameters {
+        self.parameters
+            .iter()
+            .map(|parameter| (parameter.name.clone(), parameter.value.clone()))
+            .collect()
+    }
+
+    /// Describes each saved value from which the operator can't resume.
+    pub fn differences(&self, saved: &SavedParameters) -> Vec<String> {
+        let kind = self.parameters.iter().find(|one| one.name == KIND);
+        let kind = kind.map_or("another one", |kind| &kind.value);
+        if let Some(saved) = saved.get(KIND).filter(|saved| *saved != kind) {
+            return vec![format!("its kind was {saved} and is {kind} now")];
+        }
+
+        let describe = |Parameter {
+                            name,
+                            value,
+                            accepts,
+                        }: &Parameter| {
+            let saved = saved.get(name)?;
+            let fits = saved == value || accepts(saved);
+            (!fits).then(|| format!("its {name} was {saved} and is {value} now"))
+        };
+        self.parameters.iter().filter_map(describe).collect()
+    }
+}
+
+impl fmt::Debug for StateParameters {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        fmt::Debug::fmt(&self.to_saved(), f)
+    }
+}
+
+/// Milliseconds as the value of a parameter. Checkpoints contain the text, so it must never change.
+#[derive(Clone, Copy)]
+pub(crate) struct Millis(pub i64);
+
+impl Millis {
+    fn parse(text: &str) -> Option<Millis> {
+        let (number, unit) = text.split_once(' ')?;
+        let factor = if unit == "s" { 1000 } else { 1 };
+        number.parse::<i64>().ok()?.checked_mul(factor).map(Millis)
+    }
+}
+
+impl From<Duration> for Millis {
+    fn from(duration: Duration) -> Self {
+        Millis(millis(duration))
+    }
+}
+
+impl Display for Millis {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self.0 % 1000 {
+            0 => write!(f, "{} s", self.0 / 1000),
+            _ => write!(f, "{} ms", self.0),
+        }
+    }
+}

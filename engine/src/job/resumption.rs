@@ -1,0 +1,70 @@
+//! Decides if a job can resume from a checkpoint that another program, or one with other arguments, has taken.
+
+use crate::checkpoint::{RestoredJob, SPLITS, SavedParameters, StateParameters};
+use crate::error::Result;
+use crate::graph::{JobGraph, OperatorId};
+use std::collections::{BTreeMap, HashMap};
+use std::sync::Arc;
+
+/// [`Source::check_splits`](crate::source::Source::check_splits) of one source.
+pub(crate) type SplitCheck = Arc<dyn Fn(&[Vec<u8>], bool) -> Result + Send + Sync>;
+
+/// The demands of a job's operators on the state from which they resume.
+#[derive(Clone, Default)]
+pub(crate) struct Resumption {
+    parameters: HashMap<OperatorId, StateParameters>,
+    split_checks: HashMap<OperatorId, SplitCheck>,
+}
+
+impl Resumption {
+    /// Adds parameters of an operator. An adapter may share its id.
+    pub fn add_parameters(&mut self, operator: OperatorId, parameters: StateParameters) {
+        if !parameters.to_saved().is_empty() {
+            self.parameters.insert(operator, parameters);
+        }
+    }
+
+    pub fn add_split_check(&mut self, source: OperatorId, check: SplitCheck) {
+        self.split_checks.insert(source, check);
+    }
+
+    pub(super) fn to_saved(&self, graph: &JobGraph) -> BTreeMap<String, SavedParameters> {
+        self.parameters
+            .iter()
+            .map(|(operator, parameters)| (graph.uid(*operator), parameters.to_saved()))
+            .collect()
+    }
+
+    /// Describes why an operator can't resume from its saved state, with the way out.
+    pub(super) fn find_conflict(
+        &self,
+        graph: &JobGraph,
+        operator: OperatorId,
+        restored: &RestoredJob,
+    ) -> Option<String> {
+        let uid = graph.uid(operator);
+        let parameters = self.parameters.get(&operator).cloned().unwrap_or_default();
+        if !restored.has_state_of(&uid) || restored.drops_state_of(&uid, &parameters) {
+            return None;
+        }
+
+        let differences = restored.differences(&uid, &parameters).join(", ");
+        if !differences.is_empty() {
+            let way_out = if graph.operators[operator.0 as usize].kind == "sink" {
+                "the checkpoint holds output for the earlier sink; keep that sink, or stop the earlier program, which commits \
+                 the output, and resume with another uid for the sink and --allow-non-restored-state"
+            } else if parameters.is_auxiliary() {
+                "change that back, or drop its state with --allow-non-restored-state"
+            } else {
+                "change that back, or drop its state: give it another uid, and add --allow-non-restored-state"
+            };
+            return Some(format!("'{uid}': {differences}; {way_out}"));
+        }
+
+        let check = self.split_checks.get(&operator)?;
+        let splits = restored.all_elements(&uid, SPLITS);
+        let splits: Vec<_> = splits.into_iter().map(<[u8]>::to_vec).collect();
+        let error = check(&splits, restored.allows_non_restored_state()).err()?;
+        Some(format!("'{uid}': {error}"))
+    }
+}
