@@ -69,17 +69,15 @@ impl HandoverNotice {
                 *since = Some(id);
                 Tracking::Restart
             }
+            // A savepoint must not depend on the files of a checkpoint. It may get the number of an aborted pause.
+            _ if barrier.kind != BarrierKind::Checkpoint => Tracking::Unchanged,
             // Changes since an earlier checkpoint include those since the base.
             HandoverNotice::Pause { id: pause, base }
                 if id == pause && since.is_some() && *since <= base =>
             {
                 Tracking::SaveChanges
             }
-            // A savepoint must not depend on the files of a checkpoint.
-            HandoverNotice::Loading(base)
-                if barrier.kind == BarrierKind::Checkpoint
-                    && since.is_some_and(|since| since <= base) =>
-            {
+            HandoverNotice::Loading(base) if since.is_some_and(|since| since <= base) => {
                 Tracking::PreferChanges
             }
             _ => Tracking::Unchanged,

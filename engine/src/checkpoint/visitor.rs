@@ -353,6 +353,11 @@ impl<'a> StateVisitor<'a> {
         matches!(&self.0, Mode::Load(from) if from.value_type(name).is_some())
     }
 
+    /// Returns `true` if state is being loaded and each old subtask has saved a state with this name.
+    pub(crate) fn is_saved_by_all(&self, name: &str) -> bool {
+        matches!(&self.0, Mode::Load(from) if from.is_saved_by_all(name))
+    }
+
     /// Returns `true` if the operator has loaded keyed state that was not saved in files.
     pub(crate) fn has_loaded_entries(&self) -> bool {
         matches!(&self.0, Mode::Load(from) if from.has_loaded_entries)

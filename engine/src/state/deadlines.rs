@@ -55,7 +55,9 @@ impl<K: Key> SpilledDeadlines<K> {
             visitor.keyed(name, self)?;
         }
         // Subtasks that had not spilled saved no deadlines, so the files lack those of their keys.
-        Ok(visitor.loads() && (!self.restored || visitor.has_loaded_entries()))
+        let is_complete =
+            self.restored && visitor.is_saved_by_all(name) && !visitor.has_loaded_entries();
+        Ok(visitor.loads() && !is_complete)
     }
 }
 

@@ -11,12 +11,12 @@ use crate::checkpoint::{
     CheckpointedState, Entries, IncrementalSnapshot, Key, KeyedSection, OpenBacking, RestoredFiles,
     StateValue, StateVisitor, stored_name,
 };
-use crate::error::Result;
+use crate::error::{Error, Result};
 use crate::hash::key_hash;
 use crate::time::Timestamp;
 use std::any::type_name;
 use std::borrow::Cow;
-use std::cell::{Cell, RefCell};
+use std::cell::{Cell, Ref, RefCell, RefMut};
 use std::time::Duration;
 
 /// Buckets, and slots in them, that one step of an expiry scan visits.
@@ -33,6 +33,12 @@ fn unwrap_or_unwind<R>(result: Result<R>) -> R {
         Ok(value) => value,
         Err(error) => error.unwind(),
     }
+}
+
+#[cold]
+fn nested_access(state: &str) -> ! {
+    Error::user(format_args!("could not use the state '{state}': a closure that got it from the same state is still running; use the closure's \
+         argument, or move the access out of it")).unwind()
 }
 
 /// One state. Handles and the registry share it, so its entries are in a `RefCell`.
@@ -77,15 +83,29 @@ impl<K: Key, C: StateEntry> Table<K, C> {
         }
     }
 
+    #[inline(always)]
+    fn entries(&self) -> Ref<'_, BackedTable<K, C>> {
+        self.entries
+            .try_borrow()
+            .unwrap_or_else(|_| nested_access(&self.name))
+    }
+
+    #[inline(always)]
+    fn entries_mut(&self) -> RefMut<'_, BackedTable<K, C>> {
+        self.entries
+            .try_borrow_mut()
+            .unwrap_or_else(|_| nested_access(&self.name))
+    }
+
     /// Calls `look` with the current key's entry.
     #[inline(always)]
     pub fn read<R>(&self, scope: &impl KeyScope<K>, look: impl FnOnce(Option<&C>) -> R) -> R {
         let (hash, key) = (scope.hash(), scope.key());
         // In memory, reading changes nothing. A spilled entry may have to be loaded, which changes the table.
-        if let Some(table) = self.entries.borrow().in_memory() {
+        if let Some(table) = self.entries().in_memory() {
             return look(table.get(hash, key));
         }
-        look(unwrap_or_unwind(self.entries.borrow_mut().get(hash, key)))
+        look(unwrap_or_unwind(self.entries_mut().get(hash, key)))
     }
 
     /// Changes the current key's entry. A missing one is created first.
@@ -98,7 +118,7 @@ impl<K: Key, C: StateEntry> Table<K, C> {
     ) -> R {
         self.prune(scope);
         let (hash, key) = (scope.hash(), scope.key());
-        let mut entries = self.entries.borrow_mut();
+        let mut entries = self.entries_mut();
         // Only a new key is cloned.
         if let Some(entry) = unwrap_or_unwind(entries.get_mut(hash, key)) {
             return change(entry);
@@ -121,7 +141,7 @@ impl<K: Key, C: StateEntry> Table<K, C> {
     ) {
         self.prune(scope);
         let (hash, key) = (scope.hash(), scope.key());
-        let mut entries = self.entries.borrow_mut();
+        let mut entries = self.entries_mut();
         if let Some(entry) = unwrap_or_unwind(entries.get_mut(hash, key)) {
             return add(entry, value);
         }
@@ -136,7 +156,7 @@ impl<K: Key, C: StateEntry> Table<K, C> {
         change: impl FnOnce(&mut C) -> R,
     ) -> Option<R> {
         self.prune(scope);
-        let mut entries = self.entries.borrow_mut();
+        let mut entries = self.entries_mut();
         unwrap_or_unwind(entries.get_mut(scope.hash(), scope.key())).map(change)
     }
 
@@ -144,7 +164,7 @@ impl<K: Key, C: StateEntry> Table<K, C> {
     #[inline(always)]
     pub fn take(&self, scope: &impl KeyScope<K>) -> Option<C> {
         self.prune(scope);
-        let mut entries = self.entries.borrow_mut();
+        let mut entries = self.entries_mut();
         unwrap_or_unwind(entries.remove(scope.hash(), scope.key()))
     }
 
@@ -165,7 +185,7 @@ impl<K: Key, C: StateEntry> Table<K, C> {
     /// Removes expired elements of a key, and its entry if nothing is left.
     fn clean(&self, hash: u64, key: &K, slots: std::ops::Range<usize>) {
         let life = &self.life;
-        let mut entries = self.entries.borrow_mut();
+        let mut entries = self.entries_mut();
         // `get_mut` counts as a change, which costs a write or a copy for a snapshot. So this looks first.
         let found = unwrap_or_unwind(entries.get(hash, key));
         if !found.is_some_and(|entry| entry.has_expired(life, slots.clone())) {
@@ -193,7 +213,7 @@ impl<K: Key, V: StateValue, L: Lifetime> Table<K, ValueEntry<V, L>> {
         }
         // Otherwise `renew` would bring an expired value back to life.
         self.prune(scope);
-        let mut entries = self.entries.borrow_mut();
+        let mut entries = self.entries_mut();
         let entry = unwrap_or_unwind(entries.get_mut(scope.hash(), scope.key()));
         look(entry.map(|entry| &*life.renew(&mut entry.0)))
     }

@@ -198,8 +198,7 @@ impl Handler<TakeBase> for CheckpointCoordinator {
         self.announce(HandoverNotice::Track(from));
         ctx.run_later(NOTICE_TIME, move |actor, ctx| {
             // A periodic checkpoint may have started meanwhile.
-            let pending = actor.core.under_way().map(|(id, _)| id).max();
-            if actor.handover.awaited.is_some() && pending < Some(from) {
+            if actor.handover.awaited.is_some() && !actor.core.is_taking_checkpoint(from) {
                 actor.handle_event(Event::CheckpointRequested, ctx);
             }
         });

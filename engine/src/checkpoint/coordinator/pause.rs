@@ -2,7 +2,7 @@
 
 use super::pending::{Pending, Purpose};
 use super::{Coordinator, Life};
-use crate::checkpoint::barrier::CheckpointId;
+use crate::checkpoint::barrier::{BarrierKind, CheckpointId};
 use crate::checkpoint::protocol::Action;
 use crate::time::Timestamp;
 use std::time::Duration;
@@ -20,6 +20,12 @@ impl<F: Clone> Coordinator<F> {
     pub fn can_hand_over(&self) -> bool {
         let is_ending = self.all_drained() || self.pending.iter().any(|p| p.purpose.is_last());
         self.life == Life::Running && self.lost.is_none() && !is_ending
+    }
+
+    /// Returns `true` if a checkpoint with at least this number is pending. A savepoint doesn't count, as it can't be a base.
+    pub fn is_taking_checkpoint(&self, from: CheckpointId) -> bool {
+        self.under_way()
+            .any(|(id, kind)| id >= from && kind == BarrierKind::Checkpoint)
     }
 
     /// Reserves the next checkpoint for a pause, and returns its number; `None` unless [`Coordinator::can_hand_over`]. It is triggered at

@@ -42,6 +42,11 @@ impl<'a> RestoredOperator<'a> {
         !self.states(&changed).is_empty()
     }
 
+    /// Returns `true` if each old subtask has saved a state with this name.
+    pub(in crate::checkpoint) fn is_saved_by_all(&self, name: &str) -> bool {
+        self.states(name).len() == self.images.len()
+    }
+
     /// Returns the base of a state, if all subtasks have saved only its changes.
     pub(in crate::checkpoint) fn base_of(&self, name: &str) -> Option<CheckpointId> {
         let [changed, _] = change_names(name);
