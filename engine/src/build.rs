@@ -42,6 +42,8 @@ pub struct BuildContext {
     pub metrics: MetricRegistry,
     /// The job's budget of pooled memory.
     pub memory: MemoryManager,
+    /// The bytes that each source and sink of the subtask may buffer.
+    pub buffer_bytes: u64,
     /// The subtask's participant in checkpoints.
     pub participant: Participant,
     /// Results of the sources and sinks that the attempt began with.
@@ -89,6 +91,7 @@ impl BuildContext {
             waker,
             metrics,
             memory,
+            buffer_bytes: u64::MAX,
             participant: Participant::default(),
             begun: Arc::default(),
             stages: StageControl::default(),
@@ -396,6 +399,11 @@ impl OpenContext<'_> {
     /// Returns the job's budget of pooled memory, for buffers that are counted and bounded.
     pub fn memory(&self) -> MemoryManager {
         self.build.memory.clone()
+    }
+
+    /// Returns the bytes that this subtask of a source or sink may buffer: its share of the memory of its process.
+    pub fn buffer_budget(&self) -> u64 {
+        self.build.buffer_bytes
     }
 
     /// Adds this subtask to an alignment group. Fails unless the operator runs in the vertex of its source: elsewhere

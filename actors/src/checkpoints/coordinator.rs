@@ -82,10 +82,10 @@ impl CheckpointCoordinator {
             (0..spec.parallelism).map(move |subtask| SubtaskRef { task, subtask })
         });
         let handover = Handover::new(checkpointing.handover.take_interval_start());
+        // The interval counts from `SubtasksStarted`, as a checkpoint could time out while they load their state.
         let mut core = Coordinator::new(settings, subtasks.collect(), next_id, clock.now());
-        if handover.waits_for_start() {
-            core.set_due(Timestamp::MAX);
-        }
+        core.set_due(Timestamp::MAX);
+
         CheckpointCoordinator {
             // Every job takes a last checkpoint, as if one of its sinks needed it to commit.
             core: core.two_phase_sinks(true).retaining(retained),

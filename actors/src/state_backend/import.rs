@@ -14,7 +14,7 @@ use crate::system::failpoints::failpoint;
 use std::fs;
 use std::path::Path;
 use std::sync::Arc;
-use tidegate_engine::checkpoint::{IncrementalSnapshot, RestoredFiles};
+use tidegate_engine::checkpoint::{IncrementalSnapshot, RestoredFiles, progress};
 use tidegate_engine::error::{Error, Result};
 
 /// Bytes of entries that are copied at a time.
@@ -87,6 +87,7 @@ fn fetch(files: &RestoredFiles<'_>, image: &IncrementalSnapshot, folder: &Path) 
             return Err(failed("use", folder, format!("a file named {}", file.name)));
         }
         fs::write(folder.join(&file.name), files.read(&file.file)?).map_err(io)?;
+        progress::step_done();
     }
     let end = image.manifest.iter().position(|byte| *byte == b'\n');
     let (name, bytes) = image.manifest.split_at(end.unwrap_or_default());
@@ -165,6 +166,7 @@ fn copy(shards: &Shards, files: &RestoredFiles<'_>, image: &IncrementalSnapshot)
                 if run.bytes() >= COPY_BATCH_SIZE {
                     into.add(&run)?;
                     run.clear();
+                    progress::step_done();
                 }
                 entries.next();
             }

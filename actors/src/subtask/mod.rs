@@ -4,6 +4,7 @@ pub mod addresses;
 mod checkpoints;
 #[cfg(feature = "failpoints")]
 mod hold;
+pub mod memory;
 mod outbox;
 mod preloaded;
 mod rest;
@@ -17,6 +18,7 @@ use crate::subtask::snapshots::SubtaskCheckpointCoordinator;
 use crate::system::failpoints::failpoint;
 use actix::fut::wrap_future;
 use actix::prelude::*;
+use memory::ProcessMemory;
 use outbox::ActorOutbox;
 use std::future::Future;
 use std::pin::Pin;
@@ -59,6 +61,8 @@ pub struct Shared {
     pub stages: StageControl,
     /// The budget of pooled memory.
     pub memory: MemoryManager,
+    /// The memory of the process.
+    pub process: ProcessMemory,
     /// The segments for batches between workers.
     pub network: NetworkMemory,
     /// The start of the job, for durations.
@@ -164,6 +168,7 @@ impl SubtaskActor {
         let mut build = BuildContext::new(graph, self.exit.subtask, clock, stats, waker);
         build.metrics = self.shared.metrics.clone();
         build.memory = self.shared.memory.clone();
+        build.buffer_bytes = self.shared.process.buffer_bytes(job);
         build.stages = self.shared.stages.clone();
         build.begun = self.shared.begun.clone();
         let participant = self.create_participant();
@@ -199,6 +204,7 @@ impl SubtaskActor {
         let deadline =
             rehearsal.map(|kind| preloaded::warm_up_deadline(kind, predecessor.is_some()));
         let participant = Participant::new(self.exit.subtask, mode, restored.clone())
+            .reporting_progress(self.turn_extender())
             .rehearsing(rehearsal)
             .warming_up(deadline)
             .following(predecessor);
@@ -206,8 +212,11 @@ impl SubtaskActor {
             return participant;
         };
         let participant = participant.spilling(state.spill(&local_task_manager(), &job.name));
+        let fits = restored
+            .as_ref()
+            .is_none_or(|restored| self.shared.process.can_hold(job, restored));
         match job.settings.state {
-            StateBackend::Auto(_) => participant.spill_on_request(),
+            StateBackend::Auto(_) if fits => participant.spill_on_request(),
             _ => participant,
         }
     }

@@ -2,20 +2,26 @@
 
 use super::SubtaskActor;
 use actix::prelude::*;
+use std::rc::Rc;
+use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::{Duration, Instant};
+use tidegate_engine::checkpoint::progress::Listener;
 use tidegate_engine::graph::OperatorInfo;
-use tidegate_engine::observe::{BlockedBy, Obstacle};
+use tidegate_engine::observe::{BlockedBy, Obstacle, SubtaskStats};
 use tidegate_engine::time::Timestamp;
 
 impl SubtaskActor {
     /// Starts a turn. The supervisor fails the job if it takes too long.
     pub(super) fn begin_turn(&self, now: Instant) {
-        let at = now.duration_since(self.shared.began).as_nanos();
-        let at = at.max(1) as u64; // 0 means no turn.
-        for stats in &self.stats {
-            stats.turn_began.store(at, Relaxed);
-        }
+        mark_turn(&self.stats, now.duration_since(self.shared.began));
+    }
+
+    /// Returns a function that lets the time of the present turn count from now.
+    pub(super) fn turn_extender(&self) -> Listener {
+        let stats = self.stats.clone();
+        let began = self.shared.began;
+        Rc::new(move || mark_turn(&stats, began.elapsed()))
     }
 
     pub(super) fn end_turn(&self) {
@@ -105,5 +111,12 @@ impl SubtaskActor {
             stats.rest_began.store(0, Relaxed);
             counter.fetch_add(rest, Relaxed);
         }
+    }
+}
+
+fn mark_turn(vertices: &[Arc<SubtaskStats>], since_start: Duration) {
+    let at = since_start.as_nanos().max(1) as u64; // 0 means no turn.
+    for stats in vertices {
+        stats.turn_began.store(at, Relaxed);
     }
 }

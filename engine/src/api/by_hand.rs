@@ -14,7 +14,7 @@ use crate::build::{BuildContext, Prototype};
 use crate::channel::Record;
 use crate::checkpoint::StateParameters;
 use crate::exchange::{ByKey, EdgeOut, Forward, Keyed, StreamPartitioner};
-use crate::graph::{SOURCE_KIND, VertexId};
+use crate::graph::{SINK_KIND, SOURCE_KIND, VertexId};
 use crate::job::GraphRef;
 use crate::operator::Operator;
 use crate::side::{Branch, BranchHead, SideOutput, WithSides};
@@ -393,7 +393,7 @@ impl ActorGraph {
     /// # Ok::<(), Error>(())
     /// ```
     pub fn sink<T: Record, S: Sink<T>>(&self, name: &str, sink: S) -> VertexHandle<T, Nothing> {
-        let position = GraphPosition::enter(&self.graph, name, "sink");
+        let position = GraphPosition::enter(&self.graph, name, SINK_KIND);
         let make = enter_sink::<T, S>(&self.graph, position.operator, sink);
         let handle = self.handle(position);
         let sides = handle.sides.clone();

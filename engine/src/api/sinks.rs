@@ -6,7 +6,7 @@ use super::upstream::{StageFactory, Upstream};
 use crate::build::BuildContext;
 use crate::checkpoint::RestoredJob;
 use crate::error::{Error, Result};
-use crate::graph::{JobGraph, OperatorId};
+use crate::graph::{JobGraph, OperatorId, SINK_KIND};
 use crate::job::{GraphRef, RegionBound};
 use crate::sink::{
     JobRun, LockContext, RecoveryContext, Sink, SinkStage, SinkWriter, committables,
@@ -105,7 +105,7 @@ impl<T: Send + 'static, U: Upstream<Out = T>> DataStream<T, U> {
     /// # Ok::<(), Error>(())
     /// ```
     pub fn sink<S: Sink<T>>(mut self, name: &str, sink: S) -> SinkHandle {
-        let operator = self.enter(name, "sink");
+        let operator = self.enter(name, SINK_KIND);
         let DataStream {
             graph,
             up,

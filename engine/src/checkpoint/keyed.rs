@@ -4,6 +4,7 @@ use super::chunked_buffer::ChunkedBuffer;
 use super::codec::{Key, decode_from, encode_into};
 use super::handover::VisitTable;
 use super::incremental::{IncrementalSnapshot, RestoredFiles};
+use super::progress;
 use super::snapshot::{KeyGroupSnapshot, StateData};
 use super::stream::{EntryStream, Streamed};
 use crate::checkpoint::backing_store::{BackingStore, MemoryReservation};
@@ -355,6 +356,7 @@ impl<'a> Entries<'a> {
     pub fn read<E: DeserializeOwned>(&mut self) -> Result<E> {
         let (value, taken) = decode_from(self.left)?;
         self.left = &self.left[taken..];
+        progress::entry_moved();
         Ok(value)
     }
 
@@ -363,9 +365,7 @@ impl<'a> Entries<'a> {
         if self.left.is_empty() {
             return Ok(None);
         }
-        let (entry, taken) = decode_from(self.left)?;
-        self.left = &self.left[taken..];
-        Ok(Some(entry))
+        self.read().map(Some)
     }
 
     /// Returns the next entry that the reader keeps, with the current hash of its key.

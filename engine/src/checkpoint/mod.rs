@@ -33,6 +33,7 @@ mod parameters;
 mod participant;
 mod pending_commits;
 mod prefix_storage;
+pub mod progress;
 pub mod protocol;
 mod repeated;
 pub mod restart;

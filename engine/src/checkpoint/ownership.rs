@@ -8,6 +8,7 @@
 use super::handover::{Rehearsal, earlier};
 use super::incremental::RestoredFiles;
 use super::keyed::{CheckpointedState, Entries, KeyedSection};
+use super::progress;
 use super::restore::{RestoredGroup, RestoredOperator};
 use super::schema::is_compatible;
 use super::snapshot::StateData;
@@ -141,6 +142,7 @@ fn load_entries(
         while !ended {
             let mut section = KeyedSection::new(from.share().max_parallelism);
             ended = entries.next(&mut section, ENTRIES)?;
+            progress::step_done();
             let StateData::Groups(groups) = section.into_data() else {
                 continue;
             };

@@ -3,6 +3,7 @@
 mod handover;
 
 use super::barrier::{Barrier, CheckpointId, CheckpointMode};
+use super::progress::{Listener, Listening};
 use super::restore::RestoredJob;
 use super::snapshot::{OperatorSnapshot, TaskStateSnapshot};
 use crate::checkpoint::backing_store::BackingStoreFactory;
@@ -49,6 +50,7 @@ struct Shared {
     restored: Option<Arc<RestoredJob>>,
     spill: Option<Rc<dyn BackingStoreFactory>>,
     spills_when_short: bool,
+    progress: Option<Listener>,
     leaves: Cell<u32>,
     pending: RefCell<VecDeque<PendingCheckpoint>>,
     /// The newest checkpoint that is aborted. Later barriers of it, or of older ones, are ignored.
@@ -115,6 +117,19 @@ impl Participant {
     pub fn must_spill_from_start(&self) -> bool {
         let restored = self.0.restored.as_ref();
         !self.0.spills_when_short || restored.is_some_and(|job| job.has_files())
+    }
+
+    /// Sets the listener for the progress of loads and spills. Must be called before any stage has a clone.
+    pub fn reporting_progress(mut self, listener: Listener) -> Self {
+        if let Some(shared) = Rc::get_mut(&mut self.0) {
+            shared.progress = Some(listener);
+        }
+        self
+    }
+
+    /// Reports the progress of a load or a spill until the result is dropped.
+    pub(crate) fn report_progress(&self) -> Listening {
+        Listening::start(self.0.progress.clone())
     }
 
     /// Limits the state entries that a stage saves in one turn. Must be called before any stage has

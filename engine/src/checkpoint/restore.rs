@@ -3,6 +3,7 @@
 mod changes;
 mod group;
 mod meaning;
+mod size;
 
 pub(crate) use group::RestoredGroup;
 

@@ -8,10 +8,10 @@
 use super::codec::{StateValue, decode, encode};
 use super::handover::{NO_VALUE, Tracking, change_names};
 use super::keyed::{CheckpointedState, KeyedSection};
-use super::ownership;
 use super::restore::RestoredOperator;
 use super::schema::{check_readable, stored_name};
 use super::snapshot::{StateData, StateKind, StateSnapshot};
+use super::{ownership, progress};
 use crate::checkpoint::backing_store::{BackingStore, MemoryReservation};
 use crate::error::{Error, Result};
 use crate::time::Timestamp;
@@ -40,6 +40,7 @@ impl<T: StateValue> CheckpointedList for Vec<T> {
     fn load(&mut self, elements: &[&[u8]]) -> Result {
         for element in elements {
             self.push(decode(element)?);
+            progress::entry_moved();
         }
         Ok(())
     }

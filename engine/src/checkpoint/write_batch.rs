@@ -1,5 +1,6 @@
 //! Write batches: changes of spilled state that are written together.
 
+use super::progress;
 use crate::error::Result;
 
 /// A batch of changes to a backing store.
@@ -37,6 +38,7 @@ impl WriteBatch {
     pub fn put(&mut self, encode: impl FnOnce(&mut Vec<u8>) -> Result<usize>) -> Result {
         let key = encode(&mut self.bytes)?;
         self.ends.push((key, End::Put(self.bytes.len(), None)));
+        progress::entry_moved();
         Ok(())
     }
 

@@ -20,6 +20,9 @@ use std::collections::{BTreeMap, HashMap};
 /// The kind of all sources.
 pub const SOURCE_KIND: &str = "source";
 
+/// The kind of all sinks.
+pub const SINK_KIND: &str = "sink";
+
 /// The kind of operators that generate aligned watermarks.
 pub const ALIGNED_KIND: &str = "aligned watermarks";
 

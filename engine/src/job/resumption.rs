@@ -2,7 +2,7 @@
 
 use crate::checkpoint::{RestoredJob, SPLITS, SavedParameters, StateParameters};
 use crate::error::Result;
-use crate::graph::{JobGraph, OperatorId};
+use crate::graph::{JobGraph, OperatorId, SINK_KIND};
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 
@@ -50,7 +50,7 @@ impl Resumption {
 
         let differences = restored.differences(&uid, &parameters).join(", ");
         if !differences.is_empty() {
-            let way_out = if graph.operators[operator.0 as usize].kind == "sink" {
+            let way_out = if graph.operators[operator.0 as usize].kind == SINK_KIND {
                 "the checkpoint holds output for the earlier sink; keep that sink, or stop the earlier program, which commits \
                  the output, and resume with another uid for the sink and --allow-non-restored-state"
             } else if parameters.is_auxiliary() {

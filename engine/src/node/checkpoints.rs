@@ -41,6 +41,7 @@ where
 {
     /// Joins the subtask's checkpoints, and restores the state of an earlier attempt.
     pub fn participate(mut self, participant: Participant, identity: Identity) -> Result<Self> {
+        let _progress = participant.report_progress();
         if participant.must_spill_from_start() {
             self.spill(&participant, &identity)?;
         }
@@ -112,6 +113,7 @@ where
             checkpoints.participant.clone(),
             checkpoints.identity.clone(),
         );
+        let _progress = participant.report_progress();
         self.spill(&participant, &identity)
     }
 

@@ -8,7 +8,7 @@ use crate::checkpoint::handover::{TrackedTable, VisitTable};
 use crate::checkpoint::stream::EntryStream;
 use crate::checkpoint::{
     CheckpointedState, Entries, IncrementalSnapshot, Key, KeyedSection, OpenBacking, RestoredFiles,
-    StateValue, stored_name,
+    StateValue, progress, stored_name,
 };
 use crate::error::Result;
 use crate::hash::key_hash;
@@ -299,6 +299,7 @@ impl<K: Key, V: StateValue> CheckpointedState for BackedTable<K, V> {
         let mut cache = Box::new(WriteBackCache::new(backing, claim, max_parallelism));
         for (moved, (key, value)) in (1..).zip(table.drain()) {
             cache.insert_new(key_hash(&key), key, value)?;
+            progress::entry_moved();
             // State moves because memory is short, so the cache must not hold all of it until the next turn.
             if moved % MOVED_AT_ONCE == 0 {
                 cache.evict_slots()?;

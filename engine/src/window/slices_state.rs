@@ -10,7 +10,7 @@ use super::spilled::{GroupsFired, SpilledSlices};
 use crate::checkpoint::stream::EntryStream;
 use crate::checkpoint::{
     CheckpointedState, Entries, IncrementalSnapshot, Key, KeyedSection, Named, OpenBacking,
-    RestoredFiles, StateValue, StateVisitor, stored_name,
+    RestoredFiles, StateValue, StateVisitor, progress, stored_name,
 };
 use crate::error::{Error, Result};
 use crate::hash::{key_group, key_hash};
@@ -300,6 +300,7 @@ impl<K: Key, V: StateValue> CheckpointedState for CheckpointedSlices<'_, K, V> {
             let (index, _) = spilled.enter(slice.number);
             for (key, value) in slice.table {
                 spilled.entry(index, key_hash(&key), key, || value)?;
+                progress::entry_moved();
             }
         }
         // Restored files record fired windows by key group, which `has_fired` must compute.

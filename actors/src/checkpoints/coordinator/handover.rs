@@ -94,12 +94,6 @@ impl Handover {
         }
     }
 
-    /// Returns `true` if the time of the first checkpoint counts from [`SubtasksStarted`]. An earlier one would have no
-    /// output, and readers would wait for another interval.
-    pub fn waits_for_start(&self) -> bool {
-        self.interval_start.is_some()
-    }
-
     /// Fails the request whose checkpoint a failure has prevented.
     pub fn fail(&mut self) {
         if let Some(awaited) = self.awaited.take() {
@@ -171,13 +165,17 @@ impl Handler<SubtasksStarted> for CheckpointCoordinator {
     type Result = ();
 
     fn handle(&mut self, _: SubtasksStarted, ctx: &mut Self::Context) {
+        let interval = self.core.settings().interval;
+        let now = self.clock.now();
+
         if let Some(since) = self.handover.interval_start.take() {
-            let (interval, now) = (self.core.settings().interval, self.clock.now());
             self.core
                 .set_due(now + first_delay(interval, since.elapsed()));
             self.handover.hurries_until = now + HURRY_TIME;
-            self.handle_event(Event::Tick, ctx);
+        } else if let Some(interval) = interval {
+            self.core.set_due(now + interval);
         }
+        self.handle_event(Event::Tick, ctx);
     }
 }
 

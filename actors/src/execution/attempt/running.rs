@@ -9,8 +9,9 @@ use crate::pressure::BackPressureController;
 use crate::protocol::Kill;
 use crate::remote::Receivers;
 use crate::subtask::addresses::{Mailbox, Reports, SubtaskAddresses};
+use crate::subtask::memory::ProcessMemory;
 use crate::subtask::{Shared, SubtaskActor};
-use crate::system::memory_use::half_of_available_memory;
+use crate::system::memory_use::{half_of_available_memory, total_memory};
 use actix::prelude::*;
 use std::sync::Arc;
 use std::time::Duration;
@@ -170,6 +171,11 @@ impl Attempts<'_> {
             metrics: metrics.clone(),
             stages: self.telemetry.stages.clone(),
             memory: self.settings.memory.budget.clone(),
+            process: ProcessMemory {
+                total: total_memory().unwrap_or(u64::MAX),
+                spill_threshold: self.spill_threshold(),
+                slots: u32::MAX,
+            },
             network: Default::default(),
             began: *began,
             restored: state.restored.map(|restored| restored.job),
@@ -192,6 +198,17 @@ impl Attempts<'_> {
         tasks.iter().copied().map(start).collect()
     }
 
+    /// Returns the resident bytes at which the state in this process spills.
+    fn spill_threshold(&self) -> Option<u64> {
+        match &self.telemetry.job.settings.state {
+            // Each worker watches its own memory.
+            StateBackend::Auto(auto) if self.workers.is_none() => {
+                auto.moves_at.or_else(half_of_available_memory)
+            }
+            _ => self.settings.memory.spill_threshold,
+        }
+    }
+
     pub(super) fn start_controller(
         &self,
         directory: &SubtaskAddresses,
@@ -207,12 +224,7 @@ impl Attempts<'_> {
         let state = self.telemetry.state.coordinator();
         memory.state = state.map(|state| state.memory().clone());
         memory.workers = self.telemetry.workers.clone();
-        // Each worker watches its own memory.
-        if let StateBackend::Auto(auto) = &job.settings.state
-            && self.workers.is_none()
-        {
-            memory.spill_threshold = auto.moves_at.or_else(half_of_available_memory);
-        }
+        memory.spill_threshold = self.spill_threshold();
         BackPressureController::new(
             job.clone(),
             stats.clone(),

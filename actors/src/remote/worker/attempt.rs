@@ -56,10 +56,13 @@ impl Worker {
         let backend = own_memory.state_backend(&self.job.settings.state);
         self.state.start(&backend)?;
         self.memory.borrow_mut().state = self.state.coordinator().map(|s| s.memory().clone());
+
+        // Peers come first: they wait only for seconds, and a large checkpoint takes longer to verify.
+        let peers = self.connect_to_peers(&order, peers).await?;
         let restored = self
             .restore(order.restored.clone(), order.rehearsal)
             .await?;
-        let peers = self.connect_to_peers(&order, peers).await?;
+
         let links: Vec<Link> = peers.iter().map(|peer| peer.link.clone()).collect();
         let all: Vec<TaskId> = self.job.task_ids().collect();
         let shared = Shared {
@@ -74,6 +77,7 @@ impl Worker {
                 .map_or_else(|| self.metrics.clone(), |_| Default::default()),
             stages: StageControl::default(),
             memory: self.memory.borrow().budget.clone(),
+            process: own_memory.process,
             network: own_memory.network.clone(),
             began: self.began,
             restored,

@@ -2,6 +2,7 @@
 
 use super::Worker;
 use crate::remote::network_memory::{NetworkMemory, SEGMENT_BYTES, count_channels};
+use crate::subtask::memory::ProcessMemory;
 use crate::system::memory_use::{
     MemoryBudget, MemoryParts, MemoryShare, machine_memory, resident_bytes, total_memory,
 };
@@ -14,6 +15,7 @@ use tidegate_engine::state::{RocksDbSettings, StateBackend};
 pub(super) struct WorkerMemory {
     limits: MemoryLimits,
     pub network: NetworkMemory,
+    pub process: ProcessMemory,
     /// The share of this process in its TaskManager's memory; `None` without a TaskManager.
     share: Option<MemoryShare>,
 }
@@ -54,6 +56,11 @@ impl Worker {
         WorkerMemory {
             limits,
             network: NetworkMemory::new(budget.network, channels),
+            process: ProcessMemory {
+                total,
+                spill_threshold: memory.spill_threshold,
+                slots: self.assignment.ranges.slots_of(self.assignment.worker),
+            },
             share,
         }
     }

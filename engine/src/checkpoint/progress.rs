@@ -1,0 +1,52 @@
+//! Reports that a load or a spill advances. Either may take any time within one turn, and must not be taken for an endless
+//! loop of user code.
+//!
+//! The loops that move entries lie deep inside tables and stores, so they find the listener through their thread.
+
+use std::cell::{Cell, RefCell};
+use std::rc::Rc;
+
+/// Is called after some progress.
+pub type Listener = Rc<dyn Fn()>;
+
+/// Entries between two calls of the listener, which reads a clock.
+const ENTRIES_PER_CALL: u32 = 16;
+
+thread_local! {
+    static LISTENER: RefCell<Option<Listener>> = const { RefCell::new(None) };
+    static ENTRIES: Cell<u32> = const { Cell::new(0) };
+}
+
+/// Passes this thread's progress to a listener until it is dropped. At other times, an endless loop may move entries too.
+pub(crate) struct Listening(Option<Listener>);
+
+impl Listening {
+    pub fn start(listener: Option<Listener>) -> Self {
+        Listening(LISTENER.replace(listener))
+    }
+}
+
+impl Drop for Listening {
+    fn drop(&mut self) {
+        LISTENER.set(self.0.take());
+    }
+}
+
+/// Reports that one entry was read or written.
+#[inline]
+pub fn entry_moved() {
+    let entries = ENTRIES.get().wrapping_add(1);
+    ENTRIES.set(entries);
+    if entries.is_multiple_of(ENTRIES_PER_CALL) {
+        step_done();
+    }
+}
+
+/// Reports a larger step, such as the download of a file.
+pub fn step_done() {
+    LISTENER.with_borrow(|listener| {
+        if let Some(listener) = listener {
+            listener();
+        }
+    });
+}

@@ -1,0 +1,37 @@
+//! Estimates the memory that restored state needs once it is decoded.
+
+use super::RestoredJob;
+use crate::checkpoint::snapshot::StateData;
+
+/// Bytes in memory for each encoded one: numbers are encoded with few bytes, and tables are up to half empty.
+const BYTES_PER_BYTE: u64 = 3;
+/// Further bytes for each entry, such as the headers of its allocations.
+const BYTES_PER_ENTRY: u64 = 48;
+
+impl RestoredJob {
+    /// Estimates the bytes that the keyed state of an operator needs in memory, in all subtasks together.
+    pub fn estimate_memory(&self, uid: &str) -> u64 {
+        let images = self.operators.get(uid).into_iter().flatten();
+        images
+            .flat_map(|image| &image.states)
+            .map(|state| estimate(&state.data))
+            .fold(0, u64::saturating_add)
+    }
+}
+
+fn estimate(data: &StateData) -> u64 {
+    let entries = match data {
+        StateData::Groups(groups) => groups
+            .iter()
+            .map(|group| group.entries)
+            .fold(0, u64::saturating_add),
+        StateData::Stored(stored) => stored
+            .groups()
+            .map(|group| group.index.entries)
+            .fold(0, u64::saturating_add),
+        StateData::Elements(_) | StateData::Files(_) | StateData::Streamed(_) => return 0,
+    };
+
+    let contents = data.bytes().saturating_mul(BYTES_PER_BYTE);
+    contents.saturating_add(entries.saturating_mul(BYTES_PER_ENTRY))
+}
