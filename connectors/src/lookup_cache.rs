@@ -149,7 +149,7 @@ where
     /// Returns the answer for a key if the cache has one that has not expired.
     fn find(&self, key: &K) -> Option<V> {
         let (at, answer) = self.answers.get(key)?;
-        (self.clock.now() < at + self.time_to_live).then_some(answer)
+        (self.clock.monotonic() < at + self.time_to_live).then_some(answer)
     }
 
     /// Calls `ask`, and keeps its answer.
@@ -157,7 +157,7 @@ where
     where
         F: Future<Output = Result<V, E>>,
     {
-        let now = self.clock.now();
+        let now = self.clock.monotonic();
         let answer = ask(key.clone()).await?;
         self.answers.insert(key, (now, answer.clone()));
         Ok(answer)

@@ -1,9 +1,9 @@
 //! The clock of the engine. It is passed in, so that a test can move it by hand.
 
 use crate::time::{Timestamp, millis};
-use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering};
-use std::time::{Duration, SystemTime};
+use std::sync::{Arc, LazyLock};
+use std::time::{Duration, Instant, SystemTime};
 
 /// The source of processing time. Clones of a manual clock move together.
 #[derive(Clone, Debug)]
@@ -27,6 +27,24 @@ impl Clock {
                 SystemTime::UNIX_EPOCH.elapsed().unwrap_or(Duration::ZERO),
             )),
             Clock::Manual(at) => Timestamp(at.load(Ordering::Acquire)),
+        }
+    }
+
+    /// Returns a time for intervals and timeouts. It starts at [`Clock::now`], and doesn't follow when the wall clock is set.
+    pub fn monotonic(&self) -> Timestamp {
+        static START: LazyLock<(Duration, Instant)> = LazyLock::new(|| {
+            (
+                SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default(),
+                Instant::now(),
+            )
+        });
+
+        match self {
+            Clock::System => {
+                let (since_1970, start) = *START;
+                Timestamp(millis(since_1970 + start.elapsed()))
+            }
+            Clock::Manual(_) => self.now(),
         }
     }
 

@@ -301,23 +301,28 @@ where
             // There is more to emit, or new room for a batch that waits before this chain.
             turn.again |= !(self.suspended && self.op.awaits());
         }
+
+        let now = if self.op.uses_monotonic_time() {
+            turn.monotonic
+        } else {
+            turn.now
+        };
         if turn.held_back {
-            self.op.held_back(turn.now);
+            self.op.held_back(now);
         }
-        if let Some(signal) = self.op.turn(turn.now) {
+        if let Some(signal) = self.op.turn(now) {
             Stage::signal(&mut self.down, signal)?;
         }
         let mut waits = false;
         while let Some(at) = self.op.next_timer().filter(|_| !self.ended) {
-            if at > turn.now {
-                turn.wake_at(at);
+            if at > now {
+                turn.wake_at(at.rebased(now, turn.now));
                 break;
             }
             if !self.down.room() {
                 waits = true;
                 break;
             }
-            let now = turn.now;
             self.guarded(|op, down| op.timer(now, down))?;
         }
         // A timer may have ended what the operator waited for.

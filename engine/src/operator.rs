@@ -105,6 +105,12 @@ pub trait Operator<In>: Sized + 'static {
     /// records may not be idle then.
     fn held_back(&mut self, _now: Timestamp) {}
 
+    /// Returns `true` if its timers are timeouts and intervals. All times of its turns and timers are then those of
+    /// [`Clock::monotonic`](crate::clock::Clock::monotonic) instead of processing time.
+    fn uses_monotonic_time(&self) -> bool {
+        false
+    }
+
     /// Returns the earliest processing time for which a timer is set.
     fn next_timer(&self) -> Option<Timestamp> {
         None

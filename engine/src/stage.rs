@@ -67,6 +67,8 @@ pub enum Poll {
 pub struct Turn<'a> {
     /// Processing time at the beginning of the turn.
     pub now: Timestamp,
+    /// [`Clock::monotonic`](crate::clock::Clock::monotonic) at the beginning of the turn.
+    pub monotonic: Timestamp,
     /// Sends batches and credits to other subtasks.
     pub outbox: &'a mut dyn Outbox,
     /// `true` if the subtask could not take input for some time since the last turn, because it had no room or was
@@ -83,6 +85,7 @@ impl<'a> Turn<'a> {
     pub fn new(now: Timestamp, outbox: &'a mut dyn Outbox) -> Self {
         Turn {
             now,
+            monotonic: now,
             outbox,
             held_back: false,
             again: false,

@@ -82,6 +82,15 @@ impl Timestamp {
     pub fn until(self, later: Timestamp) -> Duration {
         Duration::from_millis(later.0.saturating_sub(self.0).max(0) as u64)
     }
+
+    /// Converts a deadline on a clock that shows `from` to one on a clock that shows `to`. `MAX` means never on both.
+    #[doc(hidden)]
+    pub fn rebased(self, from: Timestamp, to: Timestamp) -> Timestamp {
+        match self {
+            Timestamp::MAX => self,
+            _ => Timestamp(self.0.saturating_add(to.0.saturating_sub(from.0))),
+        }
+    }
 }
 
 impl Sub<Duration> for Timestamp {

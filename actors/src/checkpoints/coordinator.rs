@@ -83,7 +83,7 @@ impl CheckpointCoordinator {
         });
         let handover = Handover::new(checkpointing.handover.take_interval_start());
         // The interval counts from `SubtasksStarted`, as a checkpoint could time out while they load their state.
-        let mut core = Coordinator::new(settings, subtasks.collect(), next_id, clock.now());
+        let mut core = Coordinator::new(settings, subtasks.collect(), next_id, clock.monotonic());
         core.set_due(Timestamp::MAX);
 
         CheckpointCoordinator {
@@ -123,7 +123,9 @@ impl CheckpointCoordinator {
     }
 
     fn handle_event(&mut self, event: Event<SubtaskFile>, ctx: &mut Context<Self>) {
-        let now = self.clock.now();
+        let now = self.clock.monotonic();
+        self.core.set_wall_clock(now, self.clock.now());
+
         let before = self.core.history().counts;
         let actions = self.core.handle(event, now);
         self.log_changes(before);
@@ -408,7 +410,7 @@ impl Actor for CheckpointCoordinator {
     type Context = Context<Self>;
 
     fn started(&mut self, ctx: &mut Self::Context) {
-        self.set_timer(self.clock.now(), ctx);
+        self.set_timer(self.clock.monotonic(), ctx);
     }
 }
 

@@ -188,7 +188,10 @@ impl Attempts<'_> {
             tracing::debug!(job, run, attempt, "giving up: a restart can't help");
             return None;
         }
-        match history.policy.on_failure(self.telemetry.clock.now(), error) {
+        match history
+            .policy
+            .on_failure(self.telemetry.clock.monotonic(), error)
+        {
             Decision::GiveUp(reason) => {
                 let why = reason.as_deref().unwrap_or("the job never restarts");
                 tracing::debug!(job, run, attempt, "giving up: {why}");
@@ -232,7 +235,7 @@ impl Attempts<'_> {
         if std::mem::replace(&mut history.last_restored, restored) != restored && has_read {
             history.policy.on_progress();
         }
-        history.policy.on_healthy(self.telemetry.clock.now());
+        history.policy.on_healthy(self.telemetry.clock.monotonic());
     }
 
     /// Reports a failure and the delay before the next attempt. Doesn't repeat the message if `logged` had the same cause.

@@ -89,7 +89,7 @@ pub struct SubtaskActor {
     /// `true` once all actors of the job exist.
     started: bool,
     scheduled: bool,
-    timer: Option<(Timestamp, SpawnHandle)>,
+    timer: Option<(Instant, SpawnHandle)>,
     /// The start of the current rest; `true` if the cause is back pressure.
     resting: Option<(Instant, bool)>,
     rate_limiter: Option<RateLimiter>,
@@ -287,7 +287,7 @@ impl SubtaskActor {
         };
         subtask.allow(allowance);
         let next = catch(|| {
-            let next = subtask.step(now, &mut self.outbox)?;
+            let next = subtask.step_at(now, self.shared.clock.monotonic(), &mut self.outbox)?;
             // `Outbox::send` returns no error, so the border keeps it until the step is over.
             let sent = self.outbox.border.take_error();
             sent.map_err(Error::without_record)?;

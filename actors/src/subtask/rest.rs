@@ -11,6 +11,12 @@ use tidegate_engine::graph::OperatorInfo;
 use tidegate_engine::observe::{BlockedBy, Obstacle, SubtaskStats};
 use tidegate_engine::time::Timestamp;
 
+/// The longest rest before a timer. Processing time follows the wall clock, which may be set forward meanwhile.
+const MAX_REST: Duration = Duration::from_secs(1);
+
+/// Times are whole milliseconds, so steps that ask for the same one differ by less than this.
+const TIMER_RESOLUTION: Duration = Duration::from_millis(1);
+
 impl SubtaskActor {
     /// Starts a turn. The supervisor fails the job if it takes too long.
     pub(super) fn begin_turn(&self, now: Instant) {
@@ -45,15 +51,18 @@ impl SubtaskActor {
     }
 
     fn set_timer(&mut self, until: Timestamp, now: Timestamp, ctx: &mut Context<Self>) {
+        let pause = now.until(until).min(MAX_REST);
+        let until = Instant::now() + pause;
+
         if let Some((at, handle)) = self.timer {
             // A step that comes too early does no harm: it sets the next timer.
-            if at <= until {
+            if at < until + TIMER_RESOLUTION {
                 return;
             }
             ctx.cancel_future(handle);
         }
-        let pause = until.0.saturating_sub(now.0).clamp(0, 3_600_000) as u64;
-        let handle = ctx.run_later(Duration::from_millis(pause), |actor, ctx| {
+
+        let handle = ctx.run_later(pause, |actor, ctx| {
             actor.timer = None;
             actor.schedule(ctx);
         });

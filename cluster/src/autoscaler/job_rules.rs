@@ -64,7 +64,8 @@ pub(super) fn size_for(needed_cores: f64, key_groups: u32, target: f64) -> u32 {
 
 /// Returns `true` if less than `time` has passed since `at`.
 pub(super) fn is_within(now: i64, at: i64, time: Duration) -> bool {
-    i128::from(now) - i128::from(at) < time.as_millis() as i128
+    // Recorded times come from the wall clocks of all leaders. One that was set back must not prolong the wait.
+    u128::from(now.abs_diff(at)) < time.as_millis()
 }
 
 impl JobView {

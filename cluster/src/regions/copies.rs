@@ -195,7 +195,7 @@ impl Copies {
         let copies = self.jobs.values_mut().map(|one| &mut one.running);
         let deletions = self.deletions.values_mut().map(|one| &mut one.running);
         for running in copies.chain(deletions) {
-            running.take_if(|running| view.now - running.seen > self.timeout_ms);
+            running.take_if(|running| (view.now - running.seen).abs() > self.timeout_ms);
         }
     }
 
@@ -235,7 +235,7 @@ impl Copies {
         let deletions = self.deletions.entry(copier.region.to_owned()).or_default();
         deletions
             .failed
-            .retain(|_, at| now - *at < MAX_RETRY_DELAY_MS);
+            .retain(|_, at| (now - *at).abs() < MAX_RETRY_DELAY_MS);
         let Some((running, report)) = find_report(&mut deletions.running, copier, now) else {
             return;
         };
@@ -399,8 +399,8 @@ fn needs_copy(view: &RegionView<'_>, job: &JobRecord, region: &str) -> bool {
         && !view.is_lost(&placement.region);
     can_send
         && placement.copies.get(region).is_none_or(|copy| {
-            // The clock of a master may be ahead.
-            let age = (view.now - copy.created).max(0);
+            // A clock that was set back must not stop the copies.
+            let age = (view.now - copy.created).abs();
             // A region may come back with an older state of its storage.
             let returned = view.state(region).and_then(|state| state.returned);
             let is_due = returned > Some(copy.created)

@@ -235,7 +235,7 @@ impl<'a> RegionView<'a> {
             plan.moves.push((id.to_owned(), change));
         }
         if chase.late_copies >= MAX_LATE_COPIES {
-            if self.now - *chase.held_since.get_or_insert(self.now) < MAX_HOLD_MS {
+            if (self.now - *chase.held_since.get_or_insert(self.now)).abs() < MAX_HOLD_MS {
                 plan.held.insert(id.to_owned());
             } else {
                 plan.overtaken.insert(id.to_owned());

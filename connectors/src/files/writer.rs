@@ -124,7 +124,7 @@ impl<T: 'static, E: Encode<T>> FillBuffer<T> for RollingEncoder<E> {
                 let due = self
                     .rolling
                     .every
-                    .map_or(Timestamp::MAX, |age| self.clock.now() + age);
+                    .map_or(Timestamp::MAX, |age| self.clock.monotonic() + age);
                 self.current.insert(RollingFile {
                     bytes: 0,
                     records: 0,
@@ -155,8 +155,9 @@ impl<T: 'static, E: Encode<T>> FillBuffer<T> for RollingEncoder<E> {
             .current
             .as_ref()
             .map_or(Timestamp::MAX, |current| current.due);
-        if due > now {
-            return Ok(due);
+        let monotonic = self.clock.monotonic();
+        if due > monotonic {
+            return Ok(due.rebased(monotonic, now));
         }
         self.roll(buffer)?;
         Ok(Timestamp::MAX)

@@ -16,6 +16,7 @@ use std::time::{Duration, Instant};
 use tidegate_engine::build::OpenContext;
 use tidegate_engine::channel::Signal;
 use tidegate_engine::checkpoint::{CheckpointId, StateVisitor};
+use tidegate_engine::clock::Clock;
 use tidegate_engine::error::{Error, Result};
 use tidegate_engine::operator::Operator;
 use tidegate_engine::operators::{AsyncMap, AsyncSettings, DeadLetter};
@@ -77,6 +78,7 @@ impl Drop for ReportIfDropped {
 pub struct HttpWriter<T> {
     client: HttpClient<T>,
     keys: Keys,
+    clock: Clock,
     calls: AsyncMap<Request, (), Deliver, Delivery>,
     undelivered: SideBuffer<DeadLetter<Request>>,
     bad: BadRecords,
@@ -106,6 +108,7 @@ impl<T: Serialize> HttpWriter<T> {
         Ok(HttpWriter {
             client: client.clone(),
             keys,
+            clock: context.clock(),
             calls,
             undelivered,
             bad: on_error.open_in(context)?,
@@ -220,7 +223,8 @@ impl<T: Serialize + 'static> SinkWriter<T> for HttpWriter<T> {
         self.calls.room() && self.bad.has_room().unwrap_or(true)
     }
 
-    fn turn(&mut self, now: Timestamp) -> Result<Timestamp> {
+    fn turn(&mut self, wall: Timestamp) -> Result<Timestamp> {
+        let now = self.clock.monotonic();
         self.calls.turn(now);
         let mut wake_at = Timestamp::MAX;
         while let Some(at) = self.calls.next_timer() {
@@ -236,7 +240,7 @@ impl<T: Serialize + 'static> SinkWriter<T> for HttpWriter<T> {
         if !self.bad.flushed()? || !self.bad.has_room()? {
             wake_at = wake_at.min(now + DEAD_LETTER_POLL_INTERVAL);
         }
-        Ok(wake_at)
+        Ok(wake_at.rebased(now, wall))
     }
 
     fn flush(&mut self) -> Result {

@@ -273,7 +273,7 @@ impl Gate {
     pub(super) fn finish_alignment(&mut self, barrier: Barrier) {
         let since = self.aligns_since.take();
         // The wall clock may have been set back meanwhile.
-        let took = since.map_or(0, |since| (self.clock.now().0 - since.0).max(0));
+        let took = since.map_or(0, |since| (self.clock.monotonic().0 - since.0).max(0));
         self.participant.aligned(barrier, took);
     }
 
@@ -287,13 +287,15 @@ impl Gate {
     pub fn pop_barrier(&mut self) -> Option<Signal> {
         let Some(barrier) = self.aligner.pop_barrier() else {
             if self.aligner.aligns() {
-                self.aligns_since.get_or_insert_with(|| self.clock.now());
+                self.aligns_since
+                    .get_or_insert_with(|| self.clock.monotonic());
             }
             return None;
         };
         // Alignment lasts until the other channels have delivered the barrier, though it is forwarded now.
         if self.aligner.must_persist_any() {
-            self.aligns_since.get_or_insert_with(|| self.clock.now());
+            self.aligns_since
+                .get_or_insert_with(|| self.clock.monotonic());
             return Some(Signal::Barrier(barrier));
         }
         self.finish_alignment(barrier);

@@ -122,7 +122,7 @@ impl<T, O, F, Fut> AsyncMap<T, O, F, Fut> {
 
     /// Returns the processing time, which is the same for all records of a turn.
     fn now(&mut self) -> Timestamp {
-        *self.now.get_or_insert_with(|| self.clock.now())
+        *self.now.get_or_insert_with(|| self.clock.monotonic())
     }
 
     /// Returns the number of records whose results have not left.
@@ -355,7 +355,7 @@ where
         self.stage = self.settings.stage.map(|limits| StageWatch {
             member: StageMember::join(context, limits),
             latency: Duration::ZERO,
-            moved: self.clock.now(),
+            moved: self.clock.monotonic(),
         });
         Ok(())
     }
@@ -407,6 +407,10 @@ where
 
     fn awaits(&self) -> bool {
         !self.queue.is_empty()
+    }
+
+    fn uses_monotonic_time(&self) -> bool {
+        true
     }
 
     fn next_timer(&self) -> Option<Timestamp> {

@@ -108,7 +108,7 @@ impl<T, W> Buffered<T, W> {
 impl<T: Record + Clone, W: Work<T>> Buffered<T, W> {
     /// Works on the queued records, as far as possible.
     fn advance<C: Collector<W::Out>>(&mut self, out: &mut C) -> Result {
-        self.now = self.clock.now();
+        self.now = self.clock.monotonic();
         while !self.queue.is_empty() && out.has_room() && self.paused_until <= self.now {
             let left = self.work.most_in_a_turn().saturating_sub(self.in_turn);
             if left == 0 {
@@ -185,7 +185,7 @@ impl<T: Record + Clone, W: Work<T>> Operator<T> for Buffered<T, W> {
         self.limits = Some(limits);
         self.clock = context.clock();
         self.waker = context.waker();
-        self.now = self.clock.now();
+        self.now = self.clock.monotonic();
         Ok(())
     }
 
@@ -230,6 +230,10 @@ impl<T: Record + Clone, W: Work<T>> Operator<T> for Buffered<T, W> {
 
     fn awaits(&self) -> bool {
         !self.queue.is_empty()
+    }
+
+    fn uses_monotonic_time(&self) -> bool {
+        true
     }
 
     fn next_timer(&self) -> Option<Timestamp> {

@@ -3,6 +3,7 @@
 use super::check_limit;
 use crate::build::OpenContext;
 use crate::checkpoint::{StateParameters, StateVisitor};
+use crate::clock::Clock;
 use crate::error::Result;
 use crate::flow::{StageKind, StageLimits};
 use crate::operators::{Accounts, StageMember};
@@ -131,6 +132,7 @@ impl<T: 'static, S: Sink<T>> Sink<T> for Acknowledged<S> {
             writer,
             self.settings.clone(),
             member,
+            context.clock(),
         ))
     }
 
@@ -145,6 +147,7 @@ pub struct AcknowledgedWriter<W> {
     waits: bool,
     settings: FinalSink,
     member: StageMember,
+    clock: Clock,
     /// Records without an acknowledgement.
     pending: usize,
     /// Records that were written, and reports without an acknowledgement for too long.
@@ -157,7 +160,7 @@ pub struct AcknowledgedWriter<W> {
 }
 
 impl<W> AcknowledgedWriter<W> {
-    fn new<T>(mut writer: W, settings: FinalSink, member: StageMember) -> Self
+    fn new<T>(mut writer: W, settings: FinalSink, member: StageMember, clock: Clock) -> Self
     where
         W: SinkWriter<T>,
     {
@@ -167,6 +170,7 @@ impl<W> AcknowledgedWriter<W> {
             writer,
             settings,
             member,
+            clock,
             pending: 0,
             accounts: Accounts::default(),
             asked: None,
@@ -232,8 +236,10 @@ impl<T, W: SinkWriter<T>> SinkWriter<T> for AcknowledgedWriter<W> {
         self.pending < self.settings.limits.buffer as usize && self.writer.has_room()
     }
 
-    fn turn(&mut self, now: Timestamp) -> Result<Timestamp> {
-        let next = self.writer.turn(now)?;
+    fn turn(&mut self, wall: Timestamp) -> Result<Timestamp> {
+        let next = self.writer.turn(wall)?;
+
+        let now = self.clock.monotonic();
         if self.waits {
             self.check_acknowledgements::<T>(now)?;
         }
@@ -249,7 +255,7 @@ impl<T, W: SinkWriter<T>> SinkWriter<T> for AcknowledgedWriter<W> {
             None if self.pending == 0 || self.writer.unacknowledged().is_some() => Timestamp::MAX,
             None => self.asked_last + ACKNOWLEDGEMENT_POLL_INTERVAL,
         };
-        Ok(next.min(again))
+        Ok(next.min(again.rebased(now, wall)))
     }
 
     fn flush(&mut self) -> Result {
@@ -304,7 +310,12 @@ mod tests {
     #[test]
     fn a_destination_that_wakes_the_subtask_itself_is_not_asked_again_and_again() {
         let settings = FinalSink::new();
-        let mut writer = AcknowledgedWriter::new(Calls(0), settings, StageMember::default());
+        let mut writer = AcknowledgedWriter::new(
+            Calls(0),
+            settings,
+            StageMember::default(),
+            Clock::manual(Timestamp(1000)),
+        );
         writer.write(Timestamp(1), 7).expect("it takes the record");
         let next = writer.turn(Timestamp(1000)).expect("a turn");
         assert_eq!((writer.pending, next), (1, Timestamp::MAX));

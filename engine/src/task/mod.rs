@@ -188,6 +188,16 @@ impl Subtask {
     /// Processes the waiting batches up to a limit, reads one slice if none is left, and gives the chain a turn. All of
     /// this is one step, so the subtask's state is loaded into the core's caches only once.
     pub fn step(&mut self, now: Timestamp, outbox: &mut dyn Outbox) -> Result<Next> {
+        self.step_at(now, now, outbox)
+    }
+
+    /// Takes a [step](Subtask::step) on a machine whose wall clock may have been set. Pauses count in `monotonic` time.
+    pub fn step_at(
+        &mut self,
+        now: Timestamp,
+        monotonic: Timestamp,
+        outbox: &mut dyn Outbox,
+    ) -> Result<Next> {
         let mut taken = 0;
         while taken < self.batches && self.take_one_batch()? {
             taken += 1;
@@ -196,31 +206,15 @@ impl Subtask {
         self.full = full.then_some(Full::Batches);
         let mut progress = taken > 0;
         let held = self.allowance == Some(0) || self.paused_at.is_some();
-        let reads = !full && !held && self.reading && self.not_before <= now;
+        let reads = !full && !held && self.reading && self.not_before <= monotonic;
         if reads && self.head.room() {
-            let slice = self.slice.min(self.allowance.unwrap_or(usize::MAX));
-            match self.head.poll(slice)? {
-                Poll::Read(_) => {
-                    self.full = Some(Full::Slice);
-                    progress = true;
-                }
-                Poll::Wait(pause) => {
-                    self.not_before = now + pause.max(Duration::from_micros(1));
-                    // Times are whole milliseconds, so a shorter pause means another step immediately.
-                    if pause < Duration::from_millis(1) {
-                        self.not_before = now;
-                        progress = true;
-                    }
-                }
-                Poll::End => {
-                    self.reading = false;
-                    progress = true;
-                }
-            }
+            progress |= self.read_slice(monotonic)?;
         }
+
         let held_back = held || !self.queues.is_empty() || !self.head.room();
         let records = self.record_some()?;
         let mut turn = Turn::new(now, outbox);
+        turn.monotonic = monotonic;
         // The time between two steps is not idle if input was held back at its beginning or end.
         turn.held_back = std::mem::replace(&mut self.held_back, held_back) || held_back;
         self.head.turn(&mut turn)?;
@@ -240,7 +234,7 @@ impl Subtask {
         }
         let reading = self.reading && !held && self.head.room();
         let until = if reading {
-            wake_at.min(self.not_before)
+            wake_at.min(self.not_before.rebased(monotonic, now))
         } else {
             wake_at
         };
@@ -248,6 +242,21 @@ impl Subtask {
             until,
             blocked: !reading && (self.reading || !self.queues.is_empty()),
         })
+    }
+
+    /// Reads one slice of the source. Returns `true` if another step must follow immediately.
+    fn read_slice(&mut self, monotonic: Timestamp) -> Result<bool> {
+        let slice = self.slice.min(self.allowance.unwrap_or(usize::MAX));
+        match self.head.poll(slice)? {
+            Poll::Read(_) => self.full = Some(Full::Slice),
+            Poll::End => self.reading = false,
+            Poll::Wait(pause) => {
+                self.not_before = monotonic + pause;
+                // Times are whole milliseconds, so a shorter pause is none.
+                return Ok(pause < MIN_WAIT);
+            }
+        }
+        Ok(true)
     }
 
     fn take_one_batch(&mut self) -> Result<bool> {

@@ -144,7 +144,7 @@ impl<T, G: WatermarkGenerator<T>, A> AssignWatermarks<T, G, A> {
 
     /// Emits the current watermark without waiting for the end of the turn.
     fn emit_now<C: Collector<T>>(&mut self, out: &mut C) -> Result {
-        match self.generate(self.clock.now()) {
+        match self.generate(self.clock.monotonic()) {
             Some(Signal::Watermark(at)) => out.signal(Signal::Watermark(at)),
             _ => Ok(()),
         }
@@ -192,7 +192,7 @@ where
 
     fn open(&mut self, context: &mut OpenContext<'_>) -> Result {
         self.clock = context.clock();
-        self.active_since = self.clock.now();
+        self.active_since = self.clock.monotonic();
         self.board = context.stats().splits.clone();
         self.splits = PerSplit::new(context.split_tracker()).shown_on(self.board.clone());
         if let Some(alignment) = &self.strategy.alignment {
@@ -274,6 +274,10 @@ where
     fn held_back(&mut self, now: Timestamp) {
         self.active_since = now;
         self.splits.held_back(now);
+    }
+
+    fn uses_monotonic_time(&self) -> bool {
+        true
     }
 
     fn next_timer(&self) -> Option<Timestamp> {

@@ -119,7 +119,7 @@ impl CheckpointCoordinator {
     /// Schedules the next checkpoint of a handover, and answers the request that waits for this one.
     pub(super) fn notify_handover(&mut self, notice: Notice, ctx: &mut Context<Self>) {
         let (Notice::Completed { id, .. } | Notice::Aborted { id }) = notice;
-        let now = self.clock.now();
+        let now = self.clock.monotonic();
         if let Some(interval) = self.core.settings().interval
             && now < self.handover.hurries_until
         {
@@ -166,7 +166,7 @@ impl Handler<SubtasksStarted> for CheckpointCoordinator {
 
     fn handle(&mut self, _: SubtasksStarted, ctx: &mut Self::Context) {
         let interval = self.core.settings().interval;
-        let now = self.clock.now();
+        let now = self.clock.monotonic();
 
         if let Some(since) = self.handover.interval_start.take() {
             self.core
@@ -217,7 +217,10 @@ impl Handler<Pause> for CheckpointCoordinator {
     type Result = ();
 
     fn handle(&mut self, Pause(timeout, reply): Pause, ctx: &mut Self::Context) {
-        let Some(id) = self.core.pause(self.clock.now() + NOTICE_TIME, timeout) else {
+        let Some(id) = self
+            .core
+            .pause(self.clock.monotonic() + NOTICE_TIME, timeout)
+        else {
             return drop(reply.send(Err(NOT_RUNNING.to_owned())));
         };
         let (from, base) = (id, None);

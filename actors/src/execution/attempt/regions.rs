@@ -70,7 +70,9 @@ impl Attempts<'_> {
         history: &mut AttemptHistory,
     ) -> bool {
         let job = &self.telemetry.job;
-        let decision = history.policy.on_failure(self.telemetry.clock.now(), error);
+        let decision = history
+            .policy
+            .on_failure(self.telemetry.clock.monotonic(), error);
         let Decision::RestartAfter(delay) = decision else {
             return false;
         };

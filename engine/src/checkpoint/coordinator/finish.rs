@@ -40,7 +40,8 @@ impl<F: Clone> Coordinator<F> {
             return;
         }
         pending.snapshots.insert(subtask, file);
-        self.history.acknowledged(id, subtask, figures, now);
+        self.history
+            .acknowledged(id, subtask, figures, self.on_wall_clock(now));
     }
 
     pub(super) fn declined(
@@ -101,7 +102,7 @@ impl<F: Clone> Coordinator<F> {
             return;
         };
         let (id, purpose) = (done.id, done.purpose);
-        self.history.completed(id, now);
+        self.history.completed(id, self.on_wall_clock(now));
         // A failed attempt has no subtask left to notify, but the checkpoint counts.
         let goes_on = !self.has_failed();
         // After a savepoint the job may still recover from an older checkpoint, so no sink may commit.
@@ -146,7 +147,7 @@ impl<F: Clone> Coordinator<F> {
                 return;
             };
             let (id, files) = (older.id, older.files());
-            self.history.failed(id, reason, now);
+            self.history.failed(id, reason, self.on_wall_clock(now));
             self.remember_aborted(id);
             if !files.is_empty() {
                 out.push(Action::Discard { id, files });
@@ -219,7 +220,7 @@ impl<F: Clone> Coordinator<F> {
             self.end_older(id, &reason, now, out);
         }
         self.remember_aborted(id);
-        self.history.failed(id, reason, now);
+        self.history.failed(id, reason, self.on_wall_clock(now));
         if !files.is_empty() {
             out.push(Action::Discard { id, files });
         }

@@ -102,6 +102,8 @@ pub struct Coordinator<F> {
     failures: u32,
     ignored: Ignored,
     history: CheckpointHistory,
+    /// Milliseconds by which the wall clock is ahead of the time of events.
+    wall_offset: i64,
 }
 
 impl<F: Clone> Coordinator<F> {
@@ -135,6 +137,7 @@ impl<F: Clone> Coordinator<F> {
             lost: None,
             pause: None,
             ignored: Ignored::default(),
+            wall_offset: 0,
         }
     }
 
@@ -163,6 +166,18 @@ impl<F: Clone> Coordinator<F> {
     pub fn restored(mut self, id: CheckpointId) -> Self {
         self.history.restored(id);
         self
+    }
+
+    /// Tells the time of the wall clock at `now`, for the history and the metadata. Events have a monotonic time.
+    pub fn set_wall_clock(&mut self, now: Timestamp, wall: Timestamp) {
+        // The duration of a checkpoint must not include a jump of the clock.
+        if self.pending.is_empty() {
+            self.wall_offset = wall.0.saturating_sub(now.0);
+        }
+    }
+
+    fn on_wall_clock(&self, at: Timestamp) -> Timestamp {
+        Timestamp(at.0.saturating_add(self.wall_offset))
     }
 
     /// Handles an event and returns the actions that the caller must take.

@@ -110,17 +110,19 @@ impl<F: Clone> Coordinator<F> {
         }
         let all = self.subtasks.len();
         // A newer checkpoint may be ready first. Its completion ends the older ones.
-        let Some(ready) = self.pending.iter_mut().find(|p| p.snapshots.len() == all) else {
+        let Some(index) = self.pending.iter().position(|p| p.snapshots.len() == all) else {
             return;
         };
-        ready.stage = Stage::Publishing;
+
+        self.pending[index].stage = Stage::Publishing;
+        let ready = &self.pending[index];
         out.push(Action::Publish(Publication {
             id: ready.id,
             kind: ready.purpose.kind(),
             request: ready.purpose.request(),
             last: ready.purpose.is_last(),
             recovery_point: !matches!(ready.purpose, Purpose::Savepoint(_)),
-            triggered: ready.triggered,
+            triggered: self.on_wall_clock(ready.triggered),
             files: ready.files(),
         }));
     }
@@ -187,7 +189,8 @@ impl<F: Clone> Coordinator<F> {
     pub(super) fn start(&mut self, pending: Pending<F>, now: Timestamp, out: &mut Vec<Action<F>>) {
         self.next_id = pending.id.next();
         let subtasks = self.subtasks.len();
-        self.history.triggered(pending.barrier(), subtasks, now);
+        self.history
+            .triggered(pending.barrier(), subtasks, self.on_wall_clock(now));
         out.push(Action::Trigger(pending.barrier()));
         self.pending.push_back(pending);
     }

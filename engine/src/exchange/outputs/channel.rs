@@ -92,12 +92,12 @@ impl<T> Channel<T> {
             return;
         }
         if self.due == Timestamp::MAX {
-            self.due = Timestamp(turn.now.0.saturating_add(interval));
+            self.due = Timestamp(turn.monotonic.0.saturating_add(interval));
         }
-        if self.due <= turn.now {
+        if self.due <= turn.monotonic {
             self.seal(filling, None, 0, spare);
         } else {
-            turn.wake_at(self.due);
+            turn.wake_at(self.due.rebased(turn.monotonic, turn.now));
         }
     }
 
