@@ -10,6 +10,9 @@
 use crate::writer_thread::WriterThread;
 use crossbeam_channel::Sender;
 use std::convert::Infallible;
+use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
+use std::sync::atomic::Ordering::Relaxed;
 use tidegate_engine::checkpoint::CheckpointId;
 use tidegate_engine::error::Result;
 use tidegate_engine::sink::{SinkWriter, TwoPhaseCommit};
@@ -76,6 +79,8 @@ pub struct BufferedWriter<F, I = u8> {
     at_barrier: Option<fn(&mut F, &mut Vec<I>)>,
     /// Declared before the buffer, so that it is dropped first: dropping the buffer waits for the thread.
     _interrupt: Option<Sender<Infallible>>,
+    /// Set by the thread while it holds too much output for the next commit.
+    is_full: Arc<AtomicBool>,
     pub(crate) buffer: ThreadBuffer<I>,
 }
 
@@ -85,6 +90,7 @@ impl<F, I> BufferedWriter<F, I> {
             fill,
             at_barrier: None,
             _interrupt: None,
+            is_full: Arc::default(),
             buffer: ThreadBuffer {
                 items: Vec::new(),
                 thread,
@@ -104,6 +110,13 @@ impl<F, I> BufferedWriter<F, I> {
         self._interrupt = Some(interrupt);
         self
     }
+
+    /// Lets the writer wait for a checkpoint while its thread sets this flag.
+    #[cfg(feature = "postgres")]
+    pub(crate) fn full_while(mut self, is_full: Arc<AtomicBool>) -> Self {
+        self.is_full = is_full;
+        self
+    }
 }
 
 impl<T: 'static, I: Send + 'static, F: FillBuffer<T, I>> SinkWriter<T> for BufferedWriter<F, I> {
@@ -118,6 +131,10 @@ impl<T: 'static, I: Send + 'static, F: FillBuffer<T, I>> SinkWriter<T> for Buffe
 
     fn has_room(&self) -> bool {
         self.buffer.thread.has_room()
+    }
+
+    fn needs_checkpoint(&self) -> bool {
+        self.is_full.load(Relaxed)
     }
 
     fn turn(&mut self, now: Timestamp) -> Result<Timestamp> {

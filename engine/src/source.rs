@@ -110,6 +110,12 @@ pub trait SourceReader: 'static {
         None
     }
 
+    /// Returns `true` if it must not read before a checkpoint has its positions, because another attempt would start at other
+    /// ones. The job then takes a checkpoint early, and doesn't poll the reader meanwhile.
+    fn needs_checkpoint(&self) -> bool {
+        false
+    }
+
     /// Announces the checkpoint for which [`SourceReader::splits`] is called next.
     fn begin_checkpoint(&mut self, _checkpoint: CheckpointId) {}
 
@@ -172,6 +178,9 @@ pub struct SourceHead<S: Source, D> {
 const FLUSH_CHECK_INTERVAL: Duration = Duration::from_millis(1);
 /// Interval at which a stopped source checks whether it may continue. It is long, because an abort wakes the source.
 const STOP_CHECK_INTERVAL: Duration = Duration::from_secs(3600);
+
+/// Interval at which a source checks whether a checkpoint has its start position.
+const START_CHECK_INTERVAL: Duration = Duration::from_millis(10);
 
 impl<S: Source, D> SourceHead<S, D> {
     /// Creates the head for a reader; `None` in subtasks beyond the source's parallelism.
@@ -321,6 +330,11 @@ impl<S: Source, D: Collector<S::Item> + Stage> Head for SourceHead<S, D> {
         if self.stopped.is_some() {
             return Ok(Poll::Wait(STOP_CHECK_INTERVAL));
         }
+        if reader.needs_checkpoint() && !self.drained {
+            self.participant.request_checkpoint();
+            return Ok(Poll::Wait(START_CHECK_INTERVAL));
+        }
+
         let polled = if self.drained {
             Ok(Poll::End)
         } else {

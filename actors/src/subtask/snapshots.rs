@@ -17,6 +17,9 @@ use tidegate_engine::error::Result;
 use tidegate_engine::metrics::{Counter, Histogram};
 use tidegate_engine::task::Subtask;
 
+/// The time after which a subtask asks for a checkpoint again. Checkpoints that fail must not follow each other at once.
+const REQUEST_INTERVAL: Duration = Duration::from_secs(5);
+
 /// Writes a subtask's snapshots and acknowledges them to the job's coordinator.
 pub struct SubtaskCheckpointCoordinator {
     coordinator: Recipient<CheckpointEvent>,
@@ -27,6 +30,8 @@ pub struct SubtaskCheckpointCoordinator {
     /// Snapshots without a trigger yet: barriers from other subtasks may arrive before it.
     early: Vec<TaskStateSnapshot>,
     figures: Figures,
+    /// The time at which the subtask asked for a checkpoint, until one is complete.
+    requested: Option<Instant>,
     drained: bool,
     last: bool,
     released: bool,
@@ -64,6 +69,7 @@ impl SubtaskCheckpointCoordinator {
             triggered: BTreeMap::new(),
             early: Vec::new(),
             figures,
+            requested: None,
             drained: false,
             last: false,
             released: false,
@@ -89,6 +95,7 @@ impl SubtaskCheckpointCoordinator {
         let id = match notice {
             Notice::Completed { id, last } => {
                 self.last |= last;
+                self.requested = None;
                 id
             }
             Notice::Aborted { id } => id,
@@ -104,6 +111,10 @@ impl SubtaskCheckpointCoordinator {
 
     /// Records the time of a turn in which a barrier arrived, and writes snapshots that are complete.
     pub fn after_turn(&mut self, subtask: &mut Subtask, took: Duration) {
+        if subtask.take_checkpoint_request() {
+            self.request_checkpoint();
+        }
+
         if subtask.take_barrier_seen() {
             failpoint!("snapshots::after_barrier");
             self.figures.pauses.record(took.as_micros() as u64);
@@ -121,6 +132,17 @@ impl SubtaskCheckpointCoordinator {
                 Some(triggered) => self.write(snapshot, triggered),
                 None => self.early.push(snapshot),
             }
+        }
+    }
+
+    fn request_checkpoint(&mut self) {
+        if self
+            .requested
+            .is_none_or(|at| at.elapsed() >= REQUEST_INTERVAL)
+        {
+            self.requested = Some(Instant::now());
+            self.coordinator
+                .do_send(CheckpointEvent(Event::CheckpointRequested));
         }
     }
 

@@ -3,6 +3,7 @@
 //! The rows of an epoch wait in the checkpoint. Once it is complete, one database transaction inserts them together
 //! with a marker, which makes a repeated commit harmless.
 
+mod budget;
 mod columns;
 mod connection;
 mod deadline;
@@ -23,6 +24,7 @@ mod trial;
 mod value;
 
 use crate::transactional::{Transactional, TransactionalWriter};
+use budget::RowBudget;
 use connection::Connection;
 use crossbeam_channel::bounded;
 use postgres::Config;
@@ -305,7 +307,12 @@ impl<T: Serialize + DeserializeOwned + Send + 'static> Sink<T> for PostgresSink<
         rows.selected = self.columns.is_some();
         rows.json = columns::json_fields_of::<T>();
         rows.checkpointed = context.checkpointed();
-        let writer = Transactional::new(rows).open(context)?;
+
+        let budget = RowBudget::new(context);
+        let is_full = budget.is_full.clone();
+        rows.budget = context.checkpointed().then_some(budget);
+
+        let writer = Transactional::new(rows).open(context)?.full_while(is_full);
         // The thread must not keep waiting for a database that is down when the job ends.
         Ok(writer.interrupt_with(open))
     }

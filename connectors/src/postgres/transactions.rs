@@ -1,5 +1,6 @@
 //! Keeps the rows of an epoch, and commits them in one database transaction together with a marker.
 
+use super::budget::RowBudget;
 use super::connection::{Connection, Session};
 use super::epoch::Epoch;
 use super::failure::{Failure, lacks_reference};
@@ -42,6 +43,10 @@ pub(super) struct Rows<T> {
     /// The fields whose strings are JSON strings, whatever they contain.
     pub(super) json: Vec<String>,
     pub(super) checkpointed: bool,
+    /// `None` if no checkpoint could make room.
+    pub(super) budget: Option<RowBudget>,
+    /// The bytes of all rows that are not committed.
+    held_bytes: usize,
     /// Epochs that a checkpoint may hold and that are not committed yet, oldest first.
     prepared: Vec<Epoch>,
     /// `true` while a database transaction is open that has some of the rows.
@@ -58,6 +63,7 @@ impl<T> Clone for Rows<T> {
             selected: self.selected,
             json: self.json.clone(),
             checkpointed: self.checkpointed,
+            budget: self.budget.clone(),
             ..Rows::new(target, begun, self.connection.clone())
         }
     }
@@ -72,10 +78,19 @@ impl<T> Rows<T> {
             selected: false,
             json: Vec::new(),
             checkpointed: true,
+            budget: None,
+            held_bytes: 0,
             prepared: Vec::new(),
             streams: false,
             cleaned: false,
             records: PhantomData,
+        }
+    }
+
+    fn hold(&mut self, bytes: usize) {
+        if let Some(budget) = &self.budget {
+            self.held_bytes = bytes;
+            budget.hold(bytes);
         }
     }
 
@@ -237,13 +252,18 @@ impl<T: Serialize + Send + 'static> TransactionalSink<T> for Rows<T> {
                 "could not turn a record into a row of table '{table}': {cause}"
             ))
         })?;
-        epoch.bytes += rows[begin..].iter().map(Value::size).sum::<usize>();
+
+        let bytes: usize = rows[begin..].iter().map(Value::size).sum();
+        epoch.bytes += bytes;
+        self.hold(self.held_bytes + bytes);
+
         // A long transaction with upserts could wait for that of another subtask, whose input waits for this one.
         let may_stream = !self.checkpointed && self.target.key.is_empty();
         if may_stream && epoch.bytes >= STREAMED_BYTES {
             return self.stream(epoch);
         }
         if epoch.bytes > MAX_EPOCH_BYTES {
+            let table = &self.target.table;
             return Err(Error::user(format_args!(
                 "could not keep the rows for table '{table}' until the next checkpoint: they take more than 1 GiB; take \
                  checkpoints more often"
@@ -296,6 +316,7 @@ impl<T: Serialize + Send + 'static> TransactionalSink<T> for Rows<T> {
         }
         self.cleaned |= cleans;
         self.prepared.retain(|prepared| prepared.number > number);
+        self.hold(self.held_bytes.saturating_sub(epoch.bytes));
         failpoint!("postgres_sink::committed");
         Ok(())
     }

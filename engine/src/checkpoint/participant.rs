@@ -58,6 +58,8 @@ struct Shared {
     /// The newest checkpoint that the head of the chain was told about.
     newest: Cell<CheckpointId>,
     barrier_passed: Cell<bool>,
+    needs_checkpoint: Cell<bool>,
+    is_draining: Cell<bool>,
     handover: Handover,
 }
 
@@ -255,6 +257,27 @@ impl Participant {
     /// Returns `true` if a barrier has reached any stage since the last call.
     pub fn take_barrier_seen(&self) -> bool {
         self.0.barrier_passed.take()
+    }
+
+    /// Registers that a stage can't continue before another checkpoint is complete.
+    pub(crate) fn request_checkpoint(&self) {
+        self.0.needs_checkpoint.set(true);
+    }
+
+    /// Returns `true` if a stage has requested a checkpoint since the last call.
+    pub(crate) fn take_checkpoint_request(&self) -> bool {
+        self.0.needs_checkpoint.take()
+    }
+
+    /// Registers that the job is drained: its next checkpoint follows the last record.
+    pub(crate) fn start_drain(&self) {
+        self.0.is_draining.set(true);
+    }
+
+    /// Returns `true` if a barrier after `seen` is on its way, behind the records that wait.
+    pub(crate) fn expects_barrier(&self, seen: CheckpointId) -> bool {
+        let newest = self.0.newest.get();
+        self.0.is_draining.get() || newest > seen && !self.is_finished(newest)
     }
 
     /// Aborts this checkpoint and all before it.

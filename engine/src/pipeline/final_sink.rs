@@ -236,6 +236,10 @@ impl<T, W: SinkWriter<T>> SinkWriter<T> for AcknowledgedWriter<W> {
         self.pending < self.settings.limits.buffer as usize && self.writer.has_room()
     }
 
+    fn needs_checkpoint(&self) -> bool {
+        self.writer.needs_checkpoint()
+    }
+
     fn turn(&mut self, wall: Timestamp) -> Result<Timestamp> {
         let next = self.writer.turn(wall)?;
 

@@ -90,6 +90,12 @@ pub trait SinkWriter<T>: 'static {
         true
     }
 
+    /// Returns `true` if the output that waits for its commit fills the writer's [budget](OpenContext::buffer_budget). The
+    /// job then takes a checkpoint early. Until it is committed, the writer gets only the records before its barrier.
+    fn needs_checkpoint(&self) -> bool {
+        false
+    }
+
     /// Ends a turn, so that buffered records can be written. Returns the latest time at which it needs another turn;
     /// `Timestamp::MAX` for none.
     fn turn(&mut self, _now: Timestamp) -> Result<Timestamp> {

@@ -19,6 +19,10 @@ use std::marker::PhantomData;
 use std::rc::Rc;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
+use std::time::Duration;
+
+/// Interval at which a full writer is looked at, in case its checkpoint has failed.
+const FULL_CHECK_INTERVAL: Duration = Duration::from_millis(100);
 
 /// The last stage of a chain.
 pub struct SinkStage<T, W> {
@@ -48,6 +52,8 @@ struct Epochs {
     asked: Option<CheckpointId>,
     /// `true` once the writer was told to commit the job's last checkpoint.
     over: bool,
+    /// The newest barrier that has arrived.
+    last_barrier: CheckpointId,
 }
 
 impl<T, W: SinkWriter<T>> SinkStage<T, W> {
@@ -106,7 +112,18 @@ impl<T, W: SinkWriter<T>> SinkStage<T, W> {
             .map_err(|error| self.named(error).without_record())
     }
 
+    /// Returns `true` if the writer is full. It can't be while a barrier is on its way: that would wait behind the records
+    /// for ever.
+    fn waits_for_commit(&self) -> bool {
+        self.writer
+            .as_ref()
+            .is_some_and(SinkWriter::needs_checkpoint)
+            && !self.participant.expects_barrier(self.epochs.last_barrier)
+    }
+
     fn barrier(&mut self, barrier: Barrier) -> Result {
+        self.epochs.last_barrier = barrier.id;
+
         // The output of an aborted checkpoint stays in the epoch of the next one.
         if self.writer.is_some() && self.participant.begin(barrier) {
             self.guarded(|writer| match writer.two_phase() {
@@ -264,7 +281,7 @@ impl<T, W: SinkWriter<T>> Collector<T> for SinkStage<T, W> {
     }
 
     fn has_room(&self) -> bool {
-        self.writer.as_ref().is_none_or(SinkWriter::has_room)
+        self.room()
     }
 
     fn signal(&mut self, signal: Signal) -> Result {
@@ -309,6 +326,14 @@ impl<T, W: SinkWriter<T>> Stage for SinkStage<T, W> {
         if self.epochs.asked.is_some() {
             self.confirm()?;
         }
+        if self.waits_for_commit() {
+            // A commit in progress makes room without another checkpoint.
+            if self.epochs.asked.is_none() {
+                self.participant.request_checkpoint();
+            }
+            turn.wake_at(now + FULL_CHECK_INTERVAL);
+        }
+
         let more = self.written - std::mem::replace(&mut self.published, self.written);
         if more > 0 {
             self.stats.records_out.fetch_add(more, Relaxed);
@@ -320,7 +345,7 @@ impl<T, W: SinkWriter<T>> Stage for SinkStage<T, W> {
     }
 
     fn room(&self) -> bool {
-        self.writer.as_ref().is_none_or(SinkWriter::has_room)
+        self.writer.as_ref().is_none_or(SinkWriter::has_room) && !self.waits_for_commit()
     }
 
     fn obstacle(&self) -> Option<Obstacle> {

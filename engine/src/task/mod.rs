@@ -331,6 +331,7 @@ impl Subtask {
 
     /// Ends the source's input at its current position.
     pub fn drain(&mut self) {
+        self.participant.start_drain();
         self.head.drain();
         self.wake();
     }
@@ -343,6 +344,11 @@ impl Subtask {
     /// Returns `true` if a barrier has reached any stage since the last call.
     pub fn take_barrier_seen(&mut self) -> bool {
         self.participant.take_barrier_seen()
+    }
+
+    /// Returns `true` if a source or sink has waited for a checkpoint since the last call.
+    pub fn take_checkpoint_request(&mut self) -> bool {
+        self.participant.take_checkpoint_request()
     }
 
     /// Returns `true` once all output that the job's last checkpoint covers is committed.

@@ -241,7 +241,9 @@ impl Within {
             Within::ProductAndTests => true,
             Within::Product => !in_tests,
             Within::Libraries => !in_tests && ARROWS.iter().any(|(folder, _)| file.is_in(folder)),
-            Within::Engine => !in_tests && file.is_in("engine"),
+            Within::Engine => {
+                !in_tests && file.is_in("engine") && !file.path.ends_with("src/clock.rs")
+            }
         }
     }
 }

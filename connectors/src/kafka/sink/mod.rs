@@ -290,7 +290,7 @@ impl<T: 'static> Sink<T> for KafkaSink<T> {
             .choose
             .clone()
             .map(|choose| (choose, session.partitions));
-        let settings = self.settings_for(&session);
+        let settings = self.settings_for(&session).within(context.buffer_budget());
         let mut encoder = Encoder::new(self.serializer.clone(), choose, &settings);
         for (format, begun) in self.formats.iter().zip(&session.formats) {
             encoder.formats.push(format.open(begun)?);

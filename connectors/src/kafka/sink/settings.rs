@@ -61,6 +61,8 @@ pub(super) struct SinkSettings {
     pub(super) max_unacknowledged: Option<u32>,
     pub(super) max_epoch_bytes: u64,
     pub(super) max_epoch_memory: usize,
+    /// The default of `queue.buffering.max.kbytes`.
+    pub(super) queue_kbytes: usize,
     pub(super) spill_dir: Option<PathBuf>,
     pub(super) preset: &'static [(&'static str, &'static str)],
     /// The topic's `max.message.bytes`, which each attempt reads at its start. `None` if it is unknown.
@@ -82,7 +84,8 @@ impl Default for SinkSettings {
             clamp_timestamps: false,
             max_unacknowledged: None,
             max_epoch_bytes: 4 << 30,
-            max_epoch_memory: 32 << 20,
+            max_epoch_memory: EPOCH_MEMORY,
+            queue_kbytes: QUEUE_KBYTES,
             spill_dir: None,
             preset: &[],
             topic_limit: None,
@@ -105,12 +108,29 @@ const COMPRESSION: &str = "compression.type";
 const BATCH_BYTES: usize = 1_000_000;
 
 /// Default of `queue.buffering.max.kbytes`, the memory for records that are not acknowledged yet.
-const QUEUE_KBYTES: &str = "65536";
+const QUEUE_KBYTES: usize = 64 << 10;
+/// Default of the memory for an epoch.
+const EPOCH_MEMORY: usize = 32 << 20;
 
 /// Longest name of a topic.
 const MAX_TOPIC_NAME_LENGTH: usize = 249;
 
 impl SinkSettings {
+    /// Lowers the default sizes of the epoch in memory and of librdkafka's queue, so that both fit into `budget` bytes.
+    pub(super) fn within(mut self, budget: u64) -> Self {
+        let half = usize::try_from(budget / 2).unwrap_or(usize::MAX);
+        // The queue must still take the longest message.
+        let bytes = half
+            .max(self.message_max_bytes().saturating_mul(2))
+            .max(2 * BATCH_BYTES);
+
+        self.queue_kbytes = self.queue_kbytes.min(bytes >> 10);
+        if self.max_epoch_memory == EPOCH_MEMORY {
+            self.max_epoch_memory = EPOCH_MEMORY.min(bytes);
+        }
+        self
+    }
+
     /// Returns the properties of a producer without transactions.
     pub(super) fn producer(&self) -> Result<ClientConfig, KafkaError> {
         self.client.within(
@@ -123,6 +143,7 @@ impl SinkSettings {
         let idempotent = safe && !self.has_weak_acks();
         let unacknowledged = self.max_unacknowledged.map(|n| n.to_string());
         let timeout = self.broker_timeout.as_millis().max(1).to_string();
+        let queue_kbytes = self.queue_kbytes.to_string();
         let mut defaults = vec![
             ("linger.ms", "5"),
             ("acks", if safe { "all" } else { "1" }),
@@ -132,7 +153,7 @@ impl SinkSettings {
             ),
             ("message.timeout.ms", &timeout),
             ("statistics.interval.ms", "1000"),
-            ("queue.buffering.max.kbytes", QUEUE_KBYTES),
+            ("queue.buffering.max.kbytes", &queue_kbytes),
         ];
         let common: Vec<_> = self.common().collect();
         defaults.extend(common);
@@ -151,9 +172,10 @@ impl SinkSettings {
         // librdkafka refuses a longer timeout for a response than for the transaction.
         let response_timeout = timeout.min(self.client.response_timeout().into());
         let (timeout, response_timeout) = (timeout.to_string(), response_timeout.to_string());
+        let queue_kbytes = self.queue_kbytes.to_string();
         let mut defaults = vec![
             ("linger.ms", "5"),
-            ("queue.buffering.max.kbytes", QUEUE_KBYTES),
+            ("queue.buffering.max.kbytes", &queue_kbytes),
             ("socket.timeout.ms", &response_timeout),
         ];
         let common: Vec<_> = self.common().collect();
@@ -216,7 +238,7 @@ impl SinkSettings {
     /// Returns the longest value that fits into librdkafka's queue, in bytes.
     pub(super) fn max_value_bytes(&self) -> usize {
         let set = self.client.get("queue.buffering.max.kbytes");
-        let kbytes = set.unwrap_or(QUEUE_KBYTES).trim().parse::<usize>();
+        let kbytes = set.map_or(Ok(self.queue_kbytes), |set| set.trim().parse());
         kbytes.map_or(usize::MAX, |kbytes| kbytes.saturating_mul(1024))
     }
 

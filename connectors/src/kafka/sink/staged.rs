@@ -145,6 +145,11 @@ impl Staged {
         spills && committing.epochs() < MAX_UNCOMMITTED_EPOCHS && committing.bytes <= self.max_bytes
     }
 
+    /// Returns `true` if the epoch has half of its largest size. The other half is for the records before the barrier.
+    pub(super) fn needs_checkpoint(&self) -> bool {
+        self.spilled_bytes + (self.buffer.len() - HEADER) as u64 > self.max_bytes / 2
+    }
+
     /// Continues to spill.
     pub(super) fn pump(&mut self) -> Result {
         self.spiller.as_mut().map_or(Ok(()), WriterThread::pump)

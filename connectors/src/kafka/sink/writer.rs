@@ -171,6 +171,10 @@ impl<T: 'static> SinkWriter<T> for KafkaWriter<T> {
         }
     }
 
+    fn needs_checkpoint(&self) -> bool {
+        matches!(&self.way, DeliveryMode::Staged(staged) if staged.needs_checkpoint())
+    }
+
     fn turn(&mut self, _now: Timestamp) -> Result<Timestamp> {
         match &mut self.way {
             DeliveryMode::Plain(plain) => {

@@ -3,6 +3,7 @@
 use super::deserialize::{Deserializer, Nullable};
 use super::enumerate::Search;
 use super::group_offsets::GroupAccess;
+use super::prefetch::Prefetch;
 use super::settings::{ConsumerPreset, EventTime, StartingOffsets, Topics};
 use super::{DEFAULT_DISCOVERY_INTERVAL, DEFAULT_START_TIMEOUT, KafkaSource};
 use crate::dead_letters::OnError;
@@ -39,15 +40,14 @@ const FIXED: [(&str, &str); 3] = [
     ("enable.partition.eof", "true"),
 ];
 
-const BUFFER_PROPERTY: &str = "queued.max.messages.kbytes";
-
-const DEFAULTS: [(&str, &str); 7] = [
+const DEFAULTS: [(&str, &str); 8] = [
     ("isolation.level", "read_committed"),
     // An offset that was deleted is an error; otherwise records would be skipped silently.
     ("auto.offset.reset", "error"),
     ("allow.auto.create.topics", "false"),
-    // KiB per partition. Subtasks with many partitions use less, see `Clients::another`.
-    (BUFFER_PROPERTY, "16384"),
+    // Queues are short, so one that was full must be filled again soon, even while other partitions have no records.
+    ("fetch.queue.backoff.ms", "10"),
+    ("fetch.wait.max.ms", "100"),
     // The outage timer runs on these statistics.
     ("statistics.interval.ms", "1000"),
     // With librdkafka's default of 10 s, the job would continue late after an outage.
@@ -384,7 +384,7 @@ impl<D: Deserializer> KafkaSourceBuilder<D> {
             group: GroupAccess::new(group),
             commits_offsets: self.group_id.is_some(),
             broker_timeout: self.broker_timeout,
-            custom_buffers: self.client.get(BUFFER_PROPERTY).is_some(),
+            prefetch: Prefetch::new(&self.client),
             config,
             deserializer: self.deserializer,
             event_time: self.event_time,

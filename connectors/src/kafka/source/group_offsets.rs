@@ -81,6 +81,10 @@ impl GroupOffsets {
         }
     }
 
+    pub(super) fn is_enabled(&self) -> bool {
+        self.is_enabled
+    }
+
     /// Keeps the read positions until this checkpoint is complete.
     pub(super) fn cover<'a>(
         &mut self,
@@ -102,7 +106,7 @@ impl GroupOffsets {
             list.add_partition_offset(&split.topic, split.partition, offset)
                 .ok()?;
         }
-        (self.is_enabled && list.count() > 0).then_some(list)
+        (list.count() > 0).then_some(list)
     }
 
     /// Removes the offsets that a complete checkpoint covers, and returns the latest of them.

@@ -1,6 +1,8 @@
 //! The consumers of a source and the events that they report besides records.
 
 use super::group_offsets::GroupAccess;
+use super::prefetch::{MAX_LARGE_BUFFERS, Prefetch};
+use super::topic_ids::TopicIds;
 use crate::kafka::client_errors::ClientErrors;
 use crate::kafka::outage::Outage;
 use rdkafka::client::ClientContext;
@@ -13,16 +15,6 @@ use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
 use tidegate_engine::error::{Error, Result};
 use tidegate_engine::waker::Waker;
 
-/// Bytes that one subtask fetches ahead, unless the user sets them.
-const BUFFER_BYTES: u64 = 64 << 20;
-
-/// Limits for the share of one partition.
-const MAX_PARTITION_BYTES: u64 = 16 << 20;
-const MIN_PARTITION_BYTES: u64 = 256 << 10;
-
-/// The number of partitions that can each have [`MAX_PARTITION_BYTES`].
-pub(super) const MAX_LARGE_BUFFERS: usize = (BUFFER_BYTES / MAX_PARTITION_BYTES) as usize;
-
 pub(super) type Consumer = BaseConsumer<Listener>;
 
 /// Context of a source's consumers. Clones share its state.
@@ -31,7 +23,8 @@ pub(super) struct Listener {
     contact: ClientErrors,
     outage: Outage,
     group: GroupAccess,
-    /// `true` after statistics or the result of a commit, until the reader has asked.
+    pub(super) topic_ids: TopicIds,
+    /// `true` after statistics, a log line or the result of a commit, until the reader has asked.
     handled: Arc<AtomicBool>,
 }
 
@@ -42,6 +35,7 @@ impl Listener {
             contact: ClientErrors::default(),
             outage,
             group,
+            topic_ids: TopicIds::default(),
             handled: Arc::default(),
         }
     }
@@ -60,7 +54,7 @@ impl Listener {
         self.contact.clone()
     }
 
-    /// Returns `true` if statistics or the result of a commit came since the last call. After such an event, a poll
+    /// Returns `true` if statistics, a log line or the result of a commit came since the last call. After such an event, a poll
     /// returns nothing, although more events may wait.
     pub(super) fn take_handled(&self) -> bool {
         self.handled.swap(false, SeqCst)
@@ -69,6 +63,8 @@ impl Listener {
 
 impl ClientContext for Listener {
     fn log(&self, level: RDKafkaLogLevel, facility: &str, message: &str) {
+        self.handled.store(true, SeqCst);
+        self.topic_ids.read_log(message);
         self.contact.log(level, facility, message);
     }
 
@@ -107,6 +103,7 @@ pub(super) fn wake_callback(
 /// Creates the clients of one subtask.
 pub(super) struct Clients {
     pub(super) config: ClientConfig,
+    pub(super) prefetch: Prefetch,
     pub(super) listener: Listener,
     pub(super) is_waiting: Arc<AtomicBool>,
     pub(super) waker: Waker,
@@ -116,22 +113,21 @@ impl Clients {
     /// Creates the first client. It discovers partitions, measures outages, and reads up to [`MAX_LARGE_BUFFERS`]
     /// partitions.
     pub(super) fn first(&self) -> Result<Arc<Consumer>> {
-        self.create(&self.config)
+        self.create(self.config.clone(), MAX_LARGE_BUFFERS)
     }
 
-    /// Creates another client for `partitions` partitions, with smaller buffers for each if there are many.
+    /// Creates another client, with the smaller buffers of a subtask that has `partitions` partitions.
     pub(super) fn another(&self, partitions: usize) -> Result<Arc<Consumer>> {
-        // Beyond 256 partitions, even the smallest buffers need more than `BUFFER_BYTES` together.
-        let room = (BUFFER_BYTES / partitions.max(1) as u64)
-            .clamp(MIN_PARTITION_BYTES, MAX_PARTITION_BYTES);
-        let mut config = self.config.clone();
-        config.set("queued.max.messages.kbytes", (room >> 10).to_string());
         // The statistics of the first client are enough to detect an outage.
+        let mut config = self.config.clone();
         config.set("statistics.interval.ms", "0");
-        self.create(&config)
+        self.create(config, partitions)
     }
 
-    fn create(&self, config: &ClientConfig) -> Result<Arc<Consumer>> {
+    fn create(&self, mut config: ClientConfig, partitions: usize) -> Result<Arc<Consumer>> {
+        self.prefetch.limit(&mut config, partitions);
+        TopicIds::enable(&mut config);
+
         let created = config.create_with_context(self.listener.clone());
         let mut consumer: Consumer = created.map_err(|error| {
             Error::user(format_args!("could not create a client for Kafka: {error}"))

@@ -5,7 +5,7 @@
 //! They are also committed to the group, but only for tools that show its lag.
 //!
 //! A subtask polls librdkafka in its own turns, so it reads only when the job has room. The records that librdkafka
-//! fetches ahead are bounded too: 64 MiB for all partitions of the subtask.
+//! fetches ahead are bounded too (`prefetch.rs`).
 
 mod builder;
 mod decode;
@@ -16,11 +16,14 @@ mod group_offsets;
 mod lag;
 mod listen;
 mod partition;
+mod prefetch;
 mod read_error;
 mod reader;
 mod record;
 mod settings;
 mod split;
+mod start;
+mod topic_ids;
 
 pub use builder::KafkaSourceBuilder;
 pub use deserialize::{Bytes, Deserializer, Json, Nullable, Number, Text, With};
@@ -35,6 +38,7 @@ use enumerate::{Enumerator, Search};
 use group_offsets::GroupAccess;
 use lag::Lag;
 use listen::{Clients, Listener};
+use prefetch::Prefetch;
 use rdkafka::config::ClientConfig;
 use serde::de::DeserializeOwned;
 use settings::Topics;
@@ -71,8 +75,7 @@ pub struct KafkaSource<D = Bytes> {
     event_time: EventTime,
     on_error: OnError,
     max_poll_records: usize,
-    /// `true` if the user has set how much librdkafka fetches ahead of each partition.
-    custom_buffers: bool,
+    prefetch: Prefetch,
     /// The longest outage that a running job waits for.
     broker_timeout: Duration,
     group: GroupAccess,
@@ -273,6 +276,7 @@ impl<D: Deserializer> Source for KafkaSource<D> {
         let contact = listener.contact();
         let clients = Clients {
             config: self.config.clone(),
+            prefetch: self.prefetch.within(context.buffer_budget()),
             listener,
             is_waiting: Arc::default(),
             waker: context.waker(),
@@ -305,7 +309,7 @@ impl<D: Deserializer> Source for KafkaSource<D> {
             lag,
         );
         let mut reader = reader.until_found(unsearched, waiting);
-        reader.assign(mine)?;
+        reader.resume(mine, context.restored_input_ids()?)?;
         Ok(reader)
     }
 

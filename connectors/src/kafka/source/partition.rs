@@ -5,6 +5,7 @@ use super::deserialize::Deserializer;
 use super::lag::Reading;
 use super::listen::{Consumer, Listener};
 use super::split::Split;
+use rdkafka::TopicPartitionList;
 use rdkafka::consumer::base_consumer::PartitionQueue;
 use rdkafka::error::KafkaError;
 use rdkafka::message::{Message, OwnedMessage};
@@ -16,6 +17,8 @@ use tidegate_engine::stage::Collector;
 
 pub(super) struct Partition {
     pub split: Split,
+    /// The id of the topic to which the position belongs, once it is known.
+    pub topic_id: Option<String>,
     /// The number of the split in the tracker.
     pub number: usize,
     /// `None` after the end of the partition.
@@ -82,5 +85,27 @@ impl Partition {
             }
         }
         Ok(ReadState::Over)
+    }
+
+    /// Returns the offset for the consumer group. It follows the markers and aborted records after the last record, or tools
+    /// would show them as a lag for ever. `consumed` has the positions of librdkafka.
+    pub fn group_offset(&self, consumed: &[TopicPartitionList]) -> i64 {
+        let Split {
+            topic,
+            partition,
+            next,
+            end,
+        } = &self.split;
+        if self.queue.is_none() {
+            return end.unwrap_or(*next);
+        }
+        if !self.pending.is_empty() {
+            return *next;
+        }
+
+        consumed
+            .iter()
+            .filter_map(|list| list.find_partition(topic, *partition)?.offset().to_raw())
+            .fold(*next, i64::max)
     }
 }

@@ -1,15 +1,20 @@
 //! Reads the partitions of one subtask, in the subtask's own turns.
 
+mod replaced;
+
 use super::KafkaSource;
 use super::decode::{Decoding, Meters, Turn};
 use super::deserialize::Deserializer;
 use super::enumerate::{DiscoveryEvent, Searching};
 use super::group_offsets::GroupOffsets;
 use super::lag::Lag;
-use super::listen::{Clients, Consumer, MAX_LARGE_BUFFERS, wake_callback};
+use super::listen::{Clients, Consumer, wake_callback};
 use super::partition::{Partition, ReadState};
+use super::prefetch::MAX_LARGE_BUFFERS;
 use super::read_error::{self, refused};
+use super::settings::Topics;
 use super::split::{BEGINNING, Region, Saved, Split};
+use super::start::Start;
 use crate::dead_letters::BadRecords;
 use rdkafka::consumer::{CommitMode, Consumer as _};
 use rdkafka::error::KafkaError;
@@ -42,7 +47,9 @@ pub struct KafkaReader<D: Deserializer> {
     clients: Clients,
     /// The first one also discovers partitions.
     consumers: Vec<Arc<Consumer>>,
-    custom_buffers: bool,
+    start: Start,
+    /// `true` if a topic that was created again is read from its beginning. Otherwise it fails the job.
+    reads_replacements: bool,
     searching: Option<Searching>,
     complete: bool,
     /// Regions that the enumerator has not searched yet, and restored splits that wait for their end. Both are part
@@ -71,6 +78,11 @@ impl<D: Deserializer> KafkaReader<D> {
         track.declare();
         let (origin, splits) = (context.origin(), track.clone());
         origin.enter(move |offset, _| format!("{}@{offset}", splits.current_name()));
+
+        let resets = source.config.get("auto.offset.reset") != Some("error");
+        let takes_new_topics = matches!(source.search.topics, Topics::Pattern(_));
+        let reads_replacements = resets || takes_new_topics || context.allows_non_restored_state();
+
         KafkaReader {
             partitions: Vec::new(),
             cursor: 0,
@@ -79,13 +91,14 @@ impl<D: Deserializer> KafkaReader<D> {
                 event_time: source.event_time.clone(),
                 bad,
                 origin,
-                resets: source.config.get("auto.offset.reset") != Some("error"),
+                resets,
                 turn: Turn::default(),
             },
             track,
             clients,
             consumers: vec![consumer],
-            custom_buffers: source.custom_buffers,
+            start: Start::new(&source.search.starting, context),
+            reads_replacements,
             searching: Some(searching),
             complete: false,
             unsearched: Vec::new(),
@@ -101,6 +114,9 @@ impl<D: Deserializer> KafkaReader<D> {
 
     /// Sets what checkpoints contain until the first discovery is complete.
     pub(super) fn until_found(mut self, unsearched: Vec<Region>, waiting: Vec<Split>) -> Self {
+        if unsearched.is_empty() {
+            self.start = Start::Fixed;
+        }
         (self.unsearched, self.waiting) = (unsearched, waiting);
         self
     }
@@ -108,8 +124,9 @@ impl<D: Deserializer> KafkaReader<D> {
     /// Returns the client that reads `partitions` more. Many partitions need a client with smaller buffers.
     fn consumer_for(&mut self, partitions: usize) -> Result<Arc<Consumer>> {
         // A client can't change the size of its buffers later.
-        if !self.custom_buffers && self.partitions.len() + partitions > MAX_LARGE_BUFFERS {
-            self.consumers.push(self.clients.another(partitions)?);
+        let all = self.partitions.len() + partitions;
+        if !self.clients.prefetch.is_custom() && all > MAX_LARGE_BUFFERS {
+            self.consumers.push(self.clients.another(all)?);
         }
         let last = self.consumers.last().cloned();
         last.ok_or_else(|| Error::internal("a Kafka source without a client"))
@@ -141,12 +158,15 @@ impl<D: Deserializer> KafkaReader<D> {
             self.partitions.push(Partition {
                 number: self.track.add(split.name()),
                 queue: Some(queue),
+                topic_id: None,
                 pending: VecDeque::new(),
                 reading: self.lag.of(&split),
                 consumer: consumer.clone(),
                 split,
             });
         }
+
+        self.clients.listener.topic_ids.request_check();
         consumer.incremental_assign(&list).map_err(refused)
     }
 
@@ -190,6 +210,7 @@ impl<D: Deserializer> KafkaReader<D> {
                 DiscoveryEvent::All(splits) => {
                     self.assign(splits)?;
                     self.complete = true;
+                    self.start.find();
                     (self.unsearched, self.waiting) = Default::default();
                     self.track.complete();
                 }
@@ -225,7 +246,7 @@ impl<D: Deserializer> KafkaReader<D> {
                 }
             }
         }
-        Ok(())
+        self.check_topic_ids()
     }
 
     /// Hands a message that came through the main queue to its partition, if that is being read.
@@ -287,8 +308,21 @@ impl<D: Deserializer> KafkaReader<D> {
 
     /// Keeps the read positions for the consumer group until this checkpoint is complete.
     fn cover_offsets(&mut self, checkpoint: CheckpointId) {
-        let splits = self.partitions.iter().map(|partition| &partition.split);
-        self.group_offsets.cover(checkpoint, splits);
+        if !self.group_offsets.is_enabled() {
+            return;
+        }
+
+        let consumed: Vec<_> = self
+            .consumers
+            .iter()
+            .flat_map(|consumer| consumer.position())
+            .collect();
+        let for_group = |partition: &Partition| Split {
+            next: partition.group_offset(&consumed),
+            ..partition.split.clone()
+        };
+        let splits: Vec<Split> = self.partitions.iter().map(for_group).collect();
+        self.group_offsets.cover(checkpoint, splits.iter());
     }
 
     /// Reads each partition in turn until the budget is used up or none has records left.
@@ -332,7 +366,14 @@ impl<D: Deserializer> SourceReader for KafkaReader<D> {
             // The thread that writes dead letters doesn't wake the subtask, so poll again soon.
             return Ok(Poll::Wait(Duration::from_millis(1)));
         }
+
+        let start = self.start;
         self.handle_discoveries()?;
+        if self.start != start {
+            // The engine asks `needs_checkpoint` before the next poll.
+            return Ok(Poll::Read(0));
+        }
+
         if let Some(error) = self.outage_error() {
             return Err(error);
         }
@@ -379,7 +420,11 @@ impl<D: Deserializer> SourceReader for KafkaReader<D> {
 
     fn splits(&mut self) -> Result<Vec<Vec<u8>>> {
         self.decoding.bad.flush()?;
+        // No checkpoint may cover records that were read at the offsets of an earlier topic.
+        self.poll_consumers()?;
+        self.start.save(self.checkpoint);
         self.cover_offsets(self.checkpoint);
+
         let reading = self.partitions.iter().filter(|p| p.queue.is_some());
         let reading = reading.map(|p| &p.split).chain(&self.waiting);
         let unsearched = self.unsearched.iter().cloned().map(Saved::Unsearched);
@@ -393,7 +438,19 @@ impl<D: Deserializer> SourceReader for KafkaReader<D> {
         known.map(ToString::to_string).collect()
     }
 
+    fn input_ids(&self) -> Vec<(String, String)> {
+        let id_of =
+            |partition: &Partition| Some((partition.split.name(), partition.topic_id.clone()?));
+        self.partitions.iter().filter_map(id_of).collect()
+    }
+
+    fn needs_checkpoint(&self) -> bool {
+        self.start.needs_checkpoint()
+    }
+
     fn completed(&mut self, checkpoint: CheckpointId) -> Result {
+        self.start.complete(checkpoint);
+
         // No consumer is a member of the group, so any of them can commit for all partitions.
         if let (Some(list), Some(consumer)) = (
             self.group_offsets.take_covered(checkpoint),

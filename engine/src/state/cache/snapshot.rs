@@ -6,7 +6,7 @@ use crate::checkpoint::codec::decode;
 use crate::checkpoint::stream::EntryStream;
 use crate::checkpoint::{
     CheckpointedState, Entries, IncrementalSnapshot, Key, KeyedSection, RestoredFiles, StateValue,
-    stored_name,
+    progress, stored_name,
 };
 use crate::error::Result;
 
@@ -50,8 +50,10 @@ impl<K: Key, V: StateValue> WriteBackCache<K, V> {
         self.store.end_export()?;
         self.slots.write_all(&mut self.store)?;
         self.store.write_changes()?;
-        let mut show =
-            |key: &[u8], value: &[u8]| visit(&decode(split_group(key).1)?, &decode(value)?);
+        let mut show = |key: &[u8], value: &[u8]| {
+            progress::entry_moved();
+            visit(&decode(split_group(key).1)?, &decode(value)?)
+        };
         let mut scan = self.store.scan()?;
         while !scan.next(STEP, &mut show)? {}
         Ok(())

@@ -1,0 +1,81 @@
+//! Limits the records that librdkafka fetches ahead of a subtask.
+//!
+//! librdkafka has a queue for each partition, counts only the bytes of values, and looks at a queue only before a fetch.
+//! So the number of messages and the size of a fetch need limits, too. Brokers always send a whole batch of its producer.
+
+use crate::kafka::client::ClientSettings;
+use rdkafka::ClientConfig;
+
+/// The most bytes for all partitions of a subtask.
+const MAX_BYTES: u64 = 64 << 20;
+
+/// The fewest bytes for one partition.
+const MIN_PARTITION_BYTES: u64 = 64 << 10;
+
+/// The number of partitions up to which each gets the largest share.
+pub(super) const MAX_LARGE_BUFFERS: usize = 4;
+
+/// The bytes that a small message takes in a queue, with a reserve.
+const MESSAGE_BYTES: u64 = 512;
+
+/// The factor by which a fetch of small messages grows in the queue, with a reserve.
+const FETCH_GROWTH: u64 = 16;
+
+const QUEUE_KBYTES: &str = "queued.max.messages.kbytes";
+
+/// The limited properties, each with librdkafka's default and the divisor of a partition's bytes.
+const LIMITS: [(&str, u64, u64); 4] = [
+    (QUEUE_KBYTES, 65_536, 1024),
+    ("queued.min.messages", 100_000, MESSAGE_BYTES),
+    ("max.partition.fetch.bytes", 1 << 20, FETCH_GROWTH),
+    // Brokers would wait for more bytes than a fetch can have.
+    ("fetch.min.bytes", 1, FETCH_GROWTH),
+];
+
+/// The limits of a source.
+#[derive(Clone, Debug)]
+pub(super) struct Prefetch {
+    bytes: u64,
+    /// The entries of [`LIMITS`] that the user has not set.
+    limits: Vec<(&'static str, u64, u64)>,
+}
+
+impl Prefetch {
+    pub fn new(user: &ClientSettings) -> Self {
+        // A user who sizes the queues has the whole responsibility.
+        let is_ours = |name: &str| user.get(name).or(user.get(QUEUE_KBYTES)).is_none();
+        let limits = LIMITS
+            .into_iter()
+            .filter(|(name, ..)| is_ours(name))
+            .collect();
+        Prefetch {
+            bytes: MAX_BYTES,
+            limits,
+        }
+    }
+
+    /// Returns the limits of a subtask that may buffer `budget` bytes.
+    pub fn within(&self, budget: u64) -> Self {
+        Prefetch {
+            bytes: self.bytes.min(budget),
+            ..self.clone()
+        }
+    }
+
+    /// Returns `true` if the number of partitions changes no property.
+    pub fn is_custom(&self) -> bool {
+        self.limits.is_empty()
+    }
+
+    /// Lowers the properties of a client for a subtask with this many partitions.
+    pub fn limit(&self, config: &mut ClientConfig, partitions: usize) {
+        let share = self.bytes / partitions.max(MAX_LARGE_BUFFERS) as u64;
+        let share = share.max(MIN_PARTITION_BYTES);
+
+        for &(name, default, divisor) in &self.limits {
+            let preset = config.get(name).and_then(|value| value.parse().ok());
+            let value = preset.unwrap_or(default).min(share / divisor);
+            config.set(name, value.to_string());
+        }
+    }
+}

@@ -1,0 +1,77 @@
+//! Notices that a topic was deleted and created again, so that the read positions belong to other records.
+
+use super::KafkaReader;
+use crate::kafka::source::deserialize::Deserializer;
+use crate::kafka::source::split::{BEGINNING, Split};
+use std::collections::HashMap;
+use tidegate_engine::error::{Error, Result};
+
+impl<D: Deserializer> KafkaReader<D> {
+    /// Starts to read restored splits. `ids` has the id of each one's topic, by the name of the split.
+    pub(in crate::kafka::source) fn resume(
+        &mut self,
+        splits: Vec<Split>,
+        ids: Vec<(String, String)>,
+    ) -> Result {
+        self.assign(splits)?;
+
+        let mut ids: HashMap<_, _> = ids.into_iter().collect();
+        for partition in &mut self.partitions {
+            partition.topic_id = ids.remove(&partition.split.name());
+        }
+        Ok(())
+    }
+
+    /// Compares the id of each partition's topic with the present one, if either has changed.
+    pub(super) fn check_topic_ids(&mut self) -> Result {
+        if !self.clients.listener.topic_ids.take_check() {
+            return Ok(());
+        }
+
+        let mut replaced = Vec::new();
+        for index in (0..self.partitions.len()).rev() {
+            if self.is_replaced(index)? {
+                self.finish(index)?;
+                let split = self.partitions.remove(index).split;
+                tracing::warn!(
+                    "the topic of {} was created again; reading it from its beginning",
+                    split.name()
+                );
+                replaced.push(Split {
+                    next: BEGINNING,
+                    ..split
+                });
+            }
+        }
+        self.assign(replaced)
+    }
+
+    /// Returns `true` if a partition is to be read again. Fails if it would have to be, and must not.
+    fn is_replaced(&mut self, index: usize) -> Result<bool> {
+        let partition = &mut self.partitions[index];
+        let Split { topic, next, .. } = &partition.split;
+        let Some(present) = self.clients.listener.topic_ids.of(topic) else {
+            return Ok(false);
+        };
+
+        let earlier = partition.topic_id.get_or_insert_with(|| present.clone());
+        if *earlier == present || partition.queue.is_none() {
+            return Ok(false);
+        }
+        if !self.bounded && (self.reads_replacements || *next == BEGINNING) {
+            return Ok(true);
+        }
+
+        let way_out = if self.bounded {
+            "start without the checkpoint"
+        } else {
+            "read the new topic from its beginning with --allow-non-restored-state"
+        };
+        self.decoding.origin.leave();
+        Err(Error::user(format_args!(
+            "could not continue at offset {next} of {}: the topic '{topic}' was deleted and created anew, as its id was \
+             {earlier} and is {present} now; {way_out}",
+            partition.split.name()
+        )))
+    }
+}
