@@ -4,7 +4,7 @@ mod job_folder;
 
 use crate::show_default::ShowDefault;
 use clap::Args;
-use job_folder::open_job_folder;
+use job_folder::{check_no_state_is_left, open_job_folder};
 use std::path::PathBuf;
 use std::time::Duration;
 use tidegate_actors::checkpoint_storage::of_checkpoint;
@@ -132,6 +132,10 @@ impl CheckpointArgs {
         };
         let mut checkpointing = match (&self.checkpoint_dir, restore) {
             (Some(folder), restore) => {
+                if !matches!(restore, Restore::From(_)) {
+                    check_no_state_is_left(folder, job)?;
+                }
+
                 let storage = open_job_folder(folder, job)?;
                 let mut checkpointing = Checkpointing::new(storage);
                 checkpointing.restore = restore;

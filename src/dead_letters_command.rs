@@ -1,5 +1,6 @@
 //! The command `tidegate dead-letters`: lists, shows and retries the records that a job could not process.
 
+use crate::local_path::local_path;
 use crate::table::Table;
 use clap::{Args, Subcommand};
 use serde_json::{Value, json};
@@ -23,7 +24,7 @@ pub enum DeadLettersCommand {
 #[derive(Args)]
 struct Selection {
     /// Folder with the dead letters of a job, or the file to which a source writes them
-    #[arg(value_name = "PATH")]
+    #[arg(value_name = "PATH", value_parser = local_path())]
     path: PathBuf,
     /// Only letters of this operator
     #[arg(long, value_name = "NAME")]

@@ -7,6 +7,7 @@ mod config_command;
 mod dead_letters_command;
 mod info;
 mod inspect;
+mod local_path;
 mod new_project;
 mod rocksdb_command;
 mod show_default;

@@ -1,6 +1,7 @@
 //! `tidegate rocksdb` provides RocksDB as a shared library for the programs of a crate, as cargo compiles its C++ for a
 //! quarter of an hour.
 
+use crate::local_path::local_path;
 use clap::Args;
 use serde_json::Value;
 use std::fs;
@@ -21,7 +22,7 @@ const CONFIG_FILE: &str = ".cargo/config.toml";
 #[derive(Args)]
 pub struct RocksDbArgs {
     /// Folder of a crate that uses `tidegate` with the feature `rocksdb`
-    #[arg(default_value = ".", value_name = "FOLDER")]
+    #[arg(default_value = ".", value_name = "FOLDER", value_parser = local_path())]
     folder: PathBuf,
 }
 

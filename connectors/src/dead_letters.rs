@@ -14,6 +14,7 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 use tidegate_engine::build::OpenContext;
 use tidegate_engine::error::{Error, Result};
+use tidegate_engine::location::{local_path, without_file_scheme};
 use tidegate_engine::waker::Waker;
 
 const BUFFER: usize = 64 * 1024;
@@ -91,7 +92,7 @@ impl DeadLetters {
     /// ```
     pub fn file(path: impl Into<PathBuf>) -> Self {
         DeadLetters {
-            path: path.into(),
+            path: without_file_scheme(path),
             appender: Arc::default(),
         }
     }
@@ -126,6 +127,8 @@ fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
 }
 
 fn open(path: &Path) -> Result<File> {
+    local_path(path).map_err(Error::user)?;
+
     let append = || File::options().create(true).append(true).open(path);
     let opened = append().or_else(|error| match path.parent() {
         Some(folder) if error.kind() == ErrorKind::NotFound => {

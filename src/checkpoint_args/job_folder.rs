@@ -5,7 +5,7 @@
 //! checkpoints.
 
 use std::path::Path;
-use tidegate_actors::checkpoint_storage::{Storage, open_below};
+use tidegate_actors::checkpoint_storage::{Storage, check_not_stored_locally, open_below};
 use tidegate_engine::checkpoint::storage::{checkpoints, read_metadata};
 use tidegate_engine::checkpoint::{CheckpointError, CheckpointStorage, Checksum, Stopped, stopped};
 
@@ -34,6 +34,20 @@ pub(super) fn open_job_folder(parent: &Path, job: &str) -> Result<Storage, Check
     } else {
         open_below(parent, &distinct)
     }
+}
+
+/// Fails if the job would leave state behind that an earlier version has stored in a local folder named like the URL `parent`.
+pub(super) fn check_no_state_is_left(parent: &Path, job: &str) -> Result<(), CheckpointError> {
+    let folders = [without_special_characters(job), distinct_name(job)];
+    let checked = folders
+        .iter()
+        .try_for_each(|folder| check_not_stored_locally(&parent.join(folder)));
+
+    // The job has moved once the real location has a checkpoint.
+    let has_moved = || {
+        open_job_folder(parent, job).is_ok_and(|storage| matches!(owner(&*storage), Owner::Job(_)))
+    };
+    checked.or_else(|error| if has_moved() { Ok(()) } else { Err(error) })
 }
 
 /// Replaces the characters that could lead to another folder by dashes.

@@ -11,6 +11,7 @@ use tidegate::actors::journal::JobStatus;
 use tidegate::actors::pause::pause;
 use tidegate::actors::runner::random_id;
 use tidegate::engine::clock::Clock;
+use tidegate_actors::checkpoint_storage::Location;
 
 /// The fewest characters of a shortened id. Shorter numbers are those of JobManagers.
 const MIN_ID_CHARS: usize = 4;
@@ -188,12 +189,9 @@ fn wait_for_end(managers: &JobManagers, id: &str) -> Result<Option<Job>, CallErr
 
 /// Returns the absolute path of a folder, because the job runs in another folder than this command.
 fn absolute(folder: &str) -> Result<String, CallError> {
-    if folder.contains("://") {
-        return Ok(folder.to_owned());
-    }
-    let absolute = std::path::absolute(folder)
-        .map_err(|error| failed(format_args!("could not use the folder '{folder}': {error}")))?;
-    Ok(absolute.to_string_lossy().into_owned())
+    Location::parse(folder.as_ref())
+        .map(Location::into_absolute)
+        .map_err(failed)
 }
 
 /// Takes a savepoint, and returns its location.

@@ -10,6 +10,7 @@ mod log;
 mod regions;
 
 use super::init::{self, InitArgs};
+use crate::local_path::local_path;
 use crate::show_default::ShowDefault;
 use clap::{Args, Subcommand};
 use host::Host;
@@ -130,20 +131,20 @@ pub struct JobManagerArgs {
     )]
     members: Vec<String>,
     /// Folder for the cluster's record
-    #[arg(long, value_name = "DIR")]
+    #[arg(long, value_name = "DIR", value_parser = local_path())]
     directory: PathBuf,
     /// Folder for programs
-    #[arg(long, value_name = "DIR", show_default("a subfolder of --directory"))]
+    #[arg(long, value_name = "DIR", show_default("a subfolder of --directory"), value_parser = local_path())]
     programs: Option<PathBuf>,
     /// File with the cluster's token; created if it is missing
-    #[arg(long, value_name = "FILE")]
+    #[arg(long, value_name = "FILE", value_parser = local_path())]
     token_file: Option<PathBuf>,
     /// Accept new programs although other machines can reach --listen
     #[arg(long)]
     accept_programs: bool,
     /// Start TaskManagers on this machine for `tidegate scale`, with their files in this folder. All JobManagers must
     /// run on this machine, with the same folder
-    #[arg(long, value_name = "DIR")]
+    #[arg(long, value_name = "DIR", value_parser = local_path())]
     instances: Option<PathBuf>,
     /// Slots of each TaskManager that `tidegate scale` starts
     #[arg(
@@ -181,7 +182,7 @@ pub struct TaskManagerArgs {
     #[arg(long, value_name = "NAME", show_default("the primary region"))]
     region: Option<String>,
     /// Folder for logs and programs
-    #[arg(long, value_name = "DIR")]
+    #[arg(long, value_name = "DIR", value_parser = local_path())]
     directory: PathBuf,
     /// Name of a TaskManager that the cluster has started
     #[arg(long, value_name = "NAME", hide = true, default_value = "")]
@@ -190,7 +191,7 @@ pub struct TaskManagerArgs {
     #[arg(long, value_name = "MANAGED,NETWORK", hide = true)]
     memory_fractions: Option<MemoryFractions>,
     /// Folder for programs
-    #[arg(long, value_name = "DIR", show_default("a subfolder of --directory"))]
+    #[arg(long, value_name = "DIR", show_default("a subfolder of --directory"), value_parser = local_path())]
     programs: Option<PathBuf>,
     /// File with the cluster's token
     #[arg(

@@ -4,12 +4,13 @@ use super::{JOB_NAME_VARIABLE, StreamEnv, later_options};
 use crate::{eprintln, logging, stdout};
 use std::path::Path;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
-use tidegate_actors::checkpoint_storage::S3;
+use tidegate_actors::checkpoint_storage::{Location, S3, check_not_stored_locally};
 use tidegate_actors::jobmanager::{
     HandoverOptions, JOB_REGION_VARIABLE, JobManagers, MasterRole, Submission, Upgrade,
     epoch_folder, find_running_job, follow, follow_handover, lead, storage_in, submit,
 };
 use tidegate_actors::runner::{JobResult, random_id};
+use tidegate_engine::checkpoint::CheckpointError;
 use tidegate_engine::error::{Error, Result};
 use tidegate_engine::job::Job;
 
@@ -73,20 +74,12 @@ pub(super) fn without_submission(arguments: impl Iterator<Item = String>) -> Vec
     kept
 }
 
-/// Returns the location of checkpoints for processes in any working directory.
-fn absolute_storage(folder: &Path) -> String {
-    let text = folder.to_string_lossy();
-    match std::path::absolute(folder) {
-        Ok(absolute) if !text.starts_with(S3) => absolute.to_string_lossy().into_owned(),
-        _ => text.into_owned(),
-    }
-}
-
 impl StreamEnv {
     /// Submits the job to a cluster, and waits until it ends unless `--detach` is set.
     pub(super) fn submit(&self, name: &str, url: &str) -> Result<JobResult> {
         logging::install();
         self.check_restore()?;
+        self.check_locations().map_err(Error::user)?;
         let managers = self.config.jobmanagers(url)?;
         let upgraded = later_options::upgraded_job();
         let running = upgraded
@@ -140,6 +133,23 @@ impl StreamEnv {
         }
     }
 
+    /// Fails for URLs that the job's master could not use.
+    fn check_locations(&self) -> Result<(), CheckpointError> {
+        let checkpoints = &self.args.checkpoints;
+        let restore = checkpoints.restore.as_deref().map(Path::new);
+        restore.map(check_not_stored_locally).transpose()?;
+
+        let locations = [
+            checkpoints.checkpoint_dir.as_deref(),
+            checkpoints.savepoint_dir.as_deref(),
+            restore,
+        ];
+        locations
+            .into_iter()
+            .flatten()
+            .try_for_each(|location| Location::parse(location).map(drop))
+    }
+
     /// Fails for `--restore latest`, which would find nothing: each submission has its own folder.
     fn check_restore(&self) -> Result {
         let checkpoints = &self.args.checkpoints;
@@ -160,7 +170,12 @@ impl StreamEnv {
         self.check_restore()?;
         let mut run = self.run.clone();
         let (mut checkpoints, mut folder) = (self.args.checkpoints.clone(), role.job.clone());
-        let storage = checkpoints.checkpoint_dir.as_deref().map(absolute_storage);
+        let storage = checkpoints
+            .checkpoint_dir
+            .as_deref()
+            .map(Location::parse)
+            .transpose()?;
+        let storage = storage.map(Location::into_absolute);
         if let Some((region, storage)) = role.region.as_ref().zip(storage.as_ref()) {
             checkpoints.checkpoint_dir = Some(storage_in(storage, &region.name).into());
             folder = epoch_folder(&role.job, region.epoch);

@@ -13,6 +13,7 @@ use std::time::UNIX_EPOCH;
 use tidegate_engine::checkpoint::storage::{METADATA, Make, Stored, has_content};
 use tidegate_engine::checkpoint::{CheckpointError, CheckpointStorage};
 use tidegate_engine::error::accept_unsupported_sync;
+use tidegate_engine::location::{split_url, without_file_scheme, without_login};
 use tidegate_engine::time::Timestamp;
 
 /// Suffix of the name of a file that is being written.
@@ -30,7 +31,9 @@ pub struct LocalStorage {
 impl LocalStorage {
     /// Creates a storage for a folder. The folder is created with the first file.
     pub fn new(root: impl Into<PathBuf>) -> Self {
-        LocalStorage { root: root.into() }
+        LocalStorage {
+            root: without_file_scheme(root),
+        }
     }
 
     /// Returns the storage that contains a checkpoint's folder, and the path of that folder. Files that checkpoints
@@ -50,6 +53,13 @@ impl LocalStorage {
     }
 
     fn full(&self, path: &str) -> Result<PathBuf, CheckpointError> {
+        if split_url(&self.root).is_some() {
+            return Err(CheckpointError::BadPath {
+                path: without_login(&self.root),
+                reason: "a LocalStorage needs a path, not a URL",
+            });
+        }
+
         let inside = path
             .split('/')
             .all(|name| !matches!(name, "" | "." | "..") && !name.contains(['\\', '\0']));

@@ -4,6 +4,7 @@
 //! they may be deleted.
 
 mod local;
+mod location;
 #[cfg(feature = "s3")]
 mod object;
 #[cfg(feature = "s3")]
@@ -14,6 +15,7 @@ pub(crate) mod s3_mock;
 mod without_s3;
 
 pub use local::LocalStorage;
+pub use location::{Location, S3, check_not_stored_locally};
 #[cfg(feature = "s3")]
 pub use object::ObjectStorage;
 
@@ -24,35 +26,36 @@ use tidegate_engine::checkpoint::{
     CheckpointError, CheckpointSelector, CheckpointStorage, Loaded, latest, load,
 };
 
-/// Prefix of locations in a bucket.
-pub const S3: &str = "s3://";
-
 /// Any checkpoint storage. Clones share it.
 pub type Storage = Arc<dyn CheckpointStorage>;
 
 /// Opens the storage at a location: a path, or `s3://BUCKET/FOLDER`.
 pub fn open(location: &Path) -> Result<Storage, CheckpointError> {
-    match in_s3(location) {
-        Some(location) => Ok(open_s3(location)?.into()),
-        None => Ok(Arc::new(LocalStorage::new(location))),
+    match Location::parse(location)? {
+        Location::S3(url) => Ok(open_s3(&url)?.into()),
+        Location::Local(path) => Ok(Arc::new(LocalStorage::new(path))),
     }
 }
 
 /// Opens the storage of a folder below a location.
 pub fn open_below(location: &Path, folder: &str) -> Result<Storage, CheckpointError> {
-    match in_s3(location) {
-        Some(location) => Ok(Arc::new(open_s3(location)?.below(folder))),
-        None => Ok(Arc::new(LocalStorage::new(location.join(folder)))),
+    match Location::parse(location)? {
+        Location::S3(url) => Ok(Arc::new(open_s3(&url)?.below(folder))),
+        Location::Local(path) => Ok(Arc::new(LocalStorage::new(path.join(folder)))),
     }
 }
 
 /// Opens a storage for each folder directly below a location.
 pub fn folders(location: &Path) -> Result<Vec<Storage>, CheckpointError> {
-    if let Some(location) = in_s3(location) {
-        let storage = open_s3(location)?;
-        let below = |folder: String| Arc::new(storage.below(&folder)) as Storage;
-        return Ok(storage.folders()?.into_iter().map(below).collect());
-    }
+    let location = match Location::parse(location)? {
+        Location::Local(path) => path,
+        Location::S3(url) => {
+            let storage = open_s3(&url)?;
+            let below = |folder: String| Arc::new(storage.below(&folder)) as Storage;
+            return Ok(storage.folders()?.into_iter().map(below).collect());
+        }
+    };
+
     let entries = std::fs::read_dir(location).into_iter().flatten().flatten();
     let mut folders: Vec<_> = entries.map(|entry| entry.path()).collect();
     folders.sort();
@@ -65,10 +68,15 @@ pub fn folders(location: &Path) -> Result<Vec<Storage>, CheckpointError> {
 /// Opens the storage that contains a checkpoint's folder. Returns it with the path of that folder. Files that
 /// checkpoints share are next to the folder.
 pub fn of_checkpoint(location: &Path) -> Result<(Storage, String), CheckpointError> {
-    let Some(location) = in_s3(location) else {
-        let (storage, folder) = LocalStorage::of_checkpoint(location);
-        return Ok((Arc::new(storage), folder));
+    check_not_stored_locally(location)?;
+    let location = match Location::parse(location)? {
+        Location::S3(url) => url,
+        Location::Local(path) => {
+            let (storage, folder) = LocalStorage::of_checkpoint(&path);
+            return Ok((Arc::new(storage), folder));
+        }
     };
+
     let location = location.trim_end_matches('/');
     match location.rsplit_once('/') {
         // `s3://BUCKET` has no parent: such a checkpoint is at the top of its bucket.
@@ -77,13 +85,6 @@ pub fn of_checkpoint(location: &Path) -> Result<(Storage, String), CheckpointErr
         }
         _ => Ok((open_s3(location)?.into(), String::new())),
     }
-}
-
-/// Returns the location as text if it is in a bucket.
-fn in_s3(location: &Path) -> Option<&str> {
-    location
-        .to_str()
-        .filter(|location| location.starts_with(S3))
 }
 
 /// Returns `true` if `folder` contains a complete checkpoint or savepoint.

@@ -25,6 +25,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 use tidegate_engine::checkpoint::UploadedFiles;
 use tidegate_engine::error::{Error, Result};
+use tidegate_engine::location::without_file_scheme;
 use tidegate_engine::state::RocksDbSettings;
 
 pub(super) type Db = DBWithThreadMode<MultiThreaded>;
@@ -113,7 +114,7 @@ impl Common {
         let mut folder = self.folder.lock().unwrap_or_else(PoisonError::into_inner);
         if folder.is_none() {
             raise_file_limit();
-            let state_dir = &self.settings.state_dir;
+            let state_dir = &without_file_scheme(&self.settings.state_dir);
             let created = ProcessFolder::create(state_dir);
             *folder = Some(created.map_err(|e| failed("create the folder", state_dir, e))?);
         }

@@ -4,6 +4,7 @@ use super::failure::Failure;
 use super::manager::Manager;
 use super::scheduler::has_live_master;
 use crate::registry::{Command, JobRecord};
+use tidegate_actors::checkpoint_storage::Location;
 use tidegate_actors::jobmanager::{JobOrder, OrderAction};
 use tidegate_actors::runner::random_id;
 use tidegate_engine::clock::Clock;
@@ -55,8 +56,9 @@ pub(super) async fn give_order(
     manager: &Manager,
     job: &str,
     id: Option<String>,
-    action: OrderAction,
+    mut action: OrderAction,
 ) -> Result<String, Failure> {
+    resolve_folder(&mut action)?;
     let (job, record) = find(manager, job)?;
     let id = id.unwrap_or_else(random_id);
     if record.orders.iter().any(|known| known.order.id == id) {
@@ -88,4 +90,24 @@ pub(super) async fn give_order(
     let at = Clock::System.now().0;
     manager.change(Command::Order { job, order, at }).await?;
     Ok(id)
+}
+
+/// Rejects or rewrites the URL of a savepoint. The job's program may be an older one, which takes it for a local folder.
+fn resolve_folder(action: &mut OrderAction) -> Result<(), Failure> {
+    if let OrderAction::Savepoint {
+        folder: Some(folder),
+    }
+    | OrderAction::Stop {
+        folder: Some(folder),
+        ..
+    } = action
+    {
+        let location = Location::parse(folder.as_ref())
+            .map_err(|error| Failure::Invalid(error.to_string()))?;
+        *folder = match location {
+            Location::S3(url) => url,
+            Location::Local(path) => path.to_string_lossy().into_owned(),
+        };
+    }
+    Ok(())
 }

@@ -22,6 +22,7 @@ use self::sink::LetterSink;
 use std::path::PathBuf;
 use tidegate_engine::api::{Chained, DataStream, Upstream};
 use tidegate_engine::channel::Record;
+use tidegate_engine::location::without_file_scheme;
 use tidegate_engine::operators::DeadLetter;
 use tidegate_engine::side::SideOutput;
 
@@ -75,7 +76,7 @@ impl DeadLetterFolder {
     /// ```
     pub fn new(path: impl Into<PathBuf>) -> Self {
         DeadLetterFolder {
-            path: path.into(),
+            path: without_file_scheme(path),
             is_in_all_regions: false,
         }
     }

@@ -111,10 +111,7 @@ impl<F> BlockFileSource<F> {
     pub(super) fn new(format: F, paths: Paths) -> Self {
         BlockFileSource {
             format,
-            inputs: Inputs {
-                paths: paths.0,
-                recursive: true,
-            },
+            inputs: Inputs::new(paths.0),
             on_error: OnError::Fail,
             is_in_all_regions: false,
         }

@@ -17,6 +17,7 @@ use std::sync::Arc;
 use std::{fmt, fs, io};
 use tidegate_engine::checkpoint::StateParameters;
 use tidegate_engine::error::{Error, Result};
+use tidegate_engine::location::{local_path, without_file_scheme};
 
 /// A file, or a range of one, that one subtask reads.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -103,6 +104,13 @@ pub(crate) struct Inputs {
 }
 
 impl Inputs {
+    pub(crate) fn new(paths: Vec<PathBuf>) -> Self {
+        Inputs {
+            paths: paths.into_iter().map(without_file_scheme).collect(),
+            recursive: true,
+        }
+    }
+
     /// Returns the files of a bounded source. Fails if there are none.
     pub(crate) fn list_some(&self) -> Result<Vec<Arc<Path>>> {
         let files = self.list(false)?;
@@ -125,7 +133,7 @@ impl Inputs {
     pub(crate) fn list(&self, is_followed: bool) -> Result<Vec<Arc<Path>>> {
         let (mut files, mut paths) = (Vec::new(), Vec::new());
         for path in &self.paths {
-            check_local(path)?;
+            local_path(path).map_err(Error::user)?;
             if !pattern::is_pattern(path) {
                 paths.push(path.clone());
                 continue;
@@ -166,17 +174,6 @@ impl Inputs {
 pub(super) fn path_parameter(path: &Path) -> String {
     let parts = path.components().filter(|part| *part != Component::CurDir);
     parts.collect::<PathBuf>().display().to_string()
-}
-
-/// Fails for the URL of an object, which the file system would treat as a folder with the name `s3:`.
-pub(super) fn check_local(path: &Path) -> Result {
-    if path.as_os_str().as_encoded_bytes().starts_with(b"s3://") {
-        return Err(Error::user(format_args!(
-            "could not use {}: only checkpoints can be in S3; name a local path",
-            path.display()
-        )));
-    }
-    Ok(())
 }
 
 /// Keeps one path of each file that is listed several times: by links, by hard links, or because its path or folder was
@@ -327,19 +324,8 @@ pub(crate) fn unreadable(path: &Path, error: &io::Error) -> Error {
         (ErrorKind::PermissionDenied, _) => "; let this user read it".to_owned(),
         _ => String::new(),
     };
-    let message = format_args!("can't read {}: {error}{hint}", without_login(path));
+    let message = format_args!("can't read {}: {error}{hint}", path.display());
     Error::file(error, message)
-}
-
-/// Returns a path for a message. If it is a URL by mistake, its password must not reach logs and reports.
-fn without_login(path: &Path) -> String {
-    let text = path.to_string_lossy();
-    if let Some((scheme, rest)) = text.split_once("://")
-        && let Some((_login, address)) = rest.rsplit_once('@')
-    {
-        return format!("{scheme}://******@{address}");
-    }
-    text.into_owned()
 }
 
 /// Returns the error of a split whose file can't be opened.

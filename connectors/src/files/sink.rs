@@ -6,7 +6,7 @@ use super::part_files::{
     PartFiles, Target, file_error, folder_of, hidden, is_checkpointed, is_hidden, is_part_name,
     remove, sync_folder,
 };
-use super::plan::{check_local, path_parameter};
+use super::plan::path_parameter;
 use super::staged::{
     Committable, SingleFileState, StagedFile, StagedParts, commit_part_files, wrong_output_kind,
 };
@@ -23,6 +23,7 @@ use tidegate_engine::build::OpenContext;
 use tidegate_engine::checkpoint::StateParameters;
 use tidegate_engine::checkpoint::codec::{decode, encode};
 use tidegate_engine::error::{Error, Result};
+use tidegate_engine::location::{local_path, without_file_scheme};
 use tidegate_engine::sink::{LockContext, OutputLock, RecoveryContext, Sink};
 
 mod encodings;
@@ -99,7 +100,7 @@ impl<E> FileSink<E> {
     pub fn with_encoding(encode: E, path: impl Into<PathBuf>) -> Self {
         FileSink {
             encode,
-            path: path.into(),
+            path: without_file_scheme(path),
             single: false,
             overwrite: false,
             sync: true,
@@ -366,7 +367,7 @@ impl<T: 'static, E: Encode<T>> Sink<T> for FileSink<E> {
     type Writer = FileWriter<E>;
 
     fn check(&self) -> Result {
-        check_local(&self.path)?;
+        local_path(&self.path).map_err(Error::user)?;
         if self.single {
             self.check_single()
         } else {

@@ -163,10 +163,7 @@ impl<F: Format> FileSource<F> {
     pub fn with_format(format: F, paths: impl Into<Paths>) -> Self {
         FileSource {
             format,
-            inputs: Inputs {
-                paths: paths.into().0,
-                recursive: true,
-            },
+            inputs: Inputs::new(paths.into().0),
             follow: None,
             is_in_all_regions: false,
             splittable: None,

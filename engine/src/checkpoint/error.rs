@@ -106,6 +106,26 @@ pub enum CheckpointError {
         /// The reason why the path is invalid.
         reason: &'static str,
     },
+    /// The location is a URL of a storage that Tidegate doesn't have.
+    #[error(
+        "could not use {location} for checkpoints: this kind of URL is not supported; give a path, file:///PATH or \
+         s3://BUCKET/FOLDER"
+    )]
+    UnsupportedUrl {
+        /// The URL.
+        location: String,
+    },
+    /// An earlier version took the URL for a local folder, and has stored the job's state there.
+    #[error(
+        "could not use {location}: an earlier version took this URL for a local folder, and the job's state is there; \
+         resume with --restore {path}, and a --checkpoint-dir that is a path or in S3"
+    )]
+    StoredLocally {
+        /// The URL.
+        location: String,
+        /// The newest checkpoint or savepoint in the local folder.
+        path: String,
+    },
     /// The newest checkpoint can't be restored. An older one is only used if the user names it.
     #[error(
         "the newest {what}, {newest} ({folder}), can't be restored: {cause}. {}", older(.others)

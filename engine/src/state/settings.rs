@@ -1,6 +1,7 @@
 //! Settings of the state backend.
 
 use crate::constants;
+use crate::location::local_path;
 use serde::{Deserialize, Serialize};
 use std::path::PathBuf;
 
@@ -91,6 +92,8 @@ impl Default for RocksDbSettings {
 impl RocksDbSettings {
     /// Checks the settings. The error names the first invalid one and its limit.
     pub fn check(&self) -> Result<(), String> {
+        local_path(&self.state_dir).map_err(|error| format!("state backend: {error}"))?;
+
         let sizes = [
             ("write_buffer_size", self.write_buffer_size, 64 << 10),
             ("block_size", self.block_size, 1 << 10),

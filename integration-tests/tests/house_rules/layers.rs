@@ -22,6 +22,7 @@ const ENGINE: Layers = Layers {
         "watermark_manager",
         "alignment",
         "error",
+        "location",
         "constants",
         "hash",
         "memory",

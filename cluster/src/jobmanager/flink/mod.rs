@@ -27,6 +27,7 @@ use actix_web::web::Bytes;
 use actix_web::{HttpResponse, ResponseError};
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
+use tidegate_engine::location::without_file_scheme;
 
 /// The version of Flink whose answers these are. Clients compare it with their own.
 const VERSION: &str = "2.3.0";
@@ -100,10 +101,7 @@ fn body<T: DeserializeOwned>(bytes: &Bytes) -> Result<T, FlinkError> {
 
 /// Returns the local path of a `file:` URL, which Flink's clients send. Other paths stay as they are.
 fn local_path(path: String) -> String {
-    let local = path
-        .strip_prefix("file://")
-        .or_else(|| path.strip_prefix("file:"));
-    local.map(str::to_owned).unwrap_or(path)
+    without_file_scheme(path).to_string_lossy().into_owned()
 }
 
 /// All routes. The first match handles a request, so `operations`, with the narrower patterns, precede `checkpoints`.

@@ -11,6 +11,7 @@ use crate::kafka::client::{KafkaError, Sasl, Tls};
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
+use tidegate_engine::location::without_file_scheme;
 
 /// Settings of a [`KafkaSink`].
 pub struct KafkaSinkBuilder<T> {
@@ -323,7 +324,7 @@ impl<T: 'static> KafkaSinkBuilder<T> {
     /// let images = KafkaSink::<Vec<u8>>::bytes().topic("images").exactly_once("cameras").spill_dir("/mnt/ssd");
     /// ```
     pub fn spill_dir(mut self, folder: impl Into<PathBuf>) -> Self {
-        self.settings.spill_dir = Some(folder.into());
+        self.settings.spill_dir = Some(without_file_scheme(folder));
         self
     }
 

@@ -60,6 +60,7 @@ use tidegate_engine::build::OpenContext;
 use tidegate_engine::checkpoint::codec::{decode, encode};
 use tidegate_engine::checkpoint::{CheckpointMode, StateParameters};
 use tidegate_engine::error::{Error, Result};
+use tidegate_engine::location::local_path;
 use tidegate_engine::sink::{RecoveryContext, Sink};
 use writer::{Closing, Commits, DeliveryMode, Plain};
 
@@ -275,6 +276,15 @@ fn check_nothing_waits(committables: &[Committable]) -> Result {
 
 impl<T: 'static> Sink<T> for KafkaSink<T> {
     type Writer = KafkaWriter<T>;
+
+    fn check(&self) -> Result {
+        let spill_dir = self.settings.spill_dir.as_ref();
+        spill_dir
+            .map(local_path)
+            .transpose()
+            .map(drop)
+            .map_err(Error::user)
+    }
 
     fn recover_in(
         &self,

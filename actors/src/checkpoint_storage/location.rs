@@ -1,0 +1,72 @@
+//! Reads the locations that users give: paths, and the URLs that Flink accepts for the same storages.
+
+use super::local::LocalStorage;
+use std::path::{Path, PathBuf};
+use tidegate_engine::checkpoint::load::Newest;
+use tidegate_engine::checkpoint::storage::{METADATA, checkpoint_folder};
+use tidegate_engine::checkpoint::{CheckpointError, CheckpointStorage, Stopped, newest};
+use tidegate_engine::location::{split_url, without_file_scheme, without_login};
+
+/// Prefix of locations in a bucket.
+pub const S3: &str = "s3://";
+
+/// The place of checkpoints.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Location {
+    /// A folder of this machine.
+    Local(PathBuf),
+    /// A URL that starts with [`S3`].
+    S3(String),
+}
+
+impl Location {
+    /// Reads a path or a URL.
+    pub fn parse(location: &Path) -> Result<Self, CheckpointError> {
+        let location = without_file_scheme(location);
+        let Some((scheme, rest)) = split_url(&location) else {
+            return Ok(Location::Local(location));
+        };
+
+        match scheme.as_str() {
+            "s3" | "s3a" | "s3p" => Ok(Location::S3(format!("{S3}{rest}"))),
+            _ => Err(CheckpointError::UnsupportedUrl {
+                location: without_login(&location),
+            }),
+        }
+    }
+
+    /// Returns the location for processes in any working directory.
+    pub fn into_absolute(self) -> String {
+        match self {
+            Location::S3(url) => url,
+            Location::Local(path) => std::path::absolute(&path)
+                .unwrap_or(path)
+                .to_string_lossy()
+                .into_owned(),
+        }
+    }
+}
+
+/// Fails if earlier versions took a URL for a local folder, and that is a checkpoint, or the folder of a job with one.
+pub fn check_not_stored_locally(url: &Path) -> Result<(), CheckpointError> {
+    let is_url = split_url(url).is_some() || without_file_scheme(url) != url;
+    let Some(folder) = url.canonicalize().ok().filter(|_| is_url) else {
+        return Ok(());
+    };
+
+    let storage = LocalStorage::new(&folder);
+    let path = match newest(&storage)? {
+        Some(Newest::Checkpoint(id)) => storage.location(&checkpoint_folder(id)),
+        Some(Newest::Stopped(id)) => {
+            let stopped = Stopped::read(&storage, id)?;
+            let inside = stopped.folder.map(|folder| storage.location(&folder));
+            inside.or(stopped.location).unwrap_or_default()
+        }
+        None if folder.join(METADATA).exists() => storage.location(""),
+        None => return Ok(()),
+    };
+    Err(CheckpointError::StoredLocally {
+        location: without_login(url),
+        path,
+    })
+}
