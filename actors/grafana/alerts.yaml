@@ -30,6 +30,15 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "job {{ $labels.job_name }} reads Kafka more slowly than records come"
+      - alert: TidegateRecordsAreLate
+        expr: >
+          sum by (job_name, vertex) (rate(tidegate_subtask_late_records_total[5m]))
+          > 0.1 * sum by (job_name, vertex) (rate(tidegate_subtask_records_in_total[5m]))
+        for: 2m
+        labels: { severity: critical }
+        annotations:
+          summary: "'{{ $labels.vertex }}' of job {{ $labels.job_name }} leaves out more than a tenth of its records as late"
+          description: Its dashboard shows where event time is, and how to set it back.
       - alert: TidegateCheckpointsFail
         expr: increase(tidegate_job_checkpoints_failed_total[10m]) >= 3
         labels: { severity: critical }

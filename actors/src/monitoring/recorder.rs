@@ -7,8 +7,8 @@ use crate::monitoring::figures::{
 use crate::monitoring::journal::EventKind;
 use crate::monitoring::telemetry::Telemetry;
 use crate::pressure::{
-    Bottleneck, Diagnosis, Interval, SteadyDiagnosis, add_checkpoints, blame_stage, diagnose,
-    diagnose_end,
+    Bottleneck, Diagnosis, Interval, LateWatch, SteadyDiagnosis, add_checkpoints, blame_stage,
+    diagnose, diagnose_end,
 };
 use crate::remote::SubtaskRanges;
 use crate::system::memory_use::{cpu_time, idle_time, resident_bytes};
@@ -61,6 +61,7 @@ pub(crate) struct Recorder {
     /// The watermark of each split, and the time at which it last advanced.
     moved: HashMap<SplitKey, (Option<i64>, Instant)>,
     diagnosis: SteadyDiagnosis,
+    late: LateWatch,
     /// The latest checkpoints that were reported as events.
     reported: [Option<(CheckpointId, i64)>; 3],
     /// The time at which the latest sample was requested.
@@ -84,6 +85,7 @@ impl Recorder {
             edges: Vec::new(),
             moved: HashMap::new(),
             diagnosis: SteadyDiagnosis::default(),
+            late: LateWatch::default(),
             reported: [None; 3],
             sampled: None,
             hot_key: None,
@@ -114,6 +116,7 @@ impl Recorder {
             self.subtasks.clear();
             self.edges.clear();
             self.moved.clear();
+            self.late = LateWatch::default();
         }
         let at = self.telemetry.clock.now().0;
         let subtasks = self.measure_subtasks(now, seconds);
@@ -169,7 +172,8 @@ impl Recorder {
         at: i64,
     ) -> Diagnosis {
         let (job, stages) = (&self.telemetry.job, &self.telemetry.stages);
-        let found = blame_stage(diagnose(job, interval), job, stages);
+        let late = self.late.diagnose(job, interval.subtasks);
+        let found = late.unwrap_or_else(|| blame_stage(diagnose(job, interval), job, stages));
         if self
             .diagnosis
             .update(add_checkpoints(found, checkpoints), at)
@@ -195,7 +199,12 @@ impl Recorder {
         let (job, attempt) = (&self.telemetry.job, self.attempt);
         let message = format!("{text} {advice}");
         let message = message.trim_end();
-        tracing::info!(job = job.name, attempt, bottleneck = ?kind, "{message}");
+        if self.late.has_found() {
+            tracing::warn!(job = job.name, attempt, "{message}");
+        } else {
+            tracing::info!(job = job.name, attempt, bottleneck = ?kind, "{message}");
+        }
+
         let vertex = self.diagnosis.current().vertex;
         let vertex = vertex.map(|vertex| job.vertex_name(VertexId(vertex)));
         let journal = &self.telemetry.journal;

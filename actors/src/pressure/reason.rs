@@ -28,7 +28,7 @@ pub enum Bottleneck {
     Outside,
     /// User code that blocks its thread.
     BlockingCode,
-    /// A source or split without records, for which event time waits.
+    /// Event time that waits for a source or split without records, or that has passed the records that arrive.
     EventTime,
     /// Checkpoints that fail.
     Checkpoints,
