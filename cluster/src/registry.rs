@@ -4,22 +4,26 @@
 //! The record is a pure state machine. So all JobManagers that apply the same commands in the same order have the same
 //! record.
 
+pub(crate) mod arguments;
 mod command;
 mod handover;
 mod job;
 mod jobs;
+mod lineage;
 mod members;
 mod placement;
 mod pool;
 mod programs;
 mod regions;
+mod saved_state;
 mod scaling;
 mod taskmanagers;
 mod tokens;
 
 pub use command::{Command, Refused};
 pub use handover::{Handover, HandoverChange, Handovers, NextRun};
-pub use job::{Crashes, JobRecord, OrderRecord, WorkerSite};
+pub use job::{Crashes, JobRecord, Lineage, OrderRecord, WorkerSite};
+pub(crate) use lineage::Origin;
 pub use members::{LeaderChange, Member};
 pub use placement::{MoveTarget, Placement};
 pub use pool::{Instance, TaskManagerPool};
@@ -40,6 +44,9 @@ const HISTORY_VERSION: u32 = 3;
 
 /// The first version of the record that has regions, handovers and decisions of the autoscaler.
 const REGIONS_VERSION: u32 = 4;
+
+/// The first version of the record that knows which job continues which, and which program a copy fits.
+const LINEAGE_VERSION: u32 = 5;
 
 /// The record of a cluster.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
@@ -75,6 +82,9 @@ pub struct Registry {
     /// The autoscaler's latest decisions about TaskManagers, oldest first.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub decisions: Vec<ScalingDecision>,
+    /// The number of starts and ends of jobs so far.
+    #[serde(default, skip_serializing_if = "placement::is_zero")]
+    pub job_events: u64,
 }
 
 impl Registry {
@@ -127,6 +137,7 @@ impl Registry {
             Command::ForgetFolder { region, folder } => self.regions.forget_folder(&region, &folder),
             Command::Handover { job, change, at } => self.change_handover(&job, change, at)?,
             Command::Decide { job, decision } => self.add_decision(job.as_deref(), *decision)?,
+            Command::Continue { job, spec, lineage, seen, at } => self.continue_job(job, spec, lineage, seen, at)?,
         }
         Ok(())
     }
@@ -153,6 +164,11 @@ impl Registry {
     /// Returns `true` if all JobManagers of this record understand [`Command::Handover`] and [`Command::Decide`].
     pub fn knows_handovers(&self) -> bool {
         self.knows_regions()
+    }
+
+    /// Returns `true` if all JobManagers of this record understand [`Command::Continue`].
+    pub fn knows_lineage(&self) -> bool {
+        self.version >= LINEAGE_VERSION
     }
 }
 

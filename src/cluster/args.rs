@@ -136,6 +136,9 @@ pub struct UpgradeArgs {
     /// Go back to the program and arguments that the job had before its latest upgrade
     #[arg(long, conflicts_with = "program")]
     pub(super) rollback: bool,
+    /// Drop the state of operators that the program doesn't have, such as those that a rollback removes
+    #[arg(long)]
+    pub(super) allow_non_restored_state: bool,
     /// Let the new program process the job's input first, without writing output
     #[arg(long, value_name = "WHEN", value_parser = ["always", "never"], show_default("always, unless the job makes asynchronous calls"))]
     pub(super) trial: Option<String>,

@@ -62,6 +62,7 @@ pub(crate) fn upgrade(arguments: &UpgradeArgs) -> Outcome {
     let upgrade = Upgrade {
         id: random_id(),
         options,
+        allow_non_restored_state: arguments.allow_non_restored_state,
     };
     match arguments.program.split_first() {
         None => upgrade.request(&managers, &job.id, None).map_err(failed)?,

@@ -8,6 +8,7 @@ use tidegate_actors::checkpoint_storage::{Location, S3, check_not_stored_locally
 use tidegate_actors::jobmanager::{
     HandoverOptions, JOB_REGION_VARIABLE, JobManagers, MasterRole, Submission, Upgrade,
     epoch_folder, find_running_job, follow, follow_handover, lead, storage_in, submit,
+    submit_by_name,
 };
 use tidegate_actors::runner::{JobResult, random_id};
 use tidegate_engine::checkpoint::CheckpointError;
@@ -27,6 +28,7 @@ fn upgrade(managers: &JobManagers, id: &str, program: (&Job, &Submission)) -> Re
     let upgrade = Upgrade {
         id: random_id(),
         options: HandoverOptions::default(),
+        allow_non_restored_state: false,
     };
     upgrade.request(managers, id, Some(program))?;
     match follow_handover(managers, id, &upgrade.id, |step| eprintln!("{step}"))? {
@@ -41,6 +43,16 @@ fn upgrade(managers: &JobManagers, id: &str, program: (&Job, &Submission)) -> Re
             "the cluster no longer knows the upgrade of job {id}; `tidegate info {id}` shows its state"
         ))),
     }
+}
+
+/// Starts or resumes the job with this program's name, and returns its id.
+fn start_by_name(managers: &JobManagers, job: &Job, submission: &Submission) -> Result<String> {
+    let without_state = later_options::starts_without_state();
+    submit_by_name(managers, job, submission, without_state).or_else(|refusal| {
+        // Another submission may have been faster.
+        let running = find_running_job(managers, &job.name)?.ok_or(refusal)?;
+        upgrade(managers, &running.id, (job, submission)).map(|()| running.id)
+    })
 }
 
 /// Ends a process after its role in a job, because the rest of `main` belongs to the process that waits for the result.
@@ -87,7 +99,10 @@ impl StreamEnv {
             .map(|job| find_running_job(&managers, job));
         let running = running.transpose()?.flatten();
         // Sinks may know the job by its name, so it keeps that.
-        let kept = running.as_ref().map(|job| job.name.clone()).or(upgraded);
+        let kept = running
+            .as_ref()
+            .map(|job| job.name.clone())
+            .or(upgraded.clone());
         let chosen = kept.unwrap_or_else(|| super::job_name(name));
         let job = self.graph_named(&chosen)?;
         let submission = self.submission((chosen != name).then_some(chosen));
@@ -98,6 +113,7 @@ impl StreamEnv {
             None if Upgrade::from_environment().is_some() => {
                 return Err(Error::user("could not upgrade the job: it has ended"));
             }
+            None if upgraded.is_some() => start_by_name(&managers, &job, &submission)?,
             None => submit(&managers, &job, &submission)?,
         };
         if self.args.detach {

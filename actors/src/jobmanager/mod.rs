@@ -36,7 +36,7 @@ pub use regions::{
     JobRegionStatus, RegionEndpoint, RegionMove, RegionStatus, RegionsStatus, check_region_name,
 };
 pub use scaling::{JobScaling, ScalingAction, ScalingDecision, ScalingOrder, ScalingStatus};
-pub use submission::{Submission, artifact_hash, follow, submit};
+pub use submission::{Submission, artifact_hash, follow, submit, submit_by_name};
 pub use upgrade::{
     HandoverStatus, ListedJob, Rescaled, Upgrade, UpgradeRequest, find_running_job, follow_handover,
 };

@@ -55,10 +55,31 @@ pub fn artifact_hash(mut file: &File) -> io::Result<String> {
 
 /// Submits this program as a job, and returns the job's id.
 pub fn submit(managers: &JobManagers, job: &Job, submission: &Submission) -> Result<String> {
+    post_job(managers, job, submission, "")
+}
+
+/// Submits this program as the only running job with its name. It resumes the latest such job, unless it is to start
+/// `without_state`.
+pub fn submit_by_name(
+    managers: &JobManagers,
+    job: &Job,
+    submission: &Submission,
+    without_state: bool,
+) -> Result<String> {
+    let query = format!("?by-name=true&without-state={without_state}");
+    post_job(managers, job, submission, &query)
+}
+
+fn post_job(
+    managers: &JobManagers,
+    job: &Job,
+    submission: &Submission,
+    query: &str,
+) -> Result<String> {
     let spec = upload(managers, job, submission)?;
     // The client chooses the id, so a submission that is sent twice starts only one job.
     let id = submission.id.clone().unwrap_or_else(random_id);
-    let () = managers.post(&format!("/tidegate/v1/jobs/{id}/submit"), &spec)?;
+    let () = managers.post(&format!("/tidegate/v1/jobs/{id}/submit{query}"), &spec)?;
     Ok(id)
 }
 

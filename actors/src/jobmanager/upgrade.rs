@@ -57,6 +57,9 @@ pub struct Upgrade {
     pub id: String,
     /// The user's choices.
     pub options: HandoverOptions,
+    /// `true` if the program is to drop the state of operators that it doesn't have.
+    #[serde(default)]
+    pub allow_non_restored_state: bool,
 }
 
 impl Upgrade {
@@ -83,7 +86,12 @@ impl Upgrade {
             spec: spec.transpose()?,
             options: self.options,
         };
-        Ok(managers.post(&path(job, &self.id), &request)?)
+
+        let mut path = path(job, &self.id);
+        if self.allow_non_restored_state {
+            path += "?allow-non-restored-state=true";
+        }
+        Ok(managers.post(&path, &request)?)
     }
 }
 

@@ -7,11 +7,11 @@ use super::masters::start_response;
 use super::orders::{find, give_order, is_id};
 use super::permission::Permission::{Change, Start};
 use super::process_key::master_key;
-use super::regions::check_region;
 use super::relay::Master;
 use super::route::{Entry, get, post};
 use super::sessions::Sessions;
-use crate::registry::{Command, JobRecord, Registry};
+use super::start::add_job;
+use crate::registry::{JobRecord, Origin};
 use actix_web::http::header;
 use actix_web::web::{Bytes, Data, Json, Path, Query};
 use actix_web::{HttpRequest, HttpResponse};
@@ -27,7 +27,6 @@ use tidegate_actors::jobmanager::{JobEnd, JobReport, JobSpec, OrderAction};
 use tidegate_actors::journal::{JobEvent, JobRestart, JobStatus};
 use tidegate_actors::telemetry::Observation;
 use tidegate_engine::checkpoint::CheckpointHistory;
-use tidegate_engine::clock::Clock;
 
 /// The time between two checks for changes in the list of jobs. The list of a thousand jobs has 500 kB.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
@@ -52,7 +51,7 @@ pub(super) const ROUTES: &[Entry] = &[
     post(
         Start,
         "/tidegate/v1/jobs/{job}/submit",
-        "Starts a stored program as a job with this id; a repeated request has no second effect",
+        "Starts a stored program as a job with this id, and with by-name=true from the state of the latest job with its name, unless without-state=true; a repeated request has no second effect",
         |r| r.to(submit),
     )
     .idempotent()
@@ -258,29 +257,6 @@ async fn live(manager: Data<Manager>) -> HttpResponse {
     response.streaming(events)
 }
 
-/// Adds a job to the record. A repeated request has no second effect. Fails if another job has the same id.
-pub(super) async fn add_job(manager: &Manager, id: &str, spec: JobSpec) -> Result<(), Failure> {
-    if let Some(region) = spec.region() {
-        check_region(manager, region).map_err(|error| Failure::Invalid(error.to_string()))?;
-    }
-    let is_same = |known: &JobRecord| known.spec.has_program_of(&spec);
-    let submit = Command::Submit {
-        job: id.to_owned(),
-        spec: spec.clone(),
-        at: Clock::System.now().0,
-    };
-    manager.change(submit).await?;
-    let is_added = |registry: &Registry| registry.jobs.get(id).is_some_and(is_same);
-    if manager.replica.read(is_added) {
-        tracing::debug!(job = id, "submitted a job");
-        Ok(())
-    } else {
-        Err(Failure::Conflict(format!(
-            "could not submit the job: {id} is the id of another one; choose a new id"
-        )))
-    }
-}
-
 /// Rejects an invalid id of a new job, because it is used in file names.
 pub(super) fn check_id(job: &str) -> Result<(), Failure> {
     if is_id(job) {
@@ -301,10 +277,28 @@ pub(super) fn check_environment(spec: &JobSpec) -> Result<(), Failure> {
     Ok(())
 }
 
-async fn submit(job: Path<String>, spec: Json<JobSpec>, manager: Data<Manager>) -> Answer {
+#[derive(Default, Deserialize)]
+#[serde(default, rename_all = "kebab-case")]
+struct SubmitOptions {
+    by_name: bool,
+    without_state: bool,
+}
+
+async fn submit(
+    job: Path<String>,
+    options: Query<SubmitOptions>,
+    spec: Json<JobSpec>,
+    manager: Data<Manager>,
+) -> Answer {
     check_id(&job)?;
     check_environment(&spec)?;
-    add_job(&manager, &job, spec.into_inner()).await?;
+
+    let origin = match (options.by_name, options.without_state) {
+        (false, _) => Origin::Arguments,
+        (true, false) => Origin::Name,
+        (true, true) => Origin::NameWithoutState,
+    };
+    add_job(&manager, &job, spec.into_inner(), origin).await?;
     Ok(HttpResponse::Ok().finish())
 }
 

@@ -50,6 +50,7 @@ mod scheduler;
 mod secrets;
 mod sessions;
 mod settings;
+mod start;
 mod taskmanagers;
 mod tokens;
 mod upgrade;

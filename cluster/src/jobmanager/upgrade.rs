@@ -7,8 +7,11 @@ use super::manager::Manager;
 use super::orders::find;
 use super::permission::Permission::Start;
 use super::route::{Entry, get, post};
+use super::start::is_same_submission;
+use crate::registry::arguments::allowing_non_restored_state;
 use actix_web::HttpResponse;
-use actix_web::web::{Data, Json, Path};
+use actix_web::web::{Data, Json, Path, Query};
+use serde::Deserialize;
 use tidegate_actors::jobmanager::{HandoverStatus, UpgradeRequest};
 
 const PATH: &str = "/tidegate/v1/jobs/{job}/handovers/{handover}";
@@ -31,8 +34,15 @@ async fn status(path: Path<(String, String)>, manager: Data<Manager>) -> Answer 
     Ok(HttpResponse::Ok().json(record.handovers.status(&path.1)))
 }
 
+#[derive(Default, Deserialize)]
+#[serde(default, rename_all = "kebab-case")]
+struct UpgradeOptions {
+    allow_non_restored_state: bool,
+}
+
 async fn upgrade(
     path: Path<(String, String)>,
+    query: Query<UpgradeOptions>,
     request: Json<UpgradeRequest>,
     manager: Data<Manager>,
 ) -> Answer {
@@ -47,8 +57,13 @@ async fn upgrade(
     let spec = spec.or_else(|| record.handovers.previous.as_deref().cloned());
     let mut spec = spec.ok_or_else(|| refuse("it has had no upgrade that could be rolled back"))?;
     check_environment(&spec)?;
-    if spec.has_program_of(&record.spec) {
-        // The job may have been rescaled since.
+    if query.allow_non_restored_state {
+        spec.arguments = allowing_non_restored_state(&spec.arguments);
+    }
+
+    let keeps_region = spec.region().is_none() || spec.region() == record.spec.region();
+    if is_same_submission(&spec, &record.spec) && keeps_region {
+        // The job may have been resumed or rescaled since.
         spec = record.spec.clone();
     }
     let changes = spec != record.spec || options.check;

@@ -406,7 +406,7 @@ fn needs_copy(view: &RegionView<'_>, job: &JobRecord, region: &str) -> bool {
             let is_due = returned > Some(copy.created)
                 || age >= millis(view.settings.replication_interval)
                 || placement.target.is_some()
-                || copy.id <= placement.last_checkpoint;
+                || copy.id <= placement.last_checkpoint.max(placement.upgraded_after);
             copy.id < newest && is_due
         })
 }

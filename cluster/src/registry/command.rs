@@ -1,5 +1,6 @@
 //! The changes of the record, and the reasons for which the record rejects one.
 
+use super::job::Lineage;
 use super::{Activation, HandoverChange, Member, Program, RegionChange, Token, WorkerSite};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
@@ -323,6 +324,20 @@ pub enum Command {
         job: Option<String>,
         /// The decision.
         decision: Box<ScalingDecision>,
+    },
+    /// Adds a job like [`Command::Submit`], unless one with its line or name has started or ended since the start was
+    /// planned. Only a record that [knows lineage](super::Registry::knows_lineage) may have it.
+    Continue {
+        /// The job's id.
+        job: String,
+        /// The program and its options, which name the state.
+        spec: JobSpec,
+        /// The job's line.
+        lineage: Lineage,
+        /// The [events](super::Registry::job_events) that the plan has seen.
+        seen: u64,
+        /// Time of the submission.
+        at: i64,
     },
 }
 

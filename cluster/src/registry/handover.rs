@@ -310,6 +310,7 @@ impl Registry {
         change: HandoverChange,
         at: i64,
     ) -> Result<(), Refused> {
+        let knows_lineage = self.knows_lineage();
         let record = self.running_job(job)?;
         match (change, record.handovers.current.as_deref_mut()) {
             (
@@ -324,7 +325,9 @@ impl Registry {
                 if record.handovers.status(&id).is_some() {
                     return Ok(());
                 }
-                if run != record.run || record.is_replaced {
+                // A request that changes nothing holds for any run.
+                let is_harmless = knows_lineage && *spec == record.spec && !options.check;
+                if (run != record.run || record.is_replaced) && !is_harmless {
                     return Err(Refused::OtherRun(run));
                 }
                 record.prepare_handover(id, *spec, options, at)?;
@@ -337,7 +340,13 @@ impl Registry {
             (HandoverChange::Advance(run, from, to), Some(current))
                 if current.run == run && current.step == from =>
             {
+                let is_upgrade = !current.spec.has_program_of(&record.spec);
                 record.advance_handover(to, at);
+
+                let has_switched = record.run == run;
+                if is_upgrade && has_switched && knows_lineage {
+                    record.placement.upgrade_after(record.newest_checkpoint());
+                }
             }
             (HandoverChange::Abort(run, reason), Some(current)) if current.run == run => {
                 record.abort_handover(reason, at)

@@ -68,6 +68,26 @@ impl Crashes {
     }
 }
 
+/// The place of a job in its *line*: the jobs that continue each other's state and output.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Lineage {
+    /// The id of the line's first job; `None` if this is the one.
+    pub first: Option<String>,
+    /// The number of the job's latest start or end among those of all jobs. Unlike a clock, it never goes back.
+    pub event: u64,
+    /// `true` if users start the line by its name.
+    pub is_named: bool,
+    /// The location that the latest such start has named. A repeated command must not return to it.
+    pub given_location: Option<String>,
+}
+
+impl Lineage {
+    fn is_unused(&self) -> bool {
+        *self == Lineage::default()
+    }
+}
+
 /// A job in the record. `spec`, `run`, `master`, `workers` and `orders` are its desired state; the master reports the actual one.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct JobRecord {
@@ -129,6 +149,9 @@ pub struct JobRecord {
     /// The autoscaler's latest decisions, oldest first.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub decisions: Vec<ScalingDecision>,
+    /// The jobs that this one continues.
+    #[serde(default, skip_serializing_if = "Lineage::is_unused")]
+    pub lineage: Lineage,
 }
 
 impl JobRecord {
@@ -160,6 +183,7 @@ impl JobRecord {
             placement: Placement::default(),
             handovers: Handovers::default(),
             decisions: Vec::new(),
+            lineage: Lineage::default(),
         }
     }
 

@@ -3,6 +3,7 @@
 
 use super::{JobRecord, Refused, Registry, WorkerSite};
 use std::collections::BTreeMap;
+use std::collections::btree_map::Entry;
 use tidegate_actors::jobmanager::{CheckpointEntry, JobEnd, JobOrder, JobSpec, MasterReport};
 use tidegate_actors::journal::{JobStatus, shortened};
 
@@ -13,8 +14,10 @@ const MAX_ENDED_WITH_METRICS: usize = 20;
 
 impl Registry {
     pub(super) fn submit_job(&mut self, job: String, spec: JobSpec, at: i64) {
-        let new = || JobRecord::new(spec, at);
-        self.jobs.entry(job).or_insert_with(new);
+        if let Entry::Vacant(entry) = self.jobs.entry(job.clone()) {
+            entry.insert(JobRecord::new(spec, at));
+            self.count_event(&job);
+        }
     }
 
     pub(super) fn start_run(
@@ -115,6 +118,7 @@ impl Registry {
             return Ok(());
         }
         record.end_with(end, at);
+        self.count_event(job);
         self.leave_copies(job, at);
         self.forget_ended_jobs();
         Ok(())
@@ -162,7 +166,7 @@ impl Registry {
         let count = ended.len();
         for (index, (_, id)) in ended.into_iter().enumerate() {
             let newer = count - 1 - index;
-            if newer >= MAX_ENDED_JOBS {
+            if newer >= MAX_ENDED_JOBS && !self.is_awaited(&id, &self.jobs[&id]) {
                 self.jobs.remove(&id);
             } else if newer >= MAX_ENDED_WITH_METRICS
                 && let Some(end) = self.jobs.get_mut(&id).and_then(|job| job.end.as_mut())

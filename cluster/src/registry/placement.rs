@@ -27,6 +27,16 @@ pub struct Placement {
     pub last_move: Option<RegionMove>,
     /// The properties that its program has reported.
     pub traits: Option<JobTraits>,
+    /// The last checkpoint of the job's previous program. The upgrade has checked that the present one can resume from it.
+    #[serde(skip_serializing_if = "is_zero")]
+    pub upgraded_after: u64,
+    /// The last checkpoint of the program before that. Copies up to it may not fit the present program.
+    #[serde(skip_serializing_if = "is_zero")]
+    pub unfit_until: u64,
+}
+
+pub(super) fn is_zero(number: &u64) -> bool {
+    *number == 0
 }
 
 /// The order to move to another region.
@@ -47,6 +57,12 @@ impl Placement {
     pub fn storage(&self) -> Option<&str> {
         let traits = self.traits.as_ref()?;
         Some(traits.storage.as_str()).filter(|storage| !storage.is_empty())
+    }
+
+    /// Records that another program follows this checkpoint, and forgets the copies that it may not fit.
+    pub(crate) fn upgrade_after(&mut self, checkpoint: u64) {
+        self.unfit_until = std::mem::replace(&mut self.upgraded_after, checkpoint);
+        self.copies.retain(|_, copy| copy.id > self.unfit_until);
     }
 }
 
@@ -137,9 +153,10 @@ impl Registry {
         checkpoint: CheckpointEntry,
     ) -> Result<(), Refused> {
         let record = self.running_job(job)?;
-        let is_recorded = checkpoint.id <= record.newest_checkpoint();
+        let is_usable = (record.placement.unfit_until + 1..=record.newest_checkpoint())
+            .contains(&checkpoint.id);
         let placement = &mut record.placement;
-        if epoch != placement.epoch || region == placement.region || !is_recorded {
+        if epoch != placement.epoch || region == placement.region || !is_usable {
             return Err(Refused::Outdated(job.to_owned()));
         }
         if let Some(newer) = placement

@@ -98,6 +98,7 @@ const JOBMANAGER: Layers = Layers {
         "masters",
         "regions",
         "handovers",
+        "start",
         // The routes.
         "metrics",
         "members",

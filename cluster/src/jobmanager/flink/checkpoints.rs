@@ -4,6 +4,7 @@ use super::view::{JobView, view};
 use super::{Answer, FlinkError, ok};
 use crate::jobmanager::manager::Manager;
 use crate::jobmanager::route::{self, get};
+use crate::registry::arguments::restore_location;
 use actix_web::HttpResponse;
 use actix_web::web::{Data, Path};
 use serde::Serialize;
@@ -153,16 +154,6 @@ struct Checkpoints<'a> {
     history: Vec<Entry<'a>>,
 }
 
-/// Returns the checkpoint or savepoint from the arguments of a job.
-fn restore_option(arguments: &[String]) -> Option<&str> {
-    let mut arguments = arguments.iter();
-    let option = arguments.find(|argument| argument.starts_with("--restore"))?;
-    match option.split_once('=') {
-        Some((_, path)) => Some(path),
-        None => arguments.next().map(String::as_str),
-    }
-}
-
 async fn checkpoints(id: Path<String>, manager: Data<Manager>) -> Answer {
     let view = view(&manager, &id).await?;
     let none = CheckpointHistory::default();
@@ -177,7 +168,7 @@ async fn checkpoints(id: Path<String>, manager: Data<Manager>) -> Answer {
         let known = completed().find(|one| one.id == restored);
         // The history lacks checkpoints of other jobs. Their location is in the arguments.
         let given =
-            || restore_option(&view.record.spec.arguments).map(|path| format!("file:{path}"));
+            || restore_location(&view.record.spec.arguments).map(|path| format!("file:{path}"));
         json!({
             "id": restored,
             "restore_timestamp": view.began(),

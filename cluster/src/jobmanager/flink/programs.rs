@@ -6,13 +6,13 @@ use super::view::now;
 use super::{Answer, FlinkError, body, local_path, ok};
 use crate::jobmanager::artifact_store::ArtifactError;
 use crate::jobmanager::artifacts::check_accepts_programs;
-use crate::jobmanager::jobs::add_job;
 use crate::jobmanager::manager::Manager;
 use crate::jobmanager::orders::is_id;
 use crate::jobmanager::permission::Permission::{Manage, Start};
 use crate::jobmanager::plans::plan_of;
 use crate::jobmanager::route::{Entry, IGNORED_SETTINGS, delete, get, get_as, post};
-use crate::registry::{Command, Program, Registry};
+use crate::jobmanager::start::add_job;
+use crate::registry::{Command, Origin, Program, Registry};
 use actix_multipart::Multipart;
 use actix_web::http::header::HeaderValue;
 use actix_web::web::{Bytes, Data, Path};
@@ -289,7 +289,7 @@ async fn run(
     spec.subtasks = parallelism().sum();
     // A repeated request may have submitted the job in the meantime.
     check_is_new(&manager, &job)?;
-    add_job(&manager, &job, spec).await?;
+    add_job(&manager, &job, spec, Origin::Arguments).await?;
     let mut response = HttpResponse::Ok();
     if !start.ignored.is_empty() {
         let names = start.ignored.join(", ");

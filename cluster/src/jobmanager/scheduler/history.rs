@@ -81,6 +81,7 @@ impl ClusterView<'_> {
         let limit = self.now.saturating_sub(retention);
         let old = registry.jobs.iter();
         let old = old.filter(|(_, job)| job.ended.is_some_and(|ended| ended < limit));
+        let old = old.filter(|(id, job)| !registry.is_awaited(id, job));
         let jobs: Vec<String> = old.take(MAX_FORGOTTEN).map(|(id, _)| id.clone()).collect();
         if !jobs.is_empty() {
             commands.push(Command::Forget { jobs });

@@ -126,3 +126,29 @@ fn the_copies_of_a_job_that_has_ended_are_deleted_after_their_time() {
         "its own checkpoints stay"
     );
 }
+
+#[test]
+fn an_upgrade_makes_a_copy_due_and_no_copy_outlives_two_programs() {
+    let mut leader = Leader::with_job();
+    let upgrade = |leader: &mut Leader, checkpoint| {
+        leader.checkpoint("a", checkpoint);
+        let job = leader.registry.jobs.get_mut("a").expect("it runs");
+        job.placement.upgrade_after(checkpoint);
+        leader.checkpoint("a", checkpoint + 1);
+    };
+
+    upgrade(&mut leader, 2);
+    assert_eq!(leader.fetched("west"), [3]);
+    assert_eq!(leader.status().jobs[0].obstacle, None);
+
+    upgrade(&mut leader, 4);
+    assert_eq!(
+        leader.status().jobs[0].text,
+        "can't move: west has no copy of its checkpoints"
+    );
+
+    let entry = leader.entry("a", "west", 3);
+    leader.end_order("west", CopyEnd::Copied(entry));
+    assert_eq!(leader.status().jobs[0].obstacle, None);
+    assert_eq!(leader.fetched("west"), [5]);
+}

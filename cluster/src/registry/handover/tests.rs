@@ -205,3 +205,15 @@ fn only_one_program_continues_after_the_pause() {
         );
     }
 }
+
+#[test]
+fn the_switch_to_another_program_is_recorded_for_copies_from_version_5_on() {
+    for (version, expected) in [(4, 0), (5, 5)] {
+        let mut registry = Registry {
+            version,
+            ..paused()
+        };
+        registry.apply(switch(5)).expect("it runs");
+        assert_eq!(registry.jobs["a"].placement.upgraded_after, expected);
+    }
+}
