@@ -4,7 +4,7 @@ use super::{JOB_NAME_VARIABLE, StreamEnv, later_options};
 use crate::{eprintln, logging, stdout};
 use std::path::Path;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
-use tidegate_actors::checkpoint_storage::{Location, S3, check_not_stored_locally};
+use tidegate_actors::checkpoint_storage::{Location, check_not_stored_locally};
 use tidegate_actors::jobmanager::{
     HandoverOptions, JOB_REGION_VARIABLE, JobManagers, MasterRole, Submission, Upgrade,
     epoch_folder, find_running_job, follow, follow_handover, lead, storage_in, submit,
