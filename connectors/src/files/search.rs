@@ -238,6 +238,11 @@ impl Follower<'_> {
             let (mut is_compressed, mut line_end) = (false, None);
             let identity = if stamp.is_regular {
                 match Head::read(&path) {
+                    // A rotation has put another file there since the listing. With this stamp, it would be read twice.
+                    Ok(_) if !Stamp::of(&path).is_some_and(|now| now.is_same_file(&stamp)) => {
+                        self.search.rotation_scans = self.search.rotation_scans.max(1);
+                        continue;
+                    }
                     Ok(head) => {
                         is_compressed = head.is_compressed;
                         let (file, known) = ((&path, &stamp), self.known.values());
