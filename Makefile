@@ -3,7 +3,7 @@
 # Builds with all features go to a cache outside the checkout, so that a fresh clone need not compile RocksDB again.
 # `make demo` and `cargo` by hand share ./target instead. A CARGO_TARGET_DIR of your own wins everywhere.
 CACHE := $(or $(XDG_CACHE_HOME),$(HOME)/.cache)
-ALL_FEATURES := check test test-slow doc-examples sim chaos chaos-kafka chaos-cluster failover region-failover region-faults flink-clients rest-latency state-speed s3 platforms golden bench bench-flink bench-workers worker-memory handover-gap autoscale lint docs format clippy page tests house-rules deny advisories package semver dist dist-check dist-test
+ALL_FEATURES := check test test-slow doc-examples sim chaos chaos-kafka chaos-cluster chaos-life backlog failover region-failover region-faults flink-clients rest-latency state-speed s3 platforms golden bench bench-flink bench-workers worker-memory handover-gap autoscale lint docs format clippy page tests house-rules deny advisories package semver dist dist-check dist-test
 $(ALL_FEATURES): export CARGO_TARGET_DIR := $(or $(CARGO_TARGET_DIR),$(CACHE)/tidegate/target)
 
 # RocksDB is linked as its project has compiled it, where that can be had; otherwise cargo compiles it.
@@ -125,6 +125,11 @@ chaos-kafka: setup ## Kill a job between two Kafka topics, KILLS=n times, with W
 chaos-cluster: setup ## Kill and stop random processes of a cluster and cut its links for MINUTES=n, and compare the answers of its jobs
 	@TIDEGATE_CHAOS_MINUTES='$(or $(MINUTES),1)' TIDEGATE_CHAOS_SEED='$(SEED)' .ci/cluster random_processes chaos-cluster
 
+chaos-life: setup ## Stop, resume, rescale, upgrade and kill a job in STEPS=n random steps from SEED=s, and compare its output with a model
+	cargo build $(ALL) --bins --example life
+	@TIDEGATE_CHAOS_STEPS='$(or $(STEPS),100)' TIDEGATE_CHAOS_SEED='$(SEED)' \
+	  .ci/with-servers cargo test $(ALL) --test cluster -- --nocapture --quiet life::random_steps
+
 failover: setup ## Kill the leading JobManager KILLS=n times; a next one after more than 1 s, or a gap of 100 ms in the output, is an error
 	@TIDEGATE_KILLS='$(or $(KILLS),20)' TIDEGATE_LEADS_MS=1000 TIDEGATE_GAP_MS=100 .ci/cluster leads_within failover
 
@@ -156,10 +161,14 @@ worker-memory: setup ## Run ten workers behind a slow receiver for MINUTES=n, an
 	cargo build $(FAST) --example floods
 	TIDEGATE_BUDGET_WORKERS=10 TIDEGATE_BUDGET_SECONDS=$$((60 * $(or $(MINUTES),10))) cargo test $(FAST) --test recovery -- --nocapture stay_within_their_memory
 
-handover-gap: setup ## Print the gap that a reader of Kafka sees in a rescale and an upgrade, with KEYS=n of 100 bytes, INTERVAL=ms and BACKEND=name
+backlog: setup ## Copy MEGABYTES=n from Kafka to PostgreSQL and Kafka on a TaskManager with 300 MB; a restart is an error
+	cargo build $(ALL) --bins --example backlog
+	@TIDEGATE_BACKLOG_MEGABYTES='$(or $(MEGABYTES),10000)' .ci/with-servers cargo test $(ALL) --test cluster -- --nocapture --quiet backlog::
+
+handover-gap: setup ## Print the gap that a reader of Kafka sees in a rescale and an upgrade, with KEYS=n of 100 bytes, INTERVAL=ms, BACKEND=name, RATE=n and TIMERS=1
 	cargo build $(FAST) --bin tidegate --example visits
 	TIDEGATE_KEYS=$(or $(KEYS),100000) TIDEGATE_INTERVAL=$(or $(INTERVAL),1000) TIDEGATE_BACKEND=$(or $(BACKEND),memory) \
-	  cargo test $(FAST) --test cluster -- --ignored --nocapture measure_the_gap
+	  TIDEGATE_RATE='$(RATE)' TIDEGATE_TIMERS='$(TIMERS)' cargo test $(FAST) --test cluster -- --ignored --nocapture measure_the_gap
 
 autoscale: setup ## Print the load and the size of a job on a cluster that sizes itself, for MINUTES=n, with LOAD='options of the example rush'
 	cargo build $(FAST) --bin tidegate --example rush

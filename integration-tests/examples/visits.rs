@@ -42,6 +42,9 @@ struct Arguments {
     /// Version of the program, which each record names
     #[arg(long, default_value_t = 1)]
     release: i64,
+    /// Give each key a timer, which never fires
+    #[arg(long)]
+    timers: bool,
     /// Change that loses state
     #[arg(long)]
     change: Vec<Change>,
@@ -103,6 +106,7 @@ struct Count<V> {
     keys: u64,
     release: i64,
     crash: Option<Crash>,
+    timers: bool,
     value: PhantomData<V>,
 }
 
@@ -134,6 +138,9 @@ impl<V: Counter> KeyedProcessFunction<u64, u64> for Count<V> {
             *last.count() += 1;
             *last.count() - 1
         });
+        if self.timers && before == 0 {
+            cx.register_event_timer(Timestamp(number as i64));
+        }
         let mut is_right = before == number / self.keys;
         if (number % self.keys).is_multiple_of(16) {
             let was_marked = mark.take(cx).is_some();
@@ -252,6 +259,7 @@ fn count<V: Counter>(
         keys,
         release,
         crash,
+        timers,
         ..
     }: &Arguments,
 ) -> DataStream<Visit> {
@@ -260,6 +268,7 @@ fn count<V: Counter>(
         keys,
         release,
         crash,
+        timers,
         value,
     });
     counted.uid("customers").name("customers").boxed()

@@ -2,6 +2,7 @@
 
 mod api_speed;
 mod autoscaler;
+mod backlog;
 mod commands;
 mod containers;
 mod disks;
@@ -13,6 +14,7 @@ mod gaps;
 mod handovers;
 mod hangs;
 mod kubernetes;
+mod life;
 mod links;
 mod membership;
 mod monitoring;

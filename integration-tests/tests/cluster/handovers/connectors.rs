@@ -116,7 +116,7 @@ pub(super) fn read_topic(
 }
 
 /// Returns a consumer that sees only committed records.
-pub(super) fn committed_consumer(servers: &str, topic: &Topic) -> BaseConsumer {
+pub fn committed_consumer(servers: &str, topic: &Topic) -> BaseConsumer {
     let mut config = ClientConfig::new();
     config
         .set("bootstrap.servers", servers)

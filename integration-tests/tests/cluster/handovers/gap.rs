@@ -13,12 +13,6 @@ use std::time::Duration;
 use tidegate::connectors::kafka::rdkafka::consumer::Consumer;
 use tidegate::engine::clock::Clock;
 
-/// The records per second.
-const RATE: &str = "100000";
-
-/// The time before each change with which it is compared.
-const CALM_TIME: Duration = Duration::from_secs(60);
-
 /// The checkpoint intervals after each change, before the job must have caught up.
 const INTERVALS: u64 = 3;
 
@@ -27,6 +21,16 @@ const MAX_DELAY_MS: i64 = 5_000;
 
 /// The fewest new offsets that count as output.
 const MIN_VISIBLE_RECORDS: i64 = 100;
+
+/// Returns the records per second.
+fn rate() -> i64 {
+    number("TIDEGATE_RATE").unwrap_or(100_000) as i64
+}
+
+/// Returns the time before each change with which it is compared.
+fn calm_time(interval: u64) -> Duration {
+    Duration::from_millis((6 * interval).clamp(15_000, 60_000))
+}
 
 fn now() -> i64 {
     Clock::System.now().0
@@ -155,15 +159,15 @@ fn watch_commits(servers: &str, topic: &Topic, seen: Weak<Mutex<Seen>>) {
 
 /// Waits until the reader gets records that were due at most one interval and [`MAX_DELAY_MS`] ago.
 fn wait_until_caught_up(seen: &Mutex<Seen>, start: i64, interval: u64) {
-    let (rate, began): (i64, _) = (RATE.parse().expect("a number"), now());
-    let due = || start + seen.lock().expect("no panic").counts.len() as i64 * 1000 / rate;
+    let began = now();
+    let due = || start + seen.lock().expect("no panic").counts.len() as i64 * 1000 / rate();
     while now() < start || now() - due() > interval as i64 + MAX_DELAY_MS {
         assert!(now() - began < 600_000, "the job keeps up with its input");
         wait(Duration::from_millis(50));
     }
 }
 
-/// `make handover-gap KEYS=n INTERVAL=ms BACKEND=name`. A key has about 100 bytes.
+/// `make handover-gap KEYS=n INTERVAL=ms BACKEND=name RATE=n TIMERS=1`. A key has about 100 bytes.
 #[test]
 #[ignore = "a measurement"]
 fn measure_the_gap() {
@@ -189,9 +193,11 @@ fn measure_the_gap() {
         into.upgrade().map(add).is_some()
     });
     let start = now() + 2_000 + keys as i64 / 1000;
+    let rate = rate();
+    let timers = number("TIDEGATE_TIMERS").map_or("", |_| " --timers");
     let more = format!(
-        "--to kafka={servers}/{} --keys {keys} --fill {keys} --rate {RATE} --start {start} --checkpoint-interval {interval} \
-         --state-backend {backend}",
+        "--to kafka={servers}/{} --keys {keys} --fill {keys} --rate {rate} --start {start} --checkpoint-interval {interval} \
+         --state-backend {backend}{timers}",
         topic.name
     );
     let job = Visits::submit(&cluster, &more.split(' ').collect::<Vec<_>>());
@@ -206,14 +212,14 @@ fn measure_the_gap() {
             cluster.run(["rescale", "--in-place", &job.id, "3"])
         }),
     ];
-    let calm = Duration::from_millis((INTERVALS * interval).max(20_000));
+    let calm = Duration::from_millis((INTERVALS * interval).max(10_000));
     println!(
-        "{keys} keys in {backend}, {RATE} records per second, a checkpoint each {interval} ms"
+        "{keys} keys in {backend}, {rate} records per second, a checkpoint each {interval} ms"
     );
     for (name, change) in changes {
         wait_until_caught_up(&seen, start, interval);
         let before = now();
-        wait(CALM_TIME);
+        wait(calm_time(interval));
         let began = now();
         assert_has(&change(), 0, &[]);
         let took = now() - began;

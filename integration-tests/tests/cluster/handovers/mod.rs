@@ -1,6 +1,6 @@
 //! Jobs get another parallelism or program while they run, and their output has each record once.
 
-mod connectors;
+pub mod connectors;
 mod gap;
 mod kills;
 mod upgrades;
@@ -9,6 +9,7 @@ use integration_tests::cluster::Cluster;
 use integration_tests::processes::{Ended, example, run_command};
 use integration_tests::until;
 use integration_tests::visits::Visit;
+use serde::de::DeserializeOwned;
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -128,7 +129,7 @@ impl<'a> Visits<'a> {
     }
 }
 
-fn read_files(folder: &Path) -> Vec<Visit> {
+pub fn read_files<T: DeserializeOwned>(folder: &Path) -> Vec<T> {
     let entries = fs::read_dir(folder).into_iter().flatten().flatten();
     let visible = entries.filter(|entry| !entry.file_name().as_encoded_bytes().starts_with(b"."));
     let texts =
@@ -138,7 +139,7 @@ fn read_files(folder: &Path) -> Vec<Visit> {
         .collect()
 }
 
-fn parse(line: &str) -> Visit {
+fn parse<T: DeserializeOwned>(line: &str) -> T {
     serde_json::from_str(line).unwrap_or_else(|error| panic!("{line}: {error}"))
 }
 
