@@ -50,6 +50,7 @@ TIMING = [
         # The autoscaler leaves a job alone that doesn't get the processor.
         "autoscaler::a_dry_run",
         "autoscaler::a_job_grows",
+        "backlog::",
         "commands::a_command_gives_up_soon",
         "containers::a_taskmanager_that_has_to_stop",
         "containers::an_idle_taskmanager_stops",
@@ -89,6 +90,7 @@ TIMING = [
         "workers::a_worker_that_hangs",
         "workers::memory::workers_stay_within",
     ),
+    *integration("savepoints", "large::a_load_that_advances"),
 ]
 
 SUITES = {

@@ -266,6 +266,10 @@ fn verify_is_content_with_what_is_intact() {
         text.contains("ignored  ") && text.contains("chk-10"),
         "{text}"
     );
+    assert!(
+        text.contains("lacks the parameters of its operators"),
+        "{text}"
+    );
     let last = text.lines().last().unwrap_or_default();
     assert!(
         last.starts_with("intact: 2 checkpoints, 6 files, "),

@@ -221,4 +221,19 @@ mod tests {
         );
         assert_eq!(since, None);
     }
+
+    #[test]
+    fn a_savepoint_with_the_number_of_an_aborted_pause_is_whole() {
+        let mut base = Some(CheckpointId(4));
+        let pause = HandoverNotice::Pause {
+            id: CheckpointId(9),
+            base,
+        };
+        let savepoint = Barrier {
+            kind: BarrierKind::Savepoint,
+            ..Barrier::checkpoint(9)
+        };
+
+        assert_eq!(pause.tracking(savepoint, &mut base), Tracking::Unchanged);
+    }
 }

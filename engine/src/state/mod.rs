@@ -8,6 +8,8 @@ mod context;
 mod deadlines;
 mod elements;
 mod entry;
+#[cfg(test)]
+mod handover_tests;
 mod list;
 mod map;
 mod migration;

@@ -5,6 +5,7 @@ mod migration_tests;
 use super::registry::At;
 use super::*;
 use crate::checkpoint::backing_store::{BackingStoreFactory, StateMemory};
+use crate::checkpoint::snapshot::StateKind;
 use crate::checkpoint::visitor::SnapshotBuilder;
 use crate::checkpoint::{
     CheckpointId, OperatorSnapshot, RestoredJob, StateData, StateSnapshot, StateVisitor,
@@ -42,6 +43,10 @@ fn load(states: &mut KeyedStates<u64>, saved: Vec<StateSnapshot>) -> crate::erro
     let mine = job.operator("totals", 0, 1, 8).expect("has key groups");
     let mut mine = mine.expect("was saved");
     states.state(&mut StateVisitor::load(&mut mine))
+}
+
+fn keyed(image: &[StateSnapshot]) -> impl Iterator<Item = &StateSnapshot> {
+    image.iter().filter(|state| state.kind == StateKind::Keyed)
 }
 
 fn entries(image: &StateSnapshot) -> u64 {
@@ -279,7 +284,7 @@ fn expired_state_is_not_saved() {
     h.map.insert(&At::new(3), 2, 2);
     clock.advance(Duration::from_millis(1));
     let saved = image(&mut h.states);
-    assert_eq!(saved.iter().map(entries).collect::<Vec<_>>(), [1, 1, 1]);
+    assert_eq!(keyed(&saved).map(entries).collect::<Vec<_>>(), [1, 1, 1]);
     let mut after = declare(&clock, StateTtl::new(Duration::from_millis(10)));
     load(&mut after.states, saved).expect("loads");
     assert_eq!(after.value.get(&At::new(3)), Some(2));

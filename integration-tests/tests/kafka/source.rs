@@ -1,6 +1,7 @@
 //! Tests of the Kafka source with a real broker: order and end of the input, event time, recovery, rescaling and
 //! errors.
 
+mod changes;
 mod metrics;
 mod mock;
 mod pace;

@@ -4,5 +4,6 @@ mod bad_input;
 mod compile_errors;
 mod examples;
 mod flights;
+mod locations;
 mod nexmark;
 mod rocksdb_command;

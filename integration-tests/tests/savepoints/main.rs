@@ -6,9 +6,11 @@ mod damage;
 #[path = "../golden/mod.rs"]
 mod golden;
 mod job;
+mod large;
 mod ledger;
 mod options;
 mod pace;
+mod parameters;
 mod unknown_types;
 mod versions;
 

@@ -215,18 +215,21 @@ fn a_part_is_finished_at_its_age() {
         } else {
             ROLL_INTERVAL * 3
         });
+        let clock = Clock::manual(Clock::System.now());
         let attempt = Attempt {
             begun: recover::<u64, _>(&sink, None).unwrap(),
+            clock: Some(clock.clone()),
             ..Attempt::default()
         };
         let mut job = Writing::begin::<u64, _>(&sink, 0, 1, &attempt).unwrap();
         job.write(1u64).unwrap();
         job.write(2).unwrap();
         // It requests another turn when the part is due.
-        let now = Clock::System.now();
+        let now = clock.now();
         let due = SinkWriter::<u64>::turn(&mut job.writer, now).unwrap();
         let in_an_hour = now + ROLL_INTERVAL;
         assert_eq!(due <= in_an_hour && due > now, rolls, "{due} after {now}");
+        clock.advance(ROLL_INTERVAL);
         SinkWriter::<u64>::turn(&mut job.writer, in_an_hour).unwrap();
         job.write(3).unwrap();
         job.close::<u64>().unwrap();

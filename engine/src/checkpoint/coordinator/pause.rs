@@ -71,8 +71,8 @@ impl<F: Clone> Coordinator<F> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::checkpoint::protocol::{Event, Outcome, SubtaskRef};
-    use crate::checkpoint::{Barrier, CheckpointSettings, Timing};
+    use crate::checkpoint::protocol::{Event, Outcome, RequestId, SubtaskRef};
+    use crate::checkpoint::{Barrier, CheckpointSettings, SavepointKind, Timing};
 
     const SUBTASK: SubtaskRef = SubtaskRef {
         task: 0,
@@ -123,5 +123,22 @@ mod tests {
             None,
             "the input has ended"
         );
+    }
+
+    #[test]
+    fn a_pending_savepoint_is_no_base_for_a_handover() {
+        let settings = CheckpointSettings::every(Duration::from_secs(600));
+        let mut core = Coordinator::new(settings, vec![SUBTASK], CheckpointId(1), Timestamp(0));
+        let savepoint = Event::SavepointRequested {
+            request: RequestId(1),
+            kind: SavepointKind::Savepoint,
+        };
+
+        assert_eq!(triggers(&mut core, savepoint, 10).len(), 1);
+        assert!(!core.is_taking_checkpoint(CheckpointId(1)));
+
+        triggers(&mut core, Event::CheckpointRequested, 20);
+        complete(&mut core, 1, 30);
+        assert!(core.is_taking_checkpoint(CheckpointId(1)));
     }
 }

@@ -68,7 +68,7 @@ fn a_migration_also_reads_incremental_snapshots() {
     spill(&mut old);
     let saved = image(&mut old);
     let in_files = |state: &StateSnapshot| matches!(state.data, StateData::Files(_));
-    assert!(saved.iter().all(in_files), "{saved:?}");
+    assert!(keyed(&saved).all(in_files), "{saved:?}");
     let mut new = states(true);
     let (at, ttl) = (At::new(1), StateTtl::new(Duration::from_secs(3600)));
     let value = new.value::<u64>("value").expect("a new name");
@@ -186,4 +186,31 @@ fn state_may_gain_or_lose_its_time_to_live() {
     );
     clock.advance(Duration::from_millis(1));
     assert_eq!((value.get(&at), list.len(&at), map.len(&at)), (None, 0, 0));
+}
+
+#[test]
+fn another_time_to_live_applies_to_values_that_are_alive_and_revives_none() {
+    for (after, expected) in [
+        (3, [None, None]),
+        (10, [None, Some(2)]),
+        (1000, [None, Some(2)]),
+    ] {
+        let clock = Clock::manual(Timestamp(0));
+        let with_ttl = |millis| declare(&clock, StateTtl::new(Duration::from_millis(millis)));
+        let mut old = with_ttl(10);
+        old.value.set(&At::new(1), 1);
+        clock.advance(Duration::from_millis(8));
+        old.value.set(&At::new(2), 2);
+        let saved = image(&mut old.states);
+
+        clock.advance(Duration::from_millis(4));
+        let mut new = with_ttl(after);
+        load(&mut new.states, saved).expect("loads");
+
+        assert_eq!(
+            [1, 2].map(|key| new.value.get(&At::new(key))),
+            expected,
+            "{after} ms"
+        );
+    }
 }

@@ -133,7 +133,14 @@ fn a_position_that_is_gone_is_one_clear_error_unless_another_will_do() {
     carry_on(unbounded(&topic), 1, 10, None, &savepoint(0)).expect("it stops");
     topic.recreate(1);
     numbered(&topic, 1, 100..103);
-    let failed = carry_on(unbounded(&topic), 1, 1, Some(&savepoint(0)), &savepoint(1));
+    let beyond = StartingOffsets::Explicit(BTreeMap::from([((topic.name.clone(), 0), 10)]));
+    let failed = carry_on(
+        unbounded(&topic).starting_offsets(beyond),
+        1,
+        1,
+        None,
+        &savepoint(1),
+    );
     let said = failed.expect_err("the offset is gone");
     let words = format!("offset 10 of {}[0] not found", topic.name);
     assert!(
