@@ -54,7 +54,7 @@ pub trait CheckpointedState {
         Ok(())
     }
 
-    /// Keeps to the memory limit. Called between turns if the state may spill.
+    /// Keeps to the memory limit. Called during a load, and between turns if the state may spill.
     fn enforce_memory_limit(&mut self) -> Result {
         Ok(())
     }

@@ -59,7 +59,9 @@ pub(super) fn load(
             table.reserve(expected_entries(from, &groups));
             Ok(())
         })?;
-        each_group(from, name, &groups, &mut |entries| state.load(entries))?;
+        each_group(from, name, &groups, &mut |entries| {
+            load_group(state, entries)
+        })?;
         let all = successors(Some(name.to_owned()), |layer| Some(earlier(layer)));
         layers = all.take_while(|layer| from.has_changes(layer)).collect();
     }
@@ -72,7 +74,9 @@ pub(super) fn load(
         each_group(from, name, &removed, &mut |keys| {
             state.visit_table(&mut |table| table.remove_keys(keys))
         })?;
-        each_group(from, name, &changed, &mut |entries| state.load(entries))?;
+        each_group(from, name, &changed, &mut |entries| {
+            load_group(state, entries)
+        })?;
     }
     if let Some(deadline) = from.participant.warm_up_deadline() {
         state.visit_table(&mut |table| table.warm_up(deadline))?;
@@ -85,6 +89,12 @@ pub(super) fn load(
         })?;
     }
     Ok(())
+}
+
+/// Loads the entries of one key group. A state checks its memory only within a large group, and all may be small.
+fn load_group(state: &mut (impl CheckpointedState + ?Sized), entries: &mut Entries<'_>) -> Result {
+    state.load(entries)?;
+    state.enforce_memory_limit()
 }
 
 /// Estimates the entries of these key groups that the subtask owns.
@@ -148,7 +158,7 @@ fn load_entries(
             };
             for group in groups {
                 let bytes = group.bytes.joined();
-                let loaded = state.load(&mut Entries::new(&bytes).owned_by(from.share()));
+                let loaded = load_group(state, &mut Entries::new(&bytes).owned_by(from.share()));
                 loaded.map_err(|error| from.in_state(name, error))?;
             }
         }

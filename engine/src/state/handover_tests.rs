@@ -76,7 +76,7 @@ fn deadlines_are_rebuilt_unless_every_old_subtask_has_saved_its_own() {
             })
         });
 
-        let job = RestoredJob::new(CheckpointId(1), (0..).zip(images));
+        let job = RestoredJob::new(CheckpointId(1), (0..).zip(images)).of_same_program(true);
         let mut restored = job.operator("tested", 0, 1, KEY_GROUPS).unwrap().unwrap();
         let must_rebuild = spilled_deadlines().state(&mut StateVisitor::load(&mut restored), "due");
 
