@@ -29,6 +29,7 @@ use reporter::Reporter;
 use std::collections::BTreeMap;
 use std::fs;
 use std::io;
+use std::io::ErrorKind;
 use std::net::IpAddr;
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -358,6 +359,13 @@ impl TaskManager {
         let share = self.memory.share_of(&order.environment);
         let more = self.memory.environment(&share).into_iter().chain(tls);
         let started = Process::start(&program, order, more, &log, self.settings.logs_output);
+        // A process that was started during the download keeps the file open for a moment.
+        if started
+            .as_ref()
+            .is_err_and(|error| error.kind() == ErrorKind::ExecutableFileBusy)
+        {
+            return None;
+        }
         let mut process = started.unwrap_or_else(|error| {
             let reason = format!("could not start the job's program: {error}");
             Process::failed(log, reason)

@@ -89,6 +89,9 @@ impl Artifacts {
             }
             // After a crash, no complete name may have incomplete content.
             file.sync_all().await?;
+            // A TaskManager may share this folder, and can't start a program that is open for writing.
+            drop(file);
+
             let stored = std::fs::File::open(&partial)?;
             let found = tokio::task::spawn_blocking(move || artifact_hash(&stored)).await;
             let found = found.map_err(io::Error::other)??;
