@@ -8,7 +8,7 @@ use tidegate_actors::checkpoint_storage::{Location, check_not_stored_locally};
 use tidegate_actors::jobmanager::{
     HandoverOptions, JOB_REGION_VARIABLE, JobManagers, MasterRole, Submission, Upgrade,
     epoch_folder, find_running_job, follow, follow_handover, lead, storage_in, submit,
-    submit_by_name,
+    submit_by_name, wait_for_start,
 };
 use tidegate_actors::runner::{JobResult, random_id};
 use tidegate_engine::checkpoint::CheckpointError;
@@ -117,6 +117,9 @@ impl StreamEnv {
             None => submit(&managers, &job, &submission)?,
         };
         if self.args.detach {
+            if upgraded.is_some() {
+                wait_for_start(&managers, &id)?;
+            }
             stdout::print(format_args!("{id}\n")).map_err(super::unprinted)?;
             end_process("client", Ok(()))
         }

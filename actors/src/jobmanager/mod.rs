@@ -38,7 +38,8 @@ pub use regions::{
 pub use scaling::{JobScaling, ScalingAction, ScalingDecision, ScalingOrder, ScalingStatus};
 pub use submission::{Submission, artifact_hash, follow, submit, submit_by_name};
 pub use upgrade::{
-    HandoverStatus, ListedJob, Rescaled, Upgrade, UpgradeRequest, find_running_job, follow_handover,
+    HandoverStatus, ListedJob, Rescaled, Upgrade, UpgradeRequest, find_running_job,
+    follow_handover, wait_for_start,
 };
 
 /// Environment variable with the parallelism of vertices, by number, that overrides the program's.

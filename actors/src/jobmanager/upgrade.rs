@@ -1,10 +1,11 @@
 //! Requests a handover from a cluster, and follows it to its end.
 
-use super::submission::upload;
+use super::submission::{follow, upload};
 use super::{CallError, HandoverOptions, JobManagers, JobSpec, Submission};
+use crate::monitoring::journal::JobStatus;
 use crate::system::pause::pause;
 use serde::{Deserialize, Serialize};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 use tidegate_engine::error::{Error, Result};
 use tidegate_engine::job::Job;
 
@@ -13,6 +14,9 @@ const UPGRADE_VARIABLE: &str = "TIDEGATE_UPGRADE";
 
 /// The time between two requests for the step of a handover.
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
+
+/// The longest time for which a submission watches the start of its job.
+const MAX_START_WAIT: Duration = Duration::from_secs(30);
 
 /// The request to hand a job over to another program.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -128,7 +132,21 @@ pub struct ListedJob {
     pub id: String,
     /// Its name.
     pub name: String,
+    status: JobStatus,
     ended: Option<i64>,
+}
+
+/// Waits until a job runs, and returns its error if it ends before that: it may refuse the state that it resumes from.
+/// A job that takes long to get slots or to load its state counts as started.
+pub fn wait_for_start(managers: &JobManagers, id: &str) -> Result {
+    let began = Instant::now();
+    while let Some(job) = find_running_job(managers, id)? {
+        if job.status != JobStatus::Initializing || began.elapsed() > MAX_START_WAIT {
+            return Ok(());
+        }
+        pause(POLL_INTERVAL);
+    }
+    follow(managers, id).map(drop)
 }
 
 /// Returns the job that has not ended and has this name or id.

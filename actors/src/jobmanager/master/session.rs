@@ -55,7 +55,7 @@ impl Session {
     pub fn run(mut self, running: RunningJob) -> Result<Option<JobStatus>> {
         let (mut last, mut reported) = (None, Instant::now());
         while !running.ended() {
-            let report = self.report();
+            let report = self.report(last.as_ref());
             let (interval, poll_interval) = self.intervals(&report);
             let is_news = last.as_ref() != Some(&report);
             if !is_news && reported.elapsed() < interval {
@@ -86,7 +86,7 @@ impl Session {
         }
         // The result of a savepoint that has ended the job must arrive before the end.
         if !self.orders.results().is_empty() {
-            let _ = self.send(&self.report(), true);
+            let _ = self.send(&self.report(last.as_ref()), true);
         }
         let last = last_report(&self.telemetry);
         let end = end_of(running.wait(), last);
@@ -105,16 +105,22 @@ impl Session {
         }
     }
 
-    fn report(&self) -> MasterReport {
+    fn report(&self, last: Option<&MasterReport>) -> MasterReport {
         let (status, attempt, _) = self.telemetry.journal.status();
-        let keeps_running = self.role.takes_over && status == JobStatus::Initializing;
+        // The final status is reported together with the result.
+        let shown = if status.has_ended() {
+            last.map(|last| last.status).unwrap_or_default()
+        } else {
+            status
+        };
+        let keeps_running = self.role.takes_over && shown == JobStatus::Initializing;
+
         MasterReport {
             run: self.role.run,
-            // The final status is reported together with the result.
-            status: if status.has_ended() || keeps_running {
+            status: if keeps_running {
                 JobStatus::Running
             } else {
-                status
+                shown
             },
             attempt,
             checkpoints: self.telemetry.job.settings.checkpoints.is_some(),
