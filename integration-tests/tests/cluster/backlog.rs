@@ -15,15 +15,8 @@ const TASKMANAGER_BYTES: u64 = 300 << 20;
 /// Each of these takes ten times its size in the memory of Kafka's client.
 const SHORT_RECORDS: i32 = 1_500_000;
 
-/// `make backlog MEGABYTES=n`.
-#[test]
-fn sources_and_sinks_stay_within_the_memory_of_a_small_taskmanager() {
-    let Some((servers, url)) = broker().zip(servers::postgres()) else {
-        return;
-    };
-    let megabytes = number("TIDEGATE_BACKLOG_MEGABYTES").unwrap_or(300);
-    let rows = megabytes as i32 * 1000;
-
+/// Returns a topic with short records, and then `rows` of 1 kB.
+fn write_backlog(servers: &str, rows: i32) -> Topic {
     let input = Topic::new(servers, "backlog", PARTITIONS);
     for n in 0..SHORT_RECORDS {
         input.append(n % PARTITIONS, None, Some(&[b'x'; 26]), 1);
@@ -38,7 +31,19 @@ fn sources_and_sinks_stay_within_the_memory_of_a_small_taskmanager() {
         );
     }
     input.flush();
+    input
+}
 
+/// `make backlog MEGABYTES=n`.
+#[test]
+fn sources_and_sinks_stay_within_the_memory_of_a_small_taskmanager() {
+    let Some((servers, url)) = broker().zip(servers::postgres()) else {
+        return;
+    };
+    let megabytes = number("TIDEGATE_BACKLOG_MEGABYTES").unwrap_or(300);
+    let rows = megabytes as i32 * 1000;
+
+    let input = write_backlog(servers, rows);
     let output = Topic::new(servers, "copy", 1);
     let table = output.name.replace('-', "_");
     let mut database = Client::connect(&url, NoTls).unwrap();

@@ -150,16 +150,15 @@ fn change_aligned_windows(operator: fn(AlignedWindows, Duration) -> Operator) {
             sliding(4, 1),
             Refused("slide was 2 s and is 1 s now"),
         ),
-        (tumbling(2), sliding(2, 1), Refused("was")),
+        (
+            tumbling(2),
+            sliding(2, 1),
+            Refused("slide was 2 s and is 1 s now"),
+        ),
         (
             tumbling(2),
             tumbling(2).offset_ms(500),
             Refused("offset was 0 s and is 500 ms now"),
-        ),
-        (
-            tumbling(2),
-            Tumbling::processing_time(secs(2)),
-            Refused("its time was"),
         ),
         (tumbling(2), sliding(2, 2), Exact),
         (
@@ -195,6 +194,13 @@ fn counted(windows: AlignedWindows, lateness: Duration) -> Operator {
 #[test]
 fn windows_with_an_aggregate() {
     change_aligned_windows(counted);
+
+    let by_the_clock = counted(Tumbling::processing_time(secs(2)), secs(0));
+    change(
+        counted(tumbling(2), secs(0)),
+        by_the_clock,
+        Refused("its time was"),
+    );
 }
 
 #[test]

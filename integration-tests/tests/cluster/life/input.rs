@@ -26,7 +26,16 @@ pub struct Log {
 }
 
 impl Log {
-    pub fn append(&mut self) {
+    /// Appends one event to each partition.
+    pub fn append_round(&mut self) {
+        for _ in 0..self.partitions {
+            self.append();
+        }
+        // A repeated request must not overtake a later one.
+        self.topic.flush();
+    }
+
+    fn append(&mut self) {
         if !self.holds_time {
             self.time += MILLIS_PER_EVENT;
         }
@@ -38,8 +47,6 @@ impl Log {
 
         let json = serde_json::to_vec(&event).expect("an event is JSON");
         self.topic.append(partition, None, Some(&json), event.at);
-        // A repeated request must not overtake a later one.
-        self.topic.flush();
         self.events.push((partition, event));
     }
 }
@@ -60,7 +67,7 @@ impl Input {
         let shared = Arc::downgrade(&log);
         thread::spawn(move || {
             while let Some(log) = shared.upgrade() {
-                Input(log).log().append();
+                Input(log).log().append_round();
                 thread::park_timeout(PAUSE);
             }
         });

@@ -5,7 +5,7 @@ use super::scene::{Program, Scene, Times, id_of};
 use crate::{has_variable, taskmanagers};
 use integration_tests::cluster::signal;
 use integration_tests::dice::Dice;
-use integration_tests::processes::children;
+use integration_tests::processes::{Ended, children};
 use integration_tests::until;
 use rustix::process::{Pid, Signal, kill_process};
 use std::process::Command;
@@ -169,7 +169,7 @@ impl Life {
             Step::Resume => self.start(|life| life.command("resume", &[])),
             Step::SubmitByName => self.start(|life| life.submission(&[BY_NAME])),
             Step::RestoreSavepoint if self.phase == Phase::Stopped => self.start(Life::restoration),
-            Step::OtherWindows => self.fail_to_start(OTHER_SIZE, || {
+            Step::OtherWindows => self.refuse(OTHER_SIZE, || {
                 self.scene.submission(self.with_other_windows(), &[BY_NAME])
             }),
             _ => return None,
@@ -313,10 +313,7 @@ impl Life {
                 if ended.code == Some(0) {
                     printed.get_or_insert(ended.stdout);
                 } else {
-                    println!(
-                        "  refused: {}",
-                        ended.stderr.lines().last().expect("a refusal has a reason")
-                    );
+                    print_reason(&ended);
                 }
             }
             printed.is_some()
@@ -334,10 +331,7 @@ impl Life {
                     Some(0),
                     "expected a refusal with '{reason}': {ended:#?}"
                 );
-                println!(
-                    "  refused: {}",
-                    ended.stderr.lines().last().unwrap_or_default()
-                );
+                print_reason(ended);
             }
             answers.iter().any(|ended| ended.stderr.contains(reason))
         });
@@ -388,4 +382,12 @@ impl Life {
             ..self.program
         }
     }
+}
+
+fn print_reason(refused: &Ended) {
+    let (_, reason) = refused
+        .stderr
+        .split_once("rror: ")
+        .unwrap_or_else(|| panic!("a refusal has a reason: {refused:#?}"));
+    println!("  refused: {}", reason.trim_end().replace('\n', " "));
 }

@@ -47,7 +47,7 @@ fn a_job_reports_that_it_drops_its_input_until_event_time_is_set_back() {
     let mut log = scene.input.log();
     let present = log.time;
     log.time += DAY_SECONDS * 1000;
-    (0..log.partitions).for_each(|_| log.append());
+    log.append_round();
     log.time = present;
     drop(log);
 

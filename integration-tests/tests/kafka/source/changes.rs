@@ -29,7 +29,7 @@ impl Runs {
         Runs {
             folder: tempfile::tempdir().expect("a folder"),
             seen: Collect::new(),
-            interval: Duration::from_secs(3600),
+            interval: Duration::from_secs(600),
             drops_state: false,
         }
     }
