@@ -11,6 +11,7 @@ use super::job::{Run, has_read};
 use super::ledger::Ledger;
 use super::pace::Pace;
 use job::{EVENTS, RATE, output, start};
+use std::ffi::OsString;
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -52,6 +53,17 @@ fn copy(from: &Path, to: &Path) {
             fs::copy(&from, &to).expect("a file");
         }
     }
+}
+
+/// Returns the names of all files below a folder, sorted.
+fn file_names(folder: &Path) -> Vec<OsString> {
+    let mut names = Vec::new();
+    for entry in fs::read_dir(folder).into_iter().flatten().flatten() {
+        names.push(entry.file_name());
+        names.extend(file_names(&entry.path()));
+    }
+    names.sort();
+    names
 }
 
 /// Returns the checkpoint from which the job goes on.
@@ -218,6 +230,8 @@ fn the_check_of_an_upgrade_accepts_each_golden_program_and_names_what_another_wo
         .sink("nothing", BlackHole);
     let other = other.graph("golden").expect("it is valid");
     for golden in golden() {
+        // The output that waits for its commit has moved with its path.
+        copy(&golden.join(OUT), &out);
         let losses = |job| find_losses(job, load_path(&saved(&golden)).expect("readable"));
         assert_eq!(losses(&spilling), [""; 0], "{}", golden.display());
         if !golden.join(CHECKPOINTS).is_dir() {
@@ -227,8 +241,13 @@ fn the_check_of_an_upgrade_accepts_each_golden_program_and_names_what_another_wo
         for text in ["'sessions' (", "'meeting' (", "'parts' (", "running"] {
             assert!(losses.contains(text), "{}: {losses}", golden.display());
         }
+        assert_eq!(
+            file_names(&out),
+            file_names(&golden.join(OUT)),
+            "no sink was opened"
+        );
+        fs::remove_dir_all(&out).expect("it was copied");
     }
-    assert!(!out.exists(), "no sink was opened");
 }
 
 /// Rewrites a metadata file with another body, as a later version would: with a checksum that fits.
