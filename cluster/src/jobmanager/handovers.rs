@@ -73,11 +73,13 @@ pub(super) async fn find_obstacle(
         "the job takes no checkpoints, so it has nothing to resume from; submit it with --checkpoint-dir".to_owned()
     } else if !spec.checkpoints {
         "the new program takes no checkpoints; give it the job's --checkpoint-dir".to_owned()
-    } else if record.status != JobStatus::Running || record.is_replaced || support.is_none() {
+    } else if record.status != JobStatus::Running {
         format!(
             "the job is not running now, but {}; wait, or cancel it and submit the new program with --restore",
             record.status
         )
+    } else if record.is_replaced || support.is_none() {
+        "the job is not running now, as its master is being replaced or has not reported; try again in a moment".to_owned()
     } else if !manager.replica.read(Registry::knows_handovers) {
         "a JobManager has an older version; update all of them first".to_owned()
     } else if support == Some(None) {
