@@ -191,6 +191,9 @@ impl BackingStore for RocksStore {
         image: &IncrementalSnapshot,
     ) -> Result<Box<dyn Scan>> {
         let (database, layout) = import::open(&self.shards, files, image)?;
+        // These files are read once. Compacting them would take as much time again, and a buffer for each.
+        database.db.cancel_all_background_work(true);
+
         let groups = 0..layout.groups;
         let scan = ThreadScan::begin(&Shards::new(database, layout, groups))?;
         Ok(Box::new(scan))
