@@ -44,7 +44,7 @@ SERVERS_OF_SUITES = {
     "clusters": ["kafka", "postgres"],
     "broker-faults": ["kafka"],
     "registry": ["kafka", "registry"],
-    "timing": ["kafka"],
+    "timing": ["kafka", "postgres"],
 }
 SERVERS_OF_PROGRAMS = {
     "tidegate_connectors": ["postgres"],
