@@ -78,10 +78,19 @@ pub(super) fn load(
             load_group(state, entries)
         })?;
     }
+    finish_table(from, name, state)
+}
+
+/// Warms a loaded table up, and keeps it for the switch if it was loaded in advance.
+fn finish_table(
+    from: &RestoredOperator<'_>,
+    name: &str,
+    state: &mut (impl CheckpointedState + ?Sized),
+) -> Result {
     if let Some(deadline) = from.participant.warm_up_deadline() {
         state.visit_table(&mut |table| table.warm_up(deadline))?;
     }
-    if rehearsal == Some(Rehearsal::Preload) {
+    if from.participant.rehearsal() == Some(Rehearsal::Preload) {
         state.visit_table(&mut |table| {
             from.participant
                 .keep_table(from.uid(), name, table.move_out());
