@@ -183,7 +183,9 @@ impl Config {
                 "the file is larger than {MAX_FILE_BYTES} bytes"
             )));
         }
-        let text = std::fs::read_to_string(path).map_err(|error| unread(error.to_string()))?;
+        let bytes = std::fs::read(path).map_err(|error| unread(error.to_string()))?;
+        let text = text::decode(bytes).map_err(unread)?;
+
         let mut config = Config::default();
         // The parser rejects a file without values, but a file may contain only comments.
         if text

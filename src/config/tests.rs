@@ -207,3 +207,27 @@ fn settings_of_single_regions_have_names_that_users_choose() {
     let variable = "TIDEGATE__CROSS_REGION__REGIONS__US_WEST_2__ENDPOINT";
     assert_eq!(misspelled(variable, "https://west:8081"), None);
 }
+
+#[test]
+fn line_ends_and_encodings_of_other_systems_are_read() {
+    let text = "# café\nparallelism.default: 4\n";
+    let marked = format!("\u{feff}{text}");
+    for bytes in [
+        text.replace('\n', "\r").into_bytes(),
+        marked.replace('\n', "\r\n").into_bytes(),
+        marked.encode_utf16().flat_map(u16::to_le_bytes).collect(),
+        marked.encode_utf16().flat_map(u16::to_be_bytes).collect(),
+    ] {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        std::fs::write(file.path(), &bytes).unwrap();
+        let config = Config::of_file(file.path()).unwrap();
+        assert_eq!(config.text("parallelism.default"), Some("4"), "{bytes:?}");
+    }
+
+    assert!(
+        read("# port\rrest.port:8081\r")
+            .unwrap_err()
+            .contains("line 2 has no space")
+    );
+    assert!(read("#\0\n\0a\0").unwrap_err().contains("save it as UTF-8"));
+}
