@@ -1,5 +1,8 @@
 //! Event time and processing time as one type: milliseconds since the epoch, UTC.
 
+#[doc(hidden)]
+pub mod buffered;
+
 use serde::{Deserialize, Deserializer, Serialize, de};
 use std::fmt;
 use std::ops::{Add, Sub};
@@ -29,7 +32,11 @@ pub struct Timestamp(pub i64);
 impl<'de> Deserialize<'de> for Timestamp {
     #[inline]
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        deserializer.deserialize_i64(MillisVisitor)
+        let time = deserializer.deserialize_i64(MillisVisitor)?;
+        if buffered::is_buffer::<D>() {
+            return buffered::millis_of(time.0).map(Timestamp);
+        }
+        Ok(time)
     }
 }
 
