@@ -11,8 +11,8 @@ use crate::dead_letters::OnError;
 use crate::format::Decoded;
 use serde::{Deserialize, Serialize};
 use std::ffi::OsStr;
-use std::fs::{self, File};
-use std::io::{self, BufReader};
+use std::fs::{self};
+use std::io::{self, BufReader, Read};
 use std::os::unix::ffi::OsStrExt;
 use std::path::Path;
 use std::sync::Arc;
@@ -23,8 +23,6 @@ use tidegate_engine::source::Source;
 
 /// The size limit of a block or a message, also after decompression.
 pub(crate) const MAX_BLOCK_BYTES: usize = 64 << 20;
-
-pub type FileInput = BufReader<File>;
 
 /// Whole records.
 pub struct Block {
@@ -47,6 +45,9 @@ pub trait BlockFormat: Clone + Send + Sync + 'static {
     type Item: 'static;
     type Header: Send + Sync + 'static;
 
+    /// A likely cause of a file that can't be read, which follows the reason.
+    const HINT: &str = "";
+
     fn check(&self) -> Result {
         Ok(())
     }
@@ -55,9 +56,9 @@ pub trait BlockFormat: Clone + Send + Sync + 'static {
         Ok(())
     }
 
-    fn read_header(input: &mut FileInput) -> io::Result<Self::Header>;
+    fn read_header(input: &mut BufReader<impl Read>) -> io::Result<Self::Header>;
 
-    fn read_block(header: &Self::Header, input: &mut FileInput) -> io::Result<Block>;
+    fn read_block(header: &Self::Header, input: &mut BufReader<impl Read>) -> io::Result<Block>;
 
     /// Parses the first record. An error means that the block is damaged.
     fn parse<'a>(

@@ -79,6 +79,68 @@ impl<T> FileSource<Csv<T>> {
         self.format = self.format.time_zone(zone);
         self
     }
+
+    /// Reads the first line as a row if `has_header` is `false`. The columns are then the fields of the type, in their order,
+    /// and only `sep=;` or `.delimiter(..)` changes the separator.
+    ///
+    /// ```
+    /// let prices = tidegate::prelude::FileSource::csv::<(String, Option<f64>)>("prices.csv").header(false);
+    /// ```
+    pub fn header(mut self, has_header: bool) -> Self {
+        self.format = self.format.header(has_header);
+        self
+    }
+
+    /// Reads quotes as ordinary characters if `has_quoting` is `false`, as many files with tabs need it.
+    ///
+    /// ```
+    /// let prices = tidegate::prelude::FileSource::csv::<(String, Option<f64>)>("prices.csv").quoting(false);
+    /// ```
+    pub fn quoting(mut self, has_quoting: bool) -> Self {
+        self.format = self.format.quoting(has_quoting);
+        self
+    }
+
+    /// Adds a text that is `None` for an `Option`, such as `NULL`, `NA` or `\N`. In quotes, it stays text for a `String`.
+    ///
+    /// ```
+    /// let prices = tidegate::prelude::FileSource::csv::<(String, Option<f64>)>("prices.csv").null_text("NA");
+    /// ```
+    pub fn null_text(mut self, text: &str) -> Self {
+        self.format = self.format.null_text(text);
+        self
+    }
+
+    /// Reads `2,5` as 2.5 if `has_decimal_comma` is `true`. A decimal point is an error then.
+    ///
+    /// ```
+    /// let prices = tidegate::prelude::FileSource::csv::<(String, Option<f64>)>("prices.csv").decimal_comma(true);
+    /// ```
+    pub fn decimal_comma(mut self, has_decimal_comma: bool) -> Self {
+        self.format = self.format.decimal_comma(has_decimal_comma);
+        self
+    }
+
+    /// Sets the character that may separate groups of three digits, as in `1,234.5`.
+    ///
+    /// ```
+    /// let prices = tidegate::prelude::FileSource::csv::<(String, Option<f64>)>("prices.csv").thousands_separator(',');
+    /// ```
+    pub fn thousands_separator(mut self, separator: char) -> Self {
+        self.format = self.format.thousands_separator(separator);
+        self
+    }
+
+    /// Adds a form of dates, with the codes of `strftime`: `%d.%m.%Y`, or `%m/%d/%Y %I:%M %p`. The first one that fits a
+    /// value counts. Fields of the type `String` keep their text.
+    ///
+    /// ```
+    /// let days = tidegate::prelude::FileSource::csv::<(String, jiff::civil::Date)>("days").date_format("%d.%m.%Y");
+    /// ```
+    pub fn date_format(mut self, format: &str) -> Self {
+        self.format = self.format.date_format(format);
+        self
+    }
 }
 
 impl<T> FileSource<JsonLines<T>> {
@@ -97,6 +159,17 @@ impl<T> FileSource<JsonLines<T>> {
     /// ```
     pub fn time_zone(mut self, zone: &str) -> Self {
         self.format = self.format.time_zone(zone);
+        self
+    }
+
+    /// Adds a form of dates, with the codes of `strftime`: `%d.%m.%Y`, or `%m/%d/%Y %I:%M %p`. The first one that fits a
+    /// value counts. Fields of the type `String` keep their text.
+    ///
+    /// ```
+    /// let days = tidegate::prelude::FileSource::json_lines::<(String, jiff::civil::Date)>("days").date_format("%d.%m.%Y");
+    /// ```
+    pub fn date_format(mut self, format: &str) -> Self {
+        self.format = self.format.date_format(format);
         self
     }
 }

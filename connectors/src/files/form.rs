@@ -8,7 +8,7 @@ use super::decoded::Decoded;
 use super::elements::{self, Elements};
 use super::input::Input;
 use super::line_end::LineEnd;
-use super::open_file::ReadOptions;
+use super::read_options::ReadOptions;
 use encoding_rs::{Encoding, UTF_8};
 use std::fs::{self, File};
 use std::io::{self, Read};

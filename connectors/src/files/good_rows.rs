@@ -6,8 +6,8 @@
 
 use super::fetch::{Fetcher, Work};
 use super::format::Format;
-use super::open_file::ReadOptions;
 use super::plan::Split;
+use super::read_options::ReadOptions;
 use super::read_positions::ReadPositions;
 use super::reader::FileReader;
 use crate::dead_letters::OnError;

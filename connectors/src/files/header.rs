@@ -2,11 +2,11 @@
 
 use super::cutter::{BOM, Cutter, trimmed};
 use super::format::Framing;
-use super::open_file::ReadOptions;
+use super::read_options::ReadOptions;
 use std::ops::Range;
 
 /// Returns the beginning and end of the header in `bytes`, which begin with line `line` of a file. Returns `None` if all
-/// lines are above the header.
+/// lines are above the header. A format without headers has an empty one.
 pub(super) fn find(bytes: &[u8], options: ReadOptions, mut line: u64) -> Option<Range<usize>> {
     let mut begin = 0;
     while begin < bytes.len() {
@@ -14,7 +14,12 @@ pub(super) fn find(bytes: &[u8], options: ReadOptions, mut line: u64) -> Option<
         let end = options.rules.line_end.find(rest);
         let end = end.map_or(rest.len(), |at| at + 1);
         if !is_above(&rest[..end], options, line) {
-            return Some(begin..begin + Cutter::first_end(options.rules, rest));
+            let length = if options.has_header {
+                Cutter::first_end(options.rules, rest)
+            } else {
+                0
+            };
+            return Some(begin..begin + length);
         }
         (begin, line) = (begin + end, line + 1);
     }
@@ -38,6 +43,39 @@ pub(super) fn is_above(text: &[u8], options: ReadOptions, line: u64) -> bool {
         return false;
     };
     let text = trimmed(text.strip_prefix(BOM).unwrap_or(text));
-    let is_separator = line == 1 && text.len() == 5 && text.starts_with(b"sep=");
+    let is_separator = line == 1 && declared_separator(text).is_some();
     line <= skipped || is_separator || text.trim_ascii().is_empty()
+}
+
+/// Returns the separator in a line such as `sep=;`.
+fn declared_separator(line: &[u8]) -> Option<u8> {
+    match line {
+        [b'"', start @ .., separator, b'"'] | [start @ .., separator]
+            if start.eq_ignore_ascii_case(b"sep=") =>
+        {
+            Some(*separator).filter(u8::is_ascii)
+        }
+        _ => None,
+    }
+}
+
+/// Returns the bytes that a format gets before the header of a file with this start: a line such as `sep=;`, or nothing.
+/// So the separator is saved with the header.
+pub(super) fn declaration(start: &[u8], options: ReadOptions) -> Vec<u8> {
+    let start = start.strip_prefix(BOM).unwrap_or(start);
+    let end = options.rules.line_end.find(start).unwrap_or(start.len());
+    match declared_separator(trimmed(&start[..end])) {
+        Some(separator) if options.reads_separator_line => {
+            [b"sep=", &[separator, b'\n'][..]].concat()
+        }
+        _ => Vec::new(),
+    }
+}
+
+/// Returns the separator of a [`declaration`], and the header after it.
+pub(super) fn split_declaration(header: &[u8]) -> (Option<u8>, &[u8]) {
+    match header.strip_prefix(b"sep=") {
+        Some([separator, b'\n', rest @ ..]) => (Some(*separator), rest),
+        _ => (None, header),
+    }
 }

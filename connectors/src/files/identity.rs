@@ -4,8 +4,8 @@ use super::form::Form;
 use super::header;
 use super::input::Input;
 use super::line_end::{LineEnd, LineEndSearch};
-use super::open_file::ReadOptions;
 use super::plan::Split;
+use super::read_options::ReadOptions;
 use serde::{Deserialize, Serialize};
 use std::fs::{self, File, Metadata};
 use std::io::{self, Read};
@@ -77,7 +77,7 @@ pub(crate) struct Head {
 impl Head {
     pub(crate) fn read(path: &Path) -> io::Result<Self> {
         let mut input = Input::new(File::open(path)?)?;
-        let is_compressed = matches!(input, Input::Gzip(_));
+        let is_compressed = input.is_compressed();
         let mut bytes = Vec::new();
         let read = input
             .by_ref()

@@ -1,36 +1,37 @@
 //! Reads plain, compressed and converted files alike.
 
+use super::compression::{Compression, ZstdFrames};
 use super::decoded::Decoded;
 use super::elements::Elements;
 use flate2::bufread::GzDecoder;
 use std::fs::File;
-use std::io::{self, BufRead, BufReader, Read, Seek, SeekFrom};
+use std::io::{self, BufRead, BufReader, Read, Seek};
 
 /// An open file or device.
 pub(crate) enum Input {
     Plain(File),
     Gzip(Box<GzipMembers>),
+    Zstd(Box<ZstdFrames<BufReader<File>>>),
+
     Decoded(Box<Decoded>),
     Elements(Box<Elements>),
 }
 
 impl Input {
-    /// Opens a file as gzip if it begins like a gzip file.
+    /// Opens a file with the compression that its first bytes show.
     pub(crate) fn new(mut file: File) -> io::Result<Self> {
-        if is_gzip(&mut file)? {
-            Ok(Input::Gzip(Box::new(GzipMembers::new(file))))
-        } else {
-            Ok(Input::Plain(file))
-        }
+        Ok(match Compression::of_file(&mut file)? {
+            None | Some(Compression::Other(_)) => Input::Plain(file),
+            Some(Compression::Gzip) => Input::Gzip(Box::new(GzipMembers::new(file))),
+            Some(Compression::Zstd) => Input::Zstd(Box::new(ZstdFrames::new(BufReader::new(file)))),
+        })
     }
-}
 
-impl Input {
     /// Returns `true` for compressed data.
     pub(crate) fn is_compressed(&self) -> bool {
         match self {
             Input::Plain(_) => false,
-            Input::Gzip(_) => true,
+            Input::Gzip(_) | Input::Zstd(_) => true,
             Input::Decoded(decoded) => decoded.input.is_compressed(),
             Input::Elements(elements) => elements.input.is_compressed(),
         }
@@ -40,7 +41,7 @@ impl Input {
     pub(crate) fn plain_file(&self) -> Option<&File> {
         match self {
             Input::Plain(file) => Some(file),
-            Input::Gzip(_) => None,
+            Input::Gzip(_) | Input::Zstd(_) => None,
             Input::Decoded(decoded) => decoded.input.plain_file(),
             Input::Elements(elements) => elements.input.plain_file(),
         }
@@ -51,6 +52,8 @@ impl Input {
         let file = match self {
             Input::Plain(file) => Some(file),
             Input::Gzip(members) => members.member.as_mut().map(|m| m.get_mut().get_mut()),
+            Input::Zstd(frames) => Some(frames.input.get_mut()),
+
             Input::Decoded(decoded) => return decoded.input.position(),
             Input::Elements(elements) => return elements.input.position(),
         };
@@ -64,22 +67,12 @@ impl Read for Input {
         match self {
             Input::Plain(file) => file.read(into),
             Input::Gzip(members) => members.read(into),
+            Input::Zstd(frames) => frames.read(into),
+
             Input::Decoded(decoded) => decoded.read(into),
             Input::Elements(elements) => elements.read(into),
         }
     }
-}
-
-/// Returns `true` if an open file begins like a gzip file. Leaves the file at its beginning.
-pub(crate) fn is_gzip(file: &mut File) -> io::Result<bool> {
-    if !file.metadata()?.is_file() {
-        // Bytes that are read from a pipe can't be put back.
-        return Ok(false);
-    }
-    let mut magic = Vec::new();
-    file.take(2).read_to_end(&mut magic)?;
-    file.seek(SeekFrom::Start(0))?;
-    Ok(magic == [0x1f, 0x8b])
 }
 
 /// Decompresses all members of a gzip file as one stream. Zeros after a member are padding: tapes, block devices and

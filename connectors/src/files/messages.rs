@@ -1,11 +1,13 @@
 //! Files in a message format, and Avro files.
 
-use super::blocks::{Block, BlockFileSource, BlockFormat, FileInput, MAX_BLOCK_BYTES, Parsed};
+use super::blocks::{Block, BlockFileSource, BlockFormat, MAX_BLOCK_BYTES, Parsed};
+use super::compression::expect_plain;
+use super::cutter::BOM;
 use super::{Encode, FileSink, FileSource, Paths};
 #[cfg(feature = "avro")]
 use crate::format::avro::{AvroFile, AvroFileOut};
 use crate::format::{Decoder, Encoder, FormatContext, Message, frames};
-use std::io;
+use std::io::{self, BufRead, BufReader, Read};
 use std::path::PathBuf;
 use tidegate_engine::build::OpenContext;
 use tidegate_engine::error::Result;
@@ -29,7 +31,7 @@ impl FileSource {
         BlockFileSource::new(Messages(decoder), paths.into())
     }
 
-    /// Creates a source of Avro container files: uncompressed, or with deflate, snappy or zstandard.
+    /// Creates a source of Avro container files: uncompressed, or with deflate, snappy, zstandard, bzip2 or xz.
     ///
     /// ```
     /// use tidegate::connectors::{FileSource, OnError};
@@ -39,6 +41,23 @@ impl FileSource {
     #[cfg(feature = "avro")]
     pub fn avro<T>(paths: impl Into<Paths>) -> BlockFileSource<AvroFile<T>> {
         BlockFileSource::new(AvroFile(std::marker::PhantomData), paths.into())
+    }
+
+    /// Creates a source of files in which records of MessagePack follow each other without lengths.
+    ///
+    /// ```
+    /// use tidegate::{prelude::*, testing};
+    ///
+    /// let folder = testing::TempDir::new()?;
+    /// let path = folder.path().join("pairs.msgpack");
+    /// std::fs::write(&path, [0x92, 1, 2, 0x92, 3, 4])?;
+    /// let output = testing::run(1, |env| env.source("pairs", FileSource::message_pack::<(u8, u8)>(&path)))?;
+    /// assert_eq!(output.values(), [(1, 2), (3, 4)]);
+    /// # Ok::<(), Error>(())
+    /// ```
+    #[cfg(feature = "msgpack")]
+    pub fn message_pack<T>(paths: impl Into<Paths>) -> BlockFileSource<super::MessagePackFile<T>> {
+        BlockFileSource::new(super::MessagePackFile(Default::default()), paths.into())
     }
 }
 
@@ -79,6 +98,12 @@ impl<D: Decoder> BlockFormat for Messages<D> {
     type Item = D::Item;
     type Header = ();
 
+    const HINT: &str = if D::IS_TEXT {
+        ""
+    } else {
+        " (each message must follow its length; FileSource::message_pack(..) reads MessagePack without lengths)"
+    };
+
     fn check(&self) -> Result {
         self.0.check()
     }
@@ -87,14 +112,20 @@ impl<D: Decoder> BlockFormat for Messages<D> {
         self.0.open(&FormatContext::default(), subtask)
     }
 
-    fn read_header(input: &mut FileInput) -> io::Result<()> {
-        if D::IS_TEXT && io::BufRead::fill_buf(input)?.starts_with(super::cutter::BOM) {
-            input.seek_relative(super::cutter::BOM.len() as i64)?;
+    fn read_header(input: &mut BufReader<impl Read>) -> io::Result<()> {
+        // Any bytes may be the length and the start of a binary message.
+        if !D::IS_TEXT {
+            return Ok(());
+        }
+
+        expect_plain(input)?;
+        if input.fill_buf()?.starts_with(BOM) {
+            input.consume(BOM.len());
         }
         Ok(())
     }
 
-    fn read_block((): &(), input: &mut FileInput) -> io::Result<Block> {
+    fn read_block((): &(), input: &mut BufReader<impl Read>) -> io::Result<Block> {
         frames::read(input, D::IS_TEXT, MAX_BLOCK_BYTES).map(|bytes| Block { bytes, count: None })
     }
 

@@ -5,8 +5,9 @@
 //! renames.
 
 pub(crate) mod blocks;
+pub(crate) mod compression;
 mod csv_options;
-mod cutter;
+pub(crate) mod cutter;
 mod decoded;
 mod elements;
 mod fetch;
@@ -18,7 +19,7 @@ mod good_rows;
 mod header;
 mod identity;
 mod input;
-mod line_end;
+pub(crate) mod line_end;
 mod line_numbers;
 mod lock;
 mod messages;
@@ -27,6 +28,7 @@ mod part_files;
 mod pattern;
 mod plan;
 mod range;
+mod read_options;
 mod read_positions;
 mod reader;
 mod returns;
@@ -39,6 +41,8 @@ mod writer;
 
 #[cfg(feature = "avro")]
 pub use crate::format::avro::{AvroFile, AvroFileOut};
+#[cfg(feature = "msgpack")]
+pub use crate::format::message_pack::file::MessagePackFile;
 pub use blocks::{BlockFileSource, BlockReader};
 pub use format::{Csv, CsvOut, Encode, Format, Framing, JsonLines, JsonLinesOut, Lines, LinesOut};
 pub use messages::Messages;

@@ -1,6 +1,7 @@
 //! An open file whose bytes are decompressed and split into blocks of whole records.
 
-use super::cutter::{BOM, Cutter, Rules, trimmed};
+use super::compression::check_readable;
+use super::cutter::{BOM, Cutter, trimmed};
 use super::fetch::{Block, FileMark, Oversized};
 use super::form::Form;
 use super::header;
@@ -9,8 +10,8 @@ use super::input::Input;
 use super::line_end::{LineEnd, LineEndSearch};
 use super::plan::{Split, missing, shorter, unreadable};
 use super::range;
+use super::read_options::ReadOptions;
 use super::read_positions::ReadPosition;
-use encoding_rs::Encoding;
 use std::fs::File;
 use std::io::{self, Read};
 use std::os::unix::fs::MetadataExt;
@@ -22,25 +23,6 @@ use tidegate_engine::error::{Error, Result};
 const SAMPLE_BYTES: usize = 64 * 1024;
 /// The bytes that are skipped between two checks that the subtask still exists.
 const SKIP_STEP_BYTES: u64 = 1 << 20;
-
-/// The options for reading files.
-#[derive(Clone, Copy, Debug)]
-pub(crate) struct ReadOptions {
-    /// Until a file is open, its lines are assumed to end with newlines.
-    pub(crate) rules: Rules,
-    pub(crate) has_header: bool,
-    /// The number of lines above the header, if blank ones are skipped, too.
-    pub(crate) skip_lines: Option<u64>,
-    /// Finds the separator in the header; `None` if it doesn't decide.
-    pub(crate) find_separator: Option<fn(&[u8]) -> u8>,
-    pub(crate) block_bytes: usize,
-    /// `true` if the files may grow while they are read.
-    pub(crate) is_followed: bool,
-    /// The encoding of files without a byte order mark.
-    pub(crate) encoding: Option<&'static Encoding>,
-    /// Returns `true` for the JSON of a record; `None` if the files are not JSON.
-    pub(crate) is_record: Option<fn(&[u8]) -> bool>,
-}
 
 /// The next piece of a file.
 pub(crate) enum Piece {
@@ -62,6 +44,8 @@ pub(crate) struct OpenFile {
     is_stream: bool,
     options: ReadOptions,
     mark: Option<Arc<FileMark>>,
+    /// The separator that the first line names, until the header is found.
+    declaration: Vec<u8>,
     /// The position of the buffer's first byte in the file.
     offset: u64,
     line: u64,
@@ -91,6 +75,7 @@ impl OpenFile {
         let failed = |error: io::Error| unreadable(path, &error);
         let mut file = File::open(path).map_err(|error| missing(split, &error))?;
         let meta = file.metadata().map_err(failed)?;
+        check_readable(&mut file, path, options)?;
         let is_stream = !meta.is_file();
         let ranged = split.range.is_some();
         let known = match split.line_end {
@@ -133,6 +118,7 @@ impl OpenFile {
             is_stream,
             options,
             mark,
+            declaration: Vec::new(),
             offset,
             line,
             limit: split.range.map_or(u64::MAX, |(_, end)| end),
@@ -398,6 +384,9 @@ impl OpenFile {
             return false;
         }
         let lines = &self.buffer[..self.whole];
+        if self.line == 1 {
+            self.declaration = header::declaration(lines, self.options);
+        }
         if header::find(lines, self.options, self.line).is_some() {
             return false;
         }
@@ -466,7 +455,7 @@ impl OpenFile {
     fn read_header(&mut self, start: usize, end: usize) -> usize {
         let found = header::find(&self.buffer[start..end], self.options, self.line);
         let header = found.map_or(start..end, |found| start + found.start..start + found.end);
-        let names = trimmed(&self.buffer[header.clone()]).to_vec();
+        let names = [&self.declaration, trimmed(&self.buffer[header.clone()])].concat();
         let mark = FileMark::new(&self.path, names, false, self.number);
         let mark = mark.with_line_end(self.line_end()).with_form(self.form);
         self.options.rules.framing = header::framing(&mark.header, self.options);

@@ -1,11 +1,11 @@
 //! Lists files and divides them into splits.
 
+use super::compression::Compression;
 use super::form::Form;
 use super::identity::Identity;
-use super::input;
 use super::line_end::LineEnd;
-use super::open_file::ReadOptions;
 use super::pattern;
+use super::read_options::ReadOptions;
 use super::read_positions::ReadPosition;
 use std::collections::{BTreeSet, HashMap, HashSet};
 use std::ffi::OsStr;
@@ -305,9 +305,9 @@ pub(crate) fn split(
 }
 
 fn is_splittable(path: &Path, options: ReadOptions) -> Result<bool> {
-    let is_gzip = File::open(path).and_then(|mut file| input::is_gzip(&mut file));
-    let form = || Form::of(path, options);
-    let is_plain = is_gzip.and_then(|is_gzip| Ok(!is_gzip && form()?.is_plain()));
+    let compression = File::open(path).and_then(|mut file| Compression::of_file(&mut file));
+    let is_plain = compression
+        .and_then(|compression| Ok(compression.is_none() && Form::of(path, options)?.is_plain()));
     is_plain.map_err(|error| unreadable(path, &error))
 }
 

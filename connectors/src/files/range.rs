@@ -3,8 +3,8 @@
 use super::cutter::{BOM, trimmed};
 use super::header;
 use super::line_end::LineEnd;
-use super::open_file::ReadOptions;
 use super::plan::{Split, shorter, unreadable};
+use super::read_options::ReadOptions;
 use std::fs::File;
 use std::io::{self, BufRead, BufReader, Read, Seek, SeekFrom};
 use std::path::Path;
@@ -22,11 +22,11 @@ pub(super) fn seek_begin(
     file: &mut File,
     options: ReadOptions,
 ) -> io::Result<(Option<Vec<u8>>, u64)> {
-    let none = (!options.has_header).then(Vec::new);
+    let none = (!options.has_header && !options.reads_separator_line).then(Vec::new);
     if let Some(at) = &split.at {
         return Ok((at.header.clone().or(none), 0));
     }
-    let Some((begin, _)) = split.range else {
+    let Some((begin, limit)) = split.range else {
         return Ok((none, 0));
     };
     let (header, end) = match none {
@@ -34,7 +34,7 @@ pub(super) fn seek_begin(
         None => read_header(&split.path, options)?,
     };
     // The first range begins with the header, which is not a record.
-    let offset = seek_record(file, begin.max(end), options.rules.line_end)?;
+    let offset = seek_record(file, begin.max(end), limit, options.rules.line_end)?;
     Ok((Some(header), offset))
 }
 
@@ -53,6 +53,7 @@ pub(super) fn seek_position(file: &mut File, split: &Split, offset: u64, length:
 /// Returns the header of a file, and the header's end.
 fn read_header(path: &Path, options: ReadOptions) -> io::Result<(Vec<u8>, u64)> {
     let (mut bytes, mut above, mut line) = (Vec::new(), 0, 1);
+    let mut header = Vec::new();
     let mut file = BufReader::new(File::open(path)?);
     while bytes.len() < options.rules.max_record_bytes {
         let piece = file.fill_buf()?;
@@ -67,18 +68,25 @@ fn read_header(path: &Path, options: ReadOptions) -> io::Result<(Vec<u8>, u64)> 
             if !header::is_above(&bytes, options, line) {
                 break;
             }
+            if line == 1 {
+                header = header::declaration(&bytes, options);
+            }
             above += bytes.len() as u64;
             line += 1;
             bytes.clear();
         }
     }
-    let end = above + bytes.len() as u64;
-    let header = bytes.strip_prefix(BOM).unwrap_or(&bytes);
-    Ok((trimmed(header).to_vec(), end))
+
+    if !options.has_header {
+        return Ok((header, above));
+    }
+    header.extend(trimmed(bytes.strip_prefix(BOM).unwrap_or(&bytes)));
+    Ok((header, above + bytes.len() as u64))
 }
 
-/// Seeks the first record that begins at `begin` or later, and returns its offset.
-fn seek_record(file: &mut File, begin: u64, line_end: LineEnd) -> io::Result<u64> {
+/// Seeks the first record that begins at `begin` or later, and returns its offset. The search ends after `limit`: otherwise
+/// each range inside a long line would read the rest of it.
+fn seek_record(file: &mut File, begin: u64, limit: u64, line_end: LineEnd) -> io::Result<u64> {
     if begin == 0 {
         return Ok(0);
     }
@@ -88,7 +96,7 @@ fn seek_record(file: &mut File, begin: u64, line_end: LineEnd) -> io::Result<u64
     let mut piece = vec![0; 64 * 1024];
     loop {
         let count = file.read(&mut piece)?;
-        if count == 0 {
+        if count == 0 || at >= limit {
             return Ok(at);
         }
         if let Some(end) = line_end.find(&piece[..count]) {
@@ -96,5 +104,20 @@ fn seek_record(file: &mut File, begin: u64, line_end: LineEnd) -> io::Result<u64
             return file.seek(SeekFrom::Start(found));
         }
         at += count as u64;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_range_inside_a_long_line_is_not_read_far_beyond_its_end() {
+        let mut file = tempfile::tempfile().unwrap();
+        file.set_len(10 << 20).unwrap();
+
+        let offset = seek_record(&mut file, 1000, 2000, LineEnd::Newline).unwrap();
+        assert!(offset >= 2000);
+        assert!(file.stream_position().unwrap() < 1 << 20);
     }
 }

@@ -7,7 +7,7 @@ use super::format::{Bad, Format, Framing};
 use super::good_rows::{Rows, Search};
 use super::header;
 use super::line_numbers::LineNumbers;
-use super::open_file::ReadOptions;
+use super::read_options::ReadOptions;
 use super::read_positions::ReadPositions;
 use crate::dead_letters::BadRecords;
 use std::collections::HashSet;

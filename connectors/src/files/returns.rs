@@ -7,7 +7,7 @@
 use super::followed::Followed;
 use super::identity::{Head, Identity, Stamp};
 use super::line_end::LineEnd;
-use super::open_file::ReadOptions;
+use super::read_options::ReadOptions;
 use std::collections::HashMap;
 use std::path::Path;
 use std::sync::Arc;

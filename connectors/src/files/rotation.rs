@@ -49,7 +49,9 @@ fn name(path: &Path) -> Option<&str> {
 }
 
 fn uncompressed(name: &str) -> &str {
-    name.strip_suffix(".gz").unwrap_or(name)
+    name.strip_suffix(".gz")
+        .or(name.strip_suffix(".zst"))
+        .unwrap_or(name)
 }
 
 /// Returns the name that a log has while it is written: `app.log` for `app.log.1` and `app-20240102.log`.
@@ -81,6 +83,7 @@ mod tests {
         for (from, to, rotated) in [
             ("app.log", "app.log.1", true),
             ("app.log", "app.log.2.gz", true),
+            ("app.log", "app.log.2.zst", true),
             ("app.log", "app.log-20240102T12", true),
             ("app.log", "app-2024-01-02-1.log.gz", true),
             ("app.log", "app.log.gz", true),

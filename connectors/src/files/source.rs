@@ -5,7 +5,7 @@ mod opening;
 use super::format::{Csv, Format, JsonLines, Lines};
 use super::plan::{Inputs, Split};
 use crate::dead_letters::{OnError, SkippedInputs};
-use crate::names;
+use crate::mapping;
 use serde::de::DeserializeOwned;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex};
@@ -27,7 +27,7 @@ impl<P: Into<PathBuf>> FromIterator<P> for Paths {
     }
 }
 
-/// Reads records from files: CSV, JSON lines, lines of text, or your own [`Format`]. Files may be plain or gzip; their
+/// Reads records from files: CSV, JSON lines, lines of text, or your own [`Format`]. Files may be plain, gzip or zstd; their
 /// first bytes tell.
 ///
 /// A path is a file, a folder or a pattern such as `logs/*.log` or `2024-0[1-6]/**/*.{csv,gz}`. The files of a folder are read in the order of their paths, with those in nested
@@ -42,7 +42,7 @@ impl<P: Into<PathBuf>> FromIterator<P> for Paths {
 ///
 /// # Recovery
 ///
-/// Each file is read from the first record that the checkpoint doesn't cover, with any parallelism. Gzip files are
+/// Each file is read from the first record that the checkpoint doesn't cover, with any parallelism. Compressed files are
 /// decompressed again from their beginning.
 ///
 /// - A source that reads files once continues with the files that it found at first. They must still exist, and must
@@ -121,7 +121,7 @@ impl FileSource<Lines> {
     {
         let mut source = FileSource::with_format(JsonLines::default(), paths);
         source.is_record = Some(|json| {
-            names::json::read::<T>(json).is_ok() || JsonLines::<T>::needs_time_zone(json)
+            mapping::json::read::<T>(json).is_ok() || JsonLines::<T>::needs_time_zone(json)
         });
         source
     }

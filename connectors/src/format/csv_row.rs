@@ -1,10 +1,10 @@
 //! Messages that are one row of CSV.
 
-use super::{Decoded, Decoder, Encoder, Message};
+use super::{Decoded, Decoder, Encoder, FormatContext, Message};
 use crate::files::format::{Bad, Csv, CsvOut, Encode, Format};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
-use tidegate_engine::error::Error;
+use tidegate_engine::error::{Error, Result};
 
 /// Reads and writes rows of comma-separated values without a header.
 ///
@@ -20,6 +20,8 @@ use tidegate_engine::error::Error;
 pub struct CsvRow<T> {
     columns: Vec<String>,
     delimiter: u8,
+    /// The options for reading, if the user has set any.
+    options: Option<Csv<T>>,
     /// The first record creates these.
     reader: Option<Csv<T>>,
     writer: Option<CsvOut>,
@@ -31,6 +33,7 @@ impl<T> CsvRow<T> {
         CsvRow {
             columns: columns.into_iter().map(Into::into).collect(),
             delimiter: b',',
+            options: None,
             reader: None,
             writer: None,
         }
@@ -41,6 +44,19 @@ impl<T> CsvRow<T> {
         CsvRow { delimiter, ..self }
     }
 
+    /// Reads rows with the options of CSV files, except for their delimiter. A sink can't use them.
+    ///
+    /// ```
+    /// use tidegate::connectors::format::{CsvRow, Decoded, Decoder, Message};
+    ///
+    /// let mut rows = CsvRow::<(u8, Option<u8>)>::new(["id", "age"]).read_with(|csv| csv.null_text("NA"));
+    /// assert!(matches!(rows.decode(&Message::new(b"7,NA")), Decoded::Record((7, None))));
+    /// ```
+    pub fn read_with(mut self, options: impl FnOnce(Csv<T>) -> Csv<T>) -> Self {
+        self.options = Some(options(self.options.unwrap_or_default()));
+        self
+    }
+
     fn header(&self) -> String {
         self.columns.join(&char::from(self.delimiter).to_string())
     }
@@ -48,7 +64,10 @@ impl<T> CsvRow<T> {
 
 impl<T> Clone for CsvRow<T> {
     fn clone(&self) -> Self {
-        CsvRow::new(&self.columns).delimiter(self.delimiter)
+        CsvRow {
+            options: self.options.clone(),
+            ..CsvRow::new(&self.columns).delimiter(self.delimiter)
+        }
     }
 }
 
@@ -57,7 +76,11 @@ impl<T: DeserializeOwned + 'static> CsvRow<T> {
         if let Some(reader) = &mut self.reader {
             return reader.decode(row);
         }
-        let mut reader = Csv::new().delimiter(self.delimiter);
+        let mut reader = self
+            .options
+            .clone()
+            .unwrap_or_default()
+            .delimiter(self.delimiter);
         reader.begin(self.header().as_bytes())?;
         self.reader.insert(reader).decode(row)
     }
@@ -66,6 +89,13 @@ impl<T: DeserializeOwned + 'static> CsvRow<T> {
 impl<T: DeserializeOwned + 'static> Decoder for CsvRow<T> {
     type Item = T;
     const IS_TEXT: bool = true;
+
+    fn check(&self) -> Result {
+        self.options
+            .iter()
+            .try_for_each(Csv::check_settings)
+            .map_err(Error::user)
+    }
 
     #[inline]
     fn decode(&mut self, message: &Message<'_>) -> Decoded<T> {
@@ -76,6 +106,9 @@ impl<T: DeserializeOwned + 'static> Decoder for CsvRow<T> {
             .unwrap_or(row);
         match self.read(row) {
             Ok(record) => record.map_or(Decoded::Skip, Decoded::Record),
+            Err(Bad::Record(reason)) if reason.contains(" set .") => {
+                Decoded::Invalid(format!("{reason}, inside of CsvRow::read_with(..)"))
+            }
             Err(Bad::Record(reason)) => Decoded::Invalid(reason),
             Err(Bad::File(reason)) => Decoded::Failed(Error::user(format_args!(
                 "invalid columns in CsvRow::new(..): {reason}"
@@ -86,6 +119,15 @@ impl<T: DeserializeOwned + 'static> Decoder for CsvRow<T> {
 
 impl<T: Serialize + 'static> Encoder<T> for CsvRow<T> {
     const IS_TEXT: bool = true;
+
+    fn begin(&self, _: &FormatContext<'_>) -> Result<Vec<u8>> {
+        match self.options {
+            Some(_) => Err(Error::user(
+                "could not write CSV rows: .read_with(..) is only for sources; remove it",
+            )),
+            None => Ok(Vec::new()),
+        }
+    }
 
     fn encode(&mut self, value: &T, out: &mut Vec<u8>) -> Result<(), String> {
         let writer = match &mut self.writer {

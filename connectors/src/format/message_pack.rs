@@ -1,12 +1,21 @@
 //! MessagePack.
 
+#[cfg(feature = "files")]
+pub(crate) mod file;
+mod tree;
+
 use super::{Decoded, Decoder, Encoder, Message};
-use serde::Serialize;
+use crate::mapping::misfit::Misfit;
+use crate::mapping::watch::Notes;
+use rmp_serde::decode::{Error, ReadRefReader};
 use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
 use std::marker::PhantomData;
 
 /// The deepest nesting of a message. More could overflow the stack.
 const MAX_DEPTH: usize = 64;
+
+const HAS_REST: &str = "bytes follow the end of the record; only FileSource::message_pack(..) reads records without lengths";
 
 /// Reads and writes MessagePack. Structs are written as maps, and read from maps or arrays.
 ///
@@ -35,10 +44,13 @@ impl<T: DeserializeOwned + 'static> Decoder for MessagePack<T> {
 
     #[inline]
     fn decode(&mut self, message: &Message<'_>) -> Decoded<T> {
-        let mut input = rmp_serde::Deserializer::from_read_ref(message.bytes());
-        input.set_max_depth(MAX_DEPTH);
-        T::deserialize(&mut input)
-            .map_err(|error| format!("it is not the MessagePack expected: {error}"))
+        read(message.bytes())
+            .map_err(|misfit| {
+                format!(
+                    "it is not the MessagePack expected: {}",
+                    misfit.describe("key")
+                )
+            })
             .into()
     }
 }
@@ -46,5 +58,38 @@ impl<T: DeserializeOwned + 'static> Decoder for MessagePack<T> {
 impl<T: Serialize + 'static> Encoder<T> for MessagePack<T> {
     fn encode(&mut self, value: &T, out: &mut Vec<u8>) -> Result<(), String> {
         rmp_serde::encode::write_named(out, value).map_err(|error| error.to_string())
+    }
+}
+
+type Input<'a> = rmp_serde::Deserializer<ReadRefReader<'a, [u8]>>;
+
+#[inline]
+fn read<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, Misfit> {
+    let notes = Notes::default();
+    match read_whole(bytes, |input| T::deserialize(notes.watch(input))) {
+        Ok(record) if notes.is_exact() => Ok(record),
+        first => {
+            let first = first.map_err(|error| notes.locate(error));
+            notes.read_again(first, false, || {
+                read_whole(bytes, |input| tree::parse(input)).ok()
+            })
+        }
+    }
+}
+
+/// Reads a value that fills a message.
+#[inline]
+fn read_whole<'a, T>(
+    bytes: &'a [u8],
+    read: impl FnOnce(&mut Input<'a>) -> Result<T, Error>,
+) -> Result<T, Error> {
+    let mut input = Input::from_read_ref(bytes);
+    input.set_max_depth(MAX_DEPTH);
+    let value = read(&mut input)?;
+
+    // The library shows the end only by failing to read the next byte.
+    match bool::deserialize(&mut input) {
+        Err(Error::InvalidMarkerRead(_)) => Ok(value),
+        _ => Err(Error::Syntax(HAS_REST.to_owned())),
     }
 }

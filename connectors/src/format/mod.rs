@@ -11,11 +11,8 @@ pub(crate) mod frames;
 #[cfg(feature = "schema-registry")]
 mod json_schema;
 #[cfg(feature = "msgpack")]
-mod message_pack;
-#[cfg(feature = "protobuf")]
-mod proto_names;
-#[cfg(feature = "protobuf")]
-mod proto_values;
+pub(crate) mod message_pack;
+
 #[cfg(feature = "protobuf")]
 mod protobuf;
 #[cfg(feature = "schema-registry")]
@@ -28,6 +25,8 @@ mod registry;
     feature = "socket"
 ))]
 mod tests;
+#[cfg(feature = "schema-registry")]
+pub mod unscaled;
 #[cfg(any(feature = "files", feature = "socket"))]
 #[cfg_attr(
     not(feature = "avro"),
@@ -36,7 +35,7 @@ mod tests;
 mod varint;
 
 #[cfg(feature = "avro")]
-pub use avro::{Avro, unscaled};
+pub use avro::Avro;
 #[cfg(feature = "files")]
 pub use csv_row::CsvRow;
 #[cfg(feature = "schema-registry")]
@@ -188,6 +187,9 @@ pub struct FormatContext<'a> {
 #[derive(Clone, Copy)]
 pub struct Message<'a> {
     bytes: &'a [u8],
+    /// Empty outside of Kafka.
+    #[cfg_attr(not(feature = "schema-registry"), allow(dead_code))]
+    pub(crate) topic: &'a str,
     #[cfg(feature = "kafka")]
     pub(crate) headers: Option<&'a rdkafka::message::BorrowedHeaders>,
 }
@@ -198,6 +200,7 @@ impl<'a> Message<'a> {
     pub fn new(bytes: &'a [u8]) -> Self {
         Message {
             bytes,
+            topic: "",
             #[cfg(feature = "kafka")]
             headers: None,
         }
@@ -255,11 +258,3 @@ impl Decoder for Text {
 /// The longest time until a source retries a [pending](Decoded::Pending) message.
 #[cfg(any(feature = "files", feature = "socket"))]
 pub(crate) const RETRY_DELAY: std::time::Duration = std::time::Duration::from_millis(100);
-
-/// Returns the name of a type for messages, without its module.
-#[cfg(feature = "schema-registry")]
-fn short_name<T>() -> &'static str {
-    let name = std::any::type_name::<T>();
-    let path = name.split(['<', '(', '[']).next().unwrap_or(name);
-    &name[path.rfind("::").map_or(0, |at| at + 2)..]
-}

@@ -1,19 +1,30 @@
 //! Protocol Buffers, with or without a schema registry.
 
-use super::proto_names::{MessageNames, find_messages};
-use super::proto_values::{from_message, to_message};
-use super::registry::{RegisteredSchema, Registration, SchemaCache};
+mod fit;
+mod known;
+mod outline;
+mod probe;
+mod values;
+
+use super::registry::{IdPlace, RegisteredSchema, Registration, SchemaCache};
 use super::varint::{self, unzigzag, zigzag};
 use super::{Decoded, Decoder, Encoder, FormatContext, Message, SchemaRegistry, Subject};
+use crate::mapping::tree::Tree;
+use fit::{Direction, OwnField};
+use outline::{MessageNames, Outline};
 use prost::Message as _;
+use prost_reflect::prost_types::FileDescriptorSet;
 use prost_reflect::{DescriptorPool, DynamicMessage, MessageDescriptor};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use std::marker::PhantomData;
 use tidegate_engine::build::OpenContext;
 use tidegate_engine::error::{Error, Result};
+use values::{from_message, to_message};
 
 const KIND: &str = "PROTOBUF";
+
+const WITHOUT_INDEXES: &str = "is in a header of Apicurio, which has no indexes of messages; read such records without a registry";
 
 /// Reads and writes Protocol Buffers.
 ///
@@ -31,6 +42,7 @@ pub struct Protobuf<T, M = Generated> {
     registration: Registration,
     /// The first bytes of each message that is written.
     prefix: Vec<u8>,
+    checks_type: bool,
     record: PhantomData<fn() -> T>,
 }
 
@@ -49,6 +61,9 @@ pub trait Mapping<T>: Clone + Send + Sync + 'static {
     }
     fn read(&self, bytes: &[u8]) -> Result<T, String>;
     fn write(&self, value: &T, out: &mut Vec<u8>) -> Result<(), String>;
+
+    /// Returns the fields of the message to which a path of field numbers leads. `likely` has the numbers in the registry.
+    fn fields(&self, path: &[u32], likely: &[u32]) -> Vec<OwnField>;
 }
 
 impl<T: prost::Message + Default> Mapping<T> for Generated {
@@ -60,6 +75,10 @@ impl<T: prost::Message + Default> Mapping<T> for Generated {
     fn write(&self, value: &T, out: &mut Vec<u8>) -> Result<(), String> {
         value.encode(out).map_err(|error| error.to_string())
     }
+
+    fn fields(&self, path: &[u32], likely: &[u32]) -> Vec<OwnField> {
+        probe::fields::<T>(path, likely)
+    }
 }
 
 impl<T: Serialize + DeserializeOwned> Mapping<T> for Described {
@@ -70,16 +89,32 @@ impl<T: Serialize + DeserializeOwned> Mapping<T> for Described {
     fn read(&self, bytes: &[u8]) -> Result<T, String> {
         let message =
             DynamicMessage::decode(self.0.clone()?, bytes).map_err(|error| error.to_string())?;
-        serde_json::from_value(from_message(&message)).map_err(|error| error.to_string())
+        from_message(&message).map_err(|error| error.to_string())
     }
 
     fn write(&self, value: &T, out: &mut Vec<u8>) -> Result<(), String> {
-        // This rejects NaN, which `to_value` would drop.
-        crate::json::write(value, &mut Vec::new())?;
-        let fields = serde_json::to_value(value).map_err(|error| error.to_string())?;
-        to_message(fields, self.0.as_ref()?)?
-            .encode(out)
-            .map_err(|error| error.to_string())
+        let descriptor = self.0.as_ref()?;
+        let message = Tree::of(value)
+            .and_then(|record| to_message(&record, descriptor))
+            .map_err(|misfit| misfit.to_string())?;
+        message.encode(out).map_err(|error| error.to_string())
+    }
+
+    fn fields(&self, path: &[u32], _: &[u32]) -> Vec<OwnField> {
+        let message = path.iter().fold(self.0.clone().ok(), |message, number| {
+            message?.get_field(*number)?.kind().as_message().cloned()
+        });
+
+        let fields = message
+            .iter()
+            .flat_map(MessageDescriptor::fields)
+            .map(|field| OwnField {
+                number: field.number(),
+                name: Some(field.name().to_owned()),
+                kinds: vec![outline::keyword(field.field_descriptor_proto().r#type())],
+                is_repeated: field.is_list() || field.is_map(),
+            });
+        fields.collect()
     }
 }
 
@@ -98,11 +133,10 @@ impl<T: prost::Name + Default> Protobuf<T> {
 impl<T> Protobuf<T> {
     /// Creates the format for a serde type, from the output of `protoc --include_imports --descriptor_set_out`.
     ///
-    /// Fields and the values of enums have their names from the `.proto` file. This is slower than a generated type, and
-    /// rejects NaN and infinity.
+    /// Fields and the values of enums have their names from the `.proto` file. This is slower than a generated type. Files
+    /// with an `edition` are not supported.
     pub fn from_descriptors(set: impl AsRef<[u8]>, message: &str) -> Protobuf<T, Described> {
-        let pool = DescriptorPool::decode(set.as_ref())
-            .map_err(|error| format!("invalid Protobuf descriptors: {error}; create them with protoc --include_imports --descriptor_set_out"));
+        let pool = decode_descriptors(set.as_ref());
         let missing = || {
             format!(
                 "message '{message}' not found in the Protobuf descriptors; give its name with its package"
@@ -112,6 +146,31 @@ impl<T> Protobuf<T> {
             pool.and_then(|pool| pool.get_message_by_name(message).ok_or_else(missing));
         Protobuf::with_mapping(Described(descriptor), message.to_owned())
     }
+}
+
+fn decode_descriptors(set: &[u8]) -> Result<DescriptorPool, String> {
+    let invalid = |error: &dyn std::error::Error| {
+        format!(
+            "invalid Protobuf descriptors: {error}; create them with protoc --include_imports --descriptor_set_out"
+        )
+    };
+
+    // The library panics while it describes another syntax.
+    let files = FileDescriptorSet::decode(set)
+        .map_err(|error| invalid(&error))?
+        .file;
+    if let Some(file) = files
+        .iter()
+        .find(|file| !matches!(file.syntax.as_deref(), None | Some("proto2" | "proto3")))
+    {
+        return Err(format!(
+            "could not use the Protobuf descriptors: {} has the syntax '{}', but editions are not supported; use a copy of \
+             the file in proto2 or proto3",
+            file.name(),
+            file.syntax()
+        ));
+    }
+    DescriptorPool::decode(set).map_err(|error| invalid(&error))
 }
 
 impl<T, M> Protobuf<T, M> {
@@ -124,6 +183,7 @@ impl<T, M> Protobuf<T, M> {
             schemas: None,
             registration: Registration::default(),
             prefix: Vec::new(),
+            checks_type: true,
             record: PhantomData,
         }
     }
@@ -140,10 +200,24 @@ impl<T, M> Protobuf<T, M> {
         self
     }
 
-    /// Sets the subject of a sink.
+    /// Lets the schema in `.register(..)` use a version of another subject. `name` is the path in `import`.
+    pub fn reference(mut self, name: &str, subject: &str, version: u32) -> Self {
+        self.registration.add_reference(name, subject, version);
+        self
+    }
+
+    /// Sets the subject of a sink. For a source, a [named](Subject::Named) one chooses the context of the schema ids.
     pub fn subject(mut self, subject: Subject) -> Self {
         self.registration.subject = subject;
         self
+    }
+
+    /// Trusts that the fields of the message have the same numbers and types in the registry, whatever their names are.
+    pub fn skip_type_check(self) -> Self {
+        Protobuf {
+            checks_type: false,
+            ..self
+        }
     }
 }
 
@@ -153,9 +227,26 @@ impl<T, M: Clone> Clone for Protobuf<T, M> {
             schemas: self.schemas.clone(),
             registration: self.registration.clone(),
             prefix: self.prefix.clone(),
+            checks_type: self.checks_type,
             ..Protobuf::with_mapping(self.mapping.clone(), self.name.clone())
         }
     }
+}
+
+/// Returns the messages of a schema. Fails if the one with this name differs from that of `compared`.
+fn find_messages<T>(
+    schema: &RegisteredSchema,
+    name: &str,
+    compared: Option<&impl Mapping<T>>,
+    direction: Direction,
+) -> Result<MessageNames, String> {
+    let outline = Outline::parse(schema.expect(KIND)?)?;
+    if let Some(mapping) = compared {
+        fit::check(&outline, name, direction, |path, likely| {
+            mapping.fields(path, likely)
+        })?;
+    }
+    Ok(outline.names)
 }
 
 /// Takes the indexes from the start of `bytes`, and returns the name of their message.
@@ -195,11 +286,20 @@ impl<T: 'static, M: Mapping<T>> Decoder for Protobuf<T, M> {
         };
         schemas.decode(
             message,
-            |schema| find_messages(&schema.expect(KIND)?.text),
-            |messages, header, mut payload| {
-                let found = match header {
-                    Some(mut header) => take_name(messages, &mut header),
-                    None => take_name(messages, &mut payload),
+            &self.registration.subject,
+            |schema| {
+                find_messages(
+                    schema,
+                    name,
+                    self.checks_type.then_some(mapping),
+                    Direction::Reading,
+                )
+            },
+            |messages, place, mut payload| {
+                let found = match place {
+                    IdPlace::Message => take_name(messages, &mut payload),
+                    IdPlace::Header(mut rest) => take_name(messages, &mut rest),
+                    IdPlace::ApicurioHeader => return Err(WITHOUT_INDEXES.to_owned()),
                 };
                 match found {
                     Some(found) if found == name => mapping
@@ -220,7 +320,8 @@ impl<T: 'static, M: Mapping<T>> Encoder<T> for Protobuf<T, M> {
             return Ok(Vec::new());
         };
         let find_indexes = |schema: &RegisteredSchema| {
-            let found = find_messages(&schema.text)?
+            let compared = self.checks_type.then_some(&self.mapping);
+            let found = find_messages(schema, name, compared, Direction::Writing)?
                 .into_iter()
                 .find(|(_, known)| known == name);
             found

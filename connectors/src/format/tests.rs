@@ -1,4 +1,11 @@
-//! Tests of formats in files and sockets.
+//! Tests of formats in files and sockets. The modules have data as other systems write them.
+
+mod avro_files;
+mod avro_values;
+mod json_and_message_pack;
+mod protobuf;
+mod registries;
+pub(super) mod support;
 
 use super::registry::tests::{long, serve};
 use super::*;
@@ -108,7 +115,7 @@ fn records_that_do_not_fit_are_skipped_and_damage_is_an_error() {
     write(&[1, 1000, 2]);
     assert_eq!((read().values, read().dead_letters), (vec![1, 2], 1));
     let whole = fs::read(&path).unwrap();
-    for length in (0..whole.len()).filter(|length| *length != header_bytes) {
+    for length in (1..whole.len()).filter(|length| *length != header_bytes) {
         fs::write(&path, &whole[..length]).unwrap();
         assert!(read().fault.unwrap().message().contains("ends too early"));
     }
@@ -180,7 +187,7 @@ fn all_formats_work_over_sockets() {
     echo(Protobuf::plain(), &texts);
     echo(MessagePack::default(), &texts);
     echo(
-        JsonSchema::new(&SchemaRegistry::new(serve(|_| long())))
+        JsonSchema::new(&support::registry("JSON", r#"{"type": "string"}"#))
             .subject(Subject::Named("a".to_owned())),
         &texts,
     );

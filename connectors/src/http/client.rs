@@ -235,7 +235,7 @@ impl HttpAnswer {
     /// assert_eq!(answer.json(), Ok(vec![1, 2]));
     /// ```
     pub fn json<R: DeserializeOwned>(&self) -> Result<R, HttpError> {
-        crate::names::json::read(&self.body).map_err(|cause| {
+        crate::mapping::json::read(&self.body).map_err(|cause| {
             let wanted = std::any::type_name::<R>();
             HttpError::permanent(format_args!(
                 "could not read an answer as {wanted}: {cause}"

@@ -1,6 +1,6 @@
 //! Finds the columns of a record's type without a record, so that a missing column is an error before the job starts.
 
-use crate::type_fields::{FieldKind, fields_of};
+use crate::mapping::type_fields::{FieldKind, fields_of, kind_at};
 use serde::de::DeserializeOwned;
 
 /// The fields of a window, which become separate columns.
@@ -11,7 +11,7 @@ pub(super) fn columns_of<T: DeserializeOwned>() -> Option<Vec<String>> {
     let mut columns = Vec::new();
     for field in fields_of::<T>()?.names {
         let name = field.name;
-        match field.kind {
+        match kind_at::<T>(&[field.name]) {
             // The key of windows over all records.
             FieldKind::Unit => {}
             // A user's type may have this name too.
@@ -29,7 +29,7 @@ pub(super) fn json_fields_of<T: DeserializeOwned>() -> Vec<String> {
     let fields = fields_of::<T>().map_or_else(Vec::new, |record| record.names);
     let json = fields
         .iter()
-        .filter(|field| matches!(field.kind, FieldKind::Any));
+        .filter(|field| matches!(kind_at::<T>(&[field.name]), FieldKind::Any));
     json.map(|field| field.name.to_owned()).collect()
 }
 

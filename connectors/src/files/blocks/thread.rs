@@ -57,6 +57,11 @@ fn read<F: BlockFormat>(split: &Split, send: impl Fn(Event<F::Header>) -> bool) 
                 split.length
             )));
         }
+        // A writer without records may leave out even the header.
+        if split.length == 0 {
+            return Ok(());
+        }
+
         let mut input = BufReader::with_capacity(BUFFER_BYTES, file);
         let header = Arc::new(F::read_header(&mut input)?);
         start = input.stream_position()?.max(split.block);
@@ -77,8 +82,10 @@ fn read<F: BlockFormat>(split: &Split, send: impl Fn(Event<F::Header>) -> bool) 
         Ok(())
     };
     read_blocks().map_err(|error| match error.kind() {
-        io::ErrorKind::UnexpectedEof => split.damaged(start, "it ends too early"),
+        io::ErrorKind::UnexpectedEof => {
+            split.damaged(start, format_args!("it ends too early{}", F::HINT))
+        }
         _ if error.raw_os_error().is_some() => unreadable(split.path(), &error),
-        _ => split.damaged(start, error),
+        _ => split.damaged(start, format_args!("{error}{}", F::HINT)),
     })
 }

@@ -1,21 +1,27 @@
 //! Reads comma-separated values with a header, with serde.
 
+mod advice;
+mod options;
+
 use super::infer::{self, Column};
-use super::local_time::{self, LocalTimes};
+use super::local_time::LocalTimes;
 use super::row::{Asked, Row};
-use super::row_error::{RowError, shorten};
 use super::separator::{self, NeededColumns};
-use super::split::{Dialect, Misquoted};
-use super::zone::Zone;
+use super::split::Dialect;
+use super::time_rules::TimeRules;
 use super::{Bad, Format, Framing, utf8};
-use crate::names::{self, FieldNames};
+use crate::files::header::split_declaration;
+use crate::mapping::names::{self, FieldNames};
+use options::Options;
 use serde::de::DeserializeOwned;
 use std::marker::PhantomData;
+use tidegate_engine::checkpoint::StateParameters;
 
 /// Reads rows as records of type `T`. The names in the header select the fields. They may differ in case and in spaces
 /// around them, if no other column fits as well. Otherwise, an optional field stays empty, with a warning.
 ///
-/// Columns are separated by commas; by `;`, tabs or `|` if only that gives the header the columns that `T` needs.
+/// Columns are separated by commas; by `;`, tabs or `|` if only that gives the header the columns that `T` needs. A first
+/// line such as `sep=;` names the separator.
 ///
 /// A field in quotes (`"`) may contain delimiters, newlines and doubled quotes. If a quote isn't closed, the row is a
 /// bad record that ends with its line. Blank lines are skipped. A row must have as many columns as the header. An empty
@@ -24,11 +30,7 @@ use std::marker::PhantomData;
 /// The fields of a `#[serde(flatten)]` struct are read like others. For types that accept both numbers and text, such as
 /// `serde_json::Value`, a field is a number if JSON would write it in the same way: `7`, but not `007`.
 pub struct Csv<T> {
-    /// The character between fields; `None` if the header of each file decides.
-    delimiter: Option<u8>,
-    escape: Option<u8>,
-    time_zone: Option<Result<Zone, String>>,
-    skip_lines: u64,
+    options: Options,
     /// The characters that separate and quote the fields of the current file.
     dialect: Dialect,
     needed: Option<NeededColumns>,
@@ -56,10 +58,7 @@ pub struct Csv<T> {
 impl<T> Default for Csv<T> {
     fn default() -> Self {
         Csv {
-            delimiter: None,
-            escape: None,
-            time_zone: None,
-            skip_lines: 0,
+            options: Options::default(),
             dialect: Dialect::new(b','),
             needed: None,
             header: Vec::new(),
@@ -80,10 +79,7 @@ impl<T> Default for Csv<T> {
 impl<T> Clone for Csv<T> {
     fn clone(&self) -> Self {
         Csv {
-            delimiter: self.delimiter,
-            escape: self.escape,
-            time_zone: self.time_zone.clone(),
-            skip_lines: self.skip_lines,
+            options: self.options.clone(),
             ..Csv::default()
         }
     }
@@ -101,84 +97,6 @@ impl<T> Csv<T> {
     /// ```
     pub fn new() -> Self {
         Csv::default()
-    }
-
-    /// Sets the character between fields, such as a tab. By default, the header of each file decides.
-    ///
-    /// ```
-    /// # use tidegate::connectors::files::{Csv, Format};
-    /// let mut csv = Csv::<(String, f64)>::new().delimiter(b';');
-    /// csv.begin(b"city;degrees").unwrap();
-    /// assert_eq!(csv.decode(b"Oslo;-3.5").unwrap(), Some(("Oslo".to_owned(), -3.5)));
-    /// ```
-    pub fn delimiter(mut self, delimiter: u8) -> Self {
-        self.delimiter = Some(delimiter);
-        self
-    }
-
-    /// Sets the character before a quote inside quotes. Spark writes a backslash by default.
-    ///
-    /// A field with such quotes must not have line breaks.
-    ///
-    /// ```
-    /// # use tidegate::connectors::files::{Csv, Format};
-    /// let mut csv = Csv::<(u32, String)>::new().escape(b'\\');
-    /// csv.begin(b"id,title").unwrap();
-    /// let record = csv.decode(br#"7,"the \"new\" one""#).unwrap();
-    /// assert_eq!(record, Some((7, r#"the "new" one"#.to_owned())));
-    /// ```
-    pub fn escape(mut self, escape: u8) -> Self {
-        self.escape = Some(escape);
-        self
-    }
-
-    /// Sets the time zone of times without one: a name such as `Europe/Berlin`, or an offset such as `+01:00`. Fields
-    /// whose type needs no zone are read as they are.
-    ///
-    /// When the clocks go back, an hour exists twice: its times are read as those of the first one. When they go forward,
-    /// they skip an hour: its times are read with the offset before the change.
-    ///
-    /// ```
-    /// # use tidegate::connectors::files::Csv;
-    /// # use tidegate::prelude::*;
-    /// # #[derive(serde::Deserialize)]
-    /// # struct Flight { departed_at: String }
-    /// let berlin = Csv::<Flight>::new().time_zone("Europe/Berlin");
-    /// let flights = FileSource::with_format(berlin, "flights.csv");
-    /// ```
-    pub fn time_zone(mut self, zone: &str) -> Self {
-        self.time_zone = Some(Zone::parse(zone));
-        self
-    }
-
-    /// Skips lines above the header, such as a title. Blank lines and the `sep=;` of Excel are skipped in any case.
-    ///
-    /// ```
-    /// let report = tidegate::connectors::files::Csv::<(String, u32)>::new().skip_lines(2);
-    /// ```
-    pub fn skip_lines(mut self, lines: u64) -> Self {
-        self.skip_lines = lines;
-        self
-    }
-
-    /// Describes a row with broken quotes. `column` is the position of the broken field.
-    #[cold]
-    fn misquoted(&self, why: Misquoted, record: &str) -> Bad {
-        let column = self.header.get(self.fields.len());
-        let column = column.map_or("a column too many", String::as_str);
-        let advice = if self.escape.is_none() && record.contains("\\\"") {
-            "; if a backslash precedes quotes, set .escape(b'\\\\')"
-        } else {
-            ""
-        };
-        Bad::Record(match why {
-            Misquoted::Open => format!(
-                "it ends inside a quote: column '{column}' is not closed within .max_record_bytes(..){advice}"
-            ),
-            Misquoted::TextBehind => format!(
-                "column '{column}': text follows its closing quote; write a quote inside quotes twice{advice}"
-            ),
-        })
     }
 
     /// Restricts the following rows to the columns for which `T` has fields.
@@ -221,18 +139,52 @@ impl<T: DeserializeOwned> Csv<T> {
     }
 
     /// Sets the characters that separate and quote the fields of a file with this header.
-    fn find_dialect(&mut self, header: &str) {
+    fn find_dialect(&mut self, header: &str, delimiter: Option<u8>) {
         self.dialect = Dialect {
-            escape: self.escape,
-            ..Dialect::new(self.delimiter.unwrap_or(b','))
+            escape: self.options.escape,
+            has_quoting: self.options.has_quoting,
+            ..Dialect::new(delimiter.unwrap_or(b','))
         };
-        if self.delimiter.is_none() && separator::find_candidate(header).is_some() {
+        if delimiter.is_none() && separator::find_candidate(header).is_some() {
             let dialect = self.dialect;
             self.dialect.delimiter = self.needed_columns().find_separator(header, dialect);
         }
     }
 
-    /// Reads a row again, with other time zones.
+    fn set_header(&mut self, header: Vec<String>) {
+        self.header = header;
+        self.match_columns();
+
+        self.columns = (0..self.header.len() as u32).collect();
+        self.inferred = vec![Column::default(); self.header.len()];
+        self.learned = false;
+    }
+
+    /// Names the columns of a file without a header: after the fields of a struct, or else from 1 to `count`.
+    fn name_columns(&mut self, count: usize) {
+        self.set_header(match FieldNames::of::<T>() {
+            Some(FieldNames(fields)) => fields.iter().map(|names| names[0].to_owned()).collect(),
+            None => (1..=count).map(|number| number.to_string()).collect(),
+        });
+    }
+
+    /// Handles a row with too few or too many columns. Without a header, lists and maps take any number.
+    #[cold]
+    fn read_other_width(&mut self, record: &str) -> Result<Option<T>, Bad> {
+        if self.options.has_header || !self.needed_columns().are_any() {
+            return Err(self.wrong_width(record));
+        }
+        self.name_columns(self.fields.len());
+        self.read_again(record.as_bytes())
+    }
+
+    /// Returns `true` for a row without any value. Spreadsheets write such rows for cells that were once used.
+    fn is_blank(&self, record: &[u8]) -> bool {
+        let mut fields = record.split(|byte| *byte == self.dialect.delimiter);
+        fields.all(|field| matches!(field.trim_ascii(), b"" | b"\"\""))
+    }
+
+    /// Reads a row again, without another inlined copy of `read`.
     #[inline(never)]
     fn read_again(&mut self, record: &[u8]) -> Result<Option<T>, Bad> {
         self.read(record)
@@ -249,10 +201,10 @@ impl<T: DeserializeOwned> Csv<T> {
             Err(why) => return Err(self.misquoted(why, record)),
         };
         if self.fields.len() != self.header.len() {
-            return Err(self.wrong_width(record));
+            return self.read_other_width(record);
         }
         if !self.local_times.columns.is_empty() {
-            text = self.local_times.add_offsets(text, &mut self.fields);
+            text = self.local_times.rewrite(text, &mut self.fields);
         }
         let asked = Asked::default();
         let row = Row {
@@ -261,6 +213,7 @@ impl<T: DeserializeOwned> Csv<T> {
             fields: &self.fields,
             columns: &self.columns,
             inferred: &self.inferred,
+            notation: &self.options.notation,
             asked: &asked,
         };
         let mut read = T::deserialize(row);
@@ -284,137 +237,90 @@ impl<T: DeserializeOwned> Csv<T> {
         }
     }
 
-    /// Describes a row with too few or too many columns.
-    #[cold]
-    fn wrong_width(&mut self, record: &str) -> Bad {
-        if let Some(bad) = self.find_late_header(record) {
-            return bad;
-        }
-        let (got, want) = (self.fields.len(), self.header.len());
-        let columns = if got == 1 { "column" } else { "columns" };
-        let message = format!("the row has {got} {columns} and the header {want}");
-        self.with_separator(message)
-    }
-
-    /// Returns an error of the file if its separator is uncertain: no row may be skipped then.
-    fn with_separator(&self, message: String) -> Bad {
-        let is_found = self.delimiter.is_none() && self.dialect.delimiter != b',';
-        let is_uncertain = self.header.len() == 1 || is_found;
-        match self.separator_advice().filter(|_| is_uncertain) {
-            Some(advice) => Bad::File(message + &advice),
-            None => Bad::Record(message),
-        }
-    }
-
-    /// Returns advice if the header has characters that may separate columns, before a row was read.
-    fn separator_advice(&self) -> Option<String> {
-        if self.delimiter.is_some() || self.learned {
-            return None;
-        }
-        let mut columns = self.header.iter();
-        let candidate = char::from(columns.find_map(|name| separator::find_candidate(name))?);
-        Some(format!(
-            "; if {candidate:?} separates the columns, set .delimiter(b{candidate:?})"
-        ))
-    }
-
-    /// Returns an error if a row before the first good one names the columns that the first line lacks.
-    #[cold]
-    fn find_late_header(&mut self, record: &str) -> Option<Bad> {
-        if self.learned {
-            return None;
-        }
-        let (dialect, first) = (self.dialect, shorten(&self.header.join(", ")));
-        let needed = self.needed_columns().clone();
-        if needed.are_in(&self.header) {
-            return None;
-        }
-        let delimiter = needed.find_separator(record, dialect);
-        let columns = Dialect {
-            delimiter,
-            ..dialect
-        };
-        let is_header = needed.are_in(&columns.fields_of(record).ok()?);
-        is_header.then(|| {
-            Bad::File(format!(
-                "its first line '{first}' is not the header, but a later one is: '{}'; set .skip_lines(..) to the number of lines above the header",
-                shorten(record)
-            ))
-        })
-    }
-
-    #[cold]
-    fn describe(&mut self, error: RowError, record: &str) -> Bad {
-        // The row has all columns of the header, so the header lacks the field: all rows would fail.
-        if error.missing.is_some() {
-            return self.find_late_header(record).unwrap_or_else(|| {
-                Bad::File(format!(
-                    "{}: its header names {}{}",
-                    error,
-                    self.header.join(", "),
-                    self.separator_advice().unwrap_or_default()
-                ))
-            });
-        }
-        match error.column.and_then(|at| self.header.get(at as usize)) {
-            Some(column) => Bad::Record(format!("column '{column}': {error}")),
-            None => self.with_separator(error.message.clone()),
-        }
-    }
-
-    /// Reads a bad row again with a time zone for its local times. Without a time zone, the error names the option if a
-    /// zone would help.
+    /// Reads a bad row again with the rules for times. If another option would help, the error names it.
     #[cold]
     fn read_local_times(&mut self, record: &[u8], why: Bad) -> Result<Option<T>, Bad> {
-        let open = self.find_local_times(record);
-        let known = self.local_times.columns.len();
-        let columns = open.iter().map(|(column, _)| *column);
-        self.local_times.columns.extend(columns);
-        let again = if open.is_empty() {
-            Err(why.clone())
-        } else {
-            self.read_again(record)
-        };
-        // With a time zone, the row shows its other fault.
-        if let Err(why) = again {
-            self.local_times.columns.truncate(known);
-            return Err(why);
-        }
-        // Fields whose type needs no zone get the text of the file.
-        for (column, _) in &open {
-            self.local_times.columns.retain(|other| other != column);
-            if self.read_again(record).is_err() {
-                self.local_times.columns.push(*column);
-            }
-        }
-        if self.local_times.zone.is_some() {
+        if self.add_time_columns(record).is_ok() {
             return self.read_again(record);
         }
-        let columns = std::mem::take(&mut self.local_times.columns);
-        let mut open = open.iter();
-        Err(match open.find(|(column, _)| columns.contains(column)) {
-            Some((column, time)) => Bad::Record(format!(
-                "column '{}': '{time}' has no time zone; set .time_zone(\"Europe/Berlin\"), with your zone or offset",
-                self.header[*column as usize]
-            )),
-            None => why,
-        })
+
+        let better = match self.try_rules(self.options.time_rules.guessing(), record) {
+            Ok(times) => times.iter().find_map(|(column, time)| {
+                let advice = self.options.time_rules.advice(time)?;
+                Some(Bad::Record(format!(
+                    "column '{}': {advice}",
+                    self.header[*column as usize]
+                )))
+            }),
+            Err(None) => None,
+            // The row has another fault. Its message must not show a date in a guessed order.
+            Err(Some(_)) => self
+                .try_rules(self.options.time_rules.guessing_zone(), record)
+                .err()
+                .flatten(),
+        };
+        Err(better.unwrap_or(why))
     }
 
-    /// Returns the local times in a row whose columns are not known to need a time zone.
-    fn find_local_times(&self, record: &[u8]) -> Vec<(u32, String)> {
-        let record = str::from_utf8(record).unwrap_or_default();
-        // Most bad rows have none, and a file may have many bad rows.
-        let mut pieces = record.split(['"', char::from(self.dialect.delimiter)]);
-        if !pieces.any(|piece| local_time::is_local_time(piece.trim())) {
-            return Vec::new();
-        }
-        let fields = self.dialect.fields_of(record).unwrap_or_default();
-        let mut times: Vec<(u32, String)> = (0..).zip(fields).collect();
-        times.retain(|(column, field)| {
-            local_time::is_local_time(field) && !self.local_times.columns.contains(column)
-        });
+    fn try_rules(
+        &mut self,
+        rules: TimeRules,
+        record: &[u8],
+    ) -> Result<Vec<(u32, String)>, Option<Bad>> {
+        let own = std::mem::replace(&mut self.local_times, LocalTimes::new(rules));
+        let times = self.add_time_columns(record);
+        self.local_times = own;
         times
+    }
+
+    /// Finds the columns that need the rules for times, and returns them with their texts. Fails with the row's error if
+    /// the rules don't help, or with `None` if they apply to nothing new.
+    fn add_time_columns(&mut self, record: &[u8]) -> Result<Vec<(u32, String)>, Option<Bad>> {
+        let mut times = self.find_local_times(record);
+        if times.is_empty() {
+            return Err(None);
+        }
+
+        let known = self.local_times.columns.len();
+        self.local_times
+            .columns
+            .extend(times.iter().map(|(column, _)| *column));
+        if let Err(why) = self.read_again(record) {
+            self.local_times.columns.truncate(known);
+            return Err(Some(why));
+        }
+
+        // Fields of other types get the text of the file.
+        times.retain(|(column, _)| {
+            self.local_times.columns.retain(|other| other != column);
+            let is_needed = self.read_again(record).is_err();
+            self.local_times
+                .columns
+                .extend(is_needed.then_some(*column));
+            is_needed
+        });
+        Ok(times)
+    }
+
+    /// Returns the times in a row whose columns are not known to need the rules.
+    fn find_local_times(&mut self, record: &[u8]) -> Vec<(u32, String)> {
+        let record = str::from_utf8(record).unwrap_or_default();
+        let Ok(text) = self
+            .dialect
+            .split(record, &mut self.unquoted, &mut self.fields)
+        else {
+            return Vec::new();
+        };
+
+        let times = (0..)
+            .zip(&self.fields)
+            .filter_map(|(column, (begin, end))| {
+                let field = text.get(*begin as usize..*end as usize)?;
+                let is_new = self.local_times.rules.apply_to(field)
+                    && !self.local_times.columns.contains(&column);
+                is_new.then(|| (column, field.to_owned()))
+            });
+        times.collect()
     }
 }
 
@@ -422,29 +328,43 @@ impl<T: DeserializeOwned + 'static> Format for Csv<T> {
     type Item = T;
 
     fn framing(&self) -> Framing {
+        if !self.options.has_quoting {
+            return Framing::Lines;
+        }
         Framing::Quoted {
-            delimiter: self.delimiter.unwrap_or(b','),
+            delimiter: self.options.delimiter.unwrap_or(b','),
         }
     }
 
     fn has_header(&self) -> bool {
+        self.options.has_header
+    }
+
+    fn reads_separator_line(&self) -> bool {
         true
     }
 
+    fn state_parameters(&self) -> StateParameters {
+        // Checkpoints have the header of each open file, which a file without one lacks.
+        StateParameters::default().fixed("header", self.options.has_header)
+    }
+
     fn skip_lines(&self) -> Option<u64> {
-        Some(self.skip_lines)
+        Some(self.options.skip_lines)
     }
 
     fn separator_finder(&self) -> Option<fn(&[u8]) -> u8> {
-        let is_found = self.delimiter.is_none();
+        let is_found = self.options.delimiter.is_none();
         is_found.then_some(separator::separator_of::<T> as fn(&[u8]) -> u8)
     }
 
     fn check_settings(&self) -> Result<(), String> {
-        self.time_zone.clone().transpose().map(drop)
+        self.options.notation.numbers.check()?;
+        self.options.time_rules.check()
     }
 
     fn begin(&mut self, header: &[u8]) -> Result<(), Bad> {
+        let (declared, header) = split_declaration(header);
         let text = str::from_utf8(header).ok();
         // A program may begin with valid text, too.
         let Some(text) = text.filter(|text| !text.contains('\0')) else {
@@ -452,16 +372,26 @@ impl<T: DeserializeOwned + 'static> Format for Csv<T> {
                 "its header is not UTF-8 text; is it a CSV file?".to_owned(),
             ));
         };
-        self.local_times = LocalTimes::default();
-        self.local_times.zone = self.time_zone.clone().transpose().map_err(Bad::File)?;
-        self.find_dialect(text);
-        self.header = self.dialect.fields_of(text).map_err(|_| {
-            Bad::File("a quote in its header is not closed; is it a CSV file?".to_owned())
-        })?;
-        self.match_columns();
-        self.columns = (0..self.header.len() as u32).collect();
-        self.inferred = vec![Column::default(); self.header.len()];
-        self.learned = false;
+        self.check_settings().map_err(Bad::File)?;
+        self.local_times = LocalTimes::new(self.options.time_rules.clone());
+
+        let delimiter = self.options.delimiter.or(declared);
+        self.find_dialect(text, delimiter);
+        self.options.notation.doubts_points =
+            self.dialect.delimiter == b';' && !self.options.knows_decimal_sign;
+        if !self.options.has_header {
+            let length = self.needed_columns().length;
+            self.name_columns(length);
+            return Ok(());
+        }
+
+        let misquoted = "a quote in its header is not closed; is it a CSV file? If quotes are ordinary characters, set .quoting(false)";
+        let columns = self
+            .dialect
+            .fields_of(text)
+            .map_err(|_| Bad::File(misquoted.to_owned()))?;
+        self.set_header(columns);
+        self.check_header(text, delimiter.is_some());
         Ok(())
     }
 
@@ -471,7 +401,7 @@ impl<T: DeserializeOwned + 'static> Format for Csv<T> {
             return Ok(None);
         }
         match self.read(record) {
-            Err(_) if record.trim_ascii().is_empty() => Ok(None),
+            Err(_) if self.is_blank(record) => Ok(None),
             Err(why @ Bad::Record(_)) => self.read_local_times(record, why),
             read => read,
         }

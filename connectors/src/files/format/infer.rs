@@ -6,6 +6,7 @@
 
 use super::row::Row;
 use super::row_error::RowError;
+use crate::mapping::numbers::without_zero_fraction;
 use serde::de::{DeserializeOwned, Unexpected};
 use std::cell::RefCell;
 
@@ -47,13 +48,14 @@ impl Shown {
 }
 
 fn parsed(field: &str) -> Option<Guess> {
-    let number = integer(field).or_else(|| float(field));
+    let number = integer(without_zero_fraction(field)).or_else(|| float(field));
     number.or_else(|| read_bool(field).map(Guess::Bool))
 }
 
-/// Reads a `bool` in upper or lower case.
+/// Reads a `bool` in upper or lower case, or its first letter.
 pub(super) fn read_bool(field: &str) -> Option<bool> {
-    let is = |word: &str| field.eq_ignore_ascii_case(word);
+    let is =
+        |word: &str| field.eq_ignore_ascii_case(word) || field.eq_ignore_ascii_case(&word[..1]);
     (is("true") || is("false")).then(|| is("true"))
 }
 
@@ -155,13 +157,33 @@ fn attempt<T: DeserializeOwned>(
     (read, REFUSED.take())
 }
 
+/// Shows floats such as `3.0` as integers, which fit both types. Returns `false` if there are none.
+fn show_as_integers(row: Row<'_>, inferred: &mut [Column]) -> bool {
+    let mut changed = false;
+    for column in row.columns {
+        let shown = &mut inferred[*column as usize].filled;
+        let guesses = (
+            row.guess(*column, *shown),
+            row.guess(*column, Shown::Parsed),
+        );
+        if matches!(
+            guesses,
+            (Guess::Float(_), Guess::Unsigned(_) | Guess::Signed(_))
+        ) {
+            *shown = Shown::Parsed;
+            changed = true;
+        }
+    }
+    changed
+}
+
 /// Reads a row again whose guessed types didn't fit. Returns the record and the types that fit.
 #[cold]
 pub(super) fn read_again<T: DeserializeOwned>(row: Row<'_>) -> Result<(T, Vec<Column>), RowError> {
     let mut inferred = row.inferred.to_vec();
-    let field = |column: u32| row.field(column).unwrap_or_default();
+    let field = |column: u32| row.content(column);
     let columns = row.columns.iter().copied();
-    let open = columns.filter(|column| Shown::Parsed.guess(field(*column)) != Guess::Text);
+    let open = columns.filter(|column| row.guess(*column, Shown::Parsed) != Guess::Text);
     let open: Vec<u32> = open.collect();
     // Text first: it fits most types. If serde refuses it, its address tells the column.
     for column in &open {
@@ -188,6 +210,7 @@ pub(super) fn read_again<T: DeserializeOwned>(row: Row<'_>) -> Result<(T, Vec<Co
         match read {
             _ if changed => {}
             Ok(item) => break item,
+            Err(_) if refused.guessed && show_as_integers(row, &mut inferred) => {}
             Err(error) => return Err(error.explained(row, refused_texts.last().copied())),
         }
     };

@@ -1,9 +1,9 @@
 //! One JSON value per line, with serde.
 
 use super::json_times::JsonTimes;
-use super::zone::Zone;
+use super::time_rules::TimeRules;
 use super::{Bad, Encode, Format};
-use crate::{json, names};
+use crate::{json, mapping};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use std::marker::PhantomData;
@@ -12,7 +12,7 @@ use std::marker::PhantomData;
 ///
 /// A key may differ from the name of its field in case and in spaces around it, if no other key fits as well.
 pub struct JsonLines<T> {
-    time_zone: Option<Result<Zone, String>>,
+    time_rules: TimeRules,
     times: JsonTimes,
     item: PhantomData<fn() -> T>,
 }
@@ -20,7 +20,7 @@ pub struct JsonLines<T> {
 impl<T> Default for JsonLines<T> {
     fn default() -> Self {
         JsonLines {
-            time_zone: None,
+            time_rules: TimeRules::default(),
             times: JsonTimes::default(),
             item: PhantomData,
         }
@@ -30,7 +30,7 @@ impl<T> Default for JsonLines<T> {
 impl<T> Clone for JsonLines<T> {
     fn clone(&self) -> Self {
         JsonLines {
-            time_zone: self.time_zone.clone(),
+            time_rules: self.time_rules.clone(),
             ..JsonLines::default()
         }
     }
@@ -49,38 +49,60 @@ impl<T> JsonLines<T> {
     /// # Ok::<(), tidegate::connectors::files::format::Bad>(())
     /// ```
     pub fn time_zone(mut self, zone: &str) -> Self {
-        self.time_zone = Some(Zone::parse(zone));
+        self.time_rules.set_zone(zone);
+        self
+    }
+
+    /// Adds a form of dates, with the codes of `strftime`: `%d.%m.%Y`, or `%m/%d/%Y %I:%M %p`. The first one that fits a
+    /// value counts. Fields of the type `String` keep their text.
+    ///
+    /// ```
+    /// let days = tidegate::connectors::files::JsonLines::<jiff::civil::Date>::default().date_format("%d.%m.%Y");
+    /// ```
+    pub fn date_format(mut self, format: &str) -> Self {
+        self.time_rules.add_format(format);
         self
     }
 }
 
 impl<T: DeserializeOwned> JsonLines<T> {
-    /// Returns `true` if the record can be read with a time zone, and not without.
+    /// Returns `true` if the record can be read with a time zone or a usual format of dates.
     pub(in crate::files) fn needs_time_zone(record: &[u8]) -> bool {
-        let read = |json: &[u8]| names::json::read::<T>(json).map(drop);
-        JsonTimes::default().find_times(record, read).is_ok()
+        let read = |json: &[u8]| mapping::json::read::<T>(json).map(drop);
+        JsonTimes::new(TimeRules::default().guessing())
+            .find_times(record, read)
+            .is_ok()
     }
 
-    /// Reads a bad record again with a time zone for its local times. Without a time zone, the error names the option if
-    /// a zone would help.
+    /// Reads a bad record again with the rules for times. If another option would help, the error names it.
     #[cold]
-    fn read_local_times(&mut self, record: &[u8], error: &serde_json::Error) -> Result<T, Bad> {
-        let is_changed = !self.times.is_empty();
-        let read = |json: &[u8]| names::json::read::<T>(json).map(drop);
-        let time = self.times.find_times(record, read).map_err(|other| {
-            // With a time zone, the record shows its other fault.
-            let is_changed = is_changed || other.is_some();
-            Bad::Record(reason(record, other.as_ref().unwrap_or(error), is_changed))
-        })?;
-        let read = names::json::read(self.times.add_offsets(record));
-        self.times.limit();
-        if self.times.zone.is_none() {
-            self.times = JsonTimes::default();
-            return Err(Bad::Record(format!(
-                "'{time}' has no time zone; set .time_zone(\"Europe/Berlin\"), with your zone or offset"
-            )));
+    fn read_local_times(&mut self, record: &[u8], error: &str) -> Result<T, Bad> {
+        let read = |json: &[u8]| mapping::json::read::<T>(json).map(drop);
+        if self.times.find_times(record, read).is_ok() {
+            let read = mapping::json::read(self.times.rewrite(record));
+            self.times.limit();
+            return read.map_err(|error| Bad::Record(reason(record, &error, true)));
         }
-        read.map_err(|error| Bad::Record(reason(record, &error, true)))
+
+        let try_rules = |rules| JsonTimes::new(rules).find_times(record, read);
+        let better = match try_rules(self.time_rules.guessing()) {
+            Ok(times) => times.iter().find_map(|(key, time)| {
+                let advice = self.time_rules.advice(time)?;
+                Some(if key.is_empty() {
+                    advice
+                } else {
+                    format!("key '{key:.100}': {advice}")
+                })
+            }),
+            Err(None) => None,
+            // The record has another fault. Its message must not show a date in a guessed order.
+            Err(Some(_)) => try_rules(self.time_rules.guessing_zone())
+                .err()
+                .flatten()
+                .map(|other| reason(record, &other, true)),
+        };
+        let reason = better.unwrap_or_else(|| reason(record, error, !self.times.is_empty()));
+        Err(Bad::Record(reason))
     }
 }
 
@@ -88,13 +110,12 @@ impl<T: DeserializeOwned + 'static> Format for JsonLines<T> {
     type Item = T;
 
     fn check_settings(&self) -> Result<(), String> {
-        self.time_zone.clone().transpose().map(drop)
+        self.time_rules.check()
     }
 
     fn begin(&mut self, _header: &[u8]) -> Result<(), Bad> {
-        self.times = JsonTimes::default();
-        self.times.zone = self.time_zone.clone().transpose().map_err(Bad::File)?;
-        Ok(())
+        self.times = JsonTimes::new(self.time_rules.clone());
+        self.time_rules.check().map_err(Bad::File)
     }
 
     fn decode(&mut self, record: &[u8]) -> Result<Option<T>, Bad> {
@@ -102,9 +123,9 @@ impl<T: DeserializeOwned + 'static> Format for JsonLines<T> {
             return Ok(None);
         }
         let read = if self.times.is_empty() {
-            names::json::read(record)
+            mapping::json::read(record)
         } else {
-            names::json::read(self.times.add_offsets(record))
+            mapping::json::read(self.times.rewrite(record))
         };
         match read {
             Ok(value) => Ok(Some(value)),
@@ -115,17 +136,24 @@ impl<T: DeserializeOwned + 'static> Format for JsonLines<T> {
 
 /// Describes a bad record. `is_changed` is `true` if its times got their zone before it was read.
 #[cold]
-fn reason(record: &[u8], error: &serde_json::Error, is_changed: bool) -> String {
+fn reason(record: &[u8], error: &str, is_changed: bool) -> String {
     if str::from_utf8(record).is_err() {
         return "it is not UTF-8 text".to_owned();
     }
+
     // The record is a single line, so its line number would mislead.
-    let text = error.to_string();
-    match text.rfind(" at line 1 column ") {
-        Some(at) if is_changed => text[..at].to_owned(),
-        Some(at) => format!("{} (column {})", &text[..at], error.column()),
-        None => text,
+    let reason = match error.rsplit_once(" at line 1 column ") {
+        Some((reason, _)) if is_changed => reason.to_owned(),
+        Some((reason, column)) => format!("{reason} (column {column})"),
+        None => error.to_owned(),
+    };
+
+    if error.contains("EOF while parsing") {
+        return format!(
+            "{reason}; each record must be one line, as `jq -c` prints it, or all must be in one array"
+        );
     }
+    reason
 }
 
 /// Writes each record as one line of JSON. NaN and Infinity, which JSON doesn't have, fail the job.

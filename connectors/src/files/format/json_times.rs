@@ -1,7 +1,6 @@
-//! Adds the time zone to the times in JSON that are written without one.
+//! Applies the rules for times to the strings of JSON whose types need them.
 
-use super::local_time::{UTC, is_local_time};
-use super::zone::Zone;
+use super::time_rules::TimeRules;
 use memchr::{memchr, memchr2};
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -11,11 +10,10 @@ const MAX_KEYS: usize = 100;
 /// The strings of an array from this one on count as one.
 const LAST_POSITION: u32 = 15;
 
-/// The times without a zone in a file.
+/// The times in a file that lack a zone, or have a local format.
 #[derive(Default)]
 pub(super) struct JsonTimes {
-    /// The time zone that the user has set.
-    pub(super) zone: Option<Zone>,
+    rules: TimeRules,
     /// The keys of strings whose type needs a zone. The bits of the number tell which strings after the key. Other types
     /// get the text of the file.
     keys: BTreeMap<Box<[u8]>, u16>,
@@ -26,22 +24,29 @@ pub(super) struct JsonTimes {
 }
 
 impl JsonTimes {
+    pub(super) fn new(rules: TimeRules) -> Self {
+        JsonTimes {
+            rules,
+            ..JsonTimes::default()
+        }
+    }
+
     /// Returns `true` if no string is known to need a time zone.
     pub(super) fn is_empty(&self) -> bool {
         self.keys.is_empty()
     }
 
-    /// Returns the record with a zone for each time that needs one.
-    pub(super) fn add_offsets(&mut self, record: &[u8]) -> &[u8] {
+    /// Returns the record with its times rewritten.
+    pub(super) fn rewrite(&mut self, record: &[u8]) -> &[u8] {
         self.json.clear();
         let mut copied = 0;
-        let zone = self.zone.as_ref().unwrap_or(&UTC);
-        for_each_time(record, |key, position, range, time| {
+
+        for_each_time(record, &self.rules, |key, position, range, time| {
             let positions = self.keys.get(key).copied().unwrap_or_default();
             if positions & (1 << position) != 0 {
                 self.json.extend_from_slice(&record[copied..range.start]);
                 self.time.clear();
-                zone.push_time(time, &mut self.time);
+                self.rules.push(time, &mut self.time);
                 self.json.extend_from_slice(self.time.as_bytes());
                 copied = range.end;
             }
@@ -50,17 +55,17 @@ impl JsonTimes {
         &self.json
     }
 
-    /// Finds the times that need a zone in a record that can't be read without, and returns the first of them. `read`
-    /// reads a record. Returns its error if a zone doesn't help, or `None` if there are no such times.
+    /// Returns the keys and times that need the rules in a record that can't be read without. `read`
+    /// reads a record. Returns its error if the rules don't help, or `None` if there are no such times.
     #[cold]
     pub(super) fn find_times<E>(
         &mut self,
         record: &[u8],
         read: impl Fn(&[u8]) -> Result<(), E>,
-    ) -> Result<String, Option<E>> {
+    ) -> Result<Vec<(String, String)>, Option<E>> {
         let known = self.keys.clone();
         let mut open: Vec<(Box<[u8]>, u16, String)> = Vec::new();
-        for_each_time(record, |key, position, _, time| {
+        for_each_time(record, &self.rules, |key, position, _, time| {
             let positions = self.keys.entry(key.into()).or_default();
             let new = (1 << position) & !*positions;
             if new != 0 {
@@ -71,7 +76,7 @@ impl JsonTimes {
         if open.is_empty() {
             return Err(None);
         }
-        if let Err(error) = read(self.add_offsets(record)) {
+        if let Err(error) = read(self.rewrite(record)) {
             self.keys = known;
             return Err(Some(error));
         }
@@ -79,13 +84,15 @@ impl JsonTimes {
         if open.len() <= MAX_KEYS {
             open.retain(|(key, position, _)| {
                 self.set(key, *position, false);
-                let needs_zone = read(self.add_offsets(record)).is_err();
+                let needs_zone = read(self.rewrite(record)).is_err();
                 self.set(key, *position, needs_zone);
                 needs_zone
             });
         }
-        let first = open.into_iter().next();
-        first.map(|(_, _, time)| time).ok_or(None)
+        Ok(open
+            .into_iter()
+            .map(|(key, _, time)| (String::from_utf8_lossy(&key).into_owned(), time))
+            .collect())
     }
 
     fn set(&mut self, key: &[u8], position: u16, needs_zone: bool) {
@@ -106,7 +113,11 @@ impl JsonTimes {
 
 /// Calls `visit` with each string that is a local time: the key before it, its position after the key, its range and
 /// its text.
-fn for_each_time(json: &[u8], mut visit: impl FnMut(&[u8], u32, Range<usize>, &str)) {
+fn for_each_time(
+    json: &[u8],
+    rules: &TimeRules,
+    mut visit: impl FnMut(&[u8], u32, Range<usize>, &str),
+) {
     let (mut key, mut position, mut at) = (&json[..0], 0, 0);
     while let Some(quote) = memchr(b'"', &json[at..]) {
         let begin = at + quote + 1;
@@ -120,7 +131,7 @@ fn for_each_time(json: &[u8], mut visit: impl FnMut(&[u8], u32, Range<usize>, &s
             continue;
         }
         let text = str::from_utf8(&json[begin..end]).unwrap_or_default();
-        if is_local_time(text) {
+        if rules.apply_to(text) {
             visit(key, position, begin..end, text);
         }
         position = LAST_POSITION.min(position + 1);

@@ -7,10 +7,12 @@ mod json;
 mod json_times;
 mod lines;
 mod local_time;
+mod notation;
 mod row;
 mod row_error;
 mod separator;
 mod split;
+mod time_rules;
 mod zone;
 
 pub use self::csv::Csv;
@@ -18,6 +20,7 @@ pub use csv_out::CsvOut;
 pub use json::{JsonLines, JsonLinesOut};
 pub use lines::{Lines, LinesOut};
 
+use tidegate_engine::checkpoint::StateParameters;
 use tidegate_engine::error::Result;
 
 /// The rule that separates records.
@@ -92,6 +95,16 @@ pub trait Format: Clone + Send + Sync + 'static {
     /// the same one.
     fn separator_finder(&self) -> Option<fn(&[u8]) -> u8> {
         None
+    }
+
+    /// Returns `true` if a first line such as `sep=;` is passed on before the header, with its newline.
+    fn reads_separator_line(&self) -> bool {
+        false
+    }
+
+    /// Returns the settings that a job must keep to continue its files.
+    fn state_parameters(&self) -> StateParameters {
+        StateParameters::default()
     }
 
     /// Returns `true` if several subtasks may read ranges of the same plain file. Every newline must end a record then.

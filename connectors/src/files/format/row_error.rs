@@ -1,6 +1,7 @@
 //! Errors of one row of text fields.
 
 use super::infer;
+use super::notation::Numbers;
 use super::row::Row;
 use serde::de::{Error, Expected, Unexpected};
 use std::fmt::{self, Display};
@@ -47,7 +48,14 @@ impl RowError {
         }
         let mut columns = row.columns.iter().copied();
         match columns.find(|column| self.mistyped && Some(row.text_address(*column)) == refused) {
-            Some(column) => self.in_field(column, row.field(column).unwrap_or_default()),
+            Some(column) => {
+                let field = row.field(column).unwrap_or_default();
+                self.message += &Numbers::advice(field, |number| {
+                    number != field && number.parse::<f64>().is_ok()
+                });
+                self.message.extend(row.notation.null_advice(field));
+                self.in_field(column, field)
+            }
             None => self,
         }
     }

@@ -1,10 +1,12 @@
 //! Finds the character between the columns of a file. Spreadsheets write `;` where a comma is the decimal sign, and
 //! databases write tabs or `|`.
 
+use super::notation::Notation;
 use super::row::{Asked, Row};
 use super::split::Dialect;
-use crate::names::is_similar;
-use crate::type_fields::fields_of;
+use crate::files::header::split_declaration;
+use crate::mapping::names::is_similar;
+use crate::mapping::type_fields::fields_of;
 use serde::de::DeserializeOwned;
 
 /// The separators of files without commas between their columns.
@@ -18,7 +20,7 @@ pub(super) struct NeededColumns {
     /// The first field without a default.
     required: Option<&'static str>,
     /// The length of a tuple; 0 for other types.
-    length: usize,
+    pub(super) length: usize,
 }
 
 impl NeededColumns {
@@ -30,6 +32,7 @@ impl NeededColumns {
             fields: &[],
             columns: &[],
             inferred: &[],
+            notation: &Notation::default(),
             asked: &asked,
         };
         let required = T::deserialize(empty).err().and_then(|error| error.missing);
@@ -42,6 +45,11 @@ impl NeededColumns {
             required,
             length: asked.length.get(),
         }
+    }
+
+    /// Returns `true` for types that take any columns, such as maps.
+    pub(super) fn are_any(&self) -> bool {
+        self.fields.is_none() && self.required.is_none() && self.length == 0
     }
 
     /// Returns `true` if a header with these names has the needed columns; `false` if the type needs none.
@@ -64,8 +72,15 @@ impl NeededColumns {
     }
 
     /// Returns the separator of a file with this header. A comma is the default: another one must be the only one that
-    /// gives the needed columns.
+    /// gives the needed columns, or the only one in the header if the type takes any.
     pub(super) fn find_separator(&self, header: &str, dialect: Dialect) -> u8 {
+        if self.are_any() {
+            return match unquoted_separators(header)[..] {
+                [separator] => separator,
+                _ => b',',
+            };
+        }
+
         let fits = |delimiter: &u8| {
             let dialect = Dialect {
                 delimiter: *delimiter,
@@ -87,6 +102,10 @@ impl NeededColumns {
 
 /// Returns the separator of a file with this header, for records of type `T`.
 pub(super) fn separator_of<T: DeserializeOwned>(header: &[u8]) -> u8 {
+    if let (Some(declared), _) = split_declaration(header) {
+        return declared;
+    }
+
     let header = str::from_utf8(header).unwrap_or_default();
     if find_candidate(header).is_none() {
         return b',';
@@ -97,4 +116,19 @@ pub(super) fn separator_of<T: DeserializeOwned>(header: &[u8]) -> u8 {
 /// Returns the first character in a header that may separate its columns, besides a comma.
 pub(super) fn find_candidate(header: &str) -> Option<u8> {
     header.bytes().find(|byte| SEPARATORS.contains(byte))
+}
+
+/// Returns the commas and other separators that a header has outside of quotes, each once.
+pub(super) fn unquoted_separators(header: &str) -> Vec<u8> {
+    let is_used = |separator: &u8| {
+        header
+            .split('"')
+            .step_by(2)
+            .any(|part| part.as_bytes().contains(separator))
+    };
+    b",".iter()
+        .chain(SEPARATORS)
+        .copied()
+        .filter(is_used)
+        .collect()
 }

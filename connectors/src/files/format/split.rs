@@ -8,6 +8,8 @@ pub(super) struct Dialect {
     pub(super) escape: Option<u8>,
     /// `true` if the spaces after each delimiter belong to no field.
     pub(super) is_spaced: bool,
+    /// `false` if quotes are ordinary characters.
+    pub(super) has_quoting: bool,
 }
 
 /// The reason why a quoted field can't be read.
@@ -25,10 +27,12 @@ impl Dialect {
             delimiter,
             escape: None,
             is_spaced: false,
+            has_quoting: true,
         }
     }
 
-    /// Finds the beginning and end of each field. Returns the text that contains them.
+    /// Finds the beginning and end of each field. Returns the text that contains them, in which a quote precedes only
+    /// the quoted fields.
     #[inline]
     pub(super) fn split<'a>(
         self,
@@ -37,7 +41,7 @@ impl Dialect {
         fields: &mut Vec<(u32, u32)>,
     ) -> Result<&'a str, Misquoted> {
         fields.clear();
-        if memchr::memchr(b'"', record.as_bytes()).is_some() {
+        if self.has_quoting && memchr::memchr(b'"', record.as_bytes()).is_some() {
             return self.split_quoted(record, unquoted, fields);
         }
         let mut begin = 0;
@@ -77,11 +81,13 @@ impl Dialect {
         text.clear();
         let mut rest = record.as_bytes();
         loop {
-            let begin = text.len() as u32;
+            let mut begin = text.len() as u32;
             if self.is_spaced && !fields.is_empty() {
                 rest = &rest[count_spaces(rest)..];
             }
             if let Some(quoted) = rest.strip_prefix(b"\"") {
+                text.push(b'"');
+                begin += 1;
                 rest = self.unquote(quoted, text).ok_or(Misquoted::Open)?;
                 if rest.first().is_some_and(|next| *next != self.delimiter) {
                     return Err(Misquoted::TextBehind);
@@ -90,6 +96,7 @@ impl Dialect {
             let end = memchr::memchr(self.delimiter, rest).unwrap_or(rest.len());
             text.extend_from_slice(&rest[..end]);
             fields.push((begin, text.len() as u32));
+            text.push(b',');
             match rest.get(end + 1..) {
                 Some(more) => rest = more,
                 None => return Ok(str::from_utf8(text).unwrap_or_default()),

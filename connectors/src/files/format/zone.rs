@@ -33,12 +33,10 @@ impl Zone {
         }
     }
 
-    /// Appends a local time in the form of RFC 3339, with its offset. `time` has the form that [`is_local_time`] checks.
+    /// Appends a local time in the form of RFC 3339, with its offset. `time` has the form that `is_local_time` checks.
     ///
     /// The first reading counts for a time that exists twice. A time that the clocks skip is read with the offset before
     /// the change.
-    ///
-    /// [`is_local_time`]: super::local_time::is_local_time
     pub(super) fn push_time(&self, time: &str, text: &mut String) {
         let (date, clock) = time.split_at(10.min(time.len()));
         let clock = clock.get(1..).unwrap_or_default();

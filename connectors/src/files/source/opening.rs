@@ -5,9 +5,9 @@ use super::super::fetch::{Fetcher, Work, is_stream};
 use super::super::follow::{self, Follow};
 use super::super::format::{Format, Framing};
 use super::super::line_end::LineEnd;
-use super::super::open_file::ReadOptions;
 use super::super::pattern;
 use super::super::plan::{self, Split, unreadable};
+use super::super::read_options::ReadOptions;
 use super::super::read_positions::{self, ReadPositions};
 use super::super::reader::FileReader;
 use super::FileSource;
@@ -98,8 +98,10 @@ impl<F: Format> FileSource<F> {
             has_header: self.format.has_header(),
             skip_lines: self.format.skip_lines(),
             find_separator: self.format.separator_finder(),
+            reads_separator_line: self.format.reads_separator_line(),
             block_bytes: self.block_bytes,
             is_followed: self.follow.is_some(),
+            tolerates_bad_records: !matches!(self.on_error, crate::OnError::Fail),
             encoding: encoding.transpose()?,
             is_record: self.is_record,
         })
@@ -183,7 +185,7 @@ where
     }
 
     fn state_parameters(&self) -> StateParameters {
-        let files = StateParameters::of_kind("files");
+        let files = StateParameters::of_kind("files").and(self.format.state_parameters());
         match self.follow {
             // Followed files are known by their content, wherever they are. But those that were read once are forgotten.
             Some(_) => files.fixed("mode", "following"),

@@ -132,7 +132,7 @@ fn a_header_that_can_not_decide_names_the_option() {
         #[serde(flatten)]
         all: std::collections::BTreeMap<String, String>,
     }
-    let (_folder, path) = file("members.csv", b"name;town\nAnn;Kiel, DE\n");
+    let (_folder, path) = file("members.csv", b"name;town|land\nAnn;Kiel, DE\n");
     let got = read_all(&FileSource::csv::<Any>(&path).on_error(OnError::Skip), 1);
     let error = got.fault.expect("two readings are possible").to_string();
     assert!(

@@ -5,6 +5,7 @@ mod bad_input;
 mod columns;
 mod committing;
 mod encodings;
+mod exports;
 mod forms;
 mod inference;
 mod json_forms;

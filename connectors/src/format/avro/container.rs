@@ -4,13 +4,14 @@ use super::input::{Input, MAX_EMPTY_VALUES};
 use super::schema::Schema;
 use super::{Avro, about_schema, read};
 use crate::files::Encode;
-use crate::files::blocks::{Block, BlockFormat, FileInput, MAX_BLOCK_BYTES, Parsed};
+use crate::files::blocks::{Block, BlockFormat, MAX_BLOCK_BYTES, Parsed};
+use crate::files::compression::{ZstdFrames, expect_plain};
 use crate::format::frames::{check_length, read_exactly};
 use crate::format::varint::{self, unzigzag, zigzag};
 use crate::format::{Decoded, Encoder, FormatContext};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
-use std::io::{self, Read, Write};
+use std::io::{self, BufReader, Read, Write};
 use std::marker::PhantomData;
 use tidegate_engine::error::Result;
 
@@ -21,6 +22,9 @@ const BLOCK_BYTES: usize = 64 << 10;
 
 /// The size limit of each entry of the header.
 const MAX_METADATA_BYTES: usize = 4 << 20;
+
+/// The memory limit of the decoder for xz, whose highest level needs 65 MiB.
+const MAX_XZ_KIB: u32 = 128 << 10;
 
 /// Reads Avro container files: see [`FileSource::avro`](crate::FileSource::avro).
 pub struct AvroFile<T>(pub(crate) PhantomData<fn() -> T>);
@@ -35,18 +39,19 @@ pub struct Header {
     schema: Schema,
     codec: String,
     marker: [u8; 16],
+    has_empty_values: bool,
 }
 
-fn read_long(input: &mut FileInput) -> io::Result<i64> {
+fn read_long(input: &mut impl Read) -> io::Result<i64> {
     varint::read(input).map(unzigzag)
 }
 
-fn read_bytes(input: &mut FileInput, max_bytes: usize) -> io::Result<Vec<u8>> {
+fn read_bytes(input: &mut impl Read, max_bytes: usize) -> io::Result<Vec<u8>> {
     let (length, mut bytes) = (read_long(input)?, Vec::new());
     read_exactly(input, length as u64, max_bytes, &mut bytes).map(|()| bytes)
 }
 
-fn read_array<const N: usize>(input: &mut FileInput) -> io::Result<[u8; N]> {
+fn read_array<const N: usize>(input: &mut impl Read) -> io::Result<[u8; N]> {
     let mut bytes = [0; N];
     input.read_exact(&mut bytes).map(|()| bytes)
 }
@@ -62,9 +67,13 @@ fn decompress(codec: &str, stored: Vec<u8>) -> io::Result<Vec<u8>> {
     match codec {
         "null" => Ok(stored),
         "deflate" => read_all(&mut flate2::bufread::DeflateDecoder::new(&stored[..])),
-        "zstandard" => read_all(
-            &mut ruzstd::decoding::StreamingDecoder::new(&stored[..]).map_err(io::Error::other)?,
-        ),
+        "zstandard" => read_all(&mut ZstdFrames::new(&stored[..])),
+        "bzip2" => read_all(&mut bzip2::bufread::MultiBzDecoder::new(&stored[..])),
+        "xz" => read_all(&mut lzma_rust2::XzReader::new_mem_limit(
+            &stored[..],
+            true,
+            MAX_XZ_KIB,
+        )),
         "snappy" => {
             let (stored, checksum) = stored
                 .split_last_chunk()
@@ -80,7 +89,7 @@ fn decompress(codec: &str, stored: Vec<u8>) -> io::Result<Vec<u8>> {
                 .ok_or_else(|| io::Error::other("a block has a wrong checksum"))
         }
         _ => Err(io::Error::other(format!(
-            "unsupported codec '{codec:.20}': expected null, deflate, snappy or zstandard"
+            "unsupported codec '{codec:.20}': expected null, deflate, snappy, zstandard, bzip2 or xz"
         ))),
     }
 }
@@ -89,7 +98,8 @@ impl<T: DeserializeOwned + 'static> BlockFormat for AvroFile<T> {
     type Item = T;
     type Header = Header;
 
-    fn read_header(input: &mut FileInput) -> io::Result<Header> {
+    fn read_header(input: &mut BufReader<impl Read>) -> io::Result<Header> {
+        expect_plain(input)?;
         if read_array(input)? != *MAGIC {
             return Err(io::Error::other("it is not an Avro container file"));
         }
@@ -113,13 +123,14 @@ impl<T: DeserializeOwned + 'static> BlockFormat for AvroFile<T> {
         let schema =
             Schema::parse(&schema, &[]).map_err(|reason| io::Error::other(about_schema(reason)))?;
         Ok(Header {
+            has_empty_values: schema.has_empty_values(),
             schema,
             codec,
             marker: read_array(input)?,
         })
     }
 
-    fn read_block(header: &Header, input: &mut FileInput) -> io::Result<Block> {
+    fn read_block(header: &Header, input: &mut BufReader<impl Read>) -> io::Result<Block> {
         let (count, stored) = (
             read_long(input)? as u64,
             read_bytes(input, MAX_BLOCK_BYTES)?,
@@ -136,6 +147,10 @@ impl<T: DeserializeOwned + 'static> BlockFormat for AvroFile<T> {
                 bytes.len()
             )));
         }
+        if header.has_empty_values {
+            Input::check_block(&header.schema, &bytes, count as usize).map_err(io::Error::other)?;
+        }
+
         Ok(Block {
             bytes,
             count: Some(count),

@@ -5,6 +5,7 @@ use super::schema::{Field, Kind, Node, Schema};
 use super::write::Writer;
 use crate::format::registry::check_fields;
 use crate::format::varint::{self, zigzag};
+use crate::mapping::names::is_similar;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
@@ -14,6 +15,9 @@ const FILLED_DEPTH: u32 = 6;
 /// The limits of a sample. Larger schemas are checked with each record only.
 const MAX_DEPTH: u32 = 32;
 const MAX_VALUES: usize = 100_000;
+
+/// The text of each string. It also fits the types of times.
+const TEXT: &str = "1970-01-01T00:00:00Z";
 
 /// Returns the first difference between a type and a schema, as the words that follow "the schema".
 pub(super) fn check<T: Serialize + DeserializeOwned>(writer: &mut Writer) -> Result<(), String> {
@@ -32,7 +36,7 @@ pub(super) fn check<T: Serialize + DeserializeOwned>(writer: &mut Writer) -> Res
             Err(error) if error.concerns_type() && !sample.is_ambiguous => {
                 return Err(error.explain::<T>());
             }
-            // The type may reject only the values of the sample, such as an empty text for a URL.
+            // The type may reject only the values of the sample, such as its text for a URL.
             Err(_) => {}
         }
     }
@@ -45,11 +49,13 @@ pub(super) fn check<T: Serialize + DeserializeOwned>(writer: &mut Writer) -> Res
             && !matches!(schema.nodes[field.node].kind, Kind::Union(_))
     };
     let is_allowed = |name: &str| {
-        fields
-            .iter()
-            .any(|field| field.name == name || field.aliases.iter().any(|alias| alias == name))
+        fields.iter().any(|field| {
+            is_similar(&field.name, name) || field.aliases.iter().any(|alias| alias == name)
+        })
     };
     check_fields::<T>(
+        &[],
+        is_similar,
         fields.iter().filter(is_required).map(|field| &*field.name),
         is_allowed,
     )
@@ -72,6 +78,11 @@ impl Sample<'_> {
             Kind::Float => 4,
             Kind::Double => 8,
             Kind::Fixed(size) => *size,
+            Kind::String => {
+                varint::append(zigzag(TEXT.len() as i64), &mut self.bytes);
+                self.bytes.extend(TEXT.bytes());
+                0
+            }
             Kind::Record(fields) => {
                 return fields
                     .iter()

@@ -1,13 +1,17 @@
 //! The bytes of one Avro record, with the limits that keep a forged one from using much memory or time.
 
-use super::error::{AvroError, Result};
 use super::schema::{Kind, Node, Schema};
 use crate::format::varint::{self, unzigzag};
+use crate::mapping::budget::Budget;
+use crate::mapping::misfit::{Misfit, Result};
 
 pub(super) const MAX_DEPTH: u32 = 64;
 
 /// The number of values that need no bytes. Nulls and empty records have none, so ten bytes could claim 2^62 of them.
 pub(super) const MAX_EMPTY_VALUES: usize = 1 << 16;
+
+/// The most types of a schema that add to the values that each record of a block may have.
+const MAX_COUNTED_TYPES: usize = 1024;
 
 pub(super) struct Input<'a> {
     pub nodes: &'a [Node],
@@ -15,11 +19,12 @@ pub(super) struct Input<'a> {
     depth: u32,
     /// The number of fields and items that may still follow.
     budget: usize,
+    pub memory: Budget,
 }
 
 #[cold]
-fn truncated() -> AvroError {
-    AvroError::damage("the record ends too early, or a length is wrong")
+fn truncated() -> Misfit {
+    Misfit::damage("the record ends too early, or a length is wrong")
 }
 
 impl<'a> Input<'a> {
@@ -30,7 +35,28 @@ impl<'a> Input<'a> {
             rest: bytes,
             depth: 0,
             budget: MAX_EMPTY_VALUES + 4 * bytes.len(),
+            memory: Budget::default(),
         }
+    }
+
+    /// Fails if a block of records has far more values than bytes. The limit of each record would let that pass.
+    pub fn check_block(schema: &'a Schema, bytes: &'a [u8], records: usize) -> Result<()> {
+        let limit = 16 * (MAX_EMPTY_VALUES + bytes.len())
+            + records * schema.nodes.len().min(MAX_COUNTED_TYPES);
+        let mut input = Input {
+            budget: limit,
+            ..Input::new(schema, bytes)
+        };
+
+        // Other damage is reported after the records before it.
+        let skipped = (0..records).try_for_each(|_| input.skip(schema.root()));
+        if skipped.is_err() && input.budget == 0 {
+            return Err(Misfit::damage(format_args!(
+                "a block of {} bytes claims more than {limit} values",
+                bytes.len()
+            )));
+        }
+        Ok(())
     }
 
     #[inline(always)]
@@ -60,14 +86,14 @@ impl<'a> Input<'a> {
     #[inline(always)]
     pub fn text(&mut self) -> Result<&'a str> {
         str::from_utf8(self.bytes(&Kind::String)?)
-            .map_err(|_| AvroError::damage("a string is not UTF-8"))
+            .map_err(|_| Misfit::damage("a string is not UTF-8"))
     }
 
     /// Reads an index, and returns that symbol or branch.
     #[inline(always)]
     pub fn choice<T>(&mut self, all: &'a [T]) -> Result<&'a T> {
         all.get(self.long()? as usize)
-            .ok_or_else(|| AvroError::damage("an index is beyond the end of its enum or union"))
+            .ok_or_else(|| Misfit::damage("an index is beyond the end of its enum or union"))
     }
 
     /// Returns the type of the next value, which a union names by its index.
@@ -81,7 +107,10 @@ impl<'a> Input<'a> {
 
     #[inline(always)]
     fn spend(&mut self, values: usize) -> Result<()> {
-        self.budget = self.budget.checked_sub(values).ok_or_else(truncated)?;
+        self.budget = self.budget.saturating_sub(values);
+        if self.budget == 0 {
+            return Err(truncated());
+        }
         Ok(())
     }
 
@@ -90,7 +119,7 @@ impl<'a> Input<'a> {
     pub fn enter(&mut self, fields: usize) -> Result<()> {
         self.depth += 1;
         if self.depth > MAX_DEPTH {
-            return Err(AvroError::damage("the record has more than 64 levels"));
+            return Err(Misfit::damage("the record has more than 64 levels"));
         }
         self.spend(fields)
     }

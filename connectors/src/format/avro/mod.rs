@@ -1,23 +1,24 @@
 //! Apache Avro on top of serde.
 
 mod container;
-mod error;
 mod fit;
 mod input;
+mod keys;
 mod logical;
+mod memo;
 mod read;
 mod schema;
 #[cfg(test)]
+#[cfg(all(feature = "msgpack", feature = "protobuf", feature = "socket"))]
 mod tests;
-pub mod unscaled;
 mod write;
 
 pub use container::{AvroFile, AvroFileOut};
 
-use super::registry::{RegisteredSchema, Registration, SchemaCache};
-use super::{Decoded, Decoder, Encoder, FormatContext, Message, SchemaRegistry, Subject};
-use error::AvroError;
-use schema::Schema;
+use super::registry::{IdPlace, RegisteredSchema, Registration, SchemaCache};
+use super::{Decoded, Decoder, Encoder, FormatContext, Message, SchemaRegistry, Subject, varint};
+use crate::mapping::misfit::Misfit;
+use schema::{Kind, Schema};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use std::marker::PhantomData;
@@ -49,6 +50,8 @@ pub struct Avro<T> {
     /// The first bytes of each message with that schema.
     prefix: Vec<u8>,
     checks_type: bool,
+    /// A message of bare bytes, with its length.
+    with_length: Vec<u8>,
     record: PhantomData<fn() -> T>,
 }
 
@@ -60,6 +63,7 @@ impl<T> Avro<T> {
             own: own.map(Writer::new),
             prefix: Vec::new(),
             checks_type: true,
+            with_length: Vec::new(),
             record: PhantomData,
         }
     }
@@ -94,7 +98,13 @@ impl<T> Avro<T> {
         self
     }
 
-    /// Sets the subject of a sink.
+    /// Lets the schema in `.register(..)` use a version of another subject. `name` is the full name of its type.
+    pub fn reference(mut self, name: &str, subject: &str, version: u32) -> Self {
+        self.registration.add_reference(name, subject, version);
+        self
+    }
+
+    /// Sets the subject of a sink. For a source, a [named](Subject::Named) one chooses the context of the schema ids.
     pub fn subject(mut self, subject: Subject) -> Self {
         self.registration.subject = subject;
         self
@@ -116,13 +126,25 @@ impl<T> Clone for Avro<T> {
             registration: self.registration.clone(),
             own: self.own.clone(),
             prefix: self.prefix.clone(),
+            with_length: Vec::new(),
             ..*self
         }
     }
 }
 
 fn parse(schema: &RegisteredSchema) -> Result<Schema, String> {
-    Schema::parse(&schema.expect(KIND)?.text, &schema.references)
+    let references: Vec<&str> = schema
+        .references
+        .iter()
+        .map(|reference| &*reference.text)
+        .collect();
+    Schema::parse(&schema.expect(KIND)?.text, &references)
+}
+
+/// Returns `true` if Confluent's serializers leave out the length of a record. They do so for the schema `"bytes"`.
+#[inline(always)]
+fn is_bare(schema: &Schema) -> bool {
+    matches!(schema.root().kind, Kind::Bytes)
 }
 
 /// Completes a reason that concerns a schema without an id.
@@ -154,14 +176,23 @@ impl<T: DeserializeOwned + 'static> Decoder for Avro<T> {
 
     #[inline]
     fn decode(&mut self, message: &Message<'_>) -> Decoded<T> {
-        let read = |schema: &Schema, bytes: &[u8]| {
-            read::read(schema, bytes).map_err(AvroError::explain::<T>)
-        };
+        let read =
+            |schema: &Schema, bytes: &[u8]| read::read(schema, bytes).map_err(Misfit::explain::<T>);
         if let Some(schemas) = &mut self.schemas {
             return schemas.decode(
                 message,
+                &self.registration.subject,
                 |schema| parse(schema).map(Arc::new),
-                |schema, _, bytes| read(schema, bytes),
+                |schema, place, bytes| {
+                    let mut record = bytes;
+                    if is_bare(schema) && !matches!(place, IdPlace::ApicurioHeader) {
+                        self.with_length.clear();
+                        varint::append(varint::zigzag(bytes.len() as i64), &mut self.with_length);
+                        self.with_length.extend_from_slice(bytes);
+                        record = &self.with_length;
+                    }
+                    read(schema, record)
+                },
             );
         }
         match (&self.own, message.bytes().strip_prefix(&self.prefix[..])) {
@@ -188,19 +219,19 @@ impl<T: Serialize + DeserializeOwned + 'static> Encoder<T> for Avro<T> {
                 .map_err(|reason| Error::user(about_schema(reason)))?;
             return Ok(Vec::new());
         };
-        let new = self
+        let name = self
             .registration
             .schema
-            .as_ref()
-            .and_then(|text| Schema::parse(text, &[]).ok());
-        let name = new.as_ref().map(|schema| &*schema.root().name);
+            .as_deref()
+            .and_then(Schema::name_in);
         let check =
             |schema: &RegisteredSchema| check(Writer::new(parse(schema)?)).map(|()| schema.clone());
-        codec::encode(
-            &self
-                .registration
-                .resolve(&schemas.registry, format, (KIND, name), check)?,
-        )
+        codec::encode(&self.registration.resolve(
+            &schemas.registry,
+            format,
+            (KIND, name.as_deref()),
+            check,
+        )?)
     }
 
     fn open(&mut self, begun: &[u8]) -> Result {
@@ -213,11 +244,18 @@ impl<T: Serialize + DeserializeOwned + 'static> Encoder<T> for Avro<T> {
 
     #[inline]
     fn encode(&mut self, value: &T, out: &mut Vec<u8>) -> Result<(), String> {
+        let writer = self.own.as_mut().map_err(about_schema)?;
         out.extend_from_slice(&self.prefix);
-        self.own
-            .as_mut()
-            .map_err(about_schema)?
+        let start = out.len();
+        writer
             .write(value, out)
-            .map_err(|error| about_schema(error.explain::<T>()))
+            .map_err(|error| about_schema(error.explain::<T>()))?;
+
+        if self.schemas.is_some() && is_bare(&writer.schema) {
+            let mut content = &out[start..];
+            varint::take(&mut content);
+            out.drain(start..out.len() - content.len());
+        }
+        Ok(())
     }
 }

@@ -1,25 +1,43 @@
 //! Deserializes Avro with the writer's schema. The Rust type takes the role of the reader's schema.
 
-use super::error::{AvroError, Result};
+mod parts;
+
 use super::input::Input;
-use super::logical::{Decimal, Logical};
-use super::schema::{Field, KEY, Kind, Node, Schema};
-use super::unscaled;
+use super::keys::Keys;
+use super::logical::{DecimalType, Logical};
+use super::memo::Names;
+use super::schema::{Field, Kind, Node, NodeId, Schema};
+use crate::mapping::budget::{MAP_BYTES, VALUE_BYTES};
+use crate::mapping::decimal::Decimal;
+use crate::mapping::forward;
+use crate::mapping::misfit::{Misfit, Result};
+use crate::mapping::names::FieldNames;
+use crate::mapping::numbers::{self, Scale, visit_float, visit_integer};
+use crate::mapping::short_text::ShortText;
+use crate::mapping::times::{check_millis, is_timestamp, parse_millis};
+use parts::{Branch, Fields, Items};
 use serde::de::value::{SeqDeserializer, StrDeserializer};
-use serde::de::{
-    DeserializeOwned, DeserializeSeed, Deserializer, EnumAccess, IntoDeserializer, MapAccess,
-    SeqAccess, VariantAccess, Visitor,
-};
-use std::any::type_name;
-use tidegate_engine::time::Timestamp;
+use serde::de::{Deserialize, DeserializeOwned, Deserializer, Visitor};
+use tidegate_engine::time::buffered::BufferedNumbers;
 
 /// Takes a record from the start of `bytes`.
 #[inline(always)]
 pub(super) fn take<'a, T: DeserializeOwned>(schema: &'a Schema, bytes: &mut &'a [u8]) -> Result<T> {
-    let mut input = Input::new(schema, bytes);
-    let record = T::deserialize(Datum::new(&mut input, schema.root())?)?;
-    *bytes = input.rest;
-    Ok(record)
+    loop {
+        let mut reader = Reader {
+            input: Input::new(schema, bytes),
+            record_fields: FieldNames::of::<T>,
+            scale: Scale::Plain,
+            buffered: schema.has_other_units.then(BufferedNumbers::default),
+            must_repeat: false,
+        };
+        let record = T::deserialize(Datum::new(&mut reader, schema.root())?);
+
+        if !reader.must_repeat {
+            *bytes = reader.input.rest;
+            return record;
+        }
+    }
 }
 
 /// Reads a record that fills `bytes`.
@@ -27,31 +45,65 @@ pub(super) fn take<'a, T: DeserializeOwned>(schema: &'a Schema, bytes: &mut &'a 
 pub(super) fn read<'a, T: DeserializeOwned>(schema: &'a Schema, mut bytes: &'a [u8]) -> Result<T> {
     let record = take(schema, &mut bytes)?;
     if !bytes.is_empty() {
-        return Err(AvroError::damage("bytes follow the end of the record"));
+        return Err(Misfit::damage("bytes follow the end of the record"));
     }
     Ok(record)
 }
 
-/// The next value. Its node is never a union.
-struct Datum<'i, 'a> {
-    input: &'i mut Input<'a>,
-    node: &'a Node,
-    /// `true` if a union has chosen the node.
-    is_branch: bool,
+/// The state of reading one record.
+struct Reader<'a> {
+    input: Input<'a>,
+    record_fields: fn() -> Option<FieldNames>,
+    scale: Scale,
+    /// `None` if all times count milliseconds.
+    buffered: Option<BufferedNumbers>,
+    /// `true` if an enum has turned out to be one of [`Node::plain_enums`], which happens once for each.
+    must_repeat: bool,
 }
 
-impl<'i, 'a> Datum<'i, 'a> {
+/// The next value. Its node is never a union.
+struct Datum<'r, 'a> {
+    reader: &'r mut Reader<'a>,
+    node: &'a Node,
+    /// The branches of the union that has chosen the node; empty without a union.
+    branches: &'a [NodeId],
+}
+
+impl<'r, 'a> Datum<'r, 'a> {
     #[inline(always)]
-    fn new(input: &'i mut Input<'a>, node: &'a Node) -> Result<Self> {
+    fn new(reader: &'r mut Reader<'a>, node: &'a Node) -> Result<Self> {
+        let branches = match &node.kind {
+            Kind::Union(branches) => &branches[..],
+            _ => &[],
+        };
         Ok(Datum {
-            is_branch: matches!(node.kind, Kind::Union(_)),
-            node: input.resolve(node)?,
-            input,
+            node: reader.input.resolve(node)?,
+            reader,
+            branches,
         })
     }
 
-    fn bytes(self) -> Result<&'a [u8]> {
-        self.input.bytes(&self.node.kind)
+    /// Returns `true` if the value's union has several branches besides null.
+    fn has_rivals(&self) -> bool {
+        let has_value = |id: &&NodeId| !matches!(self.reader.input.nodes[**id].kind, Kind::Null);
+        self.branches.iter().filter(has_value).nth(1).is_some()
+    }
+
+    fn bytes(&mut self) -> Result<&'a [u8]> {
+        self.reader.input.bytes(&self.node.kind)
+    }
+
+    #[inline(always)]
+    fn spend(&self, bytes: usize) -> Result<()> {
+        self.reader.input.memory.spend(bytes)
+    }
+
+    fn decimal(&mut self, decimal: DecimalType) -> Result<Decimal> {
+        let scale = match decimal.scale {
+            Some(scale) => scale.into(),
+            None => self.reader.input.long()?,
+        };
+        Decimal::of_bytes(self.bytes()?, scale)
     }
 
     #[inline(always)]
@@ -59,71 +111,87 @@ impl<'i, 'a> Datum<'i, 'a> {
         if !matches!(self.node.kind, Kind::Int | Kind::Long) {
             return self.converted_integer(visitor);
         }
-        let number = self.input.long()?;
-        // The compiler decides this comparison.
-        if type_name::<V::Value>() == type_name::<Timestamp>()
+
+        let number = self.reader.input.long()?;
+        if is_timestamp::<V::Value>()
             && let Logical::Time(time) = self.node.logical
         {
             return visitor.visit_i64(time.millis_of(number)?);
         }
+        check_millis::<V::Value>(number);
         visitor.visit_i64(number)
     }
 
     #[inline(never)]
-    fn converted_integer<V: Visitor<'a>>(self, visitor: V) -> Result<V::Value> {
-        match (&self.node.kind, self.node.logical) {
+    fn converted_integer<V: Visitor<'a>>(mut self, visitor: V) -> Result<V::Value> {
+        let scale = self.reader.scale;
+        let number = match (&self.node.kind, self.node.logical) {
             (Kind::Float | Kind::Double, _) => {
-                let number: f64 = serde::Deserialize::deserialize(self)?;
-                if number.fract() != 0.0 || number.abs() >= 1e38 {
-                    return Err(AvroError::value(format_args!(
-                        "expected an integer, found {number}"
-                    )));
-                }
-                visit_integer(number as i128, visitor)
+                scale.expect_plain()?;
+                numbers::whole(f64::deserialize(self)?)?
             }
-            (_, Logical::Decimal(decimal)) if decimal.has_fraction() => {
-                Err(unscaled::missing_attribute())
+            (Kind::String, _) if is_timestamp::<V::Value>() => {
+                parse_millis(self.reader.input.text()?)?.into()
             }
-            (_, Logical::Decimal(_)) => visit_integer(Decimal::unscaled(self.bytes()?)?, visitor),
-            _ => self.deserialize_any(visitor),
+            (_, Logical::Decimal(decimal)) => {
+                self.decimal(decimal)?.into_integer(scale, decimal.scale)?
+            }
+            _ => return self.deserialize_any(visitor),
+        };
+        visit_integer(number, visitor)
+    }
+
+    /// Visits an `int` or a `long` for a type that serde doesn't name.
+    fn any_integer<V: Visitor<'a>>(self, visitor: V) -> Result<V::Value> {
+        let number = self.reader.input.long()?;
+        if let Some(buffered) = &mut self.reader.buffered {
+            buffered.note::<V>(number, || match self.node.logical {
+                Logical::Time(time) => time.millis_of(number).ok(),
+                _ => Some(number),
+            });
         }
+        visitor.visit_i64(number)
     }
 
     #[inline(always)]
-    fn float<V: Visitor<'a>>(self, visitor: V) -> Result<V::Value> {
-        match (&self.node.kind, self.node.logical) {
-            (Kind::Double, _) => visitor.visit_f64(f64::from_le_bytes(self.input.array()?)),
-            (_, Logical::Decimal(decimal)) => visitor.visit_f64(
-                decimal
-                    .format(self.bytes()?)?
-                    .as_str()
-                    .parse()
-                    .map_err(AvroError::value)?,
-            ),
-            _ => self.deserialize_any(visitor),
-        }
+    fn float<V: Visitor<'a>>(mut self, visitor: V) -> Result<V::Value> {
+        let number = match (&self.node.kind, self.node.logical) {
+            (Kind::Double, _) => f64::from_le_bytes(self.reader.input.array()?),
+            (_, Logical::Decimal(decimal)) => self.decimal(decimal)?.to_float()?,
+            _ => return self.deserialize_any(visitor),
+        };
+        visit_float(number, visitor)
     }
 
     #[inline(always)]
     fn text<V: Visitor<'a>>(self, visitor: V) -> Result<V::Value> {
-        match (&self.node.kind, self.node.logical) {
-            (Kind::String, _) => visitor.visit_borrowed_str(self.input.text()?),
-            (_, Logical::Time(time)) => {
-                visitor.visit_str(time.format(self.input.long()?)?.as_str())
-            }
-            (_, Logical::None) => self.binary(visitor),
-            _ => self.deserialize_any(visitor),
+        match self.node.kind {
+            Kind::String => visitor.visit_borrowed_str(self.reader.input.text()?),
+            _ => self.converted_text(visitor),
         }
     }
 
-    fn binary<V: Visitor<'a>>(self, visitor: V) -> Result<V::Value> {
+    fn converted_text<V: Visitor<'a>>(mut self, visitor: V) -> Result<V::Value> {
+        let text = match self.node.logical {
+            Logical::Time(time) => time
+                .time_of(self.reader.input.long()?)
+                .text_for::<V::Value>()?,
+            Logical::Decimal(decimal) => ShortText::new(self.decimal(decimal)?),
+            Logical::Uuid => ShortText::new(uuid::Uuid::from_bytes(self.reader.input.array()?)),
+            Logical::None => return self.binary(visitor),
+        };
+        self.spend(text.len())?;
+        visitor.visit_str(&text)
+    }
+
+    fn binary<V: Visitor<'a>>(mut self, visitor: V) -> Result<V::Value> {
         match self.node.kind {
             Kind::Bytes | Kind::Fixed(_) => visitor.visit_borrowed_bytes(self.bytes()?),
             _ => self.deserialize_any(visitor),
         }
     }
 
-    fn sequence<V: Visitor<'a>>(self, visitor: V) -> Result<V::Value> {
+    fn sequence<V: Visitor<'a>>(mut self, visitor: V) -> Result<V::Value> {
         match self.node.kind {
             Kind::Bytes | Kind::Fixed(_) | Kind::String => {
                 SeqDeserializer::new(self.bytes()?.iter().copied()).deserialize_any(visitor)
@@ -132,110 +200,108 @@ impl<'i, 'a> Datum<'i, 'a> {
         }
     }
 
+    /// Visits a record. Its fields have the names in `keys`, or their own if that is empty.
     #[inline(always)]
     fn record<V: Visitor<'a>>(
         self,
         fields: &'a [Field],
-        wanted: &'static [&'static str],
+        keys: &'a [String],
         visitor: V,
     ) -> Result<V::Value> {
-        self.input.enter(fields.len())?;
+        self.reader.input.enter(fields.len())?;
         let mut fields = Fields {
-            input: self.input,
+            reader: self.reader,
             fields,
-            wanted,
+            keys,
         };
         let record = visitor.visit_map(&mut fields);
-        fields.input.leave();
+        fields.reader.input.leave();
+
         if record.is_ok() && !fields.fields.is_empty() {
-            return Err(AvroError::value("the type has not read all fields"));
+            return Err(Misfit::value("the type has not read all fields"));
         }
         record
     }
 
     fn items<R>(
         self,
-        item: usize,
-        visit: impl FnOnce(&mut Items<'i, 'a>) -> Result<R>,
+        item: NodeId,
+        visit: impl FnOnce(&mut Items<'r, 'a>) -> Result<R>,
     ) -> Result<R> {
-        self.input.enter(0)?;
+        self.reader.input.enter(0)?;
         let mut items = Items {
-            node: &self.input.nodes[item],
-            left: self.input.block()?,
-            input: self.input,
+            node: &self.reader.input.nodes[item],
+            left: self.reader.input.block()?,
+            reader: self.reader,
         };
         let visited = visit(&mut items)?;
-        items.input.leave();
+        items.reader.input.leave();
+
         if items.left > 0 {
-            return Err(AvroError::value("it has more items than the type"));
+            return Err(Misfit::value("it has more items than the type"));
         }
         Ok(visited)
     }
 }
 
-fn visit_integer<'a, V: Visitor<'a>>(number: i128, visitor: V) -> Result<V::Value> {
-    match (i64::try_from(number), u64::try_from(number)) {
-        (Ok(number), _) => visitor.visit_i64(number),
-        (_, Ok(number)) => visitor.visit_u64(number),
-        _ => visitor.visit_i128(number),
-    }
-}
-
-macro_rules! forward {
-    ($target:ident: $($method:ident)*) => { $(
-        #[inline(always)]
-        fn $method<V: Visitor<'a>>(self, visitor: V) -> Result<V::Value> {
-            self.$target(visitor)
-        }
-    )* };
-}
-
 impl<'a> Deserializer<'a> for Datum<'_, 'a> {
-    type Error = AvroError;
+    type Error = Misfit;
 
-    fn deserialize_any<V: Visitor<'a>>(self, visitor: V) -> Result<V::Value> {
+    fn deserialize_any<V: Visitor<'a>>(mut self, visitor: V) -> Result<V::Value> {
+        let input = &mut self.reader.input;
         match &self.node.kind {
             Kind::Null | Kind::Union(_) => visitor.visit_unit(),
             Kind::Boolean => self.deserialize_bool(visitor),
-            Kind::Int | Kind::Long => visitor.visit_i64(self.input.long()?),
-            Kind::Float => visitor.visit_f32(f32::from_le_bytes(self.input.array()?)),
-            Kind::Double => visitor.visit_f64(f64::from_le_bytes(self.input.array()?)),
-            Kind::String => visitor.visit_borrowed_str(self.input.text()?),
-            Kind::Enum(symbols) => visitor.visit_borrowed_str(self.input.choice(symbols)?),
-            Kind::Array(item) => self.items(*item, |items| visitor.visit_seq(items)),
-            Kind::Map(item) => self.items(*item, |items| visitor.visit_map(items)),
-            Kind::Record(fields) => self.record(fields, &[], visitor),
-            Kind::Bytes | Kind::Fixed(_) => match self.node.logical {
-                Logical::Decimal(decimal) => {
-                    visitor.visit_str(decimal.format(self.bytes()?)?.as_str())
-                }
-                Logical::Uuid => visitor.visit_str(
-                    uuid::Uuid::from_bytes(self.input.array()?)
-                        .hyphenated()
-                        .encode_lower(&mut [0; 36]),
-                ),
-                _ => self.sequence(visitor),
+            Kind::Int | Kind::Long => self.any_integer(visitor),
+            Kind::Float => match f32::from_le_bytes(input.array()?) {
+                number if number.is_finite() => visitor.visit_f32(number),
+                number => visit_float(number.into(), visitor),
             },
+            Kind::Double => visit_float(f64::from_le_bytes(input.array()?), visitor),
+            Kind::String => visitor.visit_borrowed_str(input.text()?),
+            Kind::Enum(symbols) => {
+                let symbol = input.choice(symbols)?;
+                self.spend(symbol.len())?;
+                visitor.visit_borrowed_str(symbol)
+            }
+            Kind::Array(item) => self.items(*item, |items| visitor.visit_seq(items)),
+            Kind::Map(item) => {
+                self.spend(MAP_BYTES)?;
+                self.items(*item, |items| visitor.visit_map(items))
+            }
+            Kind::Record(fields) => {
+                let entries: usize = fields
+                    .iter()
+                    .map(|field| field.name.len() + 3 * VALUE_BYTES)
+                    .sum();
+                self.spend(MAP_BYTES.max(entries))?;
+                self.record(fields, &[], visitor)
+            }
+            Kind::Bytes | Kind::Fixed(_) if matches!(self.node.logical, Logical::None) => {
+                let bytes = self.bytes()?;
+                self.reader.input.memory.visit_bytes(bytes, visitor)
+            }
+            Kind::Bytes | Kind::Fixed(_) => self.converted_text(visitor),
         }
     }
 
-    forward!(integer: deserialize_i8 deserialize_i16 deserialize_i32 deserialize_i64 deserialize_i128);
-    forward!(integer: deserialize_u8 deserialize_u16 deserialize_u32 deserialize_u64 deserialize_u128);
-    forward!(float: deserialize_f32 deserialize_f64);
-    forward!(text: deserialize_char deserialize_str deserialize_string deserialize_identifier);
-    forward!(binary: deserialize_bytes deserialize_byte_buf);
-    forward!(sequence: deserialize_seq);
-    forward!(deserialize_any: deserialize_map);
-    forward!(deserialize_ignored_any: deserialize_unit);
+    forward!('a, integer: deserialize_i8 deserialize_i16 deserialize_i32 deserialize_i64 deserialize_i128);
+    forward!('a, integer: deserialize_u8 deserialize_u16 deserialize_u32 deserialize_u64 deserialize_u128);
+    forward!('a, float: deserialize_f32 deserialize_f64);
+    forward!('a, text: deserialize_char deserialize_str deserialize_string deserialize_identifier);
+    forward!('a, binary: deserialize_bytes deserialize_byte_buf);
+    forward!('a, sequence: deserialize_seq);
+    forward!('a, deserialize_any: deserialize_map);
+    forward!('a, deserialize_ignored_any: deserialize_unit);
 
     #[inline]
     fn deserialize_bool<V: Visitor<'a>>(self, visitor: V) -> Result<V::Value> {
         if !matches!(self.node.kind, Kind::Boolean) {
             return self.deserialize_any(visitor);
         }
-        match self.input.array()? {
+        match self.reader.input.array()? {
             [byte @ (0 | 1)] => visitor.visit_bool(byte == 1),
-            _ => Err(AvroError::damage("a boolean is neither 0 nor 1")),
+            _ => Err(Misfit::damage("a boolean is neither 0 nor 1")),
         }
     }
 
@@ -261,14 +327,17 @@ impl<'a> Deserializer<'a> for Datum<'_, 'a> {
         name: &'static str,
         visitor: V,
     ) -> Result<V::Value> {
-        if name != unscaled::NAME || !matches!(self.node.logical, Logical::Decimal(_)) {
+        let Some(scale) = Scale::of_newtype(name) else {
             return visitor.visit_newtype_struct(self);
-        }
-        let number = Decimal::unscaled(self.bytes()?)?;
-        match i64::try_from(number) {
-            Ok(number) => visitor.visit_newtype_struct(number.into_deserializer()),
-            Err(_) => visitor.visit_newtype_struct(number.into_deserializer()),
-        }
+        };
+
+        let outer = std::mem::replace(&mut self.reader.scale, scale);
+        let value = visitor.visit_newtype_struct(Datum {
+            reader: &mut *self.reader,
+            ..self
+        });
+        self.reader.scale = outer;
+        value
     }
 
     fn deserialize_tuple<V: Visitor<'a>>(self, _: usize, visitor: V) -> Result<V::Value> {
@@ -288,13 +357,24 @@ impl<'a> Deserializer<'a> for Datum<'_, 'a> {
     fn deserialize_struct<V: Visitor<'a>>(
         self,
         _: &'static str,
-        wanted: &'static [&'static str],
+        wanted: Names,
         visitor: V,
     ) -> Result<V::Value> {
-        match &self.node.kind {
-            Kind::Record(fields) => self.record(fields, wanted, visitor),
-            _ => self.deserialize_any(visitor),
-        }
+        let Node {
+            kind: Kind::Record(fields),
+            keys,
+            ..
+        } = self.node
+        else {
+            return self.deserialize_any(visitor);
+        };
+
+        let match_names = || Keys::new(fields, wanted, (self.reader.record_fields)());
+        let keys = keys
+            .get(wanted)
+            .unwrap_or_else(|| keys.insert(wanted, match_names));
+        self.record(fields, &keys.names, visitor)
+            .inspect(|_| keys.warn())
     }
 
     #[inline]
@@ -306,18 +386,23 @@ impl<'a> Deserializer<'a> for Datum<'_, 'a> {
     ) -> Result<V::Value> {
         let has_symbols = matches!(self.node.kind, Kind::Enum(_) | Kind::String);
         // The variants are either symbols, or the branches of a union.
-        let may_be_branch = !has_symbols || self.is_branch && !self.node.is_named(name);
+        let may_be_branch = !has_symbols || !self.branches.is_empty() && !self.node.is_named(name);
         let branch = variants
             .iter()
             .take_while(|_| may_be_branch)
-            .find(|variant| self.node.is_named(variant));
+            .find(|variant| self.node.is_named(variant))
+            .filter(|_| self.node.plain_enums.get(variants).is_none() || self.has_rivals());
+
         match (branch, &self.node.kind) {
             (None, Kind::Enum(symbols)) => {
-                visitor.visit_enum(StrDeserializer::new(self.input.choice(symbols)?))
+                visitor.visit_enum(StrDeserializer::new(self.reader.input.choice(symbols)?))
             }
-            (None, Kind::String) => visitor.visit_enum(StrDeserializer::new(self.input.text()?)),
+            (None, Kind::String) => {
+                visitor.visit_enum(StrDeserializer::new(self.reader.input.text()?))
+            }
             _ => visitor.visit_enum(Branch {
                 name: branch.map_or(&self.node.name, |name| name),
+                variants,
                 datum: self,
             }),
         }
@@ -325,134 +410,7 @@ impl<'a> Deserializer<'a> for Datum<'_, 'a> {
 
     #[inline]
     fn deserialize_ignored_any<V: Visitor<'a>>(self, visitor: V) -> Result<V::Value> {
-        self.input.skip(self.node)?;
+        self.reader.input.skip(self.node)?;
         visitor.visit_unit()
-    }
-}
-
-/// The unread fields of a record.
-struct Fields<'i, 'a> {
-    input: &'i mut Input<'a>,
-    fields: &'a [Field],
-    /// The fields of the Rust type.
-    wanted: &'static [&'static str],
-}
-
-impl<'a> MapAccess<'a> for Fields<'_, 'a> {
-    type Error = AvroError;
-
-    #[inline(always)]
-    fn next_key_seed<S: DeserializeSeed<'a>>(&mut self, seed: S) -> Result<Option<S::Value>> {
-        let Some(field) = self.fields.first() else {
-            return Ok(None);
-        };
-        let mut name = &field.name;
-        // A renamed field has its old names as aliases, and the program may still use one.
-        if !field.aliases.is_empty() && !self.wanted.contains(&name.as_str()) {
-            name = field
-                .aliases
-                .iter()
-                .find(|alias| self.wanted.contains(&alias.as_str()))
-                .unwrap_or(name);
-        }
-        seed.deserialize(StrDeserializer::new(name)).map(Some)
-    }
-
-    #[inline(always)]
-    fn next_value_seed<S: DeserializeSeed<'a>>(&mut self, seed: S) -> Result<S::Value> {
-        let field = self
-            .fields
-            .split_off_first()
-            .ok_or_else(|| AvroError::value("the type reads a value without a key"))?;
-        let node = &self.input.nodes[field.node];
-        let value = Datum::new(self.input, node).and_then(|datum| seed.deserialize(datum));
-        value.map_err(|error| error.within(&field.name))
-    }
-}
-
-/// The unread items of an array or map.
-struct Items<'i, 'a> {
-    input: &'i mut Input<'a>,
-    node: &'a Node,
-    /// The rest of the current block; 0 at the end of the last one.
-    left: usize,
-}
-
-impl<'a> SeqAccess<'a> for Items<'_, 'a> {
-    type Error = AvroError;
-
-    fn next_element_seed<S: DeserializeSeed<'a>>(&mut self, seed: S) -> Result<Option<S::Value>> {
-        (self.left > 0)
-            .then(|| self.next_value_seed(seed))
-            .transpose()
-    }
-
-    fn size_hint(&self) -> Option<usize> {
-        Some(self.left.min(self.input.rest.len()))
-    }
-}
-
-impl<'a> MapAccess<'a> for Items<'_, 'a> {
-    type Error = AvroError;
-
-    fn next_key_seed<S: DeserializeSeed<'a>>(&mut self, seed: S) -> Result<Option<S::Value>> {
-        (self.left > 0)
-            .then(|| seed.deserialize(Datum::new(self.input, &KEY)?))
-            .transpose()
-    }
-
-    fn next_value_seed<S: DeserializeSeed<'a>>(&mut self, seed: S) -> Result<S::Value> {
-        let value = seed.deserialize(Datum::new(self.input, self.node)?)?;
-        self.left = if self.left > 1 {
-            self.left - 1
-        } else {
-            self.input.block()?
-        };
-        Ok(value)
-    }
-}
-
-/// The branch of a union as the variant of an enum.
-struct Branch<'i, 'a> {
-    name: &'a str,
-    datum: Datum<'i, 'a>,
-}
-
-impl<'i, 'a> EnumAccess<'a> for Branch<'i, 'a> {
-    type Error = AvroError;
-    type Variant = Datum<'i, 'a>;
-
-    fn variant_seed<S: DeserializeSeed<'a>>(self, seed: S) -> Result<(S::Value, Self::Variant)> {
-        Ok((
-            seed.deserialize(StrDeserializer::<AvroError>::new(self.name))?,
-            self.datum,
-        ))
-    }
-}
-
-impl<'a> VariantAccess<'a> for Datum<'_, 'a> {
-    type Error = AvroError;
-
-    fn unit_variant(self) -> Result<()> {
-        self.input.skip(self.node)
-    }
-
-    fn newtype_variant_seed<S: DeserializeSeed<'a>>(self, seed: S) -> Result<S::Value> {
-        seed.deserialize(Datum {
-            is_branch: false,
-            ..self
-        })
-    }
-
-    fn tuple_variant<V: Visitor<'a>>(self, _: usize, visitor: V) -> Result<V::Value> {
-        self.sequence(visitor)
-    }
-
-    fn struct_variant<V: Visitor<'a>>(
-        self,
-        wanted: &'static [&'static str],
-        visitor: V,
-    ) -> Result<V::Value> {
-        self.deserialize_struct("", wanted, visitor)
     }
 }

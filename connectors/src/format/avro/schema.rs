@@ -1,6 +1,11 @@
 //! Parses an Avro schema into nodes. Named types refer to each other by index, so they may be recursive.
 
+use super::input::MAX_DEPTH;
+use super::keys::Keys;
 use super::logical::Logical;
+use super::memo::Memo;
+use crate::mapping::json::depth;
+use serde::Deserialize;
 use serde_json::{Value, json};
 use std::collections::{HashMap, HashSet};
 use std::sync::LazyLock;
@@ -11,10 +16,15 @@ pub(super) type NodeId = usize;
 /// The length limit of a full name. Each type inside a namespace has a copy of it.
 const MAX_NAME_BYTES: usize = 1024;
 
+/// The deepest nesting of a schema's JSON. An optional record takes four levels: union, record, fields and field.
+const MAX_JSON_DEPTH: usize = 5 * MAX_DEPTH as usize;
+
 #[derive(Debug)]
 pub(crate) struct Schema {
     pub(super) nodes: Vec<Node>,
     root: NodeId,
+    /// `true` if a time doesn't count milliseconds.
+    pub(super) has_other_units: bool,
 }
 
 #[derive(Debug, Default)]
@@ -23,6 +33,10 @@ pub(super) struct Node {
     pub logical: Logical,
     /// The full name of a named type; otherwise that of its kind, such as `long`.
     pub name: String,
+    /// The names of a record's fields, for each struct.
+    pub keys: Memo<Keys>,
+    /// The enums in which the variant with this node's name has no content, so that it doesn't mean the node.
+    pub plain_enums: Memo<()>,
 }
 
 #[derive(Debug, Default)]
@@ -53,18 +67,23 @@ pub(super) struct Field {
 }
 
 /// The types of the keys of maps, and of single bytes.
-pub(super) static KEY: LazyLock<Node> =
-    LazyLock::new(|| Node::new(Kind::String, "string", &Value::Null));
-pub(super) static BYTE: LazyLock<Node> =
-    LazyLock::new(|| Node::new(Kind::Int, "byte", &Value::Null));
+pub(super) static KEY: LazyLock<Node> = LazyLock::new(|| Node::new(Kind::String, "string"));
+pub(super) static BYTE: LazyLock<Node> = LazyLock::new(|| Node::new(Kind::Int, "byte"));
 
 impl Node {
-    fn new(kind: Kind, name: &str, json: &Value) -> Self {
+    fn new(kind: Kind, name: &str) -> Self {
         Node {
-            logical: Logical::parse(json, &kind),
             kind,
             name: name.to_owned(),
+            ..Node::default()
         }
+    }
+
+    fn parse(kind: Kind, name: &str, json: &Value) -> Result<Self, String> {
+        Ok(Node {
+            logical: Logical::parse(json, &kind)?,
+            ..Node::new(kind, name)
+        })
     }
 
     /// Returns `true` for the name of a Rust type or variant that means this node.
@@ -80,28 +99,50 @@ impl Node {
 
 impl Schema {
     /// Parses a schema, and others whose named types it uses. The error follows the words "the schema".
-    pub(crate) fn parse(text: &str, references: &[String]) -> Result<Self, String> {
+    pub(crate) fn parse(text: &str, references: &[&str]) -> Result<Self, String> {
         let invalid = |reason| format!("is not valid Avro: {reason}");
-        let (mut parser, mut roots) = (Parser::default(), Vec::new());
-        for text in [text]
-            .into_iter()
-            .chain(references.iter().map(String::as_str))
-        {
-            let json = serde_json::from_str(text.trim_start_matches('\u{feff}'))
-                .map_err(|error| invalid(error.to_string()))?;
-            roots.push(parser.parse(&json, "").map_err(invalid)?);
+
+        let mut parser = Parser::default();
+        let root = parser.parse_text(text).map_err(invalid)?;
+        for reference in references {
+            parser.parse_text(reference).map_err(invalid)?;
         }
+
         let undefined = parser
             .named
             .iter()
             .filter(|(_, id)| parser.nodes[**id].name.is_empty());
-        match undefined.min() {
-            Some((name, _)) => Err(invalid(format!("unknown type '{name}'"))),
-            None => Ok(Schema {
-                nodes: parser.nodes,
-                root: roots[0],
-            }),
+        if let Some((name, _)) = undefined.min() {
+            return Err(invalid(format!("unknown type '{name}'")));
         }
+
+        let has_other_unit =
+            |node: &Node| matches!(node.logical, Logical::Time(time) if !time.counts_millis());
+        Ok(Schema {
+            has_other_units: parser.nodes.iter().any(has_other_unit),
+            nodes: parser.nodes,
+            root,
+        })
+    }
+
+    /// Returns the name of a schema, which may use the types of others.
+    pub(super) fn name_in(text: &str) -> Option<String> {
+        let mut parser = Parser::default();
+        let root = parser.parse_text(text).ok()?;
+        Some(parser.nodes.swap_remove(root).name).filter(|name| !name.is_empty())
+    }
+
+    /// Returns `true` if a field or an item takes no bytes.
+    pub(super) fn has_empty_values(&self) -> bool {
+        let is_empty = |id: NodeId| match &self.nodes[id].kind {
+            Kind::Record(fields) => fields.is_empty(),
+            kind => matches!(kind, Kind::Null | Kind::Fixed(0)),
+        };
+        self.nodes.iter().any(|node| match &node.kind {
+            Kind::Array(item) => is_empty(*item),
+            Kind::Record(fields) => fields.iter().any(|field| is_empty(field.node)),
+            _ => false,
+        })
     }
 
     #[inline(always)]
@@ -183,9 +224,21 @@ fn texts(list: &Value) -> Option<Vec<String>> {
 }
 
 impl Parser {
-    fn add(&mut self, kind: Kind, name: &str, json: &Value) -> NodeId {
-        self.nodes.push(Node::new(kind, name, json));
-        self.nodes.len() - 1
+    fn parse_text(&mut self, text: &str) -> Result<NodeId, String> {
+        let text = text.trim_start_matches('\u{feff}');
+        if depth(text.as_bytes()) > MAX_JSON_DEPTH {
+            return Err(format!("it has more than {MAX_DEPTH} levels"));
+        }
+
+        let mut input = serde_json::Deserializer::from_str(text);
+        input.disable_recursion_limit();
+        let json = Value::deserialize(&mut input).and_then(|json| input.end().map(|()| json));
+        self.parse(&json.map_err(|error| error.to_string())?, "")
+    }
+
+    fn add(&mut self, kind: Kind, name: &str, json: &Value) -> Result<NodeId, String> {
+        self.nodes.push(Node::parse(kind, name, json)?);
+        Ok(self.nodes.len() - 1)
     }
 
     fn id_of(&mut self, name: String) -> NodeId {
@@ -195,7 +248,7 @@ impl Parser {
         })
     }
 
-    /// Adds a type. The JSON parser has limited its depth.
+    /// Adds a type. `parse_text` has limited its depth.
     fn parse(&mut self, json: &Value, namespace: &str) -> Result<NodeId, String> {
         let name = match (json, &json["type"]) {
             (Value::Array(branches), _) => {
@@ -209,7 +262,7 @@ impl Parser {
                 {
                     return Err("a union contains a union".to_owned());
                 }
-                return Ok(self.add(Kind::Union(branches), "union", json));
+                return self.add(Kind::Union(branches), "union", json);
             }
             (Value::String(name), _) | (_, Value::String(name)) => name.as_str(),
             (_, Value::Null) => return Err("a type is missing".to_owned()),
@@ -235,7 +288,7 @@ impl Parser {
                 return Ok(known.unwrap_or_else(|| self.id_of(full)));
             }
         };
-        Ok(self.add(kind, name, json))
+        self.add(kind, name, json)
     }
 
     fn define(&mut self, kind: &str, json: &Value, namespace: &str) -> Result<NodeId, String> {
@@ -270,10 +323,24 @@ impl Parser {
                 Kind::Record(fields.collect::<Result<_, String>>()?)
             }
         };
+
+        let mut node = Node::parse(kind, &name, json)?;
+        if matches!(&node.kind, Kind::Record(fields) if self.is_variable_decimal(fields)) {
+            node.logical = Logical::VARIABLE_DECIMAL;
+        }
+
         // Circular references define a type twice.
         if self.nodes[id].name.is_empty() {
-            self.nodes[id] = Node::new(kind, &name, json);
+            self.nodes[id] = node;
         }
         Ok(id)
+    }
+
+    fn is_variable_decimal(&self, fields: &[Field]) -> bool {
+        let [scale, value] = fields else {
+            return false;
+        };
+        let kinds = (&self.nodes[scale.node].kind, &self.nodes[value.node].kind);
+        scale.name == "scale" && value.name == "value" && matches!(kinds, (Kind::Int, Kind::Bytes))
     }
 }

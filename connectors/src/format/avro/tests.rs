@@ -1,6 +1,8 @@
 //! Tests of the mapping between Avro and Rust types, and of forged records.
 
 use super::*;
+use crate::format::tests::support::{fails, record};
+use crate::format::unscaled;
 use proptest::prelude::*;
 use serde::Deserialize;
 use serde::de::IgnoredAny;
@@ -20,7 +22,7 @@ fn encode<T: Serialize + DeserializeOwned + 'static>(
 }
 
 fn decode<T: DeserializeOwned>(schema: &Value, bytes: &[u8]) -> Result<T, String> {
-    read::read(&Schema::parse(&schema.to_string(), &[])?, bytes).map_err(AvroError::explain::<T>)
+    read::read(&Schema::parse(&schema.to_string(), &[])?, bytes).map_err(Misfit::explain::<T>)
 }
 
 #[track_caller]
@@ -32,24 +34,6 @@ fn maps<T: Serialize + DeserializeOwned + Debug + PartialEq + 'static>(
     assert_eq!(encode(schema, &value).as_deref(), Ok(bytes));
     assert_eq!(decode(schema, bytes), Ok(value));
     assert!(decode::<IgnoredAny>(schema, bytes).is_ok());
-}
-
-#[track_caller]
-fn fails<T: Debug>(result: Result<T, String>, expected: &str) {
-    assert!(
-        result
-            .as_ref()
-            .is_err_and(|reason| reason.contains(expected)),
-        "{result:?}"
-    );
-}
-
-fn record(name: &str, fields: &[(&str, Value)]) -> Value {
-    let fields: Vec<Value> = fields
-        .iter()
-        .map(|(name, kind)| json!({ "name": name, "type": kind }))
-        .collect();
-    json!({ "type": "record", "name": name, "fields": fields })
 }
 
 fn logical(kind: &str, name: &str) -> Value {

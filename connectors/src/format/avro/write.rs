@@ -1,19 +1,21 @@
 //! Serializes a value as Avro. The schema decides the order of fields and the branch of each union.
 
 mod compound;
+mod records;
 
-use super::error::{AvroError, Result};
-use super::logical::{Decimal, Logical, ShortText};
-use super::schema::{Kind, Node, Schema};
-use super::unscaled;
+use super::logical::{DecimalType, Logical};
+use super::schema::{KEY, Kind, Node, Schema};
 use crate::format::varint::{self, zigzag};
+use crate::mapping::decimal::Decimal;
+use crate::mapping::misfit::{Cause, Misfit, Result};
+use crate::mapping::numbers::{Scale, narrow, parse_non_finite};
+use crate::mapping::short_text::ShortText;
+use crate::mapping::times::{Time, is_timestamp};
 use compound::Compound;
 use serde::{Serialize, Serializer};
-use std::any::type_name;
-use std::fmt::Display;
+use std::fmt::{Display, LowerExp};
 use std::ops::Range;
 use std::sync::Arc;
-use tidegate_engine::time::Timestamp;
 
 /// Writes the records of one schema.
 #[derive(Clone)]
@@ -39,6 +41,8 @@ impl Writer {
             spans: &mut self.spans,
             depth: 0,
             is_default: false,
+            scale: Scale::Plain,
+            trials: records::Trials::default(),
         };
         out.write(self.schema.root(), value)
     }
@@ -52,17 +56,24 @@ struct Output<'a> {
     depth: u32,
     /// `true` while a default of the schema is written, in which each character of a text may mean one byte.
     is_default: bool,
+    scale: Scale,
+    trials: records::Trials,
 }
 
 impl<'a> Output<'a> {
     #[inline]
     fn write<T: Serialize + ?Sized>(&mut self, node: &'a Node, value: &T) -> Result<()> {
+        self.slot(node).write(value)
+    }
+
+    #[inline]
+    fn slot(&mut self, node: &'a Node) -> Slot<'_, 'a> {
         Slot {
             out: self,
             node,
-            unit: Unit::Plain,
+            is_timestamp: false,
+            is_some: false,
         }
-        .write(value)
     }
 
     #[inline]
@@ -71,35 +82,46 @@ impl<'a> Output<'a> {
     }
 }
 
-/// The meaning of an integer.
-#[derive(Clone, Copy, PartialEq)]
-enum Unit {
-    Plain,
-    Millis,
-    Unscaled,
-}
-
 /// The position of the next value.
 struct Slot<'o, 'a> {
     out: &'o mut Output<'a>,
     node: &'a Node,
-    unit: Unit,
+    is_timestamp: bool,
+    /// `true` inside of `Some`, where no variant means null.
+    is_some: bool,
 }
 
 impl<'o, 'a> Slot<'o, 'a> {
     #[inline]
-    fn write<T: Serialize + ?Sized>(mut self, value: &T) -> Result<()> {
-        // A timestamp is a bare `i64` for serde, and its stored form must not change.
-        if [
-            type_name::<Timestamp>(),
-            type_name::<&Timestamp>(),
-            type_name::<Box<Timestamp>>(),
-        ]
-        .contains(&type_name::<T>())
-        {
-            self.unit = Unit::Millis;
+    fn write<T: Serialize + ?Sized>(self, value: &T) -> Result<()> {
+        let slot = Slot {
+            out: &mut *self.out,
+            is_timestamp: is_timestamp::<T>(),
+            ..self
+        };
+        match (value.serialize(slot), &self.node.kind) {
+            (Err(misfit), Kind::Union(branches)) if misfit.cause() == Cause::Unnamed => {
+                self.out.write_by_fields(branches, value)
+            }
+            (written, _) => written,
         }
-        value.serialize(self)
+    }
+
+    /// Returns `true` for the key of a map, which is text even for a number.
+    #[inline]
+    fn is_key(&self) -> bool {
+        matches!(self.node.kind, Kind::String) && std::ptr::eq(self.node, &*KEY)
+    }
+
+    /// Returns the number of a union's branches that pass a test; 0 without a union.
+    fn count_branches(&self, test: impl Fn(&Node) -> bool) -> usize {
+        match &self.node.kind {
+            Kind::Union(branches) => branches
+                .iter()
+                .filter(|id| test(&self.out.nodes[**id]))
+                .count(),
+            _ => 0,
+        }
     }
 
     /// Chooses the first branch with the highest rank, and writes its index. Types with rank 0 can't hold the value.
@@ -115,12 +137,12 @@ impl<'o, 'a> Slot<'o, 'a> {
                 .max_by_key(|(_, node)| rank(node));
             let best = best.filter(|(_, node)| rank(node) > 0);
             let (index, node) = best.ok_or_else(|| {
-                AvroError::mismatch(format_args!("no branch of the union can hold {found}"))
+                Misfit::mismatch(format_args!("no branch of the union can hold {found}"))
             })?;
             self.out.long(index as i64);
             self.node = node;
         } else if rank(self.node) == 0 {
-            return Err(AvroError::mismatch(format_args!(
+            return Err(Misfit::mismatch(format_args!(
                 "expected {}, found {found}",
                 self.node.name
             )));
@@ -129,33 +151,47 @@ impl<'o, 'a> Slot<'o, 'a> {
     }
 
     fn branch(mut self, variant: &str) -> Result<Self> {
-        self.choose(variant, |node| node.is_named(variant).into())?;
+        // Types of several namespaces may have the same short name. Then the content chooses.
+        if self.count_branches(|node| node.is_named(variant)) < 2 {
+            self.choose(variant, |node| node.is_named(variant).into())?;
+        }
         Ok(self)
     }
 
     #[inline]
     fn integer(mut self, number: i128) -> Result<()> {
-        let unit = self.unit;
+        if self.is_key() {
+            return self.collect_str(&number);
+        }
+
+        let is_timestamp = std::mem::take(&mut self.is_timestamp);
+        let scale = self.out.scale;
         let node = self.choose(number, |node| match (&node.kind, node.logical) {
-            (_, Logical::Time(_)) if unit == Unit::Millis => 4,
+            (_, Logical::Time(time)) if is_timestamp => 4 + u8::from(time.form.is_instant()),
+            (_, Logical::Decimal(_)) if scale != Scale::Plain => 4,
             (Kind::Int, _) if i32::try_from(number).is_ok() => 3,
             (Kind::Long, _) if i64::try_from(number).is_ok() => 3,
             (_, Logical::Decimal(_)) => 2,
             (Kind::Double, _) => (number as f64 as i128 == number).into(),
             (Kind::Float, _) => (number as f32 as i128 == number).into(),
+            (Kind::String, _) => is_timestamp.into(),
             _ => 0,
         })?;
+
         match (&node.kind, node.logical) {
-            (_, Logical::Time(time)) if unit == Unit::Millis => Slot {
-                unit: Unit::Plain,
-                ..self
+            (_, Logical::Time(time)) if is_timestamp => {
+                self.integer(time.number_of(Time::of_millis(number as i64))?.into())
             }
-            .integer(time.number_of(number as i64)?.into()),
-            (_, Logical::Decimal(decimal)) if decimal.has_fraction() && unit != Unit::Unscaled => {
-                Err(unscaled::missing_attribute())
+            (Kind::String, _) => {
+                self.serialize_str(&Time::of_millis(number as i64).text_for::<String>()?)
             }
-            (_, Logical::Decimal(decimal)) => self.decimal(decimal, number),
-            (Kind::Float | Kind::Double, _) => self.serialize_f64(number as f64),
+            (_, Logical::Decimal(decimal)) => {
+                self.decimal(decimal, Decimal::of_integer(number, scale, decimal.scale)?)
+            }
+            (Kind::Float | Kind::Double, _) => {
+                scale.expect_plain()?;
+                self.serialize_f64(number as f64)
+            }
             _ => {
                 self.out.long(number as i64);
                 Ok(())
@@ -163,16 +199,30 @@ impl<'o, 'a> Slot<'o, 'a> {
         }
     }
 
-    fn decimal(self, decimal: Decimal, number: i128) -> Result<()> {
-        let size = if let Kind::Fixed(size) = self.node.kind {
-            Some(size)
-        } else {
-            None
-        };
-        decimal.append(number, size, self.out.bytes)
+    fn decimal(self, decimal: DecimalType, number: Decimal) -> Result<()> {
+        let scale = decimal.scale.unwrap_or(number.scale().max(0));
+        let number = number.with_scale(scale)?;
+        number.check_precision(decimal.precision)?;
+
+        if decimal.scale.is_none() {
+            self.out.long(scale.into());
+        }
+        number.with_bytes(|bytes| {
+            if let Kind::Fixed(size) = self.node.kind {
+                let too_large =
+                    || Misfit::value(format_args!("the decimal has more than {size} bytes"));
+                let padding = size.checked_sub(bytes.len()).ok_or_else(too_large)?;
+                let sign = if bytes[0] < 0x80 { 0 } else { 0xff };
+                self.out.bytes.extend(std::iter::repeat_n(sign, padding));
+            } else {
+                self.out.long(bytes.len() as i64);
+            }
+            self.out.bytes.extend_from_slice(bytes);
+            Ok(())
+        })
     }
 
-    fn float(mut self, number: impl Into<f64> + Display + Copy) -> Result<()> {
+    fn float(mut self, number: impl Into<f64> + Display + LowerExp + Copy) -> Result<()> {
         let wide: f64 = number.into();
         let node = self.choose(number, |node| match (&node.kind, node.logical) {
             (Kind::Double, _) => 3,
@@ -180,10 +230,13 @@ impl<'o, 'a> Slot<'o, 'a> {
             (_, Logical::Decimal(_)) => 1,
             _ => 0,
         })?;
-        match node.kind {
-            Kind::Double => self.out.bytes.extend(wide.to_le_bytes()),
-            Kind::Float => self.out.bytes.extend((wide as f32).to_le_bytes()),
-            _ => self.collect_str(&number)?,
+
+        match (&node.kind, node.logical) {
+            (_, Logical::Decimal(decimal)) => {
+                self.decimal(decimal, Decimal::of_float(number, decimal.scale)?)?
+            }
+            (Kind::Float, _) => self.out.bytes.extend(narrow::<Misfit>(wide)?.to_le_bytes()),
+            _ => self.out.bytes.extend(wide.to_le_bytes()),
         }
         Ok(())
     }
@@ -199,6 +252,22 @@ impl<'o, 'a> Slot<'o, 'a> {
     }
 }
 
+/// Ranks a type for a text. The text is parsed only if there is a choice.
+#[inline]
+fn rank_for_text(node: &Node, text: &str, has_rivals: bool) -> u8 {
+    match (&node.kind, node.logical) {
+        (Kind::String, _) => 4,
+        (Kind::Enum(symbols), _) if symbols.iter().any(|symbol| symbol == text) => 4,
+        (Kind::Float | Kind::Double, _) if parse_non_finite(text).is_some() => 3,
+        (_, Logical::Time(time)) if has_rivals && time.form.holds(text) => 3,
+        (_, Logical::Decimal(_)) if has_rivals && Decimal::parse(text).is_ok() => 3,
+        (_, Logical::Uuid) if has_rivals && uuid::Uuid::try_parse(text).is_ok() => 3,
+        (Kind::Bytes, Logical::None) => 2,
+        (Kind::Fixed(_), _) | (_, Logical::Time(_) | Logical::Decimal(_)) => 1,
+        _ => 0,
+    }
+}
+
 macro_rules! forward {
     ($target:ident: $($method:ident $type:ty),*) => { $(
         #[inline]
@@ -210,7 +279,7 @@ macro_rules! forward {
 
 impl<'o, 'a> Serializer for Slot<'o, 'a> {
     type Ok = ();
-    type Error = AvroError;
+    type Error = Misfit;
     type SerializeSeq = Compound<'o, 'a>;
     type SerializeTuple = Compound<'o, 'a>;
     type SerializeTupleStruct = Compound<'o, 'a>;
@@ -223,7 +292,7 @@ impl<'o, 'a> Serializer for Slot<'o, 'a> {
     forward!(integer: serialize_u8 u8, serialize_u16 u16, serialize_u32 u32, serialize_u64 u64);
 
     fn serialize_u128(self, number: u128) -> Result<()> {
-        self.integer(number.try_into().map_err(AvroError::value)?)
+        self.integer(number.try_into().map_err(Misfit::value)?)
     }
 
     fn serialize_f32(self, number: f32) -> Result<()> {
@@ -235,6 +304,10 @@ impl<'o, 'a> Serializer for Slot<'o, 'a> {
     }
 
     fn serialize_bool(mut self, value: bool) -> Result<()> {
+        if self.is_key() {
+            return self.collect_str(&value);
+        }
+
         self.choose(value, |node| matches!(node.kind, Kind::Boolean).into())?;
         self.out.bytes.push(value.into());
         Ok(())
@@ -245,21 +318,15 @@ impl<'o, 'a> Serializer for Slot<'o, 'a> {
     }
 
     fn collect_str<T: Display + ?Sized>(self, value: &T) -> Result<()> {
-        match ShortText::new(value) {
-            Some(text) => self.serialize_str(text.as_str()),
-            None => self.serialize_str(&value.to_string()),
-        }
+        self.serialize_str(&ShortText::new(value))
     }
 
     fn serialize_str(mut self, text: &str) -> Result<()> {
+        let has_rivals = self.count_branches(|node| !matches!(node.kind, Kind::Null)) > 1;
         let node = self.choose(format_args!("the text '{text:.40}'"), |node| {
-            match (&node.kind, node.logical) {
-                (Kind::String, _) => 2,
-                (Kind::Enum(symbols), _) if symbols.iter().any(|symbol| symbol == text) => 2,
-                (Kind::Bytes | Kind::Fixed(_), _) | (_, Logical::Time(_)) => 1,
-                _ => 0,
-            }
+            rank_for_text(node, text, has_rivals)
         })?;
+
         match (&node.kind, node.logical) {
             (Kind::Enum(symbols), _) => self
                 .out
@@ -269,13 +336,16 @@ impl<'o, 'a> Serializer for Slot<'o, 'a> {
                 self.out.bytes.extend_from_slice(text.as_bytes());
             }
             (_, Logical::Time(time)) => self.integer(time.parse(text)?.into())?,
+            (Kind::Float | Kind::Double, _) => {
+                self.float(text.parse::<f64>().map_err(Misfit::value)?)?
+            }
             _ if self.out.is_default => {
                 self.serialize_bytes(&text.chars().map(|byte| byte as u8).collect::<Vec<_>>())?
             }
-            (_, Logical::Decimal(decimal)) => self.decimal(decimal, decimal.parse(text)?)?,
+            (_, Logical::Decimal(decimal)) => self.decimal(decimal, Decimal::parse(text)?)?,
             (_, Logical::Uuid) => self.serialize_bytes(
                 uuid::Uuid::parse_str(text)
-                    .map_err(AvroError::value)?
+                    .map_err(Misfit::value)?
                     .as_bytes(),
             )?,
             (_, Logical::None) => self.serialize_bytes(text.as_bytes())?,
@@ -304,7 +374,11 @@ impl<'o, 'a> Serializer for Slot<'o, 'a> {
     }
 
     fn serialize_some<T: Serialize + ?Sized>(self, value: &T) -> Result<()> {
-        self.write(value)
+        Slot {
+            is_some: true,
+            ..self
+        }
+        .write(value)
     }
 
     fn serialize_unit(self) -> Result<()> {
@@ -317,14 +391,18 @@ impl<'o, 'a> Serializer for Slot<'o, 'a> {
 
     fn serialize_unit_variant(
         mut self,
-        _: &'static str,
+        name: &'static str,
         _: u32,
         variant: &'static str,
     ) -> Result<()> {
+        let is_some = self.is_some;
         let node = self.choose(variant, |node| match &node.kind {
-            Kind::Enum(symbols) if symbols.iter().any(|symbol| symbol == variant) => 3,
-            Kind::Null | Kind::Record(_) if node.is_named(variant) => 2,
-            Kind::String => 1,
+            Kind::Enum(symbols) if symbols.iter().any(|symbol| symbol == variant) => {
+                4 + u8::from(node.is_named(name))
+            }
+            Kind::Null if is_some => node.is_named(variant).into(),
+            Kind::Null | Kind::Record(_) if node.is_named(variant) => 3,
+            Kind::String => 2,
             _ => 0,
         })?;
         match node.kind {
@@ -335,14 +413,18 @@ impl<'o, 'a> Serializer for Slot<'o, 'a> {
     }
 
     fn serialize_newtype_struct<T: Serialize + ?Sized>(
-        mut self,
+        self,
         name: &'static str,
         value: &T,
     ) -> Result<()> {
-        if name == unscaled::NAME {
-            self.unit = Unit::Unscaled;
-        }
-        self.write(value)
+        let Some(scale) = Scale::of_newtype(name) else {
+            return self.write(value);
+        };
+
+        let outer = std::mem::replace(&mut self.out.scale, scale);
+        let written = self.out.write(self.node, value);
+        self.out.scale = outer;
+        written
     }
 
     fn serialize_newtype_variant<T: Serialize + ?Sized>(
@@ -378,14 +460,18 @@ impl<'o, 'a> Serializer for Slot<'o, 'a> {
     }
 
     fn serialize_map(self, _: Option<usize>) -> Result<Compound<'o, 'a>> {
-        self.serialize_struct("map", 0)
+        self.serialize_struct("a map", 0)
     }
 
     fn serialize_struct(mut self, name: &'static str, _: usize) -> Result<Compound<'o, 'a>> {
         if !matches!(self.node.kind, Kind::Record(_)) {
-            self.choose(name, |node| match node.kind {
-                Kind::Record(_) | Kind::Map(_) => 1 + u8::from(node.is_named(name)),
-                _ => 0,
+            let has_fields = |node: &Node| matches!(node.kind, Kind::Record(_) | Kind::Map(_));
+            let is_meant = |node: &Node| has_fields(node) && node.is_named(name);
+            if self.count_branches(has_fields) > 1 && self.count_branches(is_meant) != 1 {
+                return Err(Misfit::new(Cause::Unnamed, ""));
+            }
+            self.choose(name, |node| {
+                u8::from(has_fields(node)) + u8::from(is_meant(node))
             })?;
         }
         Compound::new(self.out, self.node)

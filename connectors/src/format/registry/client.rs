@@ -2,9 +2,7 @@
 
 use reqwest::header::CONTENT_TYPE;
 use reqwest::{Certificate, Identity, Url, blocking};
-use serde::{Deserialize, Serialize};
 use serde_json::Value;
-use std::collections::HashSet;
 use std::io::Read;
 use std::path::PathBuf;
 use std::time::Duration;
@@ -13,12 +11,47 @@ use tidegate_engine::error::{Error, Result};
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The size limit of a schema with all that it references.
-const MAX_SCHEMA_BYTES: usize = 4 << 20;
-const MAX_REFERENCE_DEPTH: usize = 32;
-const MAX_REFERENCES: usize = 1000;
+pub(super) const MAX_SCHEMA_BYTES: usize = 4 << 20;
+pub(super) const MAX_REFERENCE_DEPTH: usize = 32;
+pub(super) const MAX_REFERENCES: usize = 1000;
 
 /// The characters of the registry's reason that an error shows.
 const MAX_REASON_CHARS: usize = 400;
+
+/// The part of a URL before the version of Confluent's API in Apicurio, and the path of Apicurio's own API.
+const APICURIO_PATH: &str = "/apis/ccompat/";
+const APICURIO_OWN_PATH: &str = "/apis/registry/v2";
+
+/// The parts of a request that all URLs share.
+#[derive(Clone, Copy, Default)]
+pub(super) struct Request<'a> {
+    pub path: &'a [&'a str],
+    pub query: &'a [(&'a str, &'a str)],
+    /// The content of a POST request; `None` for GET.
+    pub content: Option<&'a Value>,
+    /// `true` for Apicurio's own API, whose response is returned as text.
+    pub is_native: bool,
+}
+
+impl Request<'_> {
+    fn url(&self, base: &Url) -> Url {
+        let mut url = base.clone();
+        if self.is_native
+            && let Some((start, _)) = base.path().split_once(APICURIO_PATH)
+        {
+            url.set_path(&format!("{start}{APICURIO_OWN_PATH}"));
+        }
+
+        url.path_segments_mut()
+            .expect("HTTP has paths")
+            .pop_if_empty()
+            .extend(self.path);
+        if !self.query.is_empty() {
+            url.query_pairs_mut().extend_pairs(self.query);
+        }
+        url
+    }
+}
 
 #[derive(Clone)]
 pub(super) enum Credentials {
@@ -34,6 +67,9 @@ pub(super) struct Settings {
     /// The files of a certificate and its key.
     pub identity: Option<[PathBuf; 2]>,
     pub id_bytes: usize,
+    /// `true` if the ids in messages are the global ones of Apicurio; `None` if the user has not said.
+    pub has_global_ids: Option<bool>,
+    pub is_apicurio: bool,
     pub timeout: Duration,
     pub unknown_id_timeout: Duration,
 }
@@ -46,6 +82,8 @@ impl Settings {
             ca_file: None,
             identity: None,
             id_bytes: 4,
+            has_global_ids: None,
+            is_apicurio: urls.contains(APICURIO_PATH),
             timeout: Duration::from_secs(120),
             unknown_id_timeout: Duration::from_secs(30),
         }
@@ -101,7 +139,9 @@ impl Settings {
             Failure::Rejected(status, reason) => {
                 Error::user(format_args!("{start} answers {status}: {reason}"))
             }
-            Failure::Invalid(reason) => Error::user(format_args!("{start} {reason}")),
+            Failure::Invalid(reason) | Failure::MissingReference(reason) => {
+                Error::user(format_args!("{start} {reason}"))
+            }
         }
     }
 }
@@ -115,26 +155,8 @@ pub(super) enum Failure {
     Rejected(u16, String),
     /// Settings or a response that can't be used. The text follows the registry's address.
     Invalid(String),
-}
-
-/// A schema as the registry stores it.
-#[derive(Clone, Debug, Default, Serialize, Deserialize)]
-pub(in crate::format) struct RegisteredSchema {
-    /// `AVRO`, `PROTOBUF` or `JSON`; empty if the registry doesn't say.
-    pub kind: String,
-    pub text: String,
-    /// The texts of all Avro schemas that it references, directly or not.
-    pub references: Vec<String>,
-}
-
-impl RegisteredSchema {
-    /// Fails if the schema is for another format.
-    pub fn expect(&self, kind: &str) -> Result<&Self, String> {
-        if self.kind.is_empty() || self.kind == kind {
-            return Ok(self);
-        }
-        Err(format!("is for {}, not for {kind}", self.kind))
-    }
+    /// The schema exists, but not one that it uses. The text follows the registry's address.
+    MissingReference(String),
 }
 
 pub(super) struct Client {
@@ -142,6 +164,7 @@ pub(super) struct Client {
     /// The URL that has answered last comes first.
     urls: Vec<Url>,
     credentials: Option<Credentials>,
+    pub is_apicurio: bool,
 }
 
 impl Client {
@@ -153,6 +176,12 @@ impl Client {
         if ![4, 8].contains(&settings.id_bytes) {
             return Err(invalid("has invalid .id_bytes(..): expected 4 or 8"));
         }
+        if settings.has_global_ids == Some(true) && !settings.is_apicurio {
+            return Err(invalid(
+                "has no .global_ids(..): expected a URL of Apicurio, which ends like /apis/ccompat/v7",
+            ));
+        }
+
         let read = |path: &PathBuf| {
             std::fs::read(path)
                 .map_err(|error| Failure::Invalid(format!("needs {}: {error}", path.display())))
@@ -183,26 +212,33 @@ impl Client {
             http: builder.build().map_err(unusable)?,
             urls,
             credentials: settings.credentials.clone(),
+            is_apicurio: settings.is_apicurio,
         })
     }
 
-    /// Sends a GET request, or a POST request with content.
-    pub fn call(&mut self, path: &[&str], content: Option<&Value>) -> Result<Value, Failure> {
+    pub fn get(&mut self, path: &[&str], query: &[(&str, &str)]) -> Result<Value, Failure> {
+        self.call(Request {
+            path,
+            query,
+            ..Request::default()
+        })
+    }
+
+    pub fn call(&mut self, request: Request<'_>) -> Result<Value, Failure> {
         for _ in 1..self.urls.len() {
-            match self.call_first(path, content) {
+            match self.call_first(request) {
                 Err(Failure::Unavailable(_)) => self.urls.rotate_left(1),
                 answered => return answered,
             }
         }
-        self.call_first(path, content)
+        self.call_first(request)
     }
 
-    fn call_first(&self, path: &[&str], content: Option<&Value>) -> Result<Value, Failure> {
-        let mut url = self.urls[0].clone();
-        url.path_segments_mut()
-            .expect("HTTP has paths")
-            .pop_if_empty()
-            .extend(path);
+    fn call_first(&self, request: Request<'_>) -> Result<Value, Failure> {
+        let Request {
+            content, is_native, ..
+        } = request;
+        let url = request.url(&self.urls[0]);
         let request = match content {
             None => self.http.get(url),
             Some(content) => self
@@ -237,6 +273,10 @@ impl Client {
             .take(MAX_REASON_CHARS)
             .collect();
         match status.as_u16() {
+            // A schema need not be JSON, but only a gateway's page starts with a tag.
+            200 if is_native && !body.trim_ascii_start().starts_with(b"<") => {
+                Ok(String::from_utf8_lossy(&body).into())
+            }
             // A gateway answers like this while the registry behind it is down. That must not make records invalid.
             200 | 404 if json.is_null() => Err(Failure::Unavailable(format!(
                 "status {status} without JSON"
@@ -248,54 +288,9 @@ impl Client {
             status => Err(Failure::Rejected(status, reason)),
         }
     }
-
-    /// Returns the schema in a response, and fetches those that it references.
-    pub fn resolve(&mut self, response: Value) -> Result<RegisteredSchema, Failure> {
-        let text_of = |response: &Value| {
-            let text = response["schema"].as_str().map(str::to_owned);
-            text.ok_or_else(|| Failure::Invalid("has answered without a schema".to_owned()))
-        };
-        let kind = response["schemaType"]
-            .as_str()
-            .unwrap_or_default()
-            .to_owned();
-        let mut schema = RegisteredSchema {
-            kind,
-            text: text_of(&response)?,
-            references: Vec::new(),
-        };
-        // The other formats are decoded by their Rust type alone.
-        if schema.expect("AVRO").is_err() {
-            return Ok(schema);
-        }
-        let (mut open, mut seen, mut bytes) =
-            (vec![(response, 0)], HashSet::new(), schema.text.len());
-        while let Some((response, depth)) = open.pop() {
-            for reference in response["references"].as_array().into_iter().flatten() {
-                let (subject, version) = (
-                    reference["subject"].as_str().unwrap_or_default(),
-                    reference["version"].to_string(),
-                );
-                if !seen.insert((subject.to_owned(), version.clone())) {
-                    continue;
-                }
-                let referenced = self.call(&["subjects", subject, "versions", &version], None)?;
-                bytes += referenced.to_string().len();
-                if bytes > MAX_SCHEMA_BYTES
-                    || depth >= MAX_REFERENCE_DEPTH
-                    || seen.len() > MAX_REFERENCES
-                {
-                    return Err(too_large());
-                }
-                schema.references.push(text_of(&referenced)?);
-                open.push((referenced, depth + 1));
-            }
-        }
-        Ok(schema)
-    }
 }
 
-fn too_large() -> Failure {
+pub(super) fn too_large() -> Failure {
     Failure::Invalid(format!(
         "has sent more than {} MB, {MAX_REFERENCES} references or {MAX_REFERENCE_DEPTH} levels of them",
         MAX_SCHEMA_BYTES >> 20

@@ -1,8 +1,9 @@
 //! Fetches schemas by id for all subtasks of a process. Its thread runs only while a subtask waits.
 
-use super::client::{Client, Failure, RegisteredSchema, Settings};
+use super::client::{Client, Failure, Settings};
+use super::ids::SchemaId;
+use super::schemas::RegisteredSchema;
 use std::collections::HashMap;
-use std::fmt;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::thread::{self, Thread};
 use std::time::{Duration, Instant};
@@ -20,20 +21,11 @@ const REJECTION_RETENTION: Duration = Duration::from_secs(10);
 /// stop its partition for 30 s.
 const NO_RETRY_TIME: Duration = Duration::from_secs(60);
 
-/// The name of a schema in a message.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub(in crate::format) enum SchemaId {
-    Number(u64),
-    Guid([u8; 16]),
-}
-
-impl fmt::Display for SchemaId {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            SchemaId::Number(number) => number.fmt(f),
-            SchemaId::Guid(bytes) => uuid::Uuid::from_bytes(*bytes).fmt(f),
-        }
-    }
+/// An id, and the subject that chooses its context.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub(super) struct Key {
+    pub id: SchemaId,
+    pub subject: String,
 }
 
 /// The state of an id.
@@ -55,9 +47,9 @@ struct Request {
 #[derive(Default)]
 struct State {
     /// Ids never change their meaning, so these stay.
-    found: HashMap<SchemaId, Arc<RegisteredSchema>>,
-    rejected: HashMap<SchemaId, (Instant, Failure)>,
-    requests: HashMap<SchemaId, Request>,
+    found: HashMap<Key, Arc<RegisteredSchema>>,
+    rejected: HashMap<Key, (Instant, Failure)>,
+    requests: HashMap<Key, Request>,
     last_unknown_id: Option<Instant>,
     thread: Option<Thread>,
 }
@@ -80,18 +72,18 @@ impl Fetcher {
     }
 
     /// Returns a schema, or requests it. The waker is called when the request has ended.
-    pub fn look_up(self: &Arc<Self>, id: SchemaId, waker: &Arc<Waker>) -> Lookup {
+    pub fn look_up(self: &Arc<Self>, key: Key, waker: &Arc<Waker>) -> Lookup {
         let mut state = self.lock();
-        if let Some(schema) = state.found.get(&id) {
+        if let Some(schema) = state.found.get(&key) {
             return Lookup::Found(schema.clone());
         }
-        if let Some((at, failure)) = state.rejected.get(&id)
+        if let Some((at, failure)) = state.rejected.get(&key)
             && at.elapsed() < REJECTION_RETENTION
         {
             return Lookup::Failed(failure.clone());
         }
         match &state.thread {
-            Some(_) if state.requests.contains_key(&id) => {}
+            Some(_) if state.requests.contains_key(&key) => {}
             Some(thread) => thread.unpark(),
             None => {
                 let fetcher = self.clone();
@@ -114,7 +106,7 @@ impl Fetcher {
             unknown_since: None,
             outage: None,
         };
-        let request = state.requests.entry(id).or_insert(new);
+        let request = state.requests.entry(key).or_insert(new);
         request.last_asked = now;
         if !request.wakers.iter().any(|known| Arc::ptr_eq(known, waker)) {
             request.wakers.push(waker.clone());
@@ -122,31 +114,28 @@ impl Fetcher {
         Lookup::Waiting(request.outage.clone())
     }
 
+    #[cfg(any(test, feature = "fuzzing"))]
+    pub fn insert(&self, key: Key, schema: RegisteredSchema) {
+        self.lock().found.insert(key, Arc::new(schema));
+    }
+
     fn run(&self) {
         let mut client = Client::new(&self.settings);
-        while let Some((due, id)) = self.next_request() {
+        while let Some((due, key)) = self.next_request() {
             if let Some(delay) = due.checked_duration_since(Instant::now()) {
                 thread::park_timeout(delay);
                 continue;
             }
             let client = client.as_mut().map_err(|failure| failure.clone());
-            let fetched = client.and_then(|client| {
-                let kind = if matches!(id, SchemaId::Guid(_)) {
-                    "guids"
-                } else {
-                    "ids"
-                };
-                let response = client.call(&["schemas", kind, &id.to_string()], None)?;
-                client.resolve(response)
-            });
-            self.record(id, fetched)
+            let fetched = client.and_then(|client| client.fetch(key.id, &key.subject));
+            self.record(key, fetched)
                 .iter()
                 .for_each(|waker| waker.wake());
         }
     }
 
     /// Returns the request that is due next; `None` ends the thread.
-    fn next_request(&self) -> Option<(Instant, SchemaId)> {
+    fn next_request(&self) -> Option<(Instant, Key)> {
         let mut state = self.lock();
         state
             .requests
@@ -157,7 +146,7 @@ impl Fetcher {
         let next = state
             .requests
             .iter()
-            .map(|(id, request)| (request.next_try, *id))
+            .map(|(key, request)| (request.next_try, key.clone()))
             .min();
         if next.is_none() {
             state.thread = None;
@@ -166,11 +155,11 @@ impl Fetcher {
     }
 
     /// Records the outcome of one try. Returns the wakers of a request that has ended.
-    fn record(&self, id: SchemaId, fetched: Result<RegisteredSchema, Failure>) -> Vec<Arc<Waker>> {
+    fn record(&self, key: Key, fetched: Result<RegisteredSchema, Failure>) -> Vec<Arc<Waker>> {
         let (mut state, now) = (self.lock(), Instant::now());
         let mut request = state
             .requests
-            .remove(&id)
+            .remove(&key)
             .expect("only this thread removes requests");
         let may_lag = state
             .last_unknown_id
@@ -180,11 +169,11 @@ impl Fetcher {
             Err(Failure::Unavailable(reason)) => {
                 (request.outage, request.unknown_since) = (Some(reason), None)
             }
-            Err(Failure::Rejected(404, _)) if may_lag => {
+            Err(Failure::Rejected(404, _) | Failure::MissingReference(_)) if may_lag => {
                 request.outage = None;
                 request.unknown_since.get_or_insert_with(|| {
                     tracing::warn!(
-                        "schema {id} not found at {}, retrying; its partition waits",
+                        "schema {} or one that it references not found at {}, retrying; its partition waits", key.id,
                         self.settings.addresses()
                     );
                     now
@@ -192,16 +181,16 @@ impl Fetcher {
             }
             Err(failure) => {
                 state.last_unknown_id = Some(now);
-                state.rejected.insert(id, (now, failure));
+                state.rejected.insert(key, (now, failure));
                 return request.wakers;
             }
             Ok(schema) => {
-                state.found.insert(id, Arc::new(schema));
+                state.found.insert(key, Arc::new(schema));
                 return request.wakers;
             }
         }
         request.next_try = now + RETRY_DELAY;
-        state.requests.insert(id, request);
+        state.requests.insert(key, request);
         Vec::new()
     }
 }

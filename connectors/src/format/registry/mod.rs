@@ -2,14 +2,18 @@
 
 mod client;
 mod fetcher;
+mod ids;
 mod reading;
+mod schemas;
 #[cfg(feature = "avro")]
 #[cfg(test)]
 pub(super) mod tests;
 mod writing;
 
-pub(super) use client::RegisteredSchema;
+#[cfg(any(feature = "avro", feature = "protobuf"))]
+pub(super) use ids::IdPlace;
 pub(super) use reading::SchemaCache;
+pub(super) use schemas::RegisteredSchema;
 pub use writing::Subject;
 pub(super) use writing::{Registration, check_fields};
 
@@ -74,6 +78,12 @@ impl SchemaRegistry {
         self.with(|settings| settings.id_bytes = bytes)
     }
 
+    /// Reads the ids at the start of messages as Apicurio's global ids, which its serializers of version 2 write by default.
+    /// Otherwise, they are the ids of Confluent's API. Sinks can't write global ids.
+    pub fn global_ids(self, are_global: bool) -> Self {
+        self.with(|settings| settings.has_global_ids = Some(are_global))
+    }
+
     /// Sets how long a running job waits for a registry that doesn't answer. The default is 2 minutes.
     pub fn timeout(self, timeout: Duration) -> Self {
         self.with(|settings| settings.timeout = timeout)
@@ -82,6 +92,28 @@ impl SchemaRegistry {
     /// Sets how long an id that the registry doesn't know is retried, because its instances lag. The default is 30 s.
     pub fn unknown_id_timeout(self, timeout: Duration) -> Self {
         self.with(|settings| settings.unknown_id_timeout = timeout)
+    }
+
+    /// Creates a registry without a server, in which the id of this message names this schema.
+    #[cfg(any(test, feature = "fuzzing"))]
+    pub(crate) fn with_schema(schema: &str, message: &super::Message<'_>, id_bytes: usize) -> Self {
+        let registry = SchemaRegistry::new("").id_bytes(id_bytes);
+        if let Some(ids::Framed { id, .. }) =
+            ids::Part::new(false).split(message, &registry.0.settings)
+        {
+            let schema = RegisteredSchema {
+                text: schema.to_owned(),
+                ..RegisteredSchema::default()
+            };
+            registry.0.insert(
+                fetcher::Key {
+                    id,
+                    subject: String::new(),
+                },
+                schema,
+            );
+        }
+        registry
     }
 }
 

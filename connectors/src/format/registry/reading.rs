@@ -1,8 +1,9 @@
 //! Finds the schema of each message that a subtask reads. A known id costs no lock.
 
-use super::SchemaRegistry;
-use super::client::{Failure, RegisteredSchema};
-use super::fetcher::{Lookup, SchemaId};
+use super::client::Failure;
+use super::fetcher::{Key, Lookup};
+use super::ids::{Framed, IdPlace, Part, SchemaId};
+use super::{RegisteredSchema, SchemaRegistry, Subject};
 use crate::format::{Decoded, FormatContext, Message};
 use crate::outage::{ExternalSystem, Outage};
 use std::sync::Arc;
@@ -22,12 +23,19 @@ const REGISTRY: ExternalSystem = ExternalSystem {
 #[derive(Clone)]
 pub(in crate::format) struct SchemaCache<P> {
     pub registry: SchemaRegistry,
-    /// Sorted by id. An error is the reason why the format can't use the schema.
-    known: Vec<(SchemaId, Result<P, String>)>,
-    /// The header that may have the id.
-    header: &'static str,
+    /// Sorted by id and topic.
+    known: Vec<Known<P>>,
+    part: &'static Part,
     waker: Arc<Waker>,
     outage: Outage,
+}
+
+#[derive(Clone)]
+struct Known<P> {
+    id: SchemaId,
+    topic: String,
+    /// An error is the reason why the format can't use the schema.
+    prepared: Result<P, String>,
 }
 
 fn outage(registry: &SchemaRegistry, gauge: Gauge, stats: Option<Arc<SubtaskStats>>) -> Outage {
@@ -46,7 +54,7 @@ impl<P> SchemaCache<P> {
         SchemaCache {
             registry: registry.clone(),
             known: Vec::new(),
-            header: "__value_schema_id",
+            part: Part::new(false),
             waker: Arc::new(Waker::none()),
             outage: outage(registry, Gauge::default(), None),
         }
@@ -55,12 +63,19 @@ impl<P> SchemaCache<P> {
     /// Fails unless a registry answers. With a wrong path, each id would be unknown and each record invalid.
     pub fn check(&self) -> Result {
         let settings = &self.registry.0.settings;
+        if settings.is_apicurio && settings.id_bytes == 8 && settings.has_global_ids.is_none() {
+            tracing::warn!(
+                "ids of 8 bytes are read as content ids, but the serializers of Apicurio 2 write global ids by default, which \
+                 name other schemas; say which ones the messages have, with SchemaRegistry::global_ids(..)"
+            );
+        }
+
         settings.with_client(|client| {
-            let failure = match client.call(&["schemas", "types"], None) {
+            let failure = match client.get(&["schemas", "types"], &[]) {
                 // A user may have the right to read only some subjects.
                 Ok(_) | Err(Failure::Rejected(403, _)) => return Ok(()),
                 Err(Failure::Rejected(404, _)) => Failure::Invalid(
-                    "was not found; check its path, such as /apis/ccompat/v6 for Apicurio"
+                    "was not found; check its path, such as /apis/ccompat/v7 for Apicurio"
                         .to_owned(),
                 ),
                 Err(failure) => failure,
@@ -70,9 +85,7 @@ impl<P> SchemaCache<P> {
     }
 
     pub fn open(&mut self, format: &FormatContext<'_>, subtask: &OpenContext<'_>) {
-        if format.is_key {
-            self.header = "__key_schema_id";
-        }
+        self.part = Part::new(format.is_key);
         self.waker = Arc::new(subtask.waker());
         let gauge = subtask
             .metrics()
@@ -81,58 +94,64 @@ impl<P> SchemaCache<P> {
         self.outage = outage(&self.registry, gauge, Some(subtask.stats()));
     }
 
-    /// Decodes a message with its schema. `decode` also gets the rest of the header, if the id is there, and the payload.
-    /// The errors of both functions follow the words "schema 17".
+    /// Decodes a message with its schema. The errors of both functions follow the words "schema 17".
     #[inline(always)]
     pub fn decode<T>(
         &mut self,
         message: &Message<'_>,
+        subject: &Subject,
         prepare: impl FnOnce(&RegisteredSchema) -> Result<P, String>,
-        decode: impl FnOnce(&P, Option<&[u8]>, &[u8]) -> Result<T, String>,
+        decode: impl FnOnce(&P, IdPlace<'_>, &[u8]) -> Result<T, String>,
     ) -> Decoded<T> {
-        let header = message.header(self.header);
-        let Some((id, rest)) = self.split_id(header.unwrap_or(message.bytes()), header.is_some())
+        let Some(Framed { id, place, record }) =
+            self.part.split(message, &self.registry.0.settings)
         else {
-            return Decoded::Invalid("it does not start with the byte 0 and a schema id; its producer may use no registry".to_owned());
+            return Decoded::Invalid(self.part.explain(message).to_owned());
         };
-        let index = match self.known.binary_search_by_key(&id, |(id, _)| *id) {
+
+        let topic = message.topic;
+        let index = match self
+            .known
+            .binary_search_by_key(&(id, topic), |known| (known.id, &known.topic))
+        {
             Ok(index) => Decoded::Record(index),
-            Err(index) => self.fetch(id).map(|schema| {
-                self.known.insert(index, (id, prepare(&schema)));
+            Err(index) => self.fetch(id, topic, subject).map(|schema| {
+                self.known.insert(
+                    index,
+                    Known {
+                        id,
+                        topic: topic.to_owned(),
+                        prepared: prepare(&schema),
+                    },
+                );
                 index
             }),
         };
+
         index.and_then(|index| {
-            let (header, payload) = header.map_or((None, rest), |_| (Some(rest), message.bytes()));
-            let prepared = self.known[index].1.as_ref().map_err(String::clone);
-            let decoded = prepared.and_then(|prepared| decode(prepared, header, payload));
+            let prepared = self.known[index].prepared.as_ref().map_err(String::clone);
+            let decoded = prepared.and_then(|prepared| decode(prepared, place, record));
             decoded
                 .map_err(|reason| format!("schema {id} {reason}"))
                 .into()
         })
     }
 
-    #[inline(always)]
-    fn split_id<'a>(&self, bytes: &'a [u8], is_header: bool) -> Option<(SchemaId, &'a [u8])> {
-        match bytes.split_first()? {
-            (0, rest) => {
-                let (id, rest) = rest.split_at_checked(self.registry.0.settings.id_bytes)?;
-                Some((
-                    SchemaId::Number(id.iter().fold(0, |id, byte| id << 8 | u64::from(*byte))),
-                    rest,
-                ))
-            }
-            (1, rest) if is_header => rest
-                .split_first_chunk()
-                .map(|(id, rest)| (SchemaId::Guid(*id), rest)),
-            _ => None,
-        }
-    }
-
     #[cold]
-    fn fetch(&self, id: SchemaId) -> Decoded<Arc<RegisteredSchema>> {
+    fn fetch(
+        &self,
+        id: SchemaId,
+        topic: &str,
+        subject: &Subject,
+    ) -> Decoded<Arc<RegisteredSchema>> {
+        let subject = match subject {
+            Subject::Named(name) => name.clone(),
+            _ if topic.is_empty() => String::new(),
+            _ => format!("{topic}-{}", self.part.name),
+        };
+
         let settings = &self.registry.0.settings;
-        let answer = match self.registry.0.look_up(id, &self.waker) {
+        let answer = match self.registry.0.look_up(Key { id, subject }, &self.waker) {
             Lookup::Waiting(None) => return Decoded::Pending,
             Lookup::Waiting(Some(reason)) => {
                 self.outage
@@ -146,6 +165,10 @@ impl<P> SchemaCache<P> {
             Lookup::Failed(Failure::Rejected(400 | 404, _)) => {
                 Decoded::Invalid(format!("schema {id} not found at {}", settings.addresses()))
             }
+            Lookup::Failed(Failure::MissingReference(reason)) => Decoded::Invalid(format!(
+                "schema {id} is incomplete: {} {reason}",
+                settings.addresses()
+            )),
             Lookup::Failed(failure) => {
                 Decoded::Failed(settings.error(&format!("read schema {id}"), &failure))
             }

@@ -168,6 +168,7 @@ fn a_guid_may_be_in_a_header() {
             &registry,
             Message {
                 bytes: &[0],
+                topic: "",
                 headers: Some(headers.as_borrowed())
             }
         ),

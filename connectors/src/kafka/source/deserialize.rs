@@ -65,7 +65,7 @@ impl<T: DeserializeOwned + 'static> Deserializer for Json<T> {
 
     #[inline(always)]
     fn deserialize(&self, record: &ConsumerRecord<'_>) -> Result<T, String> {
-        crate::names::json::read(value(record)?)
+        crate::mapping::json::read(value(record)?)
             .map_err(|error| match record.value() {
 Some([0, _, _, _, _, ..]) => "it starts with a schema id, not with JSON; use KafkaSource::avro, protobuf or json_schema".to_owned(),
 _ => format!("it is not the JSON expected: {error}"),

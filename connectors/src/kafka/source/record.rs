@@ -79,6 +79,7 @@ impl<'a> ConsumerRecord<'a> {
     #[inline(always)]
     pub(super) fn message(&self, bytes: &'a [u8]) -> format::Message<'a> {
         let mut message = format::Message::new(bytes);
+        message.topic = self.topic;
         message.headers = self.raw_headers();
         message
     }

@@ -1,10 +1,11 @@
 //! Writes the parts of a record, array or map.
 
-use super::super::error::{AvroError, Result};
 use super::super::input::MAX_DEPTH;
 use super::super::schema::{BYTE, Field, KEY, Kind, Node};
 use super::Output;
 use crate::format::varint::{self, unzigzag, zigzag};
+use crate::mapping::misfit::{Misfit, Result};
+use crate::mapping::names::find_similar;
 use serde::{Serialize, ser};
 
 pub(super) struct Compound<'o, 'a> {
@@ -27,7 +28,7 @@ impl<'o, 'a> Compound<'o, 'a> {
     pub fn new(out: &'o mut Output<'a>, node: &'a Node) -> Result<Self> {
         out.depth += 1;
         if out.depth > MAX_DEPTH {
-            return Err(AvroError::value("the record has more than 64 levels"));
+            return Err(Misfit::value("the record has more than 64 levels"));
         }
         let fields = if let Kind::Record(fields) = &node.kind {
             &fields[..]
@@ -66,8 +67,9 @@ impl<'o, 'a> Compound<'o, 'a> {
             .fields
             .iter()
             .position(|field| field.name == name)
-            .or_else(by_alias);
-        found.ok_or_else(|| AvroError::missing(name))
+            .or_else(by_alias)
+            .or_else(|| find_similar(self.fields.iter().map(|field| &field.name), name));
+        found.ok_or_else(|| Misfit::missing(name))
     }
 
     #[inline]
@@ -81,14 +83,26 @@ impl<'o, 'a> Compound<'o, 'a> {
 
     #[inline]
     fn item<T: Serialize + ?Sized>(&mut self, value: &T) -> Result<()> {
-        let (nodes, start) = (self.out.nodes, self.out.bytes.len());
+        if let Some(found) = &mut self.out.trials.names_found {
+            *found += 1;
+            return Ok(());
+        }
+
+        let nodes = self.out.nodes;
+        let start = self.out.bytes.len();
         match self.node.kind {
             Kind::Record(_) => {
                 let field = &self.fields[self.field];
                 self.out
                     .write(&nodes[field.node], value)
                     .map_err(|error| error.within(&field.name))?;
-                self.out.spans[self.first_span + self.field] = Some(start..self.out.bytes.len());
+
+                let span = &mut self.out.spans[self.first_span + self.field];
+                if span.replace(start..self.out.bytes.len()).is_some() {
+                    return Err(
+                        Misfit::mismatch("the record has two values for it").within(&field.name)
+                    );
+                }
                 self.is_in_order &= self.field == self.count;
             }
             Kind::Array(item) | Kind::Map(item) => self.out.write(&nodes[item], value)?,
@@ -100,7 +114,7 @@ impl<'o, 'a> Compound<'o, 'a> {
                 self.out.bytes.truncate(start);
                 self.out
                     .bytes
-                    .push(byte.ok_or_else(|| AvroError::value("expected bytes from 0 to 255"))?);
+                    .push(byte.ok_or_else(|| Misfit::value("expected bytes from 0 to 255"))?);
             }
         }
         self.count += 1;
@@ -110,6 +124,7 @@ impl<'o, 'a> Compound<'o, 'a> {
     #[inline]
     pub fn finish(mut self) -> Result<()> {
         match self.node.kind {
+            _ if self.out.trials.names_found.is_some() => {}
             Kind::Record(_) if !self.is_in_order || self.count < self.fields.len() => {
                 self.reorder()?
             }
@@ -141,7 +156,7 @@ impl<'o, 'a> Compound<'o, 'a> {
                 (None, Some(default)) => out.write(node, default),
                 (None, None) => out
                     .write(node, &())
-                    .map_err(|_| AvroError::mismatch("the record lacks it, and it has no default")),
+                    .map_err(|_| Misfit::mismatch("the record lacks it, and it has no default")),
             };
             written.map_err(|error| error.within(&field.name))?;
         }
@@ -155,7 +170,7 @@ macro_rules! implement {
     ($($trait:ident $method:ident($($name:ident)?) $target:ident;)*) => { $(
         impl ser::$trait for Compound<'_, '_> {
             type Ok = ();
-            type Error = AvroError;
+            type Error = Misfit;
 
             #[inline]
             fn $method<T: Serialize + ?Sized>(&mut self, $($name: &'static str,)? value: &T) -> Result<()> {
@@ -181,7 +196,7 @@ implement! {
 
 impl ser::SerializeMap for Compound<'_, '_> {
     type Ok = ();
-    type Error = AvroError;
+    type Error = Misfit;
 
     fn serialize_key<T: Serialize + ?Sized>(&mut self, key: &T) -> Result<()> {
         let start = self.out.bytes.len();

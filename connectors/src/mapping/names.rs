@@ -1,15 +1,16 @@
 //! Matches the names in the input with the fields of a struct. People write `Name` or ` name` for a field `name`, and
 //! serde would read an optional field as missing then.
 
-pub(crate) mod json;
-
-use crate::type_fields::fields_of;
+use super::type_fields::{TypeFields, fields_of};
 use serde::de::DeserializeOwned;
 use std::collections::BTreeSet;
 use std::sync::{Mutex, PoisonError};
 
 /// The most warnings of a process. Each file of a folder may have other columns.
 const MAX_WARNINGS: usize = 100;
+
+/// The warnings that this process has logged.
+static LOGGED: Mutex<BTreeSet<String>> = Mutex::new(BTreeSet::new());
 
 /// The names of one field: its own and its aliases.
 type Field = Vec<&'static str>;
@@ -32,7 +33,11 @@ pub(crate) struct Matches {
 impl FieldNames {
     /// Returns the fields of `T`; `None` if it isn't a struct, or if it has a field with `#[serde(flatten)]`.
     pub(crate) fn of<T: DeserializeOwned>() -> Option<Self> {
-        let record = fields_of::<T>().filter(|record| !record.is_optional)?;
+        Self::grouped(fields_of::<T>().filter(|record| !record.is_optional)?)
+    }
+
+    /// Joins the names that mean the same field.
+    pub(crate) fn grouped(record: TypeFields) -> Option<Self> {
         let mut fields: Vec<(u64, Field)> = Vec::new();
         for found in record.names {
             let field = found.field?;
@@ -44,6 +49,18 @@ impl FieldNames {
         Some(FieldNames(
             fields.into_iter().map(|(_, names)| names).collect(),
         ))
+    }
+
+    /// Returns the fields of a struct for which serde lists these names, anywhere in a record with the fields of `record`.
+    /// Only for the record itself is it known which names are aliases.
+    pub(crate) fn within(record: Option<Self>, names: &[&'static str]) -> Self {
+        let own = record.filter(|record| record.has_names(names));
+        own.unwrap_or_else(|| FieldNames(names.iter().map(|name| vec![*name]).collect()))
+    }
+
+    /// Returns `true` if serde lists exactly these names for the struct.
+    pub(crate) fn has_names(&self, names: &[&'static str]) -> bool {
+        self.0.iter().flatten().eq(names)
     }
 
     /// Finds the fields that the input names in another way. Exact names come first.
@@ -58,13 +75,22 @@ impl FieldNames {
             let found = field.iter().find(|known| is_similar(known, name(nth)));
             found.copied()
         };
+        let is_near = |field: &Field| {
+            let mut unused = unused.iter();
+            unused.any(|nth| {
+                field
+                    .iter()
+                    .any(|known| has_same_letters(known, name(*nth)))
+            })
+        };
+
         let mut matches = Matches::default();
         for field in &open {
             let found = unused
                 .iter()
                 .filter_map(|nth| Some((*nth, similar(field, *nth)?)));
             match found.collect::<Vec<_>>()[..] {
-                [] => matches.missing.push((*field).clone()),
+                [] if !is_near(field) => matches.missing.push((*field).clone()),
                 [(nth, fitting)]
                     if open.iter().filter(|f| similar(f, nth).is_some()).count() == 1 =>
                 {
@@ -79,6 +105,28 @@ impl FieldNames {
         }
         matches
     }
+}
+
+/// Returns the position of the only name that is similar to `wanted`. Sinks use it if a schema lacks the exact name.
+pub(crate) fn find_similar<S: AsRef<str>>(
+    names: impl Iterator<Item = S>,
+    wanted: &str,
+) -> Option<usize> {
+    let mut similar = names
+        .enumerate()
+        .filter(|(_, name)| is_similar(name.as_ref(), wanted));
+    let (position, _) = similar.next()?;
+    similar.next().is_none().then_some(position)
+}
+
+/// Returns `true` for names such as `userId` and `USER_ID`.
+pub(crate) fn has_same_letters(one: &str, other: &str) -> bool {
+    fn letters(name: &str) -> impl Iterator<Item = char> {
+        name.chars()
+            .filter(|c| c.is_alphanumeric())
+            .flat_map(char::to_lowercase)
+    }
+    letters(one).eq(letters(other))
 }
 
 /// Returns `true` if two names differ only in case and in the spaces around them.
@@ -121,12 +169,21 @@ pub(crate) fn warn_once(warning: Option<String>) {
     let Some(warning) = warning else {
         return;
     };
-    static LOGGED: Mutex<BTreeSet<String>> = Mutex::new(BTreeSet::new());
+
     let mut logged = LOGGED.lock().unwrap_or_else(PoisonError::into_inner);
     if logged.len() < MAX_WARNINGS && !logged.contains(&warning) {
         tracing::warn!("{warning}");
         logged.insert(warning);
     }
+}
+
+#[cfg(test)]
+pub(crate) fn has_warned(words: &str) -> bool {
+    LOGGED
+        .lock()
+        .unwrap()
+        .iter()
+        .any(|warning| warning.contains(words))
 }
 
 #[cfg(test)]

@@ -1,14 +1,14 @@
-//! The reasons why a record and its Avro schema don't fit, with the path of the field.
+//! The reasons why a value doesn't fit a type or a schema, with the path of the field.
 
-use crate::format::short_name;
+use super::short_name;
 use serde::de::{Expected, Unexpected};
 use std::fmt;
 
-pub(super) type Result<T> = std::result::Result<T, AvroError>;
+pub(crate) type Result<T> = std::result::Result<T, Misfit>;
 
 /// An error of one word, so that results stay small.
 #[derive(Debug)]
-pub(super) struct AvroError(Box<Details>);
+pub(crate) struct Misfit(Box<Details>);
 
 #[derive(Debug)]
 struct Details {
@@ -18,21 +18,25 @@ struct Details {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq)]
-enum Cause {
+pub(crate) enum Cause {
     /// The schema lacks the field at the path.
     MissingField,
     /// No value of the schema's type fits.
     Type,
     /// Other values may fit.
     Value,
-    /// The bytes are not Avro with this schema.
+    /// The bytes are not a record, or exceed a limit.
     Damage,
+    /// A union has several records, and the name of the value chooses none.
+    Unnamed,
+    /// The fields of the value choose none either.
+    Ambiguous,
 }
 
-impl AvroError {
+impl Misfit {
     #[cold]
-    fn new(cause: Cause, reason: impl fmt::Display) -> Self {
-        AvroError(Box::new(Details {
+    pub fn new(cause: Cause, reason: impl fmt::Display) -> Self {
+        Misfit(Box::new(Details {
             cause,
             path: String::new(),
             reason: reason.to_string(),
@@ -47,7 +51,7 @@ impl AvroError {
         Self::new(Cause::Type, reason)
     }
 
-    pub fn damage(reason: &str) -> Self {
+    pub fn damage(reason: impl fmt::Display) -> Self {
         Self::new(Cause::Damage, reason)
     }
 
@@ -59,8 +63,27 @@ impl AvroError {
     #[cold]
     pub fn within(mut self, field: &str) -> Self {
         let dot = if self.0.path.is_empty() { "" } else { "." };
-        self.0.path = format!("{field}{dot}{}", self.0.path);
+        self.0.path = format!("{field:.100}{dot}{}", self.0.path);
         self
+    }
+
+    pub fn cause(&self) -> Cause {
+        self.0.cause
+    }
+
+    /// Returns the fields that lead to the value, joined by dots.
+    pub fn path(&self) -> &str {
+        &self.0.path
+    }
+
+    /// Returns the path and the reason. `noun` is the format's word for a field.
+    #[cold]
+    pub fn describe(&self, noun: &str) -> String {
+        match (self.0.cause, self.path()) {
+            (Cause::MissingField, path) => format!("missing field `{path}`"),
+            (_, "") => self.0.reason.clone(),
+            (_, path) => format!("{noun} '{path}': {}", self.0.reason),
+        }
     }
 
     /// Returns `true` if the error doesn't depend on the values of a record.
@@ -78,29 +101,26 @@ impl AvroError {
                 short_name::<T>()
             ),
             Cause::Damage => format!("does not fit the bytes: {self}"),
-            Cause::Type | Cause::Value => format!("does not fit {}: {self}", short_name::<T>()),
+            _ => format!("does not fit {}: {self}", short_name::<T>()),
         }
     }
 }
 
-impl fmt::Display for AvroError {
+impl fmt::Display for Misfit {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self.0.path.as_str() {
-            "" => f.write_str(&self.0.reason),
-            path => write!(f, "field '{path}': {}", self.0.reason),
-        }
+        f.write_str(&self.describe("field"))
     }
 }
 
-impl std::error::Error for AvroError {}
+impl std::error::Error for Misfit {}
 
-impl serde::ser::Error for AvroError {
+impl serde::ser::Error for Misfit {
     fn custom<T: fmt::Display>(reason: T) -> Self {
         Self::value(reason)
     }
 }
 
-impl serde::de::Error for AvroError {
+impl serde::de::Error for Misfit {
     fn custom<T: fmt::Display>(reason: T) -> Self {
         Self::value(reason)
     }

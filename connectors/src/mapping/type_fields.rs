@@ -1,22 +1,38 @@
 //! Asks a type for its fields, without a value to read: their names with all aliases, and their types.
 
+use super::times::is_timestamp;
 use serde::de::value::{Error, StrDeserializer};
-use serde::de::{DeserializeOwned, DeserializeSeed, Deserializer, Error as _, MapAccess, Visitor};
+use serde::de::{
+    DeserializeOwned, DeserializeSeed, Deserializer, Error as _, MapAccess, SeqAccess, Visitor,
+};
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::mem::discriminant;
+
+/// The step of a path that leads to the items of a list.
+pub(crate) const ITEM: &str = "[]";
+
+/// The step that ends a path before the value of its last field, so that no code of that field's type runs.
+const KEY_ONLY: &str = "[key]";
 
 /// One name of a field: its own, or an alias.
 pub(crate) struct FieldName {
     pub(crate) name: &'static str,
     /// Identifies the field, also by its other names. `None` if the type rejects the name.
     pub(crate) field: Option<u64>,
-    pub(crate) kind: FieldKind,
 }
 
 /// The type of a field, as far as serde tells.
 #[derive(Clone, Copy, Default)]
 pub(crate) enum FieldKind {
     Unit,
+    Bool,
+    Integer,
+    Timestamp,
+    Float,
+    Text,
+    List,
+    Map,
+    Enum,
     /// A struct with this name and these fields.
     Struct(&'static str, &'static [&'static str]),
     /// A type that accepts any value.
@@ -34,17 +50,26 @@ pub(crate) struct TypeFields {
 
 /// Returns the fields of a struct; `None` for other types, and for structs with `#[serde(flatten)]`.
 pub(crate) fn fields_of<T: DeserializeOwned>() -> Option<TypeFields> {
-    let record = probe::<T>(None);
+    fields_at::<T>(&[])
+}
+
+/// Returns the type of a part of the record. The path has the names of fields, and [`ITEM`] for the items of a list.
+pub(crate) fn kind_at<T: DeserializeOwned>(path: &[&'static str]) -> FieldKind {
+    probe::<T>(path).kind
+}
+
+/// Returns the fields of a part of the record.
+pub(crate) fn fields_at<T: DeserializeOwned>(path: &[&'static str]) -> Option<TypeFields> {
+    let record = probe::<T>(path);
     let FieldKind::Struct(_, names) = record.kind else {
         return None;
     };
     // One pass for each name, because a type stops after the first error.
     let names = names.iter().map(|name| {
-        let answer = probe::<T>(Some(name));
+        let answer = probe::<T>(&[path, &[*name, KEY_ONLY]].concat());
         FieldName {
             name,
             field: answer.field,
-            kind: answer.kind,
         }
     });
     Some(TypeFields {
@@ -60,12 +85,12 @@ struct Answer {
     kind: FieldKind,
 }
 
-/// Finds the type of the field with this name, or of the record itself.
-fn probe<T: DeserializeOwned>(name: Option<&'static str>) -> Answer {
+/// Finds the type at the end of a path.
+fn probe<T: DeserializeOwned>(path: &[&'static str]) -> Answer {
     let mut answer = Answer::default();
     // Always fails: no question is answered with a value.
     let _ = T::deserialize(Question {
-        name,
+        path,
         is_record: true,
         answer: &mut answer,
     });
@@ -74,8 +99,8 @@ fn probe<T: DeserializeOwned>(name: Option<&'static str>) -> Answer {
 
 /// A deserializer that notes which type is requested, and then fails.
 struct Question<'a> {
-    /// The field to ask for, until it is found.
-    name: Option<&'static str>,
+    /// The remaining steps.
+    path: &'a [&'static str],
     is_record: bool,
     answer: &'a mut Answer,
 }
@@ -84,9 +109,21 @@ fn stop<T>() -> Result<T, Error> {
     Err(Error::custom("this deserializer has no values"))
 }
 
-macro_rules! others {
-    ($($method:ident($($type:ty),*))*) => {$(
+impl Question<'_> {
+    /// Returns the question for the next step.
+    fn descend(&mut self) -> Question<'_> {
+        Question {
+            path: self.path.get(1..).unwrap_or_default(),
+            is_record: false,
+            answer: self.answer,
+        }
+    }
+}
+
+macro_rules! answer {
+    ($kind:ident: $($method:ident($($type:ty),*))*) => {$(
         fn $method<V: Visitor<'de>>(self, $(_: $type,)* _: V) -> Result<V::Value, Error> {
+            self.answer.kind = if is_timestamp::<V::Value>() { FieldKind::Timestamp } else { FieldKind::$kind };
             stop()
         }
     )*};
@@ -95,19 +132,13 @@ macro_rules! others {
 impl<'de> Deserializer<'de> for Question<'_> {
     type Error = Error;
 
-    fn deserialize_any<V: Visitor<'de>>(self, _: V) -> Result<V::Value, Error> {
-        self.answer.kind = FieldKind::Any;
-        stop()
-    }
-
     fn deserialize_struct<V: Visitor<'de>>(
         self,
         name: &'static str,
         fields: &'static [&'static str],
         visitor: V,
     ) -> Result<V::Value, Error> {
-        if self.name.is_some() {
-            // This is the record itself; the next struct is the type of its field.
+        if !self.path.is_empty() {
             return visitor.visit_map(self);
         }
         self.answer.kind = FieldKind::Struct(name, fields);
@@ -127,18 +158,26 @@ impl<'de> Deserializer<'de> for Question<'_> {
         visitor.visit_some(self)
     }
 
-    fn deserialize_unit<V: Visitor<'de>>(self, _: V) -> Result<V::Value, Error> {
-        self.answer.kind = FieldKind::Unit;
+    fn deserialize_seq<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Error> {
+        if !self.path.is_empty() {
+            return visitor.visit_seq(self);
+        }
+        self.answer.kind = FieldKind::List;
         stop()
     }
 
-    others! {
-        deserialize_bool() deserialize_i8() deserialize_i16() deserialize_i32() deserialize_i64() deserialize_i128()
-        deserialize_u8() deserialize_u16() deserialize_u32() deserialize_u64() deserialize_u128() deserialize_f32()
-        deserialize_f64() deserialize_char() deserialize_str() deserialize_string() deserialize_bytes()
-        deserialize_byte_buf() deserialize_seq() deserialize_map() deserialize_identifier() deserialize_ignored_any()
+    answer!(Any: deserialize_any());
+    answer!(Unit: deserialize_unit());
+    answer!(Bool: deserialize_bool());
+    answer!(Integer: deserialize_i8() deserialize_i16() deserialize_i32() deserialize_i64() deserialize_i128());
+    answer!(Integer: deserialize_u8() deserialize_u16() deserialize_u32() deserialize_u64() deserialize_u128());
+    answer!(Float: deserialize_f32() deserialize_f64());
+    answer!(Text: deserialize_char() deserialize_str() deserialize_string());
+    answer!(Map: deserialize_map());
+    answer!(Enum: deserialize_enum(&'static str, &'static [&'static str]));
+    answer! {
+        Other: deserialize_bytes() deserialize_byte_buf() deserialize_identifier() deserialize_ignored_any()
         deserialize_unit_struct(&'static str) deserialize_tuple(usize) deserialize_tuple_struct(&'static str, usize)
-        deserialize_enum(&'static str, &'static [&'static str])
     }
 }
 
@@ -149,7 +188,7 @@ impl<'de> MapAccess<'de> for Question<'_> {
         &mut self,
         seed: K,
     ) -> Result<Option<K::Value>, Error> {
-        let Some(name) = self.name else {
+        let Some(name) = self.path.first() else {
             return stop();
         };
         let key = seed.deserialize(StrDeserializer::new(name))?;
@@ -157,14 +196,28 @@ impl<'de> MapAccess<'de> for Question<'_> {
         let mut hasher = DefaultHasher::new();
         discriminant(&key).hash(&mut hasher);
         self.answer.field = Some(hasher.finish());
+
+        if self.path[1..] == [KEY_ONLY] {
+            return stop();
+        }
         Ok(Some(key))
     }
 
     fn next_value_seed<V: DeserializeSeed<'de>>(&mut self, seed: V) -> Result<V::Value, Error> {
-        seed.deserialize(Question {
-            name: None,
-            is_record: false,
-            answer: self.answer,
-        })
+        // A type may hide the error with a default. It would then ask for the same key for ever.
+        seed.deserialize(self.descend())?;
+        stop()
+    }
+}
+
+impl<'de> SeqAccess<'de> for Question<'_> {
+    type Error = Error;
+
+    fn next_element_seed<S: DeserializeSeed<'de>>(
+        &mut self,
+        seed: S,
+    ) -> Result<Option<S::Value>, Error> {
+        seed.deserialize(self.descend())?;
+        stop()
     }
 }
