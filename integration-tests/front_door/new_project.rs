@@ -169,7 +169,14 @@ fn a_new_crate_prints_the_right_answer_and_passes_its_test() {
     let mut lines: Vec<&str> = printed.lines().collect();
     lines.sort_unstable();
     assert_eq!(lines, counted_flights(&flights.join("data/flights.csv")));
-    assert!(cargo(&flights, &["test"]).contains("1 passed"));
+
+    fs::create_dir(flights.join("tests")).expect("a folder");
+    fs::write(
+        flights.join("tests/floats.rs"),
+        include_str!("exact_floats.rs"),
+    )
+    .expect("a file");
+    assert_eq!(cargo(&flights, &["test"]).matches("1 passed").count(), 2);
 
     let program = fs::metadata(target().join("debug/flights")).expect("the program");
     check_stated_size(program.len() / 1_000_000);

@@ -10,6 +10,7 @@ mod code;
 mod defaults;
 mod doc_examples;
 mod docs;
+mod features;
 mod front_page;
 mod functions;
 mod layers;

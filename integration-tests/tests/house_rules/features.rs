@@ -1,0 +1,102 @@
+//! Tests see the product that users build. Cargo merges the features that the whole workspace asks of a dependency, so one
+//! that only a test enables could hide a fault.
+
+use integration_tests::processes::root;
+use std::collections::{BTreeMap, BTreeSet};
+use std::process::Command;
+
+/// Features that a user's build may lack. Before you add one, read what it does: it may add functions or speed, but must not
+/// change a result. Otherwise, enable it in the product.
+const HARMLESS: &[(&str, &str)] = &[
+    ("actix-http", "__tls actix-tls rustls-0_23"),
+    ("actix-web", "__tls actix-tls rustls-0_23"),
+    ("base64", "simd-unsafe"),
+    // A failpoint does nothing until a test sets it.
+    ("fail", "failpoints"),
+    ("futures-task", "std"),
+    (
+        "futures-util",
+        "async-await async-await-macro futures-io futures-macro futures-sink io memchr sink std",
+    ),
+    (
+        "hashbrown",
+        "allocator-api2 default-hasher equivalent inline-more raw-entry",
+    ),
+    ("libc", "extra_traits"),
+    ("num-traits", "i128"),
+    ("rustix", "mount"),
+    ("serde_json", "alloc"),
+    ("slab", "std"),
+    ("smallvec", "const_new"),
+    ("stable_deref_trait", "alloc std"),
+    ("time", "macros parsing"),
+    ("tokio", "fs process rt-multi-thread"),
+    ("tracing-subscriber", "json serde serde_json tracing-serde"),
+    ("typenum", "const-generics"),
+    ("zerofrom", "alloc"),
+];
+
+/// Returns the features of each crate that a build links, by its name and version.
+fn features(build: &str) -> BTreeMap<String, BTreeSet<String>> {
+    let output = Command::new(env!("CARGO"))
+        .args(
+            "tree --locked --color never --prefix none --format {p}|{f}| --edges no-proc-macro"
+                .split(' '),
+        )
+        .args(build.split(' '))
+        .current_dir(root())
+        .output()
+        .expect("cargo runs");
+    assert!(
+        output.status.success(),
+        "{}",
+        String::from_utf8_lossy(&output.stderr)
+    );
+
+    let parse = |line: &str| {
+        let mut parts = line.split('|');
+        Some((
+            parts.next()?.to_owned(),
+            parts
+                .next()?
+                .split_terminator(',')
+                .map(str::to_owned)
+                .collect(),
+        ))
+    };
+    String::from_utf8_lossy(&output.stdout)
+        .lines()
+        .filter_map(parse)
+        .collect()
+}
+
+fn is_harmless(package: &str, feature: &str) -> bool {
+    let name = package.split(' ').next().unwrap_or_default();
+    let is_listed = HARMLESS.iter().any(|(known, features)| {
+        *known == name && features.split(' ').any(|known| known == feature)
+    });
+    is_listed || feature == "default" || name.starts_with("tidegate")
+}
+
+#[test]
+fn tests_enable_no_feature_that_changes_behaviour() {
+    let tested = features("--edges normal,dev --workspace");
+    let mut complaints = Vec::new();
+
+    for choice in ["default", "full"] {
+        let built = features(&format!(
+            "--edges normal --package tidegate --features {choice}"
+        ));
+        assert!(built.len() > 50, "{built:?}");
+
+        for (package, features) in built {
+            let added = tested[&package]
+                .difference(&features)
+                .filter(|feature| !is_harmless(&package, feature));
+            complaints.extend(added.map(|feature| {
+                format!("{package} has '{feature}' in tests, but not in a {choice} build")
+            }));
+        }
+    }
+    assert!(complaints.is_empty(), "{}", complaints.join("\n"));
+}
