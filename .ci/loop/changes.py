@@ -40,7 +40,7 @@ SLOW_STEPS = {
     "whole-year": r"^examples/flights/|/programs/flights",
     "regions": r"^cluster/src/(regions|copier|raft/|jobmanager/(region|relay))|^integration-tests/.*/(regions|wan)",
     "browser": r"^actors/src/http/|/dashboard/",
-    "registry": r"^connectors/src/format/|/formats",
+    "registry": r"^connectors/src/(format|mapping)/|/formats",
     "broker-faults": r"^connectors/src/kafka/sink/|/kafka/(broker_faults|topics|worker)",
     "platforms": r"orchestrator/|jobmanager/pool|kubernetes|/docker\.rs|^\.ci/platforms",
     "timing": r"^actors/src/pressure/|^engine/src/exchange/"

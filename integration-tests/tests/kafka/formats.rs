@@ -1,6 +1,8 @@
 //! Formats with a real broker and a real schema registry.
 
+mod apicurio;
 mod clients;
+mod random;
 mod registry;
 
 use integration_tests::kafka::{Topic, broker, total};
