@@ -27,7 +27,7 @@ check test test-slow tests s3 doc-examples: export TIDEGATE_CHECK_WIRE := 1
 LOOP := python3 -B .ci/loop --began $(shell date +%s)
 
 .DEFAULT_GOAL := help
-.PHONY: help setup setup-test scripts demo kafka $(ALL_FEATURES)
+.PHONY: help setup setup-test scripts demo fuzz kafka $(ALL_FEATURES)
 
 # The steps of `lint` are meant to run in the order in which they are written.
 .NOTPARALLEL:
@@ -115,6 +115,9 @@ dist-check: setup ## Pack the program as the tests compile it, and run it from a
 
 sim: setup ## Simulate checkpoints and recovery under crashes: SEEDS=n of them, from SEED=s on
 	@SEEDS='$(SEEDS)' SEED='$(SEED)' .ci/sim
+
+fuzz: setup ## Fuzz the parsers of Avro, CSV and schema ids for MINUTES=n each, or only TARGET=name
+	@MINUTES='$(MINUTES)' TARGET='$(TARGET)' .ci/fuzz
 
 chaos: setup ## Kill running jobs KILLS=n times, with WORKERS=n processes each, and compare their output with a run without kills
 	@KILLS='$(KILLS)' SEED='$(SEED)' WORKERS='$(WORKERS)' .ci/chaos

@@ -1,0 +1,7 @@
+//! Fuzzes Avro schemas.
+
+#![no_main]
+
+use tidegate_connectors::fuzz_targets::avro_schema;
+
+libfuzzer_sys::fuzz_target!(|input: &[u8]| avro_schema(input));
