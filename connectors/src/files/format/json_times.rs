@@ -41,12 +41,11 @@ impl JsonTimes {
         self.json.clear();
         let mut copied = 0;
 
-        for_each_time(record, &self.rules, |key, position, range, time| {
+        for_each_string(record, |key, position, range, time| {
             let positions = self.keys.get(key).copied().unwrap_or_default();
-            if positions & (1 << position) != 0 {
+            self.time.clear();
+            if positions & (1 << position) != 0 && self.rules.push(time, &mut self.time) {
                 self.json.extend_from_slice(&record[copied..range.start]);
-                self.time.clear();
-                self.rules.push(time, &mut self.time);
                 self.json.extend_from_slice(self.time.as_bytes());
                 copied = range.end;
             }
@@ -65,7 +64,11 @@ impl JsonTimes {
     ) -> Result<Vec<(String, String)>, Option<E>> {
         let known = self.keys.clone();
         let mut open: Vec<(Box<[u8]>, u16, String)> = Vec::new();
-        for_each_time(record, &self.rules, |key, position, _, time| {
+        for_each_string(record, |key, position, _, time| {
+            if !self.rules.apply_to(time) {
+                return;
+            }
+
             let positions = self.keys.entry(key.into()).or_default();
             let new = (1 << position) & !*positions;
             if new != 0 {
@@ -111,13 +114,9 @@ impl JsonTimes {
     }
 }
 
-/// Calls `visit` with each string that is a local time: the key before it, its position after the key, its range and
+/// Calls `visit` with each string that is not a key: the key before it, its position after the key, its range and
 /// its text.
-fn for_each_time(
-    json: &[u8],
-    rules: &TimeRules,
-    mut visit: impl FnMut(&[u8], u32, Range<usize>, &str),
-) {
+fn for_each_string(json: &[u8], mut visit: impl FnMut(&[u8], u32, Range<usize>, &str)) {
     let (mut key, mut position, mut at) = (&json[..0], 0, 0);
     while let Some(quote) = memchr(b'"', &json[at..]) {
         let begin = at + quote + 1;
@@ -131,9 +130,7 @@ fn for_each_time(
             continue;
         }
         let text = str::from_utf8(&json[begin..end]).unwrap_or_default();
-        if rules.apply_to(text) {
-            visit(key, position, begin..end, text);
-        }
+        visit(key, position, begin..end, text);
         position = LAST_POSITION.min(position + 1);
     }
 }

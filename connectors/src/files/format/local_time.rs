@@ -29,10 +29,9 @@ impl LocalTimes {
                 continue;
             };
             let time = text.get(*begin as usize..*end as usize).unwrap_or_default();
-            if self.rules.apply_to(time) {
-                *begin = self.text.len() as u32;
-
-                self.rules.push(time, &mut self.text);
+            let start = self.text.len();
+            if self.rules.push(time, &mut self.text) {
+                *begin = start as u32;
                 *end = self.text.len() as u32;
             }
         }

@@ -80,14 +80,16 @@ impl TimeRules {
         (self.zone().is_some() && is_local_time(text)) || self.translate(text).is_some()
     }
 
-    /// Appends a time as RFC 3339 has it.
-    pub fn push(&self, text: &str, out: &mut String) {
+    /// Appends a time as RFC 3339 has it. Returns `false`, and appends nothing, if no rule applies to the text.
+    pub fn push(&self, text: &str, out: &mut String) -> bool {
         let translated = self.translate(text);
         let text = translated.as_deref().unwrap_or(text);
         match self.zone() {
             Some(zone) if is_local_time(text) => zone.push_time(text, out),
-            _ => out.push_str(text),
+            _ if translated.is_some() => out.push_str(text),
+            _ => return false,
         }
+        true
     }
 
     /// Returns the option that is missing for a time which can be read by guessing.
