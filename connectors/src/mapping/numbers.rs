@@ -121,6 +121,18 @@ pub(crate) fn visit_float<'de, V: Visitor<'de>, E: Error>(
     visitor.visit_f64(number)
 }
 
+/// Visits a float of 32 bits. A finite one is not widened, which would change the digits that it prints.
+#[inline(always)]
+pub(crate) fn visit_narrow<'de, V: Visitor<'de>, E: Error>(
+    number: f32,
+    visitor: V,
+) -> Result<V::Value, E> {
+    if number.is_finite() {
+        return visitor.visit_f32(number);
+    }
+    visit_float(number.into(), visitor)
+}
+
 /// Visits an integer with 64 bits if it fits, as most types accept no more.
 pub(crate) fn visit_integer<'de, V: Visitor<'de>, E: Error>(
     number: i128,

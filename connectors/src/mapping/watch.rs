@@ -3,7 +3,7 @@
 use super::budget::{Budget, MAP_BYTES};
 use super::misfit::{Cause, Misfit};
 use super::names::is_similar;
-use super::numbers::visit_float;
+use super::numbers::{visit_float, visit_narrow};
 use super::times::check_millis;
 use super::tree::Tree;
 use serde::de::{
@@ -229,10 +229,7 @@ impl<'de, V: Visitor<'de>> Visitor<'de> for Visit<'_, 'de, V> {
 
     #[inline]
     fn visit_f32<E: Error>(self, number: f32) -> Result<V::Value, E> {
-        if number.is_finite() {
-            return self.inner.visit_f32(number);
-        }
-        self.visit_f64(number.into())
+        visit_narrow(number, self.inner)
     }
 
     #[inline]

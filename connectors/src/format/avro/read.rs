@@ -12,7 +12,7 @@ use crate::mapping::decimal::Decimal;
 use crate::mapping::forward;
 use crate::mapping::misfit::{Misfit, Result};
 use crate::mapping::names::FieldNames;
-use crate::mapping::numbers::{self, Scale, visit_float, visit_integer};
+use crate::mapping::numbers::{self, Scale, visit_float, visit_integer, visit_narrow};
 use crate::mapping::short_text::ShortText;
 use crate::mapping::times::{check_millis, is_timestamp, parse_millis};
 use parts::{Branch, Fields, Items};
@@ -253,10 +253,7 @@ impl<'a> Deserializer<'a> for Datum<'_, 'a> {
             Kind::Null | Kind::Union(_) => visitor.visit_unit(),
             Kind::Boolean => self.deserialize_bool(visitor),
             Kind::Int | Kind::Long => self.any_integer(visitor),
-            Kind::Float => match f32::from_le_bytes(input.array()?) {
-                number if number.is_finite() => visitor.visit_f32(number),
-                number => visit_float(number.into(), visitor),
-            },
+            Kind::Float => visit_narrow(f32::from_le_bytes(input.array()?), visitor),
             Kind::Double => visit_float(f64::from_le_bytes(input.array()?), visitor),
             Kind::String => visitor.visit_borrowed_str(input.text()?),
             Kind::Enum(symbols) => {
