@@ -203,7 +203,12 @@ mod tests {
                 .unwrap_err()
                 .to_string();
             let error = read::<Person>(json.as_bytes()).unwrap_err();
-            assert_eq!(error.trim_start_matches("key 'id': "), want);
+            let key = if json == r#"{"id":"x"}"# {
+                "key 'id': "
+            } else {
+                ""
+            };
+            assert_eq!(error, format!("{key}{want}"));
         }
         let map = read::<BTreeMap<String, f64>>(br#"{"B":1.5,"b":2}"#);
         assert_eq!(
