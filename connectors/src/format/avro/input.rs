@@ -42,7 +42,7 @@ impl<'a> Input<'a> {
     /// Fails if a block of records has far more values than bytes. The limit of each record would let that pass.
     pub fn check_block(schema: &'a Schema, bytes: &'a [u8], records: usize) -> Result<()> {
         let limit = 16 * (MAX_EMPTY_VALUES + bytes.len())
-            + records * schema.nodes.len().min(MAX_COUNTED_TYPES);
+            + records.min(bytes.len()) * schema.nodes.len().min(MAX_COUNTED_TYPES);
         let mut input = Input {
             budget: limit,
             ..Input::new(schema, bytes)

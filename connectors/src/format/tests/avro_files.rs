@@ -1,6 +1,6 @@
 //! Avro container files that are empty, have other codecs, or claim too much.
 
-use super::support::{fails, long};
+use super::support::{fails, long, record};
 use crate::FileSource;
 use crate::testing::read_all;
 use ruzstd::encoding::{CompressionLevel, compress_to_vec};
@@ -70,6 +70,18 @@ fn the_limit_on_values_without_bytes_is_for_the_whole_block() {
     fails(nulls(400, 60_000), "claims more than");
     assert_eq!(nulls(10, 60_000), Ok(10));
     assert_eq!(nulls(40_000, 30), Ok(40_000));
+}
+
+#[test]
+fn records_without_bytes_do_not_raise_that_limit() {
+    let nulls = |fields| {
+        let schema = record("Nulls", &vec![("field", Value::from("null")); fields]);
+        let file = container(&schema.to_string(), "null", 60_000, &[]);
+        read_files::<IgnoredAny>(&[&file]).map(|records| records.len())
+    };
+
+    fails(nulls(100), "claims more than");
+    assert_eq!(nulls(10), Ok(60_000));
 }
 
 #[test]
