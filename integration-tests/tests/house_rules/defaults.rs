@@ -4,11 +4,11 @@
 //! you change a default there, these tests list the lines of the documents that still state the old one.
 
 use clap::{Args, Command};
-use integration_tests::processes::{command, root, run_command};
+use integration_tests::processes::root;
 use std::collections::BTreeMap;
-use std::{fs, process};
+use std::fs;
 use tidegate::EnvArgs;
-use tidegate::engine::constants::{DEFAULT_MAX_PARALLELISM, JOB_MANAGER_HTTP_PORT};
+use tidegate::engine::constants::JOB_MANAGER_HTTP_PORT;
 
 /// Returns `README.md` and the `README.md` of each folder, by path and text.
 fn documents() -> Vec<(String, String)> {
@@ -104,16 +104,6 @@ fn a_wrong_default_is_reported_with_its_line() {
     assert_eq!(wrong_defaults("a.md", text), expected);
     let text = "`--max-parallelism N` (default 128), `--checkpoint-interval MS` (default: 10,000)";
     assert!(wrong_defaults("a.md", text).is_empty());
-}
-
-#[test]
-fn info_shows_defaults_and_ports() {
-    let info = run_command(process::Command::new(command()).arg("info")).well();
-    for value in [DEFAULT_MAX_PARALLELISM, JOB_MANAGER_HTTP_PORT.into()] {
-        assert!(info.contains(&format!(" {value}")), "{value}: {info}");
-    }
-    let url = tidegate::actors::jobmanager::DEFAULT_URL;
-    assert_eq!(url, format!("http://127.0.0.1:{JOB_MANAGER_HTTP_PORT}"));
 }
 
 /// Returns the lines of an example that import a module without documentation.

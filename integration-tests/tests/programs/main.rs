@@ -4,6 +4,7 @@ mod bad_input;
 mod compile_errors;
 mod examples;
 mod flights;
+mod info;
 mod locations;
 mod nexmark;
 mod rocksdb_command;
