@@ -4,6 +4,7 @@ use super::delivery::{Delivery, Undelivered, acknowledged, message, queue_full};
 use super::progress::Progress;
 use super::protocol::{Broker, CommitError, Instance, Marker, Markers};
 use super::record::{Frame, Frames};
+use super::requests::Requests;
 use super::settings::SinkSettings;
 use super::topic;
 use crate::kafka::outage::Outage;
@@ -42,6 +43,8 @@ const END_TIMEOUT: Duration = Duration::from_secs(2);
 /// Timeout for one call to abort a transaction. It waits for delivery reports, which are only taken between calls.
 const ABORT_CALL_TIMEOUT: Duration = Duration::from_millis(50);
 
+/// The longest time between two transactions of one producer. Gateways of clouds silently drop connections after 4 minutes.
+const MAX_IDLE_TIME: Duration = Duration::from_secs(200);
 /// The first and the longest delay between attempts.
 const RETRY_DELAYS: (Duration, Duration) = (Duration::from_millis(50), Duration::from_secs(2));
 
@@ -102,7 +105,8 @@ impl Broker for KafkaBroker {
 
     fn fence(&self, slot: u32) -> Result<KafkaInstance, CommitError> {
         let id = self.progress.key(slot);
-        let config = self.settings.transactional(&id).map_err(Error::from)?;
+        let mut config = self.settings.transactional(&id).map_err(Error::from)?;
+        Requests::enable_log(&mut config);
         let delivery = Delivery::default();
         let created = config.create_with_context::<_, BaseProducer<Delivery>>(delivery.clone());
         let producer = created.map_err(|error| Error::user(format_args!("Kafka: {error}")))?;
@@ -118,6 +122,7 @@ impl Broker for KafkaBroker {
                 broker: self.clone(),
                 id,
                 transaction: Transaction::None,
+                committed: None,
             },
             Instant::now(),
         );
@@ -158,13 +163,15 @@ impl Broker for KafkaBroker {
     }
 }
 
-/// A producer for one transaction.
+/// A producer with one epoch.
 pub(super) struct KafkaInstance {
     producer: BaseProducer<Delivery>,
     delivery: Delivery,
     broker: KafkaBroker,
     id: String,
     transaction: Transaction,
+    /// The time of its latest commit.
+    committed: Option<Instant>,
 }
 
 /// State of an instance's transaction.
@@ -269,14 +276,26 @@ impl KafkaInstance {
     /// Waits until brokers have acknowledged a record, if there are any. librdkafka tells them nothing of an abort that
     /// comes before the answer to its first request of the transaction.
     fn await_delivery(&self, timeout: Duration) {
-        let (began, queued) = (Instant::now(), self.producer.in_flight_count());
+        let (began, queued) = (Instant::now(), self.poll_events());
         while began.elapsed() < timeout
             && acknowledged(&self.producer, CALL_TIMEOUT, |pause| {
                 self.producer.poll(pause)
             })
             .is_err()
-            && self.producer.in_flight_count() >= queued
+            && self.poll_events() >= queued
         {}
+    }
+
+    /// Handles the client's waiting events. Returns the number of records in flight, and of events that have come since.
+    fn poll_events(&self) -> i32 {
+        loop {
+            let before = self.producer.in_flight_count();
+            self.producer.poll(Duration::ZERO);
+            let left = self.producer.in_flight_count();
+            if left == before {
+                return left;
+            }
+        }
     }
 
     /// Tries to end the transaction, if there is one.
@@ -414,14 +433,14 @@ struct DeliveryProgress {
 impl DeliveryProgress {
     fn new(instance: &KafkaInstance) -> Self {
         DeliveryProgress {
-            in_flight: instance.producer.in_flight_count(),
+            in_flight: instance.poll_events(),
             since: Instant::now(),
         }
     }
 
     /// Returns `false` if no record has left for longer than the timeout.
     fn update(&mut self, instance: &KafkaInstance) -> bool {
-        let (broker, in_flight) = (&instance.broker, instance.producer.in_flight_count());
+        let (broker, in_flight) = (&instance.broker, instance.poll_events());
         if in_flight < self.in_flight {
             broker.outage.answered();
             *self = DeliveryProgress::new(instance);
@@ -448,7 +467,7 @@ impl Instance for KafkaInstance {
             self.send(topic, &frame?)?;
             // Failed deliveries are reported only while polling. Find them before all other records are sent.
             if n % 1024 == 0 {
-                self.producer.poll(Duration::ZERO);
+                self.poll_events();
                 self.delivered()?;
             }
         }
@@ -467,7 +486,7 @@ impl Instance for KafkaInstance {
         sent.map_err(|(error, _)| self.unsure("can't say how far it is", &error))
     }
 
-    fn commit(mut self) -> Result<(), CommitError> {
+    fn commit(&mut self) -> Result<(), CommitError> {
         // While the marker is on its way, the transaction can still be aborted.
         self.flush()?;
         self.transaction = Transaction::Committing;
@@ -475,6 +494,14 @@ impl Instance for KafkaInstance {
             self.producer.commit_transaction(CALL_TIMEOUT)
         })?;
         self.transaction = Transaction::None;
+        self.committed = Some(Instant::now());
         self.delivered()
+    }
+
+    fn is_reusable(&self) -> bool {
+        let is_recent = self
+            .committed
+            .is_some_and(|at| at.elapsed() < MAX_IDLE_TIME);
+        is_recent && self.poll_events() == 0 && self.delivery.requests.are_answered()
     }
 }

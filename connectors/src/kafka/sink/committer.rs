@@ -1,10 +1,9 @@
 //! Commits the output of complete checkpoints, each record once: a marker in the same transaction says what it
 //! covers.
 //!
-//! Before each transaction, a new producer instance fences the slot, and then the slot's marker is read. No other
-//! instance can commit from then on without fencing this one, so the marker is valid until this transaction
-//! commits. If the answer to a commit is lost, the marker also tells whether it happened, after a new fence. The
-//! client's errors are never trusted.
+//! A producer instance fences the slot, and the slot's marker is read before each of its transactions. No other
+//! instance can commit without fencing this one, so the marker is valid if this transaction commits. If the answer to a
+//! commit is lost, the marker also tells whether it happened, after a new fence. The client's errors are never trusted.
 
 use super::committable::{Committable, Owner, Segments};
 use super::protocol::{Broker, CommitError, Instance, Marker};
@@ -16,8 +15,10 @@ pub(crate) struct Committer<B: Broker> {
     broker: B,
     slot: u32,
     owner: Owner,
-    /// An instance without a transaction yet, and the marker that was read after its fence.
+    /// An instance without an open transaction, and the marker that was read after its fence.
     ready: Option<(B::Instance, Marker)>,
+    /// The instance that has committed last. A new one needs new connections, and so DNS.
+    used: Option<B::Instance>,
 }
 
 impl<B: Broker> Committer<B> {
@@ -28,13 +29,14 @@ impl<B: Broker> Committer<B> {
             slot,
             owner,
             ready: None,
+            used: None,
         }
     }
 
-    /// Creates the next instance before it is needed. A temporary error is ignored.
+    /// Prepares the next instance before it is needed. A temporary error is ignored.
     pub(crate) fn warm_up(&mut self) -> Result {
         if self.ready.is_none() {
-            match self.fresh() {
+            match self.next_instance() {
                 Ok(ready) => self.ready = Some(ready),
                 Err(CommitError::Fatal(error)) => return Err(error),
                 Err(CommitError::Unsure(why)) => {
@@ -83,7 +85,7 @@ impl<B: Broker> Committer<B> {
         // After an error, the instance must be dropped, because the outcome of its transaction is unknown.
         let (mut instance, marker) = match self.ready.take() {
             Some(ready) => ready,
-            None => self.fresh()?,
+            None => self.next_instance()?,
         };
         if marker.checkpoint >= upto {
             // The commit had happened. The instance has made no transaction, so it can be used for the next one.
@@ -103,14 +105,18 @@ impl<B: Broker> Committer<B> {
         instance.mark(&Marker::new(upto, self.owner))?;
         reach_failpoint("before_commit")?;
         instance.commit()?;
+        self.used = Some(instance);
         reach_failpoint("after_commit")?;
         Ok(())
     }
 
-    /// Creates an instance, which fences older ones, and then reads the marker. In the other order, an older
+    /// Takes an instance that has fenced all older ones, and then reads the marker. In the other order, an older
     /// instance could commit in between.
-    fn fresh(&self) -> Result<(B::Instance, Marker), CommitError> {
-        let instance = self.broker.fence(self.slot)?;
+    fn next_instance(&mut self) -> Result<(B::Instance, Marker), CommitError> {
+        let instance = match self.used.take().filter(Instance::is_reusable) {
+            Some(instance) => instance,
+            None => self.broker.fence(self.slot)?,
+        };
         reach_failpoint("after_fence")?;
         let marker = self.broker.markers()?.remove(&self.slot);
         let marker = marker.ok_or_else(|| no_marker(self.slot))?;

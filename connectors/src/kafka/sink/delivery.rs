@@ -1,6 +1,7 @@
 //! Producer context: it reports records that librdkafka could not deliver.
 
 use super::record::Frame;
+use super::requests::Requests;
 use crate::kafka::client_errors::ClientErrors;
 use crate::kafka::outage::Outage;
 use rdkafka::config::RDKafkaLogLevel;
@@ -62,6 +63,7 @@ impl fmt::Display for Undelivered {
 #[derive(Clone, Default)]
 pub(super) struct Delivery {
     pub(super) contact: ClientErrors,
+    pub(super) requests: Arc<Requests>,
     failed: Arc<Mutex<Option<Undelivered>>>,
     failures: Arc<AtomicU64>,
     waker: Option<Waker>,
@@ -102,6 +104,7 @@ impl Delivery {
 
 impl ClientContext for Delivery {
     fn log(&self, level: RDKafkaLogLevel, facility: &str, message: &str) {
+        self.requests.count(message);
         self.contact.log(level, facility, message);
     }
 

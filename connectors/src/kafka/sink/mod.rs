@@ -17,6 +17,7 @@ mod plain;
 mod progress;
 mod protocol;
 mod record;
+mod requests;
 #[cfg(test)]
 #[path = "tests/rules.rs"]
 mod rules;

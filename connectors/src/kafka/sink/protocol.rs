@@ -109,7 +109,7 @@ pub(crate) type Markers = BTreeMap<u32, Marker>;
 
 /// The operations that the committers of one sink need.
 pub(crate) trait Broker {
-    /// A producer instance for one transaction.
+    /// The kind of its producers.
     type Instance: Instance;
 
     /// Creates an instance with the slot's transactional id. Afterwards no older instance with this id can commit,
@@ -127,8 +127,7 @@ pub(crate) trait Broker {
     fn pause(&self, tries: u32) -> bool;
 }
 
-/// A producer instance for one transaction. It is not used again, because a broker can't tell a late duplicate of a
-/// request from a request of the instance's next transaction.
+/// A producer with one epoch.
 pub(crate) trait Instance {
     /// Begins the transaction.
     fn begin(&mut self) -> Result<(), CommitError>;
@@ -140,5 +139,9 @@ pub(crate) trait Instance {
     fn mark(&mut self, marker: &Marker) -> Result<(), CommitError>;
 
     /// Commits the transaction.
-    fn commit(self) -> Result<(), CommitError>;
+    fn commit(&mut self) -> Result<(), CommitError>;
+
+    /// Returns `true` if another transaction may follow a successful commit. That needs an answer to each request so far: a
+    /// broker can't tell a late request from one of the next transaction.
+    fn is_reusable(&self) -> bool;
 }

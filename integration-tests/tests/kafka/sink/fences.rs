@@ -72,7 +72,7 @@ fn epochs(address: &str, id: &str, upto: i16) -> (i64, i16) {
     }
 }
 
-/// K13. Each transaction has a fresh epoch, of which a producer has 32,767; then it gets another id.
+/// K13. Each start takes two fresh epochs, of which a producer has 32,767; then it gets another id.
 #[test]
 fn a_producer_whose_epochs_end_gets_another_id_and_nothing_is_lost_or_doubled() {
     let Some(address) = broker() else { return };
@@ -83,7 +83,7 @@ fn a_producer_whose_epochs_end_gets_another_id_and_nothing_is_lost_or_doubled() 
     assert!(matches!(worker.live(Duration::ZERO), Life::Killed));
     let id = format!("{}-counts-0", orders.output);
     let began = Instant::now();
-    let (before, epoch) = epochs(&address, &id, 32_760);
+    let (before, epoch) = epochs(&address, &id, 32_765);
     println!(
         "producer {before} is at epoch {epoch} after {:?}",
         began.elapsed()

@@ -172,6 +172,7 @@ impl Broker for Rc<Process> {
             process: self.clone(),
             slot,
             epoch,
+            has_repeated: false,
         })
     }
 
@@ -197,6 +198,7 @@ pub(super) struct FakeInstance {
     process: Rc<Process>,
     slot: u32,
     epoch: u64,
+    has_repeated: bool,
 }
 
 impl FakeInstance {
@@ -245,7 +247,11 @@ impl Instance for FakeInstance {
         })
     }
 
-    fn commit(self) -> Result<(), CommitError> {
+    fn is_reusable(&self) -> bool {
+        !self.has_repeated
+    }
+
+    fn commit(&mut self) -> Result<(), CommitError> {
         if !self.process.world.calm.get() && self.process.world.dice.below(12) == 0 {
             self.process
                 .world
@@ -253,7 +259,11 @@ impl Instance for FakeInstance {
                 .borrow_mut()
                 .late
                 .push((self.slot, self.epoch));
-            return Err(CommitError::Unsure("no answer yet".into()));
+            // The client may repeat the request, and report only the second outcome.
+            self.has_repeated = self.process.world.dice.below(2) == 0;
+            if !self.has_repeated {
+                return Err(CommitError::Unsure("no answer yet".into()));
+            }
         }
         let ended = self.in_epoch(|kafka| kafka.end(self.slot, self.epoch))?;
         if ended {
