@@ -27,7 +27,7 @@ check test test-slow tests s3 doc-examples: export TIDEGATE_CHECK_WIRE := 1
 LOOP := python3 -B .ci/loop --began $(shell date +%s)
 
 .DEFAULT_GOAL := help
-.PHONY: help setup setup-test scripts demo fuzz kafka $(ALL_FEATURES)
+.PHONY: help setup setup-test scripts alerts demo fuzz kafka $(ALL_FEATURES)
 
 # The steps of `lint` are meant to run in the order in which they are written.
 .NOTPARALLEL:
@@ -85,6 +85,9 @@ house-rules: setup ## Run only the house rules: integration-tests/tests/house_ru
 
 page: ## Check the dashboard's sources, and compare its page with them; `.ci/page update` builds it
 	@.ci/page
+
+alerts: ## Test the alert rules with promtool
+	@.ci/alerts
 
 deny: setup ## Check the licences and sources of the dependencies with cargo-deny
 	@.ci/deny

@@ -1,4 +1,4 @@
-# Rules for Prometheus: `rule_files: [alerts.yaml]`.
+# Rules for Prometheus: `rule_files: [alerts.yaml]`. Without a cluster, remove the group tidegate-cluster.
 groups:
   - name: tidegate
     rules:
@@ -57,12 +57,28 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: "the system behind '{{ $labels.vertex }}' of job {{ $labels.job_name }} does not answer"
+  - name: tidegate-cluster
+    rules:
       - alert: TidegateNoLeader
-        expr: max(tidegate_jobmanager_leads) == 0
+        # A target that is down has no series that could be 0.
+        expr: absent(tidegate_jobmanager_leads == 1)
         for: 30s
         labels: { severity: critical }
         annotations:
-          summary: "no JobManager leads: jobs keep running, but none is started, restarted or recorded"
+          summary: "no JobManager leads or answers: no job is started, restarted or recorded"
+      - alert: TidegateJobManagerLost
+        expr: max(tidegate_cluster_jobmanagers) - sum(max by (jobmanager) (tidegate_jobmanager_knows_leader)) > 0
+        for: 2m
+        labels: { severity: warning }
+        annotations:
+          summary: "the cluster lacks {{ $value }} of its JobManagers"
+          description: "`tidegate members` shows which. If all answer there, make each a target of Prometheus."
+      - alert: TidegateJobFailed
+        expr: max by (job_name) (tidegate_cluster_job_failed) == 1
+        labels: { severity: critical }
+        annotations:
+          summary: "job {{ $labels.job_name }} has failed, and does not restart"
+          description: "`tidegate list --all` has the error. The alert ends when another job with this name starts."
       - alert: TidegateJobWithoutMaster
         expr: tidegate_cluster_job_answers == 0
         for: 1m
@@ -81,22 +97,22 @@ groups:
           summary: "the loss of its region would make job {{ $labels.job_name }} repeat {{ $value | humanizeDuration }} of work"
           description: "`tidegate region status` says why its copy is old."
       - alert: TidegateRegionSilent
-        expr: max by (region) (tidegate_region_up) == 0
+        expr: max by (region_name) (tidegate_region_up) == 0
         for: 30s
         labels: { severity: critical }
         annotations:
-          summary: "region {{ $labels.region }} does not answer"
+          summary: "region {{ $labels.region_name }} does not answer"
           description: "`tidegate region status` shows where its jobs run, and which of them wait."
       - alert: TidegateRegionEndpointDown
-        expr: max by (region) (tidegate_region_endpoint_up) == 0 and max by (region) (tidegate_region_up) == 1
+        expr: max by (region_name) (tidegate_region_endpoint_up) == 0 and max by (region_name) (tidegate_region_up) == 1
         for: 2m
         labels: { severity: warning }
         annotations:
-          summary: "region {{ $labels.region }} runs, but its endpoint does not answer: check its load balancer"
+          summary: "region {{ $labels.region_name }} runs, but its endpoint does not answer: check its load balancer"
       - alert: TidegateStandbyLacksSlots
-        expr: max by (region) (tidegate_region_missing_slots) > 0
+        expr: max by (region_name) (tidegate_region_missing_slots) > 0
         for: 5m
         labels: { severity: warning }
         annotations:
-          summary: "region {{ $labels.region }} lacks {{ $value }} slots to take over all jobs"
+          summary: "region {{ $labels.region_name }} lacks {{ $value }} slots to take over all jobs"
           description: Start more TaskManagers there.

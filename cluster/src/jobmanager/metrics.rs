@@ -8,6 +8,7 @@ use super::manager::Manager;
 use super::relay::Master;
 use super::route::{Entry, get};
 use super::taskmanagers::taskmanager_statuses;
+use crate::registry::{JobRecord, Registry};
 use actix_web::HttpResponse;
 use actix_web::web::Data;
 use families::Families;
@@ -34,6 +35,7 @@ async fn metrics(manager: Data<Manager>) -> HttpResponse {
     let (mut jobs, mut of_regions) = (Vec::new(), String::new());
     if manager.replica.leadership().leads {
         samples.extend(samples_of_cluster(&manager));
+        samples.extend(manager.replica.read(failed_jobs));
         jobs = running_jobs(&manager);
         of_regions = regions::render(&manager).unwrap_or_default();
     }
@@ -139,6 +141,30 @@ fn samples_of_cluster(manager: &Manager) -> Vec<MetricSample> {
         ]);
     }
     samples
+}
+
+/// Returns a series for each job that has failed, until another one with its name is submitted.
+fn failed_jobs(registry: &Registry) -> Vec<MetricSample> {
+    let is_replaced = |job: &JobRecord| {
+        registry
+            .jobs
+            .values()
+            .any(|other| other.spec.name == job.spec.name && Some(other.submitted) > job.ended)
+    };
+    let failed = registry
+        .jobs
+        .iter()
+        .filter(|(_, job)| job.status == JobStatus::Failed && !is_replaced(job));
+    failed
+        .map(|(id, job)| {
+            sample(
+                "cluster",
+                "job.failed",
+                &[("job_id", id), ("job_name", &job.spec.name)],
+                1.0,
+            )
+        })
+        .collect()
 }
 
 /// A job that has not ended.

@@ -16,6 +16,10 @@ const HELP: &[(&str, &str)] = &[
         "1 if the process that leads the job answers, otherwise 0.",
     ),
     (
+        "cluster.job.failed",
+        "1 for a job that has failed, until another one with its name is submitted.",
+    ),
+    (
         "cluster.jobmanagers",
         "JobManagers that belong to the cluster.",
     ),

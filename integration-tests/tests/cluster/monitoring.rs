@@ -3,10 +3,12 @@
 use super::Flights;
 use integration_tests::cluster::Cluster;
 use integration_tests::ports;
+use integration_tests::processes::example;
 use integration_tests::until;
 use std::fs;
 use std::io::{Read, Write};
 use std::net::TcpStream;
+use std::process::Command;
 
 /// Returns the metrics that a server has, with its headers.
 fn metrics(cluster: &Cluster, address: &str) -> Option<String> {
@@ -71,4 +73,29 @@ fn a_job_serves_its_metrics_where_its_user_wants_them() {
         text.contains("tidegate_job_uptime_seconds{job=")
     });
     job.ends_well();
+}
+
+#[test]
+fn a_failed_job_has_a_series_until_another_one_takes_its_place() {
+    let cluster = Cluster::start(["--jobmanagers=1", "--taskmanagers=1"]);
+    let submit = |option| {
+        let mut command = Command::new(example("visits"));
+        command.args([
+            "--from=generator",
+            "--to=files=out",
+            "--parallelism=1",
+            option,
+        ]);
+        cluster.submit(command.current_dir(cluster.folder()))
+    };
+    let failed = || {
+        let text = cluster.managers().get_text("/metrics").unwrap();
+        sum(&[text], "tidegate_cluster_job_failed{")
+    };
+
+    cluster.until(&submit("--crash=start"), "FAILED");
+    assert_eq!(failed(), 1.0);
+
+    submit("--release=2");
+    assert_eq!(failed(), 0.0);
 }

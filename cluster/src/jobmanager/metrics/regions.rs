@@ -44,7 +44,8 @@ fn add_region(
     samples: &mut Vec<MetricSample>,
     times: &mut Vec<MetricSample>,
 ) {
-    let labels = [("region", region.name.as_str())];
+    // Prometheus renames `region` if its target has that label, too.
+    let labels = ["region", "region_name"].map(|label| (label, region.name.as_str()));
     let gauge = |name, value: u32| sample("region", name, &labels, f64::from(value));
     let stats = lead
         .copies

@@ -336,7 +336,7 @@ fn copies_keep_up_with_the_checkpoints_of_many_jobs() {
             metric(
                 &regions,
                 &format!(
-                    "tidegate_replication_seconds{{region=\"{West}\",quantile=\"{quantile}\"}}"
+                    "tidegate_replication_seconds{{region=\"{West}\",region_name=\"{West}\",quantile=\"{quantile}\"}}"
                 ),
             )
         });
