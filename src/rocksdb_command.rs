@@ -99,7 +99,7 @@ fn version(metadata: &Value) -> Option<String> {
     Some(version.to_owned())
 }
 
-/// Copies the library of this release archive if it has the right version, and fetches the published one otherwise.
+/// Copies the library of this installation if it has the right version, and fetches the published one otherwise.
 fn provide(version: &str, lib: &Path) -> Result<(), String> {
     let ignored = lib.join(".gitignore");
     if !ignored.exists() {
@@ -107,11 +107,7 @@ fn provide(version: &str, lib: &Path) -> Result<(), String> {
         written.map_err(|error| error.to_string())?;
     }
     let program = std::env::current_exe().unwrap_or_default();
-    let archive = program
-        .ancestors()
-        .nth(2)
-        .map(|root| root.join("lib/librocksdb.so"));
-    if let Some(library) = archive.filter(|library| is_version(library, version)) {
+    if let Some(library) = installed_library(&program, version) {
         let unfinished = lib.join("librocksdb.so.new");
         let copied = fs::copy(&library, &unfinished)
             .and_then(|_| fs::rename(unfinished, lib.join("librocksdb.so")));
@@ -135,4 +131,32 @@ fn is_version(library: &Path, version: &str) -> bool {
         tag.and_then(|tag| tag.strip_suffix(version.as_bytes()))
             .is_some_and(|tag| tag.ends_with(b"v"))
     })
+}
+
+/// Returns the library that came with a program, in the Debian package or in the archive.
+fn installed_library(program: &Path, version: &str) -> Option<PathBuf> {
+    let root = program.ancestors().nth(2)?;
+    ["lib/tidegate", "lib"]
+        .into_iter()
+        .map(|folder| root.join(folder).join("librocksdb.so"))
+        .find(|library| is_version(library, version))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_library_of_the_package_is_found_like_that_of_the_archive() {
+        for path in ["lib/librocksdb.so", "lib/tidegate/librocksdb.so"] {
+            let root = tempfile::tempdir().unwrap();
+            let library = root.path().join(path);
+            fs::create_dir_all(library.parent().unwrap()).unwrap();
+            fs::write(&library, "\0rocksdb_build_git_tag:v11.8.1\0").unwrap();
+
+            let program = root.path().join("bin/tidegate");
+            assert_eq!(installed_library(&program, "11.8.1"), Some(library));
+            assert_eq!(installed_library(&program, "12.0.0"), None);
+        }
+    }
 }

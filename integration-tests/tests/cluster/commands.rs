@@ -3,7 +3,7 @@
 use super::pids;
 use integration_tests::cluster::{Cluster, signal};
 use integration_tests::ports;
-use integration_tests::processes::{example, root};
+use integration_tests::processes::{example, root, run_command};
 use integration_tests::until;
 use rustix::process::Signal;
 use std::time::{Duration, Instant};
@@ -59,4 +59,20 @@ fn a_job_can_get_another_name_than_its_program_has() {
     let jobs = cluster.jobs();
     let names: Vec<&str> = jobs.iter().filter_map(|job| job["name"].as_str()).collect();
     assert_eq!(names, ["nightly"]);
+}
+
+#[test]
+fn a_start_that_fails_names_its_own_error_and_none_of_an_earlier_one() {
+    let cluster = Cluster::start(["--jobmanagers=1", "--taskmanagers=0"]);
+    run_command(
+        cluster
+            .tidegate(["cluster", "stop", "--directory"])
+            .arg(cluster.directory()),
+    )
+    .well();
+
+    for role in ["first", "second"] {
+        let mut start = cluster.tidegate(["cluster", "start", "--directory"]);
+        run_command(start.arg(cluster.directory()).env("JOBMANAGER_ROLE", role)).badly(1, &[role]);
+    }
 }

@@ -89,11 +89,14 @@ impl Process {
         self.process.arguments.extend(more);
     }
 
+    fn log(&self, directory: &Path) -> PathBuf {
+        directory.join(format!("{}.log", self.name))
+    }
+
     /// Starts or restarts the process.
     fn start(&mut self, directory: &Path) -> io::Result<Child> {
         private_file::create_private_dir_all(&directory.join(&self.name))?;
-        self.process
-            .start(&directory.join(format!("{}.log", self.name)), None)
+        self.process.start(&self.log(directory), None)
     }
 }
 
@@ -157,6 +160,20 @@ impl Running {
         Ok(())
     }
 
+    /// Returns the log of each process that doesn't run, with its length.
+    fn ends_of_stopped_logs(&self, directory: &Path) -> Vec<(PathBuf, usize)> {
+        let end_of_log = |process: &Process| {
+            let log = process.log(directory);
+            let length = fs::metadata(&log).map_or(0, |file| file.len() as usize);
+            (log, length)
+        };
+        self.processes
+            .iter()
+            .filter(|process| !process.is_alive())
+            .map(end_of_log)
+            .collect()
+    }
+
     /// Starts the processes that don't run.
     fn start_missing(&mut self, directory: &Path) -> io::Result<Vec<Child>> {
         let mut children = Vec::new();
@@ -180,7 +197,7 @@ impl Running {
     fn forget_removed(&mut self, pid: u32, directory: &Path) -> bool {
         let removed = JobManagerError::Removed.to_string();
         let has_left = |process: &Process| {
-            let log = fs::read_to_string(directory.join(format!("{}.log", process.name)));
+            let log = fs::read_to_string(process.log(directory));
             let log = log.unwrap_or_default();
             log.lines().next_back() == Some(&format!("error: {removed}"))
         };
@@ -236,6 +253,7 @@ pub(super) fn start(arguments: &StartArgs) -> Result<String, String> {
     };
     let mut remembered = running.urls.iter().map(|url| known.remember(url));
     remembered.try_for_each(|written| written).map_err(failed)?;
+    let log_ends = running.ends_of_stopped_logs(&directory);
     let mut children = running.start_missing(&directory).map_err(failed)?;
     let is_new = children.len() == running.processes.len();
     let managers = JobManagers::new(running.urls.clone(), Some(token)).with_tls(known.tls);
@@ -249,7 +267,7 @@ pub(super) fn start(arguments: &StartArgs) -> Result<String, String> {
             ))
         }
         Err(reason) => {
-            let reason = logged_error(&directory).unwrap_or(reason);
+            let reason = logged_error(&log_ends).unwrap_or(reason);
             // Other processes of an existing cluster keep running.
             if is_new {
                 let _ = stop(&directory);
@@ -341,18 +359,16 @@ fn wait_until_ready(
     }
 }
 
-/// Returns the first error in the logs of the cluster.
-fn logged_error(directory: &Path) -> Option<String> {
-    let logs = fs::read_dir(directory).ok()?.flatten();
-    let logs = logs
-        .map(|entry| entry.path())
-        .filter(|path| path.extension().is_some_and(|e| e == "log"));
-    let texts: Vec<String> = logs
-        .filter_map(|path| fs::read_to_string(path).ok())
-        .collect();
-    let mut lines = texts.iter().flat_map(|text| text.lines());
-    let error = lines.find_map(|line| line.strip_prefix("error: "));
-    error.map(str::to_owned)
+/// Returns the first error after these ends of logs. What lies before them belongs to earlier starts.
+fn logged_error(log_ends: &[(PathBuf, usize)]) -> Option<String> {
+    log_ends.iter().find_map(|(log, end)| {
+        let bytes = fs::read(log).ok()?;
+        // A shorter log has been rotated.
+        let text = String::from_utf8_lossy(bytes.get(*end..).unwrap_or(&bytes));
+        text.lines()
+            .find_map(|line| line.strip_prefix("error: "))
+            .map(str::to_owned)
+    })
 }
 
 /// Stops all processes of a cluster.

@@ -2,6 +2,7 @@
 //!
 //! Where stderr is no file, the text is also written to a file, which the dashboard and `tidegate logs` show.
 
+use std::fmt::Debug;
 use std::io::{self, IsTerminal, Write};
 use std::path::{Path, PathBuf};
 use tidegate::actors::private_file::create_missing_dirs;
@@ -11,9 +12,11 @@ use tidegate::engine::constants::{DEFAULT_LOG_RETENTION, DEFAULT_MAX_LOG_MEGABYT
 use tidegate::logging::targets_or;
 use tidegate_cluster::LogRetention;
 use tidegate_cluster::log_file::{self, append_to_own_copy};
-use tracing_subscriber::filter::{LevelFilter, Targets};
+use tracing::field::Field;
+use tracing::{Event, Metadata, Subscriber};
+use tracing_subscriber::filter::{FilterExt, LevelFilter, Targets};
 use tracing_subscriber::fmt::layer;
-use tracing_subscriber::layer::{Layer, SubscriberExt};
+use tracing_subscriber::layer::{Context, Filter, Layer, SubscriberExt};
 use tracing_subscriber::registry;
 use tracing_subscriber::util::SubscriberInitExt;
 
@@ -38,6 +41,30 @@ impl Write for Copy {
     }
 }
 
+/// Drops the error that actix logs if a connection arrives while a server stops, as the first server of each new JobManager
+/// does. Callers retry, and a worker that has really failed has its own message.
+struct WithoutFalseAlarms;
+
+impl<S> Filter<S> for WithoutFalseAlarms {
+    fn enabled(&self, _: &Metadata<'_>, _: &Context<'_, S>) -> bool {
+        true
+    }
+
+    fn max_level_hint(&self) -> Option<LevelFilter> {
+        Some(LevelFilter::TRACE)
+    }
+
+    fn event_enabled(&self, event: &Event<'_>, _: &Context<'_, S>) -> bool {
+        let mut is_false = false;
+        if event.metadata().target() == "actix_server::accept" {
+            event.record(&mut |_: &Field, value: &dyn Debug| {
+                is_false |= format!("{value:?}").eq_ignore_ascii_case("no workers");
+            });
+        }
+        !is_false
+    }
+}
+
 /// Starts the log. Returns `true` if it is for containers, so that the output of jobs belongs there, too.
 pub(super) fn install(config: &Config, file: &Path) -> Result<bool, String> {
     let is_json = config.text("log.format") == Some("json");
@@ -52,15 +79,19 @@ pub(super) fn install(config: &Config, file: &Path) -> Result<bool, String> {
     let copy = Copy(file.to_owned());
     let copy = needs_copy.then(|| {
         let lines = layer().with_ansi(false).with_writer(move || copy.clone());
-        lines.with_filter(without_output.clone())
+        lines.with_filter(without_output.clone().and(WithoutFalseAlarms))
     });
     let text = (!is_json).then(|| {
         let lines = layer().with_ansi(io::stderr().is_terminal());
-        lines.with_writer(|| Stderr).with_filter(without_output)
+        lines
+            .with_writer(|| Stderr)
+            .with_filter(without_output.and(WithoutFalseAlarms))
     });
     let json = is_json.then(|| {
         let lines = layer().json().flatten_event(true);
-        lines.with_writer(io::stdout).with_filter(targets)
+        lines
+            .with_writer(io::stdout)
+            .with_filter(targets.and(WithoutFalseAlarms))
     });
     let installed = registry().with(copy).with(text).with(json).try_init();
     installed.map_err(|error| format!("could not start the log: {error}"))?;
@@ -80,5 +111,29 @@ pub(super) fn retention(config: &Config) -> LogRetention {
             .time("log.retention")
             .unwrap_or(DEFAULT_LOG_RETENTION),
         bytes: u64::from(megabytes) << 20,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_the_false_alarm_of_a_stopping_server_is_dropped() {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        let lines = layer()
+            .with_writer(file.reopen().unwrap())
+            .with_filter(LevelFilter::INFO.and(WithoutFalseAlarms));
+
+        tracing::subscriber::with_default(registry().with(lines), || {
+            tracing::error!(target: "actix_server::accept", "No workers");
+            tracing::error!(target: "actix_server::accept", "Too many open files");
+        });
+
+        let log = io::read_to_string(file).unwrap();
+        assert!(
+            log.contains("open files") && !log.contains("No workers"),
+            "{log}"
+        );
     }
 }
