@@ -146,6 +146,7 @@ def start_node(n, mounts):
         "cgroupRoot": group, "enforceNodeAllocatable": [], "failSwapOn": False, "makeIPTablesUtilChains": False,
         # A full disk of the developer must not cost pods or images.
         "evictionHard": {"nodefs.available": "0%"}, "imageGCHighThresholdPercent": 100,
+        "volumeStatsAggPeriod": "5s",
     })
     boot = f"""
         {mounts}

@@ -19,8 +19,7 @@ use tidegate_engine::constants::DEFAULT_CHECKPOINT_INTERVAL;
 #[derive(Args, Clone, Debug, Default)]
 pub struct CheckpointArgs {
     /// Store checkpoints, from which the job recovers, in a subfolder with the job's name: in a folder of this
-    /// machine, or in s3://BUCKET/FOLDER with AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY, AWS_REGION and
-    /// AWS_ENDPOINT from the environment
+    /// machine, or at a URL with s3://, gs:// or abfss://, with credentials from the environment
     #[arg(long, value_name = "DIR")]
     pub checkpoint_dir: Option<PathBuf>,
     /// Milliseconds from one checkpoint to the next

@@ -21,6 +21,7 @@ SLOW_STEPS = [
     "format",
     "scripts",
     "page",
+    "alerts",
     "deny",
     "clippy",
     "package",
@@ -33,6 +34,7 @@ SLOW_STEPS = [
     "browser",
     "broker-faults",
     "registry",
+    "azure",
     "platforms",
     "timing",
 ]
@@ -44,11 +46,12 @@ SERVERS_OF_SUITES = {
     "clusters": ["kafka", "postgres"],
     "broker-faults": ["kafka"],
     "registry": ["kafka", "registry"],
+    "azure": ["azure"],
     "timing": ["kafka", "postgres"],
 }
 SERVERS_OF_PROGRAMS = {
     "tidegate_connectors": ["postgres"],
-    "connectors": ["postgres", "s3"],
+    "connectors": ["postgres", "s3", "azure"],
     "kafka": ["kafka", "registry"],
     "cluster": ["kafka", "postgres"],
 }

@@ -41,6 +41,8 @@ SLOW_STEPS = {
     "regions": r"^cluster/src/(regions|copier|raft/|jobmanager/(region|relay))|^integration-tests/.*/(regions|wan)",
     "browser": r"^actors/src/http/|/dashboard/",
     "registry": r"^connectors/src/(format|mapping)/|/formats",
+    "alerts": r"alerts",
+    "azure": r"/checkpoint_storage/(bucket|object)|/clouds",
     "broker-faults": r"^connectors/src/kafka/sink/|/kafka/(broker_faults|topics|worker)",
     "platforms": r"orchestrator/|jobmanager/pool|kubernetes|/docker\.rs|^\.ci/platforms",
     "timing": r"^actors/src/pressure/|^engine/src/exchange/"

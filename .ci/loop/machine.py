@@ -77,6 +77,7 @@ class Machine:
             "postgres": ("TIDEGATE_POSTGRES", self.start_postgres),
             "registry": ("TIDEGATE_TEST_REGISTRY", self.start_registry),
             "s3": ("TIDEGATE_S3_SERVER", self.install_s3),
+            "azure": ("TIDEGATE_AZURITE", self.install_azurite),
         }
         for server in servers:
             variable, start = known[server]
@@ -109,3 +110,8 @@ class Machine:
     def install_s3(self) -> str | None:
         folder = last_line(".ci/tool", "python", "moto", "moto[s3]", "flask", "flask-cors")
         return folder and f"{folder}/moto_server"
+
+    def install_azurite(self) -> str | None:
+        # Later versions need Node.js 22.
+        folder = last_line(".ci/tool", "npm", "azurite", "azurite@3.35.0")
+        return folder and f"{folder}/azurite-blob"

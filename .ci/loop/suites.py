@@ -50,6 +50,7 @@ TIMING = [
         # The autoscaler leaves a job alone that doesn't get the processor.
         "autoscaler::a_dry_run",
         "autoscaler::a_job_grows",
+        "autoscaler::topics::",
         "backlog::",
         "commands::a_command_gives_up_soon",
         "containers::a_taskmanager_that_has_to_stop",
@@ -103,6 +104,7 @@ SUITES = {
     "regions": integration("cluster", "regions::"),
     "browser": integration("dashboard"),
     "registry": integration("kafka", "formats::"),
+    "azure": integration("connectors", "clouds::azure"),
     "broker-faults": integration("kafka", "broker_faults::"),
     "clusters": integration("cluster"),
     "kafka": integration("kafka"),

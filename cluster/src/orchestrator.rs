@@ -6,6 +6,7 @@ mod docker;
 mod http;
 mod kubernetes;
 mod kubernetes_api;
+mod owner;
 mod pod;
 mod process;
 mod secrets;
@@ -108,6 +109,10 @@ pub(crate) struct InstanceStatus {
     pub template_hash: String,
     /// Its node; empty if the platform has only one.
     pub machine: String,
+    /// `true` if the platform has ended it, for example because its disk was full.
+    pub is_evicted: bool,
+    /// `true` if it was deleted, and only a finalizer keeps it.
+    pub is_deleted: bool,
 }
 
 /// The reasons for which a request to a platform fails.

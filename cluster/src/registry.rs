@@ -26,7 +26,7 @@ pub use job::{Crashes, JobRecord, Lineage, OrderRecord, WorkerSite};
 pub(crate) use lineage::Origin;
 pub use members::{LeaderChange, Member};
 pub use placement::{MoveTarget, Placement};
-pub use pool::{Instance, TaskManagerPool};
+pub use pool::{Eviction, Instance, JobAttempt, TaskManagerPool};
 pub use programs::Program;
 pub use regions::{Activation, Leftover, Region, RegionChange, Regions};
 pub use taskmanagers::{TaskManagerLoss, TaskManagerRecord};
@@ -110,8 +110,8 @@ impl Registry {
             }
             Command::Move { job, run, worker, taskmanager } => self.move_worker(&job, run, worker, taskmanager)?,
             Command::Report { job, run, status, attempt, checkpoints, address, call, answers, restart, at } => {
-                let (problem, end, support, handover, load) = (None, None, None, None, None);
-                let report = MasterReport { run, status, attempt, checkpoints, address, call, answers, restart, problem, end, support, handover, load };
+                let (problem, end, support, handover, load, pace) = (None, None, None, None, None, None);
+                let report = MasterReport { run, status, attempt, checkpoints, address, call, answers, restart, problem, end, support, handover, load, pace };
                 self.record_report(&job, report, at)?;
             }
             Command::Rescale { job, run, parallelism, slots, subtasks } => {
@@ -127,7 +127,7 @@ impl Registry {
             Command::Enlist { taskmanager, host, folder, instance, at } => self.add_taskmanager(taskmanager, host, folder, instance, at),
             Command::Release { taskmanager, loss, at } => self.remove_taskmanager(&taskmanager, loss, at),
             Command::Resize { last_instance, add, drain, at } => self.resize_pool(last_instance, add, &drain, at)?,
-            Command::Dismiss { instance } => self.remove_instance(&instance),
+            Command::Dismiss { instance, eviction } => self.remove_instance(&instance, eviction),
             Command::ConfigureRegions { primary, known } => self.regions.configure(primary, known),
             Command::UpdateRegion { region, change, at } => self.regions.update(region, change, at),
             Command::PlaceJob { job, region } => self.place_job(&job, region)?,

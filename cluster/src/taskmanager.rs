@@ -40,10 +40,12 @@ use tidegate_actors::jobmanager::{
     Usage,
 };
 use tidegate_actors::memory_use::{MemoryFractions, total_memory, usage_of};
+use tidegate_actors::ports::PortRange;
 use tidegate_actors::private_file::create_private_dir_all;
 use tidegate_actors::runner::random_id;
 use tidegate_actors::threads::available_cores;
 use tidegate_actors::tls::TlsSettings;
+use tidegate_actors::{dns, private_file};
 
 /// The longest time between two checks of the processes.
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
@@ -71,6 +73,10 @@ pub struct TaskManagerSettings {
     pub tls: Option<TlsSettings>,
     /// The address at which other machines reach this one.
     pub host: IpAddr,
+    /// The ports at which its processes listen.
+    pub ports: PortRange,
+    /// The file that exists once a JobManager has accepted this TaskManager, for probes.
+    pub ready_file: PathBuf,
     /// The highest number of subtasks of each task that run here.
     pub slots: u32,
     /// The division of each worker's memory.
@@ -114,6 +120,9 @@ pub fn run(settings: TaskManagerSettings) -> io::Result<()> {
     signals::catch(sender.clone())?;
     create_private_dir_all(&settings.folder)?;
     create_private_dir_all(&settings.artifacts)?;
+    // The folder outlasts the restart of a container.
+    let _ = fs::remove_file(&settings.ready_file);
+
     let id = random_id();
     let mut managers = settings.jobmanagers(settings.jobmanagers.clone());
     // A late report is outdated, so a new one is sent instead.
@@ -303,6 +312,14 @@ impl TaskManager {
         if orders.term > self.term {
             tracing::debug!(term = orders.term, "a new leader sends the desired state");
         }
+        if self.term == 0
+            && let Err(error) = private_file::write(&self.settings.ready_file, b"")
+        {
+            tracing::warn!(
+                "could not write {}: {error}",
+                self.settings.ready_file.display()
+            );
+        }
         self.term = orders.term;
         self.managers.update_urls(orders.jobmanagers);
         self.must_exit |= orders.exit;
@@ -357,7 +374,12 @@ impl TaskManager {
         let tls = self.settings.tls.as_ref().map(TlsSettings::environment);
         let tls = tls.map(|(name, value)| (name.to_owned(), value));
         let share = self.memory.share_of(&order.environment);
-        let more = self.memory.environment(&share).into_iter().chain(tls);
+        let more = self
+            .memory
+            .environment(&share)
+            .into_iter()
+            .chain(tls)
+            .chain([dns::environment(), self.settings.ports.environment()]);
         let started = Process::start(&program, order, more, &log, self.settings.logs_output);
         // A process that was started during the download keeps the file open for a moment.
         if started

@@ -64,6 +64,8 @@ pub const DEFAULT_MAX_MEMORY: usize = 1024 * 1024 * 1024;
 pub const DEFAULT_STATE_DIR: &str = "/tmp/flink-state";
 /// Folder that replaces [`DEFAULT_STATE_DIR`] if `/tmp` is in memory.
 pub const DEFAULT_STATE_DIR_ON_DISK: &str = "/var/tmp/flink-state";
+/// Variable with the bytes that all state in that folder may take.
+pub const STATE_DISK_VARIABLE: &str = "TIDEGATE_STATE_DISK";
 
 /// Interval at which the pressure of a job on one machine is measured.
 pub const LOCAL_MONITORING_INTERVAL: Duration = Duration::from_millis(100);

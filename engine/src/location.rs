@@ -11,6 +11,16 @@ pub fn split_url(location: &Path) -> Option<(String, &str)> {
     is_scheme.then(|| (scheme.to_ascii_lowercase(), rest))
 }
 
+/// Returns our scheme for any that Flink has for the same object store.
+pub fn bucket_scheme(scheme: &str) -> Option<&'static str> {
+    match scheme {
+        "s3" | "s3a" | "s3p" => Some("s3"),
+        "gs" => Some("gs"),
+        "abfss" | "abfs" | "wasbs" | "wasb" => Some("abfss"),
+        _ => None,
+    }
+}
+
 /// Returns the path of a `file:` URL of this machine. Other locations stay as they are.
 pub fn without_file_scheme(location: impl Into<PathBuf>) -> PathBuf {
     let location = location.into();
@@ -38,7 +48,9 @@ pub fn local_path(location: impl Into<PathBuf>) -> Result<PathBuf, String> {
 
     let reason = match scheme.as_str() {
         "file" => "it names a host; write file:///PATH, with three slashes",
-        "s3" | "s3a" | "s3p" => "only checkpoints can be in S3; name a local path",
+        _ if bucket_scheme(&scheme).is_some() => {
+            "only checkpoints can be in a bucket; name a local path"
+        }
         _ => "this kind of URL is not supported; name a local path",
     };
     Err(format!("could not use {}: {reason}", without_login(&path)))

@@ -110,6 +110,12 @@ pub trait SourceReader: 'static {
         None
     }
 
+    /// Returns the number of its partitions: inputs that can't have a second reader. The autoscaler starts no subtasks that
+    /// would get none. 0 if the input can be divided at will. Called in each turn, so it must not block.
+    fn partition_count(&self) -> u32 {
+        0
+    }
+
     /// Returns `true` if it must not read before a checkpoint has its positions, because another attempt would start at other
     /// ones. The job then takes a checkpoint early, and doesn't poll the reader meanwhile.
     fn needs_checkpoint(&self) -> bool {
@@ -306,6 +312,7 @@ impl<S: Source, D: Collector<S::Item> + Stage> Stage for SourceHead<S, D> {
             self.stats.dead_letters.fetch_add(more, Relaxed);
             let pending = reader.pending().filter(|_| !self.ended);
             self.stats.splits.set_pending(pending);
+            self.stats.splits.set_partitions(reader.partition_count());
             if let Some((read, all)) = reader.progress() {
                 let read = if self.ended { all } else { read };
                 self.stats.input_read.store(read, Relaxed);

@@ -19,13 +19,13 @@ struct Arguments {
     #[arg(long)]
     start: i64,
     /// Orders per second at the start
-    #[arg(long)]
+    #[arg(long, default_value_t = 1.0)]
     rate: f64,
     /// Orders per second at the peak
-    #[arg(long)]
+    #[arg(long, default_value_t = 1.0)]
     peak: f64,
     /// Seconds from the start to the peak
-    #[arg(long)]
+    #[arg(long, default_value_t = 1.0)]
     rise: f64,
     /// Seconds for which the peak lasts. Without them, the rate follows a sine
     #[arg(long)]
@@ -33,6 +33,9 @@ struct Arguments {
     /// Problem that more subtasks don't solve
     #[arg(long)]
     problem: Option<Problem>,
+    /// Price the orders of this topic instead, without an exchange
+    #[arg(long, value_name = "SERVERS/TOPIC")]
+    topic: Option<String>,
     #[command(flatten)]
     env: EnvArgs,
 }
@@ -42,6 +45,7 @@ enum Problem {
     Skew,
     Database,
     Blocking,
+    Alignment,
 }
 
 /// Returns a source of the orders that are due, which pile up while the job is too slow.
@@ -87,9 +91,31 @@ fn price(order: u64) -> u64 {
     price
 }
 
+fn price_topic(env: StreamEnv, topic: &str, problem: Option<Problem>) -> Result<()> {
+    let (servers, topic) = topic.rsplit_once('/').unwrap_or_default();
+    let source = KafkaSource::json::<u64>()
+        .bootstrap_servers(servers)
+        .topic(topic);
+
+    let mut orders = env
+        .source("orders", source.build().map_err(Error::user)?)
+        .boxed();
+    if problem == Some(Problem::Alignment) {
+        orders = orders
+            .watermarks(WatermarkStrategy::monotonous().align("all", Duration::from_secs(1)))
+            .boxed();
+    }
+    orders.map(price).name("prices").sink("totals", BlackHole);
+    env.execute("orders").map(drop)
+}
+
 fn main() -> Result<()> {
     let arguments = Arguments::parse();
     let (env, problem) = (StreamEnv::new(arguments.env.clone()), arguments.problem);
+    if let Some(topic) = &arguments.topic {
+        return price_topic(env, topic, problem);
+    }
+
     let customers = if problem == Some(Problem::Skew) {
         1
     } else {

@@ -216,6 +216,15 @@ impl Topic {
             .expect("the broker takes records");
     }
 
+    /// Returns the offset after the last record of a partition.
+    pub fn end(&self, partition: i32) -> i64 {
+        let ends = self
+            .producer
+            .client()
+            .fetch_watermarks(&self.name, partition, crate::PATIENCE);
+        ends.expect("the broker answers").1
+    }
+
     /// Returns the committed offset of a consumer group for a partition.
     pub fn committed(&self, group: &str, partition: i32) -> Option<i64> {
         let mut config = ClientConfig::new();

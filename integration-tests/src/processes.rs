@@ -8,7 +8,7 @@
 use crate::PATIENCE;
 use std::ffi::OsStr;
 use std::io::Read;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::thread::{self, JoinHandle};
 use std::time::{Duration, Instant};
@@ -101,6 +101,20 @@ pub fn example(name: &str) -> PathBuf {
 /// Panics where it isn't built, with what to run.
 pub fn command() -> PathBuf {
     built("tidegate")
+}
+
+/// Compiles a file of C beside this one into a shared library in `folder`. Returns its path.
+pub(crate) fn compile_library(name: &str, folder: &Path) -> String {
+    let source = root().join(format!("integration-tests/src/{name}.c"));
+    let library = format!("{}/{name}.so", folder.display());
+    run_command(
+        Command::new("cc")
+            .args(["-shared", "-fPIC", "-o", &library])
+            .arg(source)
+            .arg("-ldl"),
+    )
+    .well();
+    library
 }
 
 fn built(name: &str) -> PathBuf {

@@ -14,6 +14,12 @@ pub fn s3_program() -> Option<String> {
     find("TIDEGATE_S3_SERVER", "a real S3 server", advice)
 }
 
+/// Returns the program of Microsoft's emulator for Azure Storage, which each test starts for itself.
+pub fn azurite_program() -> Option<String> {
+    let advice = "install Node.js and npm, and run `make test SUITE=azure`";
+    find("TIDEGATE_AZURITE", "an emulator of Azure Storage", advice)
+}
+
 /// Returns the address of a schema registry, which may still be starting.
 pub fn schema_registry() -> Option<String> {
     let advice = "install maven and python3-venv, and run `make test-slow`";

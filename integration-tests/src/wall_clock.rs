@@ -1,9 +1,8 @@
 //! A wall clock that a test can set for its processes, without touching that of the machine.
 
-use crate::processes::{root, run_command};
+use crate::processes::compile_library;
 use std::fs::File;
 use std::os::unix::fs::FileExt;
-use std::process::Command;
 use tempfile::TempDir;
 
 /// The clock of all processes with its [variables](WallClock::variables).
@@ -21,18 +20,10 @@ impl WallClock {
     /// Panics if there is no C compiler.
     pub fn compile() -> Self {
         let folder = tempfile::tempdir().expect("there is room for files");
-        let [library, shift] =
-            ["clock.so", "shift"].map(|name| folder.path().join(name).display().to_string());
+        let shift = folder.path().join("shift").display().to_string();
         std::fs::write(&shift, 0_i64.to_ne_bytes()).expect("there is room for files");
 
-        let source = root().join("integration-tests/src/wall_clock.c");
-        run_command(
-            Command::new("cc")
-                .args(["-shared", "-fPIC", "-o", &library])
-                .arg(source)
-                .arg("-ldl"),
-        )
-        .well();
+        let library = compile_library("wall_clock", folder.path());
         WallClock {
             _folder: folder,
             library,

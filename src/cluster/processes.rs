@@ -25,6 +25,7 @@ use std::time::Duration;
 use tidegate::actors::jobmanager::{DEFAULT_URL, KnownCluster, new_secret};
 use tidegate::actors::memory_use::MemoryFractions;
 use tidegate::actors::pause::pause;
+use tidegate::actors::ports::PortRange;
 use tidegate::actors::private_file;
 use tidegate::actors::tls::{TlsError, TlsSettings};
 use tidegate::config::Config;
@@ -190,6 +191,9 @@ pub struct TaskManagerArgs {
     /// Fractions for state and network of a TaskManager that the cluster has started
     #[arg(long, value_name = "MANAGED,NETWORK", hide = true)]
     memory_fractions: Option<MemoryFractions>,
+    /// Ports at which the processes of jobs listen
+    #[arg(long, value_name = "FIRST-LAST", show_default("any free ones"))]
+    ports: Option<PortRange>,
     /// Folder for programs
     #[arg(long, value_name = "DIR", show_default("a subfolder of --directory"), value_parser = local_path())]
     programs: Option<PathBuf>,
@@ -311,6 +315,14 @@ fn certificates(config: &Config) -> Result<Option<TlsSettings>, String> {
 
 fn unreadable(file: &Path, error: &io::Error) -> String {
     format!("could not read the token in {}: {error}", file.display())
+}
+
+/// Returns the ports of the processes of jobs.
+fn ports(config: &Config) -> PortRange {
+    config
+        .text("taskmanager.data.bind-port")
+        .and_then(|text| text.parse().ok())
+        .unwrap_or_default()
 }
 
 fn listen_address(config: &Config) -> Result<SocketAddr, String> {
@@ -460,6 +472,8 @@ pub(crate) fn run_taskmanager(mut arguments: TaskManagerArgs) -> Result<(), Stri
         token,
         tls,
         host,
+        ports: arguments.ports.unwrap_or(ports(&config)),
+        ready_file: directory.join("ready"),
         slots: slots.unwrap_or(cores),
         memory_fractions: arguments.memory_fractions.unwrap_or(fractions),
         folder: directory.join("logs"),

@@ -143,7 +143,7 @@ const GENERAL: &[Key] = &[
         "rest.bind-address",
         "127.0.0.1",
         Kind::Text,
-        "Address at which a JobManager listens",
+        "Address at which a JobManager listens; :: is each address of IPv4 and IPv6",
     ),
     key(
         "rest.port",
@@ -206,7 +206,8 @@ const GENERAL: &[Key] = &[
         Kind::OneOf(&["text", "json"]),
         "Log of JobManagers and TaskManagers: text on stderr, or JSON on stdout, for containers, with the output of jobs",
     ),
-    key(
+    key("taskmanager.data.bind-port", "0", Kind::Text, "Ports at which the processes of jobs listen, such as 50100-50200; 0 is any free one"),
+key(
         "taskmanager.host",
         "127.0.0.1",
         Kind::Text,
@@ -257,7 +258,8 @@ const GENERAL: &[Key] = &[
         Kind::Text,
         "Part of each worker's memory that is for records on their way between workers",
     ),
-    key(
+    key("kubernetes.taskmanager.disk.size", "", Kind::Text, "Disk space that each TaskManager's pod claims from its node, and may use at most"),
+key(
         "taskmanager.cpu.cores",
         "1",
         Kind::Text,

@@ -4,6 +4,7 @@ use super::memory::{MANAGED_FRACTION, NETWORK_FRACTION};
 use super::values::{bytes, time};
 use std::ops::RangeInclusive;
 use tidegate_actors::memory_use::MemoryFractions;
+use tidegate_actors::ports::PortRange;
 
 /// Fails if a value is outside the limits of its setting. The error says what is expected.
 pub(super) fn check_limits(name: &str, value: &str) -> Result<(), String> {
@@ -11,7 +12,10 @@ pub(super) fn check_limits(name: &str, value: &str) -> Result<(), String> {
         |range: RangeInclusive<f64>| value.parse().is_ok_and(|number| range.contains(&number));
     let (fits, expected) = match name {
         _ if value.is_empty() => return Ok(()),
-        "taskmanager.memory.process.size" => (
+        "taskmanager.data.bind-port" => {
+            return value.parse::<PortRange>().map(drop).map_err(str::to_owned);
+        }
+        "kubernetes.taskmanager.disk.size" | "taskmanager.memory.process.size" => (
             bytes(value).is_some_and(|bytes| bytes >= 256 << 20),
             "at least 256 MB, with a unit, such as 2048m or 2 Gi",
         ),

@@ -5,18 +5,15 @@ use std::path::{Path, PathBuf};
 use tidegate_engine::checkpoint::load::Newest;
 use tidegate_engine::checkpoint::storage::{METADATA, checkpoint_folder};
 use tidegate_engine::checkpoint::{CheckpointError, CheckpointStorage, Stopped, newest};
-use tidegate_engine::location::{split_url, without_file_scheme, without_login};
-
-/// Prefix of locations in a bucket.
-pub const S3: &str = "s3://";
+use tidegate_engine::location::{bucket_scheme, split_url, without_file_scheme, without_login};
 
 /// The place of checkpoints.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Location {
     /// A folder of this machine.
     Local(PathBuf),
-    /// A URL that starts with [`S3`].
-    S3(String),
+    /// A URL that starts with `s3://`, `gs://` or `abfss://`.
+    Bucket(String),
 }
 
 impl Location {
@@ -27,9 +24,9 @@ impl Location {
             return Ok(Location::Local(location));
         };
 
-        match scheme.as_str() {
-            "s3" | "s3a" | "s3p" => Ok(Location::S3(format!("{S3}{rest}"))),
-            _ => Err(CheckpointError::UnsupportedUrl {
+        match bucket_scheme(&scheme) {
+            Some(scheme) => Ok(Location::Bucket(format!("{scheme}://{rest}"))),
+            None => Err(CheckpointError::UnsupportedUrl {
                 location: without_login(&location),
             }),
         }
@@ -38,7 +35,7 @@ impl Location {
     /// Returns the location for processes in any working directory.
     pub fn into_absolute(self) -> String {
         match self {
-            Location::S3(url) => url,
+            Location::Bucket(url) => url,
             Location::Local(path) => std::path::absolute(&path)
                 .unwrap_or(path)
                 .to_string_lossy()

@@ -1,21 +1,21 @@
-//! Storages for checkpoints: a folder of this machine, or a folder in a bucket (`s3://BUCKET/FOLDER`).
+//! Storages for checkpoints: a folder of this machine, or a folder in a bucket of Amazon, Google or Azure.
 //!
 //! They implement [`tidegate_engine::checkpoint::CheckpointStorage`]. The engine decides which files are written, and when
 //! they may be deleted.
 
+#[cfg(feature = "s3")]
+mod bucket;
 mod local;
 mod location;
 #[cfg(feature = "s3")]
 mod object;
-#[cfg(feature = "s3")]
-mod s3;
 #[cfg(all(test, feature = "s3"))]
 pub(crate) mod s3_mock;
 #[cfg(not(feature = "s3"))]
 mod without_s3;
 
 pub use local::LocalStorage;
-pub use location::{Location, S3, check_not_stored_locally};
+pub use location::{Location, check_not_stored_locally};
 #[cfg(feature = "s3")]
 pub use object::ObjectStorage;
 
@@ -29,10 +29,10 @@ use tidegate_engine::checkpoint::{
 /// Any checkpoint storage. Clones share it.
 pub type Storage = Arc<dyn CheckpointStorage>;
 
-/// Opens the storage at a location: a path, or `s3://BUCKET/FOLDER`.
+/// Opens the storage at a location: a path, or the URL of a folder in a bucket.
 pub fn open(location: &Path) -> Result<Storage, CheckpointError> {
     match Location::parse(location)? {
-        Location::S3(url) => Ok(open_s3(&url)?.into()),
+        Location::Bucket(url) => Ok(open_bucket(&url)?.into()),
         Location::Local(path) => Ok(Arc::new(LocalStorage::new(path))),
     }
 }
@@ -40,7 +40,7 @@ pub fn open(location: &Path) -> Result<Storage, CheckpointError> {
 /// Opens the storage of a folder below a location.
 pub fn open_below(location: &Path, folder: &str) -> Result<Storage, CheckpointError> {
     match Location::parse(location)? {
-        Location::S3(url) => Ok(Arc::new(open_s3(&url)?.below(folder))),
+        Location::Bucket(url) => Ok(Arc::new(open_bucket(&url)?.below(folder))),
         Location::Local(path) => Ok(Arc::new(LocalStorage::new(path.join(folder)))),
     }
 }
@@ -49,8 +49,8 @@ pub fn open_below(location: &Path, folder: &str) -> Result<Storage, CheckpointEr
 pub fn folders(location: &Path) -> Result<Vec<Storage>, CheckpointError> {
     let location = match Location::parse(location)? {
         Location::Local(path) => path,
-        Location::S3(url) => {
-            let storage = open_s3(&url)?;
+        Location::Bucket(url) => {
+            let storage = open_bucket(&url)?;
             let below = |folder: String| Arc::new(storage.below(&folder)) as Storage;
             return Ok(storage.folders()?.into_iter().map(below).collect());
         }
@@ -70,7 +70,7 @@ pub fn folders(location: &Path) -> Result<Vec<Storage>, CheckpointError> {
 pub fn of_checkpoint(location: &Path) -> Result<(Storage, String), CheckpointError> {
     check_not_stored_locally(location)?;
     let location = match Location::parse(location)? {
-        Location::S3(url) => url,
+        Location::Bucket(url) => url,
         Location::Local(path) => {
             let (storage, folder) = LocalStorage::of_checkpoint(&path);
             return Ok((Arc::new(storage), folder));
@@ -80,10 +80,10 @@ pub fn of_checkpoint(location: &Path) -> Result<(Storage, String), CheckpointErr
     let location = location.trim_end_matches('/');
     match location.rsplit_once('/') {
         // `s3://BUCKET` has no parent: such a checkpoint is at the top of its bucket.
-        Some((parent, folder)) if parent.len() >= S3.len() => {
-            Ok((open_s3(parent)?.into(), folder.to_owned()))
+        Some((parent, folder)) if parent.contains("://") => {
+            Ok((open_bucket(parent)?.into(), folder.to_owned()))
         }
-        _ => Ok((open_s3(location)?.into(), String::new())),
+        _ => Ok((open_bucket(location)?.into(), String::new())),
     }
 }
 
@@ -111,12 +111,12 @@ pub fn load_path(path: &Path) -> Result<Loaded, CheckpointError> {
 }
 
 #[cfg(feature = "s3")]
-use s3::open as open_s3;
+use bucket::open as open_bucket;
 #[cfg(not(feature = "s3"))]
-use without_s3::open as open_s3;
+use without_s3::open as open_bucket;
 
 /// Opens the folder `job` of a mock whose requests time out soon.
 #[cfg(all(test, feature = "s3"))]
 pub(crate) fn open_mock(server: &s3_mock::MockS3) -> ObjectStorage {
-    s3::tests::open(server, &[])
+    bucket::tests::open(server, &[])
 }

@@ -50,11 +50,20 @@ pub struct ObjectStorage {
     prefix: String,
 }
 
+/// The additions to the errors of a store.
+pub(super) struct Hints {
+    /// The origin of the credentials.
+    pub credentials: String,
+    /// The advice unless the store has refused them.
+    pub advice: &'static str,
+}
+
 struct Shared {
     store: Arc<dyn ObjectStore>,
     /// Sends large files to the same store, with more time for each request.
     uploads: Arc<dyn ObjectStore>,
     publications: Publications,
+    hints: Hints,
     /// Name of the store in messages, such as `s3://bucket`.
     name: String,
     /// Drives the connections while callers wait for an answer.
@@ -74,7 +83,11 @@ impl ObjectStorage {
     /// Creates a storage for a whole store. Messages refer to it by `name`.
     pub fn new(store: impl ObjectStore, name: impl Into<String>) -> Result<Self, CheckpointError> {
         let store = Arc::new(store);
-        ObjectStorage::with_uploads(store.clone(), store, name.into())
+        let hints = Hints {
+            credentials: "those of the program".to_owned(),
+            advice: "check the store and the network",
+        };
+        ObjectStorage::with_uploads(store.clone(), store, name.into(), hints)
     }
 
     /// Creates a storage that sends large files through `uploads`, another client of the same store.
@@ -82,6 +95,7 @@ impl ObjectStorage {
         store: Arc<dyn ObjectStore>,
         uploads: Arc<dyn ObjectStore>,
         name: String,
+        hints: Hints,
     ) -> Result<Self, CheckpointError> {
         let runtime = Builder::new_multi_thread()
             .worker_threads(1)
@@ -98,6 +112,7 @@ impl ObjectStorage {
             store,
             uploads,
             publications: Publications::default(),
+            hints,
             name,
             runtime: Some(runtime),
         };
@@ -155,6 +170,7 @@ impl ObjectStorage {
     }
 
     fn failed(&self, action: &'static str, path: &str, error: &StoreError) -> CheckpointError {
+        let hints = &self.shared.hints;
         let path = self.location(path);
         match error {
             StoreError::NotFound { .. } => CheckpointError::Missing { path },
@@ -162,8 +178,12 @@ impl ObjectStorage {
             _ => CheckpointError::Failed {
                 action,
                 path,
-                reason: chain(error),
-                advice: advice(error),
+                reason: format!("{} (credentials: {})", chain(error), hints.credentials),
+                advice: if refuses_credentials(error) {
+                    "check that these credentials are valid, and may list, read, write and delete there"
+                } else {
+                    hints.advice
+                },
             },
         }
     }
@@ -357,14 +377,21 @@ fn chain(error: &StoreError) -> String {
     text.replace(char::is_control, " ")
 }
 
-/// Returns the advice for an error.
-fn advice(error: &StoreError) -> &'static str {
-    match error {
-        StoreError::PermissionDenied { .. } | StoreError::Unauthenticated { .. } => {
-            "check AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, and the user's permissions for the bucket"
-        }
-        _ => "check AWS_ENDPOINT and AWS_REGION, the bucket and the network",
-    }
+/// Returns the HTTP status of an error. The client offers it only as text.
+fn status(error: &StoreError) -> Option<u16> {
+    chain(error)
+        .split("status code: ")
+        .nth(1)?
+        .get(..3)?
+        .parse()
+        .ok()
+}
+
+fn refuses_credentials(error: &StoreError) -> bool {
+    let text = chain(error);
+    matches!(status(error), Some(401 | 403))
+        || text.contains("ExpiredToken")
+        || text.contains("InvalidToken")
 }
 
 #[cfg(test)]

@@ -1,5 +1,6 @@
 //! An S3 server for tests, on a loopback address. It keeps objects in memory, and delays or fails requests where a test
-//! wants that.
+//! wants that. Google's XML API differs only in its conditions, so it stands in for that, too, and for the metadata
+//! services of all three clouds.
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
@@ -41,6 +42,7 @@ struct State {
     objects: BTreeMap<String, Vec<u8>>,
     rules: Vec<Rule>,
     requests: Vec<String>,
+    authorization: String,
 }
 
 /// A running server.
@@ -51,7 +53,7 @@ pub struct MockS3 {
 
 struct Request {
     method: String,
-    /// The path of the object in the bucket.
+    /// The path of the object in the bucket. Other paths keep their first slash.
     path: String,
     query: String,
     /// With names in lower case.
@@ -93,17 +95,34 @@ impl MockS3 {
         MockS3 { address, state }
     }
 
-    /// Returns the environment of a client.
+    /// Returns the environment of a client. It leads all clients to this server, and none to the developer's credentials.
     pub fn environment(&self) -> Vec<(String, String)> {
-        let endpoint = format!("http://{}", self.address);
+        let address = self.address.to_string();
+        let endpoint = format!("http://{address}");
+        let identity = format!("{endpoint}/identity/token");
         let variables = [
-            ("AWS_ENDPOINT", endpoint.as_str()),
+            ("HOME", "/nonexistent"),
+            ("AWS_ENDPOINT", &endpoint),
+            ("AWS_ENDPOINT_URL_STS", &endpoint),
+            ("AWS_METADATA_ENDPOINT", &endpoint),
             ("AWS_ACCESS_KEY_ID", "test"),
             ("AWS_SECRET_ACCESS_KEY", "not a secret"),
             ("AWS_REGION", "us-east-1"),
+            ("GOOGLE_BASE_URL", &endpoint),
+            ("GCE_METADATA_HOST", &address),
+            ("GCE_METADATA_IP", &address),
+            ("AZURE_STORAGE_ENDPOINT", &endpoint),
+            ("AZURE_AUTHORITY_HOST", &endpoint),
+            ("AZURE_MSI_ENDPOINT", &identity),
         ];
-        let owned = variables.map(|(name, value)| (name.to_owned(), value.to_owned()));
-        owned.to_vec()
+        variables
+            .map(|(name, value)| (name.to_owned(), value.to_owned()))
+            .to_vec()
+    }
+
+    /// Returns the header `Authorization` of the latest request.
+    pub fn authorization(&self) -> String {
+        lock(&self.state).authorization.clone()
     }
 
     /// Reacts in this way to the next requests of this method for objects whose path ends with `path`.
@@ -144,6 +163,11 @@ fn serve(mut connection: TcpStream, state: &Mutex<State>) -> std::io::Result<()>
         let mut state = lock(state);
         let line = format!("{} {}", request.method, request.path);
         state.requests.push(line);
+        state.authorization = request
+            .headers
+            .get("authorization")
+            .cloned()
+            .unwrap_or_default();
         let rule = state.rules.iter_mut().find(|rule| {
             rule.times > 0 && rule.method == request.method && request.path.ends_with(&rule.path)
         });
@@ -202,7 +226,7 @@ fn receive(connection: &TcpStream) -> std::io::Result<Option<Request>> {
     };
     let (path, query) = target.split_once('?').unwrap_or((target, ""));
     let path = decode(path);
-    let path = path.trim_start_matches('/').strip_prefix(BUCKET);
+    let in_bucket = path.trim_start_matches('/').strip_prefix(BUCKET);
     let mut headers = BTreeMap::new();
     loop {
         let mut line = String::new();
@@ -218,7 +242,9 @@ fn receive(connection: &TcpStream) -> std::io::Result<Option<Request>> {
     reader.read_exact(&mut body)?;
     Ok(Some(Request {
         method: method.to_owned(),
-        path: path.unwrap_or_default().trim_start_matches('/').to_owned(),
+        path: in_bucket
+            .map_or(&*path, |path| path.trim_start_matches('/'))
+            .to_owned(),
         query: query.to_owned(),
         headers,
         body,
@@ -247,7 +273,20 @@ fn execute(
         body,
     };
     let found = objects.get(&request.path);
+    let must_be_new = request.headers.contains_key("if-none-match")
+        || request
+            .headers
+            .get("x-goog-if-generation-match")
+            .is_some_and(|wanted| wanted == "0");
+
     match request.method.as_str() {
+        _ if request.path.starts_with('/') => {
+            answer(200, String::new(), metadata(&request.path).into())
+        }
+        "DELETE" => {
+            objects.remove(&request.path);
+            answer(204, String::new(), Vec::new())
+        }
         "GET" if request.path.is_empty() => answer(200, String::new(), list(request, objects)),
         "GET" | "HEAD" => {
             let Some(object) = found else {
@@ -259,7 +298,7 @@ fn execute(
                 let end: usize = end.parse().ok()?;
                 Some((start.parse().ok()?, end.min(length - 1)))
             });
-            let etag = "ETag: \"same\"\r\n";
+            let etag = "ETag: \"same\"\r\nLast-Modified: Fri, 01 Jan 2100 00:00:00 GMT\r\n";
             match range {
                 None => answer(200, etag.to_owned(), object.clone()),
                 Some((start, end)) => answer(
@@ -269,9 +308,7 @@ fn execute(
                 ),
             }
         }
-        "PUT"
-            if !overwrites && found.is_some() && request.headers.contains_key("if-none-match") =>
-        {
+        "PUT" if !overwrites && found.is_some() && must_be_new => {
             answer(412, String::new(), b"<Error/>".to_vec())
         }
         "PUT" => {
@@ -291,6 +328,17 @@ fn execute(
             answer(200, String::new(), deleted.into_bytes())
         }
         _ => answer(405, String::new(), b"<Error/>".to_vec()),
+    }
+}
+
+/// Returns the answer of a metadata service, whose credentials are all called `machine`.
+fn metadata(path: &str) -> &'static str {
+    if path.ends_with("/token") {
+        r#"{"access_token":"machine","expires_in":3600,"expires_on":"4102444800"}"#
+    } else if path.ends_with("/security-credentials/") {
+        "role"
+    } else {
+        r#"{"AccessKeyId":"machine","SecretAccessKey":"s","Token":"t","Expiration":"2100-01-01T00:00:00Z"}"#
     }
 }
 

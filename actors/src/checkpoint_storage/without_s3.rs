@@ -29,7 +29,7 @@ pub fn open(location: &str) -> Result<Absent, CheckpointError> {
     Err(CheckpointError::Failed {
         action: "open",
         path: location.to_owned(),
-        reason: "this tidegate was built without S3".to_owned(),
+        reason: "this tidegate was built without S3 and other object stores".to_owned(),
         advice: "build it with the feature `s3`, or name a folder",
     })
 }

@@ -39,6 +39,7 @@ pub use routes::{KeyShare, RecordSample};
 pub use subtasks::{ChosenSubtasks, SubtaskSpread};
 
 use crate::monitoring::telemetry::Telemetry;
+use crate::system::ports;
 use crate::tls::{Callers, CertificateRole, TlsFiles};
 use actix_web::dev::{Server, Service, ServiceResponse};
 use actix_web::{App, HttpServer, web};
@@ -148,7 +149,7 @@ impl HttpSocket {
                 if !address.ip().is_loopback() && settings.token.is_none() {
                     return Err(HttpError::Unprotected(address));
                 }
-                TcpListener::bind(address).map_err(|cause| HttpError::Bind { address, cause })?
+                ports::listen(address).map_err(|cause| HttpError::Bind { address, cause })?
             }
             None => first_free()?,
         };

@@ -3,7 +3,7 @@
 use super::KnownCluster;
 use crate::http::TOKEN_VARIABLE;
 use crate::system::pause::pause;
-use crate::system::private_file;
+use crate::system::{dns, private_file};
 use crate::tls::TlsFiles;
 use serde::Serialize;
 use serde::de::{DeserializeOwned, IgnoredAny};
@@ -214,6 +214,8 @@ impl JobManagers {
 
     /// Sets the URLs of all JobManagers, as one of them has reported them. An empty list changes nothing.
     pub fn update_urls(&self, urls: Vec<String>) {
+        dns::prefetch(&urls);
+
         let mut known = self.urls.lock().unwrap_or_else(PoisonError::into_inner);
         if !urls.is_empty() && *known != urls {
             *known = urls;

@@ -231,6 +231,7 @@ fn report_end(
         support: None,
         handover: None,
         load: None,
+        pace: None,
     };
     let began = Instant::now();
     loop {

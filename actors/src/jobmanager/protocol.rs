@@ -6,6 +6,7 @@ use crate::checkpoints::handover::{HandoverOrder, HandoverReport, HandoverSuppor
 use crate::execution::job_result::JobResult;
 use crate::monitoring::job_report::JobReport;
 use crate::monitoring::journal::{JobRestart, JobStatus};
+use crate::monitoring::pace::Pace;
 use crate::pressure::JobLoad;
 use crate::remote::{WorkerCall, WorkerEnd};
 use crate::system::memory_use::MemoryParts;
@@ -165,6 +166,9 @@ pub struct MasterReport {
     /// The job's load, once its attempt has run for a whole window.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub load: Option<JobLoad>,
+    /// The pace of the latest second.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub pace: Option<Pace>,
 }
 
 /// A complete checkpoint that the JobManagers must record.

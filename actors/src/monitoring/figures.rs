@@ -1,7 +1,7 @@
 //! The metrics of a job over one second, as the dashboard and `tidegate top` show them.
 
 use crate::monitoring::journal::JobStatus;
-use crate::pressure::Diagnosis;
+use crate::pressure::{Bursts, Diagnosis};
 use serde::{Deserialize, Serialize};
 use tidegate_engine::checkpoint::CheckpointId;
 use tidegate_engine::flow::StageStatus;
@@ -27,6 +27,9 @@ pub struct JobFigures {
     pub memory: u64,
     /// The reason for the job's pace.
     pub diagnosis: Diagnosis,
+    /// The reason why more subtasks would not have helped in this interval. `diagnosis` may show a more urgent problem.
+    #[serde(skip)]
+    pub obstacle: Option<String>,
     /// The vertices, by number.
     pub vertices: Vec<VertexFigures>,
     /// The edges, by number.
@@ -65,6 +68,9 @@ pub struct VertexFigures {
     /// The backlog of a source: records that have arrived and are not read yet. `None` if it is unknown.
     #[serde(skip_serializing_if = "Option::is_none", default)]
     pub pending: Option<u64>,
+    /// The shape of its input, which only the master needs.
+    #[serde(skip)]
+    pub input: InputFigures,
     /// Earliest watermark of its subtasks, in milliseconds.
     pub watermark: Option<i64>,
     /// Late records.
@@ -77,6 +83,28 @@ pub struct VertexFigures {
     pub pressure: f64,
     /// `true` if the controller throttles this source.
     pub throttled: bool,
+}
+
+/// The properties of a source's input that explain its backlog.
+#[derive(Clone, Copy, Debug, Default, PartialEq)]
+pub struct InputFigures {
+    /// The number of its partitions; 0 if it can be divided at will.
+    pub partitions: u32,
+    /// `true` while watermark alignment pauses some of it.
+    pub is_held: bool,
+    /// Its bursts, unless it arrives steadily.
+    pub bursts: Option<Bursts>,
+}
+
+impl VertexFigures {
+    /// Returns the backlog without the latest burst, for which the job has time until the next one.
+    pub(crate) fn overdue(&self) -> Option<u64> {
+        let burst = self
+            .input
+            .bursts
+            .map_or(0.0, |bursts| bursts.rate * bursts.seconds);
+        Some(self.pending?.saturating_sub(burst.ceil() as u64))
+    }
 }
 
 /// The metrics of an edge, summed over its producer subtasks.

@@ -2,9 +2,11 @@
 
 pub mod figures;
 pub mod flink_metrics;
+mod inputs;
 pub(crate) mod job_report;
 pub mod journal;
 pub mod live_board;
+pub mod pace;
 pub mod progress;
 pub mod recorder;
 pub mod telemetry;

@@ -1,5 +1,6 @@
 //! Records the metrics of a job each second, with the reason for its pace.
 
+use super::inputs::InputWatch;
 use crate::monitoring::figures::{
     CheckpointSummary, EdgeFigures, EventTime, JobFigures, RunningCheckpoint, SubtaskFigures,
     VertexFigures, rounded,
@@ -62,6 +63,7 @@ pub(crate) struct Recorder {
     moved: HashMap<SplitKey, (Option<i64>, Instant)>,
     diagnosis: SteadyDiagnosis,
     late: LateWatch,
+    inputs: InputWatch,
     /// The latest checkpoints that were reported as events.
     reported: [Option<(CheckpointId, i64)>; 3],
     /// The time at which the latest sample was requested.
@@ -86,6 +88,7 @@ impl Recorder {
             moved: HashMap::new(),
             diagnosis: SteadyDiagnosis::default(),
             late: LateWatch::default(),
+            inputs: InputWatch::default(),
             reported: [None; 3],
             sampled: None,
             hot_key: None,
@@ -117,19 +120,24 @@ impl Recorder {
             self.edges.clear();
             self.moved.clear();
             self.late = LateWatch::default();
+            self.inputs = InputWatch::default();
         }
         let at = self.telemetry.clock.now().0;
         let subtasks = self.measure_subtasks(now, seconds);
+        let mut vertices = self.sum_vertices(&subtasks);
+        self.inputs.measure(&self.telemetry, &mut vertices);
         let event_times = self.measure_event_times(now);
         let checkpoints = self.telemetry.checkpoints.latest();
         let interval = Interval {
             subtasks: &subtasks,
+            vertices: &vertices,
             event_times: &event_times,
             cpu,
             idle,
             cores: self.cores,
         };
-        let pace = self.diagnose_pace(&interval, &checkpoints, now, at);
+        let (found, obstacle) = diagnose(&self.telemetry.job, &interval);
+        let pace = self.diagnose_pace(found, &subtasks, &checkpoints, now, at);
         let failure = self.telemetry.journal.latest_failure();
         let end = diagnose_end(&self.telemetry.job, status, failure, at);
         self.report_checkpoints(&checkpoints);
@@ -142,7 +150,8 @@ impl Recorder {
             cpu: rounded(cpu),
             memory: resident_bytes().unwrap_or(0),
             diagnosis: end.unwrap_or(pace),
-            vertices: self.sum_vertices(&subtasks),
+            obstacle,
+            vertices,
             edges: self.measure_edges(seconds),
             stages: self.telemetry.stages.stages(),
             worst: worst(&subtasks),
@@ -166,14 +175,15 @@ impl Recorder {
     /// Returns the reason for the job's pace that has lasted for some intervals. Reports a new one.
     fn diagnose_pace(
         &mut self,
-        interval: &Interval<'_>,
+        found: Diagnosis,
+        subtasks: &[SubtaskFigures],
         checkpoints: &CheckpointHistory,
         now: Instant,
         at: i64,
     ) -> Diagnosis {
         let (job, stages) = (&self.telemetry.job, &self.telemetry.stages);
-        let late = self.late.diagnose(job, interval.subtasks);
-        let found = late.unwrap_or_else(|| blame_stage(diagnose(job, interval), job, stages));
+        let late = self.late.diagnose(job, subtasks);
+        let found = late.unwrap_or_else(|| blame_stage(found, job, stages));
         if self
             .diagnosis
             .update(add_checkpoints(found, checkpoints), at)
@@ -181,7 +191,7 @@ impl Recorder {
             self.report_diagnosis();
         }
         let mut diagnosis = self.diagnosis.current().clone();
-        if diagnosis.kind == Bottleneck::Skew {
+        if diagnosis.kind == Bottleneck::Skew && diagnosis.subtask.is_some() {
             self.find_hot_key(diagnosis.vertex, diagnosis.subtask, now);
             if let Some(share) = self.hot_key {
                 let share = (100.0 * share).round();
@@ -297,12 +307,6 @@ impl Recorder {
             vertex.busy = rounded(vertex.busy / f64::max(parallelism, 1.0));
             vertex.blocked = rounded(vertex.blocked / f64::max(parallelism, 1.0));
         }
-        self.telemetry.stats.each(|vertex, _, stats| {
-            if let Some(pending) = stats.splits.pending() {
-                let sum = vertices[vertex].pending.get_or_insert(0);
-                *sum = sum.saturating_add(pending);
-            }
-        });
         for report in self.telemetry.pressure.latest() {
             if let Some(vertex) = vertices.get_mut(report.vertex_id as usize) {
                 vertex.pressure = rounded(report.pressure);

@@ -8,6 +8,7 @@
 
 use crate::monitoring::journal::{EventKind, JobStatus};
 use crate::monitoring::telemetry::Telemetry;
+use crate::system::dns::CachingResolver;
 use crate::system::local_url::is_local;
 use opentelemetry::trace::{Span, Status, TraceContextExt, Tracer, TracerProvider};
 use opentelemetry::{Context, Key, KeyValue, Value};
@@ -16,6 +17,7 @@ use opentelemetry_sdk::Resource;
 use opentelemetry_sdk::resource::{ResourceDetector, SdkProvidedResourceDetector};
 use opentelemetry_sdk::trace::{SdkTracer, SdkTracerProvider};
 use std::collections::HashSet;
+use std::sync::Arc;
 use std::sync::mpsc::{self, RecvTimeoutError, Sender};
 use std::thread::{self, JoinHandle};
 use std::time::{Duration, SystemTime};
@@ -119,15 +121,19 @@ impl Traces {
     fn open(endpoint: &str) -> Result<Self, Box<dyn std::error::Error>> {
         // An error means that the process has a provider already.
         drop(rustls::crypto::ring::default_provider().install_default());
-        let mut exporter = SpanExporter::builder().with_http();
+
+        let timeout = first_set(TIMEOUT_VARIABLES).and_then(|ms| ms.parse().ok());
+        let mut client = reqwest::blocking::Client::builder()
+            .timeout(timeout.map_or(DEFAULT_TIMEOUT, Duration::from_millis))
+            .dns_resolver(Arc::new(CachingResolver));
         if is_local(endpoint) {
-            let timeout = first_set(TIMEOUT_VARIABLES).and_then(|ms| ms.parse().ok());
-            let client = reqwest::blocking::Client::builder()
-                .timeout(timeout.map_or(DEFAULT_TIMEOUT, Duration::from_millis))
-                .no_proxy();
-            exporter = exporter.with_http_client(client.build()?);
+            client = client.no_proxy();
         }
-        let exporter = exporter.build()?;
+        let exporter = SpanExporter::builder()
+            .with_http()
+            .with_http_client(client.build()?)
+            .build()?;
+
         let name = service_name(&SdkProvidedResourceDetector.detect());
         let resource = Resource::builder().with_service_name(name).build();
         let provider = SdkTracerProvider::builder()

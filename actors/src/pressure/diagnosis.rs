@@ -6,36 +6,62 @@
 
 mod blocked;
 mod event_time;
+mod inputs;
+mod limits;
 mod obstacles;
 mod unblocked;
 
-use super::reason::Diagnosis;
-use crate::monitoring::figures::{EventTime, SubtaskFigures};
+use super::reason::{Bottleneck, Diagnosis};
+use crate::monitoring::figures::{EventTime, SubtaskFigures, VertexFigures};
 use obstacles::Actors;
+use tidegate_engine::channel::EdgeKind;
 use tidegate_engine::flow::StageControl;
-use tidegate_engine::graph::JobGraph;
+use tidegate_engine::graph::{JobGraph, VertexId};
 
 /// Share of blocked time from which on a subtask is under pressure.
 const MIN_BLOCKED_SHARE: f64 = 0.25;
 /// Share of busy time from which on a subtask can hardly do more.
-pub(super) const MIN_BUSY_SHARE: f64 = 0.75;
+const MIN_BUSY_SHARE: f64 = 0.75;
 /// Share of all cores from which on the machine is full.
 const FULL_CORES_SHARE: f64 = 0.85;
 /// Ratio of processor time to busy time below which code blocks its thread instead of computing.
-pub(super) const MIN_WORKING_RATIO: f64 = 0.4;
+const MIN_WORKING_RATIO: f64 = 0.4;
 /// Ratio of processor time to busy time that threads reach unless other programs use the processor.
 const MIN_SUPPLIED_RATIO: f64 = 0.7;
 /// Advice for code that blocks its thread.
 const ASYNC_CALLS: &str = "Make the call with `async_map`, which runs many at the same time.";
+/// Advice for a hot key.
+const BETTER_KEY: &str = "Choose a key that spreads the records better, or aggregate in two steps.";
+
 /// Advice for a job that other programs slow down.
 const MORE_CORES: &str =
     "Stop other programs on this machine, or run the job on a separate machine.";
+
+/// Returns `true` if all records stay in the subtask that has read them.
+pub(super) fn has_no_exchange(job: &JobGraph) -> bool {
+    job.edges.iter().all(|edge| edge.kind == EdgeKind::Forward)
+}
+
+/// Describes the limit that the partitions of a source set.
+pub(super) fn describe_partitions(job: &JobGraph, source: VertexId, count: u32) -> String {
+    let noun = if count == 1 {
+        "partition"
+    } else {
+        "partitions"
+    };
+    format!(
+        "The input of '{}' has {count} {noun}, and a partition has only one reader.",
+        job.vertex_name(source)
+    )
+}
 
 /// The metrics of one interval.
 #[derive(Clone, Copy, Debug)]
 pub struct Interval<'a> {
     /// All subtasks, by vertex and number.
     pub subtasks: &'a [SubtaskFigures],
+    /// All vertices, by number.
+    pub vertices: &'a [VertexFigures],
     /// The event time of all sources.
     pub event_times: &'a [EventTime],
     /// Processor time per second, over all processes.
@@ -82,16 +108,32 @@ enum ThreadUse {
     Starved,
 }
 
-/// Returns the reason for the pace of a job over one interval.
-pub fn diagnose(job: &JobGraph, interval: &Interval<'_>) -> Diagnosis {
+/// Returns the reason for the pace of a job over one interval, and the reason why more subtasks would not help, if any.
+pub fn diagnose(job: &JobGraph, interval: &Interval<'_>) -> (Diagnosis, Option<String>) {
     let actors = Actors::new(job, interval.subtasks);
-    let found = blocked::diagnose(&actors, interval)
-        .or_else(|| event_time::diagnose(job, interval))
-        .unwrap_or_else(|| unblocked::diagnose(&actors, interval));
-    Diagnosis {
-        problem: found.kind.is_problem(),
-        ..found
-    }
+    let blocked = blocked::diagnose(&actors, interval);
+    let has_back_pressure = blocked.is_some();
+    // Back pressure stops event time, too.
+    let of_event_time = event_time::diagnose(job, interval).filter(|_| !has_back_pressure);
+
+    let pace = match blocked {
+        Some(found) if is_obstacle(&found) => found,
+        blocked => limits::diagnose_threads(&actors, interval)
+            .or_else(|| inputs::diagnose(&actors, interval))
+            .or_else(|| limits::diagnose_tasks(&actors, interval))
+            .or(blocked)
+            .unwrap_or_else(|| unblocked::diagnose(&actors, interval)),
+    };
+    let obstacle = is_obstacle(&pace).then(|| pace.text.clone());
+
+    let mut found = of_event_time.unwrap_or(pace);
+    found.problem = found.kind.is_problem() || has_back_pressure && found.kind == Bottleneck::Speed;
+    (found, obstacle)
+}
+
+fn is_obstacle(found: &Diagnosis) -> bool {
+    use Bottleneck::{BlockingCode, Outside, RateLimit, Skew};
+    found.is_obstacle || matches!(found.kind, Skew | Outside | BlockingCode | RateLimit)
 }
 
 /// Replaces a stage that waits for credit, in a diagnosis, by the full stage of the pipeline for which it waits.

@@ -1,8 +1,9 @@
 //! Diagnoses each kind of bottleneck from the metrics that reveal it.
 
 use super::*;
+use crate::monitoring::figures::InputFigures;
 use crate::monitoring::journal::{EventKind, JobEvent, JobStatus};
-use crate::pressure::{Bottleneck, SteadyDiagnosis, add_checkpoints, diagnose_end};
+use crate::pressure::{Bottleneck, Bursts, SteadyDiagnosis, add_checkpoints, diagnose_end};
 use std::sync::Arc;
 use tidegate_engine::channel::EdgeKind;
 use tidegate_engine::checkpoint::CheckpointHistory;
@@ -62,16 +63,100 @@ fn to(subtask: u32) -> BlockedBy {
 }
 
 fn seen(job: &Job, cpu: f64, subtasks: &[SubtaskFigures]) -> Diagnosis {
-    diagnose(
-        job,
-        &Interval {
-            subtasks,
-            event_times: &[],
-            cpu,
-            idle: Some(4.0 - cpu),
-            cores: 4,
-        },
-    )
+    with_input(job, cpu, subtasks, InputFigures::default()).0
+}
+
+/// Diagnoses a job whose source has a backlog.
+fn with_input(
+    job: &JobGraph,
+    cpu: f64,
+    subtasks: &[SubtaskFigures],
+    input: InputFigures,
+) -> (Diagnosis, Option<String>) {
+    let source = VertexFigures {
+        pending: Some(5000),
+        input,
+        ..VertexFigures::default()
+    };
+    let interval = Interval {
+        subtasks,
+        vertices: &[source],
+        event_times: &[],
+        cpu,
+        idle: Some(4.0 - cpu),
+        cores: 4,
+    };
+    diagnose(job, &interval)
+}
+
+#[test]
+fn users_and_the_autoscaler_get_the_same_limit_although_no_subtask_waits() {
+    let actors = |first, second| {
+        [
+            subtask(0, 0, first, 0.0),
+            subtask(0, 1, second, 0.0),
+            subtask(1, 0, first, 0.0),
+            subtask(1, 1, second, 0.0),
+        ]
+    };
+    let mut hot_key = actors(0.9, 0.1);
+    hot_key[2].in_rate = 9000.0;
+    let any = InputFigures::default();
+    let one_partition = InputFigures {
+        partitions: 1,
+        ..any
+    };
+    let held = InputFigures {
+        is_held: true,
+        ..any
+    };
+    let bursts = InputFigures {
+        bursts: Some(Bursts {
+            rate: 100.0,
+            seconds: 60.0,
+            is_measured: true,
+        }),
+        ..one_partition
+    };
+
+    for (subtasks, cpu, input, words, is_obstacle) in [
+        (
+            hot_key,
+            1.0,
+            one_partition,
+            "busy 90 % of the time, and the others 10 %",
+            true,
+        ),
+        (actors(0.9, 0.9), 0.05, any, "blocks its threads", true),
+        (
+            actors(0.9, 0.1),
+            1.0,
+            one_partition,
+            "has 1 partition,",
+            true,
+        ),
+        (actors(0.9, 0.8), 1.7, one_partition, "full speed", false),
+        (actors(0.1, 0.1), 0.2, held, "alignment pauses", true),
+        (actors(0.9, 0.8), 1.7, held, "full speed", false),
+        (actors(0.9, 0.1), 1.0, bursts, "arrives in bursts", false),
+    ] {
+        let (found, obstacle) = with_input(&job(2, 1), cpu, &subtasks, input);
+        assert!(found.text.contains(words), "{words}: {}", found.text);
+        assert_eq!(obstacle, is_obstacle.then_some(found.text));
+    }
+}
+
+#[test]
+fn a_fixed_parallelism_is_an_obstacle() {
+    let mut graph = JobGraph::clone(&job(1, 2));
+    graph.fixed.extend([VertexId(1)]);
+    let subtasks = [
+        waits_for(subtask(0, 0, 0.1, 0.9), to(0)),
+        subtask(1, 0, 0.99, 0.0),
+    ];
+
+    let (found, obstacle) = with_input(&graph, 1.1, &subtasks, InputFigures::default());
+    assert!(found.problem && obstacle.unwrap().ends_with("its parallelism is fixed."));
 }
 
 #[test]
@@ -178,12 +263,13 @@ fn other_programs_are_blamed_where_they_take_the_processor() {
     let subtasks = [source, subtask(1, 0, 0.99, 0.0)];
     let interval = Interval {
         subtasks: &subtasks,
+        vertices: &[],
         event_times: &[],
         cpu: 0.2,
         idle: Some(0.1),
         cores: 4,
     };
-    let found = diagnose(&job(1, 2), &interval);
+    let found = diagnose(&job(1, 2), &interval).0;
     assert_eq!(found.kind, Bottleneck::Processor);
     assert!(found.text.contains("gets 0.2 of 4 cores"), "{}", found.text);
 }
@@ -229,12 +315,13 @@ fn a_silent_split_holds_event_time_back_and_an_idle_one_does_not() {
     let find = |event_times: &[EventTime]| {
         let interval = Interval {
             subtasks: &[subtask(0, 0, 0.1, 0.0), subtask(1, 0, 0.1, 0.0)],
+            vertices: &[],
             event_times,
             cpu: 0.1,
             idle: None,
             cores: 4,
         };
-        diagnose(&job(1, 1), &interval)
+        diagnose(&job(1, 1), &interval).0
     };
     let moving = time("orders[0]", Some(100_000), 300);
     let found = find(&[moving.clone(), time("orders[1]", Some(20_000), 41_000)]);

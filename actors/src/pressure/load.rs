@@ -3,7 +3,7 @@
 //! Each task's busy time is multiplied by the rate that it must reach, over the rate that it has. A source must reach the
 //! rate of arrivals, and work off its backlog. The measured rates of the edges carry that factor downstream.
 
-use super::diagnosis::{MIN_BUSY_SHARE, MIN_WORKING_RATIO};
+use super::diagnosis::{describe_partitions, has_no_exchange};
 use super::reason::Bottleneck;
 use crate::monitoring::figures::{JobFigures, VertexFigures};
 use crate::monitoring::journal::{JobStatus, shortened};
@@ -15,12 +15,6 @@ use tidegate_engine::graph::{JobGraph, VertexId};
 
 /// The time in which a job should work off its backlog.
 const CATCH_UP_SECONDS: f64 = 300.0;
-
-/// Busy threads below which a job's processor time says nothing about its code.
-const MIN_BUSY_THREADS: f64 = 0.5;
-
-/// The factor by which a subtask with a hot key is busier than its siblings. Uneven key groups make it 2 at most.
-const SKEW_FACTOR: f64 = 2.5;
 
 /// The load of a job, as means over the latest window of its metrics.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
@@ -47,10 +41,23 @@ pub struct JobLoad {
     pub needed_cores: f64,
     /// The reason why more subtasks would not make the job faster, as a sentence.
     pub obstacle: Option<String>,
+    /// The limit that the partitions of its sources set for the next scale-up.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub partition_limit: Option<PartitionLimit>,
     /// `true` if checkpoints fail.
     pub has_failing_checkpoints: bool,
     /// `true` if the input of all sources has an end.
     pub is_bounded: bool,
+}
+
+/// The parallelism beyond which subtasks may get no work.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+pub struct PartitionLimit {
+    /// The parallelism.
+    pub parallelism: u32,
+    /// The reason, as a sentence.
+    pub reason: String,
 }
 
 /// Returns the load of a job over the last `window` of its `history`; `None` unless the attempt has run for that long.
@@ -84,7 +91,15 @@ pub fn measure_load(
             window.of_vertex(source, |v| v.in_rate),
             window.backlog(source),
         );
-        let arriving = (read + window.growth(source)).max(0.0);
+        let bursts = window
+            .latest()
+            .vertices
+            .get(source)
+            .and_then(|vertex| vertex.input.bursts);
+        let arriving = bursts.map_or_else(
+            || (read + window.growth(source)).max(0.0),
+            |bursts| bursts.rate,
+        );
         load.processed += read;
         load.arriving += arriving;
         if let Some(backlog) = backlog {
@@ -100,7 +115,9 @@ pub fn measure_load(
     load.busy = tasks.iter().map(|task| task.busy).sum();
     load.busiest = tasks.iter().map(|task| task.busiest).sum::<f64>().min(1.0);
     load.needed_cores = tasks.iter().map(|task| task.busy * task.factor).sum();
-    load.obstacle = find_obstacle(job, &window, &tasks, &load).map(shortened);
+    load.obstacle = window.obstacle().map(shortened);
+    let sources = scalable().filter(|id| is_source(&(id.0 as usize)));
+    load.partition_limit = find_partition_limit(job, window.latest(), sources);
     Some(load)
 }
 
@@ -113,19 +130,41 @@ struct Window<'a> {
 }
 
 impl<'a> Window<'a> {
+    /// Returns the last `length` of the history, or more of it, to cover the time from one burst to the next.
     fn new(history: &'a [Arc<JobFigures>], length: Duration) -> Option<Self> {
         let latest = history.last()?;
-        let start = latest
-            .uptime_ms
-            .checked_sub(length.as_millis().max(1) as u64)?;
-        let first = history.iter().rposition(|one| one.uptime_ms <= start)?;
-        let runs = |one: &Arc<JobFigures>| {
-            one.status == JobStatus::Running && one.attempt == latest.attempt
+        let is_earlier = |one: &Arc<JobFigures>| {
+            one.status != JobStatus::Running || one.attempt != latest.attempt
         };
-        history[first..].iter().all(runs).then(|| Window {
-            before: &history[first],
-            intervals: &history[first + 1..],
+        let attempt = history.rsplit(is_earlier).next()?;
+        let start_of = |millis: u64| {
+            attempt
+                .iter()
+                .rposition(|one| one.uptime_ms.saturating_add(millis) <= latest.uptime_ms)
+        };
+
+        let mut first = start_of(length.as_millis().max(1) as u64)?;
+        for bursts in latest
+            .vertices
+            .iter()
+            .filter_map(|vertex| vertex.input.bursts)
+        {
+            first = first.min(start_of((1000.0 * bursts.seconds) as u64).unwrap_or(0));
+        }
+        Some(Window {
+            before: &attempt[first],
+            intervals: &attempt[first + 1..],
         })
+    }
+
+    /// Returns the latest obstacle, if the diagnosis has found one in most intervals.
+    fn obstacle(&self) -> Option<String> {
+        let mut found = self
+            .intervals
+            .iter()
+            .filter_map(|one| one.obstacle.as_ref());
+        let is_lasting = 2 * found.clone().count() > self.intervals.len();
+        found.next_back().filter(|_| is_lasting).cloned()
     }
 
     fn latest(&self) -> &JobFigures {
@@ -167,7 +206,7 @@ impl<'a> Window<'a> {
             .rev()
             .take(self.intervals.len().div_ceil(3));
         recent
-            .filter_map(|one| one.vertices.get(source)?.pending)
+            .filter_map(|one| one.vertices.get(source)?.overdue())
             .min()
     }
 }
@@ -203,14 +242,11 @@ fn propagate(job: &JobGraph, window: &Window<'_>, factors: &mut [f64]) {
 
 /// The load of the actors of one task.
 struct TaskLoad {
-    /// A vertex with all its actors.
-    widest: VertexId,
     /// Busy threads, and the share of busy time of the busiest actor.
     busy: f64,
     busiest: f64,
     /// The rate that the task must reach, over the rate that it has.
     factor: f64,
-    can_grow: bool,
 }
 
 fn measure_tasks(job: &JobGraph, window: &Window<'_>, factors: &[f64]) -> Vec<TaskLoad> {
@@ -227,68 +263,39 @@ fn measure_tasks(job: &JobGraph, window: &Window<'_>, factors: &[f64]) -> Vec<Ta
             .iter()
             .map(|id| rate(id) * factors[id.0 as usize])
             .sum();
-        let can_grow = |id: &VertexId| !job.fixed.contains(id) && job.max_parallelism(*id) > 1;
         Some(TaskLoad {
-            widest,
             busy: window.of_vertex(widest.0 as usize, |v| v.busy)
                 * f64::from(job.parallelism(widest)),
             busiest: window.of_vertex(widest.0 as usize, |v| v.busiest),
             factor: if present > 0.0 { needed / present } else { 1.0 },
-            can_grow: vertices.iter().any(can_grow),
         })
     };
     by_task.iter().filter_map(measure).collect()
 }
 
-/// Returns the reason why more subtasks would not make a job faster.
-fn find_obstacle(
+/// Returns the limit of a job whose `sources` all have partitions.
+fn find_partition_limit(
     job: &JobGraph,
-    window: &Window<'_>,
-    tasks: &[TaskLoad],
-    &JobLoad { busy, cpu, .. }: &JobLoad,
-) -> Option<String> {
-    let kinds = [
-        Bottleneck::Skew,
-        Bottleneck::Outside,
-        Bottleneck::BlockingCode,
-        Bottleneck::RateLimit,
-    ];
-    let diagnoses = window.intervals.iter().map(|one| &one.diagnosis);
-    let found: Vec<_> = diagnoses.filter(|one| kinds.contains(&one.kind)).collect();
-    if let Some(latest) = found
-        .last()
-        .filter(|_| 2 * found.len() > window.intervals.len())
-    {
-        return Some(latest.text.clone());
-    }
-    if busy >= MIN_BUSY_THREADS && cpu < MIN_WORKING_RATIO * busy {
-        return Some(format!(
-            "The job's code blocks its threads, or other programs use the processor: {busy:.1} threads are busy, and get {cpu:.2} cores."
-        ));
-    }
-    let mut full = tasks.iter().filter(|task| task.busiest >= MIN_BUSY_SHARE);
-    full.find_map(|task| task.describe_limit(job))
-}
+    latest: &JobFigures,
+    sources: impl Iterator<Item = VertexId>,
+) -> Option<PartitionLimit> {
+    let partitions = |source: VertexId| {
+        let count = latest.vertices.get(source.0 as usize)?.input.partitions;
+        (count > 0).then_some((source, count))
+    };
+    let all: Vec<_> = sources.map(partitions).collect::<Option<_>>()?;
+    let (source, count) = all.into_iter().max_by_key(|(_, count)| *count)?;
 
-impl TaskLoad {
-    /// Returns the reason why more subtasks would not relieve the busiest one.
-    fn describe_limit(&self, job: &JobGraph) -> Option<String> {
-        let (name, siblings) = (
-            job.vertex_name(self.widest),
-            job.parallelism(self.widest) - 1,
-        );
-        if !self.can_grow {
-            return Some(format!(
-                "'{name}' holds the job back, and its parallelism is fixed."
-            ));
-        }
-        // The diagnosis misses a hot key whose subtask shares its actor with the source, because no subtask waits then.
-        let others = (self.busy - self.busiest).max(0.0) / f64::from(siblings);
-        (siblings > 0 && self.busiest > SKEW_FACTOR * others).then(|| {
-            let [busiest, others] = [self.busiest, others].map(|share| (100.0 * share).round());
-            format!("The load of '{name}' is skewed: one subtask is busy {busiest} % of the time, and the others {others} %.")
-        })
-    }
+    // Readers share their actors with later operators, so only a try shows how much work other subtasks can take.
+    let parallelism = if has_no_exchange(job) {
+        count
+    } else {
+        count.max(job.parallelism(source)).saturating_mul(2)
+    };
+    Some(PartitionLimit {
+        parallelism,
+        reason: shortened(describe_partitions(job, source, count)),
+    })
 }
 
 #[cfg(test)]

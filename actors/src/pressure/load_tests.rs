@@ -2,6 +2,7 @@
 
 use super::*;
 use crate::monitoring::figures::EdgeFigures;
+use crate::pressure::Arrivals;
 use tidegate_engine::channel::EdgeKind;
 use tidegate_engine::graph::{JobSettings, SOURCE_KIND};
 use tidegate_engine::job::{GraphRef, Job};
@@ -135,32 +136,70 @@ fn a_restart_within_the_window_leaves_no_load() {
 }
 
 #[test]
-fn obstacles_are_named() {
-    let obstacle =
-        |change: &dyn Fn(u64, &mut JobFigures)| load(2, change).and_then(|load| load.obstacle);
-    let skew_from = |first: u64| {
-        obstacle(&|second, figures| {
-            if second >= first {
-                (figures.diagnosis.kind, figures.diagnosis.text) =
-                    (Bottleneck::Skew, "A hot key.".to_owned());
-            }
+fn an_obstacle_counts_if_most_intervals_have_it() {
+    let from = |first| {
+        load(2, |second, figures| {
+            figures.obstacle = (second >= first).then(|| "A hot key.".to_owned())
         })
+        .unwrap()
+        .obstacle
     };
-    assert_eq!(
-        (skew_from(20).as_deref(), skew_from(35)),
-        (Some("A hot key."), None)
-    );
-    assert!(
-        obstacle(&|_, figures| figures.cpu = 0.05)
-            .is_some_and(|text| text.contains("blocks its threads"))
-    );
-    let hot = obstacle(&|_, figures| {
-        (figures.vertices[2].busy, figures.vertices[2].busiest) = (0.5, 0.9)
-    });
-    assert!(hot.is_some_and(|text| text.ends_with("busy 90 % of the time, and the others 10 %.")));
-    let fixed = obstacle(&|_, figures| figures.vertices[1].busiest = 0.95);
-    assert_eq!(
-        fixed.as_deref(),
-        Some("'rates' holds the job back, and its parallelism is fixed.")
-    );
+    assert_eq!(from(20).as_deref(), Some("A hot key."));
+    assert_eq!(from(35), None);
+}
+
+#[test]
+fn behind_an_exchange_a_job_exceeds_its_partitions_in_steps() {
+    let limit = |parallelism| {
+        load(parallelism, |_, figures| {
+            figures.vertices[0].input.partitions = 2
+        })
+        .unwrap()
+        .partition_limit
+        .unwrap()
+        .parallelism
+    };
+    assert_eq!([1, 2, 4].map(limit), [4, 4, 8]);
+}
+
+#[test]
+fn transactions_need_the_cores_of_their_mean_rate() {
+    let job = job(2);
+    for period in [10, 60, 180, 600] {
+        let mut arrivals = Arrivals::default();
+        let mut history = Vec::new();
+        let mut read = 0;
+
+        // 1,000 records per second need one of two cores. The job starts in the middle of a transaction.
+        for second in 0..4 * period + 100 {
+            let arrived = (second + period / 2) / period * period * 1000;
+            let rate = (arrived - read).min(2000);
+            read += rate;
+            arrivals.add(second as f64, Some(arrived));
+
+            let mut source = VertexFigures {
+                in_rate: rate as f64,
+                busy: rate as f64 / 2000.0,
+                pending: Some(arrived - read),
+                ..VertexFigures::default()
+            };
+            source.input.bursts = arrivals.bursts();
+            history.push(Arc::new(JobFigures {
+                uptime_ms: second * 1000,
+                status: JobStatus::Running,
+                vertices: vec![source],
+                ..JobFigures::default()
+            }));
+
+            let kept = &history[history.len().saturating_sub(600)..];
+            let cores = measure_load(&job, kept, WINDOW_TIME)
+                .unwrap_or_default()
+                .needed_cores;
+            let least = if second > 2 * period + 30 { 0.95 } else { 0.0 };
+            assert!(
+                (least..1.05).contains(&cores),
+                "{cores} cores in second {second}, with commits each {period} s"
+            );
+        }
+    }
 }

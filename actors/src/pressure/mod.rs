@@ -8,6 +8,7 @@
 //! [`diagnose`] names the bottleneck, for users who want to know why a job is slow. [`measure_load`] computes the cores that
 //! it needs, for the autoscaler.
 
+mod arrivals;
 mod controller;
 mod diagnosis;
 mod failures;
@@ -18,12 +19,14 @@ mod monitor;
 mod reason;
 mod topology;
 
+pub(crate) use arrivals::Arrivals;
+pub use arrivals::Bursts;
 pub use controller::{BackPressureController, PressureBoard};
 pub use diagnosis::{Interval, blame_stage, diagnose};
 pub use failures::{add_checkpoints, diagnose_end};
 pub use handle::BackPressureHandle;
 pub(crate) use late::LateWatch;
-pub use load::{JobLoad, measure_load};
+pub use load::{JobLoad, PartitionLimit, measure_load};
 pub use monitor::{Decision, Measured, PressureMonitor, Tick};
 pub use reason::{Bottleneck, Diagnosis, SteadyDiagnosis};
 pub use topology::JobTopology;

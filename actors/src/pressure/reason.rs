@@ -16,13 +16,13 @@ pub enum Bottleneck {
     Unknown,
     /// The source: the job keeps up with its input.
     Source,
-    /// The rate limit that the user has set.
+    /// A limit that the user has set: a rate, or watermark alignment.
     RateLimit,
     /// The processor, while no subtask waits for another one.
     Speed,
     /// The processor, while subtasks wait for a busy one.
     Processor,
-    /// One subtask that gets more records than its siblings.
+    /// Records that only some subtasks can take: those of a hot key, or of too few partitions.
     Skew,
     /// An external system.
     Outside,
@@ -54,6 +54,9 @@ pub struct Diagnosis {
     pub kind: Bottleneck,
     /// `true` if the job needs attention.
     pub problem: bool,
+    /// `true` if more subtasks would not make the job faster, although the kind suggests so. Only the master knows it.
+    #[serde(skip)]
+    pub is_obstacle: bool,
     /// The vertex that causes it.
     #[serde(skip_serializing_if = "Option::is_none", default)]
     pub vertex: Option<u32>,

@@ -241,6 +241,9 @@ pub(super) struct SubtaskReport {
     pub splits: Vec<SplitSnapshot>,
     /// The backlog of a source.
     pub pending: Option<u64>,
+    pub partitions: u32,
+    /// `true` while watermark alignment pauses some of its input.
+    pub is_held: bool,
 }
 
 /// The metrics of one producer subtask at an edge.

@@ -21,7 +21,7 @@ use crate::execution::threads::SubtaskThreads;
 use crate::flame_graph::FlameGraphRequest;
 use crate::state_backend::StateBoard;
 use crate::system::memory_use::MemoryUse;
-use crate::system::program;
+use crate::system::{ports, program};
 use crate::tls::{TlsFiles, TlsSettings};
 use actix::prelude::*;
 use attempt::RunningAttempt;
@@ -38,7 +38,6 @@ use tidegate_engine::graph::{JobGraph, TaskId};
 use tidegate_engine::job::Job;
 use tidegate_engine::metrics::MetricRegistry;
 use tidegate_engine::observe::JobStats;
-use tokio::net::TcpListener;
 
 /// The time for which a worker tries to reach its master, whose machine may be unreachable for a while.
 const MASTER_RETRY_TIME: Duration = Duration::from_secs(60);
@@ -126,7 +125,7 @@ impl Worker {
         let connected = connect(*master, MASTER_RETRY_TIME, buffer, &settings).await;
         let (link, mut frames, local) = connected.map_err(failed)?;
         // The master has reached this address, so other workers can reach it, too.
-        let listener = TcpListener::bind((local.ip(), 0)).await.map_err(failed)?;
+        let listener = ports::listen_async(local.ip()).map_err(failed)?;
         let data = listener.local_addr().map_err(failed)?;
         link.send(encode_control(&Hello {
             token: token.clone(),

@@ -10,6 +10,7 @@
 
 use super::backend::Backend;
 use super::compaction::Compactor;
+use super::disk_space;
 use super::layout::{RECORD, SHARDS, ShardLayout, shard_number};
 use super::memory::BackendMemory;
 use super::process_folder::ProcessFolder;
@@ -307,9 +308,9 @@ impl Database {
 
     /// Returns the free bytes on the disk of the database.
     pub(super) fn free_disk_bytes(&self) -> Result<u64> {
-        let disk = rustix::fs::statvfs(&self.path);
-        let disk = disk.map_err(|error| failed("measure the disk", &self.path, error))?;
-        Ok(disk.f_bavail.saturating_mul(disk.f_frsize))
+        let state_dir = ProcessFolder::state_dir_of(&self.path);
+        disk_space::free_bytes(state_dir)
+            .map_err(|error| failed("measure the disk", &self.path, error))
     }
 
     /// Returns the name of the state.

@@ -12,6 +12,8 @@ mod compaction;
 mod coordinator;
 #[cfg(feature = "rocksdb")]
 mod database;
+#[cfg(feature = "rocksdb")]
+mod disk_space;
 #[cfg(all(test, feature = "rocksdb"))]
 mod division_tests;
 #[cfg(feature = "rocksdb")]

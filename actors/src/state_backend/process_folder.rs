@@ -4,7 +4,9 @@
 //! another container may use the same `state_dir`, and isn't visible here.
 
 use crate::system::memory_use::is_running;
-use rustix::fs::{FlockOperation, FsWord, fcntl_lock, statfs};
+use rustix::fs::{Access, FlockOperation, FsWord, access, fcntl_lock, statfs};
+use rustix::io::Errno;
+use rustix::process::getuid;
 use std::fs::{self, DirBuilder, File, TryLockError};
 use std::io::{Error, ErrorKind, Result};
 use std::os::unix::fs::DirBuilderExt;
@@ -42,10 +44,12 @@ pub(super) struct ProcessFolder {
 impl ProcessFolder {
     /// Creates a folder for state in `state_dir`. Deletes the folders there that no process uses any more.
     pub fn create(state_dir: &Path) -> Result<Self> {
-        let default = RocksDbSettings::default().state_dir;
-        let on_disk =
-            (state_dir == default).then_some(Path::new(constants::DEFAULT_STATE_DIR_ON_DISK));
-        Self::create_on_disk(state_dir, on_disk)
+        if state_dir != RocksDbSettings::default().state_dir {
+            return Self::create_on_disk(state_dir, None);
+        }
+
+        let on_disk = for_this_user(Path::new(constants::DEFAULT_STATE_DIR_ON_DISK));
+        Self::create_on_disk(&for_this_user(state_dir), Some(&on_disk))
     }
 
     /// Creates a folder in `state_dir`, or in `on_disk` if `state_dir` is in memory.
@@ -105,6 +109,19 @@ impl ProcessFolder {
         }))
     }
 
+    /// Returns the folder with the folders of all processes, for a path in one of them.
+    pub fn state_dir_of(path: &Path) -> &Path {
+        let is_of_process = |folder: &&Path| {
+            folder
+                .file_name()
+                .is_some_and(|name| name.to_string_lossy().starts_with(PREFIX))
+        };
+        path.ancestors()
+            .find(is_of_process)
+            .and_then(Path::parent)
+            .unwrap_or(path)
+    }
+
     pub fn path(&self) -> &Path {
         &self.path
     }
@@ -113,6 +130,14 @@ impl ProcessFolder {
 impl Drop for ProcessFolder {
     fn drop(&mut self) {
         delete(&self.path);
+    }
+}
+
+/// Returns a default folder, or one beside it with this user's id if another user has created it first.
+fn for_this_user(default: &Path) -> PathBuf {
+    match access(default, Access::WRITE_OK | Access::EXEC_OK) {
+        Err(Errno::ACCESS) => format!("{}-{}", default.display(), getuid().as_raw()).into(),
+        _ => default.to_owned(),
     }
 }
 
@@ -236,5 +261,24 @@ mod tests {
         assert!(folder(None).path().starts_with(&memory), "a chosen folder");
         let unusable = Some(Path::new("/proc/nowhere"));
         assert!(folder(unusable).path().starts_with(&memory), "no other one");
+    }
+
+    #[test]
+    fn a_default_folder_of_another_user_is_avoided() {
+        let as_ordinary_user = || {
+            // Root may write anywhere. The call changes only this thread, and fails for other users.
+            let _ = rustix::thread::set_thread_uid(rustix::process::Uid::from_raw(65_534));
+            let shared = tempfile::tempdir_in("/tmp").unwrap();
+            let default = shared.path().join("flink-state");
+            assert_eq!(for_this_user(&default), default);
+
+            DirBuilder::new().mode(0o555).create(&default).unwrap();
+            let folder = ProcessFolder::create_in(&for_this_user(&default)).unwrap();
+            assert!(
+                ProcessFolder::state_dir_of(&folder.path().join("a/b"))
+                    .ends_with(format!("flink-state-{}", getuid().as_raw()))
+            );
+        };
+        std::thread::spawn(as_ordinary_user).join().unwrap();
     }
 }

@@ -1,13 +1,13 @@
 //! TLS for the HTTP client of JobManagers, with the same settings as all other connections.
 
 use super::{TlsError, TlsFiles};
+use crate::system::dns::CachingResolver;
 use rustls::pki_types::ServerName;
 use rustls::{ClientConfig, ClientConnection, StreamOwned};
 use std::fmt;
 use std::io::{self, Read, Write};
 use std::sync::Arc;
 use ureq::config::Config;
-use ureq::unversioned::resolver::DefaultResolver;
 use ureq::unversioned::transport::{
     Buffers, ConnectionDetails, Connector, DefaultConnector, LazyBuffers, NextTimeout, Transport,
     TransportAdapter,
@@ -19,11 +19,7 @@ impl TlsFiles {
     pub(crate) fn agent(files: Option<&Self>, config: Config) -> Result<Agent, TlsError> {
         let tls = files.map(|files| files.client(None)).transpose()?;
         let connector = DefaultConnector::new().chain(TlsConnector(tls.map(Arc::new)));
-        Ok(Agent::with_parts(
-            config,
-            connector,
-            DefaultResolver::default(),
-        ))
+        Ok(Agent::with_parts(config, connector, CachingResolver))
     }
 }
 

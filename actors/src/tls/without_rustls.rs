@@ -1,12 +1,14 @@
 //! Replaces TLS in programs that are built without it: files with certificates are errors.
 
 use super::{Callers, Channel, TlsError, TlsFiles};
+use crate::system::dns::CachingResolver;
 use std::convert::Infallible;
 use std::io;
 use std::time::Duration;
 use tokio::net::TcpStream;
 use ureq::Agent;
 use ureq::config::Config;
+use ureq::unversioned::transport::DefaultConnector;
 
 impl TlsFiles {
     /// Fails: this program has no TLS.
@@ -27,7 +29,11 @@ impl TlsFiles {
     /// Returns an agent for plain HTTP, and fails if there are files.
     pub(crate) fn agent(files: Option<&Self>, config: Config) -> Result<Agent, TlsError> {
         match files {
-            None => Ok(config.into()),
+            None => Ok(Agent::with_parts(
+                config,
+                DefaultConnector::new(),
+                CachingResolver,
+            )),
             Some(_) => Err(TlsError::Unsupported),
         }
     }

@@ -33,6 +33,8 @@ spec:
   # A Job can't be changed, so it must be gone before the next `kubectl apply`.
   ttlSecondsAfterFinished: 0
   template:
+    metadata:
+      labels: { sidecar.istio.io/inject: "false" }
     spec:
       serviceAccountName: tidegate-certificates
       restartPolicy: OnFailure
@@ -68,6 +70,8 @@ spec:
   jobTemplate:
     spec:
       template:
+        metadata:
+          labels: { sidecar.istio.io/inject: "false" }
         spec:
           serviceAccountName: tidegate-certificates
           restartPolicy: OnFailure

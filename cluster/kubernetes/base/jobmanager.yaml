@@ -12,6 +12,14 @@ rules:
   - apiGroups: [""]
     resources: [pods]
     verbs: [get, list, create, delete]
+  # An empty ConfigMap is the controller of those pods, which lets nodes be drained.
+  - apiGroups: [""]
+    resources: [configmaps]
+    verbs: [create]
+  - apiGroups: [""]
+    resources: [configmaps]
+    resourceNames: [tidegate-taskmanager-owner]
+    verbs: [update]
 ---
 apiVersion: rbac.authorization.k8s.io/v1
 kind: RoleBinding
@@ -34,7 +42,7 @@ spec:
     matchLabels: { app: tidegate-jobmanager }
   template:
     metadata:
-      labels: { app: tidegate-jobmanager }
+      labels: { app: tidegate-jobmanager, sidecar.istio.io/inject: "false" }
     spec:
       serviceAccountName: tidegate-jobmanager
       enableServiceLinks: false

@@ -7,6 +7,13 @@ spec:
   replicas: 3
   template:
     spec:
+      # With DoNotSchedule, no JobManager would start on nodes without a zone.
+      topologySpreadConstraints:
+        - topologyKey: topology.kubernetes.io/zone
+          maxSkew: 1
+          whenUnsatisfiable: ScheduleAnyway
+          labelSelector:
+            matchLabels: { app: tidegate-jobmanager }
       affinity:
         podAntiAffinity:
           requiredDuringSchedulingIgnoredDuringExecution:

@@ -192,12 +192,15 @@ impl<'a> Check<'a> {
     fn describe_load(&self) -> String {
         match self.falls_behind {
             true => sentences::overload(self.load),
+            false if self.has_backlog => sentences::catching_up(self.load, self.utilization()),
             false => sentences::usage(self.load, self.utilization()),
         }
     }
 
     fn decide(&self, trend: &mut JobTrend) -> Verdict {
-        let is_overloaded = self.utilization() > self.settings.max_utilization
+        let futile = self.find_futile_scale_up(trend);
+        let is_overloaded = futile.is_some()
+            || self.utilization() > self.settings.max_utilization
             || self.falls_behind
             || self.load.obstacle.is_some();
         trend.overloaded_checks = if is_overloaded {
@@ -210,7 +213,7 @@ impl<'a> Check<'a> {
             && self.utilization() < self.settings.min_utilization;
         let (since, largest) = trend.low.unwrap_or((self.now, 0));
         trend.low = is_low.then(|| (since, largest.max(self.wanted())));
-        let futile = self.find_futile_scale_up(trend);
+
         let limited = self.limited(self.size);
         if limited != self.size {
             let AutoscalerSettings {
@@ -257,10 +260,10 @@ impl<'a> Check<'a> {
             && is_within(self.now, latest.at, self.settings.scale_down_delay);
         let before = latest.load.as_ref().filter(|_| is_open)?.processed;
         let capacity = before * f64::from(self.size) / f64::from(latest.from.max(1));
-        let (expected, gain) = (
-            capacity.min(self.load.arriving) - before,
-            self.load.processed - before,
-        );
+        // A job that catches up can process more records than arrive.
+        let waiting = self.load.backlog.unwrap_or(0) as f64 / self.settings.window.as_secs_f64();
+        let expected = capacity.min(self.load.arriving + waiting) - before;
+        let gain = self.load.processed - before;
         if !self.has_backlog
             || expected < MIN_GAIN_SHARE * before
             || gain >= MIN_GAIN_SHARE * expected
@@ -285,6 +288,17 @@ impl<'a> Check<'a> {
         if let Some(obstacle) = &self.load.obstacle {
             return self.stay(&format!("{obstacle} More subtasks don't make it faster."));
         }
+        if let Some(limit) = &self.load.partition_limit
+            && self.wanted() > limit.parallelism
+        {
+            let reason = format!("{} {}", self.describe_load(), limit.reason);
+            return if limit.parallelism > self.size {
+                self.resize(limit.parallelism, &reason)
+            } else {
+                self.stay(&reason)
+            };
+        }
+
         match self.wanted() {
             wanted if wanted > self.size => self.resize(wanted, &self.describe_load()),
             _ if self.limited(u32::MAX) > self.size => self.stay(&self.describe_load()),

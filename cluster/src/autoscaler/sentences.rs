@@ -38,6 +38,17 @@ pub(super) fn overload(load: &JobLoad) -> String {
     format!("{arriving} records arrive per second, and {slots} {verb} {processed}.")
 }
 
+/// Describes the load of a job that works off a backlog.
+pub(super) fn catching_up(load: &JobLoad, utilization: f64) -> String {
+    format!(
+        "{} records wait, and {} arrive per second. To catch up within 5 min, the job needs {} of {}.",
+        rate(load.backlog.unwrap_or(0) as f64),
+        rate(load.arriving),
+        percent(utilization),
+        count(load.parallelism, "slot")
+    )
+}
+
 /// Describes the load of a job that keeps up.
 pub(super) fn usage(load: &JobLoad, utilization: f64) -> String {
     let (arriving, slots) = (rate(load.arriving), count(load.parallelism, "slot"));

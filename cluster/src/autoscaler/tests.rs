@@ -4,6 +4,7 @@ use super::job_rules::size_for;
 use super::*;
 use std::time::Duration;
 use tidegate_actors::jobmanager::{JobLoad, JobSpec, SETTINGS_VARIABLE, ScalingAction};
+use tidegate_actors::pressure::PartitionLimit;
 
 pub(super) const CHECK_MS: i64 = 5000;
 pub(super) const KEY_GROUPS: u32 = 128;
@@ -357,4 +358,35 @@ fn a_job_overrides_the_settings_of_the_cluster() {
             "{wrong}"
         );
     }
+}
+
+#[test]
+fn a_job_grows_only_to_its_partitions() {
+    for (slots, text) in [(1, "1 -> 2 slots"), (2, "stays at 2 slots")] {
+        let mut bench = Bench::new(slots, 15.0);
+        bench.load().partition_limit = Some(PartitionLimit {
+            parallelism: 2,
+            reason: "2 partitions.".to_owned(),
+        });
+        let (_, decision) = bench.next(60).unwrap();
+        assert!(
+            decision.contains(text) && decision.ends_with("2 partitions."),
+            "{decision}"
+        );
+    }
+}
+
+#[test]
+fn a_job_that_catches_up_no_faster_goes_back() {
+    let mut bench = Bench::new(2, 15.0);
+    bench.load().arriving = RATE;
+    bench.decides(15, "2 -> 26 slots");
+
+    bench.job().slots = 26;
+    bench.load().parallelism = 26;
+    let decision = bench.next(120).unwrap_or_default().1;
+    assert!(
+        decision.contains("26 -> 2 slots. More slots had no effect"),
+        "'{decision}'"
+    );
 }

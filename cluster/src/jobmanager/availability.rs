@@ -9,6 +9,7 @@ use crate::regions::RegionSettings;
 use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
+use tidegate_actors::dns;
 
 /// The shortest time between two transfers to a primary, which may fail again and again.
 const TRANSFER_INTERVAL: Duration = Duration::from_secs(300);
@@ -50,6 +51,9 @@ pub(super) async fn run(manager: Arc<Manager>) {
     let mut transfers = Transfers::default();
     loop {
         tokio::time::sleep(settings.heartbeat_interval).await;
+        // Followers don't talk to each other until an election.
+        dns::prefetch(&manager.urls());
+
         let leadership = manager.replica.leadership();
         if has_leader.update(leadership.leader > 0, alarm_delay) {
             tracing::error!(

@@ -8,6 +8,7 @@ use actix_web::rt::net::TcpStream;
 use rustls::{ClientConfig, ServerConfig};
 use std::any::Any;
 use std::time::Duration;
+use tidegate_actors::dns::CachingResolver;
 use tidegate_actors::tls::{Callers, CertificateRole, PeerCertificate, TlsError};
 
 /// The longest wait for a connection to another process.
@@ -50,6 +51,7 @@ fn client(tls: Option<ClientConfig>) -> Result<reqwest::Client, reqwest::Error> 
             .no_proxy()
             // Requests go to the addresses in the record and the settings, and nowhere else.
             .redirect(reqwest::redirect::Policy::none())
+            .dns_resolver(CachingResolver)
             .tcp_nodelay(true)
             .connect_timeout(CONNECT_TIMEOUT)
     };

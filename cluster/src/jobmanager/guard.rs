@@ -77,7 +77,9 @@ impl Guard {
                 let token = given.split_once(' ').map_or("", |(_, token)| token.trim());
                 match find(&hash_of(token)) {
                     Some((name, role)) => (format!("token {name}"), role.into()),
-                    None => return Err(self.refuse_token(peer.map(|peer| peer.ip()))),
+                    None => {
+                        return Err(self.refuse_token(peer.map(|peer| peer.ip().to_canonical())));
+                    }
                 }
             }
             None => {

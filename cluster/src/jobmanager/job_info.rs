@@ -8,6 +8,7 @@ use super::permission::Permission::Change;
 use super::route::{Entry, get, post};
 use super::secrets::{HIDDEN, hide_in_arguments, hide_in_text, is_secret};
 use super::start::add_job;
+use super::timelines::TimelinePoint;
 use crate::registry::Origin;
 use actix_web::HttpResponse;
 use actix_web::web::{Data, Path, Query};
@@ -24,7 +25,7 @@ pub(super) const ROUTES: &[Entry] = &[
         "Returns the program, arguments and configuration of a job, its savepoints and its restarts",
         |r| r.to(info),
     )
-    .answers::<JobInfo>(),
+    .answers::<JobInfo>(), get("/tidegate/v1/jobs/{job}/timeline", "Returns the pace of a job's last ten minutes over all runs, with its rescales, upgrades and restarts", |r| r.to(timeline)).answers::<Vec<TimelinePoint>>(),
     post(
         Change,
         "/tidegate/v1/jobs/{job}/resume",
@@ -76,6 +77,11 @@ async fn info(job: Path<String>, manager: Data<Manager>) -> Answer {
             .collect(),
         restarts: record.restarts.clone(),
     }))
+}
+
+async fn timeline(job: Path<String>, manager: Data<Manager>) -> Answer {
+    let (id, _) = find(&manager, &job)?;
+    Ok(HttpResponse::Ok().json(manager.timelines.of(&id)))
 }
 
 /// Returns the configuration of the user who submitted a job.

@@ -10,6 +10,7 @@ use super::region_watch::{Lead, RegionWatch};
 use super::report_cache::Reports;
 use super::sessions::Sessions;
 use super::settings::JobManagerSettings;
+use super::timelines::Timelines;
 use crate::autoscaler::Verdict;
 use crate::raft::Replica;
 use crate::regions::RegionView;
@@ -41,6 +42,7 @@ pub(super) struct Manager {
     /// The latest version of the record that each other member supports, from its Raft messages.
     pub versions: Mutex<HashMap<u64, u32>>,
     pub reports: Reports,
+    pub timelines: Timelines,
     pub regions: RegionWatch,
     /// The hash of the image and the settings that this JobManager gives new TaskManagers.
     pub template_hash: OnceLock<String>,
@@ -81,6 +83,7 @@ impl Manager {
             removed: Notify::new(),
             versions: Mutex::default(),
             reports: Reports::default(),
+            timelines: Timelines::default(),
             regions: RegionWatch::default(),
             template_hash: OnceLock::new(),
             verdicts: Mutex::default(),

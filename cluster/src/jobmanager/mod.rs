@@ -52,6 +52,7 @@ mod sessions;
 mod settings;
 mod start;
 mod taskmanagers;
+mod timelines;
 mod tokens;
 mod upgrade;
 
@@ -81,6 +82,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use tidegate_actors::jobmanager::KnownCluster;
 use tidegate_actors::open_files::raise_file_limit;
+use tidegate_actors::ports;
 use tidegate_actors::tls::TlsFiles;
 use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
 use tokio::task::{JoinError, JoinSet};
@@ -104,7 +106,7 @@ async fn run(settings: JobManagerSettings) -> Result<(), JobManagerError> {
     let mut signals = Signals::new()?;
     let address = settings.listen;
     // All servers share this socket, so it accepts connections from start to exit.
-    let listener = TcpListener::bind(address);
+    let listener = ports::listen(address);
     let listener = listener.map_err(|cause| JobManagerError::Listen { address, cause })?;
     // An error means that a provider is installed already, and any is good.
     drop(rustls::crypto::ring::default_provider().install_default());

@@ -105,7 +105,7 @@ fn resolve_folder(action: &mut OrderAction) -> Result<(), Failure> {
         let location = Location::parse(folder.as_ref())
             .map_err(|error| Failure::Invalid(error.to_string()))?;
         *folder = match location {
-            Location::S3(url) => url,
+            Location::Bucket(url) => url,
             Location::Local(path) => path.to_string_lossy().into_owned(),
         };
     }

@@ -202,6 +202,9 @@ async fn master(job: Path<String>, report: Json<MasterReport>, manager: Data<Man
     manager
         .sessions
         .record_heartbeat(master_key(&job, run), problem, support, report.load.take());
+    if let Some(pace) = report.pace.take() {
+        manager.timelines.add(&job, &record, report.attempt, pace);
+    }
     let region = &record.placement.region;
     if !region.is_empty() {
         manager.regions.note_report(region);
@@ -284,7 +287,7 @@ async fn record_news(
     report: &MasterReport,
 ) -> Result<(), Failure> {
     let restart = report.restart.clone();
-    let restart = restart.filter(|restart| !record.restarts.contains(restart));
+    let restart = restart.filter(|restart| !record.knows_restart(restart));
     if let Some(restart) = &restart {
         let (run, attempt, reason) = (restart.run, restart.attempt, &restart.reason);
         tracing::warn!(job, run, attempt, "the job restarts: {reason}");

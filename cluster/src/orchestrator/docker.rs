@@ -16,6 +16,9 @@ const CLUSTER_LABEL: &str = "tidegate.cluster";
 const INSTANCE_LABEL: &str = "tidegate.instance";
 const TEMPLATE_LABEL: &str = "tidegate.template";
 
+/// The bytes before each line of a log: its stream and its length.
+const LOG_HEADER_BYTES: usize = 8;
+
 /// The file that names the engine's socket for `tidegate cluster stop`.
 const SOCKET_FILE: &str = "docker-socket";
 
@@ -71,7 +74,7 @@ impl Docker {
             .get("api-version")
             .and_then(|value| value.to_str().ok());
         let version = version.ok_or_else(|| self.api.invalid("the header Api-Version"))?;
-        let url = format!("http://docker/v{version}/containers/{path}");
+        let url = format!("http://docker/v{version}/{path}");
         self.api
             .send(self.api.client.request(method, url), content, tolerated)
             .await
@@ -101,6 +104,37 @@ impl Docker {
         })
     }
 
+    /// Lets a container run as this user of the machine, although the engine maps ids to others.
+    async fn map_user(&self, container: &mut Value) -> Result<(), OrchestratorError> {
+        // A proxy in front of the socket may allow only requests about containers.
+        let engine = self.call(Method::GET, "info", None, &[403]).await?.json;
+        let has = |option: &str| {
+            elements(&engine["SecurityOptions"])
+                .iter()
+                .any(|one| one == option)
+        };
+
+        if has("name=rootless") {
+            container["User"] = "0:0".into();
+        } else if has("name=userns") {
+            container["HostConfig"]["UsernsMode"] = "host".into();
+        }
+        Ok(())
+    }
+
+    /// Returns the last line of a container's log, if the engine has it.
+    async fn last_line(&self, name: &str) -> Option<String> {
+        let path = format!(
+            "containers/{}-{name}/logs?stdout=true&stderr=true&tail=1",
+            self.cluster
+        );
+        let log = self.call(Method::GET, &path, None, &[]).await.ok()?.body;
+        Some(
+            self.api
+                .printable(&String::from_utf8_lossy(log.get(LOG_HEADER_BYTES..)?)),
+        )
+    }
+
     fn status(&self, container: &Value) -> InstanceStatus {
         let message = self.api.printable(text(&container["Status"]));
         let phase = match text(&container["State"]) {
@@ -119,7 +153,7 @@ impl Docker {
                 .unwrap_or_default()
                 .to_owned(),
             template_hash: text(&container["Labels"][TEMPLATE_LABEL]).to_owned(),
-            machine: String::new(),
+            ..InstanceStatus::default()
         }
     }
 }
@@ -136,15 +170,25 @@ impl Orchestrator for Docker {
     fn list_instances(&self) -> Call<'_, Vec<InstanceStatus>> {
         Box::pin(async {
             let filters = json!({ "label": [format!("{CLUSTER_LABEL}={}", self.cluster)] });
-            let path = format!("json?all=true&filters={filters}");
+            let path = format!("containers/json?all=true&filters={filters}");
             let listed = self.call(Method::GET, &path, None, &[]).await?.json;
             if !listed.is_array() {
                 return Err(self.api.invalid("a list of containers"));
             }
-            Ok(elements(&listed)
+
+            let mut statuses: Vec<_> = elements(&listed)
                 .iter()
                 .map(|one| self.status(one))
-                .collect())
+                .collect();
+            for status in statuses
+                .iter_mut()
+                .filter(|one| one.phase == InstancePhase::Failed)
+            {
+                if let Some(line) = self.last_line(&status.name).await {
+                    status.message += &format!(": {line}");
+                }
+            }
+            Ok(statuses)
         })
     }
 
@@ -161,8 +205,12 @@ impl Orchestrator for Docker {
             )?;
             let name = format!("{}-{}", self.cluster, spec.name);
             let mut container = self.container(spec);
+            self.map_user(&mut container).await?;
             container["Labels"][TEMPLATE_LABEL] = self.template_hash().await?.into();
-            let (create, start) = (format!("create?name={name}"), format!("{name}/start"));
+            let (create, start) = (
+                format!("containers/create?name={name}"),
+                format!("containers/{name}/start"),
+            );
             self.call(Method::POST, &create, Some(&container), &[409])
                 .await?;
             self.call(Method::POST, &start, None, &[304])
@@ -173,7 +221,7 @@ impl Orchestrator for Docker {
 
     fn delete_instance<'a>(&'a self, name: &'a str) -> Call<'a, ()> {
         Box::pin(async move {
-            let path = format!("{}-{name}?force=true&v=true", self.cluster);
+            let path = format!("containers/{}-{name}?force=true&v=true", self.cluster);
             // 409: its removal is in progress.
             self.call(Method::DELETE, &path, None, &[404, 409])
                 .await

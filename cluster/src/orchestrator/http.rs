@@ -29,6 +29,7 @@ pub(super) struct Response {
     pub headers: HeaderMap,
     /// The content; `null` if it isn't JSON.
     pub json: Value,
+    pub body: Vec<u8>,
 }
 
 impl Api {
@@ -84,6 +85,7 @@ impl Api {
                 status,
                 headers,
                 json,
+                body,
             });
         }
         let body = String::from_utf8_lossy(&body);

@@ -1,6 +1,7 @@
-//! Runs TaskManagers as bare pods, so that the leader chooses which one stops. They belong to the owner of the JobManagers' pods.
+//! Runs TaskManagers as bare pods, so that the leader chooses which one stops.
 
 use super::kubernetes_api::{KubernetesApi, Namespace};
+use super::owner::owners;
 use super::pod::{CONTAINER, PodTemplate, merge};
 use super::{
     Call, InstancePhase, InstanceSettings, InstanceSpec, InstanceStatus, Orchestrator,
@@ -8,6 +9,7 @@ use super::{
 };
 use reqwest::Method;
 use serde_json::{Value, json};
+use tidegate_engine::constants::STATE_DISK_VARIABLE;
 use tokio::sync::OnceCell;
 
 const CLUSTER_LABEL: &str = "tidegate.io/cluster";
@@ -19,6 +21,12 @@ const HOME: &str = "/var/lib/tidegate";
 
 /// The folder of the Secret with certificate, token and configuration.
 const SECURITY: &str = "/etc/tidegate/security";
+
+/// The id of the user and the group in our image.
+const IMAGE_USER: u64 = 10001;
+
+/// The part of a pod's disk for state. The rest is for programs, logs and the growth between two checkpoints.
+const STATE_DISK_PERCENT: u64 = 80;
 
 /// Reasons of kubelet for which a container won't start without a change.
 const START_ERRORS: [&str; 6] = [
@@ -45,6 +53,8 @@ pub struct KubernetesSettings {
     pub template: PodTemplate,
     /// The folder for RocksDB's files. Each pod has a separate volume there.
     pub state_folder: String,
+    /// The bytes of its node's disk that each pod claims, and may use at most.
+    pub disk: Option<u64>,
 }
 
 pub(super) struct Kubernetes {
@@ -70,23 +80,20 @@ impl Kubernetes {
     }
 
     /// Returns the pod of this JobManager; `null` if it has none.
-    async fn own_pod(&self) -> Result<&Value, OrchestratorError> {
-        let request = async || {
-            let Some(name) = &self.settings.own_pod else {
-                return Ok(Value::Null);
-            };
-            let path = format!("pods/{name}");
-            let pod = self
-                .namespace
-                .call(Method::GET, &path, None, &[])
-                .await?
-                .json;
-            let is_pod = pod["spec"].is_object();
-            is_pod
-                .then_some(pod)
-                .ok_or_else(|| self.namespace.api.invalid("a pod"))
+    async fn read_own_pod(&self) -> Result<Value, OrchestratorError> {
+        let Some(name) = &self.settings.own_pod else {
+            return Ok(Value::Null);
         };
-        self.own_pod.get_or_try_init(request).await
+
+        let pod = self
+            .namespace
+            .call(Method::GET, &format!("pods/{name}"), None, &[])
+            .await?
+            .json;
+        if !pod["spec"].is_object() {
+            return Err(self.namespace.api.invalid("a pod"));
+        }
+        Ok(pod)
     }
 
     /// Returns the fields of a pod that its template may change.
@@ -119,7 +126,12 @@ impl Kubernetes {
         });
         let name = format!("{}-taskmanager", self.settings.cluster_id);
         json!({
-            "metadata": { "labels": { "app": name, "app.kubernetes.io/name": "tidegate" } },
+            "metadata": {
+                // A strict mesh refuses connections to pods without a Service. Ours have their own TLS.
+                "labels": { "app": name, "app.kubernetes.io/name": "tidegate", "sidecar.istio.io/inject": "false" },
+                // Otherwise an `emptyDir` keeps its node from being removed.
+                "annotations": { "cluster-autoscaler.kubernetes.io/safe-to-evict": "true" },
+            },
             "spec": {
                 "containers": [container],
                 "imagePullSecrets": elements(&own_pod["spec"]["imagePullSecrets"]),
@@ -127,10 +139,7 @@ impl Kubernetes {
                 // The programs of users run here.
                 "automountServiceAccountToken": false,
                 "enableServiceLinks": false,
-                "securityContext": {
-                    "runAsNonRoot": true, "runAsUser": 10001, "runAsGroup": 10001, "fsGroup": 10001,
-                    "seccompProfile": { "type": "RuntimeDefault" },
-                },
+                "securityContext": security_context(own_pod, jobmanager),
                 "volumes": [
                     { "name": "security", "secret": { "secretName": name, "defaultMode": 0o440 } },
                     { "name": "home", "emptyDir": {} },
@@ -162,8 +171,16 @@ impl Kubernetes {
             },
             "spec": { "restartPolicy": "Never", "containers": [container] },
         });
-        let defaults = self.defaults(self.own_pod().await?);
-        Ok(self.settings.template.apply(defaults, &required))
+
+        let own_pod = self.own_pod.get_or_try_init(|| self.read_own_pod()).await?;
+        let mut pod = self
+            .settings
+            .template
+            .apply(self.defaults(own_pod), &required);
+        if let Some(bytes) = self.settings.disk {
+            claim_disk(&mut pod, bytes);
+        }
+        Ok(pod)
     }
 
     fn status(&self, pod: &Value) -> InstanceStatus {
@@ -182,6 +199,8 @@ impl Kubernetes {
             message: self.namespace.api.printable(&parts.join(": ")),
             template_hash: text(&labels[TEMPLATE_LABEL]).to_owned(),
             machine: text(&pod["spec"]["nodeName"]).to_owned(),
+            is_evicted: pod["status"]["reason"] == "Evicted",
+            is_deleted: pod["metadata"]["deletionGracePeriodSeconds"] == 0,
         }
     }
 }
@@ -196,7 +215,10 @@ fn find_phase(status: &Value) -> (InstancePhase, &Value) {
         .chain(ours);
     let mut waiting = all.map(|one| &one["state"]["waiting"]);
     let exit = &state["terminated"];
-    if exit["exitCode"] == 0 {
+    // An evicted TaskManager exits without an error.
+    if status["reason"] == "Evicted" {
+        (InstancePhase::Failed, status)
+    } else if exit["exitCode"] == 0 {
         (InstancePhase::Stopped, exit)
     } else if exit.is_object() && status["reason"].is_null() {
         (InstancePhase::Failed, exit)
@@ -217,11 +239,38 @@ fn find_phase(status: &Value) -> (InstancePhase, &Value) {
     }
 }
 
-/// Returns the owners of a pod, without the field `controller`: a StatefulSet would disown pods that it has not created.
-fn owners_of(pod: &Value) -> Vec<Value> {
-    let owners = elements(&pod["metadata"]["ownerReferences"]).iter();
-    let owner = |owner: &Value| json!({ "apiVersion": owner["apiVersion"], "kind": owner["kind"], "name": owner["name"], "uid": owner["uid"] });
-    owners.map(owner).collect()
+/// Returns the security context of a TaskManager. OpenShift admits only ids like those that it has given the JobManager.
+fn security_context(own_pod: &Value, jobmanager: &Value) -> Value {
+    let contexts = [
+        &jobmanager["securityContext"],
+        &own_pod["spec"]["securityContext"],
+    ];
+    let id = |name: &str| {
+        contexts
+            .iter()
+            .find_map(|context| context[name].as_u64())
+            .filter(|id| *id > 0)
+            .unwrap_or(IMAGE_USER)
+    };
+    json!({
+        "runAsNonRoot": true, "runAsUser": id("runAsUser"), "runAsGroup": id("runAsGroup"), "fsGroup": id("fsGroup"),
+        "seccompProfile": { "type": "RuntimeDefault" },
+    })
+}
+
+/// Lets a pod claim this much of its node's disk.
+fn claim_disk(pod: &mut Value, bytes: u64) {
+    let storage = json!({ "ephemeral-storage": format!("{}Mi", bytes >> 20) });
+    let mut container =
+        json!({ "name": CONTAINER, "resources": { "requests": storage, "limits": storage } });
+
+    // Other kinds of volumes don't count, and have a size of their own.
+    let is_on_node = |volume: &Value| volume["name"] == "state" && volume["emptyDir"].is_object();
+    if elements(&pod["spec"]["volumes"]).iter().any(is_on_node) {
+        let budget = bytes / 100 * STATE_DISK_PERCENT;
+        container["env"] = json!([{ "name": STATE_DISK_VARIABLE, "value": budget.to_string() }]);
+    }
+    merge(pod, &json!({ "spec": { "containers": [container] } }));
 }
 
 /// Returns the fields of a pod that prefers all other nodes to these.
@@ -266,7 +315,14 @@ impl Orchestrator for Kubernetes {
         Box::pin(async {
             let mut pod = self.pod(spec).await?;
             pod["metadata"]["labels"][TEMPLATE_LABEL] = self.template_hash().await?.into();
-            pod["metadata"]["ownerReferences"] = owners_of(self.own_pod().await?).into();
+
+            // The StatefulSet may have been created again, with another `uid`.
+            let own_pod = self.read_own_pod().await?;
+            pod["metadata"]["ownerReferences"] =
+                owners(&self.namespace, &self.settings.cluster_id, &own_pod)
+                    .await?
+                    .into();
+
             if !spec.avoided_machines.is_empty() {
                 merge(&mut pod, &avoiding(&spec.avoided_machines));
             }

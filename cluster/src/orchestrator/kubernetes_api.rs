@@ -6,6 +6,7 @@ use reqwest::{Certificate, Method};
 use serde_json::Value;
 use std::fs;
 use std::path::{Path, PathBuf};
+use tidegate_actors::dns::CachingResolver;
 
 /// The folder in which Kubernetes provides the service account of a pod.
 const SERVICE_ACCOUNT: &str = "/var/run/secrets/kubernetes.io/serviceaccount";
@@ -67,7 +68,7 @@ pub(super) struct Namespace {
 
 impl Namespace {
     pub fn open(server: KubernetesApi) -> Result<Self, OrchestratorError> {
-        let mut client = reqwest::Client::builder();
+        let mut client = reqwest::Client::builder().dns_resolver(CachingResolver);
         if let Some(file) = &server.ca_file {
             let authorities =
                 Certificate::from_pem_bundle(read(file)?.as_bytes()).unwrap_or_default();

@@ -79,7 +79,16 @@ fn docker(responses: Vec<String>) -> Platform {
     }
 }
 
+/// Returns the response to a request for the ConfigMap that owns pods.
+fn owner() -> String {
+    response(200, json!({ "metadata": { "uid": "map" } }))
+}
+
 fn kubernetes(responses: Vec<String>) -> Platform {
+    kubernetes_with(responses, |_| {})
+}
+
+fn kubernetes_with(responses: Vec<String>, change: fn(&mut KubernetesSettings)) -> Platform {
     let folder = tempfile::tempdir().expect("a folder");
     let token_file = folder.path().join("token");
     std::fs::write(&token_file, "first\n").expect("there is room");
@@ -91,7 +100,7 @@ fn kubernetes(responses: Vec<String>) -> Platform {
         "volumes": [{ "name": "state", "hostPath": { "path": "/ssd" } }],
         "containers": [{ "name": "sidecar" }, { "name": "taskmanager", "env": [{ "name": "PASSWORD", "value": "hunter2" }] }],
     }});
-    let settings = KubernetesSettings {
+    let mut settings = KubernetesSettings {
         api: KubernetesApi {
             url,
             token_file,
@@ -103,7 +112,9 @@ fn kubernetes(responses: Vec<String>) -> Platform {
         image: Some("tidegate:1".to_owned()),
         template: PodTemplate::new(template).expect("it is a pod"),
         state_folder: "/state".to_owned(),
+        disk: None,
     };
+    change(&mut settings);
     Platform {
         orchestrator: Box::new(
             kubernetes::Kubernetes::new(settings, instance()).expect("a client"),
@@ -157,13 +168,14 @@ fn a_broken_response_is_never_an_empty_list() {
 #[test]
 fn the_calls_of_an_earlier_leader_can_be_repeated() {
     let engine = docker(vec![
+        response(200, "{}"),
         response(409, ""),
         response(304, ""),
         response(404, ""),
     ]);
     for platform in [
         &engine,
-        &kubernetes(vec![response(409, ""), response(404, "")]),
+        &kubernetes(vec![owner(), response(409, ""), response(404, "")]),
     ] {
         assert_eq!(platform.create(), Ok(()));
         assert_eq!(
@@ -171,6 +183,7 @@ fn the_calls_of_an_earlier_leader_can_be_repeated() {
             Ok(())
         );
     }
+    engine.next_request();
     assert!(
         engine
             .next_request()
@@ -186,10 +199,10 @@ fn the_calls_of_an_earlier_leader_can_be_repeated() {
 #[test]
 fn rejections_have_their_reason_without_the_secrets_of_the_template() {
     for status in [403, 422] {
-        let created = kubernetes(vec![response(
-            status,
-            json!({ "message": "invalid value hunter2" }),
-        )])
+        let created = kubernetes(vec![
+            owner(),
+            response(status, json!({ "message": "invalid value hunter2" })),
+        ])
         .create();
         assert!(
             matches!(&created, Err(Rejected(reason)) if reason.ends_with("invalid value ******")),
@@ -200,9 +213,10 @@ fn rejections_have_their_reason_without_the_secrets_of_the_template() {
 
 #[test]
 fn a_pod_has_all_fields_of_its_template_and_each_request_the_latest_token() {
-    let platform = kubernetes(vec![response(201, "{}")]);
+    let platform = kubernetes(vec![owner(), response(201, "{}")]);
     std::fs::write(platform.folder.path().join("token"), "second").expect("there is room");
     assert_eq!(platform.create(), Ok(()));
+    platform.next_request();
     let (head, pod) = platform.next_request();
     assert!(
         head.contains("/namespaces/shop/pods") && head.contains("Bearer second"),
@@ -233,6 +247,12 @@ fn the_phase_of_a_pod_is_that_of_its_taskmanager() {
     use InstancePhase::{Failed, Pending, Running, Stopped};
     let state = |state| json!({ "phase": "Running", "containerStatuses": [{ "name": "taskmanager", "state": state }] });
     let full = json!({ "type": "PodScheduled", "status": "False", "reason": "Unschedulable", "message": "Insufficient cpu" });
+    let mut evicted = state(json!({ "terminated": { "exitCode": 0 } }));
+    pod::merge(
+        &mut evicted,
+        &json!({ "reason": "Evicted", "message": "no room" }),
+    );
+
     for (status, phase, message) in [
         (
             json!({ "conditions": [full] }),
@@ -245,6 +265,7 @@ fn the_phase_of_a_pod_is_that_of_its_taskmanager() {
             "Evicted",
         ),
         (state(json!({ "running": {} })), Running, ""),
+        (evicted, Failed, "Evicted: no room"),
         (
             state(json!({ "waiting": { "reason": "ErrImagePull" } })),
             Failed,
@@ -268,4 +289,79 @@ fn the_phase_of_a_pod_is_that_of_its_taskmanager() {
         let listed = block_on(platform.orchestrator.list_instances()).expect("a list");
         assert_eq!((listed[0].phase, &*listed[0].message), (phase, message));
     }
+}
+
+#[test]
+fn a_pod_has_the_ids_and_the_present_owner_of_its_jobmanager() {
+    let own_pod = |owner: &str| {
+        let container = json!({ "securityContext": { "runAsUser": 7000 } });
+        let spec = json!({ "containers": [container], "securityContext": { "fsGroup": 7001 } });
+        response(
+            200,
+            json!({ "metadata": { "ownerReferences": [{ "uid": owner }] }, "spec": spec }),
+        )
+    };
+
+    for (written, expected) in [(owner(), "map"), (response(403, "an old Role"), "new")] {
+        let platform = kubernetes_with(
+            vec![own_pod("old"), own_pod("new"), written, response(201, "{}")],
+            |settings| {
+                settings.own_pod = Some("leader".to_owned());
+                settings.template = PodTemplate::default();
+                settings.disk = Some(100 << 20);
+            },
+        );
+        assert_eq!(platform.create(), Ok(()));
+
+        let [_, _, (_, map), (_, pod)] = std::array::from_fn(|_| platform.next_request());
+        assert_eq!(map["metadata"]["ownerReferences"][0]["uid"], "new");
+        for (path, expected) in [
+            ("/metadata/ownerReferences/0/uid", json!(expected)),
+            ("/spec/securityContext/runAsUser", json!(7000)),
+            ("/spec/securityContext/fsGroup", json!(7001)),
+            (
+                "/spec/containers/0/resources/requests/ephemeral-storage",
+                json!("100Mi"),
+            ),
+            (
+                "/spec/containers/0/env/2/value",
+                json!((80 << 20).to_string()),
+            ),
+        ] {
+            assert_eq!(pod.pointer(path), Some(&expected), "{path}");
+        }
+    }
+}
+
+#[test]
+fn a_container_runs_as_this_user_although_its_engine_maps_ids() {
+    for (option, path, expected) in [
+        ("name=rootless", "/User", "0:0"),
+        ("name=userns", "/HostConfig/UsernsMode", "host"),
+    ] {
+        let engine = docker(vec![
+            response(200, json!({ "SecurityOptions": [option] })),
+            response(201, "{}"),
+            response(204, ""),
+        ]);
+        assert_eq!(engine.create(), Ok(()));
+
+        engine.next_request();
+        assert_eq!(
+            engine.next_request().1.pointer(path),
+            Some(&json!(expected))
+        );
+    }
+}
+
+#[test]
+fn a_failed_container_has_the_last_line_of_its_log() {
+    let listed = json!([{ "State": "exited", "Status": "Exited (1) 2 seconds ago" }]);
+    let engine = docker(vec![
+        response(200, listed),
+        response(200, "\x02\0\0\0\0\0\0\x10error: no token\n"),
+    ]);
+
+    let listed = block_on(engine.orchestrator.list_instances()).expect("a list");
+    assert_eq!(listed[0].message, "Exited (1): error: no token");
 }

@@ -1,7 +1,9 @@
 //! The changes of the record, and the reasons for which the record rejects one.
 
 use super::job::Lineage;
-use super::{Activation, HandoverChange, Member, Program, RegionChange, Token, WorkerSite};
+use super::{
+    Activation, Eviction, HandoverChange, Member, Program, RegionChange, Token, WorkerSite,
+};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr};
@@ -246,6 +248,9 @@ pub enum Command {
     Dismiss {
         /// The name of the instance.
         instance: String,
+        /// Its eviction. This only explains restarts, so older programs may ignore it.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        eviction: Option<Eviction>,
     },
     /// Records the regions in the leader's settings. This and the next commands need a record that
     /// [knows regions](super::Registry::knows_regions).

@@ -24,6 +24,9 @@ const QUICK_LOSS_MS: i64 = 60_000;
 /// The longest delay before the next run.
 const MAX_RESTART_DELAY_MS: i64 = 60_000;
 
+/// The first words of the cause of a restart after an eviction.
+pub(super) const EVICTION: &str = "the platform has ended TaskManager";
+
 /// The TaskManager and the slots of a worker.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct WorkerSite {
@@ -154,6 +157,13 @@ pub struct JobRecord {
     pub lineage: Lineage,
 }
 
+/// Returns `true` if `cause` is the eviction that `symptom` has seen as a lost process. Either may be recorded first.
+fn explains(cause: &JobRestart, symptom: &JobRestart) -> bool {
+    cause.reason.starts_with(EVICTION)
+        && cause.run == symptom.run
+        && cause.attempt == symptom.attempt
+}
+
 impl JobRecord {
     /// Creates a job that has just been submitted.
     pub(super) fn new(spec: JobSpec, at: i64) -> Self {
@@ -198,13 +208,23 @@ impl JobRecord {
         });
     }
 
+    /// Returns `true` if the record has this restart, or the eviction that has caused it.
+    pub fn knows_restart(&self, restart: &JobRestart) -> bool {
+        self.restarts
+            .iter()
+            .any(|known| known == restart || explains(known, restart))
+    }
+
     /// Adds a restart, unless it is known.
-    fn add_restart(&mut self, restart: JobRestart) {
-        if !self.restarts.contains(&restart) {
-            self.restarts.push(restart);
-            let surplus = self.restarts.len().saturating_sub(MAX_RESTARTS);
-            self.restarts.drain(..surplus);
+    pub(super) fn add_restart(&mut self, restart: JobRestart) {
+        if self.knows_restart(&restart) {
+            return;
         }
+
+        self.restarts.retain(|known| !explains(&restart, known));
+        self.restarts.push(restart);
+        let surplus = self.restarts.len().saturating_sub(MAX_RESTARTS);
+        self.restarts.drain(..surplus);
     }
 
     /// Returns the number of attempts so far, over all runs.

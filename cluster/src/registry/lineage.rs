@@ -284,7 +284,7 @@ fn start_location(spec: &JobSpec) -> Option<PathBuf> {
 fn comparable(spec: &JobSpec, location: &str) -> PathBuf {
     match Location::parse(location.as_ref()) {
         Ok(Location::Local(path)) => Path::new(&spec.folder).join(path),
-        Ok(Location::S3(url)) => url.into(),
+        Ok(Location::Bucket(url)) => url.into(),
         Err(_) => location.into(),
     }
 }

@@ -1,8 +1,10 @@
 //! The TaskManagers that the cluster starts and stops itself, and the commands that change their number.
 
+use super::job::EVICTION;
 use super::{Refused, Registry};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
+use tidegate_actors::journal::JobRestart;
 
 /// The desired TaskManagers that the cluster starts itself.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -21,6 +23,28 @@ pub struct Instance {
     /// Time of the decision to stop it. It gets no new work from then on.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub draining: Option<i64>,
+}
+
+/// The end of an instance by a decision of its platform.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Eviction {
+    /// The reason, in the words of the platform.
+    pub message: String,
+    /// The attempts that ran there.
+    pub attempts: Vec<JobAttempt>,
+    /// The time at which it became known, in milliseconds since 1970.
+    pub at: i64,
+}
+
+/// One attempt of a job.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct JobAttempt {
+    /// The job's id.
+    pub job: String,
+    /// The run.
+    pub run: u64,
+    /// The number of the attempt in that run.
+    pub attempt: u32,
 }
 
 impl TaskManagerPool {
@@ -102,7 +126,28 @@ impl Registry {
         Ok(())
     }
 
-    pub(super) fn remove_instance(&mut self, name: &str) {
+    pub(super) fn remove_instance(&mut self, name: &str, eviction: Option<Eviction>) {
         self.pool.instances.remove(name);
+        let Some(Eviction {
+            message,
+            attempts,
+            at,
+        }) = eviction
+        else {
+            return;
+        };
+
+        for JobAttempt { job, run, attempt } in attempts {
+            if let Some(job) = self.jobs.get_mut(&job) {
+                let reason = format!("{EVICTION} {name}: {message}");
+                job.add_restart(JobRestart {
+                    run,
+                    attempt,
+                    at,
+                    reason,
+                    operator: None,
+                });
+            }
+        }
     }
 }

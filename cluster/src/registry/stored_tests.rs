@@ -213,3 +213,35 @@ fn decisions_keep_their_stored_form_and_are_recorded_once() {
         [&expected; 2]
     );
 }
+
+#[test]
+fn an_eviction_replaces_the_loss_that_it_has_caused() {
+    let first = r#"{"Begin":{"job":"a","run":1,"master":"tm1","workers":[],"at":20}}"#;
+    let loss =
+        r#"{"Begin":{"job":"a","run":2,"master":"tm2","workers":[],"loss":"unreachable","at":30}}"#;
+    let eviction = r#"{"Dismiss":{"instance":"tm-1","eviction":{"message":"no room","attempts":[{"job":"a","run":1,"attempt":0}],"at":31}}}"#;
+
+    for lines in [[first, loss, eviction], [first, eviction, loss]] {
+        let mut registry = Registry::default();
+        registry
+            .apply(Command::Submit {
+                job: "a".to_owned(),
+                spec: Default::default(),
+                at: 10,
+            })
+            .unwrap();
+        for line in lines {
+            registry.apply(serde_json::from_str(line).unwrap()).unwrap();
+        }
+
+        let reasons: Vec<_> = registry.jobs["a"]
+            .restarts
+            .iter()
+            .map(|restart| &restart.reason)
+            .collect();
+        assert_eq!(
+            reasons,
+            ["the platform has ended TaskManager tm-1: no room"]
+        );
+    }
+}

@@ -9,7 +9,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::thread::{self, JoinHandle};
 use std::time::{Duration, Instant};
-use tidegate_actors::checkpoint_storage::{S3, open_below};
+use tidegate_actors::checkpoint_storage::{Location, open_below};
 use tidegate_actors::jobmanager::{
     CallError, CopyEnd, CopyOrder, CopyReport, CopyTask, JobManagers,
 };
@@ -174,7 +174,7 @@ impl Worker {
             CopyTask::Fetch(task) => task,
             CopyTask::Delete { only_copies } => {
                 delete_folder(&storage, *only_copies)?;
-                if !self.order.storage.starts_with(S3) {
+                if let Location::Local(_) = Location::parse(self.order.storage.as_ref())? {
                     // This fails if savepoints or other files are left.
                     let _ = fs::remove_dir(storage.location(""));
                 }

@@ -2,8 +2,8 @@
 
 use tidegate_actors::jobmanager::ProcessOrder;
 
-/// The start of the variables for buckets.
-const STORE_PREFIX: &str = "AWS_";
+/// The starts of the variables for buckets.
+const STORE_PREFIXES: [&str; 3] = ["AWS_", "AZURE_", "GOOGLE_"];
 
 /// The words in the names of variables for brokers.
 const BROKER_WORDS: [&str; 3] = ["KAFKA", "BROKER", "BOOTSTRAP"];
@@ -15,7 +15,7 @@ pub(super) fn keep_inherited(order: &mut ProcessOrder, inherited: &[String]) {
     let has_credentials = inherited.iter().any(|name| name == "AWS_ACCESS_KEY_ID");
     order.environment.retain(|(name, _)| {
         let is_broker = BROKER_WORDS.iter().any(|word| name.contains(word));
-        let is_regional = is_broker || name.starts_with(STORE_PREFIX);
+        let is_regional = is_broker || STORE_PREFIXES.iter().any(|prefix| name.starts_with(prefix));
         let is_foreign_token = has_credentials && name == "AWS_SESSION_TOKEN";
         !(is_regional && inherited.contains(name) || is_foreign_token)
     });

@@ -1,6 +1,7 @@
 //! The addresses that a request may go to. A URL often comes from configuration or from users, and must not reach the
 //! services that only this machine can see, such as a cloud's metadata with its passwords.
 
+use crate::dns::CachingResolver;
 use reqwest::dns::{Addrs, Name, Resolve, Resolving};
 use std::fmt;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
@@ -92,9 +93,9 @@ pub(super) struct PublicResolver;
 impl Resolve for PublicResolver {
     fn resolve(&self, name: Name) -> Resolving {
         Box::pin(async move {
-            let host = name.as_str();
+            let host = &name.as_str().to_owned();
             let (mut allowed, mut refused) = (Vec::new(), None);
-            for address in tokio::net::lookup_host((host, 0)).await? {
+            for address in CachingResolver.resolve(name).await? {
                 match check(host, address.ip()) {
                     Ok(()) => allowed.push(address),
                     Err(local) => refused = Some(local),

@@ -4,12 +4,14 @@ use super::address::{self, PublicResolver};
 use super::error::HttpError;
 use super::unanswered::UnansweredKeys;
 use super::{HttpAnswer, MAX_ANSWER_BYTES};
+use crate::dns::CachingResolver;
 use jiff::Timestamp;
 use jiff::civil::DateTime;
 use jiff::fmt::rfc2822::DateTimeParser;
 use jiff::tz::TimeZone;
 use reqwest::header::{
-    CONTENT_TYPE, DATE, HeaderMap, HeaderName, HeaderValue, LOCATION, RETRY_AFTER,
+    CONNECTION, CONTENT_LENGTH, CONTENT_TYPE, DATE, HeaderMap, HeaderName, HeaderValue, LOCATION,
+    RETRY_AFTER,
 };
 use reqwest::redirect::Policy;
 use reqwest::{Client, Method, Response, StatusCode, Url};
@@ -24,6 +26,13 @@ const IN_PROGRESS_RETRY_DELAY: Duration = Duration::from_secs(2);
 
 /// The most bytes of an answer that an error quotes.
 const MAX_QUOTED: usize = 200;
+
+/// The length from which on a body may still be on its way when the answer arrives.
+const MIN_LARGE_BODY: usize = 16 << 10;
+
+/// The statuses that the head of a request can earn alone, and the longest wait for one.
+const EARLY_REFUSALS: [u16; 7] = [401, 403, 404, 405, 413, 415, 429];
+const REFUSAL_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The settings of requests, as the user gave them.
 #[derive(Clone, Debug)]
@@ -120,6 +129,7 @@ impl Settings {
             .redirect(Policy::none())
             // A proxy would resolve names itself, past the check of addresses.
             .no_proxy()
+            .dns_resolver(CachingResolver)
             .tcp_nodelay(true);
         if !self.allow_local {
             client = client.dns_resolver(PublicResolver);
@@ -183,6 +193,7 @@ impl Connection {
         (key, body): Message,
         mut is_repeated: bool,
     ) -> Result<Response, HttpError> {
+        let length = body.len();
         let mut request = self
             .client
             .request(self.method.clone(), self.url.clone())
@@ -192,8 +203,12 @@ impl Connection {
             request = request.header(IDEMPOTENCY_KEY, key);
             is_repeated |= self.unanswered.insert(key);
         }
-        let sent = request.send().await;
-        let response = sent.map_err(|error| HttpError::connection(&self.shown_url(), &error))?;
+
+        let response = match request.send().await {
+            Ok(response) => response,
+            Err(error) => self.recover_refusal(&error, length).await?,
+        };
+
         let answer = if response.status().is_success() {
             Ok(response)
         } else {
@@ -204,6 +219,35 @@ impl Connection {
             self.unanswered.remove(key);
         }
         answer
+    }
+
+    /// Returns the answer of a service that has refused a body of this length without reading it. The broken connection
+    /// can lose that answer, so this sends the head once more. Without its body, a request has no effect.
+    async fn recover_refusal(
+        &self,
+        error: &reqwest::Error,
+        length: usize,
+    ) -> Result<Response, HttpError> {
+        let url = self.shown_url();
+        if length < MIN_LARGE_BODY || error.is_connect() || error.is_builder() {
+            return Err(HttpError::connection(&url, error));
+        }
+
+        let head = self
+            .client
+            .request(self.method.clone(), self.url.clone())
+            .headers(self.headers.clone())
+            .header(CONTENT_LENGTH, length)
+            .header(CONNECTION, "close")
+            .timeout(REFUSAL_TIMEOUT);
+        match head.send().await {
+            Ok(response) if EARLY_REFUSALS.contains(&response.status().as_u16()) => Ok(response),
+            _ => {
+                let target =
+                    format!("{url} with a record of {length} bytes, which may be too large for it");
+                Err(HttpError::connection(&target, error))
+            }
+        }
     }
 
     /// Reads the body of an answer up to a limit. Returns `true` if that was all of it.

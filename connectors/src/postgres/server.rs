@@ -1,7 +1,8 @@
 //! The URL of a database, with libpq's options for TLS. The client library knows only some of them.
 
+use crate::dns;
 use percent_encoding::percent_decode_str;
-use postgres::config::SslMode;
+use postgres::config::{Host, SslMode};
 use postgres::{Client, Config, NoTls};
 
 /// The settings of all connections to a database.
@@ -59,14 +60,48 @@ impl Server {
     }
 
     pub fn connect(&self) -> Result<Client, postgres::Error> {
+        let mut failure = None;
+        for config in self.with_addresses().unwrap_or_default() {
+            match self.connect_with(&config) {
+                Err(error) => failure = Some(error),
+                connected => return connected,
+            }
+        }
+        failure.map_or_else(|| self.connect_with(&self.config), Err)
+    }
+
+    /// Returns settings that need no DNS; `None` if the client has to find the hosts itself. It takes one address for each
+    /// host, so there are settings for the first addresses, for the second ones, and so on.
+    fn with_addresses(&self) -> Option<Vec<Config>> {
+        let resolve = |host: &Host| match host {
+            Host::Tcp(name) if self.config.get_hostaddrs().is_empty() => dns::resolve(name, 0).ok(),
+            _ => None,
+        };
+        let hosts = self
+            .config
+            .get_hosts()
+            .iter()
+            .map(resolve)
+            .collect::<Option<Vec<_>>>()?;
+
+        let mut configs = vec![self.config.clone(); hosts.iter().map(Vec::len).max()?];
+        for addresses in hosts {
+            for (config, address) in configs.iter_mut().zip(addresses.iter().cycle()) {
+                config.hostaddr(address.ip());
+            }
+        }
+        Some(configs)
+    }
+
+    fn connect_with(&self, config: &Config) -> Result<Client, postgres::Error> {
         #[cfg(feature = "tls")]
-        match self.config.connect(self.tls.clone()) {
+        match config.connect(self.tls.clone()) {
             // Like libpq, `prefer` continues without TLS if the handshake fails or pg_hba.conf allows none.
             Err(error)
-                if self.config.get_ssl_mode() == SslMode::Prefer
+                if config.get_ssl_mode() == SslMode::Prefer
                     && super::tls::may_have_caused(&error) => {}
             connected => return connected,
         }
-        self.config.connect(NoTls)
+        config.connect(NoTls)
     }
 }

@@ -2,11 +2,12 @@
 
 use super::lines::Lines;
 use super::source::Reconnect;
+use crate::dns;
 use crate::format::frames;
 use crossbeam_channel::{Receiver, Sender};
 use socket2::{SockRef, TcpKeepalive};
 use std::io::{self, Read};
-use std::net::{Shutdown, TcpStream, ToSocketAddrs};
+use std::net::{Shutdown, SocketAddr, TcpStream};
 use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
@@ -232,10 +233,23 @@ fn is_timeout(error: &io::Error) -> bool {
     )
 }
 
+/// Returns the addresses of `HOST:PORT`.
+fn resolve(address: &str) -> io::Result<Vec<SocketAddr>> {
+    if let Ok(address) = address.parse() {
+        return Ok(vec![address]);
+    }
+
+    let (host, port) = address.rsplit_once(':').unwrap_or_default();
+    let port = port
+        .parse()
+        .map_err(|_| io::Error::new(io::ErrorKind::InvalidInput, "expected HOST:PORT"))?;
+    dns::resolve(host, port)
+}
+
 /// Connects to the first address of a host that answers.
 pub(crate) fn connect(address: &str) -> io::Result<TcpStream> {
     let mut last = io::Error::new(io::ErrorKind::NotFound, "the name has no address");
-    for address in address.to_socket_addrs()? {
+    for address in resolve(address)? {
         match TcpStream::connect_timeout(&address, CONNECT_TIMEOUT) {
             Ok(stream) => {
                 probe_when_silent(&stream);

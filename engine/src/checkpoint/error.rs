@@ -108,8 +108,8 @@ pub enum CheckpointError {
     },
     /// The location is a URL of a storage that Tidegate doesn't have.
     #[error(
-        "could not use {location} for checkpoints: this kind of URL is not supported; give a path, file:///PATH or \
-         s3://BUCKET/FOLDER"
+        "could not use {location} for checkpoints: this kind of URL is not supported; give a path, or a URL with \
+         file://, s3://, gs:// or abfss://"
     )]
     UnsupportedUrl {
         /// The URL.
@@ -118,7 +118,7 @@ pub enum CheckpointError {
     /// An earlier version took the URL for a local folder, and has stored the job's state there.
     #[error(
         "could not use {location}: an earlier version took this URL for a local folder, and the job's state is there; \
-         resume with --restore {path}, and a --checkpoint-dir that is a path or in S3"
+         resume with --restore {path}, and another --checkpoint-dir"
     )]
     StoredLocally {
         /// The URL.

@@ -1,7 +1,7 @@
 //! The event time of each split of a source, and their backlog, for readers outside of its subtask.
 
 use serde::{Deserialize, Serialize};
-use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering::Relaxed};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 /// The event time of one split.
@@ -26,6 +26,9 @@ struct Shared {
     splits: Mutex<Vec<SplitSnapshot>>,
     /// One more than the pending records; 0 if their number is unknown.
     pending: AtomicU64,
+    /// The number of partitions; 0 if there are none, or if the input has none.
+    partitions: AtomicU32,
+    is_held: AtomicBool,
 }
 
 impl SplitBoard {
@@ -54,9 +57,31 @@ impl SplitBoard {
         self.0.pending.store(stored, Relaxed);
     }
 
+    /// Returns the result of `SourceReader::partition_count`.
+    pub fn partitions(&self) -> u32 {
+        self.0.partitions.load(Relaxed)
+    }
+
+    /// Sets the number of partitions.
+    pub fn set_partitions(&self, partitions: u32) {
+        self.0.partitions.store(partitions, Relaxed);
+    }
+
+    /// Returns `true` while watermark alignment pauses the subtask, or one of its splits.
+    pub fn is_held(&self) -> bool {
+        self.0.is_held.load(Relaxed)
+    }
+
+    /// Sets whether watermark alignment pauses any input.
+    pub fn set_held(&self, is_held: bool) {
+        self.0.is_held.store(is_held, Relaxed);
+    }
+
     /// Removes all splits.
     pub fn clear(&self) {
         self.set_pending(None);
+        self.set_partitions(0);
+        self.set_held(false);
         self.lock().clear();
     }
 }

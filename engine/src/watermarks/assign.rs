@@ -259,9 +259,8 @@ where
         }
         if let Some(aligned) = &mut self.aligned {
             aligned.align(now, self.emitted, self.idle);
-            if self.splits.has_reports() {
-                self.splits.hold(aligned.member.limit());
-            }
+            let holds_split = self.splits.has_reports() && self.splits.hold(aligned.member.limit());
+            self.board.set_held(aligned.waits || holds_split);
         }
         signal
     }

@@ -193,12 +193,13 @@ impl<T, G: WatermarkGenerator<T>> PerSplit<T, G> {
         }
     }
 
-    /// Pauses the splits whose watermark is beyond `limit`.
-    pub(super) fn hold(&mut self, limit: Timestamp) {
+    /// Pauses the splits whose watermark is beyond `limit`. Returns `true` if there are any.
+    pub(super) fn hold(&mut self, limit: Timestamp) -> bool {
         for split in &mut self.splits {
             split.held = !split.ended && split.watermark > limit;
         }
         self.track.hold(self.splits.iter().map(|split| split.held));
+        self.track.holds()
     }
 
     /// Restarts the idle timeout of all splits.

@@ -19,5 +19,7 @@ patches:
                 env:
                   - { name: TASKMANAGER_MIN_INSTANCES, value: "1" }
                   - { name: TIDEGATE__TASKMANAGER__MEMORY__PROCESS__SIZE, value: 512 MB }
+                  - { name: TIDEGATE__KUBERNETES__TASKMANAGER__DISK__SIZE, value: 500 MB }
+                  - { name: TIDEGATE__TASKMANAGER__DATA__BIND_PORT, value: 6200-6220 }
                 resources:
                   requests: { cpu: 200m, memory: 256Mi }

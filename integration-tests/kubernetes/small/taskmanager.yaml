@@ -15,5 +15,7 @@ spec:
       volumeMounts:
         - { name: checkpoints, mountPath: /checkpoints }
   volumes:
+    - name: security
+      secret: { secretName: tidegate-taskmanager, defaultMode: 0440 }
     - name: checkpoints
       persistentVolumeClaim: { claimName: checkpoints }

@@ -35,6 +35,7 @@ fn end_jobs(managers: &JobManagers, numbers: std::ops::Range<usize>, last: &JobR
             support: None,
             handover: None,
             load: None,
+            pace: None,
             run: 0,
             status: JobStatus::Finished,
             attempt: 1,

@@ -1,5 +1,7 @@
 //! A cluster gives a job the slots and the TaskManagers that its load needs, and says why.
 
+mod topics;
+
 use super::taskmanagers;
 use integration_tests::cluster::{Cluster, signal};
 use integration_tests::dice::number;
@@ -34,6 +36,16 @@ fn decides(cluster: &Cluster, job: &str, text: &str) {
     };
     until(&format!("a decision says '{text}'"), || find().is_some());
     println!("{}", find().unwrap_or_default());
+}
+
+/// Waits until the diagnosis for users contains this text.
+fn shows(cluster: &Cluster, job: &str, text: &str) {
+    until(&format!("the diagnosis says '{text}'"), || {
+        let figures = cluster
+            .managers()
+            .get::<serde_json::Value>(&format!("/tidegate/v1/jobs/{job}/figures"));
+        figures.is_ok_and(|figures| figures["diagnosis"]["text"].to_string().contains(text))
+    });
 }
 
 /// Returns the number of decisions that have changed the size of a job.
@@ -110,6 +122,9 @@ fn a_dry_run_and_problems_that_more_slots_do_not_solve_change_nothing() {
             variables,
         );
         decides(&cluster, &job, text);
+        if more.contains("--problem") {
+            shows(&cluster, &job, text);
+        }
         assert_eq!(
             count_changes(&cluster, &job),
             0,

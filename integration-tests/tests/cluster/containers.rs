@@ -2,10 +2,12 @@
 
 use super::{Flights, wait};
 use integration_tests::cluster::{Cluster, signal};
-use integration_tests::processes::{Running, children, command, example, has_ended};
+use integration_tests::processes::{
+    Running, children, command, example, has_ended, listening_ports,
+};
 use integration_tests::tables::rows;
 use integration_tests::this_test::skip;
-use integration_tests::until;
+use integration_tests::{ports, until};
 use rustix::process::Signal;
 use std::fs;
 use std::net::TcpListener;
@@ -320,4 +322,29 @@ fn slots_and_fractions_give_workers_their_memory_and_flinks_routes_show_it() {
         },
     );
     drop(limited);
+}
+
+#[test]
+fn the_processes_of_jobs_listen_within_their_range_of_ports() {
+    let first = ports::lease();
+    let last = first + ports::LEASED_PORTS - 1;
+    let cluster = Cluster::start_with(
+        &[(
+            "TIDEGATE__TASKMANAGER__DATA__BIND_PORT",
+            &format!("{first}-{last}"),
+        )],
+        ["--jobmanagers=1", "--slots=1"],
+    );
+    let job = Flights::submit(&cluster, &[]).flows();
+
+    let open: Vec<u16> = job
+        .processes("TIDEGATE_")
+        .into_iter()
+        .flat_map(listening_ports)
+        .collect();
+    assert!(
+        !open.is_empty() && open.iter().all(|port| (first..=last).contains(port)),
+        "{open:?}"
+    );
+    assert_eq!(job.ends_well(), (1, 1));
 }

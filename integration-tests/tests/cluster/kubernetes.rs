@@ -177,16 +177,48 @@ impl Installation {
         kubectl("delete quota few");
     }
 
-    fn evict_taskmanager(&self) {
+    fn drain_node(&self) {
+        let node = pods("spec.nodeName").remove(0);
         let (began, attempts) = (Instant::now(), self.attempts());
         self.output.take();
-        kubectl(&format!("delete pod {}", pods("metadata.name")[0]));
+
+        kubectl(&format!(
+            "drain {node} --ignore-daemonsets --delete-emptydir-data"
+        ));
         self.flows_from(1, began);
         println!(
-            "kubernetes: a deleted TaskManager: the longest gap in the output is {:.0?}",
+            "kubernetes: a drained node: the longest gap in the output is {:.0?}",
             self.output.take()
         );
         assert_eq!(self.attempts(), attempts + 1);
+
+        kubectl(&format!("uncordon {node}"));
+        wait_for_jobmanagers();
+    }
+
+    fn fill_disk(&self) {
+        let began = Instant::now();
+        let [node, pod] = ["spec.nodeName", "metadata.uid"].map(|field| pods(field).remove(0));
+        let file = platforms().join(format!(
+            "{node}/lib/kubelet/pods/{pod}/volumes/kubernetes.io~empty-dir/tmp/large"
+        ));
+        run_command(
+            Command::new("fallocate")
+                .args(["--length", "600M"])
+                .arg(file),
+        )
+        .well();
+
+        self.flows_from(1, began);
+        until("the restart has the reason of the eviction", || {
+            self.list("jobs")[0]["loss"]
+                .to_string()
+                .contains("ephemeral local storage")
+        });
+        print!("{}", tidegate("list").well());
+        until("the evicted pod is gone", || {
+            pods("metadata.name").len() == 1
+        });
     }
 
     fn renew_certificates(&self) {
@@ -257,6 +289,44 @@ impl Installation {
     }
 }
 
+/// Lets the API server check the manifests that can't run here.
+fn check_other_manifests() {
+    let objects_of = |folder: &str| {
+        let output = kubectl(&format!("apply -k {folder} --dry-run=server -o json"));
+        let list: Value = serde_json::from_str(&output).expect("it is JSON");
+        list["items"].as_array().cloned().expect("it is a list")
+    };
+    until("the Job for certificates is gone", || {
+        kubectl("get jobs -o name").is_empty()
+    });
+
+    let regions = ["us-east-1", "us-west-2", "eu-west-1"];
+    let objects = regions
+        .map(|name| objects_of(&format!("../../cluster/kubernetes/region/{name}")))
+        .concat();
+    let balancers = objects
+        .iter()
+        .filter(|one| one["spec"]["type"] == "LoadBalancer");
+    let are_private: Vec<bool> = balancers
+        .map(|one| one["spec"]["loadBalancerSourceRanges"].is_array())
+        .collect();
+    assert_eq!(are_private, [true; 8]);
+
+    let of_jobmanagers = objects
+        .iter()
+        .filter(|one| one["metadata"]["name"] == "tidegate-jobmanager");
+    let away: u64 = of_jobmanagers
+        .filter_map(|one| one["spec"]["maxUnavailable"].as_u64())
+        .sum();
+    assert_eq!(away, 2, "three of five are the majority");
+
+    assert!(
+        !Value::from(objects_of("openshift"))
+            .to_string()
+            .contains("runAsUser")
+    );
+}
+
 #[test]
 #[ignore = "needs `make platforms`"]
 fn a_cluster_is_installed_scaled_updated_and_removed_while_its_job_runs() {
@@ -265,6 +335,13 @@ fn a_cluster_is_installed_scaled_updated_and_removed_while_its_job_runs() {
     kubectl("apply -k base");
     wait_for_jobmanagers();
     assert_eq!(tidegate("scale 2").well(), "2 TaskManagers, 2 slots\n");
+    check_other_manifests();
+
+    kubectl(&format!("delete {JOBMANAGERS} --cascade=orphan"));
+    kubectl("apply -k base");
+    wait_for_jobmanagers();
+    assert_eq!(tidegate("scale 3").well(), "3 TaskManagers, 3 slots\n");
+
     kubectl(&format!("delete {JOBMANAGERS}"));
     until("TaskManagers are deleted with their owner", || {
         pods("metadata.name").is_empty()
@@ -275,7 +352,8 @@ fn a_cluster_is_installed_scaled_updated_and_removed_while_its_job_runs() {
     cluster.resize(1, 10);
     cluster.resize(10, 1);
     cluster.keeps_running("an exceeded quota", || cluster.exceed_quota());
-    cluster.evict_taskmanager();
+    cluster.drain_node();
+    cluster.fill_disk();
     cluster.renew_certificates();
     cluster.keeps_running("a rolling update of all JobManagers", || {
         kubectl(&format!("rollout restart {JOBMANAGERS}"));

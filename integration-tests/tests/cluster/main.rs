@@ -6,6 +6,7 @@ mod backlog;
 mod commands;
 mod containers;
 mod disks;
+mod dns;
 mod docker;
 mod faults;
 mod flights;

@@ -1,5 +1,6 @@
-//! Whole jobs with files, HTTP services, PostgreSQL and S3.
+//! Whole jobs with files, HTTP services, PostgreSQL and object stores.
 
+mod clouds;
 mod files;
 mod http;
 mod one_writer;

@@ -2,16 +2,12 @@
 //! that look into one. The server is moto, which `make test` installs. A server that answers late is
 //! part of the tests.
 
-#[allow(dead_code, reason = "unit tests need more of it")]
-#[path = "../../../actors/src/checkpoint_storage/s3_mock.rs"]
-mod s3_mock;
-
 use integration_tests::ports;
 use integration_tests::processes::{Running, example, root, run_command};
+use integration_tests::s3_mock::{self, MockS3, Reaction};
 use integration_tests::servers;
 use integration_tests::tables::rows;
 use integration_tests::{PATIENCE, until};
-use s3_mock::{MockS3, Reaction};
 use std::io::{Read, Write};
 use std::net::TcpStream;
 use std::path::Path;
@@ -72,6 +68,10 @@ impl Server {
         let mut command = Command::new(program.as_ref());
         command
             .env("AWS_ENDPOINT", format!("http://127.0.0.1:{}", self.port))
+            .env(
+                "AWS_METADATA_ENDPOINT",
+                format!("http://127.0.0.1:{}", self.port),
+            )
             .env("AWS_ACCESS_KEY_ID", "test")
             .env("AWS_SECRET_ACCESS_KEY", "not a secret")
             .env("AWS_REGION", "us-east-1");
@@ -93,7 +93,7 @@ fn flights(server: &Server, output: &Path, more: &[&str]) -> Command {
     command
 }
 
-fn count_sessions(command: &mut Command, output: &Path) {
+pub(super) fn count_sessions(command: &mut Command, output: &Path) {
     let input = root().join("examples/data/flights-2013-01.csv");
     command
         .args(["--query", "tailnum-sessions", "--input"])

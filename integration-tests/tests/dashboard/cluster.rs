@@ -14,7 +14,7 @@ use tidegate::actors::jobmanager::JobSpec;
 const PHONE: u32 = 420;
 
 /// Returns the address of a JobManager, from its URL.
-fn address(url: &str) -> SocketAddr {
+pub(super) fn address(url: &str) -> SocketAddr {
     url[7..].parse().expect("an address")
 }
 

@@ -1,6 +1,7 @@
 //! The dashboard in a real browser, with real jobs: each view, and what goes wrong.
 
 mod browser;
+mod charts;
 mod cluster;
 mod large;
 mod regions;

@@ -29,6 +29,7 @@ const ENGINE: Layers = Layers {
         "checkpoint",
         "channel",
         "clock",
+        "addresses",
         "observe",
         "stage",
         "flow",
@@ -76,6 +77,7 @@ const JOBMANAGER: Layers = Layers {
         "artifact_store",
         "log_store",
         "report_cache",
+        "timelines",
         "region_watch",
         "manager",
         // The duties of a JobManager.

@@ -4,6 +4,7 @@ use super::{host, kubernetes, list};
 use std::os::unix::fs::FileTypeExt;
 use std::path::{Path, PathBuf};
 use tidegate::actors::memory_use::MemoryFractions;
+use tidegate::actors::ports::PortRange;
 use tidegate::config::Config;
 use tidegate_cluster::orchestrator::{
     DockerSettings, InstanceSettings, OrchestratorSettings, ProcessSettings,
@@ -105,13 +106,8 @@ pub(super) fn settings(
     if let Some(slots) = slots {
         arguments.extend(["--slots".to_owned(), slots.to_string()]);
     }
-    let fractions = config
-        .memory_fractions()
-        .map_err(|error| error.to_string())?;
-    // Images with an older program don't know this option.
-    if fractions != MemoryFractions::default() {
-        arguments.extend(["--memory-fractions".to_owned(), fractions.to_string()]);
-    }
+    arguments.extend(shared_options(config)?);
+
     Ok(Some(OrchestratorSettings {
         deployment,
         min_instances: platform.map_or(0, |_| min_instances),
@@ -123,6 +119,25 @@ pub(super) fn settings(
             millicores: (cores * 1000.0).round() as u64,
         },
     }))
+}
+
+/// Returns the options with which TaskManagers get settings of their JobManager. Defaults are left out, as images with an
+/// older program don't know the options.
+fn shared_options(config: &Config) -> Result<Vec<String>, String> {
+    let mut options = Vec::new();
+
+    let fractions = config
+        .memory_fractions()
+        .map_err(|error| error.to_string())?;
+    if fractions != MemoryFractions::default() {
+        options.extend(["--memory-fractions".to_owned(), fractions.to_string()]);
+    }
+
+    let ports = super::ports(config);
+    if ports != PortRange::default() {
+        options.extend(["--ports".to_owned(), ports.to_string()]);
+    }
+    Ok(options)
 }
 
 /// Returns the lowest and the highest number of TaskManagers. Fails if the first is above the second.

@@ -53,6 +53,7 @@ pub(super) fn settings(config: &Config) -> Result<KubernetesSettings, String> {
     Ok(KubernetesSettings {
         cluster_id: text("kubernetes.cluster-id").unwrap_or_default(),
         state_folder: text("state.backend.rocksdb.localdir").unwrap_or_default(),
+        disk: config.bytes("kubernetes.taskmanager.disk.size"),
         api,
         own_pod,
         image,
@@ -69,10 +70,25 @@ fn read_template(path: &str) -> Result<PodTemplate, String> {
             "expected at most {MAX_TEMPLATE_BYTES} bytes"
         )));
     }
+    parse(&text).and_then(PodTemplate::new).map_err(invalid)
+}
+
+fn parse(text: &str) -> Result<serde_json::Value, String> {
+    // Kubernetes reads `0440` as an octal number.
+    let options = serde_saphyr::options! { legacy_octal_numbers: true };
+
     // The parser's message quotes the file, which may have passwords.
-    let pod = serde_saphyr::from_str(&text).map_err(|error| {
+    serde_saphyr::from_str_with_options(text, options).map_err(|error| {
         let line = error.location().map_or(1, |location| location.line());
-        invalid(format!("expected one YAML document; check line {line}"))
-    })?;
-    PodTemplate::new(pod).map_err(invalid)
+        format!("expected one YAML document; check line {line}")
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn modes_of_files_are_octal() {
+        let modes = super::parse("[0440, 0o440, 288, 0, '0440']").unwrap();
+        assert_eq!(modes.to_string(), r#"[288,288,288,0,"0440"]"#);
+    }
 }

@@ -21,11 +21,13 @@ export async function followInfo(id, signal, receive) {
   }
 }
 
-/** Adds the job's entries in the status of the regions and in that of the autoscaler. */
+/** Adds the job's timeline, and its entries in the status of the regions and in that of the autoscaler. */
 async function withStatuses(info) {
   const { id, region, ended } = info.summary;
   const entryIn = async (path) => (ended == null ? (await get(path).catch(() => null))?.jobs.find((job) => job.id === id) : undefined);
-  return { ...info, region: region ? await entryIn('regions') : undefined, scaling: await entryIn('scaling') };
+  // An older JobManager has no timeline.
+  const timeline = await get(`jobs/${id}/timeline`).catch(() => []);
+  return { ...info, timeline, region: region ? await entryIn('regions') : undefined, scaling: await entryIn('scaling') };
 }
 
 async function readInfo(id) {

@@ -100,6 +100,8 @@ async function readFigures(id, signal, report) {
   const history = await get(`jobs/${job.id}/history`);
   if (signal.aborted) return;
   if (live.job?.id !== job.id) Object.assign(live, { history: [], events: [] });
+  // After an upgrade, the numbers of vertices in earlier figures mean other ones.
+  if (live.job && vertexNames(live.job).join() !== vertexNames(job).join()) live.history = [];
   Object.assign(live, { job, history: append(live.history, history, KEPT) });
   await loadEvents(0);
   report();

@@ -38,7 +38,7 @@
         <div><dt>reads</dt><dd>{short(read)}/s</dd></div>
         <div><dt>processor</dt><dd>{(now.cpu ?? 0).toFixed(1)} of {live.job.cores}</dd></div>
         <div><dt>pressure</dt><dd>{pressureLevel(pressure)}</dd></div>
-        <div><dt>runs</dt><dd>{duration(now.uptime_ms)}</dd></div>
+        <div><dt>runs</dt><dd>{duration(Math.max(now.uptime_ms, now.at - (summary?.started ?? now.at)))}</dd></div>
         {#if (now.attempt ?? 1) > 1}<div><dt>attempt</dt><dd>{now.attempt}</dd></div>{/if}
       </dl>
     {/if}

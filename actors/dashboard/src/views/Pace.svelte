@@ -5,72 +5,74 @@
   import Chart from './Chart.svelte';
 
   const END = 8.64e15;
-  const now = $derived(shown());
-  const times = $derived(live.history.map((figures) => figures.at));
-  const sources = $derived(live.job.plan.vertices.filter((one) => one.inputs.length === 0).map((one) => one.id));
-  const fed = $derived(new Set(live.job.edges.map((one) => one.from)));
-  const sinks = $derived(live.job.plan.vertices.filter((one) => !fed.has(one.id)).map((one) => one.id));
+  const MAX_POINTS = 600;
+  const DAY = 86_400_000;
 
-  /** Lets a function look at the figures of each second once, and not at those of ten minutes each second. */
-  function once(compute) {
+  /** Returns a function that sums figures up as the timeline of a cluster does. It looks at those of each second once. */
+  function summing(job) {
+    const producers = new Set(job.edges.map((edge) => edge.from));
+    const consumers = new Set(job.edges.map((edge) => edge.to));
     const known = new WeakMap();
-    return (figures) => {
-      if (!known.has(figures)) known.set(figures, compute(figures));
+
+    const sumUp = ({ at, cpu, memory, vertices }) => {
+      const point = { at, cpu, memory, read: 0, written: 0, backlog: null, watermark: null };
+      vertices.forEach(({ in_rate, out_rate, pending, watermark }, id) => {
+        if (!consumers.has(id)) point.read += in_rate;
+        if (!producers.has(id)) point.written += out_rate;
+        if (pending != null) point.backlog += pending;
+        if (watermark != null && watermark > -END) point.watermark = Math.min(watermark, point.watermark ?? END);
+      });
+      return point;
+    };
+    return (figures, index, history) => {
+      if (!known.has(figures)) {
+        const hasRestarted = figures.attempt > Math.max(1, history[index - 1]?.attempt ?? Infinity);
+        known.set(figures, { ...sumUp(figures), change: hasRestarted ? 'restart' : null });
+      }
       return known.get(figures);
     };
   }
-  const sum = (ids, field) => (figures) => ids.reduce((all, id) => all + (figures.vertices[id]?.[field] ?? 0), 0);
-  const read = $derived(once(sum(sources, 'in_rate')));
-  const written = $derived(once(sum(sinks, 'out_rate')));
-  const backlog = $derived(once(sum(sources, 'pending')));
-  const hasBacklog = $derived(sources.some((id) => now.vertices[id]?.pending != null));
-  const mark = $derived(route.query.at ? now.at : null);
 
-  const lagOf = once((figures) => {
-    let least = Infinity;
-    for (const { watermark } of figures.vertices) {
-      if (watermark != null && Math.abs(watermark) < END && watermark < least) least = watermark;
-    }
-    return least === Infinity ? null : Math.max(0, figures.at - least);
+  const pointOf = $derived(summing(live.job));
+  // The timeline has all runs, but it begins with the present leader, and is some seconds old.
+  const points = $derived.by(() => {
+    const own = live.history.map(pointOf);
+    const timeline = live.info?.timeline ?? [];
+    if (timeline.length === 0) return own;
+
+    const earlier = own.filter((point) => point.at < timeline[0].at);
+    const later = own.filter((point) => point.at > timeline.at(-1).at);
+    return [...earlier, ...timeline, ...later].slice(-MAX_POINTS);
   });
-  const lag = $derived(live.history.map(lagOf));
+  const values = (field) => points.map((point) => point[field]);
+
+  const changes = $derived(points.filter((point) => point.change));
+  const shared = $derived({ times: values('at'), changes, mark: route.query.at ? shown().at : null });
+  const hasBacklog = $derived(points.some((point) => point.backlog != null));
+  const lag = $derived(points.map(({ at, watermark }) => ((watermark ?? END) < END ? Math.max(0, at - watermark) : null)));
   // Replayed data of years ago has no lag that means anything.
-  const hasLag = $derived((lag.at(-1) ?? Infinity) < 86400000);
+  const hasLag = $derived((lag.at(-1) ?? Infinity) < DAY);
 </script>
 
-{#if live.history.length > 1}
+{#if points.length > 1}
   <section class="panel charts">
     <Chart
       title="Records per second"
-      {times}
-      {mark}
+      {...shared}
       format={short}
       series={[
-        { name: 'read', color: 'busy', values: live.history.map(read) },
-        { name: 'written', color: 'tide', dash: [5, 3], values: live.history.map(written) },
+        { name: 'read', color: 'busy', values: values('read') },
+        { name: 'written', color: 'tide', dash: [5, 3], values: values('written') },
       ]}
     />
-    <Chart
-      title="Processor"
-      {times}
-      {mark}
-      format={(value) => value.toFixed(1)}
-      series={[{ name: 'busy cores', color: 'busy', values: live.history.map((f) => f.cpu) }]}
-    />
+    <Chart title="Processor" {...shared} unit={0.01} format={(value) => value.toFixed(2)} series={[{ name: 'busy cores', color: 'busy', values: values('cpu') }]} />
     {#if hasBacklog}
-      <Chart title="Backlog of the sources" {times} {mark} format={short} series={[{ name: 'records', color: 'blocked', values: live.history.map(backlog) }]} />
+      <Chart title="Backlog of the sources" {...shared} format={short} series={[{ name: 'records', color: 'blocked', values: values('backlog') }]} />
     {/if}
     {#if hasLag}
-      <Chart title="Event time behind the clock" {times} {mark} format={duration} series={[{ name: 'lag', color: 'blocked', values: lag }]} />
+      <Chart title="Event time behind the clock" {...shared} format={duration} series={[{ name: 'lag', color: 'blocked', values: lag }]} />
     {/if}
-    <Chart
-      title="Memory"
-      {times}
-      {mark}
-      format={bytes}
-      binary
-      series={[{ name: 'resident', color: 'tide', values: live.history.map((f) => f.memory) }]}
-    />
+    <Chart title="Memory" {...shared} format={bytes} binary series={[{ name: 'resident', color: 'tide', values: values('memory') }]} />
   </section>
 {/if}
 

@@ -1,6 +1,6 @@
 //! Creates objects that must not exist yet, and remembers the requests whose outcome is unknown.
 
-use super::{ObjectStorage, chain};
+use super::{ObjectStorage, status};
 use object_store::path::Path as ObjectPath;
 use object_store::{Error as StoreError, ObjectStore, PutMode, PutPayload};
 use std::collections::BTreeSet;
@@ -101,7 +101,7 @@ impl ObjectStorage {
         }
         publications.overwrites.store(true, SeqCst);
         tracing::warn!(
-            "{} ignores the header If-None-Match, so two runs of one job can overwrite each other's checkpoints; \
+            "{} ignores conditions such as If-None-Match, so two runs of one job can overwrite each other's checkpoints; \
              never start a job twice, or use a store with conditional puts",
             self.shared.name
         );
@@ -114,9 +114,5 @@ fn is_rejection(error: &StoreError) -> bool {
     let StoreError::Generic { .. } = error else {
         return true;
     };
-    // The client offers the status only as text.
-    let text = chain(error);
-    let status = text.split("status code: ").nth(1);
-    let status = status.and_then(|status| status.get(..3)?.parse().ok());
-    matches!(status, Some(400..=499 | 501 | 507))
+    matches!(status(error), Some(400..=499 | 501 | 507))
 }

@@ -10,6 +10,7 @@ use crate::execution::runner::RunningJob;
 use crate::jobmanager::{CallError, JobEnd, JobManagers, MasterOrders, MasterReport};
 use crate::monitoring::job_report::JobReport;
 use crate::monitoring::journal::{JobRestart, JobStatus, shortened};
+use crate::monitoring::pace::Pace;
 use crate::monitoring::telemetry::Telemetry;
 use crate::pressure::Bottleneck;
 use crate::remote::WorkerCalls;
@@ -136,6 +137,7 @@ impl Session {
             handover: self.handover.report(),
             // `send` adds it, so that another load doesn't count as news.
             load: None,
+            pace: None,
         }
     }
 
@@ -175,7 +177,9 @@ impl Session {
     /// Sends a heartbeat, and returns the desired state of the job.
     fn send(&mut self, report: &MasterReport, is_news: bool) -> Result<MasterOrders, CallError> {
         let path = format!("/tidegate/v1/internal/masters/{}", self.role.job);
+        let latest = self.telemetry.live.latest();
         let report = &MasterReport {
+            pace: (latest.at > 0).then(|| Pace::of(&self.telemetry.job, &latest)),
             load: self.scaling.load(&self.telemetry),
             ..report.clone()
         };

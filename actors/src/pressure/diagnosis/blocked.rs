@@ -1,7 +1,7 @@
 //! Diagnoses a job whose subtasks wait for room: which operator or task holds them back, and why.
 
 use super::obstacles::{Actors, Culprit};
-use super::{ASYNC_CALLS, Interval, MIN_BUSY_SHARE, MORE_CORES, ThreadUse, percent};
+use super::{ASYNC_CALLS, BETTER_KEY, Interval, MIN_BUSY_SHARE, MORE_CORES, ThreadUse, percent};
 use crate::monitoring::figures::SubtaskFigures;
 use crate::pressure::reason::{Bottleneck, Diagnosis};
 use std::collections::HashMap;
@@ -162,8 +162,7 @@ impl SlowTask {
                 self.name,
                 percent(self.share)
             ),
-            advice: "Choose a key that spreads the records better, or aggregate in two steps."
-                .to_owned(),
+            advice: BETTER_KEY.to_owned(),
             ..Diagnosis::default()
         }
     }

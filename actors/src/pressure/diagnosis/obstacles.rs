@@ -52,6 +52,12 @@ impl<'a> Actors<'a> {
         // Obstacles may lead in a circle, as subtasks of one task wait for each other.
         for _ in 0..=self.by_task.iter().map(Vec::len).sum() {
             match self.get(task, subtask)?.blocked_by? {
+                // Only watermark alignment makes this operator wait.
+                BlockedBy::Operator(operator)
+                    if self.job.operators[operator as usize].kind == "watermarks" =>
+                {
+                    return None;
+                }
                 BlockedBy::Operator(operator) => return Some(Culprit::Operator(operator)),
                 BlockedBy::Channel { edge, to } => {
                     let TaskId(next) = self.job.tasks_of(EdgeId(edge)).1;

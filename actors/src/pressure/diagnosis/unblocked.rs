@@ -1,7 +1,8 @@
 //! Diagnoses a job in which no subtask waits for room: its cores, its rate limit or its input set the pace.
 
+use super::limits::starved;
 use super::obstacles::Actors;
-use super::{ASYNC_CALLS, Interval, MIN_BUSY_SHARE, MORE_CORES, ThreadUse, percent};
+use super::{Interval, MIN_BUSY_SHARE, ThreadUse, percent};
 use crate::monitoring::figures::SubtaskFigures;
 use crate::pressure::reason::{Bottleneck, Diagnosis};
 use tidegate_engine::graph::{SOURCE_KIND, VertexId};
@@ -20,30 +21,12 @@ pub(super) fn diagnose(actors: &Actors<'_>, interval: &Interval<'_>) -> Diagnosi
 
 /// Returns the diagnosis for a job whose threads are all busy.
 fn diagnose_full_cores(interval: &Interval<'_>, busy_threads: f64) -> Diagnosis {
-    let (kind, text, advice) = match interval.thread_use(busy_threads) {
-        ThreadUse::Working => (
-            Bottleneck::Speed,
-            "The job runs at full speed: all its cores are busy.".to_owned(),
-            "",
-        ),
-        ThreadUse::Starved => (
-            Bottleneck::Processor,
-            format!(
-                "Other programs hold the job back: they use the processor, and {}.",
-                interval.received_cores()
-            ),
-            MORE_CORES,
-        ),
-        ThreadUse::Blocked => (
-            Bottleneck::BlockingCode,
-            "The job's own code holds it back: it blocks all threads and waits.".to_owned(),
-            ASYNC_CALLS,
-        ),
-    };
+    if interval.thread_use(busy_threads) == ThreadUse::Starved {
+        return starved(interval);
+    }
     Diagnosis {
-        kind,
-        text,
-        advice: advice.to_owned(),
+        kind: Bottleneck::Speed,
+        text: "The job runs at full speed: all its cores are busy.".to_owned(),
         ..Diagnosis::default()
     }
 }

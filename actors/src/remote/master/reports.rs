@@ -90,4 +90,6 @@ fn publish_subtask(subtask: SubtaskReport, telemetry: &Telemetry) {
     stats.longest_turn_ns.fetch_max(longest, Relaxed);
     stats.splits.show(subtask.splits);
     stats.splits.set_pending(subtask.pending);
+    stats.splits.set_partitions(subtask.partitions);
+    stats.splits.set_held(subtask.is_held);
 }

@@ -6,7 +6,7 @@ use crate::remote::connection::{Acceptor, ConnectionSettings};
 use crate::remote::exit::was_killed;
 use crate::remote::process::WorkerProcess;
 use crate::remote::protocol::{Hello, VERSION};
-use crate::system::program;
+use crate::system::{ports, program};
 use crate::tls::TlsSettings;
 use std::collections::HashMap;
 use std::io;
@@ -14,7 +14,6 @@ use std::net::SocketAddr;
 use std::time::{Duration, Instant};
 use tidegate_engine::error::{Error, Result};
 use tidegate_engine::graph::JobGraph;
-use tokio::net::TcpListener;
 use tokio::time::timeout;
 
 /// A process that has not connected yet.
@@ -36,8 +35,7 @@ impl Workers {
         let failed = |error: io::Error| {
             Error::external(format_args!("could not listen for workers: {error}"))
         };
-        let listener = TcpListener::bind((self.settings.host, 0)).await;
-        let listener = listener.map_err(failed)?;
+        let listener = ports::listen_async(self.settings.host).map_err(failed)?;
         let address = listener.local_addr().map_err(failed)?;
         let settings = ConnectionSettings {
             token: self.token.clone(),

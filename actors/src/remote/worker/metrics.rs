@@ -81,6 +81,8 @@ fn report_subtask(mut snapshot: SubtaskSnapshot, stats: &JobStats, now: Duration
         longest_turn: stats.longest_turn_ns.swap(0, Relaxed),
         splits: stats.splits.snapshot(),
         pending: stats.splits.pending(),
+        partitions: stats.splits.partitions(),
+        is_held: stats.splits.is_held(),
     }
 }
 

@@ -80,18 +80,11 @@ impl Segments {
             let index = (number - self.first) as usize;
             if index == self.files.len() {
                 let path = self.folder.join(format!("state-log-{number}"));
-                let mut options = File::options();
-                // Otherwise each read would check if the time of access is due for an update.
+                let file = File::create_new(&path)?;
+                // Otherwise each read would check if the time of access is due for an update. Only the owner may set the
+                // flag, and some volumes give all files to another user.
                 #[cfg(target_os = "linux")]
-                std::os::unix::fs::OpenOptionsExt::custom_flags(
-                    &mut options,
-                    rustix::fs::OFlags::NOATIME.bits() as i32,
-                );
-                let file = options
-                    .read(true)
-                    .write(true)
-                    .create_new(true)
-                    .open(&path)?;
+                let _ = rustix::fs::fcntl_setfl(&file, rustix::fs::OFlags::NOATIME);
                 self.files.push_back(Arc::new(Segment { file, path }));
             }
             self.files[index].file.write_all_at(&bytes[range], offset)?;

@@ -1,5 +1,5 @@
 # The settings of all JobManagers in all regions.
-rest.bind-address: 0.0.0.0
+rest.bind-address: "::"
 # Storing a program still needs an admin's token.
 web.submit.enable: true
 log.format: json

@@ -1,4 +1,4 @@
-# Keeps a JobManager of this region while nodes are drained.
+# Keeps a JobManager and the TaskManagers of this region while nodes are drained.
 apiVersion: policy/v1
 kind: PodDisruptionBudget
 metadata:
@@ -7,3 +7,12 @@ spec:
   maxUnavailable: 1
   selector:
     matchLabels: { app: tidegate-jobmanager }
+---
+apiVersion: policy/v1
+kind: PodDisruptionBudget
+metadata:
+  name: tidegate-taskmanager
+spec:
+  maxUnavailable: 1
+  selector:
+    matchLabels: { app: tidegate-taskmanager }

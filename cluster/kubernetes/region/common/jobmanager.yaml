@@ -8,6 +8,13 @@ spec:
   template:
     spec:
       automountServiceAccountToken: false
+      # With DoNotSchedule, no JobManager would start on nodes without a zone.
+      topologySpreadConstraints:
+        - topologyKey: topology.kubernetes.io/zone
+          maxSkew: 1
+          whenUnsatisfiable: ScheduleAnyway
+          labelSelector:
+            matchLabels: { app: tidegate-jobmanager }
       affinity:
         podAntiAffinity:
           requiredDuringSchedulingIgnoredDuringExecution:

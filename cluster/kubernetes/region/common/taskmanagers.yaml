@@ -5,11 +5,16 @@ metadata:
   name: tidegate-taskmanager
 spec:
   replicas: 3
+  # A region without TaskManagers counts as lost, so an old one goes only after a new one has reported for a while.
+  minReadySeconds: 30
+  strategy:
+    rollingUpdate: { maxUnavailable: 0, maxSurge: 1 }
   selector:
     matchLabels: { app: tidegate-taskmanager }
   template:
     metadata:
-      labels: { app: tidegate-taskmanager }
+      labels: { app: tidegate-taskmanager, sidecar.istio.io/inject: "false" }
+      annotations: { cluster-autoscaler.kubernetes.io/safe-to-evict: "true" }
     spec:
       # The programs of users run here.
       automountServiceAccountToken: false
@@ -45,6 +50,10 @@ spec:
                 configMapKeyRef: { name: tidegate-region, key: TIDEGATE__JOBMANAGER__MEMBERS }
             - { name: TIDEGATE_CONFIG, value: /etc/tidegate/security/config.yaml }
             - { name: ROCKSDB_DATA_DIR, value: /opt/tidegate/state }
+          readinessProbe:
+            exec:
+              command: [test, -e, /var/lib/tidegate/taskmanager/ready]
+            timeoutSeconds: 5
           resources:
             requests: { cpu: "1", memory: 2Gi }
             limits: { cpu: "1", memory: 2Gi }

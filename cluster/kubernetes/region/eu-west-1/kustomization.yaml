@@ -5,6 +5,7 @@ namespace: tidegate
 resources:
   - ../common
   - services.yaml
+components: [../private]
 labels:
   - pairs: { app.kubernetes.io/name: tidegate, region: eu-west-1 }
     includeTemplates: true
@@ -20,6 +21,9 @@ patches:
   # The name of a pod chooses its certificate and its URL, so it must differ between regions.
   - target: { kind: StatefulSet }
     patch: '[{ "op": "replace", "path": "/metadata/name", "value": "tidegate-jobmanager-eu" }]'
+  # Each other region may drain one of its two. With this one, that would be three of five.
+  - target: { kind: PodDisruptionBudget, name: tidegate-jobmanager }
+    patch: '[{ "op": "replace", "path": "/spec/maxUnavailable", "value": 0 }]'
 replicas:
   - { name: tidegate-jobmanager, count: 1 }
   - { name: tidegate-taskmanager, count: 0 }

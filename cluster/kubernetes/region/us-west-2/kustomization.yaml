@@ -5,6 +5,7 @@ namespace: tidegate
 resources:
   - ../common
   - services.yaml
+components: [../private]
 labels:
   - pairs: { app.kubernetes.io/name: tidegate, region: us-west-2 }
     includeTemplates: true

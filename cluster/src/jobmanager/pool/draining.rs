@@ -70,7 +70,7 @@ fn find_movable_jobs(manager: &Manager) -> Vec<String> {
     movable
 }
 
-fn runs_on(job: &JobRecord, taskmanager: &str) -> bool {
+pub(super) fn runs_on(job: &JobRecord, taskmanager: &str) -> bool {
     let workers = job.workers.iter().map(|site| &site.taskmanager);
     job.end.is_none() && workers.chain(&job.master).any(|site| site == taskmanager)
 }

@@ -61,7 +61,7 @@ impl View {
         let removed = self
             .actual
             .keys()
-            .filter(|name| self.pool.has_removed(name));
+            .filter(|name| self.pool.has_removed(name) && !self.actual[*name].is_deleted);
         let mut steps: Vec<Step> = removed.cloned().map(Step::Delete).collect();
         let kept = self.pool.kept().count();
         if kept > self.max {
@@ -97,6 +97,7 @@ impl View {
         let is_live = |one: &&InstanceStatus| {
             matches!(one.phase, InstancePhase::Pending | InstancePhase::Running)
                 && !self.lost.contains(&one.name)
+                && !one.is_deleted
         };
         self.actual.values().filter(is_live).count()
     }
@@ -117,6 +118,8 @@ impl View {
             _ if self.must_back_off(name) => return None,
             InstancePhase::Failed => format!("it has failed: {message}"),
             InstancePhase::Stopped => "it was stopped".to_owned(),
+            // The platform says only after the exit whether this is one more eviction.
+            _ if self.stopping.contains(name) && self.is_last_attempt(name) => return None,
             _ if self.stopping.contains(name) => "it has received SIGTERM".to_owned(),
             // A short silence is no reason to move jobs that still run.
             _ if is_abandoned || self.lacks_slots && self.lost.contains(name) => {
@@ -136,6 +139,14 @@ impl View {
     fn is_young(&self, name: &str) -> bool {
         let instance = self.pool.instances.get(name);
         instance.is_some_and(|instance| self.now - instance.created < START_WINDOW_MS)
+    }
+
+    fn is_last_attempt(&self, name: &str) -> bool {
+        self.is_young(name)
+            && self
+                .failures
+                .get(name)
+                .is_some_and(|before| before + 1 >= MAX_ATTEMPTS)
     }
 
     /// Returns the number of failed attempts in a row that ends with this instance.
@@ -322,5 +333,22 @@ mod tests {
         assert_eq!(steps(&view), "Replace(tm-2)");
         view.reporting.remove("tm-3");
         assert_eq!(steps(&view), "");
+    }
+
+    #[test]
+    fn the_third_eviction_in_a_row_is_not_replaced_at_its_signal() {
+        let mut view = view(&[Running, Running]);
+        view.stopping = view.actual.keys().cloned().collect();
+        view.failures = [("tm-2".to_owned(), 2)].into();
+        assert_eq!(steps(&view), "Replace(tm-1)");
+    }
+
+    #[test]
+    fn a_pod_that_a_finalizer_keeps_holds_up_no_update() {
+        let mut view = view(&[Running, Stopped]);
+        view.pool.instances.remove("tm-2");
+        view.actual.get_mut("tm-2").expect("it exists").is_deleted = true;
+        view.template_hash = Some("new".to_owned());
+        assert_eq!(steps(&view), "Replace(tm-1)");
     }
 }

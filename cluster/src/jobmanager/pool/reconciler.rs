@@ -1,5 +1,6 @@
 //! The leader's loop that creates and deletes TaskManagers. A new leader needs only the record to continue it.
 
+use super::draining::runs_on;
 use super::plan::{MAX_ATTEMPTS, Step, View};
 use super::{now, used_slots};
 use crate::jobmanager::manager::{Manager, PoolProblem};
@@ -8,7 +9,7 @@ use crate::orchestrator::{
     InstancePhase, InstanceSpec, InstanceStatus, Orchestrator, OrchestratorError,
     OrchestratorSettings,
 };
-use crate::registry::{Command, TaskManagerPool};
+use crate::registry::{Command, Eviction, JobAttempt, TaskManagerPool, TaskManagerRecord};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -75,6 +76,10 @@ struct Memory {
     silent: BTreeMap<String, Instant>,
     /// The failed attempts before each instance.
     failures: BTreeMap<String, u32>,
+    /// The instance that replaces each draining one.
+    successors: BTreeMap<String, String>,
+    /// The attempts that each instance ran before it was drained.
+    attempts: BTreeMap<String, Vec<JobAttempt>>,
     /// The latest rejection of each instance.
     rejections: BTreeMap<String, (Instant, OrchestratorError)>,
     /// The last time at which each machine had a lost instance.
@@ -107,6 +112,8 @@ impl Reconciler<'_> {
         }
         let mut view = self.observe(self.orchestrator.list_instances().await?);
         view.template_hash = self.agreed_template(&view).await;
+        self.note_attempts(&view);
+
         let mut problems = describe_problems(&view);
         let mut last_instance = view.pool.last_instance;
         for step in view.next_steps() {
@@ -212,18 +219,13 @@ impl Reconciler<'_> {
                 return self.orchestrator.delete_instance(name).await;
             }
             Step::Dismiss(name) => {
-                tracing::info!("removing TaskManager {name}");
-                let _ = self
-                    .manager
-                    .change(Command::Dismiss {
-                        instance: name.clone(),
-                    })
-                    .await;
+                self.dismiss(name, view).await;
                 return Ok(());
             }
             Step::Replace { name, reason } => {
                 let next = TaskManagerPool::name_of(*last_instance + 1);
                 tracing::warn!("replacing TaskManager {name} with {next}: {reason}");
+                self.memory.successors.insert(name.clone(), next.clone());
                 self.memory
                     .failures
                     .insert(next, view.failed_attempts(name));
@@ -242,6 +244,68 @@ impl Reconciler<'_> {
             *last_instance += u64::from(add);
         }
         Ok(())
+    }
+
+    /// Remembers the work of each instance. It has moved on by the time that the platform names the reason for an eviction.
+    fn note_attempts(&mut self, view: &View) {
+        self.manager.replica.read(|registry| {
+            for (taskmanager, TaskManagerRecord { instance, .. }) in &registry.taskmanagers {
+                if view.reporting.contains_key(instance) && !registry.pool.is_leaving(instance) {
+                    let jobs = registry
+                        .jobs
+                        .iter()
+                        .filter(|(_, job)| runs_on(job, taskmanager));
+                    let attempts = jobs.map(|(id, job)| JobAttempt {
+                        job: id.clone(),
+                        run: job.run,
+                        attempt: job.attempt,
+                    });
+                    self.memory
+                        .attempts
+                        .insert(instance.clone(), attempts.collect());
+                }
+            }
+        });
+    }
+
+    /// Removes an instance from the record. Its reason is saved first, as it ends with the pod.
+    async fn dismiss(&mut self, name: &str, view: &View) {
+        let failed = view
+            .actual
+            .get(name)
+            .filter(|status| status.phase == InstancePhase::Failed);
+        match failed {
+            Some(status) => tracing::warn!("removing TaskManager {name}: {}", status.message),
+            None => tracing::info!("removing TaskManager {name}"),
+        }
+
+        // It may have been replaced at its SIGTERM, before that was known to be a failure.
+        if let Some(successor) = self
+            .memory
+            .successors
+            .remove(name)
+            .filter(|_| failed.is_some())
+        {
+            self.memory
+                .failures
+                .insert(successor, view.failed_attempts(name));
+        }
+
+        let attempts = self.memory.attempts.remove(name).unwrap_or_default();
+        let eviction = failed
+            .filter(|status| status.is_evicted)
+            .map(|status| Eviction {
+                message: status.message.clone(),
+                attempts,
+                at: now(),
+            });
+        let _ = self
+            .manager
+            .change(Command::Dismiss {
+                instance: name.to_owned(),
+                eviction,
+            })
+            .await;
     }
 
     async fn create(&mut self, name: &str) -> Result<(), OrchestratorError> {

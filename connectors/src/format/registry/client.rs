@@ -1,10 +1,12 @@
 //! Blocking requests to a schema registry. If one of its URLs doesn't answer, the next one gets the request.
 
+use crate::dns::CachingResolver;
 use reqwest::header::CONTENT_TYPE;
 use reqwest::{Certificate, Identity, Url, blocking};
 use serde_json::Value;
 use std::io::Read;
 use std::path::PathBuf;
+use std::sync::Arc;
 use std::time::Duration;
 use tidegate_engine::error::{Error, Result};
 
@@ -194,7 +196,9 @@ impl Client {
         };
         // An error means that a provider is installed already, and any is good.
         drop(rustls::crypto::ring::default_provider().install_default());
-        let mut builder = blocking::Client::builder().no_proxy();
+        let mut builder = blocking::Client::builder()
+            .no_proxy()
+            .dns_resolver(Arc::new(CachingResolver));
         if let Some(path) = &settings.ca_file {
             builder = builder
                 .tls_certs_only(Certificate::from_pem_bundle(&read(path)?).map_err(unusable)?);

@@ -310,3 +310,18 @@ fn wrong_settings_are_found_before_the_job_starts() {
     let skipping = HttpSink::new(client(url)).on_error(OnError::Skip);
     assert_eq!(skipping.check(), Ok(()));
 }
+
+#[test]
+fn a_refusal_that_comes_before_the_end_of_a_large_body_is_reported() {
+    let client = HttpClient::json(server::refusing_large_bodies()).allow_local(true);
+    let record = "x".repeat(8 << 20);
+    let runtime = Runtime::new().unwrap();
+
+    for _ in 0..20 {
+        let error = runtime.block_on(client.send(&record)).unwrap_err();
+        assert!(
+            error.status() == Some(413) && !error.is_transient(),
+            "{error}"
+        );
+    }
+}

@@ -71,6 +71,29 @@ impl Server {
     }
 }
 
+/// Starts a server that answers 413 to the head of each request with a large body, and disconnects. Returns its URL.
+pub fn refusing_large_bodies() -> String {
+    let listener = TcpListener::bind("127.0.0.1:0").expect("a port is free");
+    let url = format!("http://{}", listener.local_addr().expect("it listens"));
+
+    thread::spawn(move || {
+        for mut connection in listener.incoming().flatten() {
+            let head = BufReader::new(&connection)
+                .lines()
+                .map_while(Result::ok)
+                .take_while(|line| !line.is_empty());
+            let length: u64 = head
+                .filter_map(|line| line.strip_prefix("content-length: ")?.parse::<u64>().ok())
+                .sum();
+            if length > 1 << 20 {
+                let _ =
+                    connection.write_all(b"HTTP/1.1 413 Too Large\r\nConnection: close\r\n\r\n");
+            }
+        }
+    });
+    url
+}
+
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

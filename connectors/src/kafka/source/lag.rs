@@ -27,6 +27,8 @@ pub(super) struct Lag(Arc<Shared>);
 struct Shared {
     metrics: MetricGroup,
     total: Gauge,
+    /// The total at the latest update, without the records that were read since.
+    unread: AtomicI64,
     /// `true` once the brokers have answered.
     is_known: AtomicBool,
     partitions: Mutex<Vec<Arc<Reading>>>,
@@ -83,6 +85,7 @@ impl Lag {
     pub(super) fn new(metrics: &MetricGroup) -> Self {
         Lag(Arc::new(Shared {
             total: metrics.gauge("records.lag"),
+            unread: AtomicI64::new(0),
             is_known: AtomicBool::new(false),
             metrics: metrics.clone(),
             partitions: Mutex::default(),
@@ -94,10 +97,15 @@ impl Lag {
         &self.0.metrics
     }
 
-    /// Returns the lag of all partitions at the latest update.
+    /// Returns the lag of all partitions, up to their ends at the latest update.
     pub(super) fn total(&self) -> Option<u64> {
         let is_known = self.0.is_known.load(SeqCst);
-        is_known.then(|| self.0.total.get() as u64)
+        is_known.then(|| self.0.unread.load(SeqCst).max(0) as u64)
+    }
+
+    /// Takes records that were read off the lag. Otherwise they would look like arrivals until the next update.
+    pub(super) fn subtract(&self, records: usize) {
+        self.0.unread.fetch_sub(records as i64, SeqCst);
     }
 
     /// Adds the metrics of a partition.
@@ -164,6 +172,7 @@ impl Lag {
             total += lag;
         }
         self.0.total.set(total as f64);
+        self.0.unread.store(total, SeqCst);
         self.0.is_known.store(true, SeqCst);
     }
 }

@@ -278,6 +278,7 @@ impl<D: Deserializer> KafkaReader<D> {
         let Partition { split, reading, .. } = &self.partitions[index];
         if taken > 0 {
             reading.reached(split.next);
+            self.lag.subtract(taken);
         }
         match state {
             ReadState::Open => {}
@@ -404,6 +405,10 @@ impl<D: Deserializer> SourceReader for KafkaReader<D> {
 
     fn pending(&self) -> Option<u64> {
         self.lag.total()
+    }
+
+    fn partition_count(&self) -> u32 {
+        self.partitions.len() as u32
     }
 
     fn position(&self) -> String {

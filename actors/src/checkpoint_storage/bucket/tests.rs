@@ -13,7 +13,7 @@ pub(in super::super) fn open(server: &MockS3, more: &[(&str, &str)]) -> ObjectSt
     let mut variables = server.environment();
     let more = [("AWS_READ_TIMEOUT", "200ms")].iter().chain(more);
     variables.extend(more.map(|(name, value)| ((*name).to_owned(), (*value).to_owned())));
-    open_with(&format!("{S3}{BUCKET}/job"), &variables).expect("opens")
+    open_with(&format!("s3://{BUCKET}/job"), &variables).expect("opens")
 }
 
 /// Returns content whose pieces differ.

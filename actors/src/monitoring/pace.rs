@@ -1,0 +1,61 @@
+//! The sums that the dashboard charts. Unlike the metrics of vertices, they mean the same in each version of a job.
+
+use super::figures::{JobFigures, VertexFigures};
+use serde::{Deserialize, Serialize};
+use std::collections::HashSet;
+use tidegate_engine::channel::EdgeId;
+use tidegate_engine::graph::JobGraph;
+use tidegate_engine::time::Timestamp;
+
+/// The pace of a whole job in one second.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+pub struct Pace {
+    /// The end of the second, in milliseconds since 1970.
+    pub at: i64,
+    /// Records per second that the sources read.
+    pub read: f64,
+    /// Records per second that the sinks write.
+    pub written: f64,
+    /// Records that wait at the sources; `None` if no source knows them.
+    pub backlog: Option<u64>,
+    /// The earliest watermark.
+    pub watermark: Option<i64>,
+    /// Busy cores.
+    pub cpu: f64,
+    /// Resident memory of the master, in bytes.
+    pub memory: u64,
+}
+
+impl Pace {
+    pub(crate) fn of(job: &JobGraph, figures: &JobFigures) -> Self {
+        let ends = (0..job.edges.len() as u32).map(|edge| job.ends(EdgeId(edge)));
+        let (producers, consumers): (HashSet<u32>, HashSet<u32>) =
+            ends.map(|(from, to)| (from.0, to.0)).unzip();
+        let sum_without = |inner: HashSet<u32>, rate: fn(&VertexFigures) -> f64| {
+            (0..)
+                .zip(&figures.vertices)
+                .filter(|(id, _)| !inner.contains(id))
+                .map(|(_, vertex)| rate(vertex))
+                .sum()
+        };
+        let watermarks = figures
+            .vertices
+            .iter()
+            .filter_map(|vertex| vertex.watermark);
+
+        Pace {
+            at: figures.at,
+            read: sum_without(consumers, |vertex| vertex.in_rate),
+            written: sum_without(producers, |vertex| vertex.out_rate),
+            backlog: figures
+                .vertices
+                .iter()
+                .filter_map(|vertex| vertex.pending)
+                .reduce(u64::saturating_add),
+            watermark: watermarks.filter(|at| *at != Timestamp::MIN.0).min(),
+            cpu: figures.cpu,
+            memory: figures.memory,
+        }
+    }
+}

@@ -1,0 +1,39 @@
+//! The resolver of connectors. It works while DNS fails or is slow.
+
+use std::net::{SocketAddr, ToSocketAddrs};
+use std::{io, thread};
+use tidegate_engine::addresses::{AddressCache, LOOKUP_TIMEOUT};
+use tidegate_engine::clock::Clock;
+
+static CACHE: AddressCache = AddressCache::new(Clock::System, start_lookup);
+
+fn start_lookup(host: String) -> io::Result<()> {
+    let look_up = move || CACHE.record(&host, (host.as_str(), 0).to_socket_addrs());
+    thread::Builder::new()
+        .name("tidegate-dns".into())
+        .spawn(look_up)
+        .map(drop)
+}
+
+/// Returns at least one address of a host. It may block.
+pub(crate) fn resolve(host: &str, port: u16) -> io::Result<Vec<SocketAddr>> {
+    let found = CACHE.resolve(host, LOOKUP_TIMEOUT)?;
+    Ok(found
+        .into_iter()
+        .map(|address| SocketAddr::new(address, port))
+        .collect())
+}
+
+/// Calls [`resolve`] for HTTP clients.
+#[cfg(any(feature = "http", feature = "schema-registry"))]
+pub(crate) struct CachingResolver;
+
+#[cfg(any(feature = "http", feature = "schema-registry"))]
+impl reqwest::dns::Resolve for CachingResolver {
+    fn resolve(&self, name: reqwest::dns::Name) -> reqwest::dns::Resolving {
+        Box::pin(async {
+            let found = tokio::task::spawn_blocking(move || resolve(name.as_str(), 0)).await??;
+            Ok(Box::new(found.into_iter()) as _)
+        })
+    }
+}

@@ -1,0 +1,2 @@
+resources: [../../../cluster/kubernetes/region/us-east-1]
+components: [../../../cluster/kubernetes/openshift]
