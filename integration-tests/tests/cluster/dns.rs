@@ -94,25 +94,12 @@ fn a_cluster_runs_elects_and_starts_jobs_without_dns() {
         ))
         .unwrap();
 
-    let named = |text: String| text.replace("127.0.0.1", "localhost");
-    let mut command = visits();
-    command
-        .arg(format!("--to=kafka={servers}/{}", topic.name))
-        .arg(named(format!(
-            "--to=postgres={url}?application_name={table}/{table}"
-        )))
-        .args([
-            &format!("--checkpoint-dir=s3://{BUCKET}"),
-            "--checkpoint-interval=300",
-        ])
-        .args(
-            store
-                .environment()
-                .iter()
-                .map(|(name, value)| named(format!("--env={name}={value}"))),
-        )
-        .envs(store.environment());
-    let job = cluster.submit(&mut command);
+    let job = cluster.submit(&mut job_with_named_hosts(
+        &format!("{servers}/{}", topic.name),
+        &url,
+        &table,
+        &store,
+    ));
     cluster.until(&job, "RUNNING");
 
     let mut counter = Client::connect(&url, NoTls).unwrap();
@@ -148,6 +135,29 @@ fn a_cluster_runs_elects_and_starts_jobs_without_dns() {
     database
         .batch_execute(&format!("DROP TABLE {table}"))
         .unwrap();
+}
+
+/// Returns a job that reaches its database and its checkpoints by name, and not by address.
+fn job_with_named_hosts(topic: &str, url: &str, table: &str, store: &MockS3) -> Command {
+    let named = |text: String| text.replace("127.0.0.1", "localhost");
+    let mut command = visits();
+    command
+        .arg(format!("--to=kafka={topic}"))
+        .arg(named(format!(
+            "--to=postgres={url}?application_name={table}/{table}"
+        )))
+        .args([
+            &format!("--checkpoint-dir=s3://{BUCKET}"),
+            "--checkpoint-interval=300",
+        ])
+        .args(
+            store
+                .environment()
+                .iter()
+                .map(|(name, value)| named(format!("--env={name}={value}"))),
+        )
+        .envs(store.environment());
+    command
 }
 
 fn visits() -> Command {

@@ -20,32 +20,34 @@ const READ_CHARTS: &str = "
         if (charts.every(([, texts]) => texts)) done(charts);
     }, 50));";
 
+/// Submits a release of the job, or upgrades to it. Returns the ID of the job.
+fn release(cluster: &Cluster, number: &str) -> String {
+    let mut command = Command::new(example("visits"));
+    command.args([
+        "--from=generator",
+        "--rate=20",
+        "--to=files=out",
+        "--parallelism=1",
+        "--job-upgrade=visits",
+        "--release",
+        number,
+    ]);
+    command.args([
+        "--checkpoint-dir=checkpoints",
+        "--checkpoint-interval=500",
+        "--state-dir=state",
+    ]);
+    cluster.prepare(command.args(["--detach", "--jobmanager", &cluster.url(1)]));
+
+    let ended = run_command(command.current_dir(cluster.folder()));
+    assert_eq!(ended.code, Some(0), "{ended:#?}");
+    ended.stdout.trim().to_owned()
+}
+
 #[test]
 fn charts_continue_through_a_rescale_an_upgrade_and_a_restart() {
     let cluster = Cluster::start(["--jobmanagers=1", "--taskmanagers=1", "--slots=4"]);
-    let release = |number: &str| {
-        let mut command = Command::new(example("visits"));
-        command.args([
-            "--from=generator",
-            "--rate=20",
-            "--to=files=out",
-            "--parallelism=1",
-            "--job-upgrade=visits",
-            "--release",
-            number,
-        ]);
-        command.args([
-            "--checkpoint-dir=checkpoints",
-            "--checkpoint-interval=500",
-            "--state-dir=state",
-        ]);
-        cluster.prepare(command.args(["--detach", "--jobmanager", &cluster.url(1)]));
-
-        let ended = run_command(command.current_dir(cluster.folder()));
-        assert_eq!(ended.code, Some(0), "{ended:#?}");
-        ended.stdout.trim().to_owned()
-    };
-    let job = release("1");
+    let job = release(&cluster, "1");
     let has_run_since = |change: &str| {
         until(&format!("the timeline continues after '{change}'"), || {
             let timeline = cluster.get(&format!("/tidegate/v1/jobs/{job}/timeline"));
@@ -61,7 +63,7 @@ fn charts_continue_through_a_rescale_an_upgrade_and_a_restart() {
     has_run_since("");
     cluster.run(["rescale", &job, "2"]).well();
     has_run_since("rescale");
-    release("2");
+    release(&cluster, "2");
     has_run_since("upgrade");
     let taskmanager = cluster.get("/tidegate/v1/taskmanagers")[0]["pid"]
         .as_u64()

@@ -13,7 +13,7 @@ use tidegate::logging::targets_or;
 use tidegate_cluster::LogRetention;
 use tidegate_cluster::log_file::{self, append_to_own_copy};
 use tracing::field::Field;
-use tracing::{Event, Metadata, Subscriber};
+use tracing::{Event, Metadata};
 use tracing_subscriber::filter::{FilterExt, LevelFilter, Targets};
 use tracing_subscriber::fmt::layer;
 use tracing_subscriber::layer::{Context, Filter, Layer, SubscriberExt};
