@@ -1,5 +1,6 @@
 //! The checkout that the house rules look at: which files there are, and what each of them is.
 
+use super::code::{code_of, count_lines};
 use integration_tests::processes::root;
 use std::fmt;
 use std::path::Path;
@@ -77,7 +78,7 @@ impl File {
     }
 }
 
-/// The lengths of the files that ship. A `tests.rs` beside its module counts: it is read with it.
+/// The lines of code in the files that ship. A `tests.rs` beside its module counts: it is read with it.
 pub struct Lengths {
     files: usize,
     median: usize,
@@ -92,7 +93,7 @@ impl Lengths {
         let mut lengths: Vec<(usize, &str)> = checkout
             .sources()
             .filter(ships)
-            .map(|file| (file.text.lines().count(), file.path.as_str()))
+            .map(|file| (count_lines(&code_of(&file.text)), file.path.as_str()))
             .collect();
         lengths.sort_unstable();
         let (largest, largest_path) = *lengths.last()?;
@@ -118,7 +119,7 @@ impl fmt::Display for Lengths {
         } = self;
         write!(
             f,
-            "{files} source files: median {median} lines, 95th percentile {p95}, "
+            "{files} source files: median {median} lines of code, 95th percentile {p95}, "
         )?;
         write!(f, "largest {largest} ({largest_path})")
     }

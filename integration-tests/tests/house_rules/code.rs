@@ -1,6 +1,11 @@
 //! Reading code and manifests just well enough for the house rules: what is code and what is
 //! prose, which of our crates a line names, whether an `unsafe` is explained.
 
+/// Counts the lines of code in a result of [`code_of`], so that blank lines and comments cost nothing.
+pub fn count_lines(code: &str) -> usize {
+    code.lines().filter(|line| !line.trim().is_empty()).count()
+}
+
 pub fn numbered(text: &str) -> impl Iterator<Item = (usize, &str)> {
     text.lines()
         .enumerate()

@@ -1,9 +1,9 @@
 //! Functions fit on a screen, so that a reader sees the whole of one at once.
 
 use super::checkout::Checkout;
-use super::code::code_of;
+use super::code::{code_of, count_lines};
 
-/// The most lines of a function, from its name to its closing brace.
+/// The most lines of code in a function, from its name to its closing brace.
 const MAX_LINES: usize = 70;
 
 /// A function in a text that has neither comments nor strings.
@@ -29,7 +29,7 @@ fn functions(code: &str) -> impl Iterator<Item = Function<'_>> {
         (!name.is_empty()).then(|| Function {
             name,
             line: code[..at].matches('\n').count() + 1,
-            lines: declared[..length].matches('\n').count() + 1,
+            lines: count_lines(&declared[..=length]),
         })
     })
 }
@@ -58,7 +58,7 @@ pub fn functions_fit_a_screen(checkout: &Checkout) -> Vec<String> {
         let code = code_of(&file.text);
         for Function { name, line, lines } in functions(&code).filter(|f| f.lines > MAX_LINES) {
             complaints.push(format!(
-                "{}:{line}: `{name}` has {lines} lines: split it, so that each part has at most {MAX_LINES} and a name that \
+                "{}:{line}: `{name}` has {lines} lines of code: split it, so that each part has at most {MAX_LINES} and a name that \
                  says what it does",
                 file.path
             ));
@@ -73,4 +73,10 @@ fn functions_are_measured_with_what_is_inside_of_them() {
                 static F: fn(u8) -> u8 = a;\n";
     let found: Vec<_> = functions(text).map(|f| (f.name, f.line, f.lines)).collect();
     assert_eq!(found, [("a", 1, 4), ("c", 8, 1)]);
+}
+
+#[test]
+fn blank_lines_and_comments_cost_nothing() {
+    let code = code_of("fn a() {\n    b();\n\n    // The reason.\n    c();\n}\n");
+    assert_eq!(functions(&code).next().unwrap().lines, 4);
 }

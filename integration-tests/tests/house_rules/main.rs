@@ -153,7 +153,7 @@ const TOP_LEVEL: &[&str] = &[
 
 const UNSAFE_HOME: &str = "engine/src/memory/";
 
-/// At most one source file in twenty may be longer.
+/// At most one source file in twenty may have more lines of code.
 const MAX_LINES: usize = 500;
 
 struct Ban {
@@ -445,7 +445,7 @@ fn complaints_about(rule: fn(&Checkout) -> Vec<String>, path: &str, text: &str) 
 fn every_rule_can_fail() {
     for rule in RULES {
         let (path, text) = rule.broken_by;
-        let text = text.replace(MANY_LINES, &"\n".repeat(MAX_LINES));
+        let text = text.replace(MANY_LINES, &"x;\n".repeat(MAX_LINES + 1));
         let complaints = complaints_about(rule.check, path, &text);
         assert_eq!(complaints.len(), 1, "{}: {complaints:?}", rule.name);
         assert!(
