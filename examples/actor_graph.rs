@@ -49,21 +49,13 @@ impl Operator<Keyed<u64, Verdict>> for Clerk {
         record: Keyed<u64, Verdict>,
         out: &mut C,
     ) -> Result {
-        let Keyed {
-            hash,
-            key: number,
-            value: (_, verdict),
-        } = record;
+        let Keyed { hash, key: number, value: (_, verdict) } = record;
         let Some(first) = self.first.remove(hash, &number) else {
             self.first.insert(hash, number, verdict);
             return Ok(());
         };
         // Fizz comes before Buzz, even if the second judge was faster.
-        let (left, right) = if first == "Buzz" {
-            (verdict, first)
-        } else {
-            (first, verdict)
-        };
+        let (left, right) = if first == "Buzz" { (verdict, first) } else { (first, verdict) };
         out.collect(at, (number, format!("{left}{right}")))
     }
 

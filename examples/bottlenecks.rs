@@ -52,16 +52,8 @@ struct Order {
 
 impl fmt::Display for Order {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Order {
-            number,
-            customer,
-            cents,
-            milliseconds,
-        } = self;
-        write!(
-            f,
-            "order {number} of customer {customer:0>9} at {milliseconds}: {cents:>12} cents"
-        )
+        let Order { number, customer, cents, milliseconds } = self;
+        write!(f, "order {number} of customer {customer:0>9} at {milliseconds}: {cents:>12} cents")
     }
 }
 
@@ -73,10 +65,7 @@ fn slow_server() -> Result<String> {
         for connection in server.incoming() {
             thread::spawn(move || {
                 let mut buffer = [0; 4096];
-                while let Ok(1..) = connection
-                    .as_ref()
-                    .map_or(Ok(0), |mut c| c.read(&mut buffer))
-                {
+                while let Ok(1..) = connection.as_ref().map_or(Ok(0), |mut c| c.read(&mut buffer)) {
                     block(Duration::from_millis(20));
                 }
             });
@@ -91,17 +80,11 @@ fn appraise(order: Order) -> Order {
     for _ in 0..20_000 {
         cents = std::hint::black_box(cents.wrapping_mul(6364136223846793005).wrapping_add(1));
     }
-    Order {
-        cents: order.cents + cents % 2,
-        ..order
-    }
+    Order { cents: order.cents + cents % 2, ..order }
 }
 
 /// Blocks the thread, as bad code does.
-#[allow(
-    clippy::disallowed_methods,
-    reason = "this is the problem that the example shows"
-)]
+#[allow(clippy::disallowed_methods, reason = "this is the problem that the example shows")]
 fn block(time: Duration) {
     thread::sleep(time);
 }
@@ -126,10 +109,7 @@ fn read_orders<F: Fn(u64) -> Order + Send + Sync + 'static>(
 /// Writes the total of each customer to a server that reads slowly.
 fn write_to_slow_server(orders: DataStream<Order, impl Upstream<Out = Order>>) -> Result<()> {
     let totals = orders.key_by(|order| order.customer);
-    let totals = totals.reduce(|sum, order| Order {
-        cents: sum.cents + order.cents,
-        ..order
-    });
+    let totals = totals.reduce(|sum, order| Order { cents: sum.cents + order.cents, ..order });
     totals.sink("warehouse", SocketSink::connect(slow_server()?));
     Ok(())
 }
@@ -166,10 +146,7 @@ fn appraise_orders(orders: DataStream<Order, impl Upstream<Out = Order>>, proble
     };
     let appraised = orders
         .key_by(|order| order.customer)
-        .reduce(move |sum, order| Order {
-            cents: sum.cents + order.cents,
-            ..work(order)
-        });
+        .reduce(move |sum, order| Order { cents: sum.cents + order.cents, ..work(order) });
     appraised.sink("dropped", BlackHole);
 }
 

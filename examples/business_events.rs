@@ -122,23 +122,12 @@ impl ProcessWindowFunction<String, ValidatedEvent> for CustomerAggregation {
 
 fn validated(event: BusinessEvent) -> ValidatedEvent {
     let is_valid = (0..10_000_000).contains(&event.value);
-    ValidatedEvent {
-        customer_id: event.customer_id,
-        value: event.value,
-        is_valid,
-    }
+    ValidatedEvent { customer_id: event.customer_id, value: event.value, is_valid }
 }
 
 fn enriched(totals: AggregatedEvent) -> EnrichedEvent {
-    let segment = if totals.total_value > 100_000 {
-        "key account"
-    } else {
-        "standard"
-    };
-    EnrichedEvent {
-        totals,
-        segment: segment.to_owned(),
-    }
+    let segment = if totals.total_value > 100_000 { "key account" } else { "standard" };
+    EnrichedEvent { totals, segment: segment.to_owned() }
 }
 
 fn main() -> ExitCode {
@@ -199,11 +188,8 @@ fn read_events(
     env: &StreamEnv,
     arguments: &Arguments,
 ) -> Result<DataStream<BusinessEvent, impl Upstream<Out = BusinessEvent> + use<>>> {
-    let starting = if arguments.bounded {
-        StartingOffsets::Earliest
-    } else {
-        StartingOffsets::Latest
-    };
+    let starting =
+        if arguments.bounded { StartingOffsets::Earliest } else { StartingOffsets::Latest };
     let events = KafkaSource::json::<BusinessEvent>()
         .bootstrap_servers(&arguments.bootstrap)
         .topics([arguments.named(EVENTS)])
@@ -216,9 +202,7 @@ fn read_events(
     let watermarks = WatermarkStrategy::bounded_out_of_orderness(Duration::from_secs(30))
         .timestamps(|event: &BusinessEvent| event.event_time)
         .idle_after(Duration::from_secs(60));
-    Ok(env
-        .source("kafka-business-events", events)
-        .watermarks(watermarks))
+    Ok(env.source("kafka-business-events", events).watermarks(watermarks))
 }
 
 /// Writes the totals for billing, exactly once.
@@ -264,11 +248,9 @@ fn produce(arguments: &Arguments, events: u64) -> Result<()> {
     let mut settings = ClientSettings::new();
     settings.bootstrap_servers(&arguments.bootstrap);
     let admin = KafkaAdmin::new(&settings)?;
-    for (topic, retention) in [
-        (EVENTS, "604800000"),
-        (ENRICHED, "2592000000"),
-        (ANALYTICS, "86400000"),
-    ] {
+    for (topic, retention) in
+        [(EVENTS, "604800000"), (ENRICHED, "2592000000"), (ANALYTICS, "86400000")]
+    {
         admin.recreate(&arguments.named(topic), 8, &[("retention.ms", retention)])?;
     }
     let compacted = [("cleanup.policy", "compact")];
@@ -280,8 +262,7 @@ fn produce(arguments: &Arguments, events: u64) -> Result<()> {
         .at_least_once()
         .high_throughput();
     let env = StreamEnv::new(arguments.env.clone());
-    env.source("generator", Generator::new(events, event))
-        .sink(EVENTS, sink.build()?);
+    env.source("generator", Generator::new(events, event)).sink(EVENTS, sink.build()?);
     env.execute("business-events")?;
     println!(
         "{events} events are in the topic '{}' of {}",
@@ -300,11 +281,7 @@ fn event(n: u64) -> BusinessEvent {
     };
     BusinessEvent {
         customer_id,
-        value: if random % 100 == 8 {
-            -1
-        } else {
-            (random % 20_000) as i64
-        },
+        value: if random % 100 == 8 { -1 } else { (random % 20_000) as i64 },
         event_time: FIRST_EVENT_TIME + n as i64 * 20 - (random % 10_000) as i64,
     }
 }

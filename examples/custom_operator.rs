@@ -36,11 +36,7 @@ struct TurnOfTide {
 impl TurnOfTide {
     fn new(impossible: SideOutput<Reading>) -> Self {
         let (aside, gauges) = (SideBuffer::default(), KeyTable::default());
-        TurnOfTide {
-            impossible,
-            aside,
-            gauges,
-        }
+        TurnOfTide { impossible, aside, gauges }
     }
 }
 
@@ -59,19 +55,9 @@ impl Operator<Keyed<String, Reading>> for TurnOfTide {
         out: &mut C,
     ) -> Result {
         // The exchange has already computed the hash of the key.
-        let Keyed {
-            hash,
-            key: harbour,
-            value: (_, level),
-        } = record;
-        let first = Gauge {
-            at,
-            level,
-            rising: None,
-        };
-        let gauge = self
-            .gauges
-            .get_or_insert_with(hash, harbour.clone(), || first);
+        let Keyed { hash, key: harbour, value: (_, level) } = record;
+        let first = Gauge { at, level, rising: None };
+        let gauge = self.gauges.get_or_insert_with(hash, harbour.clone(), || first);
         if (level - gauge.level).abs() > 1.0 {
             self.aside.collect(at, (harbour, level));
             return Ok(());
@@ -98,11 +84,8 @@ impl Operator<Keyed<String, Reading>> for TurnOfTide {
 
 /// Returns reading `n`. A tide takes 12 h 25 min, and sometimes a gull sits on a gauge.
 fn reading(n: u64) -> Reading {
-    let (harbour, phase, height) = [
-        ("Dover", 0.0, 3.0),
-        ("Brest", 0.2, 3.2),
-        ("Cuxhaven", 0.5, 1.5),
-    ][n as usize % 3];
+    let (harbour, phase, height) =
+        [("Dover", 0.0, 3.0), ("Brest", 0.2, 3.2), ("Cuxhaven", 0.5, 1.5)][n as usize % 3];
     let tides = (n / 3 * 10) as f64 / 745.0 + phase;
     let gull = if n % 101 == 100 { 9.0 } else { 0.0 };
     (harbour.to_owned(), height * (TAU * tides).sin() + gull)
@@ -146,13 +129,8 @@ mod tests {
         for (at, level) in [(0, 1.0), (1_000, 1.5), (3_000, 9.9), (4_000, 1.4)] {
             harness.push(at, brest(level)).expect("it takes any level");
         }
-        harness
-            .push(5_000, ("Dover".to_owned(), 0.2))
-            .expect("it takes any level");
-        assert_eq!(
-            harness.values(),
-            ["1970-01-01T00:00:01Z  Brest     high water   1.50 m"]
-        );
+        harness.push(5_000, ("Dover".to_owned(), 0.2)).expect("it takes any level");
+        assert_eq!(harness.values(), ["1970-01-01T00:00:01Z  Brest     high water   1.50 m"]);
         assert_eq!(aside.drain(), [(Timestamp(3_000), brest(9.9))]);
     }
 
@@ -169,9 +147,6 @@ mod tests {
             .keyed(operator, |r: &Reading| r.0.clone())
             .expect("it is restored");
         after.push(4_000, brest(1.4)).expect("it takes any level");
-        assert_eq!(
-            after.values(),
-            ["1970-01-01T00:00:01Z  Brest     high water   1.50 m"]
-        );
+        assert_eq!(after.values(), ["1970-01-01T00:00:01Z  Brest     high water   1.50 m"]);
     }
 }

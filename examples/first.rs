@@ -20,12 +20,7 @@ fn main() -> Result<()> {
         .key_by(|flight| flight.carrier.clone())
         .window(Tumbling::event_time(Duration::from_secs(24 * 3600)))
         .count()
-        .map(|day| {
-            format!(
-                "{}  {}  {:>4} flights",
-                day.window.start, day.key, day.value
-            )
-        })
+        .map(|day| format!("{}  {}  {:>4} flights", day.window.start, day.key, day.value))
         .sink("print", Print::new());
     env.execute("flights per day")?;
     Ok(())

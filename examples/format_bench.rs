@@ -83,13 +83,8 @@ fn decode(mut format: impl Deserializer, messages: &[Vec<u8>]) -> Result {
 fn fill(broker: &str, name: &str, sink: KafkaSinkBuilder<Order>) -> Result<String> {
     let topic = format!("bench-{name}-{}", std::process::id());
     let env = StreamEnv::with_parallelism(1);
-    env.source("orders", Generator::new(RECORDS, order)).sink(
-        "topic",
-        sink.bootstrap_servers(broker)
-            .topic(&topic)
-            .high_throughput()
-            .build()?,
-    );
+    env.source("orders", Generator::new(RECORDS, order))
+        .sink("topic", sink.bootstrap_servers(broker).topic(&topic).high_throughput().build()?);
     env.execute("fill").map(|_| topic)
 }
 
@@ -121,10 +116,7 @@ fn compare(name: &str, runs: [&dyn Fn() -> Result; 2]) -> Result {
     let [json, avro] = times.map(|mut times| {
         RECORDS as f64 / 1e6 / times.select_nth_unstable(ROUNDS / 2).1.as_secs_f64()
     });
-    println!(
-        "{name}: JSON {json:.2} M records/s, Avro {avro:.2} M, ratio {:.2}",
-        avro / json
-    );
+    println!("{name}: JSON {json:.2} M records/s, Avro {avro:.2} M, ratio {:.2}", avro / json);
     Ok(())
 }
 
@@ -142,24 +134,17 @@ fn main() -> Result {
         texts.push(serde_json::to_vec(&order).map_err(Error::user)?);
     }
     let (json, avro) = (Json::<Order>::default, || ValueOnly(format.clone()));
-    compare(
-        "decoding",
-        [&|| decode(json(), &texts), &|| decode(avro(), &binaries)],
-    )?;
+    compare("decoding", [&|| decode(json(), &texts), &|| decode(avro(), &binaries)])?;
     let topics = [
         fill(&broker, "json", KafkaSink::json())?,
         fill(&broker, "avro", KafkaSink::encoder(format.clone()))?,
     ];
     compare(
         "whole job",
-        [&|| sum(&broker, &topics[0], json()), &|| {
-            sum(&broker, &topics[1], avro())
-        }],
+        [&|| sum(&broker, &topics[0], json()), &|| sum(&broker, &topics[1], avro())],
     )?;
     let mut settings = ClientSettings::default();
     settings.bootstrap_servers(&broker);
     let admin = KafkaAdmin::new(&settings)?;
-    topics
-        .iter()
-        .try_for_each(|topic| admin.remove(topic).map(drop))
+    topics.iter().try_for_each(|topic| admin.remove(topic).map(drop))
 }

@@ -95,11 +95,7 @@ fn main() -> Result<()> {
         .sink("lost", Print::new());
     let result = env.execute("late data")?;
     if arguments.env.plan.is_none() {
-        println!(
-            "{} tickets, {} too late",
-            result.records_in("tickets"),
-            result.late()
-        );
+        println!("{} tickets, {} too late", result.records_in("tickets"), result.late());
     }
     Ok(())
 }

@@ -115,11 +115,7 @@ fn main() -> ExitCode {
     let done = if let Some(orders) = arguments.produce {
         produce(&arguments, orders)
     } else if arguments.verify {
-        verify::verify(
-            &arguments.bootstrap,
-            &arguments.topic,
-            &arguments.output_topic,
-        )
+        verify::verify(&arguments.bootstrap, &arguments.topic, &arguments.output_topic)
     } else {
         run(arguments)
     };
@@ -149,10 +145,7 @@ fn produce(arguments: &Arguments, orders: u64) -> Result<bool> {
     // The output topic is empty now, so earlier progress is no longer valid.
     admin.recreate(&progress(arguments), 1, &[("cleanup.policy", "compact")])?;
     generate::produce(&arguments.bootstrap, &arguments.topic, orders)?;
-    println!(
-        "{orders} orders are in the topic '{}' of {}",
-        arguments.topic, arguments.bootstrap
-    );
+    println!("{orders} orders are in the topic '{}' of {}", arguments.topic, arguments.bootstrap);
     Ok(true)
 }
 

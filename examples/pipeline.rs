@@ -50,17 +50,10 @@ fn main() -> anyhow::Result<()> {
         .retry_delays(PAUSES.0, PAUSES.1)
         .dead_letters(&given_up);
     let (valid, invalid) = env
-        .source(
-            "payments",
-            Generator::new(options.records, Payment::new).per_second(PER_SECOND),
-        )
+        .source("payments", Generator::new(options.records, Payment::new).per_second(PER_SECOND))
         .gateway(gateway)
         .key_gen(KeyGen::new(), |payment| payment.customer)
-        .ingress(
-            Ingress::new().invalid(&invalid),
-            |keyed| keyed.value.check(),
-            |keyed| keyed.value,
-        )
+        .ingress(Ingress::new().invalid(&invalid), |keyed| keyed.value.check(), |keyed| keyed.value)
         .side_output(&invalid);
     let (receipts, given_up) = valid
         .key_by(|payment| payment.customer)

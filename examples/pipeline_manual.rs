@@ -67,9 +67,7 @@ fn main() -> Result<()> {
     let Arguments { options } = Arguments::parse();
     let outputs = Outputs::new(&options)?;
     let service = start_service(options.stall)?;
-    let runtime = tokio::runtime::Builder::new_current_thread()
-        .enable_all()
-        .build()?;
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     let stages = Arc::new(Stages::default());
     let (writers, threads) = Writers::start(&outputs, &stages)?;
     let done = runtime.block_on(run(options.records, stages, service, writers));
@@ -131,11 +129,7 @@ struct Admitted<T> {
 
 impl<T> Admitted<T> {
     fn with<U>(self, record: U) -> Admitted<U> {
-        Admitted {
-            record,
-            permit: self.permit,
-            since: Instant::now(),
-        }
+        Admitted { record, permit: self.permit, since: Instant::now() }
     }
 }
 
@@ -154,8 +148,7 @@ impl Gauge {
 
     fn leave(&self, since: Instant) {
         self.held.fetch_sub(1, Relaxed);
-        self.latency
-            .store(since.elapsed().as_millis() as u64, Relaxed);
+        self.latency.store(since.elapsed().as_millis() as u64, Relaxed);
     }
 }
 
@@ -226,15 +219,7 @@ async fn gateway(
         stages.gateway.leave(since);
         stages.key_gen.enter();
         let since = Instant::now();
-        send(
-            &to,
-            Admitted {
-                record,
-                permit,
-                since,
-            },
-        )
-        .await?;
+        send(&to, Admitted { record, permit, since }).await?;
         sleep_until(next).await;
     }
     Ok(())
@@ -400,11 +385,7 @@ impl Writers {
         let (charged, first) = Writer::start(&outputs.charged, &stages.sink)?;
         let (invalid, second) = Writer::start(&outputs.invalid, &stages.sink)?;
         let (given_up, third) = Writer::start(&outputs.given_up, &stages.sink)?;
-        let writers = Writers {
-            charged,
-            invalid,
-            given_up,
-        };
+        let writers = Writers { charged, invalid, given_up };
         Ok((writers, [first, second, third]))
     }
 }
@@ -432,20 +413,10 @@ async fn monitor(stages: Arc<Stages>) {
         };
         let queue = |name, gauge| stage(name, gauge, share(gauge, QUEUE), None);
         let lines = [
-            stage(
-                "gateway",
-                &stages.gateway,
-                share(&stages.gateway, QUEUE),
-                Some(permits),
-            ),
+            stage("gateway", &stages.gateway, share(&stages.gateway, QUEUE), Some(permits)),
             queue("key_gen", &stages.key_gen),
             queue("ingress", &stages.ingress),
-            stage(
-                "egress",
-                &stages.egress,
-                calls,
-                Some(stages.calls.available_permits()),
-            ),
+            stage("egress", &stages.egress, calls, Some(stages.calls.available_permits())),
             queue("sink", &stages.sink),
         ];
         let cause = match (sink > HIGH_PRESSURE, calls > HIGH_PRESSURE) {

@@ -39,9 +39,7 @@ fn main() -> anyhow::Result<()> {
         .dead_letters(&given_up);
     let (valid, invalid) = env
         .source("payments", payments)
-        .map_or_dead_letter(&invalid, |payment: Payment| {
-            payment.check().map(|()| payment)
-        })
+        .map_or_dead_letter(&invalid, |payment: Payment| payment.check().map(|()| payment))
         .side_output(&invalid);
     let (receipts, given_up) = valid
         .key_by(|payment| payment.customer)

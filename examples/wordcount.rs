@@ -43,11 +43,8 @@ fn main() -> Result<()> {
         return Ok(());
     }
 
-    let mut counts: Vec<(u64, String)> = counts
-        .values()
-        .into_iter()
-        .map(|w| (w.value, w.key))
-        .collect();
+    let mut counts: Vec<(u64, String)> =
+        counts.values().into_iter().map(|w| (w.value, w.key)).collect();
     counts.sort_by(|a, b| b.0.cmp(&a.0).then_with(|| a.1.cmp(&b.1)));
     let most = counts.first().map_or(1, |(count, _)| *count);
     for (count, word) in counts.iter().take(arguments.top) {

@@ -173,10 +173,9 @@ impl CheckpointArgs {
     ) -> Result<Option<CheckpointLocation>, checkpoint::CheckpointError> {
         let folder = self.savepoint_dir.as_ref();
         let storage = folder.map(|folder| open_job_folder(folder, job));
-        Ok(storage.transpose()?.map(|storage| CheckpointLocation {
-            storage,
-            folder: String::new(),
-        }))
+        Ok(storage
+            .transpose()?
+            .map(|storage| CheckpointLocation { storage, folder: String::new() }))
     }
 }
 
@@ -190,13 +189,10 @@ pub(crate) fn restart_strategy(text: &str) -> Result<RestartStrategy, String> {
     let millis = |text: &str| Ok::<_, String>(Duration::from_millis(number(text)?.into()));
     match fields.as_slice() {
         ["none"] => Ok(RestartStrategy::None),
-        ["exponential"] => Ok(RestartStrategy::ExponentialDelay(
-            ExponentialDelay::default(),
-        )),
-        ["fixed", attempts, delay] => Ok(RestartStrategy::FixedDelay {
-            attempts: number(attempts)?,
-            delay: millis(delay)?,
-        }),
+        ["exponential"] => Ok(RestartStrategy::ExponentialDelay(ExponentialDelay::default())),
+        ["fixed", attempts, delay] => {
+            Ok(RestartStrategy::FixedDelay { attempts: number(attempts)?, delay: millis(delay)? })
+        }
         ["rate", failures, interval, delay] => Ok(RestartStrategy::FailureRate {
             max_failures: number(failures)?,
             interval: millis(interval)?,
@@ -214,10 +210,7 @@ mod tests {
 
     #[test]
     fn restart_strategies_are_parsed_and_invalid_ones_are_rejected() {
-        let fixed = RestartStrategy::FixedDelay {
-            attempts: 3,
-            delay: Duration::from_millis(250),
-        };
+        let fixed = RestartStrategy::FixedDelay { attempts: 3, delay: Duration::from_millis(250) };
         assert_eq!(restart_strategy("fixed:3:250"), Ok(fixed));
         assert_eq!(restart_strategy("none"), Ok(RestartStrategy::None));
         assert!(restart_strategy("rate:3:1000:10").is_ok());
@@ -244,15 +237,10 @@ mod tests {
         let restore = checkpointing.expect("a savepoint to restore").restore;
         let restore = format!("{restore:?}");
         assert!(restore.contains("savepoint-7-ab"), "{restore}");
-        let error = restoring("latest")
-            .checkpointing("job")
-            .expect_err("there is no checkpoint folder");
+        let error =
+            restoring("latest").checkpointing("job").expect_err("there is no checkpoint folder");
         let error = error.to_string();
-        for words in [
-            "looked for in the folder",
-            "--checkpoint-dir DIR",
-            "--restore PATH",
-        ] {
+        for words in ["looked for in the folder", "--checkpoint-dir DIR", "--restore PATH"] {
             assert!(error.contains(words), "{error}");
         }
     }

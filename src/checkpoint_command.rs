@@ -92,9 +92,7 @@ fn find(folder: &Path) -> Result<Vec<Found>, CheckpointError> {
     }
     // With such a name, the parent is the folder of a job. Another parent may contain anything.
     if name.starts_with("chk-") || name.starts_with("savepoint-") {
-        let one = of_storage(&parent)?
-            .into_iter()
-            .find(|found| found.listed.folder == name);
+        let one = of_storage(&parent)?.into_iter().find(|found| found.listed.folder == name);
         if let Some(found) = one {
             return Ok(vec![found]);
         }
@@ -106,18 +104,15 @@ fn find(folder: &Path) -> Result<Vec<Found>, CheckpointError> {
         }
     }
     if all.is_empty() {
-        return Err(CheckpointError::NoCheckpoint {
-            location: folder.display().to_string(),
-        });
+        return Err(CheckpointError::NoCheckpoint { location: folder.display().to_string() });
     }
     Ok(all)
 }
 
 fn of_storage(storage: &Storage) -> Result<Vec<Found>, CheckpointError> {
-    let found = checkpoints(&**storage)?.into_iter().map(|listed| Found {
-        storage: storage.clone(),
-        listed,
-    });
+    let found = checkpoints(&**storage)?
+        .into_iter()
+        .map(|listed| Found { storage: storage.clone(), listed });
     let mut found: Vec<Found> = found.collect();
     // The savepoint that stopped a job may be in another folder. `verify` reports it if it was deleted.
     for id in stopped::recorded(&**storage)? {
@@ -152,11 +147,7 @@ fn stored(
         complete: true,
         files: files.clone().count(),
         bytes: files.map(|file| file.length).sum(),
-        modified: stored
-            .iter()
-            .map(|f| f.modified)
-            .max()
-            .unwrap_or(Timestamp(0)),
+        modified: stored.iter().map(|f| f.modified).max().unwrap_or(Timestamp(0)),
         folder,
     };
     Ok(Found { storage, listed })
@@ -180,9 +171,7 @@ pub(crate) fn pretty(value: &Value) -> String {
 }
 
 fn list(all: &[Found], as_json: bool) -> Result<Report, CheckpointError> {
-    let mut table = Table::new(&[
-        ">id", "kind", "time", ">size", ">files", "complete", "folder",
-    ]);
+    let mut table = Table::new(&[">id", "kind", "time", ">size", ">files", "complete", "folder"]);
     let mut values = Vec::new();
     for found in all {
         let listed = &found.listed;
@@ -210,20 +199,14 @@ fn list(all: &[Found], as_json: bool) -> Result<Report, CheckpointError> {
             "job": metadata.map(|m| m.job),
         }));
     }
-    let text = if as_json {
-        pretty(&Value::Array(values))
-    } else {
-        table.render()
-    };
+    let text = if as_json { pretty(&Value::Array(values)) } else { table.render() };
     Ok(Report { text, good: true })
 }
 
 fn inspect(all: Vec<Found>, args: &LocationArgs) -> Result<Report, CheckpointError> {
     let newest = all.into_iter().rfind(|found| found.listed.complete);
     let Some(found) = newest else {
-        return Err(CheckpointError::NoCheckpoint {
-            location: args.folder.display().to_string(),
-        });
+        return Err(CheckpointError::NoCheckpoint { location: args.folder.display().to_string() });
     };
     let metadata = found.metadata()?;
     let text = if args.json {
@@ -287,15 +270,8 @@ fn verify(all: &[Found], as_json: bool) -> Result<Report, CheckpointError> {
         let names: Vec<&str> = damaged.iter().map(|f| f.location.as_str()).collect();
         let (count, sum) = (files.len(), files.iter().map(|f| f.length).sum());
         text += &match names.as_slice() {
-            [] => format!(
-                "intact: {complete} checkpoints, {count} files, {}\n",
-                bytes(sum)
-            ),
-            names => format!(
-                "damaged: {} of {count} files: {}\n",
-                names.len(),
-                names.join(", ")
-            ),
+            [] => format!("intact: {complete} checkpoints, {count} files, {}\n", bytes(sum)),
+            names => format!("damaged: {} of {count} files: {}\n", names.len(), names.join(", ")),
         };
         text
     };
@@ -307,11 +283,8 @@ const LACKS_PARAMETERS: &str = "it lacks the parameters of its operators, such a
 
 /// Returns the locations of the checkpoints that earlier versions took.
 fn without_parameters(all: &[Found]) -> Vec<String> {
-    let lacks_them = |found: &&Found| {
-        found
-            .metadata()
-            .is_ok_and(|metadata| metadata.parameters.is_none())
-    };
+    let lacks_them =
+        |found: &&Found| found.metadata().is_ok_and(|metadata| metadata.parameters.is_none());
     all.iter().filter(lacks_them).map(Found::location).collect()
 }
 
@@ -327,11 +300,7 @@ fn verify_checkpoint(found: &Found, into: &mut Vec<Verified>) -> Vec<UnknownType
         Ok(metadata) => (Some(metadata), None),
         Err(error) => (None, Some(error)),
     };
-    into.push(Verified {
-        location: storage.location(&path),
-        length,
-        problem,
-    });
+    into.push(Verified { location: storage.location(&path), length, problem });
     let Some(metadata) = metadata else {
         return Vec::new();
     };

@@ -116,10 +116,7 @@ impl Config {
         let variables = std::env::vars_os().map(|(name, value)| (text(name), text(value)));
         let variables: Vec<(String, String)> = variables.collect();
         for (variable, value) in &variables {
-            if let Some(name) = region_setting(variable)
-                .as_deref()
-                .and_then(regions::parse_name)
-            {
+            if let Some(name) = region_setting(variable).as_deref().and_then(regions::parse_name) {
                 config.set_of_region(name, value, variable)?;
             }
         }
@@ -136,11 +133,7 @@ impl Config {
         // A TaskManager names its volume for state in this way.
         let origin = "ROCKSDB_DATA_DIR";
         if let Ok(folder) = std::env::var(origin) {
-            config.set(
-                find("state.backend.rocksdb.localdir", origin)?,
-                &folder,
-                origin,
-            )?;
+            config.set(find("state.backend.rocksdb.localdir", origin)?, &folder, origin)?;
         }
         for (name, value) in values {
             config.set(find(&name, SETTINGS_VARIABLE)?, &value, SETTINGS_VARIABLE)?;
@@ -173,25 +166,18 @@ impl Config {
     /// # Ok::<(), Box<dyn std::error::Error>>(())
     /// ```
     pub fn of_file(path: &Path) -> Result<Self, ConfigError> {
-        let unread = |reason: String| ConfigError::File {
-            path: path.display().to_string(),
-            reason,
-        };
+        let unread =
+            |reason: String| ConfigError::File { path: path.display().to_string(), reason };
         let length = std::fs::metadata(path).map_err(|error| unread(error.to_string()))?;
         if length.len() > MAX_FILE_BYTES {
-            return Err(unread(format!(
-                "the file is larger than {MAX_FILE_BYTES} bytes"
-            )));
+            return Err(unread(format!("the file is larger than {MAX_FILE_BYTES} bytes")));
         }
         let bytes = std::fs::read(path).map_err(|error| unread(error.to_string()))?;
         let text = text::decode(bytes).map_err(unread)?;
 
         let mut config = Config::default();
         // The parser rejects a file without values, but a file may contain only comments.
-        if text
-            .lines()
-            .all(|line| line.trim().is_empty() || line.trim().starts_with('#'))
-        {
+        if text.lines().all(|line| line.trim().is_empty() || line.trim().starts_with('#')) {
             return Ok(config);
         }
         let added = config.add_all(path, &text);
@@ -202,10 +188,8 @@ impl Config {
 
     /// Adds the settings of a file.
     fn add_all(&mut self, path: &Path, text: &str) -> Result<(), ConfigError> {
-        let unread = |reason: String| ConfigError::File {
-            path: path.display().to_string(),
-            reason,
-        };
+        let unread =
+            |reason: String| ConfigError::File { path: path.display().to_string(), reason };
         let value: Value =
             serde_saphyr::from_str(text).map_err(|error| unread(error.to_string()))?;
         // A file with only `---` sets nothing.
@@ -233,10 +217,7 @@ impl Config {
         let key = find(name, &origin)?;
         // For the parser, the nested and the dotted form of a name are different keys.
         if self.0.contains_key(key.name) {
-            return Err(ConfigError::File {
-                path: origin,
-                reason: format!("{name} is set twice"),
-            });
+            return Err(ConfigError::File { path: origin, reason: format!("{name} is set twice") });
         }
         if let Some(folder) = path.parent()
             && key.kind == Kind::File
@@ -273,8 +254,7 @@ impl Config {
         if value.is_empty() {
             self.0.remove(key.name);
         } else {
-            self.0
-                .insert(key.name.to_owned(), Setting { value, origin });
+            self.0.insert(key.name.to_owned(), Setting { value, origin });
         }
         Ok(())
     }
@@ -292,10 +272,7 @@ impl Config {
     /// # Ok::<(), Box<dyn std::error::Error>>(())
     /// ```
     pub fn text(&self, name: &str) -> Option<&str> {
-        debug_assert!(
-            KEYS.iter().any(|key| key.name == name),
-            "{name} is a setting"
-        );
+        debug_assert!(KEYS.iter().any(|key| key.name == name), "{name} is a setting");
         self.0.get(name).map(|setting| setting.value.as_str())
     }
 
@@ -402,10 +379,7 @@ impl Config {
             let _ = writeln!(text, "{}: {value}{origin}", key.name);
         }
         text.push_str(regions::ABOUT);
-        let of_regions = self
-            .0
-            .iter()
-            .filter(|(name, _)| regions::parse_name(name).is_some());
+        let of_regions = self.0.iter().filter(|(name, _)| regions::parse_name(name).is_some());
         for (name, Setting { value, origin }) in of_regions {
             let _ = writeln!(text, "{name}: {value}  # from {origin}");
         }
@@ -426,8 +400,5 @@ impl Config {
 
 fn find(name: &str, origin: &str) -> Result<&'static Key, ConfigError> {
     let found = KEYS.iter().find(|key| key.name == name);
-    found.ok_or_else(|| ConfigError::Unknown {
-        origin: origin.to_owned(),
-        name: name.to_owned(),
-    })
+    found.ok_or_else(|| ConfigError::Unknown { origin: origin.to_owned(), name: name.to_owned() })
 }

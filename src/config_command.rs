@@ -43,8 +43,5 @@ pub(crate) fn run(command: &ConfigCommand) -> Result<String, String> {
         Some(file) => file.display().to_string(),
         None => format!("no file ({FILE_VARIABLE} is not set)"),
     };
-    Ok(format!(
-        "{name}: valid, with {} settings\n",
-        config.chosen()
-    ))
+    Ok(format!("{name}: valid, with {} settings\n", config.chosen()))
 }

@@ -63,11 +63,7 @@ pub struct RetryArgs {
     #[command(flatten)]
     selection: Selection,
     /// Ids of the letters, from `list`
-    #[arg(
-        value_name = "ID",
-        required_unless_present = "all",
-        conflicts_with = "all"
-    )]
+    #[arg(value_name = "ID", required_unless_present = "all", conflicts_with = "all")]
     ids: Vec<String>,
     /// Retry all letters that match --operator and --reason and are not marked yet
     #[arg(long)]
@@ -78,18 +74,13 @@ impl Selection {
     /// Visits the selected letters, each with its line in the file.
     fn each(&self, mut visit: impl FnMut(StoredLetter, &[u8])) -> Result<(), String> {
         let failed = |error: io::Error| {
-            format!(
-                "could not read the dead letters in {}: {error}",
-                self.path.display()
-            )
+            format!("could not read the dead letters in {}: {error}", self.path.display())
         };
         let mut letters = StoredLetters::open(&self.path).map_err(failed)?;
         while let Some(next) = letters.next() {
             let (letter, line) = next.map_err(failed)?;
-            let is_from_operator = self
-                .operator
-                .as_ref()
-                .is_none_or(|name| *name == letter.operator);
+            let is_from_operator =
+                self.operator.as_ref().is_none_or(|name| *name == letter.operator);
             let reason = self.reason.as_ref();
             if is_from_operator && reason.is_none_or(|text| letter.reason.contains(text.as_str())) {
                 visit(letter, line);
@@ -101,10 +92,7 @@ impl Selection {
     fn states(&self) -> Result<HashMap<String, State>, String> {
         let states = Marks::of(&self.path).states();
         states.map_err(|error| {
-            format!(
-                "could not read the marks in {}: {error}",
-                self.path.display()
-            )
+            format!("could not read the marks in {}: {error}", self.path.display())
         })
     }
 }
@@ -149,27 +137,15 @@ fn list(args: &ListArgs) -> Result<String, String> {
         return Ok(lines.collect());
     }
     if kept.is_empty() {
-        return Ok(format!(
-            "no dead letters in {}\n",
-            args.selection.path.display()
-        ));
+        return Ok(format!("no dead letters in {}\n", args.selection.path.display()));
     }
-    let mut table = Table::new(&[
-        "id",
-        "failed at",
-        "operator",
-        ">attempts",
-        "origin",
-        "state",
-        "reason",
-    ]);
+    let mut table =
+        Table::new(&["id", "failed at", "operator", ">attempts", "origin", "state", "reason"]);
     let shown = kept.len();
     for letter in kept {
         table.row([
             letter.id.clone(),
-            letter
-                .failed_at
-                .map_or_else(String::new, |at| at.to_string()),
+            letter.failed_at.map_or_else(String::new, |at| at.to_string()),
             letter.operator,
             letter.attempts.to_string(),
             letter.origin.unwrap_or_default(),
@@ -233,11 +209,8 @@ fn retry(args: &RetryArgs) -> Result<String, String> {
     let (mut lines, mut found, mut marked) = (Vec::new(), HashSet::new(), 0);
     args.selection.each(|letter, line| {
         // `--all` skips letters that were marked before; ids select them again.
-        let is_selected = if args.all {
-            !states.contains_key(&letter.id)
-        } else {
-            args.ids.contains(&letter.id)
-        };
+        let is_selected =
+            if args.all { !states.contains_key(&letter.id) } else { args.ids.contains(&letter.id) };
         if !is_selected {
             return;
         }

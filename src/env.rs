@@ -124,11 +124,7 @@ impl StreamEnv {
     /// ```
     pub fn new(mut args: EnvArgs) -> Self {
         // A job inside another program must not depend on the configuration of the machine.
-        let config = if args.is_command_line() {
-            configure(&mut args)
-        } else {
-            Config::default()
-        };
+        let config = if args.is_command_line() { configure(&mut args) } else { Config::default() };
         StreamEnv {
             graph: GraphRef::default(),
             settings: job_settings(&args, &config),
@@ -150,10 +146,7 @@ impl StreamEnv {
     /// # Ok::<(), Error>(())
     /// ```
     pub fn with_parallelism(parallelism: u32) -> Self {
-        StreamEnv::new(EnvArgs {
-            parallelism: Some(parallelism),
-            ..EnvArgs::default()
-        })
+        StreamEnv::new(EnvArgs { parallelism: Some(parallelism), ..EnvArgs::default() })
     }
 
     /// Returns the settings of the job.

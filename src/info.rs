@@ -14,9 +14,7 @@ pub(crate) fn text() -> String {
         ("cores", available_cores().to_string()),
     ];
     let lines = build.into_iter().chain(defaults()).chain(ports());
-    lines
-        .map(|(name, value)| format!("{name:<22}{value}\n"))
-        .collect()
+    lines.map(|(name, value)| format!("{name:<22}{value}\n")).collect()
 }
 
 fn defaults() -> Vec<(&'static str, String)> {
@@ -45,49 +43,25 @@ fn defaults() -> Vec<(&'static str, String)> {
     vec![
         ("parallelism", parallelism.to_string()),
         ("max parallelism", max_parallelism.to_string()),
-        (
-            "source slice",
-            format!("{slice} records in {slice_micros} µs"),
-        ),
+        ("source slice", format!("{slice} records in {slice_micros} µs")),
         ("channel credits", credits),
         ("credit", format!("{credit_bytes} bytes")),
         ("batch", format!("{batch_records} records")),
         ("flush interval", format!("{flush_interval_ms} ms")),
-        (
-            "checkpoint interval",
-            seconds(constants::DEFAULT_CHECKPOINT_INTERVAL),
-        ),
-        (
-            "checkpoint timeout",
-            seconds(constants::DEFAULT_CHECKPOINT_TIMEOUT),
-        ),
-        (
-            "checkpoints kept",
-            constants::DEFAULT_RETAINED_CHECKPOINTS.to_string(),
-        ),
+        ("checkpoint interval", seconds(constants::DEFAULT_CHECKPOINT_INTERVAL)),
+        ("checkpoint timeout", seconds(constants::DEFAULT_CHECKPOINT_TIMEOUT)),
+        ("checkpoints kept", constants::DEFAULT_RETAINED_CHECKPOINTS.to_string()),
         ("state folder", constants::DEFAULT_STATE_DIR.to_owned()),
-        (
-            "memory budget",
-            format!("{} bytes", constants::DEFAULT_MAX_MEMORY),
-        ),
+        ("memory budget", format!("{} bytes", constants::DEFAULT_MAX_MEMORY)),
         ("turn timeout", seconds(constants::DEFAULT_TURN_PATIENCE)),
         ("stop timeout", seconds(constants::DEFAULT_STOP_PATIENCE)),
-        (
-            "TaskManager timeout",
-            seconds(constants::DEFAULT_TASK_MANAGER_TIMEOUT),
-        ),
+        ("TaskManager timeout", seconds(constants::DEFAULT_TASK_MANAGER_TIMEOUT)),
     ]
 }
 
 fn ports() -> [(&'static str, String); 2] {
     [
-        (
-            "port",
-            format!(
-                "{} for the dashboard and JobManagers",
-                constants::JOB_MANAGER_HTTP_PORT
-            ),
-        ),
+        ("port", format!("{} for the dashboard and JobManagers", constants::JOB_MANAGER_HTTP_PORT)),
         ("dashboard", job_manager_web_ui(constants::DEFAULT_HOST)),
     ]
 }

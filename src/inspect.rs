@@ -10,12 +10,7 @@ use tidegate::engine::time::Timestamp;
 /// Returns the whole output.
 pub(crate) fn render(location: &str, metadata: &CheckpointMetadata) -> String {
     let mut text = head(location, metadata);
-    let tables = [
-        operators(metadata),
-        states(metadata),
-        positions(metadata),
-        subtasks(metadata),
-    ];
+    let tables = [operators(metadata), states(metadata), positions(metadata), subtasks(metadata)];
     for table in tables.into_iter().filter(|table| !table.is_empty()) {
         text.push('\n');
         text.push_str(&table.render());
@@ -28,28 +23,18 @@ fn head(location: &str, metadata: &CheckpointMetadata) -> String {
     let lines = [
         ("folder", location.to_owned()),
         ("job", metadata.job.clone()),
-        (
-            "checkpoint",
-            format!("{} ({})", metadata.id, kind_name(metadata.kind)),
-        ),
+        ("checkpoint", format!("{} ({})", metadata.id, kind_name(metadata.kind))),
         ("created", metadata.created.to_string()),
         ("attempt", metadata.attempt.to_string()),
         (
             "written by",
-            format!(
-                "tidegate {}, format {}",
-                metadata.tidegate_version, metadata.format_version
-            ),
+            format!("tidegate {}, format {}", metadata.tidegate_version, metadata.format_version),
         ),
         ("graph", metadata.graph_hash.clone()),
         ("key hash", format!("version {}", metadata.key_hash_version)),
         (
             "files",
-            format!(
-                "{files} ({} shared), {}",
-                metadata.shared.len(),
-                bytes(metadata.bytes())
-            ),
+            format!("{files} ({} shared), {}", metadata.shared.len(), bytes(metadata.bytes())),
         ),
     ];
     let line = |(name, value): (&str, String)| {
@@ -63,14 +48,8 @@ fn all_operators(metadata: &CheckpointMetadata) -> impl Iterator<Item = &Operato
 }
 
 fn operators(metadata: &CheckpointMetadata) -> Table {
-    let mut table = Table::new(&[
-        "operator",
-        "name",
-        ">parallelism",
-        ">key groups",
-        ">bytes",
-        "watermark",
-    ]);
+    let mut table =
+        Table::new(&["operator", "name", ">parallelism", ">key groups", ">bytes", "watermark"]);
     let mut by_uid: BTreeMap<&str, Vec<&OperatorIndex>> = BTreeMap::new();
     for operator in all_operators(metadata) {
         by_uid.entry(&operator.uid).or_default().push(operator);

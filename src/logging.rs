@@ -122,21 +122,13 @@ mod tests {
     #[test]
     fn rust_log_selects_levels_and_an_invalid_one_is_reported() {
         let chosen = |text: &str| configured_targets(Ok(text.to_owned()));
-        let targets = chosen("info,tidegate=debug")
-            .expect("a filter")
-            .expect("is chosen");
+        let targets = chosen("info,tidegate=debug").expect("a filter").expect("is chosen");
         assert!(targets.would_enable("tidegate_actors::execution::attempt", &Level::DEBUG));
         assert!(!targets.would_enable("other", &Level::DEBUG));
         assert!(matches!(chosen(" "), Ok(None)));
-        assert!(matches!(
-            configured_targets(Err(VarError::NotPresent)),
-            Ok(None)
-        ));
+        assert!(matches!(configured_targets(Err(VarError::NotPresent)), Ok(None)));
         let reason = chosen("tidegate=loud").expect_err("no level");
-        assert!(
-            reason.starts_with("could not read RUST_LOG 'tidegate=loud': "),
-            "{reason}"
-        );
+        assert!(reason.starts_with("could not read RUST_LOG 'tidegate=loud': "), "{reason}");
         assert!(reason.contains("info,tidegate=debug"), "{reason}");
     }
 

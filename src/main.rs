@@ -131,9 +131,9 @@ fn main() -> ExitCode {
         Command::Checkpoint(arguments) => match (arguments.stored, arguments.job) {
             (Some(command), _) => checkpoint(&command),
             (None, Some(job)) => end(cluster::checkpoint(job, arguments.cluster, arguments.json)),
-            (None, None) => end::<String>(Err(
-                "no job given; `tidegate list` shows their ids".to_owned()
-            )),
+            (None, None) => {
+                end::<String>(Err("no job given; `tidegate list` shows their ids".to_owned()))
+            }
         },
         Command::DeadLetters(command) => end(dead_letters_command::run(&command)),
         Command::Top(arguments) => end(top::run(&arguments).map(|()| String::new())),

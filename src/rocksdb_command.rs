@@ -33,10 +33,7 @@ pub fn run(arguments: &RocksDbArgs) -> Result<String, String> {
     let library = lib.join("librocksdb.so");
     if !is_version(&library, &version) {
         provide(&version, &lib).map_err(|why| {
-            format!(
-                "could not put RocksDB {version} into {}: {why}",
-                lib.display()
-            )
+            format!("could not put RocksDB {version} into {}: {why}", lib.display())
         })?;
     }
     let config = root.join(CONFIG_FILE);
@@ -78,9 +75,7 @@ fn requirements(folder: &Path) -> Result<(PathBuf, String), String> {
     let output = cargo.current_dir(folder).output();
     let output = output.map_err(|error| failed(format!("cargo didn't start: {error}")))?;
     if !output.status.success() {
-        return Err(failed(
-            String::from_utf8_lossy(&output.stderr).trim().to_owned(),
-        ));
+        return Err(failed(String::from_utf8_lossy(&output.stderr).trim().to_owned()));
     }
     let metadata: Value =
         serde_json::from_slice(&output.stdout).map_err(|error| failed(error.to_string()))?;

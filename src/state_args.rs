@@ -47,10 +47,9 @@ impl StateArgs {
                 required: true,
                 rocksdb,
             }),
-            None | Some(StateBackendName::Auto) => StateBackend::Auto(AutoState {
-                rocksdb,
-                ..AutoState::default()
-            }),
+            None | Some(StateBackendName::Auto) => {
+                StateBackend::Auto(AutoState { rocksdb, ..AutoState::default() })
+            }
         }
     }
 }

@@ -51,23 +51,11 @@ pub(crate) fn run(order: &Sweep) -> Result<Report, CheckpointError> {
     } else {
         let mut table = Table::new(&["modified", ">size", "file"]);
         for (location, file) in &files {
-            table.row([
-                file.modified.to_string(),
-                bytes(file.length),
-                location.clone(),
-            ]);
+            table.row([file.modified.to_string(), bytes(file.length), location.clone()]);
         }
         let count = files.len();
-        let action = if order.dry_run {
-            "would delete"
-        } else {
-            "deleted"
-        };
-        let table = if count > 0 {
-            table.render()
-        } else {
-            String::new()
-        };
+        let action = if order.dry_run { "would delete" } else { "deleted" };
+        let table = if count > 0 { table.render() } else { String::new() };
         let noun = if count == 1 { "file" } else { "files" };
         let older = order.older_than;
         format!(
@@ -91,9 +79,7 @@ fn jobs(folder: &Path) -> Result<Vec<Storage>, CheckpointError> {
         }
     }
     if found.is_empty() {
-        return Err(CheckpointError::NoCheckpoint {
-            location: folder.display().to_string(),
-        });
+        return Err(CheckpointError::NoCheckpoint { location: folder.display().to_string() });
     }
     Ok(found)
 }

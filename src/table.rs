@@ -7,10 +7,7 @@ pub(crate) fn lines(all: &[(&str, Vec<String>)]) -> String {
         let shown = values.iter().filter(|value| !value.is_empty());
         for (index, value) in shown.enumerate() {
             let name = if index == 0 { name } else { "" };
-            text.push_str(&format!(
-                "{name:<15}{}\n",
-                value.replace(char::is_control, "?")
-            ));
+            text.push_str(&format!("{name:<15}{}\n", value.replace(char::is_control, "?")));
         }
     }
     text
@@ -37,13 +34,8 @@ impl Table {
     /// Creates a table with these headings. Columns whose heading starts with '>' are aligned to the right.
     pub(crate) fn new(headings: &[&str]) -> Self {
         let right = headings.iter().map(|h| h.starts_with('>')).collect();
-        let names = headings
-            .iter()
-            .map(|h| h.trim_start_matches('>').to_owned());
-        Table {
-            rows: vec![names.collect()],
-            right,
-        }
+        let names = headings.iter().map(|h| h.trim_start_matches('>').to_owned());
+        Table { rows: vec![names.collect()], right }
     }
 
     /// Adds a row.
@@ -70,11 +62,8 @@ impl Table {
             let mut line = String::new();
             for ((cell, width), right) in row.iter().zip(&widths).zip(&self.right) {
                 let padding = " ".repeat(width - cell.chars().count());
-                let (before, after) = if *right {
-                    (padding.as_str(), "")
-                } else {
-                    ("", padding.as_str())
-                };
+                let (before, after) =
+                    if *right { (padding.as_str(), "") } else { ("", padding.as_str()) };
                 line.push_str(&format!("{before}{cell}{after}  "));
             }
             text.push_str(line.trim_end());

@@ -120,9 +120,7 @@ where
 {
     let env = StreamEnv::with_parallelism(parallelism);
     let collect = Collect::new();
-    define(&env)
-        .operate("grammar", Grammar::default())
-        .sink("output", collect.clone());
+    define(&env).operate("grammar", Grammar::default()).sink("output", collect.clone());
     let result = env.execute("test")?;
     let records = collect.take();
     Ok(Output { records, result })
@@ -209,9 +207,7 @@ struct Grammar {
 
 impl Default for Grammar {
     fn default() -> Self {
-        Grammar {
-            watermark: Timestamp::MIN,
-        }
+        Grammar { watermark: Timestamp::MIN }
     }
 }
 
@@ -265,10 +261,8 @@ mod tests {
     }
 
     fn breach(times: [i64; 3]) -> String {
-        let output = run(1, |env| {
-            env.source("times", Values::new(times))
-                .operate("clock", TimeIsValue)
-        });
+        let output =
+            run(1, |env| env.source("times", Values::new(times)).operate("clock", TimeIsValue));
         output.map_or_else(|error| error.to_string(), |_| String::new())
     }
 
@@ -283,9 +277,7 @@ mod tests {
 
     #[test]
     fn records_keep_their_timestamps() {
-        let output = run(1, |env| {
-            env.source("times", Values::timestamped([(5, 'a'), (3, 'b')]))
-        });
+        let output = run(1, |env| env.source("times", Values::timestamped([(5, 'a'), (3, 'b')])));
         let output = output.expect("the job runs");
         assert_eq!(output[..], [(Timestamp(5), 'a'), (Timestamp(3), 'b')]);
         assert_eq!(output.result.records_out("output"), 2);

@@ -192,12 +192,7 @@ fn stage_table(stages: &[StageStatus]) -> Table {
             format!("{:.0} ms", stage.latency_ms),
             percent(stage.error_rate),
             credits.unwrap_or_default(),
-            if stage.refused {
-                "waits for credit"
-            } else {
-                ""
-            }
-            .to_owned(),
+            if stage.refused { "waits for credit" } else { "" }.to_owned(),
         ]);
     }
     table
@@ -214,11 +209,7 @@ fn page(job: &JobDescription, now: &JobFigures) -> String {
     if !diagnosis.advice.is_empty() {
         text.push_str(&format!("  {}\n", diagnosis.advice));
     }
-    let tables = [
-        vertex_table(job, now),
-        stage_table(&now.stages),
-        subtask_table(job, now),
-    ];
+    let tables = [vertex_table(job, now), stage_table(&now.stages), subtask_table(job, now)];
     for table in tables.iter().filter(|table| !table.is_empty()) {
         text.push('\n');
         text.push_str(&table.render());
@@ -229,10 +220,8 @@ fn page(job: &JobDescription, now: &JobFigures) -> String {
 /// Returns the first line: name, status and load of the job.
 fn summary(job: &JobDescription, now: &JobFigures) -> String {
     let sources = job.plan.vertices.iter().filter(|v| v.inputs.is_empty());
-    let read: f64 = sources
-        .filter_map(|v| now.vertices.get(v.id as usize))
-        .map(|v| v.in_rate)
-        .sum();
+    let read: f64 =
+        sources.filter_map(|v| now.vertices.get(v.id as usize)).map(|v| v.in_rate).sum();
     format!(
         "{}  {}  {}  attempt {}  reads {}/s  processor {:.1} of {}  memory {}\n\n",
         job.job.name,

@@ -180,12 +180,8 @@ mod tests {
 
     #[test]
     fn messages_to_subtasks_share_no_cache_line() {
-        let alignments = [
-            align_of::<Deliver>(),
-            align_of::<Order>(),
-            align_of::<Parcel>(),
-            align_of::<Wake>(),
-        ];
+        let alignments =
+            [align_of::<Deliver>(), align_of::<Order>(), align_of::<Parcel>(), align_of::<Wake>()];
         assert_eq!(alignments, [64; 4]);
     }
 }

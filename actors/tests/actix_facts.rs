@@ -76,9 +76,7 @@ fn do_send_ignores_the_mailbox_capacity_and_keeps_order() {
 fn try_send_rejects_messages_when_the_mailbox_is_full() {
     System::new().block_on(async {
         let notes = Notes::default().start();
-        let sent = (0..100)
-            .filter(|n| notes.try_send(Number(*n)).is_ok())
-            .count();
+        let sent = (0..100).filter(|n| notes.try_send(Number(*n)).is_ok()).count();
         assert!(sent < 100, "{sent} were accepted");
         let seen = notes.send(Seen).await.expect("it lives");
         assert_eq!(seen.len(), sent);
@@ -102,8 +100,7 @@ impl Handler<Number> for Busy {
 
     fn handle(&mut self, number: Number, ctx: &mut Self::Context) {
         if self.left == 0 {
-            self.others_when_done
-                .store(self.others.load(SeqCst), SeqCst);
+            self.others_when_done.store(self.others.load(SeqCst), SeqCst);
             return;
         }
         self.left -= 1;
@@ -160,17 +157,10 @@ fn after_a_panic_stopped_may_run_but_the_actor_handles_no_more_messages() {
         std::thread::spawn(move || {
             let system = System::new();
             system.block_on(async {
-                let notes = Notes {
-                    stopped,
-                    ..Notes::default()
-                }
-                .start();
+                let notes = Notes { stopped, ..Notes::default() }.start();
                 let answer = notes.send(Panic).await;
                 assert!(answer.is_err(), "the sender is notified");
-                assert!(
-                    notes.send(Seen).await.is_err(),
-                    "later senders are notified too"
-                );
+                assert!(notes.send(Seen).await.is_err(), "later senders are notified too");
                 assert!(!notes.connected());
             });
         })
@@ -246,12 +236,7 @@ fn a_drop_guard_in_the_actor_runs_whatever_ends_it() {
     }
     let dropped = Arc::new(AtomicUsize::new(0));
     System::new().block_on(async {
-        let start = || {
-            Guarded {
-                _guard: Guard(dropped.clone()),
-            }
-            .start()
-        };
+        let start = || Guarded { _guard: Guard(dropped.clone()) }.start();
         let (panics, stops) = (start(), start());
         assert!(panics.send(Panic).await.is_err());
         let _ = stops.send(Number(0)).await;

@@ -37,9 +37,7 @@ fn visible(storage: &LocalStorage) -> Vec<String> {
 
 fn write_both(storage: &LocalStorage) -> bool {
     let state = storage.write("chk-1/state", &[b"ti", b"de"]);
-    state
-        .and_then(|()| storage.publish("chk-1/_metadata", b"gate"))
-        .is_ok()
+    state.and_then(|()| storage.publish("chk-1/_metadata", b"gate")).is_ok()
 }
 
 fn check_whole(storage: &LocalStorage, point: &str) {
@@ -65,15 +63,9 @@ fn failed_writes_are_undone_and_a_crash_leaves_no_incomplete_file() {
         let whole = write_both(&storage);
         fail::remove(&name);
         assert!(!whole, "{point} was not met");
-        assert!(
-            !visible(&storage).contains(&"chk-1/_metadata".to_owned()),
-            "{point}"
-        );
+        assert!(!visible(&storage).contains(&"chk-1/_metadata".to_owned()), "{point}");
         let left = storage.list("").expect("lists");
-        assert!(
-            !left.iter().any(|f| f.path.ends_with(".tmp")),
-            "{point}: {left:?}"
-        );
+        assert!(!left.iter().any(|f| f.path.ends_with(".tmp")), "{point}: {left:?}");
         check_whole(&storage, point);
     }
     for point in DYING {
@@ -146,11 +138,7 @@ mod object_store {
         for (point, dies) in POINTS.iter().flat_map(|p| [(*p, false), (*p, true)]) {
             let storage = ObjectStorage::new(InMemory::new(), "s3://bucket").expect("opens");
             let name = format!("object_store::{point}");
-            let action = if dies {
-                "panic(killed)"
-            } else {
-                "return(broken pipe)"
-            };
+            let action = if dies { "panic(killed)" } else { "return(broken pipe)" };
             fail::cfg(&name, action).expect("a failpoint");
             let run = || write_checkpoint(&storage, 1);
             let ended = std::panic::catch_unwind(std::panic::AssertUnwindSafe(run));
@@ -169,12 +157,8 @@ mod object_store {
             assert!(published(&storage, 2, point));
             if point == "after_publish" {
                 // A writer that got no answer may repeat its request, and no other may replace the checkpoint.
-                storage
-                    .publish("chk-1/_metadata", b"gate")
-                    .expect("is there");
-                storage
-                    .publish("chk-1/_metadata", b"other")
-                    .expect_err("is another");
+                storage.publish("chk-1/_metadata", b"gate").expect("is there");
+                storage.publish("chk-1/_metadata", b"other").expect_err("is another");
             }
         }
         scenario.teardown();

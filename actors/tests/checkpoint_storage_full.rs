@@ -25,7 +25,5 @@ fn a_write_to_a_full_disk_fails_with_the_reason_and_leaves_no_incomplete_file() 
     let left = storage.list("").expect("lists");
     let left: Vec<&str> = left.iter().map(|stored| stored.path.as_str()).collect();
     assert_eq!(left, ["chk-1/a"], "no incomplete file, no temporary one");
-    storage
-        .write("chk-1/b", &[&block, &block])
-        .expect("fits again");
+    storage.write("chk-1/b", &[&block, &block]).expect("fits again");
 }

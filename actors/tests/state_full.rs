@@ -79,10 +79,8 @@ fn checkpoint(table: &mut Table, storage: &LocalStorage, id: u64) -> Result<u64,
 
 #[test]
 fn a_checkpoint_is_declined_and_the_next_one_succeeds_once_there_is_room() {
-    let (small, large) = (
-        tempfile::tempdir().expect("a folder"),
-        tempfile::tempdir().expect("a folder"),
-    );
+    let (small, large) =
+        (tempfile::tempdir().expect("a folder"), tempfile::tempdir().expect("a folder"));
     let Some(_disk) = SmallDisk::at(small.path(), c"size=16m") else {
         return;
     };

@@ -70,10 +70,8 @@ impl CertificateAuthority {
     pub fn open(folder: &Path) -> Result<Self, AuthorityError> {
         let paths = [folder.join("ca.pem"), folder.join("ca.key")];
         let [certificate, key] = &paths;
-        let failed = |path: &Path, cause| AuthorityError::File {
-            path: path.display().to_string(),
-            cause,
-        };
+        let failed =
+            |path: &Path, cause| AuthorityError::File { path: path.display().to_string(), cause };
         // A CA without `ca.key` is kept, because its key may be stored at a safer place.
         if !certificate.exists() {
             let (new_certificate, new_key) = Self::generate()?;
@@ -97,10 +95,7 @@ impl CertificateAuthority {
     /// Opens the CA with a certificate and a key from [`CertificateAuthority::generate`].
     pub fn from_pem(certificate: String, key: &str) -> Result<Self, AuthorityError> {
         let key = KeyPair::from_pem(key).map_err(invalid_authority)?;
-        Ok(CertificateAuthority {
-            issuer: Issuer::new(parameters(), key),
-            certificate,
-        })
+        Ok(CertificateAuthority { issuer: Issuer::new(parameters(), key), certificate })
     }
 
     /// Returns a new certificate with its key, as PEM. It is valid for a year, and for these host names and IP addresses.
@@ -118,10 +113,7 @@ impl CertificateAuthority {
         parameters.key_usages = vec![KeyUsagePurpose::DigitalSignature];
         parameters.extended_key_usages = match role {
             CertificateRole::Client => vec![ExtendedKeyUsagePurpose::ClientAuth],
-            _ => vec![
-                ExtendedKeyUsagePurpose::ClientAuth,
-                ExtendedKeyUsagePurpose::ServerAuth,
-            ],
+            _ => vec![ExtendedKeyUsagePurpose::ClientAuth, ExtendedKeyUsagePurpose::ServerAuth],
         };
         let key = KeyPair::generate().map_err(invalid)?;
         let made = parameters.signed_by(&key, &self.issuer).map_err(invalid)?;

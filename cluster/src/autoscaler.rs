@@ -58,28 +58,18 @@ pub(crate) struct Plan {
 pub(crate) fn decide_scaling(now: i64, view: &ClusterView, trends: &mut Trends) -> Plan {
     let (mut room, mut earlier) = (view.room.clone(), std::mem::take(&mut trends.jobs));
     let (mut plan, mut extra_slots) = (Plan::default(), 0);
-    let is_pooled = |job: &JobView| {
-        view.pool
-            .as_ref()
-            .is_some_and(|pool| pool.region == job.region)
-    };
+    let is_pooled =
+        |job: &JobView| view.pool.as_ref().is_some_and(|pool| pool.region == job.region);
     for job in &view.jobs {
         let mut trend = earlier.remove(&job.id).unwrap_or_default();
         let room = room.entry(job.region.clone()).or_default();
         let verdict = job.check(now, *room, &mut trend);
         *room = room.saturating_sub(verdict.extra_slots);
-        extra_slots += if is_pooled(job) {
-            verdict.extra_slots
-        } else {
-            0
-        };
+        extra_slots += if is_pooled(job) { verdict.extra_slots } else { 0 };
         trends.jobs.insert(job.id.clone(), trend);
         plan.verdicts.push(verdict);
     }
-    plan.pool = view
-        .pool
-        .as_ref()
-        .and_then(|pool| pool.check(now, extra_slots, &mut trends.pool));
+    plan.pool = view.pool.as_ref().and_then(|pool| pool.check(now, extra_slots, &mut trends.pool));
     let added = plan.pool.as_ref().map_or(0, |change| change.add);
     let needy = view.jobs.iter().zip(&mut plan.verdicts);
     for (_, verdict) in

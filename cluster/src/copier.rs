@@ -114,10 +114,7 @@ impl CheckpointCopy<'_> {
         self.publish(&join(&folder, METADATA), &bytes)?;
         failpoints::reach("copier::after_publish");
         if !is_shared && let Err(error) = self.delete_older() {
-            tracing::warn!(
-                job = self.task.job,
-                "could not delete older copies: {error}"
-            );
+            tracing::warn!(job = self.task.job, "could not delete older copies: {error}");
         }
         Ok(CheckpointEntry {
             run: self.task.run,
@@ -138,18 +135,13 @@ impl CheckpointCopy<'_> {
     fn delete_unfinished(&self, id: CheckpointId) -> Result<(), CheckpointError> {
         let storage = &**self.storage;
         let all = checkpoints(storage)?.into_iter();
-        let (whole, others): (Vec<_>, Vec<_>) = all
-            .filter(|one| one.kind == BarrierKind::Checkpoint)
-            .partition(|one| one.complete);
+        let (whole, others): (Vec<_>, Vec<_>) =
+            all.filter(|one| one.kind == BarrierKind::Checkpoint).partition(|one| one.complete);
         // The copy of a handover's pause needs files in the folders of its bases, which have no metadata here.
-        let bases = whole
-            .iter()
-            .filter_map(|one| read_metadata(storage, &one.folder).ok()?.base);
+        let bases = whole.iter().filter_map(|one| read_metadata(storage, &one.folder).ok()?.base);
         let bases = bases.flat_map(|base| base.subtasks);
         let bases: Vec<CheckpointId> = bases.map(|file| file.index.barrier.id).collect();
-        let mut unfinished = others
-            .iter()
-            .filter(|one| one.id < id && !bases.contains(&one.id));
+        let mut unfinished = others.iter().filter(|one| one.id < id && !bases.contains(&one.id));
         unfinished.try_for_each(|one| retention::discard(storage, &one.folder))
     }
 
@@ -179,18 +171,14 @@ impl CheckpointCopy<'_> {
                 continue;
             }
             if self.is_intact(file)? {
-                self.verified
-                    .lock()
-                    .insert(file.path.clone(), (*changed, Instant::now()));
+                self.verified.lock().insert(file.path.clone(), (*changed, Instant::now()));
             } else {
                 let path = self.storage.location(&file.path);
                 tracing::warn!("the copy {path} is damaged; fetching it again");
                 missing.push(file);
             }
         }
-        let bytes = missing
-            .iter()
-            .fold(0, |sum: u64, f| sum.saturating_add(f.length));
+        let bytes = missing.iter().fold(0, |sum: u64, f| sum.saturating_add(f.length));
         self.progress.missing_bytes.store(bytes, Relaxed);
         Ok(missing)
     }
@@ -319,11 +307,8 @@ impl CheckpointCopy<'_> {
                 }
             }
         }
-        let retention = Retention {
-            retain: KEPT_COPIES,
-            grace: Duration::ZERO,
-            ..Retention::default()
-        };
+        let retention =
+            Retention { retain: KEPT_COPIES, grace: Duration::ZERO, ..Retention::default() };
         retention::delete_subsumed_except(storage, &registry, &retention, Timestamp::MAX, &kept)?;
         retention::delete_orphans(storage, &registry, &retention, now, false).map(drop)
     }
@@ -355,10 +340,7 @@ fn fetch_metadata(
     id: CheckpointId,
 ) -> Result<(CheckpointMetadata, Vec<u8>), CopyError> {
     let mut bytes = Vec::new();
-    let read = origin
-        .metadata()?
-        .take(LARGEST_METADATA)
-        .read_to_end(&mut bytes);
+    let read = origin.metadata()?.take(LARGEST_METADATA).read_to_end(&mut bytes);
     read.map_err(|error| CopyError::Fetch(error.to_string()))?;
     let metadata = CheckpointMetadata::decode("the metadata that the job's master sent", &bytes)?;
     if (metadata.id, metadata.kind) != (id, BarrierKind::Checkpoint) {

@@ -34,9 +34,7 @@ impl Folders {
         let root = tempfile::tempdir().expect("a folder");
         let open = |name| Arc::new(LocalStorage::new(root.path().join(name))) as Storage;
         let (origin, standby) = (open("origin"), open("standby"));
-        origin
-            .write(SHARED_FILE, &[&[7; 100_000]])
-            .expect("it is new");
+        origin.write(SHARED_FILE, &[&[7; 100_000]]).expect("it is new");
         Folders {
             root,
             origin,
@@ -115,9 +113,7 @@ impl Folders {
 impl Origin for Folders {
     fn metadata(&self) -> Result<Box<dyn Read>, CopyError> {
         let path = format!("chk-{}/{METADATA}", self.checkpoint.get());
-        Ok(Box::new(io::Cursor::new(
-            self.origin.read(&path, u64::MAX)?,
-        )))
+        Ok(Box::new(io::Cursor::new(self.origin.read(&path, u64::MAX)?)))
     }
 
     fn files(&self, paths: &[&str]) -> Result<Box<dyn Read>, CopyError> {
@@ -217,10 +213,7 @@ fn the_copy_of_a_pause_keeps_the_files_of_its_base() {
     folders.take_checkpoint(3);
     for checkpoint in [2, 3] {
         folders.copy(checkpoint, &[]).expect("it is copied");
-        assert!(
-            folders.standby.read(&path, u64::MAX).is_ok(),
-            "after copy {checkpoint}"
-        );
+        assert!(folders.standby.read(&path, u64::MAX).is_ok(), "after copy {checkpoint}");
     }
 }
 
@@ -228,10 +221,7 @@ fn the_copy_of_a_pause_keeps_the_files_of_its_base() {
 fn in_a_storage_that_regions_share_files_are_only_checked() {
     let mut folders = Folders::new();
     folders.standby = folders.origin.clone();
-    folders
-        .origin
-        .publish("claims/1", b"master")
-        .expect("it is new");
+    folders.origin.publish("claims/1", b"master").expect("it is new");
     (1..=4).for_each(|id| folders.take_checkpoint(id));
     folders.copy(4, &[]).expect("it is there");
     assert_eq!(folders.requested.borrow().len(), 0);

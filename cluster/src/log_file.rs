@@ -40,11 +40,7 @@ pub fn append_to_own_copy(path: &Path, text: &[u8]) -> io::Result<()> {
 
 /// Returns the log of this process: the copy of its messages, or the file to which stderr is redirected.
 pub fn own_file() -> Option<PathBuf> {
-    let redirected = || {
-        fs::read_link("/proc/self/fd/2")
-            .ok()
-            .filter(|file| file.is_file())
-    };
+    let redirected = || fs::read_link("/proc/self/fd/2").ok().filter(|file| file.is_file());
     OWN_COPY.get().cloned().or_else(redirected)
 }
 

@@ -36,10 +36,7 @@ pub(crate) fn delete_old(folder: &Path, limits: LogRetention, is_used: impl Fn(&
         }
         sum -= log.bytes;
         if let Err(error) = fs::remove_file(&log.path) {
-            tracing::warn!(
-                "could not delete the old log {}: {error}",
-                log.path.display()
-            );
+            tracing::warn!("could not delete the old log {}: {error}", log.path.display());
             continue;
         }
         // This fails while a folder has other files.
@@ -83,16 +80,10 @@ mod tests {
             fs::write(path(name), [b'x'; 10]).expect("writes");
             let changed = SystemTime::now() - Duration::from_secs(3600 * hours);
             let file = File::options().write(true).open(path(name));
-            file.and_then(|file| file.set_modified(changed))
-                .expect("sets the time");
+            file.and_then(|file| file.set_modified(changed)).expect("sets the time");
         };
-        let all = [
-            ("a/1/old.log", 9),
-            ("a/1/used.log", 8),
-            ("b/1/x.log", 3),
-            ("c.log", 2),
-            ("d.log", 1),
-        ];
+        let all =
+            [("a/1/old.log", 9), ("a/1/used.log", 8), ("b/1/x.log", 3), ("c.log", 2), ("d.log", 1)];
         for (name, hours) in all {
             write(name, hours);
         }
@@ -103,10 +94,7 @@ mod tests {
         };
         let age = Duration::from_secs(3600 * 7);
         let limits = |bytes| LogRetention { age, bytes };
-        assert_eq!(
-            left(limits(40)),
-            ["a/1/used.log", "b/1/x.log", "c.log", "d.log"]
-        );
+        assert_eq!(left(limits(40)), ["a/1/used.log", "b/1/x.log", "c.log", "d.log"]);
         assert_eq!(left(limits(25)), ["a/1/used.log", "d.log"]);
         assert!(!path("b").exists(), "an empty folder goes, too");
     }

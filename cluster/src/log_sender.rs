@@ -53,10 +53,7 @@ pub(crate) struct LogSender {
 
 impl LogSender {
     pub fn new(managers: Arc<JobManagers>) -> Self {
-        LogSender {
-            managers,
-            receivers: HashMap::new(),
-        }
+        LogSender { managers, receivers: HashMap::new() }
     }
 
     /// Sends the new lines of these logs.
@@ -67,10 +64,7 @@ impl LogSender {
             let receiver = self.receivers.entry(url.clone()).or_insert_with(|| {
                 let mut client = self.managers.only(url).waiting_for(SEND_TIMEOUT);
                 client.patience = Duration::ZERO;
-                Receiver {
-                    client,
-                    received: HashMap::new(),
-                }
+                Receiver { client, received: HashMap::new() }
             });
             receiver.send(logs);
         }
@@ -79,8 +73,7 @@ impl LogSender {
 
 impl Receiver {
     fn send(&mut self, logs: &[LogSource]) {
-        self.received
-            .retain(|name, _| logs.iter().any(|log| log.name == *name));
+        self.received.retain(|name, _| logs.iter().any(|log| log.name == *name));
         let new = logs.iter().filter_map(|log| self.new_lines(log));
         let (pieces, lengths): (Vec<LogPiece>, Vec<u64>) = new.unzip();
         // A JobManager that doesn't answer gets the lines later.
@@ -103,10 +96,7 @@ impl Receiver {
         let mut text = read_from(&log.path, begin, length - begin).ok()?;
         if begin > received {
             let missing = begin - received;
-            text.insert_str(
-                0,
-                &format!("({missing} bytes are only in the log on its machine)\n"),
-            );
+            text.insert_str(0, &format!("({missing} bytes are only in the log on its machine)\n"));
         }
         let log = log.name.clone();
         Some((LogPiece { log, text }, length))

@@ -70,11 +70,7 @@ impl RegionSettings {
         let compared = (
             (&self.primary, &self.known),
             (self.auto_failover, self.auto_fail_back),
-            (
-                self.failover_delay,
-                self.region_timeout,
-                self.copy_retention,
-            ),
+            (self.failover_delay, self.region_timeout, self.copy_retention),
             (self.replication_interval, self.replication_rate),
         );
         Checksum::of(&serde_json::to_vec(&compared).unwrap_or_default()).to_string()
@@ -286,10 +282,7 @@ fn lasting_obstacle(job: &JobRecord) -> Option<String> {
 
 /// Returns the reason why a job doesn't fit into the free slots of a region.
 fn slot_obstacle(job: &JobRecord, region: &str, free: &BTreeMap<&str, u32>) -> Option<String> {
-    let (needed, free) = (
-        job.spec.slots.max(1),
-        free.get(region).copied().unwrap_or(0),
-    );
+    let (needed, free) = (job.spec.slots.max(1), free.get(region).copied().unwrap_or(0));
     (free < needed).then(|| format!("it needs {needed} slots, and {free} are free in {region}"))
 }
 

@@ -201,20 +201,12 @@ impl TaskManager {
         }
         self.memory.check(&mut self.processes);
         self.measure();
-        let is_expired = |p: &Process| {
-            p.unwanted
-                .is_some_and(|at| at.elapsed() > ENDED_PROCESS_RETENTION)
-        };
-        self.processes
-            .retain(|_, process| process.end.is_none() || !is_expired(process));
-        let logs = self
-            .processes
-            .iter()
-            .filter(|(_, process)| !process.is_errand);
-        let logs = logs.map(|(key, process)| LogSource {
-            name: key.clone(),
-            path: process.log.clone(),
-        });
+        let is_expired =
+            |p: &Process| p.unwanted.is_some_and(|at| at.elapsed() > ENDED_PROCESS_RETENTION);
+        self.processes.retain(|_, process| process.end.is_none() || !is_expired(process));
+        let logs = self.processes.iter().filter(|(_, process)| !process.is_errand);
+        let logs =
+            logs.map(|(key, process)| LogSource { name: key.clone(), path: process.log.clone() });
         self.process_logs.set(logs.collect());
         self.copies.check();
         if self.reporter.is_ready() {
@@ -224,18 +216,11 @@ impl TaskManager {
     }
 
     fn measure(&mut self) {
-        if self
-            .measured
-            .is_some_and(|at| at.elapsed() < MEASURE_INTERVAL)
-        {
+        if self.measured.is_some_and(|at| at.elapsed() < MEASURE_INTERVAL) {
             return;
         }
         self.measured = Some(Instant::now());
-        let is_own = |pid| {
-            self.processes
-                .values()
-                .any(|process| process.pid() == Some(pid))
-        };
+        let is_own = |pid| self.processes.values().any(|process| process.pid() == Some(pid));
         system::collect_orphans(is_own);
         let children = self.processes.values().filter_map(Process::pid);
         let pids = children.chain([std::process::id()]);
@@ -268,11 +253,7 @@ impl TaskManager {
             host: self.settings.host,
             pid: std::process::id(),
             // The scheduler starts nothing on a TaskManager without slots.
-            slots: if self.is_leaving {
-                0
-            } else {
-                self.settings.slots
-            },
+            slots: if self.is_leaving { 0 } else { self.settings.slots },
             usage: self.usage,
             folder: self.settings.folder.display().to_string(),
             instance: self.settings.instance.clone(),
@@ -315,10 +296,7 @@ impl TaskManager {
         if self.term == 0
             && let Err(error) = private_file::write(&self.settings.ready_file, b"")
         {
-            tracing::warn!(
-                "could not write {}: {error}",
-                self.settings.ready_file.display()
-            );
+            tracing::warn!("could not write {}: {error}", self.settings.ready_file.display());
         }
         self.term = orders.term;
         self.managers.update_urls(orders.jobmanagers);
@@ -363,9 +341,7 @@ impl TaskManager {
     /// Starts a process; returns `None` while its program is downloaded.
     fn start(&mut self, order: &ProcessOrder) -> Option<Process> {
         let log = self.settings.folder.join(format!("{}.log", order.key));
-        let fetched = self
-            .programs
-            .get(&order.artifact, &self.settings, &self.managers);
+        let fetched = self.programs.get(&order.artifact, &self.settings, &self.managers);
         let program = match fetched? {
             Ok(program) => program,
             // The JobManagers receive this error as the end of the process.
@@ -382,10 +358,7 @@ impl TaskManager {
             .chain([dns::environment(), self.settings.ports.environment()]);
         let started = Process::start(&program, order, more, &log, self.settings.logs_output);
         // A process that was started during the download keeps the file open for a moment.
-        if started
-            .as_ref()
-            .is_err_and(|error| error.kind() == ErrorKind::ExecutableFileBusy)
-        {
+        if started.as_ref().is_err_and(|error| error.kind() == ErrorKind::ExecutableFileBusy) {
             return None;
         }
         let mut process = started.unwrap_or_else(|error| {

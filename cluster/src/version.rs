@@ -20,9 +20,7 @@ pub(crate) fn supported() -> u32 {
     static SUPPORTED: OnceLock<u32> = OnceLock::new();
     *SUPPORTED.get_or_init(|| {
         let chosen = std::env::var(VERSION_VARIABLE).ok();
-        chosen
-            .and_then(|text| text.parse().ok())
-            .unwrap_or(LATEST_VERSION)
+        chosen.and_then(|text| text.parse().ok()).unwrap_or(LATEST_VERSION)
     })
 }
 

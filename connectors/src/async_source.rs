@@ -143,48 +143,31 @@ where
     fn open(&self, context: &mut OpenContext<'_>) -> Result<AsyncReader<T>> {
         let begin = RestoredFunction::find(context, self.replayable)?;
         let (restored, done) = (begin.position.clone(), begin.done);
-        let state = State {
-            waiting: Vec::new(),
-            is_awaited: false,
-            ended: done.then_some(Ok(())),
-        };
+        let state = State { waiting: Vec::new(), is_awaited: false, ended: done.then_some(Ok(())) };
         let (room, waker) = (Notify::new(), context.waker());
-        let shared = Arc::new(Shared {
-            state: Mutex::new(state),
-            room,
-            waker,
-        });
+        let shared = Arc::new(Shared { state: Mutex::new(state), room, waker });
         let (subtask, parallelism) = (context.subtask(), context.parallelism());
         let clock = context.clock();
-        let given = AsyncSourceContext {
-            shared: shared.clone(),
-            clock,
-            subtask,
-            parallelism,
-            restored,
-        };
+        let given =
+            AsyncSourceContext { shared: shared.clone(), clock, subtask, parallelism, restored };
         let (stop, stopped) = oneshot::channel();
         let (ending, ended) = bounded::<()>(0);
         let (function, told) = (self.function.clone(), shared.clone());
-        let spawned = thread::Builder::new()
-            .name("tidegate-async".into())
-            .spawn(move || {
-                // The function finished before the checkpoint; a second run would repeat its records.
-                if done {
-                    return;
-                }
-                let result = catch(|| run(|| function(given), stopped));
-                told.change(|state| {
-                    state.ended = Some(result);
-                    state.is_awaited = true;
-                });
-                // Last, because `AsyncReader::drop` joins this thread once the channel closes.
-                drop(ending);
+        let spawned = thread::Builder::new().name("tidegate-async".into()).spawn(move || {
+            // The function finished before the checkpoint; a second run would repeat its records.
+            if done {
+                return;
+            }
+            let result = catch(|| run(|| function(given), stopped));
+            told.change(|state| {
+                state.ended = Some(result);
+                state.is_awaited = true;
             });
+            // Last, because `AsyncReader::drop` joins this thread once the channel closes.
+            drop(ending);
+        });
         let thread = spawned.map_err(|error| {
-            Error::external(format_args!(
-                "can't start a thread for an async source: {error}"
-            ))
+            Error::external(format_args!("can't start a thread for an async source: {error}"))
         })?;
         let (stop, thread) = (Some(stop), Some(thread));
         Ok(AsyncReader {
@@ -218,13 +201,9 @@ fn run<E: Display, Fut: Future<Output = Result<(), E>>>(
     make: impl FnOnce() -> Fut,
     mut stopped: oneshot::Receiver<()>,
 ) -> Result {
-    let runtime = tokio::runtime::Builder::new_current_thread()
-        .enable_all()
-        .build();
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
     let runtime = runtime.map_err(|error| {
-        Error::external(format_args!(
-            "can't start the runtime of an async source: {error}"
-        ))
+        Error::external(format_args!("can't start the runtime of an async source: {error}"))
     })?;
     let future = async {
         // Inside of the runtime, so that the function may create timers and clients before its first await.

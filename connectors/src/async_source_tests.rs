@@ -22,10 +22,7 @@ fn records_and_watermarks_keep_their_order() {
     assert!(reading.until(|_| false).unwrap());
     let want: Vec<_> = (0..20).map(|n| (Timestamp(n * 10), n)).collect();
     assert_eq!(reading.take_records(), want);
-    assert_eq!(
-        reading.signals().last(),
-        Some(&Signal::Watermark(Timestamp(190)))
-    );
+    assert_eq!(reading.signals().last(), Some(&Signal::Watermark(Timestamp(190))));
 }
 
 #[test]
@@ -49,10 +46,7 @@ fn the_future_waits_under_backpressure_and_ends_with_its_reader() {
     drop(reading);
     let after = emitted.load(SeqCst);
     // Some records wait in the queue, and as many may wait in the reader.
-    assert!(
-        after <= taken + 2 * MAX_QUEUED_RECORDS as u64,
-        "{after} emitted, {taken} taken"
-    );
+    assert!(after <= taken + 2 * MAX_QUEUED_RECORDS as u64, "{after} emitted, {taken} taken");
     assert_eq!(Arc::strong_count(&emitted), 2, "its thread is gone");
 }
 
@@ -87,8 +81,5 @@ fn errors_and_panics_of_the_future_fail_the_job() {
         Ok::<(), Infallible>(())
     });
     let error = read_all(&source, 1).fault.unwrap().to_string();
-    assert!(
-        error.contains("panicked at ") && error.ends_with(": not seven"),
-        "{error}"
-    );
+    assert!(error.contains("panicked at ") && error.ends_with(": not seven"), "{error}");
 }

@@ -57,11 +57,7 @@ impl<I: Send + 'static> ThreadBuffer<I> {
 
     /// Hands the items to the thread unless it is busy: larger buffers save messages and system calls.
     fn hand_over_if_idle(&mut self) -> Result {
-        if self.thread.has_room() {
-            self.hand_over()
-        } else {
-            self.thread.pump()
-        }
+        if self.thread.has_room() { self.hand_over() } else { self.thread.pump() }
     }
 
     /// Finishes the current file; the next item begins a new one.
@@ -91,10 +87,7 @@ impl<F, I> BufferedWriter<F, I> {
             at_barrier: None,
             _interrupt: None,
             is_full: Arc::default(),
-            buffer: ThreadBuffer {
-                items: Vec::new(),
-                thread,
-            },
+            buffer: ThreadBuffer { items: Vec::new(), thread },
         }
     }
 
@@ -122,11 +115,7 @@ impl<F, I> BufferedWriter<F, I> {
 impl<T: 'static, I: Send + 'static, F: FillBuffer<T, I>> SinkWriter<T> for BufferedWriter<F, I> {
     fn write(&mut self, _at: Timestamp, value: T) -> Result {
         self.fill.write(value, &mut self.buffer)?;
-        if self.buffer.items.len() >= F::BUFFER_ITEMS {
-            self.buffer.hand_over()
-        } else {
-            Ok(())
-        }
+        if self.buffer.items.len() >= F::BUFFER_ITEMS { self.buffer.hand_over() } else { Ok(()) }
     }
 
     fn has_room(&self) -> bool {
@@ -151,11 +140,7 @@ impl<T: 'static, I: Send + 'static, F: FillBuffer<T, I>> SinkWriter<T> for Buffe
     }
 
     fn two_phase(&mut self) -> Option<&mut dyn TwoPhaseCommit> {
-        if self.at_barrier.is_some() {
-            Some(self)
-        } else {
-            None
-        }
+        if self.at_barrier.is_some() { Some(self) } else { None }
     }
 
     fn close(&mut self) -> Result {
@@ -233,10 +218,7 @@ mod tests {
             writer.write(Timestamp::MIN, written).unwrap();
             written += 1;
         }
-        assert!(
-            written >= 10,
-            "the queue takes four buffers, but only {written} records fit"
-        );
+        assert!(written >= 10, "the queue takes four buffers, but only {written} records fit");
         // Would wait for ever if the thread were joined first.
         drop(writer);
     }

@@ -91,10 +91,7 @@ impl DeadLetters {
     /// # Ok::<(), Error>(())
     /// ```
     pub fn file(path: impl Into<PathBuf>) -> Self {
-        DeadLetters {
-            path: without_file_scheme(path),
-            appender: Arc::default(),
-        }
+        DeadLetters { path: without_file_scheme(path), appender: Arc::default() }
     }
 
     fn check(&self) -> Result {
@@ -108,11 +105,7 @@ impl DeadLetters {
         if let Some(appender) = shared.upgrade() {
             return Ok(appender);
         }
-        let file = AppendFile {
-            file: open(&self.path)?,
-            path: self.path.clone(),
-            unsynced: false,
-        };
+        let file = AppendFile { file: open(&self.path)?, path: self.path.clone(), unsynced: false };
         // Several subtasks share the thread, so it wakes none of them; they poll.
         let thread = WriterThread::start(file, Waker::none())?;
         let appender = Arc::new(Appender(Mutex::new((thread, Vec::new()))));
@@ -138,10 +131,7 @@ fn open(path: &Path) -> Result<File> {
     });
     opened.map_err(|error| {
         let path = path.display();
-        Error::file(
-            &error,
-            format_args!("can't write dead letters to {path}: {error}"),
-        )
+        Error::file(&error, format_args!("can't write dead letters to {path}: {error}"))
     })
 }
 
@@ -172,9 +162,7 @@ impl BlockingWriter for AppendFile {
         // All subtasks ask for a flush at a checkpoint, and one sync can serve them all.
         if std::mem::replace(&mut self.unsynced, false) {
             failpoint!("dead_letters::before_sync");
-            self.file
-                .sync_data()
-                .map_err(|error| self.write_failed(&error))?;
+            self.file.sync_data().map_err(|error| self.write_failed(&error))?;
             failpoint!("dead_letters::after_sync");
         }
         Ok(())
@@ -234,11 +222,7 @@ impl Drop for Appender {
         let (thread, buffer) = self.0.get_mut().unwrap_or_else(PoisonError::into_inner);
         // A failed attempt doesn't flush, so its last bad records may still be here.
         let rest = std::mem::take(buffer);
-        let written = if rest.is_empty() {
-            Ok(())
-        } else {
-            thread.write(rest)
-        };
+        let written = if rest.is_empty() { Ok(()) } else { thread.write(rest) };
         if let Err(error) = written.and_then(|()| thread.finish()) {
             tracing::error!(%error, "dead letters were lost");
         }
@@ -299,29 +283,20 @@ impl OnError {
 
 impl BadRecords {
     /// Counts the skipped records of each file together with other subtasks; `None` doesn't log them.
-    #[cfg_attr(
-        not(feature = "files"),
-        allow(dead_code, reason = "only files are shared")
-    )]
+    #[cfg_attr(not(feature = "files"), allow(dead_code, reason = "only files are shared"))]
     pub(crate) fn share(mut self, inputs: Option<SkippedInputs>) -> Self {
         self.inputs = inputs;
         self
     }
 
     /// Begins or continues a file.
-    #[cfg_attr(
-        not(feature = "files"),
-        allow(dead_code, reason = "other sources have one input")
-    )]
+    #[cfg_attr(not(feature = "files"), allow(dead_code, reason = "other sources have one input"))]
     pub(crate) fn enter(&mut self, file: &str) {
         file.clone_into(&mut self.input);
     }
 
     /// Ends a file.
-    #[cfg_attr(
-        not(feature = "files"),
-        allow(dead_code, reason = "other sources have one input")
-    )]
+    #[cfg_attr(not(feature = "files"), allow(dead_code, reason = "other sources have one input"))]
     pub(crate) fn leave(&mut self, file: &str) {
         self.skipped.retain(|(name, _)| name != file);
     }
@@ -350,11 +325,7 @@ impl BadRecords {
         position: impl FnOnce() -> String,
     ) -> Result {
         let value = Some(raw);
-        let record = || RawRecord {
-            value,
-            length,
-            ..RawRecord::default()
-        };
+        let record = || RawRecord { value, length, ..RawRecord::default() };
         self.add_record(reason, record, position)
     }
 
@@ -384,17 +355,13 @@ impl BadRecords {
 
     /// Returns `true` if there is room for another bad record.
     pub(crate) fn has_room(&self) -> Result<bool> {
-        self.appender
-            .as_ref()
-            .map_or(Ok(true), |appender| appender.has_room())
+        self.appender.as_ref().map_or(Ok(true), |appender| appender.has_room())
     }
 
     /// Starts to write the buffered dead letters. Without checkpoints, those of a quiet source would stay invisible.
     #[cfg(any(feature = "kafka", feature = "socket"))]
     pub(crate) fn write_buffered(&self) -> Result {
-        self.appender
-            .iter()
-            .try_for_each(|appender| appender.write_buffered())
+        self.appender.iter().try_for_each(|appender| appender.write_buffered())
     }
 
     /// Returns the number of bad records.
@@ -416,8 +383,6 @@ impl BadRecords {
 
     /// Returns `true` once the bad records of the last flush are written.
     pub(crate) fn flushed(&self) -> Result<bool> {
-        self.appender
-            .as_ref()
-            .map_or(Ok(true), |appender| appender.flushed(self.flush))
+        self.appender.as_ref().map_or(Ok(true), |appender| appender.flushed(self.flush))
     }
 }

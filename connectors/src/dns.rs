@@ -9,19 +9,13 @@ static CACHE: AddressCache = AddressCache::new(Clock::System, start_lookup);
 
 fn start_lookup(host: String) -> io::Result<()> {
     let look_up = move || CACHE.record(&host, (host.as_str(), 0).to_socket_addrs());
-    thread::Builder::new()
-        .name("tidegate-dns".into())
-        .spawn(look_up)
-        .map(drop)
+    thread::Builder::new().name("tidegate-dns".into()).spawn(look_up).map(drop)
 }
 
 /// Returns at least one address of a host. It may block.
 pub(crate) fn resolve(host: &str, port: u16) -> io::Result<Vec<SocketAddr>> {
     let found = CACHE.resolve(host, LOOKUP_TIMEOUT)?;
-    Ok(found
-        .into_iter()
-        .map(|address| SocketAddr::new(address, port))
-        .collect())
+    Ok(found.into_iter().map(|address| SocketAddr::new(address, port)).collect())
 }
 
 /// Calls [`resolve`] for HTTP clients.

@@ -51,16 +51,9 @@ impl RestoredFunction {
         }
         let mine = saved.into_iter().find(|s| s.0 == context.subtask());
         Ok(match mine {
-            Some((_, _, position, skip)) => RestoredFunction {
-                position,
-                skip,
-                done: false,
-            },
+            Some((_, _, position, skip)) => RestoredFunction { position, skip, done: false },
             // A subtask that had ended saved no position.
-            None => RestoredFunction {
-                done: true,
-                ..RestoredFunction::default()
-            },
+            None => RestoredFunction { done: true, ..RestoredFunction::default() },
         })
     }
 }
@@ -101,11 +94,7 @@ impl<T> Default for Emitter<T> {
 impl<T> Emitter<T> {
     /// Creates an emitter that continues from a checkpoint.
     pub(crate) fn begin(begin: RestoredFunction) -> Self {
-        Emitter {
-            position: begin.position,
-            skip: begin.skip,
-            ..Emitter::default()
-        }
+        Emitter { position: begin.position, skip: begin.skip, ..Emitter::default() }
     }
 
     /// Encodes the function's state for a checkpoint.

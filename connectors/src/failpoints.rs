@@ -4,9 +4,10 @@
 /// Costs nothing without the feature.
 macro_rules! failpoint {
     ($name:expr) => {
-        ::fail::fail_point!($name, |_| Err(tidegate_engine::error::Error::external(
-            format_args!("failpoint {}", $name)
-        )));
+        ::fail::fail_point!($name, |_| Err(tidegate_engine::error::Error::external(format_args!(
+            "failpoint {}",
+            $name
+        ))));
     };
 }
 

@@ -71,9 +71,7 @@ impl<T> SourceContext<T> {
     /// # Ok::<(), Error>(())
     /// ```
     pub fn collect_with_timestamp(&mut self, record: T, at: impl Into<Timestamp>) {
-        self.emitter
-            .queue
-            .push_back(Emitted::Record(at.into(), record));
+        self.emitter.queue.push_back(Emitted::Record(at.into(), record));
         self.budget = self.budget.saturating_sub(1);
         self.emitted += 1;
     }
@@ -103,9 +101,7 @@ impl<T> SourceContext<T> {
     /// # Ok::<(), Error>(())
     /// ```
     pub fn emit_watermark(&mut self, watermark: impl Into<Timestamp>) {
-        self.emitter
-            .queue
-            .push_back(Emitted::Watermark(watermark.into()));
+        self.emitter.queue.push_back(Emitted::Watermark(watermark.into()));
     }
 
     /// Marks this subtask as idle until its next record or watermark.
@@ -480,11 +476,7 @@ where
         let queue = self.context.emitter.queue.iter();
         // An error can't be about a record that still waits in the queue.
         let waiting = queue.filter(|e| matches!(e, Emitted::Record(..))).count() as u64;
-        format!(
-            "record {} of subtask {}",
-            self.context.emitted - waiting,
-            self.context.subtask
-        )
+        format!("record {} of subtask {}", self.context.emitted - waiting, self.context.subtask)
     }
 
     fn pending(&self) -> Option<u64> {

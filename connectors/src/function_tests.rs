@@ -12,11 +12,7 @@ fn records_and_watermarks_keep_their_order_and_watermarks_never_go_back() {
         n += 1;
         ctx.collect_with_timestamp(n, n * 10);
         ctx.emit_watermark(if n == 3 { 5 } else { n * 10 });
-        Ok(if n == 5 {
-            SourceStatus::Done
-        } else {
-            SourceStatus::More
-        })
+        Ok(if n == 5 { SourceStatus::Done } else { SourceStatus::More })
     });
     let mut reading = Reading::open(&source, 0, 1).unwrap();
     assert!(reading.until(|_| false).unwrap());
@@ -50,11 +46,7 @@ fn the_greatest_watermark_does_not_end_the_stream() {
         calls += 1;
         ctx.emit_watermark(Timestamp::MAX);
         ctx.collect(calls);
-        Ok(if calls == 2 {
-            SourceStatus::Done
-        } else {
-            SourceStatus::Idle(Duration::ZERO)
-        })
+        Ok(if calls == 2 { SourceStatus::Done } else { SourceStatus::Idle(Duration::ZERO) })
     });
     let got = read_all(&source, 2);
     assert_eq!((got.values, got.fault), (vec![1, 2, 1, 2], None));
@@ -86,11 +78,7 @@ fn counting(sets_position: bool) -> impl Source<Item = u64> {
         let end = (from + 7).min(100);
         (from..end).for_each(|n| ctx.collect(n));
         next = Some(end);
-        Ok(if end == 100 {
-            SourceStatus::Done
-        } else {
-            SourceStatus::More
-        })
+        Ok(if end == 100 { SourceStatus::Done } else { SourceStatus::More })
     };
     FunctionSource::new(function).replayable()
 }

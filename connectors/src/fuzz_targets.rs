@@ -120,10 +120,7 @@ pub fn avro_data(input: &[u8]) {
     let skipped = decode(&mut ignored, input);
     if let Some((record, written)) = copy(&mut any, input) {
         assert!(skipped.is_some());
-        assert_eq!(
-            decode(&mut any, &written.expect("it was read with this schema")),
-            Some(record)
-        );
+        assert_eq!(decode(&mut any, &written.expect("it was read with this schema")), Some(record));
     }
 }
 
@@ -163,22 +160,14 @@ pub fn csv_rows(input: &[u8]) {
     let Some((options, mut rest)) = input.split_first() else {
         return;
     };
-    let line_end = if options & 64 == 0 {
-        LineEnd::Newline
-    } else {
-        LineEnd::CarriageReturn
-    };
-    let rules = Rules {
-        framing: Framing::Quoted { delimiter: b',' },
-        line_end,
-        max_record_bytes: 200,
-    };
+    let line_end = if options & 64 == 0 { LineEnd::Newline } else { LineEnd::CarriageReturn };
+    let rules =
+        Rules { framing: Framing::Quoted { delimiter: b',' }, line_end, max_record_bytes: 200 };
 
     let mut rows = Vec::new();
     while !rest.is_empty() {
-        let row = rest
-            .split_off(..Cutter::first_end(rules, rest))
-            .expect("a row ends within the file");
+        let row =
+            rest.split_off(..Cutter::first_end(rules, rest)).expect("a row ends within the file");
         rows.push(trimmed(row));
     }
 
@@ -191,10 +180,8 @@ pub fn csv_rows(input: &[u8]) {
 
 fn read_rows<T: DeserializeOwned + 'static>(rows: &[&[u8]], options: u8) {
     let is_set = |bit: u8| options >> bit & 1 == 1;
-    let mut format = Csv::<T>::new()
-        .header(!is_set(0))
-        .quoting(!is_set(1))
-        .decimal_comma(is_set(2));
+    let mut format =
+        Csv::<T>::new().header(!is_set(0)).quoting(!is_set(1)).decimal_comma(is_set(2));
     if is_set(3) {
         format = format
             .escape(b'\\')
@@ -204,10 +191,7 @@ fn read_rows<T: DeserializeOwned + 'static>(rows: &[&[u8]], options: u8) {
             .date_format("%d.%m.%Y");
     }
 
-    if format
-        .begin(rows.first().copied().unwrap_or_default())
-        .is_ok()
-    {
+    if format.begin(rows.first().copied().unwrap_or_default()).is_ok() {
         rows.iter().for_each(|row| drop(format.decode(row)));
     }
 }
@@ -226,10 +210,7 @@ fn compare_with_library(row: &[u8]) {
         .terminator(csv::Terminator::Any(0xff))
         .from_reader(&text[..]);
     let expected = library.records().flatten().next().expect("the row is text");
-    assert!(
-        expected.iter().skip(1).eq(&fields),
-        "{fields:?} is not {expected:?}"
-    );
+    assert!(expected.iter().skip(1).eq(&fields), "{fields:?} is not {expected:?}");
 }
 
 #[cfg(test)]
@@ -239,10 +220,7 @@ mod tests {
 
     #[test]
     fn the_fixed_schema_has_records_of_the_type() {
-        assert!(matches!(
-            copy(&mut Avro::<Typed>::plain(SCHEMA), &[0; 9]),
-            Some((_, Ok(_)))
-        ));
+        assert!(matches!(copy(&mut Avro::<Typed>::plain(SCHEMA), &[0; 9]), Some((_, Ok(_)))));
     }
 
     proptest! {

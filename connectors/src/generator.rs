@@ -38,11 +38,7 @@ impl<T, F: Fn(u64) -> T + Send + Sync + 'static> Generator<F> {
     /// # Ok::<(), Error>(())
     /// ```
     pub fn new(count: u64, make: F) -> Self {
-        Generator {
-            make: Arc::new(make),
-            count,
-            per_second: None,
-        }
+        Generator { make: Arc::new(make), count, per_second: None }
     }
 
     /// Creates a source that never ends.

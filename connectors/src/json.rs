@@ -72,9 +72,7 @@ impl LeafVisitor for Finite {
             name if name.is_empty() => "the record".to_owned(),
             name => format!("'{name}'"),
         };
-        Err(Self::Error::custom(format_args!(
-            "{name} is {number}, which JSON doesn't have"
-        )))
+        Err(Self::Error::custom(format_args!("{name} is {number}, which JSON doesn't have")))
     }
 
     fn enter(&mut self, step: Step) {
@@ -98,11 +96,7 @@ mod tests {
     }
 
     fn written(values: &[f32], mean: f64) -> Result<String, String> {
-        let reading = Reading {
-            id: None,
-            values: values.to_vec(),
-            mean,
-        };
+        let reading = Reading { id: None, values: values.to_vec(), mean };
         let mut out = Vec::new();
         write(&reading, &mut out)?;
         Ok(String::from_utf8(out).unwrap())

@@ -63,18 +63,11 @@ pub(crate) struct Leaves<'a, V> {
 
 impl<'a, V: LeafVisitor> Leaves<'a, V> {
     pub(crate) fn new(visitor: &'a mut V) -> Self {
-        Leaves {
-            visitor,
-            in_window: false,
-        }
+        Leaves { visitor, in_window: false }
     }
 
     fn compound(self) -> Compound<'a, V> {
-        Compound {
-            visitor: self.visitor,
-            in_window: false,
-            next: 0,
-        }
+        Compound { visitor: self.visitor, in_window: false, next: 0 }
     }
 }
 
@@ -93,10 +86,7 @@ impl<V: LeafVisitor> Compound<'_, V> {
         value: &T,
     ) -> Result<(), V::Error> {
         self.visitor.enter(step);
-        value.serialize(Leaves {
-            visitor: &mut *self.visitor,
-            in_window: self.in_window,
-        })?;
+        value.serialize(Leaves { visitor: &mut *self.visitor, in_window: self.in_window })?;
         self.visitor.leave();
         Ok(())
     }

@@ -66,11 +66,7 @@ impl<'a> LetterLine<'a> {
         let (key, key_base64) = show_optional(record.key);
         let headers = record.headers.iter().map(|(name, value)| {
             let (value, value_base64) = show_optional(*value);
-            Header {
-                name,
-                value,
-                value_base64,
-            }
+            Header { name, value, value_base64 }
         });
         LetterLine {
             id: format!("{:012x}", random() >> 16),
@@ -145,30 +141,17 @@ mod tests {
 
     #[test]
     fn text_has_no_base64_even_if_a_character_was_cut() {
-        let record = |value, length| RawRecord {
-            value,
-            length,
-            ..RawRecord::default()
-        };
+        let record = |value, length| RawRecord { value, length, ..RawRecord::default() };
         let text = line(&record(Some("tide é".as_bytes()), 7));
-        assert_eq!(
-            (&text["raw"], &text["raw_base64"]),
-            (&json!("tide é"), &Value::Null)
-        );
+        assert_eq!((&text["raw"], &text["raw_base64"]), (&json!("tide é"), &Value::Null));
         assert_eq!((text.get("key"), text.get("is_null")), (None, None));
         let cut = line(&record(Some(b"tide \xc3"), 900));
-        assert_eq!(
-            (&cut["raw"], &cut["raw_base64"]),
-            (&json!("tide "), &Value::Null)
-        );
+        assert_eq!((&cut["raw"], &cut["raw_base64"]), (&json!("tide "), &Value::Null));
         let whole = line(&record(Some(b"tide \xc3"), 6));
         assert_eq!(whole["raw_base64"], "dGlkZSDD");
         let long = "é".repeat(MAX_RAW);
         let long = line(&record(Some(&long.as_bytes()[1..]), 2 * MAX_RAW as u64 - 1));
-        assert!(
-            long["raw_base64"].is_string(),
-            "it begins with half a character"
-        );
+        assert!(long["raw_base64"].is_string(), "it begins with half a character");
         let null = line(&record(None, 0));
         assert_eq!((&null["raw"], &null["is_null"]), (&json!(""), &json!(true)));
     }

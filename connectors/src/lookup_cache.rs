@@ -187,11 +187,7 @@ mod tests {
         let calls = Cell::new(0);
         let ask = |key: u32| {
             calls.set(calls.get() + 1);
-            std::future::ready(if calls.get() == 1 {
-                Err("down")
-            } else {
-                Ok(key * 10)
-            })
+            std::future::ready(if calls.get() == 1 { Err("down") } else { Ok(key * 10) })
         };
         assert_eq!(now(cache.get(7, ask)), Err("down"));
         assert_eq!(now(cache.get(7, ask)), Ok(70));
@@ -208,13 +204,11 @@ mod tests {
         let (calls, is_down) = (&Cell::new(0), &Cell::new(false));
         let ask = move |_| {
             calls.set(calls.get() + 1);
-            poll_fn(move |_| {
-                if is_down.get() {
-                    Poll::Ready(Err(error.clone()))
-                } else {
-                    Poll::Pending
-                }
-            })
+            poll_fn(
+                move |_| {
+                    if is_down.get() { Poll::Ready(Err(error.clone())) } else { Poll::Pending }
+                },
+            )
         };
         let mut waiting: Vec<_> = (0..50).map(|_| Box::pin(cache.get(7, ask))).collect();
         let mut context = Context::from_waker(Waker::noop());

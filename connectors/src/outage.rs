@@ -59,9 +59,7 @@ impl OutageTimer {
             why.clone_into(&mut self.why);
         }
         let lasts = now.saturating_sub(since);
-        let due = self
-            .last_report
-            .map_or(since + REPORT_AFTER, |last| last + REPORT_EVERY);
+        let due = self.last_report.map_or(since + REPORT_AFTER, |last| last + REPORT_EVERY);
         if now < due {
             return OutageReport::Nothing;
         }
@@ -79,8 +77,7 @@ impl OutageTimer {
     }
 
     fn length(&self, now: Duration) -> Duration {
-        self.since
-            .map_or(Duration::ZERO, |since| now.saturating_sub(since))
+        self.since.map_or(Duration::ZERO, |since| now.saturating_sub(since))
     }
 }
 
@@ -133,14 +130,7 @@ impl Outage {
         &self,
         change: impl FnOnce(&mut OutageTimer, Duration) -> OutageReport,
     ) -> OutageReport {
-        let Shared {
-            gauge,
-            stats,
-            epoch,
-            silence,
-            millis,
-            ..
-        } = &*self.0;
+        let Shared { gauge, stats, epoch, silence, millis, .. } = &*self.0;
         let mut silence = silence.lock().unwrap_or_else(PoisonError::into_inner);
         let now = epoch.elapsed();
         let report = change(&mut silence, now);
@@ -159,9 +149,7 @@ impl Outage {
     /// Ends the outage, because the system has answered.
     pub(crate) fn answered(&self) {
         if let OutageReport::Over(lasted) = self.change(OutageTimer::end) {
-            let Shared {
-                system, servers, ..
-            } = &*self.0;
+            let Shared { system, servers, .. } = &*self.0;
             tracing::info!(servers, ?lasted, "{} answers again", system.name);
         }
     }
@@ -175,12 +163,7 @@ impl Outage {
     pub(crate) fn unanswered(&self, waited: Duration, why: &str) {
         let report = self.change(|silence, now| silence.extend_by(waited, now, why));
         if let OutageReport::Lasts(lasts) = report {
-            let Shared {
-                system,
-                servers,
-                timeout,
-                ..
-            } = &*self.0;
+            let Shared { system, servers, timeout, .. } = &*self.0;
             let timeout = (*timeout < Duration::MAX).then(|| tracing::field::debug(timeout));
             tracing::warn!(
                 servers,
@@ -205,14 +188,7 @@ impl Outage {
 
     /// Returns the error that ends the job if the outage has exceeded the timeout.
     pub(crate) fn timeout_error(&self) -> Option<Error> {
-        let Shared {
-            system,
-            servers,
-            timeout,
-            silence,
-            millis,
-            ..
-        } = &*self.0;
+        let Shared { system, servers, timeout, silence, millis, .. } = &*self.0;
         let lasts = Duration::from_millis(millis.load(Relaxed));
         if lasts <= *timeout {
             return None;
@@ -248,21 +224,14 @@ mod tests {
         assert_eq!(silence.extend(s(10), ": refused"), OutageReport::Nothing);
         assert_eq!(silence.extend(s(12), ""), OutageReport::Nothing);
         assert_eq!(silence.extend(s(13), ""), OutageReport::Lasts(s(3)));
-        assert_eq!(
-            silence.why, ": refused",
-            "an empty reason does not replace it"
-        );
+        assert_eq!(silence.why, ": refused", "an empty reason does not replace it");
         assert_eq!(silence.extend(s(42), ""), OutageReport::Nothing);
         assert_eq!(silence.extend(s(43), ""), OutageReport::Lasts(s(33)));
         assert_eq!(silence.length(s(50)), s(40));
         assert_eq!(silence.end(s(50)), OutageReport::Over(s(40)));
         assert_eq!(silence.end(s(51)), OutageReport::Nothing);
         silence.extend(s(60), "");
-        assert_eq!(
-            silence.end(s(61)),
-            OutageReport::Nothing,
-            "a short outage was never reported"
-        );
+        assert_eq!(silence.end(s(61)), OutageReport::Nothing, "a short outage was never reported");
         assert_eq!(silence.length(s(70)), s(0));
     }
 

@@ -41,14 +41,9 @@ impl<T: Printable> Print<T> {
     /// env.execute("tide table")?; // prints two lines: 3.2 and 4.1
     /// # Ok::<(), Error>(())
     /// ```
-    #[allow(
-        clippy::new_without_default,
-        reason = "what a default prints would be a guess"
-    )]
+    #[allow(clippy::new_without_default, reason = "what a default prints would be a guess")]
     pub fn new() -> Self {
-        Print {
-            show: <T as Display>::fmt,
-        }
+        Print { show: <T as Display>::fmt }
     }
 }
 
@@ -82,10 +77,7 @@ impl<T: 'static> Sink<T> for Print<T> {
         };
         // A full pipe blocks this thread until its reader continues, and the job must still be able to end.
         let thread = WriterThread::start(Stdout(io::stdout()), context.waker())?.detached();
-        let lines = PrintedLines {
-            show: self.show,
-            prefix,
-        };
+        let lines = PrintedLines { show: self.show, prefix };
         Ok(BufferedWriter::new(lines, thread))
     }
 }
@@ -95,16 +87,13 @@ struct Stdout<W>(W);
 
 impl<W: Write + Send + 'static> BlockingWriter for Stdout<W> {
     fn write(&mut self, bytes: &mut Vec<u8>) -> Result {
-        self.0
-            .write_all(bytes)
-            .and_then(|()| self.0.flush())
-            .map_err(|error| match error.kind() {
-                // After `| head`, a restart could not print either, so this doesn't count as a failure.
-                io::ErrorKind::BrokenPipe => {
-                    Error::unread("could not print: the reader of the standard output has exited")
-                }
-                _ => Error::external(format_args!("could not print: {error}")),
-            })
+        self.0.write_all(bytes).and_then(|()| self.0.flush()).map_err(|error| match error.kind() {
+            // After `| head`, a restart could not print either, so this doesn't count as a failure.
+            io::ErrorKind::BrokenPipe => {
+                Error::unread("could not print: the reader of the standard output has exited")
+            }
+            _ => Error::external(format_args!("could not print: {error}")),
+        })
     }
 
     fn end(&mut self) -> Result {
@@ -156,10 +145,7 @@ mod tests {
         to: impl Write + Send + 'static,
     ) -> PrintWriter<T> {
         let thread = WriterThread::start(Stdout(to), Waker::none()).unwrap();
-        let lines = PrintedLines {
-            show: show.show,
-            prefix: prefix.to_owned(),
-        };
+        let lines = PrintedLines { show: show.show, prefix: prefix.to_owned() };
         BufferedWriter::new(lines, thread)
     }
 
@@ -182,9 +168,6 @@ mod tests {
         writer.write(Timestamp::MIN, 1).unwrap();
         SinkWriter::<i32>::close(&mut writer).unwrap();
         let error = writer.buffer.thread.finish().unwrap_err().to_string();
-        assert_eq!(
-            error,
-            "could not print: the reader of the standard output has exited"
-        );
+        assert_eq!(error, "could not print: the reader of the standard output has exited");
     }
 }

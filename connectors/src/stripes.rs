@@ -47,20 +47,13 @@ impl Stripes {
 
     fn fresh(share: (u64, u64), block: u64, count: u64) -> Self {
         let stripes = Vec::from_iter(new_stripe(0, share, block, count));
-        Stripes {
-            stripes,
-            block,
-            count,
-            base: 0,
-        }
+        Stripes { stripes, block, count, base: 0 }
     }
 
     /// Restores the saved stripes as they are if the parallelism is the same. Otherwise, cuts all of them at the
     /// farthest one, and shares the numbers after that among the present subtasks.
     fn restored(saved: &[Vec<u8>], share: (u64, u64), block: u64, count: u64) -> Result<Self> {
-        let decoded = saved
-            .iter()
-            .map(|bytes| codec::decode::<(u64, u64, Stripe)>(bytes));
+        let decoded = saved.iter().map(|bytes| codec::decode::<(u64, u64, Stripe)>(bytes));
         let decoded = decoded.collect::<Result<Vec<_>>>()?;
         if decoded.iter().any(|(s, c, _)| (*s, *c) != (block, count)) {
             return Err(Error::user(format_args!(
@@ -79,11 +72,7 @@ impl Stripes {
         let (me, of) = share;
         let mut new = None;
         if is_complete && stride != of {
-            let farthest = all
-                .iter()
-                .map(|stripe| stripe.stripe_end)
-                .max()
-                .unwrap_or(0);
+            let farthest = all.iter().map(|stripe| stripe.stripe_end).max().unwrap_or(0);
             // New stripes can't begin before all old ones end, or both would emit the same numbers.
             for stripe in &mut all {
                 stripe.end = stripe.end.min(farthest);
@@ -102,12 +91,7 @@ impl Stripes {
             .chain(new)
             .filter(|stripe| stripe.next < stripe.end)
             .collect();
-        Ok(Stripes {
-            stripes,
-            block,
-            count,
-            base,
-        })
+        Ok(Stripes { stripes, block, count, base })
     }
 
     /// Returns the next number and the end of its run of at most `most` numbers; `None` at the end.
@@ -156,9 +140,7 @@ impl Stripes {
 
     pub(crate) fn save(&self) -> Result<Vec<Vec<u8>>> {
         let stripes = self.stripes.iter();
-        stripes
-            .map(|stripe| codec::encode(&(self.block, self.count, stripe)))
-            .collect()
+        stripes.map(|stripe| codec::encode(&(self.block, self.count, stripe))).collect()
     }
 }
 
@@ -243,10 +225,7 @@ mod tests {
         stripes.emitted(2);
         let saved = stripes.save().unwrap();
         let share = |me| Stripes::restored(&saved, (me, 2), 4, 100).unwrap();
-        assert_eq!(
-            (share(0).run(9), share(1).run(9)),
-            (Some((2, 4)), Some((4, 8)))
-        );
+        assert_eq!((share(0).run(9), share(1).run(9)), (Some((2, 4)), Some((4, 8))));
         assert!(Stripes::restored(&saved, (0, 1), 4, 99).is_err());
     }
 }

@@ -48,10 +48,7 @@ pub(crate) struct Attempt {
 impl Attempt {
     /// Returns the first attempt of a job that takes checkpoints.
     pub(crate) fn first() -> Self {
-        Attempt {
-            checkpointed: true,
-            ..Attempt::default()
-        }
+        Attempt { checkpointed: true, ..Attempt::default() }
     }
 
     /// Returns an attempt that restores checkpoint `id`, in which the source's subtasks had these splits.
@@ -94,17 +91,10 @@ impl Surroundings {
             let task = g.add_task();
             let vertex = g.add_vertex(task);
             g.add_operator(vertex, "connector", "source");
-            g.set_factory(
-                task,
-                Arc::new(|_| unreachable!("no task runs in these tests")),
-            );
+            g.set_factory(task, Arc::new(|_| unreachable!("no task runs in these tests")));
         });
         let checkpoints = attempt.checkpointed.then(CheckpointSettings::default);
-        let settings = JobSettings {
-            parallelism,
-            checkpoints,
-            ..JobSettings::default()
-        };
+        let settings = JobSettings { parallelism, checkpoints, ..JobSettings::default() };
         let job = graph.finish("test", settings);
         let job = job.expect("one operator is a graph").graph().clone();
         let (wake, woken) = channel();
@@ -187,20 +177,12 @@ impl<S: Source> Reading<S> {
     ) -> Result<Self> {
         let surroundings = Surroundings::new(subtask, parallelism, attempt);
         let reader = source.open(&mut surroundings.context())?;
-        let kept = Kept {
-            records: Rc::default(),
-            signals: Rc::default(),
-        };
+        let kept = Kept { records: Rc::default(), signals: Rc::default() };
         let check = GrammarCheck::new(Kept {
             records: kept.records.clone(),
             signals: kept.signals.clone(),
         });
-        Ok(Reading {
-            reader,
-            surroundings,
-            check,
-            kept,
-        })
+        Ok(Reading { reader, surroundings, check, kept })
     }
 
     /// Reads at least `count` more records, at most `budget` per poll. Returns `true` if the input has ended.
@@ -225,10 +207,7 @@ impl<S: Source> Reading<S> {
     ) -> Result<bool> {
         let began = Instant::now();
         while !enough(&self.kept.records.borrow()) {
-            assert!(
-                began.elapsed() < TEST_TIMEOUT,
-                "the records did not come in time"
-            );
+            assert!(began.elapsed() < TEST_TIMEOUT, "the records did not come in time");
             match self.reader.poll(budget, &mut self.check)? {
                 Poll::Read(_) => {}
                 Poll::Wait(pause) => self.surroundings.rest(pause),
@@ -278,12 +257,7 @@ pub(crate) struct ReadAll<T> {
 /// Checks a source and reads all its subtasks to their end.
 pub(crate) fn read_all<S: Source>(source: &S, parallelism: u32) -> ReadAll<S::Item> {
     let (values, position) = (Vec::new(), String::new());
-    let mut all = ReadAll {
-        values,
-        fault: None,
-        position,
-        dead_letters: 0,
-    };
+    let mut all = ReadAll { values, fault: None, position, dead_letters: 0 };
     if let Err(error) = source.check() {
         all.fault = Some(error);
         return all;
@@ -292,8 +266,7 @@ pub(crate) fn read_all<S: Source>(source: &S, parallelism: u32) -> ReadAll<S::It
         let mut reading =
             Reading::open(source, subtask, parallelism).expect("the source can be opened");
         all.fault = reading.until(|_| false).err();
-        all.values
-            .extend(reading.take_records().into_iter().map(|(_, value)| value));
+        all.values.extend(reading.take_records().into_iter().map(|(_, value)| value));
         all.position = reading.reader.position();
         all.dead_letters += reading.reader.dead_letters();
         if all.fault.is_some() {
@@ -321,11 +294,7 @@ pub(crate) fn read_in_attempts<S: Source>(
             let mut reading = Reading::begin(source, subtask, *parallelism, &attempt)?;
             let ended = reading.some(*before, budget)?;
             covered.extend(reading.take_records().into_iter().map(|(_, value)| value));
-            let saved = if ended {
-                Vec::new()
-            } else {
-                reading.reader.splits()?
-            };
+            let saved = if ended { Vec::new() } else { reading.reader.splits()? };
             splits.push(saved);
             if !ended {
                 reading.some(*after, budget)?;
@@ -358,14 +327,10 @@ pub(crate) fn write_all<T, S: Sink<T>>(
     records: impl IntoIterator<Item = T>,
 ) -> Result {
     sink.check()?;
-    let attempt = Attempt {
-        begun: recover(sink, None)?,
-        ..Attempt::default()
-    };
+    let attempt = Attempt { begun: recover(sink, None)?, ..Attempt::default() };
     let mut records = records.into_iter();
-    let surroundings: Vec<_> = (0..parallelism)
-        .map(|n| Surroundings::new(n, parallelism, &attempt))
-        .collect();
+    let surroundings: Vec<_> =
+        (0..parallelism).map(|n| Surroundings::new(n, parallelism, &attempt)).collect();
     let mut writers = Vec::new();
     for s in &surroundings {
         writers.push(sink.open(&mut s.context())?);
@@ -404,10 +369,7 @@ impl<W> Writing<W> {
     ) -> Result<Self> {
         let surroundings = Surroundings::new(subtask, parallelism, attempt);
         let writer = sink.open(&mut surroundings.context())?;
-        Ok(Writing {
-            writer,
-            surroundings,
-        })
+        Ok(Writing { writer, surroundings })
     }
 
     /// Calls `ask` until it returns an answer.
@@ -442,9 +404,7 @@ impl<W> Writing<W> {
             assert!(began.elapsed() < TEST_TIMEOUT, "it was not done in time");
             let woken = self.surroundings.woken.recv_timeout(10 * MAX_WAIT);
             if woken.is_err() && wake_at < Timestamp::MAX {
-                clock.advance(Duration::from_millis(
-                    (wake_at.0 - clock.now().0).max(0) as u64
-                ));
+                clock.advance(Duration::from_millis((wake_at.0 - clock.now().0).max(0) as u64));
             }
         }
     }

@@ -141,9 +141,7 @@ pub trait TransactionalSink<T>: Clone + Send + 'static {
     ///
     /// Called once in each attempt, before any transaction begins. `pre_committed` is empty without a checkpoint.
     fn recover(&mut self, pre_committed: Vec<Self::Transaction>) -> Result {
-        pre_committed
-            .into_iter()
-            .try_for_each(|transaction| self.commit(transaction))
+        pre_committed.into_iter().try_for_each(|transaction| self.commit(transaction))
     }
 
     /// Returns the target of the transactions. A job refuses to resume with another one while the checkpoint holds some.
@@ -211,11 +209,7 @@ impl<T: Send + 'static, S: TransactionalSink<T>> Sink<T> for Transactional<S> {
         let thread = WriterThread::start(transactions, context.waker())?;
         let writer = BufferedWriter::new(Batches, thread);
         // Without checkpoints, `Transactions::end` commits.
-        Ok(if checkpointed {
-            writer.with_two_phase(|_, _| ())
-        } else {
-            writer
-        })
+        Ok(if checkpointed { writer.with_two_phase(|_, _| ()) } else { writer })
     }
 
     fn state_parameters(&self) -> StateParameters {
@@ -248,9 +242,7 @@ impl<T: Send + 'static, S: TransactionalSink<T>> BlockingWriter<T> for Transacti
             }
         };
         let sink = &mut self.sink;
-        records
-            .drain(..)
-            .try_for_each(|record| sink.write(transaction, record))
+        records.drain(..).try_for_each(|record| sink.write(transaction, record))
     }
 
     fn prepare(&mut self) -> Result<Vec<u8>> {

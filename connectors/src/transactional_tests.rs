@@ -35,10 +35,7 @@ impl TransactionalSink<u32> for Table {
 
     fn begin_transaction(&mut self, id: TransactionId) -> Result<String> {
         let name = id.to_string();
-        let old = self
-            .database()
-            .open
-            .insert(name.clone(), Default::default());
+        let old = self.database().open.insert(name.clone(), Default::default());
         assert!(old.is_none(), "{name} is open");
         Ok(name)
     }
@@ -95,11 +92,7 @@ fn without_checkpoints_the_end_of_the_input_commits() {
     assert_eq!(table.rows(), (20..5000).collect::<Vec<_>>());
     let error = write_all(&Transactional::new(table.clone()), 1, 12..14).unwrap_err();
     assert_eq!(error.to_string(), "13 brings bad luck");
-    assert_eq!(
-        (table.rows().len(), table.open()),
-        (4980, vec![]),
-        "it was aborted"
-    );
+    assert_eq!((table.rows().len(), table.open()), (4980, vec![]), "it was aborted");
 }
 
 #[test]
@@ -157,11 +150,7 @@ fn a_complete_checkpoint_commits_its_transaction_even_in_a_later_attempt() {
     let table = Table::default();
     let sink = Transactional::new(table.clone());
     let mut writing = Writing::begin(&sink, 0, 1, &Attempt::first()).unwrap();
-    assert_eq!(
-        writing.prepare::<u32>(1).unwrap(),
-        [0; 0],
-        "nothing was written"
-    );
+    assert_eq!(writing.prepare::<u32>(1).unwrap(), [0; 0], "nothing was written");
     writing.write(1).unwrap();
     let second = writing.prepare::<u32>(2).unwrap();
     writing.write(2).unwrap();
@@ -175,11 +164,7 @@ fn a_complete_checkpoint_commits_its_transaction_even_in_a_later_attempt() {
     writing.write(3).unwrap();
     writing.flush::<u32>().unwrap();
     drop(writing);
-    assert_eq!(
-        table.open(),
-        ["0-0-1"],
-        "no checkpoint can cover the other one: it is aborted"
-    );
+    assert_eq!(table.open(), ["0-0-1"], "no checkpoint can cover the other one: it is aborted");
     // The second was committed, but the checkpoint doesn't know it.
     Sink::<u32>::recover(&sink, Some(vec![second, third])).unwrap();
     assert_eq!(table.rows(), [1, 2]);

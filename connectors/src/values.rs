@@ -59,13 +59,8 @@ impl<T> Values<T> {
     /// # Ok::<(), Error>(())
     /// ```
     pub fn timestamped<A: Into<Timestamp>>(values: impl IntoIterator<Item = (A, T)>) -> Self {
-        let values = values
-            .into_iter()
-            .map(|(at, value)| (at.into(), value))
-            .collect();
-        Values {
-            values: Arc::new(values),
-        }
+        let values = values.into_iter().map(|(at, value)| (at.into(), value)).collect();
+        Values { values: Arc::new(values) }
     }
 }
 
@@ -122,11 +117,7 @@ impl<T: Clone + Send + Sync + 'static> SourceReader for ValuesReader<T> {
             self.next = end;
             emitted += (end - begin) as usize;
         }
-        Ok(if emitted == 0 {
-            Poll::End
-        } else {
-            Poll::Read(emitted)
-        })
+        Ok(if emitted == 0 { Poll::End } else { Poll::Read(emitted) })
     }
 
     fn position(&self) -> String {
@@ -172,9 +163,6 @@ mod tests {
     fn timestamped_values_keep_their_event_time() {
         let mut reading = Reading::open(&Values::timestamped([(7, 'a'), (9, 'b')]), 0, 1).unwrap();
         reading.until(|_| false).unwrap();
-        assert_eq!(
-            reading.take_records(),
-            [(Timestamp(7), 'a'), (Timestamp(9), 'b')]
-        );
+        assert_eq!(reading.take_records(), [(Timestamp(7), 'a'), (Timestamp(9), 'b')]);
     }
 }

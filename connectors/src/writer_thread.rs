@@ -158,12 +158,7 @@ impl<T: Send + 'static> WriterThread<T> {
     }
 
     /// Returns the number of requested flushes.
-    #[cfg(any(
-        feature = "files",
-        feature = "http",
-        feature = "kafka",
-        feature = "socket"
-    ))]
+    #[cfg(any(feature = "files", feature = "http", feature = "kafka", feature = "socket"))]
     pub(crate) fn flushes(&self) -> u64 {
         self.flushes
     }
@@ -210,12 +205,7 @@ impl<T: Send + 'static> WriterThread<T> {
     /// Sends waiting orders as long as the channel has room. Returns the thread's error if it has failed.
     pub(crate) fn pump(&mut self) -> Result {
         if self.shared.failed.load(SeqCst) {
-            let error = self
-                .shared
-                .error
-                .lock()
-                .unwrap_or_else(PoisonError::into_inner)
-                .clone();
+            let error = self.shared.error.lock().unwrap_or_else(PoisonError::into_inner).clone();
             return Err(error.unwrap_or_else(|| Error::internal("the writing thread is gone")));
         }
         let Some(orders) = &self.orders else {

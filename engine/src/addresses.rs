@@ -89,13 +89,8 @@ impl AddressCache {
 
         let name = &names[host];
         if name.addresses.is_empty() {
-            let cause = name
-                .failure
-                .as_ref()
-                .map_or("DNS does not answer", |(_, error)| error);
-            return Err(io::Error::other(format!(
-                "could not look up {host}: {cause}"
-            )));
+            let cause = name.failure.as_ref().map_or("DNS does not answer", |(_, error)| error);
+            return Err(io::Error::other(format!("could not look up {host}: {cause}")));
         }
         Ok(name.addresses.clone())
     }
@@ -115,9 +110,7 @@ impl AddressCache {
 
     fn is_due(&self, name: &Name) -> bool {
         !name.is_pending
-            && name
-                .looked_up
-                .is_none_or(|at| at + REFRESH_AGE <= self.clock.monotonic())
+            && name.looked_up.is_none_or(|at| at + REFRESH_AGE <= self.clock.monotonic())
     }
 
     fn start(&self, host: &str, name: &mut Name) {
@@ -164,10 +157,8 @@ impl AddressCache {
     /// Returns the known addresses as text, for [`Self::import`] in another process.
     pub fn export(&self) -> String {
         let names = self.lock();
-        let known: BTreeMap<_, _> = names
-            .iter()
-            .map(|(host, name)| (host, &name.addresses))
-            .collect();
+        let known: BTreeMap<_, _> =
+            names.iter().map(|(host, name)| (host, &name.addresses)).collect();
         serde_json::to_string(&known).unwrap_or_default()
     }
 

@@ -106,13 +106,7 @@ where
     A: StateValue + Clone + Send,
     V: 'static,
 {
-    Folded {
-        initial,
-        add,
-        merge,
-        finish: result,
-        name: None,
-    }
+    Folded { initial, add, merge, finish: result, name: None }
 }
 
 impl<T, A, V, AddFn, MergeFn, Finish> Aggregator<T> for Folded<A, AddFn, MergeFn, Finish>
@@ -195,8 +189,7 @@ where
 
     #[inline(always)]
     fn result(&self, acc: &Option<T>) -> T {
-        acc.clone()
-            .expect("a window is emitted for keys that have a record")
+        acc.clone().expect("a window is emitted for keys that have a record")
     }
 }
 
@@ -296,8 +289,7 @@ where
             }
         },
         finish: |acc: &Option<V>| {
-            acc.clone()
-                .expect("a window is emitted for keys that have a record")
+            acc.clone().expect("a window is emitted for keys that have a record")
         },
     }
 }
@@ -339,10 +331,7 @@ mod tests {
             assert_eq!(halves(&min(|v: &i64| *v), &values, at), -1);
             assert_eq!(halves(&max(|v: &i64| *v), &values, at), 5);
             assert_eq!(halves(&avg(|v: &i64| *v as f64), &values, at), 2.4);
-            assert_eq!(
-                halves(&Reduced::new(|a: &i64, b: i64| a + b), &values, at),
-                12
-            );
+            assert_eq!(halves(&Reduced::new(|a: &i64, b: i64| a + b), &values, at), 12);
         }
     }
 
@@ -356,14 +345,7 @@ mod tests {
             ([0.0, -0.0, 0.0], "-0 0"),
         ];
         for (values, expected) in sets {
-            for order in [
-                [0, 1, 2],
-                [0, 2, 1],
-                [1, 0, 2],
-                [1, 2, 0],
-                [2, 0, 1],
-                [2, 1, 0],
-            ] {
+            for order in [[0, 1, 2], [0, 2, 1], [1, 0, 2], [1, 2, 0], [2, 0, 1], [2, 1, 0]] {
                 let values = order.map(|index| values[index]);
                 for at in 0..=values.len() {
                     let least = halves(&min(|v: &f64| *v), &values, at);

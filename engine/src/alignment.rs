@@ -46,50 +46,32 @@ impl AlignmentBoard {
         let mut groups = self.groups.lock().unwrap_or_else(PoisonError::into_inner);
         let group = groups.entry(alignment.group.clone()).or_insert_with(|| {
             // No member may run ahead of those in other processes before their watermark is known.
-            let others = if self.distributed.load(Relaxed) {
-                Timestamp::MIN
-            } else {
-                Timestamp::MAX
-            };
-            Arc::new(Group {
-                members: RwLock::default(),
-                others: AtomicI64::new(others.0),
-            })
+            let others =
+                if self.distributed.load(Relaxed) { Timestamp::MIN } else { Timestamp::MAX };
+            Arc::new(Group { members: RwLock::default(), others: AtomicI64::new(others.0) })
         });
         let group = group.clone();
         let mine = Arc::new(AtomicI64::new(Timestamp::MIN.0));
-        let mut members = group
-            .members
-            .write()
-            .unwrap_or_else(PoisonError::into_inner);
+        let mut members = group.members.write().unwrap_or_else(PoisonError::into_inner);
         // If the count is 1, the member was dropped, and only the group still refers to it.
         members.retain(|member| Arc::strong_count(member) > 1);
         members.push(mine.clone());
         drop(members);
-        AlignmentMember {
-            group,
-            mine,
-            max_drift: alignment.max_drift,
-        }
+        AlignmentMember { group, mine, max_drift: alignment.max_drift }
     }
 
     /// Removes all groups. New ones have members in other processes too.
     pub fn distribute(&self) {
         // The flag comes first. Otherwise a member that joins in between would not wait for other processes.
         self.distributed.store(true, Relaxed);
-        self.groups
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
-            .clear();
+        self.groups.lock().unwrap_or_else(PoisonError::into_inner).clear();
     }
 
     /// Returns the lowest watermark of each group's members in this process.
     pub fn least(&self) -> Vec<(String, Timestamp)> {
         let groups = self.groups.lock().unwrap_or_else(PoisonError::into_inner);
         let groups = groups.iter();
-        groups
-            .map(|(name, group)| (name.clone(), group.least()))
-            .collect()
+        groups.map(|(name, group)| (name.clone(), group.least())).collect()
     }
 
     /// Sets the lowest watermark of a group's members in other processes.
@@ -162,10 +144,7 @@ mod tests {
     use proptest::prelude::*;
 
     fn within(max_drift: i64) -> WatermarkAlignment {
-        WatermarkAlignment {
-            group: "g".into(),
-            max_drift: Duration::from_millis(max_drift as u64),
-        }
+        WatermarkAlignment { group: "g".into(), max_drift: Duration::from_millis(max_drift as u64) }
     }
 
     #[test]
@@ -176,10 +155,7 @@ mod tests {
         assert!(fast.is_ahead(Timestamp(50)), "the other has said nothing");
         slow.publish(Timestamp(0));
         fast.publish(Timestamp(100));
-        assert!(
-            !fast.is_ahead(Timestamp(100)),
-            "exactly the drift is allowed"
-        );
+        assert!(!fast.is_ahead(Timestamp(100)), "exactly the drift is allowed");
         assert!(fast.is_ahead(Timestamp(101)));
         assert!(!slow.is_ahead(Timestamp(0)));
         slow.publish(Timestamp(1));
@@ -191,10 +167,7 @@ mod tests {
         let board = AlignmentBoard::default();
         board.distribute();
         let member = board.join(&within(10));
-        assert!(
-            member.is_ahead(Timestamp(0)),
-            "the others have said nothing"
-        );
+        assert!(member.is_ahead(Timestamp(0)), "the others have said nothing");
         board.set_others("g", Timestamp(50));
         member.publish(Timestamp(60));
         assert!(!member.is_ahead(Timestamp(60)));
@@ -205,11 +178,8 @@ mod tests {
     #[test]
     fn idle_and_ended_members_block_nobody_until_they_return() {
         let board = AlignmentBoard::default();
-        let (fast, slow, gone) = (
-            board.join(&within(10)),
-            board.join(&within(10)),
-            board.join(&within(10)),
-        );
+        let (fast, slow, gone) =
+            (board.join(&within(10)), board.join(&within(10)), board.join(&within(10)));
         fast.publish(Timestamp(1_000));
         slow.publish(Timestamp(5));
         drop(gone);
@@ -227,10 +197,7 @@ mod tests {
     fn groups_are_independent() {
         let board = AlignmentBoard::default();
         let one = board.join(&within(10));
-        let other = WatermarkAlignment {
-            group: "other".into(),
-            ..within(10)
-        };
+        let other = WatermarkAlignment { group: "other".into(), ..within(10) };
         let _silent = board.join(&other);
         one.publish(Timestamp(1_000));
         assert!(!one.is_ahead(Timestamp(1_000)));

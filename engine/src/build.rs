@@ -66,10 +66,7 @@ struct RegisteredSide {
 
 impl RegisteredSide {
     fn new<S: 'static>(buffer: SideBuffer<S>) -> Self {
-        RegisteredSide {
-            buffer: Rc::new(buffer),
-            is_used: Cell::new(false),
-        }
+        RegisteredSide { buffer: Rc::new(buffer), is_used: Cell::new(false) }
     }
 }
 
@@ -119,11 +116,7 @@ impl BuildContext {
 
     /// Creates the context in which an operator is opened.
     pub fn open(&self, operator: OperatorId) -> OpenContext<'_> {
-        OpenContext {
-            build: self,
-            operator,
-            states: OperatorStates::default(),
-        }
+        OpenContext { build: self, operator, states: OperatorStates::default() }
     }
 
     /// Returns an operator's name.
@@ -165,18 +158,9 @@ impl BuildContext {
         edge: EdgeId,
     ) -> Result<Option<ChannelStateDescriptor<T>>> {
         let uid = self.job.edge_uid(edge);
-        let EdgeParallelism {
-            me,
-            consumers: parallelism,
-            max_parallelism,
-            ..
-        } = self.edge_parallelism(edge);
-        let identity = Identity {
-            uid,
-            me,
-            parallelism,
-            max_parallelism,
-        };
+        let EdgeParallelism { me, consumers: parallelism, max_parallelism, .. } =
+            self.edge_parallelism(edge);
+        let identity = Identity { uid, me, parallelism, max_parallelism };
         let dealing = self.job.dealing(edge);
         let Some(dealing) = dealing else {
             // Such an edge can't replay restored in-flight records, and they must not be lost silently.
@@ -198,9 +182,7 @@ impl BuildContext {
 
     /// Registers the buffer of a side output, for operators that are built later.
     pub fn register_side<S: 'static>(&mut self, tag: u64, buffer: SideBuffer<S>) {
-        self.sides
-            .get_mut()
-            .insert(tag, RegisteredSide::new(buffer));
+        self.sides.get_mut().insert(tag, RegisteredSide::new(buffer));
     }
 
     /// Returns `true` if the buffer of a side output is registered, and no operator writes to it yet.
@@ -238,9 +220,7 @@ impl OpenContext<'_> {
 
     /// Returns the number of subtasks.
     pub fn parallelism(&self) -> u32 {
-        self.build
-            .job
-            .parallelism(self.build.job.vertex_of(self.operator))
+        self.build.job.parallelism(self.build.job.vertex_of(self.operator))
     }
 
     /// Returns what [`Source::begin`](crate::source::Source::begin) or
@@ -251,9 +231,7 @@ impl OpenContext<'_> {
 
     /// Returns the number of key groups.
     pub fn max_parallelism(&self) -> u32 {
-        self.build
-            .job
-            .max_parallelism(self.build.job.vertex_of(self.operator))
+        self.build.job.max_parallelism(self.build.job.vertex_of(self.operator))
     }
 
     /// Returns the operator's name.
@@ -339,10 +317,7 @@ impl OpenContext<'_> {
             return Ok(Vec::new());
         };
         let uid = self.build.job.uid(self.operator);
-        job.all_elements(&uid, INPUT_IDS)
-            .into_iter()
-            .map(decode)
-            .collect()
+        job.all_elements(&uid, INPUT_IDS).into_iter().map(decode).collect()
     }
 
     /// Returns `true` if the user allows to drop restored state that the job can't use.
@@ -391,9 +366,7 @@ impl OpenContext<'_> {
         let group = self.build.metrics.root().add_label("job", &job.name);
         let group = group.add_label("vertex", job.vertex_name(vertex));
         let group = group.add_label("vertex_id", vertex.0);
-        group
-            .add_label("subtask", self.build.me)
-            .add_label("operator", self.name())
+        group.add_label("subtask", self.build.me).add_label("operator", self.name())
     }
 
     /// Returns the job's budget of pooled memory, for buffers that are counted and bounded.
@@ -457,9 +430,6 @@ impl<T: Clone> Prototype<T> {
     /// Returns a clone of the prototype.
     pub fn get(&self) -> T {
         // The lock makes a prototype `Sync` even if its closures are only `Send`.
-        self.0
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
-            .clone()
+        self.0.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
 }

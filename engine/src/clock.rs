@@ -23,9 +23,9 @@ impl Clock {
     /// Returns the current time.
     pub fn now(&self) -> Timestamp {
         match self {
-            Clock::System => Timestamp(millis(
-                SystemTime::UNIX_EPOCH.elapsed().unwrap_or(Duration::ZERO),
-            )),
+            Clock::System => {
+                Timestamp(millis(SystemTime::UNIX_EPOCH.elapsed().unwrap_or(Duration::ZERO)))
+            }
             Clock::Manual(at) => Timestamp(at.load(Ordering::Acquire)),
         }
     }
@@ -33,10 +33,7 @@ impl Clock {
     /// Returns a time for intervals and timeouts. It starts at [`Clock::now`], and doesn't follow when the wall clock is set.
     pub fn monotonic(&self) -> Timestamp {
         static START: LazyLock<(Duration, Instant)> = LazyLock::new(|| {
-            (
-                SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default(),
-                Instant::now(),
-            )
+            (SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default(), Instant::now())
         });
 
         match self {

@@ -103,11 +103,7 @@ pub const DEFAULT_MAX_LOG_MEGABYTES: u32 = 1024;
 /// ```
 pub fn job_manager_web_ui(host: &str) -> String {
     let is_bare_ipv6 = host.contains(':') && !host.starts_with('[');
-    let host = if is_bare_ipv6 {
-        format!("[{host}]")
-    } else {
-        host.to_owned()
-    };
+    let host = if is_bare_ipv6 { format!("[{host}]") } else { host.to_owned() };
     format!("http://{host}:{JOB_MANAGER_HTTP_PORT}")
 }
 

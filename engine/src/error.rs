@@ -108,10 +108,7 @@ impl Error {
             origin: None,
             around: None,
             loss: None,
-            cause: Cause {
-                thread: Some(thread::current().id()),
-                is_no_record: false,
-            },
+            cause: Cause { thread: Some(thread::current().id()), is_no_record: false },
         }))
     }
 
@@ -183,10 +180,7 @@ impl Error {
             .or_else(|| payload.downcast_ref::<String>().cloned())
             .unwrap_or_else(|| "a panic without a message".to_owned());
         let site = SITE.take();
-        let location = site
-            .location
-            .map(|l| format!(" at {l}"))
-            .unwrap_or_default();
+        let location = site.location.map(|l| format!(" at {l}")).unwrap_or_default();
         let mut error = Error::user(format_args!("panicked{location}: {text}"));
         error.0.operator = site.operator;
         error.0.origin = site.origin;
@@ -369,10 +363,7 @@ mod tests {
     fn an_error_prints_operator_cause_and_origin() {
         let error = Error::user("no such month: 13").at("parse").at("outer");
         let error = error.on_record(|| "a.csv:7".into());
-        assert_eq!(
-            error.to_string(),
-            "operator 'parse': no such month: 13 (on a.csv:7)"
-        );
+        assert_eq!(error.to_string(), "operator 'parse': no such month: 13 (on a.csv:7)");
         assert_eq!(error.kind(), ErrorKind::User);
     }
 
@@ -397,20 +388,14 @@ mod tests {
     fn errors_of_timers_and_other_threads_name_no_record() {
         let here = || Error::external("the disk is full").without_record_of_other_thread();
         let there = thread::spawn(|| Error::external("the disk is full")).join();
-        let there = there
-            .expect("the thread ends")
-            .without_record_of_other_thread();
+        let there = there.expect("the thread ends").without_record_of_other_thread();
         let name: Rc<str> = Rc::from("window");
         let panic = catch(|| -> Result {
             let _hook = HookMark::new(&name);
             panic!("no such month")
         });
-        let origin = |error: Error| {
-            error
-                .on_record(|| "a.csv:7".into())
-                .origin()
-                .map(str::to_owned)
-        };
+        let origin =
+            |error: Error| error.on_record(|| "a.csv:7".into()).origin().map(str::to_owned);
         assert_eq!(origin(here()).as_deref(), Some("a.csv:7"));
         assert_eq!(origin(there), None);
         assert_eq!(origin(here().without_record()), None);

@@ -62,10 +62,7 @@ pub struct WatermarkFrontier {
 impl WatermarkFrontier {
     /// Creates a frontier over `channels` active channels without a watermark.
     pub fn new(channels: usize) -> Self {
-        let silent = Channel {
-            watermark: Timestamp::MIN,
-            phase: Phase::Active,
-        };
+        let silent = Channel { watermark: Timestamp::MIN, phase: Phase::Active };
         Self {
             channels: vec![silent; channels],
             current: Timestamp::MIN,
@@ -79,10 +76,7 @@ impl WatermarkFrontier {
     /// Adds an active channel without a watermark, and returns its number. The combined watermark stands still until
     /// this channel has caught up.
     pub fn add_channel(&mut self) -> usize {
-        self.channels.push(Channel {
-            watermark: Timestamp::MIN,
-            phase: Phase::Active,
-        });
+        self.channels.push(Channel { watermark: Timestamp::MIN, phase: Phase::Active });
         self.join(Timestamp::MIN);
         self.channels.len() - 1
     }
@@ -220,11 +214,7 @@ impl WatermarkFrontier {
         if self.is_idle() {
             return (!was_idle).then(|| FrontierChange::Idle(self.advance_to_greatest()));
         }
-        let target = if self.is_ended() {
-            Timestamp::MAX
-        } else {
-            self.least
-        };
+        let target = if self.is_ended() { Timestamp::MAX } else { self.least };
         if target > self.current {
             self.current = target;
             return Some(FrontierChange::Advanced(target));
@@ -247,16 +237,9 @@ mod tests {
         let mut f = WatermarkFrontier::new(2);
         f.update(0, Timestamp(5));
         assert_eq!(f.idle(1), at(5));
-        assert_eq!(
-            f.update(0, Timestamp::MAX),
-            Some(FrontierChange::Idle(None))
-        );
+        assert_eq!(f.update(0, Timestamp::MAX), Some(FrontierChange::Idle(None)));
         assert_eq!(f.end(0), None, "it has ended already");
-        assert_eq!(
-            f.update(1, Timestamp(7)),
-            at(7),
-            "it still had something to say"
-        );
+        assert_eq!(f.update(1, Timestamp(7)), at(7), "it still had something to say");
         assert_eq!(f.update(1, Timestamp::MAX), at(i64::MAX));
         assert!(f.is_ended());
     }
@@ -325,11 +308,7 @@ mod tests {
         assert_eq!(f.end(0), None);
         f.update(1, Timestamp(5));
         assert_eq!(f.idle(2), at(5));
-        assert_eq!(
-            f.end(1),
-            Some(FrontierChange::Idle(None)),
-            "an idle one may return"
-        );
+        assert_eq!(f.end(1), Some(FrontierChange::Idle(None)), "an idle one may return");
         assert_eq!(f.end(2), at(i64::MAX));
         assert_eq!(f.end(2), None);
         assert_eq!(f.update(1, Timestamp(9)), None);

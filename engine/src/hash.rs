@@ -134,11 +134,7 @@ pub struct KeyShare {
 
 impl KeyShare {
     /// All keys, for the only subtask of an operator.
-    pub const ALL: KeyShare = KeyShare {
-        me: 0,
-        parallelism: 1,
-        max_parallelism: 1,
-    };
+    pub const ALL: KeyShare = KeyShare { me: 0, parallelism: 1, max_parallelism: 1 };
 
     /// Returns `true` if the subtask owns this key group.
     pub fn owns_group(&self, group: u32) -> bool {

@@ -28,10 +28,7 @@ pub fn without_file_scheme(location: impl Into<PathBuf>) -> PathBuf {
         return location;
     };
 
-    let path = rest
-        .strip_prefix("//localhost")
-        .or(rest.strip_prefix("//"))
-        .unwrap_or(rest);
+    let path = rest.strip_prefix("//localhost").or(rest.strip_prefix("//")).unwrap_or(rest);
     if scheme.eq_ignore_ascii_case("file") && path.starts_with('/') {
         path.into()
     } else {
@@ -80,14 +77,9 @@ mod tests {
         for path in ["data", "12:30/data", "./gs://bucket", "/a/b://c", "file:x"] {
             assert_eq!(local_path(path), Ok(path.into()));
         }
-        for url in [
-            "gs://b",
-            "hdfs:///a",
-            "abfss://c@a/b",
-            "s3a://b",
-            "file://a/b",
-            "file://localhost2/b",
-        ] {
+        for url in
+            ["gs://b", "hdfs:///a", "abfss://c@a/b", "s3a://b", "file://a/b", "file://localhost2/b"]
+        {
             assert!(local_path(url).unwrap_err().contains(url));
         }
     }

@@ -266,10 +266,7 @@ where
 
     fn notify(&mut self, notice: Notice) -> Result {
         if let (Notice::Aborted { id }, Some(checkpoints)) = (notice, &mut self.checkpoints)
-            && checkpoints
-                .pending
-                .as_ref()
-                .is_some_and(|s| s.barrier.id <= id)
+            && checkpoints.pending.as_ref().is_some_and(|s| s.barrier.id <= id)
         {
             checkpoints.pending = None;
             self.guarded(|op, _| op.state(&mut StateVisitor::abort_snapshot()))?;
@@ -302,11 +299,7 @@ where
             turn.again |= !(self.suspended && self.op.awaits());
         }
 
-        let now = if self.op.uses_monotonic_time() {
-            turn.monotonic
-        } else {
-            turn.now
-        };
+        let now = if self.op.uses_monotonic_time() { turn.monotonic } else { turn.now };
         if turn.held_back {
             self.op.held_back(now);
         }

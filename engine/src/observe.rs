@@ -132,10 +132,7 @@ impl SubtaskStats {
         };
         let blocked = self.rest_blocked.load(Relaxed);
         let (idle, pressed) = if blocked { (0, rest) } else { (rest, 0) };
-        (
-            self.idle_ns.load(Relaxed) + idle,
-            self.backpressured_ns.load(Relaxed) + pressed,
-        )
+        (self.idle_ns.load(Relaxed) + idle, self.backpressured_ns.load(Relaxed) + pressed)
     }
 
     /// Replaces the numbers by those of a subtask in another process. `turn_began` is [`SubtaskStats::turn_began`].
@@ -206,18 +203,13 @@ pub struct VertexMeter {
 impl VertexMeter {
     /// Creates a meter that writes to `stats`, for records of `record_bytes`.
     pub fn new(stats: Arc<SubtaskStats>, record_bytes: usize) -> Self {
-        VertexMeter {
-            stats,
-            record_bytes: record_bytes as u64,
-        }
+        VertexMeter { stats, record_bytes: record_bytes as u64 }
     }
 
     /// Publishes the totals so far.
     pub fn publish(&self, records: u64, watermark: Timestamp) {
         self.stats.records_in.store(records, Relaxed);
-        self.stats
-            .bytes_in
-            .store(records * self.record_bytes, Relaxed);
+        self.stats.bytes_in.store(records * self.record_bytes, Relaxed);
         self.stats.watermark.set(watermark);
     }
 }
@@ -254,9 +246,7 @@ impl EdgeMeter {
         let more = records - self.published.replace(records);
         if more > 0 {
             self.stats.records_out.fetch_add(more, Relaxed);
-            self.stats
-                .bytes_out
-                .fetch_add(more * self.record_bytes, Relaxed);
+            self.stats.bytes_out.fetch_add(more * self.record_bytes, Relaxed);
         }
         let change = |[vertex, edge]: [&AtomicU64; 2], last: &Cell<u64>, now: u64| {
             let before = last.replace(now);
@@ -295,10 +285,7 @@ impl JobStats {
     pub fn new(vertices: impl IntoIterator<Item = (String, u32)>) -> Self {
         let subtasks = |n: u32| (0..n).map(|_| Arc::default()).collect();
         JobStats {
-            vertices: vertices
-                .into_iter()
-                .map(|(v, n)| (v, subtasks(n)))
-                .collect(),
+            vertices: vertices.into_iter().map(|(v, n)| (v, subtasks(n))).collect(),
             edges: Vec::new(),
             alignment: AlignmentBoard::default(),
         }
@@ -379,17 +366,13 @@ impl JobStats {
         });
         let all = self.edges.iter().enumerate();
         for (_, ends) in all.filter(|(edge, _)| edges(*edge)) {
-            ends.iter()
-                .for_each(|end| end.show(&EdgeSnapshot::default()));
+            ends.iter().for_each(|end| end.show(&EdgeSnapshot::default()));
         }
     }
 
     /// Returns the statistics of a subtask; separate ones if the vertex has no such subtask.
     pub fn subtask(&self, vertex: u32, subtask: u32) -> Arc<SubtaskStats> {
-        let found = self
-            .vertices
-            .get(vertex as usize)
-            .and_then(|(_, s)| s.get(subtask as usize));
+        let found = self.vertices.get(vertex as usize).and_then(|(_, s)| s.get(subtask as usize));
         found.cloned().unwrap_or_default()
     }
 
@@ -418,10 +401,7 @@ impl JobStats {
     /// job's start.
     pub fn snapshot_at(&self, since_start: Duration) -> Vec<SubtaskSnapshot> {
         let mut all = self.snapshot();
-        for (snapshot, stats) in all
-            .iter_mut()
-            .zip(self.vertices.iter().flat_map(|(_, s)| s))
-        {
+        for (snapshot, stats) in all.iter_mut().zip(self.vertices.iter().flat_map(|(_, s)| s)) {
             (snapshot.idle_ns, snapshot.backpressured_ns) = stats.rest(since_start);
         }
         all
@@ -455,9 +435,6 @@ mod tests {
         one.publish(12, 0, 0);
         other.publish(20, 501, 70);
         let seen = stats.snapshot("two edges", 0, 0);
-        assert_eq!(
-            (seen.records_out, seen.credits, seen.buffered),
-            (32, 501, 70)
-        );
+        assert_eq!((seen.records_out, seen.credits, seen.buffered), (32, 501, 70));
     }
 }

@@ -25,11 +25,7 @@ pub enum Progress {
 impl Progress {
     /// Returns [`Progress::Forward`] if all output was emitted, otherwise [`Progress::Suspended`].
     pub(crate) fn of_output(complete: bool) -> Self {
-        if complete {
-            Progress::Forward
-        } else {
-            Progress::Suspended
-        }
+        if complete { Progress::Forward } else { Progress::Suspended }
     }
 }
 

@@ -115,9 +115,8 @@ impl RecordOrigin {
         }
         let (first, second) = (self.0.first.load(Relaxed), self.0.second.load(Relaxed));
         let describe = lock(&self.0.describe).clone();
-        describe.map_or(KeptOrigin::Unknown, |describe| {
-            KeptOrigin::Position(describe, first, second)
-        })
+        describe
+            .map_or(KeptOrigin::Unknown, |describe| KeptOrigin::Position(describe, first, second))
     }
 
     /// Runs code that processes no record of the source, such as a timer.
@@ -140,8 +139,6 @@ impl RecordOrigin {
 
 impl fmt::Debug for RecordOrigin {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_tuple("RecordOrigin")
-            .field(&self.describe())
-            .finish()
+        f.debug_tuple("RecordOrigin").field(&self.describe()).finish()
     }
 }

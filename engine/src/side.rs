@@ -21,11 +21,7 @@ pub struct SideOutput<S> {
 
 impl<S> Clone for SideOutput<S> {
     fn clone(&self) -> Self {
-        SideOutput {
-            id: self.id,
-            name: self.name.clone(),
-            record: PhantomData,
-        }
+        SideOutput { id: self.id, name: self.name.clone(), record: PhantomData }
     }
 }
 
@@ -33,11 +29,7 @@ impl<S> SideOutput<S> {
     /// Creates a side output; `name` is for messages and plans.
     pub fn new(name: impl Into<String>) -> Self {
         static NEXT: AtomicU64 = AtomicU64::new(1);
-        SideOutput {
-            id: NEXT.fetch_add(1, Relaxed),
-            name: name.into(),
-            record: PhantomData,
-        }
+        SideOutput { id: NEXT.fetch_add(1, Relaxed), name: name.into(), record: PhantomData }
     }
 
     /// Returns a number that is unique in this process.
@@ -83,10 +75,7 @@ impl<S> SideBuffer<S> {
     /// Adds a record.
     pub fn collect(&self, at: Timestamp, value: S) {
         if let Some(buffer) = &self.0 {
-            buffer
-                .lock()
-                .unwrap_or_else(PoisonError::into_inner)
-                .push((at, value));
+            buffer.lock().unwrap_or_else(PoisonError::into_inner).push((at, value));
         }
     }
 
@@ -100,10 +89,7 @@ impl<S> SideBuffer<S> {
     /// Swaps the collected records with the contents of `into`.
     pub fn take(&self, into: &mut Vec<(Timestamp, S)>) {
         if let Some(buffer) = &self.0 {
-            std::mem::swap(
-                &mut *buffer.lock().unwrap_or_else(PoisonError::into_inner),
-                into,
-            );
+            std::mem::swap(&mut *buffer.lock().unwrap_or_else(PoisonError::into_inner), into);
         }
     }
 }
@@ -168,8 +154,7 @@ impl<T> Fork<T> {
                 branch.collect_batch(&mut self.gathered)?;
             } else {
                 let copy = self.copy;
-                self.copies
-                    .extend(self.gathered.iter().map(|(at, v)| (*at, copy(v))));
+                self.copies.extend(self.gathered.iter().map(|(at, v)| (*at, copy(v))));
                 branch.collect_batch(&mut self.copies)?;
             }
         }
@@ -183,11 +168,7 @@ impl<T> Collector<T> for Fork<T> {
     #[inline(always)]
     fn collect(&mut self, at: Timestamp, value: T) -> Result {
         self.gathered.push((at, value));
-        if self.gathered.len() >= FORK_BUFFER_RECORDS {
-            self.flush()
-        } else {
-            Ok(())
-        }
+        if self.gathered.len() >= FORK_BUFFER_RECORDS { self.flush() } else { Ok(()) }
     }
 
     fn has_room(&self) -> bool {
@@ -244,12 +225,7 @@ pub struct SideStage<S, D> {
 impl<S, D> SideStage<S, D> {
     /// Creates a stage that sends the records of `buffer` to `branch`.
     pub fn new(buffer: SideBuffer<S>, branch: Box<dyn Branch<S>>, down: D) -> Self {
-        SideStage {
-            buffer,
-            taken: Vec::new(),
-            branch,
-            down,
-        }
+        SideStage { buffer, taken: Vec::new(), branch, down }
     }
 
     fn flush(&mut self) -> Result {

@@ -319,10 +319,7 @@ impl<S: Source, D: Collector<S::Item> + Stage> Stage for SourceHead<S, D> {
                 self.stats.input_size.store(all, Relaxed);
             }
         }
-        if !self
-            .hand_over()
-            .map_err(|error| self.without_record(error))?
-        {
+        if !self.hand_over().map_err(|error| self.without_record(error))? {
             turn.wake_at(turn.now + FLUSH_CHECK_INTERVAL);
         }
         self.down.turn(turn)
@@ -342,11 +339,7 @@ impl<S: Source, D: Collector<S::Item> + Stage> Head for SourceHead<S, D> {
             return Ok(Poll::Wait(START_CHECK_INTERVAL));
         }
 
-        let polled = if self.drained {
-            Ok(Poll::End)
-        } else {
-            reader.poll(budget, &mut self.down)
-        };
+        let polled = if self.drained { Ok(Poll::End) } else { reader.poll(budget, &mut self.down) };
         let found = match polled {
             Ok(found) => found,
             Err(error) => {
@@ -368,8 +361,7 @@ impl<S: Source, D: Collector<S::Item> + Stage> Head for SourceHead<S, D> {
     }
 
     fn trigger(&mut self, barrier: Barrier) -> Result {
-        self.save(barrier)
-            .map_err(|error| self.without_record(error))?;
+        self.save(barrier).map_err(|error| self.without_record(error))?;
         // A later checkpoint means that the earlier stop was aborted.
         self.stopped = (barrier.kind == BarrierKind::Stop).then_some(barrier.id);
         Stage::signal(&mut self.down, Signal::Barrier(barrier))

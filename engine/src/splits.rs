@@ -133,10 +133,6 @@ impl SplitTracker {
     }
 
     pub(crate) fn known(&self) -> SplitList {
-        self.0
-            .known
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
-            .clone()
+        self.0.known.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
 }

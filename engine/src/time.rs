@@ -213,14 +213,8 @@ mod tests {
     #[test]
     fn prints_as_iso_8601() {
         assert_eq!(Timestamp(0).to_string(), "1970-01-01T00:00:00Z");
-        assert_eq!(
-            Timestamp(1_356_998_340_000).to_string(),
-            "2012-12-31T23:59:00Z"
-        );
-        assert_eq!(
-            Timestamp(951_782_400_001).to_string(),
-            "2000-02-29T00:00:00.001Z"
-        );
+        assert_eq!(Timestamp(1_356_998_340_000).to_string(), "2012-12-31T23:59:00Z");
+        assert_eq!(Timestamp(951_782_400_001).to_string(), "2000-02-29T00:00:00.001Z");
         assert_eq!(Timestamp(-1).to_string(), "1969-12-31T23:59:59.999Z");
         assert_eq!(Timestamp::MAX.to_string(), format!("{} ms", i64::MAX));
         assert_eq!(Timestamp::MIN.to_string(), "none");
@@ -235,11 +229,7 @@ mod tests {
 
     #[test]
     fn other_times_convert_where_they_can() {
-        for time in [
-            Timestamp(-1_500),
-            Timestamp(0),
-            Timestamp(1_356_998_340_000),
-        ] {
+        for time in [Timestamp(-1_500), Timestamp(0), Timestamp(1_356_998_340_000)] {
             assert_eq!(Timestamp::from(SystemTime::from(time)), time);
             assert_eq!(Timestamp::from(jiff::Timestamp::from(time)), time);
             assert_eq!(Timestamp::from(jiff_0_2::Timestamp::from(time)), time);

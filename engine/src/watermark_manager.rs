@@ -34,10 +34,7 @@ impl Default for WatermarkManager {
 impl WatermarkManager {
     /// Creates a manager without inputs, at [`Timestamp::MIN`].
     pub fn new() -> Self {
-        Self {
-            inputs: HashMap::new(),
-            frontier: WatermarkFrontier::new(0),
-        }
+        Self { inputs: HashMap::new(), frontier: WatermarkFrontier::new(0) }
     }
 
     /// Registers an input, so that the others wait for its first watermark. Returns `false` if it was known already.
@@ -120,10 +117,7 @@ mod tests {
         assert!(!m.register_input("input-2"));
         assert_eq!(m.update_watermark("input-1", Timestamp(9)), None);
         assert_eq!(m.current(), Timestamp::MIN);
-        assert_eq!(
-            m.update_watermark("input-2", Timestamp(4)),
-            Some(Timestamp(4))
-        );
+        assert_eq!(m.update_watermark("input-2", Timestamp(4)), Some(Timestamp(4)));
     }
 
     #[test]

@@ -139,10 +139,7 @@ impl<T> WatermarkStrategy<T, BoundedOutOfOrderness> {
     /// Creates a strategy for streams that are out of order by at most `delay` of event time. Records that come later
     /// than that are late.
     pub fn bounded_out_of_orderness(delay: Duration) -> Self {
-        Self::custom(BoundedOutOfOrderness {
-            delay,
-            highest: Timestamp::MIN,
-        })
+        Self::custom(BoundedOutOfOrderness { delay, highest: Timestamp::MIN })
     }
 
     /// Creates a strategy for streams whose timestamps never go back.
@@ -185,19 +182,8 @@ impl<T, G> WatermarkStrategy<T, G> {
 impl<T, G, A> WatermarkStrategy<T, G, A> {
     /// Reads each record's event time with `assigner`, such as `|o: &Order| o.order_time`.
     pub fn timestamps<B: TimestampAssigner<T>>(self, assigner: B) -> WatermarkStrategy<T, G, B> {
-        let WatermarkStrategy {
-            generator,
-            idle_after,
-            alignment,
-            ..
-        } = self;
-        WatermarkStrategy {
-            generator,
-            assigner,
-            idle_after,
-            alignment,
-            record: PhantomData,
-        }
+        let WatermarkStrategy { generator, idle_after, alignment, .. } = self;
+        WatermarkStrategy { generator, assigner, idle_after, alignment, record: PhantomData }
     }
 
     /// Marks a subtask as idle after `timeout` of processing time without records. Others don't wait for its watermark
@@ -222,10 +208,7 @@ impl<T, G, A> WatermarkStrategy<T, G, A> {
     ///     .align("orders and payments", Duration::from_secs(60));
     /// ```
     pub fn align(mut self, group: &str, max_drift: Duration) -> Self {
-        self.alignment = Some(WatermarkAlignment {
-            group: group.to_owned(),
-            max_drift,
-        });
+        self.alignment = Some(WatermarkAlignment { group: group.to_owned(), max_drift });
         self
     }
 

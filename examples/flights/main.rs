@@ -91,9 +91,8 @@ fn run(arguments: &Arguments) -> Result<()> {
             let weather = arguments.weather.as_deref();
             let weather =
                 weather.context("weather-join needs a second input; give --weather FILE")?;
-            let weather = env
-                .source("weather", FileSource::csv::<records::Weather>(weather))
-                .watermarks(
+            let weather =
+                env.source("weather", FileSource::csv::<records::Weather>(weather)).watermarks(
                     WatermarkStrategy::monotonous()
                         .timestamps(|weather: &records::Weather| weather.observed_at),
                 );
@@ -128,9 +127,7 @@ fn print_head(output: &Path) -> Result<()> {
         fs::read_dir(output).with_context(|| format!("could not read {}", output.display()))?
     {
         let path = entry?.path();
-        let hidden = path
-            .file_name()
-            .is_some_and(|name| name.as_encoded_bytes().starts_with(b"."));
+        let hidden = path.file_name().is_some_and(|name| name.as_encoded_bytes().starts_with(b"."));
         if hidden || !path.is_file() {
             continue;
         }
@@ -151,19 +148,10 @@ fn print_head(output: &Path) -> Result<()> {
         .map(|row| row.split(',').collect())
         .collect();
     let columns = table.first().map_or(0, Vec::len);
-    let width = |i: usize| {
-        table
-            .iter()
-            .filter_map(|row| row.get(i))
-            .map(|cell| cell.len())
-            .max()
-    };
+    let width = |i: usize| table.iter().filter_map(|row| row.get(i)).map(|cell| cell.len()).max();
     let widths: Vec<usize> = (0..columns).map(|i| width(i).unwrap_or(0)).collect();
     for row in &table {
-        let cells = row
-            .iter()
-            .zip(&widths)
-            .map(|(cell, width)| format!("{cell:>width$}"));
+        let cells = row.iter().zip(&widths).map(|(cell, width)| format!("{cell:>width$}"));
         println!("  {}", cells.collect::<Vec<_>>().join("  "));
     }
     if more > 0 {

@@ -66,10 +66,7 @@ pub fn weather_join(
 ) {
     flights
         .join(weather)
-        .key_by(
-            |flight| flight.origin.clone(),
-            |weather| weather.origin.clone(),
-        )
+        .key_by(|flight| flight.origin.clone(), |weather| weather.origin.clone())
         .window(Tumbling::event_time(Duration::from_secs(3600)))
         .map(|flight, weather| {
             let low = weather.visib_miles < 3.0;
@@ -124,14 +121,6 @@ impl KeyedProcessFunction<Key, (String, bool, i64)> for TotalAtEnd {
         let (origin, low) = cx.key().clone();
         let visibility = if low { "low" } else { "high" };
         let (flights, dep_delay_min_sum) = totals.take(cx).unwrap_or_default();
-        out.collect(
-            at,
-            DelayByVisibility {
-                origin,
-                visibility,
-                flights,
-                dep_delay_min_sum,
-            },
-        )
+        out.collect(at, DelayByVisibility { origin, visibility, flights, dep_delay_min_sum })
     }
 }

@@ -50,9 +50,7 @@ pub fn produce(bench: &Bench, topic: &str) -> Result<f64> {
             record = back;
         }
     }
-    producer
-        .flush(Bench::BROKER_TIMEOUT)
-        .context("can't fill the topic")?;
+    producer.flush(Bench::BROKER_TIMEOUT).context("can't fill the topic")?;
     Ok(started.elapsed().as_secs_f64())
 }
 

@@ -16,9 +16,7 @@ use tidegate::prelude::StreamEnv;
 /// Returns the key of a record without copying the rest.
 pub fn key(record: &ConsumerRecord<'_>) -> Result<u64, &'static str> {
     let bytes = record.value().and_then(|value| value.first_chunk::<8>());
-    bytes
-        .map(|bytes| u64::from_be_bytes(*bytes))
-        .ok_or("no key")
+    bytes.map(|bytes| u64::from_be_bytes(*bytes)).ok_or("no key")
 }
 
 /// Enables a checkpoint each second.
@@ -34,12 +32,9 @@ pub fn read<D: Deserializer>(bench: &Bench, source: KafkaSourceBuilder<D>) -> Re
 where
     D::Item: Send,
 {
-    let source = source
-        .bootstrap_servers(&bench.options.bootstrap)
-        .topic(INPUT);
+    let source = source.bootstrap_servers(&bench.options.bootstrap).topic(INPUT);
     let env = StreamEnv::with_parallelism(1);
-    env.source("records", source.bounded(true).build()?)
-        .sink("nothing", BlackHole);
+    env.source("records", source.bounded(true).build()?).sink("nothing", BlackHole);
     let started = Instant::now();
     let result = env.execute("read")?;
     let elapsed = started.elapsed().as_secs_f64();
@@ -58,14 +53,11 @@ fn sink<T: 'static>(
         bare::fill(into, key(value), size);
         Ok(())
     });
-    let sink = sink
-        .bootstrap_servers(&bench.options.bootstrap)
-        .topic(OUTPUT);
+    let sink = sink.bootstrap_servers(&bench.options.bootstrap).topic(OUTPUT);
     match guarantee {
         DeliveryGuarantee::ExactlyOnce => {
             // Each run has an empty topic, but the progress of the previous run.
-            sink.exactly_once(format!("bench-{}", std::process::id()))
-                .allow_reemit(true)
+            sink.exactly_once(format!("bench-{}", std::process::id())).allow_reemit(true)
         }
         other => sink.delivery_guarantee(other),
     }
@@ -79,8 +71,7 @@ pub fn write(bench: &Bench, guarantee: DeliveryGuarantee) -> Result<f64> {
         checkpointed(&mut env, folder.path());
     }
     let sink = sink(bench, guarantee, |n: &u64| *n);
-    env.source("numbers", Generator::new(bench.options.records, |n| n))
-        .sink("out", sink.build()?);
+    env.source("numbers", Generator::new(bench.options.records, |n| n)).sink("out", sink.build()?);
     let started = Instant::now();
     env.execute("write")?;
     Ok(started.elapsed().as_secs_f64())

@@ -30,23 +30,12 @@ pub fn run(bench: &Bench, score: &mut Score) -> Result<()> {
          Low-latency presets.",
         bench.options.seconds
     );
-    let headings = [
-        "what                             ",
-        "p50",
-        "p99",
-        "p99.9",
-        "max",
-        "target    ",
-        "mark",
-    ];
+    let headings =
+        ["what                             ", "p50", "p99", "p99.9", "max", "target    ", "mark"];
     let table = Table::begin(&about, headings);
     for (name, batch, target) in [
         ("no job, one topic", None, None),
-        (
-            "job, at least once, two topics",
-            Some("1024"),
-            Some(Target::Below(20.0)),
-        ),
+        ("job, at least once, two topics", Some("1024"), Some(Target::Below(20.0))),
         // All records that waited for a free request then fit into the next one.
         ("the same, batch.size 1000000", Some("1000000"), None),
     ] {
@@ -60,12 +49,8 @@ pub fn run(bench: &Bench, score: &mut Score) -> Result<()> {
             ms(found.p99),
             ms(found.p999),
             ms(found.max),
-            target
-                .map(|target| format!("p99 {target}"))
-                .unwrap_or_default(),
-            target
-                .map(|target| score.judge(found.p99, target))
-                .unwrap_or_default(),
+            target.map(|target| format!("p99 {target}")).unwrap_or_default(),
+            target.map(|target| score.judge(found.p99, target)).unwrap_or_default(),
         ]);
     }
     Ok(())
@@ -87,18 +72,14 @@ fn measure(bench: &Bench, batch: Option<&str>) -> Result<Quantiles> {
             .at_least_once()
             .low_latency()
             .property("batch.size", batch);
-        env.source("records", source.build()?)
-            .sink("out", sink.build()?);
+        env.source("records", source.build()?).sink("out", sink.build()?);
         anyhow::Ok(env.start("latency")?)
     });
     let job = job.transpose()?;
     let read = if batch.is_some() { OUTPUT } else { INPUT };
     let settings = [("fetch.wait.max.ms", "10"), ("fetch.min.bytes", "1")];
     let consumer = bare::consumer(bench, read, Offset::Beginning, &settings)?;
-    let (count, began) = (
-        bench.options.seconds * RATE + WARM_UP_RECORDS,
-        Instant::now(),
-    );
+    let (count, began) = (bench.options.seconds * RATE + WARM_UP_RECORDS, Instant::now());
     let bootstrap = bench.options.bootstrap.clone();
     let size = bench.options.size;
     let sending = thread::spawn(move || send(&bootstrap, count, size, began));

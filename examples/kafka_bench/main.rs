@@ -77,10 +77,7 @@ fn main() -> Result<ExitCode> {
     let arguments = Arguments::parse();
     let mut settings = ClientSettings::new();
     settings.bootstrap_servers(&arguments.bootstrap);
-    let bench = Bench {
-        admin: KafkaAdmin::new(&settings)?,
-        options: arguments,
-    };
+    let bench = Bench { admin: KafkaAdmin::new(&settings)?, options: arguments };
     let mut score = Score::default();
     bench.throughput(&mut score)?;
     if bench.measures(Measurement::Latency) {
@@ -120,12 +117,7 @@ impl Bench {
 
     fn rows(&self) -> Vec<Row<'_>> {
         use DeliveryGuarantee::{AtLeastOnce, ExactlyOnce, None as Nothing};
-        let row = |measurement, name, target, measure| Row {
-            measurement,
-            name,
-            measure,
-            target,
-        };
+        let row = |measurement, name, target, measure| Row { measurement, name, measure, target };
         vec![
             row(
                 Measurement::Source,

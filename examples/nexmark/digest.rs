@@ -73,9 +73,7 @@ fn hash_bytes(bytes: &[u8]) -> u64 {
             u32::from_le_bytes(*last).into(),
         );
     }
-    let word = bytes
-        .iter()
-        .fold(0, |word, byte| word << 8 | u64::from(*byte));
+    let word = bytes.iter().fold(0, |word, byte| word << 8 | u64::from(*byte));
     fold_two(start, word, 0)
 }
 
@@ -178,10 +176,7 @@ pub struct Outcome {
 
 impl Outcome {
     /// Adds the outcome of another subtask of the same run.
-    #[allow(
-        dead_code,
-        reason = "a bare loop has one sink; a job has one per subtask"
-    )]
+    #[allow(dead_code, reason = "a bare loop has one sink; a job has one per subtask")]
     #[must_use]
     pub fn plus(self, other: Outcome) -> Outcome {
         Outcome {
@@ -220,10 +215,7 @@ impl RowSink {
 
     /// A sink that only counts rows: the digest of a small row costs more than many a query.
     pub fn counting() -> Self {
-        RowSink {
-            outcome: Outcome::default(),
-            rows: Rows::Count,
-        }
+        RowSink { outcome: Outcome::default(), rows: Rows::Count }
     }
 
     /// Counts and hashes one row.
@@ -257,10 +249,7 @@ mod tests {
     }
 
     fn pair(key: u64, text: &str) -> Pair {
-        Pair {
-            key,
-            text: text.to_owned(),
-        }
+        Pair { key, text: text.to_owned() }
     }
 
     fn outcome(rows: &[Pair]) -> Outcome {
@@ -271,17 +260,10 @@ mod tests {
 
     #[test]
     fn order_does_not_matter_but_content_and_number_do() {
-        let rows = [
-            pair(1, "a"),
-            pair(2, "b"),
-            pair(3, "a longer text than sixteen bytes"),
-        ];
+        let rows = [pair(1, "a"), pair(2, "b"), pair(3, "a longer text than sixteen bytes")];
         let turned = [rows[2].clone(), rows[0].clone(), rows[1].clone()];
         assert_eq!(outcome(&rows), outcome(&turned));
-        assert_eq!(
-            outcome(&rows),
-            outcome(&rows[..1]).plus(outcome(&rows[1..]))
-        );
+        assert_eq!(outcome(&rows), outcome(&rows[..1]).plus(outcome(&rows[1..])));
         assert_ne!(outcome(&rows).digest, outcome(&rows[..2]).digest);
         let twice = [rows[0].clone(), rows[0].clone()];
         assert_ne!(outcome(&twice).digest, outcome(&[]).digest);

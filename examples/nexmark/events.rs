@@ -50,10 +50,7 @@ pub enum JoinSide<P> {
 
 impl<P> JoinSide<P> {
     /// The person on which the sides meet.
-    #[allow(
-        dead_code,
-        reason = "the bare loops match on the sides; jobs key by this"
-    )]
+    #[allow(dead_code, reason = "the bare loops match on the sides; jobs key by this")]
     #[inline(always)]
     pub fn key(&self) -> u64 {
         match self {
@@ -164,19 +161,11 @@ macro_rules! alike {
         }
         #[inline(always)]
         fn bid(&self) -> Option<Bid> {
-            if let Self::Bid(bid) = self {
-                Some(bid.numbers())
-            } else {
-                None
-            }
+            if let Self::Bid(bid) = self { Some(bid.numbers()) } else { None }
         }
         #[inline(always)]
         fn into_bid(self) -> Option<$bid> {
-            if let Self::Bid(bid) = self {
-                Some(bid)
-            } else {
-                None
-            }
+            if let Self::Bid(bid) = self { Some(bid) } else { None }
         }
         fn table(&self) -> (Table, String) {
             match self {

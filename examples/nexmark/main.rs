@@ -83,28 +83,18 @@ fn failed(error: &anyhow::Error) -> ExitCode {
 
 /// Runs a query and measures it. CSV of the events is written before the clock starts.
 fn run<E: Event>(arguments: &Arguments, query: Query, options: &Options) -> Result<Report> {
-    let file = arguments
-        .csv
-        .as_deref()
-        .map(RowFile::results_in)
-        .transpose()?;
+    let file = arguments.csv.as_deref().map(RowFile::results_in).transpose()?;
     if let Some(folder) = &arguments.csv {
         csv_out::write_events::<E>(folder, &options.generator, options.events)?;
     }
-    let mut sink = if arguments.count_only {
-        RowSink::counting()
-    } else {
-        RowSink::new(file.clone())
-    };
+    let mut sink =
+        if arguments.count_only { RowSink::counting() } else { RowSink::new(file.clone()) };
     let watch = Stopwatch::start();
     let (outcome, parallelism) = if arguments.baseline {
         baseline::run::<E>(query, options, &mut sink);
         (sink.outcome(), 1)
     } else {
-        (
-            queries::run::<E>(query, options, sink, Run::of(arguments))?,
-            options.parallelism,
-        )
+        (queries::run::<E>(query, options, sink, Run::of(arguments))?, options.parallelism)
     };
     let report = Report::new(
         (query.name(), arguments.mode.name()),

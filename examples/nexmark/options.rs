@@ -43,13 +43,7 @@ pub struct Arguments {
     #[arg(long, value_name = "SECONDS", default_value_t = 5.0, value_parser = parse_seconds)]
     pub bench_seconds: f64,
     /// Measure this alone; may be given several times.
-    #[arg(
-        long,
-        value_name = "PART",
-        value_enum,
-        requires = "bench",
-        conflicts_with = "query"
-    )]
+    #[arg(long, value_name = "PART", value_enum, requires = "bench", conflicts_with = "query")]
     pub bench_only: Vec<BenchPart>,
     /// Also write the result to this folder, as CSV files: exactly once if the job takes checkpoints.
     #[arg(long, value_name = "DIR", conflicts_with = "baseline")]
@@ -143,32 +137,19 @@ impl Arguments {
     pub fn check(&self) -> Result<(Query, Options), String> {
         let query = Query::parse(&self.query).ok_or_else(|| {
             let known: Vec<_> = Query::ALL.iter().map(|query| query.name()).collect();
-            format!(
-                "unknown query {:?}; known are {}",
-                self.query,
-                known.join(", ")
-            )
+            format!("unknown query {:?}; known are {}", self.query, known.join(", "))
         })?;
         if self.parallelism == 0 {
             return Err("parallelism must be at least 1".to_owned());
         }
         let generator = Generator::new(self.seed);
-        Ok((
-            query,
-            Options {
-                events: self.events,
-                parallelism: self.parallelism,
-                generator,
-            },
-        ))
+        Ok((query, Options { events: self.events, parallelism: self.parallelism, generator }))
     }
 }
 
 /// A number that may hold underscores: 10_000_000.
 fn parse_count(text: &str) -> Result<u64, String> {
-    text.replace('_', "")
-        .parse()
-        .map_err(|error| format!("{error}"))
+    text.replace('_', "").parse().map_err(|error| format!("{error}"))
 }
 
 /// A time long enough to measure in.
@@ -206,10 +187,7 @@ queries! {
 impl Query {
     /// The query of this name.
     pub fn parse(name: &str) -> Option<Query> {
-        Query::ALL
-            .iter()
-            .copied()
-            .find(|query| query.name() == name)
+        Query::ALL.iter().copied().find(|query| query.name() == name)
     }
 }
 
@@ -219,9 +197,7 @@ mod tests {
 
     fn check(line: &str) -> Result<(Query, Options), String> {
         let words = std::iter::once("nexmark").chain(line.split_whitespace());
-        Arguments::try_parse_from(words)
-            .expect("the words are known")
-            .check()
+        Arguments::try_parse_from(words).expect("the words are known").check()
     }
 
     #[test]
@@ -229,19 +205,13 @@ mod tests {
         let (query, options) =
             check("--query q12 --events 1_000 --parallelism 2 --mode lean --baseline")
                 .expect("good");
-        assert_eq!(
-            (query, options.events, options.parallelism),
-            (Query::Q12, 1_000, 2)
-        );
+        assert_eq!((query, options.events, options.parallelism), (Query::Q12, 1_000, 2));
     }
 
     #[test]
     fn an_unknown_query_lists_the_known_in_one_line() {
         let line = check("--query q10").expect_err("q10 is not here");
-        assert!(
-            line.contains("q22, count") && !line.contains('\n'),
-            "{line}"
-        );
+        assert!(line.contains("q22, count") && !line.contains('\n'), "{line}");
         assert_eq!(Query::ALL.len(), 22);
     }
 

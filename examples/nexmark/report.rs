@@ -17,10 +17,7 @@ pub struct Stopwatch {
 impl Stopwatch {
     /// Starts now.
     pub fn start() -> Self {
-        Stopwatch {
-            cpu_before: cpu_seconds(),
-            started: Instant::now(),
-        }
+        Stopwatch { cpu_before: cpu_seconds(), started: Instant::now() }
     }
 
     /// Seconds of the clock and of all threads' CPU time since the start.
@@ -156,10 +153,7 @@ mod tests {
 
     #[test]
     fn json_has_the_promised_keys() {
-        let outcome = Outcome {
-            results: 3,
-            digest: 255,
-        };
+        let outcome = Outcome { results: 3, digest: 255 };
         let report = Report::new(("q5", "lean"), (1_000, 1), outcome, Stopwatch::start());
         let json = serde_json::to_string(&report).expect("a report is JSON");
         for key in [

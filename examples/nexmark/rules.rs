@@ -134,37 +134,19 @@ mod tests {
         let class = |hour: u64| TimeClass::of(hour * 3_600_000);
         assert_eq!(
             [5, 6, 7, 8].map(class),
-            [
-                TimeClass::Night,
-                TimeClass::Other,
-                TimeClass::Other,
-                TimeClass::Day
-            ]
+            [TimeClass::Night, TimeClass::Other, TimeClass::Other, TimeClass::Day]
         );
         assert_eq!(
             [17, 18, 19, 20].map(class),
-            [
-                TimeClass::Day,
-                TimeClass::Other,
-                TimeClass::Other,
-                TimeClass::Night
-            ]
+            [TimeClass::Day, TimeClass::Other, TimeClass::Other, TimeClass::Night]
         );
-        assert_eq!(
-            [0, 9_999, 10_000, 999_999, 1_000_000].map(price_rank),
-            [0, 0, 1, 1, 2]
-        );
+        assert_eq!([0, 9_999, 10_000, 999_999, 1_000_000].map(price_rank), [0, 0, 1, 1, 2]);
         assert_eq!(in_euros(1_000), 908);
     }
 
     #[test]
     fn ties_are_broken_by_ids() {
-        let bid = |auction, bidder, date_time| Bid {
-            auction,
-            bidder,
-            price: 5,
-            date_time,
-        };
+        let bid = |auction, bidder, date_time| Bid { auction, bidder, price: 5, date_time };
         assert!(q7_is_higher(&bid(1, 9, 9), &bid(2, 1, 1)));
         assert!(!q7_is_higher(&bid(2, 1, 1), &bid(2, 1, 1)));
         assert!(q9_wins(&bid(1, 9, 1), &bid(1, 1, 2)) && q9_wins(&bid(1, 1, 2), &bid(1, 2, 2)));

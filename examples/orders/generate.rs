@@ -63,12 +63,8 @@ impl ProducerContext for Delivered {
 /// Writes this many orders. Those of a customer go to the same partition.
 pub fn produce(servers: &str, topic: &str, orders: u64) -> Result<()> {
     let mut config = ClientConfig::new();
-    config
-        .set("bootstrap.servers", servers)
-        .set("linger.ms", "20");
-    config
-        .set("enable.idempotence", "true")
-        .set("compression.type", "lz4");
+    config.set("bootstrap.servers", servers).set("linger.ms", "20");
+    config.set("enable.idempotence", "true").set("compression.type", "lz4");
     let producer: BaseProducer<Delivered> = config.create_with_context(Delivered::default())?;
     for order_id in 0..orders {
         let order = order(order_id);
@@ -86,9 +82,7 @@ pub fn produce(servers: &str, topic: &str, orders: u64) -> Result<()> {
         }
         producer.poll(Duration::ZERO);
     }
-    producer
-        .flush(Duration::from_secs(60))
-        .context("not all orders were written")?;
+    producer.flush(Duration::from_secs(60)).context("not all orders were written")?;
     let delivered = producer.context().records.load(Relaxed);
     if delivered != orders {
         bail!("only {delivered} of {orders} orders were written");

@@ -17,22 +17,14 @@ const BROKER_TIMEOUT: Duration = Duration::from_secs(30);
 /// Calls `each` with the partition and the value of every committed record of a topic.
 fn read(servers: &str, topic: &str, mut each: impl FnMut(i32, &[u8]) -> Result<()>) -> Result<()> {
     let mut config = ClientConfig::new();
-    config
-        .set("bootstrap.servers", servers)
-        .set("group.id", "orders-verify");
-    config
-        .set("isolation.level", "read_committed")
-        .set("enable.partition.eof", "true");
+    config.set("bootstrap.servers", servers).set("group.id", "orders-verify");
+    config.set("isolation.level", "read_committed").set("enable.partition.eof", "true");
     config.set("enable.auto.commit", "false");
     let consumer: BaseConsumer = config.create()?;
     let metadata = consumer.fetch_metadata(Some(topic), BROKER_TIMEOUT);
     let metadata = metadata.with_context(|| format!("{servers} does not answer"))?;
     let mut list = TopicPartitionList::new();
-    for partition in metadata
-        .topics()
-        .iter()
-        .flat_map(|topic| topic.partitions())
-    {
+    for partition in metadata.topics().iter().flat_map(|topic| topic.partitions()) {
         list.add_partition_offset(topic, partition.id(), Offset::Beginning)?;
     }
     if list.count() == 0 {
@@ -45,9 +37,7 @@ fn read(servers: &str, topic: &str, mut each: impl FnMut(i32, &[u8]) -> Result<(
             // `poll` also returns after an internal event of the client.
             None if Instant::now() < until => {}
             None => {
-                let why = broken
-                    .map(|error| format!(" ({error})"))
-                    .unwrap_or_default();
+                let why = broken.map(|error| format!(" ({error})")).unwrap_or_default();
                 bail!(
                     "{servers} is silent{why} while '{topic}' is read: is a transaction left open?"
                 )
@@ -106,10 +96,7 @@ pub fn verify(servers: &str, topic: &str, output_topic: &str) -> Result<bool> {
     let mut findings = Findings::default();
     read(servers, output_topic, |partition, value| {
         let total: AggregatedOrder = serde_json::from_slice(value)?;
-        let (key, found) = (
-            (total.customer_id, total.window_start),
-            (total.orders, total.cents),
-        );
+        let (key, found) = ((total.customer_id, total.window_start), (total.orders, total.cents));
         if seen.insert(key, found).is_some() {
             findings.doubled += 1;
             findings.note(|| format!("twice: {total:?}"));

@@ -38,9 +38,7 @@ impl Outputs {
             None => Some(tempfile::tempdir().context("could not create a folder for the outputs")?),
         };
         let folder = temporary.as_ref().map(TempDir::path);
-        let folder = folder
-            .or(options.output.as_deref())
-            .unwrap_or(Path::new("."));
+        let folder = folder.or(options.output.as_deref()).unwrap_or(Path::new("."));
         Ok(Outputs {
             charged: folder.join("charged"),
             invalid: folder.join("invalid"),

@@ -56,20 +56,13 @@ impl Payment {
 
     /// Fails if the payment can't be charged.
     pub fn check(&self) -> Result<(), &'static str> {
-        if self.cents > 0 {
-            Ok(())
-        } else {
-            Err("no amount")
-        }
+        if self.cents > 0 { Ok(()) } else { Err("no amount") }
     }
 
     /// Returns the invoice for the payment. `count` is the number of the customer's previous invoice.
     pub fn invoice(self, count: &mut u64) -> Invoice {
         *count += 1;
-        Invoice {
-            payment: self,
-            number: *count,
-        }
+        Invoice { payment: self, number: *count }
     }
 }
 

@@ -67,9 +67,7 @@ pub fn start_service(stall: u64) -> Result<SocketAddr> {
     let listener = TcpListener::bind("127.0.0.1:0").context("could not start the service")?;
     listener.set_nonblocking(true)?;
     let address = listener.local_addr()?;
-    let runtime = tokio::runtime::Builder::new_current_thread()
-        .enable_all()
-        .build()?;
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     thread::spawn(move || runtime.block_on(serve(listener, Duration::from_secs(stall))));
     Ok(address)
 }
@@ -78,10 +76,8 @@ async fn serve(listener: TcpListener, stall: Duration) -> io::Result<()> {
     let listener = tokio::net::TcpListener::from_std(listener)?;
     let mut call = listener.accept().await;
     let silence = Instant::now() + TIME_UNTIL_PAUSE;
-    let service = Arc::new(Service {
-        refused: Mutex::default(),
-        silence: (silence, silence + stall),
-    });
+    let service =
+        Arc::new(Service { refused: Mutex::default(), silence: (silence, silence + stall) });
     loop {
         // An error here means that a client has gone, so the service keeps running.
         if let Ok((stream, _)) = call {

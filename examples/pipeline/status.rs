@@ -19,9 +19,8 @@ pub struct Stage {
 pub fn show(elapsed: Duration, stages: impl IntoIterator<Item = Stage>, cause: Option<&str>) {
     eprintln!("after {} s", elapsed.as_secs());
     for stage in stages {
-        let credits = stage
-            .credits
-            .map_or_else(String::new, |credits| format!("  credits {credits:>5}"));
+        let credits =
+            stage.credits.map_or_else(String::new, |credits| format!("  credits {credits:>5}"));
         eprintln!(
             "  {:<13} {:<18} queue {:>3.0} %  latency {:>5.0} ms{credits}",
             stage.name,

@@ -38,11 +38,7 @@ pub fn incremental(keys: u64) -> anyhow::Result<()> {
         for n in 0..count {
             random = key_hash(&random);
             let key = if id == 1 { n } else { (random >> 8) % keys };
-            table.set(
-                key_hash(&key),
-                key,
-                std::array::from_fn(|n| random ^ n as u64),
-            )?;
+            table.set(key_hash(&key), key, std::array::from_fn(|n| random ^ n as u64))?;
             if n % BATCH == 0 {
                 table.enforce_memory_limit()?;
             }

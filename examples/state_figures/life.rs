@@ -13,10 +13,8 @@ use tidegate::println;
 /// Starts a process that runs the job, and waits until it prints a line with this word.
 fn until(arguments: &[String], word: &str) -> anyhow::Result<(Child, Duration, String)> {
     let began = Instant::now();
-    let mut child = Command::new(std::env::current_exe()?)
-        .args(arguments)
-        .stdout(Stdio::piped())
-        .spawn()?;
+    let mut child =
+        Command::new(std::env::current_exe()?).args(arguments).stdout(Stdio::piped()).spawn()?;
     let Some(lines) = child.stdout.take() else {
         anyhow::bail!("the job has no output");
     };
@@ -106,38 +104,32 @@ pub fn job(keys: u64, backend: &str, folder: &str, panics: bool) -> anyhow::Resu
     let (first, seen) = (AtomicBool::new(true), AtomicU64::new(0));
     let fell: Arc<Mutex<Option<Instant>>> = Arc::default();
     let watch = Arc::new((first, seen, fell));
-    env.source(
-        "numbers",
-        Generator::new(u64::MAX, |n| n).per_second(2_000_000.0),
-    )
-    .map(move |n: u64| {
-        let (first, seen, fell) = &*watch;
-        let mut fell = fell.lock().unwrap_or_else(PoisonError::into_inner);
-        if first.swap(false, SeqCst) {
-            println!("first record");
-        }
-        if let Some(fell) = fell.take() {
-            println!(
-                "panicked, and the next record flows again after {:?}",
-                fell.elapsed()
-            );
-        }
-        let count = seen.fetch_add(1, SeqCst);
-        if count == keys {
-            println!("all keys");
-        }
-        if panics && count == keys {
-            *fell = Some(Instant::now());
-            panic!("as planned");
-        }
-        n % keys
-    })
-    .key_by(|key| *key)
-    .fold(0u64, |count, key, _| {
-        *count += 1;
-        (*key, *count)
-    })
-    .sink("nowhere", BlackHole);
+    env.source("numbers", Generator::new(u64::MAX, |n| n).per_second(2_000_000.0))
+        .map(move |n: u64| {
+            let (first, seen, fell) = &*watch;
+            let mut fell = fell.lock().unwrap_or_else(PoisonError::into_inner);
+            if first.swap(false, SeqCst) {
+                println!("first record");
+            }
+            if let Some(fell) = fell.take() {
+                println!("panicked, and the next record flows again after {:?}", fell.elapsed());
+            }
+            let count = seen.fetch_add(1, SeqCst);
+            if count == keys {
+                println!("all keys");
+            }
+            if panics && count == keys {
+                *fell = Some(Instant::now());
+                panic!("as planned");
+            }
+            n % keys
+        })
+        .key_by(|key| *key)
+        .fold(0u64, |count, key, _| {
+            *count += 1;
+            (*key, *count)
+        })
+        .sink("nowhere", BlackHole);
     env.execute("life")?;
     Ok(())
 }

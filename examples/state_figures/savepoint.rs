@@ -54,10 +54,7 @@ pub fn savepoint(keys: u64) -> anyhow::Result<()> {
             longest = longest.max(turn.elapsed());
         }
         let image = TaskStateSnapshot {
-            barrier: Barrier {
-                kind: BarrierKind::Savepoint,
-                ..Barrier::checkpoint(id.0)
-            },
+            barrier: Barrier { kind: BarrierKind::Savepoint, ..Barrier::checkpoint(id.0) },
             task: 0,
             subtask: me,
             operators: vec![OperatorSnapshot {
@@ -94,10 +91,7 @@ fn restore(
     parallelism: u32,
 ) -> anyhow::Result<()> {
     let (began, before) = (Instant::now(), resident());
-    let loaded = load(
-        &**storage,
-        CheckpointSelector::Folder("savepoint-1-figures"),
-    )?;
+    let loaded = load(&**storage, CheckpointSelector::Folder("savepoint-1-figures"))?;
     let verified = began.elapsed();
     let origin = FilesOrigin {
         // The paths of a savepoint's files start at its folder.

@@ -54,10 +54,7 @@ where
 
 fn rate(time: Duration, batches: u32) -> String {
     let records = f64::from(batches) * BATCH as f64;
-    format!(
-        "{:.1} M changes per second",
-        records / time.as_secs_f64() / 1e6
-    )
+    format!("{:.1} M changes per second", records / time.as_secs_f64() / 1e6)
 }
 
 /// Returns random keys, all equally likely, which is the worst case for caches and snapshots.

@@ -24,10 +24,7 @@ pub fn spilled(keys: u64) -> anyhow::Result<()> {
         ..RocksDbSettings::default()
     });
     let (mut table, _spill) = spilled_table::<u64>(&state)?;
-    println!(
-        "RocksDB, {keys} keys, {} MB for tables",
-        keys / 4 * SLOT / 1_000_000
-    );
+    println!("RocksDB, {keys} keys, {} MB for tables", keys / 4 * SLOT / 1_000_000);
     let mut random = 1u64;
     let mut key_below = |below: u64| {
         random = key_hash(&random);

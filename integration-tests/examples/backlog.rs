@@ -31,22 +31,10 @@ struct Row {
 }
 
 fn main() -> Result<()> {
-    let Arguments {
-        servers,
-        input,
-        output,
-        database,
-        table,
-        env,
-    } = Arguments::parse();
-    let source = KafkaSource::string()
-        .bootstrap_servers(&servers)
-        .topic(input)
-        .bounded(true);
-    let topic = KafkaSink::string()
-        .bootstrap_servers(&servers)
-        .topic(&output)
-        .exactly_once(&output);
+    let Arguments { servers, input, output, database, table, env } = Arguments::parse();
+    let source = KafkaSource::string().bootstrap_servers(&servers).topic(input).bounded(true);
+    let topic =
+        KafkaSink::string().bootstrap_servers(&servers).topic(&output).exactly_once(&output);
     let topic = topic.property("compression.type", "lz4");
 
     let mut records = 0;
@@ -59,13 +47,9 @@ fn main() -> Result<()> {
     };
 
     let env = StreamEnv::new(env);
-    let (for_table, for_topic) = env
-        .source("backlog", source.build().map_err(Error::user)?)
-        .filter(is_long)
-        .fork();
-    for_table
-        .map(|text| Row { text })
-        .sink("table", PostgresSink::table(table).url(database));
+    let (for_table, for_topic) =
+        env.source("backlog", source.build().map_err(Error::user)?).filter(is_long).fork();
+    for_table.map(|text| Row { text }).sink("table", PostgresSink::table(table).url(database));
     for_topic.sink("topic", topic.build().map_err(Error::user)?);
     env.execute("backlog")?;
     Ok(())

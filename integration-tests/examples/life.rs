@@ -42,12 +42,10 @@ struct Arguments {
 fn write_rows(events: DataStream<Event>, arguments: &Arguments) {
     let release = arguments.release;
     let counter = |events: DataStream<Event>, uid| {
-        let counted = events
-            .key_by(|event| event.id % KEYS)
-            .fold(0, |count, _, event| {
-                *count += 1;
-                (event, *count)
-            });
+        let counted = events.key_by(|event| event.id % KEYS).fold(0, |count, _, event| {
+            *count += 1;
+            (event, *count)
+        });
         counted.uid(uid)
     };
 
@@ -62,9 +60,7 @@ fn write_rows(events: DataStream<Event>, arguments: &Arguments) {
 
     let table = PostgresSink::table(&arguments.table).url(&arguments.database);
     for_table.sink("table", table).uid("table");
-    for_files
-        .sink("files", FileSink::json_lines(&arguments.files))
-        .uid("files");
+    for_files.sink("files", FileSink::json_lines(&arguments.files)).uid("files");
 }
 
 fn write_sums(events: DataStream<Event>, arguments: &Arguments) -> Result {
@@ -78,9 +74,7 @@ fn write_sums(events: DataStream<Event>, arguments: &Arguments) -> Result {
 
     events
         .key_by(|event| event.id % KEYS)
-        .window(Tumbling::event_time(Duration::from_millis(
-            arguments.window,
-        )))
+        .window(Tumbling::event_time(Duration::from_millis(arguments.window)))
         .aggregate(sum(|event: &Event| event.id))
         .uid("windows")
         .map(|result| WindowSum {

@@ -17,16 +17,10 @@ struct Readings {
 
 fn main() -> Result<()> {
     let env = StreamEnv::from_args()?;
-    let reading = |n| Readings {
-        meter: n % 100,
-        count: 1,
-    };
+    let reading = |n| Readings { meter: n % 100, count: 1 };
     env.source("readings", Generator::new(20_000, reading))
         .key_by(|readings| Device::Meter(readings.meter))
-        .reduce(|all, one| Readings {
-            meter: one.meter,
-            count: all.count + one.count,
-        })
+        .reduce(|all, one| Readings { meter: one.meter, count: all.count + one.count })
         .map(|readings| format!("{} {}", readings.meter, readings.count))
         .sink("counts", Print::new());
     env.execute("meters")?;

@@ -58,10 +58,7 @@ fn misbehave(deed: Deed) {
         Deed::Stack => drop(black_box(sink_deeper(0))),
         Deed::Memory => {
             let most = Some(256 << 20);
-            let limit = Rlimit {
-                current: most,
-                maximum: most,
-            };
+            let limit = Rlimit { current: most, maximum: most };
             setrlimit(Resource::Data, limit).expect("everybody may have less");
             let mut taken = Vec::new();
             loop {
@@ -82,10 +79,8 @@ fn main() -> Result<()> {
     let arguments = Arguments::parse();
     let Arguments { deed, once, .. } = arguments;
     let mut env = StreamEnv::new(arguments.env);
-    env.run_settings_mut().patience = SupervisionTimeouts {
-        turn: Duration::from_secs(2),
-        stop: Duration::from_millis(500),
-    };
+    env.run_settings_mut().patience =
+        SupervisionTimeouts { turn: Duration::from_secs(2), stop: Duration::from_millis(500) };
     let is_first = move || match &once {
         Some(file) => std::fs::File::create_new(file).is_ok(),
         None => true,

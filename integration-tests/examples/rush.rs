@@ -50,14 +50,7 @@ enum Problem {
 
 /// Returns a source of the orders that are due, which pile up while the job is too slow.
 fn orders(env: &StreamEnv, arguments: &Arguments) -> DataStream<u64> {
-    let &Arguments {
-        start,
-        rate,
-        peak,
-        rise,
-        plateau,
-        ..
-    } = arguments;
+    let &Arguments { start, rate, peak, rise, plateau, .. } = arguments;
     let seconds_at_peak = move |time: f64| match plateau {
         Some(plateau) => (time - rise).clamp(0.0, plateau),
         None => time / 2.0 - rise / TAU * (TAU / 2.0 * time / rise).sin(),
@@ -76,9 +69,7 @@ fn orders(env: &StreamEnv, arguments: &Arguments) -> DataStream<u64> {
         let rest = SourceStatus::Idle(Duration::from_millis(20));
         Ok::<_, Error>(if end < due { SourceStatus::More } else { rest })
     });
-    env.source("orders", source.unbounded().replayable())
-        .parallelism(1)
-        .boxed()
+    env.source("orders", source.unbounded().replayable()).parallelism(1).boxed()
 }
 
 /// Computes until this thread has used the processor time of one order.
@@ -93,13 +84,9 @@ fn price(order: u64) -> u64 {
 
 fn price_topic(env: StreamEnv, topic: &str, problem: Option<Problem>) -> Result<()> {
     let (servers, topic) = topic.rsplit_once('/').unwrap_or_default();
-    let source = KafkaSource::json::<u64>()
-        .bootstrap_servers(servers)
-        .topic(topic);
+    let source = KafkaSource::json::<u64>().bootstrap_servers(servers).topic(topic);
 
-    let mut orders = env
-        .source("orders", source.build().map_err(Error::user)?)
-        .boxed();
+    let mut orders = env.source("orders", source.build().map_err(Error::user)?).boxed();
     if problem == Some(Problem::Alignment) {
         orders = orders
             .watermarks(WatermarkStrategy::monotonous().align("all", Duration::from_secs(1)))
@@ -116,11 +103,7 @@ fn main() -> Result<()> {
         return price_topic(env, topic, problem);
     }
 
-    let customers = if problem == Some(Problem::Skew) {
-        1
-    } else {
-        10_000
-    };
+    let customers = if problem == Some(Problem::Skew) { 1 } else { 10_000 };
     let prices = orders(&env, &arguments)
         .key_by(move |order| order % customers)
         .fold(0, move |total: &mut u64, _, order| {
@@ -138,10 +121,7 @@ fn main() -> Result<()> {
             tokio::time::sleep(CALL_TIME).await;
             Ok::<_, Error>(total)
         };
-        prices
-            .async_map(store)
-            .name("database")
-            .sink("totals", BlackHole);
+        prices.async_map(store).name("database").sink("totals", BlackHole);
     } else {
         prices.sink("totals", BlackHole);
     }

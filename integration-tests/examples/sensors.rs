@@ -25,16 +25,10 @@ fn device(readings: &Readings) -> Device {
 
 fn main() -> Result<()> {
     let env = StreamEnv::from_args()?;
-    let reading = |n| Readings {
-        meter: n % 100,
-        count: 1,
-    };
+    let reading = |n| Readings { meter: n % 100, count: 1 };
     env.source("readings", Generator::new(20_000, reading))
         .key_by(device)
-        .reduce(|all, one| Readings {
-            meter: one.meter,
-            count: all.count + one.count,
-        })
+        .reduce(|all, one| Readings { meter: one.meter, count: all.count + one.count })
         .map(|readings| format!("{} {}", readings.meter, readings.count))
         .sink("counts", Print::new());
     env.execute("sensors")?;

@@ -61,10 +61,7 @@ struct Transaction {
 
 impl Clone for Server {
     fn clone(&self) -> Self {
-        Server {
-            address: self.address.clone(),
-            connection: None,
-        }
+        Server { address: self.address.clone(), connection: None }
     }
 }
 
@@ -88,10 +85,7 @@ impl TransactionalSink<Checked> for Server {
         if id.number == 0 {
             self.call("start").map_err(Error::external)?;
         }
-        Ok(Transaction {
-            subtask: id.subtask,
-            ..Transaction::default()
-        })
+        Ok(Transaction { subtask: id.subtask, ..Transaction::default() })
     }
 
     fn write(&mut self, open: &mut Transaction, (number, is_right): Checked) -> Result {
@@ -232,19 +226,14 @@ fn count(numbers: DataStream<u64, impl Upstream<Out = u64>>, sink: Server, kilob
     numbers
         .parallelism(1)
         .key_by(|number| number / BLOCK % KEYS)
-        .process(Count {
-            kilobytes: kilobytes / KEYS,
-        })
+        .process(Count { kilobytes: kilobytes / KEYS })
         .sink("server", Transactional::new(sink));
 }
 
 fn main() -> Result<()> {
     let arguments = Arguments::parse();
     let env = StreamEnv::new(arguments.env);
-    let sink = Server {
-        address: arguments.server,
-        connection: None,
-    };
+    let sink = Server { address: arguments.server, connection: None };
     if let Some(port) = arguments.port {
         let mut gateway = Gateway::default();
         let source = FunctionSource::new(move |context: &mut SourceContext<u64>| {
@@ -261,9 +250,7 @@ fn main() -> Result<()> {
         if arguments.in_all_regions {
             sink = sink.in_all_regions();
         }
-        env.source("lines", Generator::unbounded(|n| n))
-            .parallelism(1)
-            .sink("totals", sink);
+        env.source("lines", Generator::unbounded(|n| n)).parallelism(1).sink("totals", sink);
     }
     env.execute("tally")?;
     Ok(())

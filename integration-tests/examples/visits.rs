@@ -150,25 +150,12 @@ impl<V: Counter> KeyedProcessFunction<u64, u64> for Count<V> {
             }
         }
         let (number, release, at) = (number as i64, self.release, cx.processing_time().millis());
-        out.collect(
-            cx.timestamp(),
-            Visit {
-                number,
-                is_right,
-                release,
-                at,
-            },
-        )
+        out.collect(cx.timestamp(), Visit { number, is_right, release, at })
     }
 }
 
 /// Returns a source whose numbers are due by the clock, so that they pile up while the job doesn't run.
-fn clock(
-    env: &StreamEnv,
-    &Arguments {
-        rate, start, fill, ..
-    }: &Arguments,
-) -> DataStream<u64> {
+fn clock(env: &StreamEnv, &Arguments { rate, start, fill, .. }: &Arguments) -> DataStream<u64> {
     let mut position = None;
     let source = FunctionSource::new(move |context: &mut SourceContext<u64>| {
         let next: u64 = position
@@ -187,43 +174,30 @@ fn clock(
             SourceStatus::Idle(Duration::from_millis(5))
         })
     });
-    env.source("numbers", source.unbounded().replayable())
-        .parallelism(1)
-        .boxed()
+    env.source("numbers", source.unbounded().replayable()).parallelism(1).boxed()
 }
 
 fn numbers(env: &StreamEnv, arguments: &Arguments) -> Result<DataStream<u64>> {
     let parse = |line: String| line.parse().unwrap_or(u64::MAX);
-    Ok(
-        match arguments
-            .from
-            .split_once('=')
-            .unwrap_or((&arguments.from, ""))
-        {
-            ("generator", _) => {
-                let numbers = Generator::unbounded(|n| n).per_second(arguments.rate as f64);
-                env.source("numbers", numbers).parallelism(1).boxed()
-            }
-            ("file", path) => env
-                .source("numbers", FileSource::lines(path))
-                .parallelism(1)
-                .map(parse)
-                .boxed(),
-            ("socket", address) => env
-                .source("numbers", SocketLines::connect(address))
-                .map(parse)
-                .boxed(),
-            ("kafka", target) => {
-                let (servers, topic) = target.rsplit_once('/').unwrap_or_default();
-                let source = KafkaSource::json::<u64>()
-                    .bootstrap_servers(servers)
-                    .topic(topic);
-                let source = source.group_id(topic).build().map_err(Error::user)?;
-                env.source("numbers", source).parallelism(1).boxed()
-            }
-            _ => clock(env, arguments),
-        },
-    )
+    Ok(match arguments.from.split_once('=').unwrap_or((&arguments.from, "")) {
+        ("generator", _) => {
+            let numbers = Generator::unbounded(|n| n).per_second(arguments.rate as f64);
+            env.source("numbers", numbers).parallelism(1).boxed()
+        }
+        ("file", path) => {
+            env.source("numbers", FileSource::lines(path)).parallelism(1).map(parse).boxed()
+        }
+        ("socket", address) => {
+            env.source("numbers", SocketLines::connect(address)).map(parse).boxed()
+        }
+        ("kafka", target) => {
+            let (servers, topic) = target.rsplit_once('/').unwrap_or_default();
+            let source = KafkaSource::json::<u64>().bootstrap_servers(servers).topic(topic);
+            let source = source.group_id(topic).build().map_err(Error::user)?;
+            env.source("numbers", source).parallelism(1).boxed()
+        }
+        _ => clock(env, arguments),
+    })
 }
 
 fn write(visits: DataStream<Visit>, to: &str) -> Result {
@@ -234,19 +208,14 @@ fn write(visits: DataStream<Visit>, to: &str) -> Result {
     match kind {
         "files" => visits.sink(kind, FileSink::json_lines(target)),
         "kafka" => {
-            let sink = kafka()
-                .exactly_once(name)
-                .progress_topic(format!("{name}-progress"));
+            let sink = kafka().exactly_once(name).progress_topic(format!("{name}-progress"));
             visits.sink(kind, sink.build().map_err(Error::user)?)
         }
         "kafka-at-least-once" => {
             visits.sink(kind, kafka().at_least_once().build().map_err(Error::user)?)
         }
         "postgres" => visits.sink(kind, PostgresSink::table(name).url(server)),
-        "http" => visits.sink(
-            kind,
-            HttpSink::new(HttpClient::json(target).allow_local(true)),
-        ),
+        "http" => visits.sink(kind, HttpSink::new(HttpClient::json(target).allow_local(true))),
         _ => visits.map(text).sink(kind, SocketSink::connect(target)),
     }
     .uid(kind);
@@ -255,13 +224,7 @@ fn write(visits: DataStream<Visit>, to: &str) -> Result {
 
 fn count<V: Counter>(
     numbers: DataStream<u64>,
-    &Arguments {
-        keys,
-        release,
-        crash,
-        timers,
-        ..
-    }: &Arguments,
+    &Arguments { keys, release, crash, timers, .. }: &Arguments,
 ) -> DataStream<Visit> {
     let value = PhantomData::<V>;
     let counted = numbers.key_by(move |number| number % keys).process(Count {
@@ -289,24 +252,14 @@ fn main() -> Result<()> {
         false => count::<Customer>(numbers, &arguments),
     };
     let fill = arguments.fill as i64;
-    let mut visits = visits
-        .filter(move |visit| visit.number >= fill || !visit.is_right)
-        .boxed();
+    let mut visits = visits.filter(move |visit| visit.number >= fill || !visit.is_right).boxed();
     if !arguments.change.contains(&Change::RemovedOperator) {
         let (all, some) = visits.fork();
-        let some = some
-            .filter(|visit| visit.number % 100 == 0)
-            .key_by(|visit| visit.number % 700);
-        some.reduce(|_, latest| latest)
-            .uid("totals")
-            .sink("nothing", BlackHole);
+        let some = some.filter(|visit| visit.number % 100 == 0).key_by(|visit| visit.number % 700);
+        some.reduce(|_, latest| latest).uid("totals").sink("nothing", BlackHole);
         visits = all.boxed();
     }
-    for (to, is_last) in arguments
-        .to
-        .iter()
-        .zip((1..).map(|n| n == arguments.to.len()))
-    {
+    for (to, is_last) in arguments.to.iter().zip((1..).map(|n| n == arguments.to.len())) {
         if is_last {
             write(visits, to)?;
             break;

@@ -26,11 +26,8 @@ fn state(name: &str, kind: StateKind, data: StateData) -> StateSnapshot {
 }
 
 fn image(id: u64, subtask: u32) -> TaskStateSnapshot {
-    let group = |group| KeyGroupSnapshot {
-        group,
-        entries: 10,
-        bytes: vec![group as u8; 100].into(),
-    };
+    let group =
+        |group| KeyGroupSnapshot { group, entries: 10, bytes: vec![group as u8; 100].into() };
     let groups = StateData::Groups(vec![group(subtask * 64), group(subtask * 64 + 1)]);
     let splits = StateData::Elements(vec![vec![1; 8]; 3]);
     TaskStateSnapshot {
@@ -60,9 +57,7 @@ struct Job {
 impl Job {
     /// Creates two complete checkpoints and an incomplete third one.
     fn new() -> Self {
-        let job = Job {
-            folder: tempfile::tempdir().expect("a temporary folder"),
-        };
+        let job = Job { folder: tempfile::tempdir().expect("a temporary folder") };
         let storage = LocalStorage::new(job.path());
         for id in [8, 9] {
             let number = CheckpointId(id);
@@ -96,9 +91,7 @@ impl Job {
 
 /// Creates two checkpoints that share a file of state.
 fn sharing() -> (Job, PathBuf) {
-    let job = Job {
-        folder: tempfile::tempdir().expect("a temporary folder"),
-    };
+    let job = Job { folder: tempfile::tempdir().expect("a temporary folder") };
     let storage = LocalStorage::new(job.path());
     let content = b"entries";
     storage.write("shared/abc", &[content]).expect("writes");
@@ -138,11 +131,7 @@ fn sharing() -> (Job, PathBuf) {
 fn shared_files_are_shown_verified_once_and_swept_when_nothing_names_them() {
     let (job, shared) = sharing();
     let (code, text, _) = tidegate("verify", &job.path(), &[]);
-    assert_eq!(
-        (code, text.matches("shared/abc").count()),
-        (Some(0), 1),
-        "{text}"
-    );
+    assert_eq!((code, text.matches("shared/abc").count()), (Some(0), 1), "{text}");
     let (_, text, _) = tidegate("inspect", &job.path(), &[]);
     for words in ["format 2", "2 (1 shared)", "in 1 shared file", "rocksdb"] {
         assert!(text.contains(words), "{words}: {text}");
@@ -150,10 +139,7 @@ fn shared_files_are_shown_verified_once_and_swept_when_nothing_names_them() {
     flip(&shared, 3);
     let (code, text, _) = tidegate("verify", &job.path(), &[]);
     assert_eq!(code, Some(1), "{text}");
-    assert!(
-        text.contains("DAMAGED") && text.contains("shared/abc"),
-        "{text}"
-    );
+    assert!(text.contains("DAMAGED") && text.contains("shared/abc"), "{text}");
     let sweep = |dry: &[&str]| {
         let more = [&["--older-than", "0"], dry].concat();
         tidegate("sweep", &job.path(), &more).1
@@ -179,11 +165,7 @@ fn tidegate(command: &str, folder: &Path, more: &[&str]) -> (Option<i32>, String
         .output()
         .expect("the binary runs");
     let text = |bytes| String::from_utf8(bytes).expect("text");
-    (
-        output.status.code(),
-        text(output.stdout),
-        text(output.stderr),
-    )
+    (output.status.code(), text(output.stdout), text(output.stderr))
 }
 
 fn flip(path: &Path, at: usize) {
@@ -200,26 +182,16 @@ fn list_shows_the_checkpoints_of_a_job_of_all_jobs_and_one() {
     let lines: Vec<&str> = text.lines().collect();
     assert_eq!(lines.len(), 4, "{text}");
     assert!(lines[0].contains("id  kind") && lines[0].contains("complete"));
-    assert!(
-        lines[2].contains("9  checkpoint  2023-11-14T22:13:20"),
-        "{text}"
-    );
+    assert!(lines[2].contains("9  checkpoint  2023-11-14T22:13:20"), "{text}");
     assert!(lines[3].contains("10  checkpoint") && lines[3].contains("  no  "));
-    assert_eq!(
-        tidegate("list", job.folder.path(), &[]).1,
-        text,
-        "from the root"
-    );
+    assert_eq!(tidegate("list", job.folder.path(), &[]).1, text, "from the root");
     let (_, one, _) = tidegate("list", &job.path().join("chk-8"), &[]);
     assert_eq!(one.lines().count(), 2, "{one}");
     let (_, json, _) = tidegate("list", &job.path(), &["--json"]);
     let all: serde_json::Value = serde_json::from_str(&json).expect("JSON");
     assert_eq!(all[1]["id"], 9);
     assert_eq!(all[1]["job"], "totals");
-    assert_eq!(
-        (&all[1]["files"], &all[1]["complete"]),
-        (&2.into(), &true.into())
-    );
+    assert_eq!((&all[1]["files"], &all[1]["complete"]), (&2.into(), &true.into()));
     assert_eq!(all[2]["complete"], false);
 }
 
@@ -236,15 +208,9 @@ fn inspect_shows_states_without_reading_them() {
         words.collect::<Vec<_>>().join(" ")
     };
     let counts = line(["counts", "keyed"]);
-    assert!(
-        counts.starts_with("count-by-user counts keyed u64 i32 40 400 B 4 "),
-        "{counts}"
-    );
+    assert!(counts.starts_with("count-by-user counts keyed u64 i32 40 400 B 4 "), "{counts}");
     let splits = line(["splits", "list"]);
-    assert!(
-        splits.starts_with("count-by-user splits list i32 6 "),
-        "{splits}"
-    );
+    assert!(splits.starts_with("count-by-user splits list i32 6 "), "{splits}");
     let position = line(["count-by-user", "partition 1"]);
     assert_eq!(position, "count-by-user 1 orders, partition 1: offset 1200");
     let (_, json, _) = tidegate("inspect", &job.path().join("chk-8"), &["--json"]);
@@ -257,24 +223,11 @@ fn verify_is_content_with_what_is_intact() {
     let job = Job::new();
     let (code, text, _) = tidegate("verify", &job.path(), &[]);
     assert_eq!(code, Some(0), "{text}");
-    assert_eq!(
-        text.lines().filter(|l| l.starts_with("ok ")).count(),
-        6,
-        "{text}"
-    );
-    assert!(
-        text.contains("ignored  ") && text.contains("chk-10"),
-        "{text}"
-    );
-    assert!(
-        text.contains("lacks the parameters of its operators"),
-        "{text}"
-    );
+    assert_eq!(text.lines().filter(|l| l.starts_with("ok ")).count(), 6, "{text}");
+    assert!(text.contains("ignored  ") && text.contains("chk-10"), "{text}");
+    assert!(text.contains("lacks the parameters of its operators"), "{text}");
     let last = text.lines().last().unwrap_or_default();
-    assert!(
-        last.starts_with("intact: 2 checkpoints, 6 files, "),
-        "{text}"
-    );
+    assert!(last.starts_with("intact: 2 checkpoints, 6 files, "), "{text}");
 }
 
 #[test]
@@ -309,10 +262,7 @@ fn verify_names_the_file_with_one_flipped_byte() {
     for folder in [job.path(), job.path().join("chk-9")] {
         let (code, text, _) = tidegate("verify", &folder, &[]);
         assert_eq!(code, Some(1), "{text}");
-        let damaged = text
-            .lines()
-            .find(|l| l.starts_with("DAMAGED"))
-            .expect("a line");
+        let damaged = text.lines().find(|l| l.starts_with("DAMAGED")).expect("a line");
         assert!(damaged.contains("operator 'count-by-user', state 'counts', key group"));
         let last = text.lines().last().unwrap_or_default();
         assert!(last.starts_with("damaged: 1 of "), "{text}");
@@ -322,10 +272,7 @@ fn verify_names_the_file_with_one_flipped_byte() {
     let (code, text, _) = tidegate("verify", &job.path(), &["--json"]);
     let all: serde_json::Value = serde_json::from_str(&text).expect("JSON");
     assert_eq!((code, &all["good"]), (Some(1), &false.into()));
-    assert_eq!(
-        tidegate("verify", &job.path().join("chk-8"), &[]).0,
-        Some(0)
-    );
+    assert_eq!(tidegate("verify", &job.path().join("chk-8"), &[]).0, Some(0));
 }
 
 #[test]
@@ -334,13 +281,7 @@ fn damaged_metadata_is_named_too() {
     flip(&job.path().join("chk-9/_metadata"), 100);
     let (code, text, _) = tidegate("verify", &job.path(), &[]);
     assert_eq!(code, Some(1));
-    assert!(
-        text.lines()
-            .last()
-            .unwrap_or_default()
-            .ends_with("chk-9/_metadata"),
-        "{text}"
-    );
+    assert!(text.lines().last().unwrap_or_default().ends_with("chk-9/_metadata"), "{text}");
     assert!(tidegate("list", &job.path(), &[]).1.contains("unreadable"));
     let (code, _, errors) = tidegate("inspect", &job.path(), &[]);
     assert_eq!(code, Some(1));
@@ -353,10 +294,7 @@ fn a_folder_without_checkpoints_is_an_error() {
     for path in [folder.path().to_owned(), folder.path().join("nowhere")] {
         let (code, _, errors) = tidegate("verify", &path, &[]);
         assert_eq!(code, Some(1));
-        assert!(
-            errors.contains("there is no complete checkpoint"),
-            "{errors}"
-        );
+        assert!(errors.contains("there is no complete checkpoint"), "{errors}");
     }
 }
 
@@ -370,10 +308,7 @@ fn a_copied_checkpoint_loads_from_any_folder() {
         fs::copy(entry.path(), copy.join(entry.file_name())).expect("copies");
     }
     assert_eq!(load_path(&copy).expect("loads").job.id, CheckpointId(8));
-    assert_eq!(
-        load_path(&job.path()).expect("loads").job.id,
-        CheckpointId(9)
-    );
+    assert_eq!(load_path(&job.path()).expect("loads").job.id, CheckpointId(9));
     let (code, text, _) = tidegate("verify", &copy, &[]);
     assert_eq!(code, Some(0), "{text}");
     assert!(tidegate("inspect", &copy, &[]).1.contains("8 (checkpoint)"));

@@ -47,10 +47,7 @@ fn cargo(folder: &Path, arguments: &[&str]) -> String {
 /// Returns the folder with the build output of this test. It shares some crates with `compile_errors.rs`.
 fn target() -> PathBuf {
     let test = std::env::current_exe().expect("Linux knows a process's executable");
-    let target = test
-        .ancestors()
-        .nth(3)
-        .expect("tests are in target/PROFILE/deps");
+    let target = test.ancestors().nth(3).expect("tests are in target/PROFILE/deps");
     target.join("compile-errors")
 }
 
@@ -62,12 +59,9 @@ fn entries(folder: &Path) -> usize {
 fn names_are_valid_if_cargo_accepts_them() {
     let ours = tempfile::tempdir().expect("a folder");
     let cargos = tempfile::tempdir().expect("a folder");
-    let valid = [
-        "flights", "my-job", "my_job", "_x", "Flights2", "gen", "main",
-    ];
-    let invalid = [
-        "1st", "-", "a b", "a.b", "a+", "x²", "fn", "async", "Self", "test", "build", "deps",
-    ];
+    let valid = ["flights", "my-job", "my_job", "_x", "Flights2", "gen", "main"];
+    let invalid =
+        ["1st", "-", "a b", "a.b", "a+", "x²", "fn", "async", "Self", "test", "build", "deps"];
     for name in valid.iter().chain(&invalid) {
         let output = tidegate_new(ours.path(), &["--", name]);
         let accepted = Command::new(env!("CARGO"))
@@ -99,18 +93,12 @@ fn nothing_is_overwritten_or_left_half_made() {
     let error = error_of(here, &["missing/flights"]);
     assert!(error.contains("folder above does not exist"), "{error}");
     let error = error_of(here, &["flights", "--path", "empty"]);
-    assert!(
-        error.contains("could not find the crate 'tidegate'"),
-        "{error}"
-    );
+    assert!(error.contains("could not find the crate 'tidegate'"), "{error}");
     let error = error_of(here, &["flights", "--git", "git@host:tidegate.git"]);
     assert!(error.contains("ssh://git@host"), "{error}");
     assert_eq!(entries(here), 2);
     assert_eq!(entries(&here.join("empty")), 0);
-    assert_eq!(
-        fs::read(here.join("file")).ok().as_deref(),
-        Some(&b"mine"[..])
-    );
+    assert_eq!(fs::read(here.join("file")).ok().as_deref(), Some(&b"mine"[..]));
 }
 
 #[test]
@@ -121,10 +109,7 @@ fn a_crate_can_depend_on_a_git_repository() {
     let output = tidegate_new(folder.path(), &arguments);
     assert!(output.status.success(), "{output:?}");
     let crate_folder = folder.path().join("flights");
-    let metadata = cargo(
-        &crate_folder,
-        &["metadata", "--no-deps", "--format-version=1"],
-    );
+    let metadata = cargo(&crate_folder, &["metadata", "--no-deps", "--format-version=1"]);
     let metadata: serde_json::Value = serde_json::from_str(&metadata).expect("JSON");
     let dependencies = metadata["packages"][0]["dependencies"].as_array();
     let mut sources = dependencies.into_iter().flatten().map(|d| &d["source"]);
@@ -142,10 +127,8 @@ fn a_crate_works_in_the_folders_of_other_workspaces() {
     for (name, root) in [("members/delays", "."), ("flights", "flights")] {
         let output = tidegate_new(here, &[name]);
         assert!(output.status.success(), "{output:?}");
-        let found = cargo(
-            &here.join(name),
-            &["locate-project", "--workspace", "--message-format=plain"],
-        );
+        let found =
+            cargo(&here.join(name), &["locate-project", "--workspace", "--message-format=plain"]);
         let root = here.join(root).join("Cargo.toml").canonicalize();
         assert_eq!(Path::new(found.trim()).canonicalize().ok(), root.ok());
         // Neither the new crate nor the workspace around it has become invalid.
@@ -171,11 +154,7 @@ fn a_new_crate_prints_the_right_answer_and_passes_its_test() {
     assert_eq!(lines, counted_flights(&flights.join("data/flights.csv")));
 
     fs::create_dir(flights.join("tests")).expect("a folder");
-    fs::write(
-        flights.join("tests/floats.rs"),
-        include_str!("exact_floats.rs"),
-    )
-    .expect("a file");
+    fs::write(flights.join("tests/floats.rs"), include_str!("exact_floats.rs")).expect("a file");
     assert_eq!(cargo(&flights, &["test"]).matches("1 passed").count(), 2);
 
     let program = fs::metadata(target().join("debug/flights")).expect("the program");

@@ -109,19 +109,12 @@ impl Cluster {
         let url = |machine| format!("http://{}:8081", address(machine));
         let urls = [url(1), url(2), url(3)].join(",");
         let process = |machine: u8| {
-            let kind = if machine <= 3 {
-                "jobmanager"
-            } else {
-                "taskmanager"
-            };
+            let kind = if machine <= 3 { "jobmanager" } else { "taskmanager" };
             let name = format!("{kind}-{machine}");
             let path = |path: &str| directory.join(path).to_string_lossy().into_owned();
             let own = match machine {
                 1..=3 => format!("--listen {}:8081 --members {urls}", address(machine)),
-                _ => format!(
-                    "--host {} --slots {slots} --jobmanager {urls}",
-                    address(machine)
-                ),
+                _ => format!("--host {} --slots {slots} --jobmanager {urls}", address(machine)),
             };
             let mut arguments = vec![kind.to_owned()];
             arguments.extend(own.split(' ').map(str::to_owned));
@@ -143,12 +136,7 @@ impl Cluster {
 
     /// Creates the token of a cluster whose processes have not started yet.
     pub(crate) fn on_machines(folder: TempDir, urls: Vec<String>, machines: Machines) -> Self {
-        let cluster = Cluster {
-            folder,
-            urls,
-            has_tls: false,
-            machines: Some(machines),
-        };
+        let cluster = Cluster { folder, urls, has_tls: false, machines: Some(machines) };
         let directory = cluster.directory();
         std::fs::create_dir_all(&directory).expect("there is room for files");
         std::fs::write(directory.join("token"), "a token of tests").expect("there is room");
@@ -189,10 +177,7 @@ impl Cluster {
     /// Returns the certificates of a role: `jobmanager`, `taskmanager` or `client`.
     pub fn certificates(&self, role: &str) -> TlsFiles {
         let folder = self.directory().join("security").join(role);
-        TlsFiles {
-            keystore: Some(folder.join("keystore.pem")),
-            truststore: folder.join("ca.pem"),
-        }
+        TlsFiles { keystore: Some(folder.join("keystore.pem")), truststore: folder.join("ca.pem") }
     }
 
     /// Returns the folder of the cluster.
@@ -269,9 +254,7 @@ impl Cluster {
     pub fn get(&self, path: &str) -> Value {
         let mut managers = self.client(&self.urls);
         managers.patience = PATIENCE;
-        managers
-            .get(path)
-            .unwrap_or_else(|error| panic!("{path}: {error}"))
+        managers.get(path).unwrap_or_else(|error| panic!("{path}: {error}"))
     }
 
     /// Returns a client that knows the token.
@@ -303,9 +286,7 @@ impl Cluster {
 
     /// Waits until a job has a status.
     pub fn until(&self, id: &str, status: &str) {
-        until(&format!("job {id} is {status}"), || {
-            self.job(id)["status"] == status
-        });
+        until(&format!("job {id} is {status}"), || self.job(id)["status"] == status);
     }
 
     /// Returns the JobManagers as the leader sees them.
@@ -359,12 +340,10 @@ impl Cluster {
             let taskmanagers = usize::from(machines.network().machines()) - 3;
             let managers = self.managers();
             let members: Vec<Value> = managers.get("/tidegate/v1/members").unwrap_or_default();
-            let voters = members
-                .iter()
-                .filter(|member| member["votes"] == true && member["alive"] == true);
-            let reported: Vec<Value> = managers
-                .get("/tidegate/v1/taskmanagers")
-                .unwrap_or_default();
+            let voters =
+                members.iter().filter(|member| member["votes"] == true && member["alive"] == true);
+            let reported: Vec<Value> =
+                managers.get("/tidegate/v1/taskmanagers").unwrap_or_default();
             voters.count() == 3 && reported.len() >= taskmanagers
         });
     }

@@ -12,12 +12,8 @@ pub struct Dice {
 impl Dice {
     /// Begins with the seed in `TIDEGATE_CHAOS_SEED`, or else with the time, and prints it behind `what`.
     pub fn new(what: &str) -> Self {
-        let now = SystemTime::UNIX_EPOCH
-            .elapsed()
-            .map_or(1, |now| now.as_nanos() as u64);
-        let seed = number("TIDEGATE_CHAOS_SEED")
-            .filter(|seed| *seed > 0)
-            .unwrap_or(now);
+        let now = SystemTime::UNIX_EPOCH.elapsed().map_or(1, |now| now.as_nanos() as u64);
+        let seed = number("TIDEGATE_CHAOS_SEED").filter(|seed| *seed > 0).unwrap_or(now);
         println!("{what}: seed {seed}");
         Dice { seed, last: seed }
     }

@@ -24,11 +24,7 @@ pub fn control(arguments: &[&str]) -> Result<String, String> {
         let text = String::from_utf8_lossy(bytes);
         text.lines().last().unwrap_or_default().to_owned()
     };
-    if output.status.success() {
-        Ok(last(&output.stdout))
-    } else {
-        Err(last(&output.stderr))
-    }
+    if output.status.success() { Ok(last(&output.stdout)) } else { Err(last(&output.stderr)) }
 }
 
 /// Returns the address of the broker that all tests share. Prints a notice and returns `None` if it can't be started.
@@ -62,9 +58,7 @@ pub fn shown(metrics: &MetricRegistry, name: &str) -> Vec<(Vec<(String, String)>
         MetricValue::Meter { rate, .. } => rate,
         MetricValue::Histogram(h) => h.sum as f64,
     };
-    named
-        .map(|sample| (sample.labels, number(sample.value)))
-        .collect()
+    named.map(|sample| (sample.labels, number(sample.value))).collect()
 }
 
 /// Returns the sum of all values of a metric.
@@ -108,9 +102,7 @@ impl Topic {
     /// Returns an existing topic, which isn't deleted.
     pub fn existing(servers: &str, name: &str) -> Topic {
         let mut config = ClientConfig::new();
-        config
-            .set("bootstrap.servers", servers)
-            .set("linger.ms", "1");
+        config.set("bootstrap.servers", servers).set("linger.ms", "1");
         Topic {
             name: name.to_owned(),
             servers: servers.to_owned(),
@@ -137,18 +129,14 @@ impl Topic {
 
     /// Deletes all records, by creating the topic again.
     pub fn recreate(&self, partitions: i32) {
-        let made = self
-            .admin()
-            .recreate(&self.name, partitions, &[("retention.ms", "-1")]);
+        let made = self.admin().recreate(&self.name, partitions, &[("retention.ms", "-1")]);
         made.expect("the broker makes topics");
     }
 
     /// Commits an offset of a partition for a consumer group.
     pub fn commit(&self, group: &str, partition: i32, offset: i64) {
         let mut config = ClientConfig::new();
-        config
-            .set("bootstrap.servers", &self.servers)
-            .set("group.id", group);
+        config.set("bootstrap.servers", &self.servers).set("group.id", group);
         let consumer: BaseConsumer = config.create().expect("these settings are sound");
         let mut list = TopicPartitionList::new();
         list.add_partition_offset(&self.name, partition, Offset::Offset(offset))
@@ -165,9 +153,7 @@ impl Topic {
             .set("linger.ms", "1")
             .set("transactional.id", format!("{}-{id}", self.name));
         let producer: BaseProducer = config.create().expect("these settings are sound");
-        producer
-            .init_transactions(PATIENCE)
-            .expect("no other producer has this id");
+        producer.init_transactions(PATIENCE).expect("no other producer has this id");
         producer.begin_transaction().expect("it can begin");
         producer
     }
@@ -189,9 +175,7 @@ impl Topic {
 
     /// Appends to one partition, with a timestamp; 0 would be the present.
     pub fn append(&self, partition: i32, key: Option<&str>, value: Option<&[u8]>, at: i64) {
-        let mut record = BaseRecord::<str, [u8]>::to(&self.name)
-            .partition(partition)
-            .timestamp(at);
+        let mut record = BaseRecord::<str, [u8]>::to(&self.name).partition(partition).timestamp(at);
         record.key = key;
         record.payload = value;
         self.send(record);
@@ -211,26 +195,19 @@ impl Topic {
 
     /// Waits until all sent records are acknowledged.
     pub fn flush(&self) {
-        self.producer
-            .flush(PATIENCE)
-            .expect("the broker takes records");
+        self.producer.flush(PATIENCE).expect("the broker takes records");
     }
 
     /// Returns the offset after the last record of a partition.
     pub fn end(&self, partition: i32) -> i64 {
-        let ends = self
-            .producer
-            .client()
-            .fetch_watermarks(&self.name, partition, crate::PATIENCE);
+        let ends = self.producer.client().fetch_watermarks(&self.name, partition, crate::PATIENCE);
         ends.expect("the broker answers").1
     }
 
     /// Returns the committed offset of a consumer group for a partition.
     pub fn committed(&self, group: &str, partition: i32) -> Option<i64> {
         let mut config = ClientConfig::new();
-        config
-            .set("bootstrap.servers", &self.servers)
-            .set("group.id", group);
+        config.set("bootstrap.servers", &self.servers).set("group.id", group);
         let consumer: BaseConsumer = config.create().expect("these settings are sound");
         let mut list = TopicPartitionList::new();
         list.add_partition(&self.name, partition);

@@ -33,14 +33,7 @@ pub(crate) struct Process {
 impl Process {
     /// Describes a process that runs `tidegate` with these arguments.
     pub fn new(name: String, machine: u8, arguments: Vec<String>) -> Self {
-        Process {
-            name,
-            machine,
-            arguments,
-            variables: Vec::new(),
-            mount: None,
-            child: None,
-        }
+        Process { name, machine, arguments, variables: Vec::new(), mount: None, child: None }
     }
 
     /// Returns `true` if it runs.
@@ -69,11 +62,7 @@ impl Process {
 
 impl Machines {
     pub fn new(network: Arc<Network>, directory: PathBuf, processes: Vec<Process>) -> Self {
-        Machines {
-            network,
-            directory,
-            processes: Mutex::new(processes),
-        }
+        Machines { network, directory, processes: Mutex::new(processes) }
     }
 
     pub fn network(&self) -> &Network {

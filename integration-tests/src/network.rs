@@ -52,15 +52,7 @@ pub(crate) fn must(command: &mut Command) {
 /// Returns `true` if this machine gives a user network namespaces.
 pub fn is_possible() -> bool {
     let mut probe = Command::new("unshare");
-    probe.args([
-        "--map-root-user",
-        "--net",
-        "ip",
-        "link",
-        "add",
-        "type",
-        "bridge",
-    ]);
+    probe.args(["--map-root-user", "--net", "ip", "link", "add", "type", "bridge"]);
     probe.output().is_ok_and(|ended| ended.status.success())
 }
 
@@ -114,9 +106,7 @@ impl Network {
             address(TEST),
         );
         must(Command::new("sh").args(["-c", &open]));
-        let mut network = Network {
-            machines: Vec::new(),
-        };
+        let mut network = Network { machines: Vec::new() };
         for machine in 1..=machines {
             network.machines.push(namespace());
             let link = format!(

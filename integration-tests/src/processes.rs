@@ -55,9 +55,7 @@ pub fn listening_ports(process: u64) -> Vec<u16> {
     let files = std::fs::read_dir(format!("/proc/{process}/fd"));
     let files = files.into_iter().flatten().flatten();
     let links = files.filter_map(|file| std::fs::read_link(file.path()).ok());
-    let open: Vec<String> = links
-        .map(|link| link.to_string_lossy().into_owned())
-        .collect();
+    let open: Vec<String> = links.map(|link| link.to_string_lossy().into_owned()).collect();
     let sockets = std::fs::read_to_string("/proc/net/tcp").unwrap_or_default();
     let port_of = |line: &str| {
         let fields: Vec<&str> = line.split_whitespace().collect();
@@ -108,10 +106,7 @@ pub(crate) fn compile_library(name: &str, folder: &Path) -> String {
     let source = root().join(format!("integration-tests/src/{name}.c"));
     let library = format!("{}/{name}.so", folder.display());
     run_command(
-        Command::new("cc")
-            .args(["-shared", "-fPIC", "-o", &library])
-            .arg(source)
-            .arg("-ldl"),
+        Command::new("cc").args(["-shared", "-fPIC", "-o", &library]).arg(source).arg("-ldl"),
     )
     .well();
     library
@@ -195,11 +190,7 @@ impl Ended {
 ///
 /// Panics where it doesn't end in time: it is killed then.
 pub fn run<I: IntoIterator<Item: AsRef<OsStr>>>(name: &str, arguments: I) -> Ended {
-    run_command(
-        Command::new(example(name))
-            .args(arguments)
-            .current_dir(root()),
-    )
+    run_command(Command::new(example(name)).args(arguments).current_dir(root()))
 }
 
 /// Runs a command to its end.
@@ -246,13 +237,7 @@ fn run_into(stdout: Stdio, command: &mut Command) -> Ended {
         thread::park_timeout(GLANCE);
     };
     let (stdout, stderr) = (text(stdout), text(stderr));
-    Ended {
-        code: status.code(),
-        stdout,
-        stderr,
-        peak_bytes,
-        took: began.elapsed(),
-    }
+    Ended { code: status.code(), stdout, stderr, peak_bytes, took: began.elapsed() }
 }
 
 fn read(pipe: Option<impl Read + Send + 'static>) -> JoinHandle<Vec<u8>> {

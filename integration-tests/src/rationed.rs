@@ -20,11 +20,7 @@ impl<S: Source> Source for Rationed<S> {
     }
 
     fn open(&self, context: &mut OpenContext<'_>) -> Result<Self::Reader> {
-        Ok(RationedReader {
-            reader: self.0.open(context)?,
-            ration: self.1,
-            left: self.1,
-        })
+        Ok(RationedReader { reader: self.0.open(context)?, ration: self.1, left: self.1 })
     }
 
     fn replayable(&self) -> bool {

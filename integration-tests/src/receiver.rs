@@ -76,11 +76,7 @@ impl Output {
     /// Returns the records that a machine has committed with its latest checkpoints.
     pub fn latest_records(&self, sender: IpAddr, checkpoints: u64) -> u64 {
         let mut seen = BTreeMap::new();
-        let latest = self
-            .commits
-            .iter()
-            .rev()
-            .filter(|commit| commit.sender == sender);
+        let latest = self.commits.iter().rev().filter(|commit| commit.sender == sender);
         let latest = latest.filter(|commit| {
             let of_subtask = seen.entry(commit.subtask).or_insert(0);
             *of_subtask += 1;
@@ -91,10 +87,7 @@ impl Output {
 
     /// Returns `true` if the latest commit of each subtask has a number after `end`: none repeats an earlier one any more.
     fn have_all_passed(&self, end: u64) -> bool {
-        let ends = self
-            .commits
-            .iter()
-            .map(|commit| (commit.subtask, commit.end));
+        let ends = self.commits.iter().map(|commit| (commit.subtask, commit.end));
         let latest: BTreeMap<u64, u64> = ends.collect();
         latest.values().all(|latest| *latest > end)
     }
@@ -123,9 +116,7 @@ impl Output {
         if self.markers.insert(format!("{:?}", &numbers[..2])) {
             self.wrong += numbers[2];
             let ranges = numbers[3..].chunks(2);
-            ranges
-                .clone()
-                .for_each(|range| self.add(range[0]..range[1]));
+            ranges.clone().for_each(|range| self.add(range[0]..range[1]));
             self.commits.push(Commit {
                 sender,
                 prepared: UNIX_EPOCH + Duration::from_micros(numbers[1]),

@@ -25,10 +25,7 @@ const PRINTED_LOG_LINES: usize = 60;
 const SETTINGS: [(&str, &str); 6] = [
     ("cross-region.enabled", "true"),
     ("cross-region.primary-region", "us-east-1"),
-    (
-        "cross-region.known-regions",
-        "us-east-1,us-west-2,eu-west-1",
-    ),
+    ("cross-region.known-regions", "us-east-1,us-west-2,eu-west-1"),
     ("cross-region.replication-interval", "0 s"),
     ("taskmanager.numberOfTaskSlots", "4"),
     // A busy machine must not look like a lost one.
@@ -159,12 +156,7 @@ impl Regions {
             Node::all().for_each(|node| self.launch(node));
             let count = |what: &str, is_well: fn(&&Value) -> bool| {
                 let listed = self.get(&format!("/tidegate/v1/{what}"));
-                listed
-                    .as_array()
-                    .into_iter()
-                    .flatten()
-                    .filter(is_well)
-                    .count()
+                listed.as_array().into_iter().flatten().filter(is_well).count()
             };
             let votes = |member: &&Value| member["votes"] == true && member["alive"] == true;
             count("members", votes) == 5 && count("taskmanagers", |_| true) == 2
@@ -174,10 +166,7 @@ impl Regions {
     /// Starts a process unless it runs.
     pub fn launch(&self, node: Node) {
         let (machines, name) = (self.cluster.machines(), node.name());
-        machines.start(
-            |process| process.name == name,
-            |command| self.cluster.prepare(command),
-        );
+        machines.start(|process| process.name == name, |command| self.cluster.prepare(command));
     }
 
     /// Kills a process and its children.
@@ -193,26 +182,20 @@ impl Regions {
     /// Panics if it was killed, or never started.
     pub fn pid(&self, node: Node) -> u64 {
         let (machines, name) = (self.cluster.machines(), node.name());
-        machines
-            .pid(|process| process.name == name)
-            .expect("it was started")
+        machines.pid(|process| process.name == name).expect("it was started")
     }
 
     /// Returns `true` if a process runs.
     pub fn is_running(&self, node: Node) -> bool {
         let mut processes = self.cluster.machines().processes();
-        processes
-            .iter_mut()
-            .any(|one| one.name == node.name() && one.poll_running())
+        processes.iter_mut().any(|one| one.name == node.name() && one.poll_running())
     }
 
     /// Sets a variable for the next starts of a process.
     pub fn set_variable(&self, node: Node, variable: &str, value: &str) {
         let mut processes = self.cluster.machines().processes();
         for process in processes.iter_mut().filter(|one| one.name == node.name()) {
-            process
-                .variables
-                .push((variable.to_owned(), value.to_owned()));
+            process.variables.push((variable.to_owned(), value.to_owned()));
         }
     }
 
@@ -220,9 +203,7 @@ impl Regions {
     pub fn lose(&self, region: Region) -> SystemTime {
         let (time, machine) = (SystemTime::now(), self.wan.machine(region));
         self.wan.disconnect(region);
-        self.cluster
-            .machines()
-            .kill(|process| process.machine == machine);
+        self.cluster.machines().kill(|process| process.machine == machine);
         time
     }
 
@@ -246,9 +227,7 @@ impl Regions {
 
     /// Returns the answer of the JobManager in Europe, or `null` while it has none.
     pub fn get(&self, path: &str) -> Value {
-        self.client(Node::JOBMANAGERS[0])
-            .get(path)
-            .unwrap_or_default()
+        self.client(Node::JOBMANAGERS[0]).get(path).unwrap_or_default()
     }
 
     /// Returns the leader and its term, once Europe knows them.
@@ -290,8 +269,7 @@ impl Regions {
     pub fn transfer_leadership(&self, to: Node) {
         let mut members = Node::JOBMANAGERS.into_iter().zip(self.members());
         if let Some((_, member)) = members.find(|(node, _)| *node == to) {
-            self.cluster
-                .run(["members", "--lead", &member["id"].to_string()]);
+            self.cluster.run(["members", "--lead", &member["id"].to_string()]);
         }
     }
 
@@ -324,9 +302,7 @@ impl Regions {
     pub(crate) fn find(&self, list: &str, field: &str, value: &str) -> Value {
         let status = self.get("/tidegate/v1/regions");
         let mut all = status[list].as_array().into_iter().flatten();
-        all.find(|one| one[field] == value)
-            .cloned()
-            .unwrap_or_default()
+        all.find(|one| one[field] == value).cloned().unwrap_or_default()
     }
 
     /// Waits like [`until`](crate::until), and leaves the cluster time between two requests.
@@ -345,10 +321,7 @@ impl Regions {
     /// Prints what helps to understand a failure.
     fn print_state(&self) {
         for path in ["regions", "jobs"] {
-            println!(
-                "==> {path} <==\n{}",
-                self.get(&format!("/tidegate/v1/{path}"))
-            );
+            println!("==> {path} <==\n{}", self.get(&format!("/tidegate/v1/{path}")));
         }
         for node in Node::all() {
             let log = self.log(node);

@@ -24,13 +24,7 @@ pub struct Tally<'a> {
 fn stripped_program(regions: &Regions) -> PathBuf {
     let program = regions.cluster.folder().join("tally");
     if !program.exists() {
-        run_command(
-            Command::new("strip")
-                .arg(example("tally"))
-                .arg("-o")
-                .arg(&program),
-        )
-        .well();
+        run_command(Command::new("strip").arg(example("tally")).arg("-o").arg(&program)).well();
     }
     program
 }
@@ -64,11 +58,7 @@ impl<'a> Tally<'a> {
                 run.args([option, value]);
             }
         }
-        Tally {
-            regions,
-            id: regions.cluster.submit(&mut run),
-            receiver,
-        }
+        Tally { regions, id: regions.cluster.submit(&mut run), receiver }
     }
 
     fn address(&self, region: Region) -> IpAddr {
@@ -85,10 +75,8 @@ impl<'a> Tally<'a> {
         let mut took = None;
         until(&format!("records come from {region}"), || {
             let output = self.receiver.output();
-            let mut starts = output
-                .starts
-                .iter()
-                .filter(|(sender, _)| *sender == self.address(region));
+            let mut starts =
+                output.starts.iter().filter(|(sender, _)| *sender == self.address(region));
             took = starts.find_map(|(_, start)| start.duration_since(time).ok());
             took.is_some()
         });
@@ -132,14 +120,8 @@ impl<'a> Tally<'a> {
         let moved = &status["last_move"];
         let number = |field: &str| moved[field].as_u64().expect("it is a number");
         let named = number("last_checkpoint") - number("checkpoint");
-        let most = self
-            .receiver
-            .output()
-            .latest_records(self.address(lost), named);
-        assert!(
-            added <= most,
-            "{added} records came twice, not {most}: {moved}"
-        );
+        let most = self.receiver.output().latest_records(self.address(lost), named);
+        assert!(added <= most, "{added} records came twice, not {most}: {moved}");
         added
     }
 

@@ -36,11 +36,7 @@ pub struct Victim {
 impl Victim {
     /// Names the test, with its `module_path!()`.
     pub fn new(module: &'static str, test: &'static str) -> Self {
-        Victim {
-            module,
-            test,
-            variables: Vec::new(),
-        }
+        Victim { module, test, variables: Vec::new() }
     }
 
     /// Sets a variable of the process's environment.

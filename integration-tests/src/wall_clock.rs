@@ -24,19 +24,12 @@ impl WallClock {
         std::fs::write(&shift, 0_i64.to_ne_bytes()).expect("there is room for files");
 
         let library = compile_library("wall_clock", folder.path());
-        WallClock {
-            _folder: folder,
-            library,
-            shift,
-        }
+        WallClock { _folder: folder, library, shift }
     }
 
     /// Returns the environment of a process that reads this clock.
     pub fn variables(&self) -> [(&str, &str); 2] {
-        [
-            ("LD_PRELOAD", &self.library),
-            ("SHIFTED_CLOCK", &self.shift),
-        ]
+        [("LD_PRELOAD", &self.library), ("SHIFTED_CLOCK", &self.shift)]
     }
 
     /// Sets the clock to some seconds after the true time.
@@ -45,11 +38,7 @@ impl WallClock {
     ///
     /// Panics if its file can't be written.
     pub fn shift(&self, seconds: i64) {
-        let file = File::options()
-            .write(true)
-            .open(&self.shift)
-            .expect("the file exists");
-        file.write_all_at(&seconds.to_ne_bytes(), 0)
-            .expect("the file can be written");
+        let file = File::options().write(true).open(&self.shift).expect("the file exists");
+        file.write_all_at(&seconds.to_ne_bytes(), 0).expect("the file can be written");
     }
 }

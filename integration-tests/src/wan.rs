@@ -86,10 +86,7 @@ pub fn with_wans(count: u8, body: impl FnOnce(Vec<Wan>)) {
         return body(wans.collect());
     }
     if !is_possible() {
-        return skip(
-            "regions",
-            "install iproute2, and allow user namespaces and /dev/net/tun",
-        );
+        return skip("regions", "install iproute2, and allow user namespaces and /dev/net/tun");
     }
     run_inside();
 }
@@ -120,11 +117,7 @@ impl Wan {
             cuts: BTreeSet::new(),
             connections: BTreeMap::new(),
         };
-        let wan = Wan {
-            network,
-            first_machine,
-            links: Arc::new(Mutex::new(links)),
-        };
+        let wan = Wan { network, first_machine, links: Arc::new(Mutex::new(links)) };
         let devices = Region::ALL.map(|region| Arc::new(wan.add_device(region)));
         let queues = Region::ALL.map(|region| {
             let (queue, packets) = sync_channel(MAX_QUEUED_PACKETS);

@@ -29,10 +29,7 @@ pub struct Cases {
 impl Cases {
     /// Returns the cases of the running test.
     pub fn of_this_test() -> Self {
-        Cases {
-            test: this_test::name(),
-            next: Cell::new(0),
-        }
+        Cases { test: this_test::name(), next: Cell::new(0) }
     }
 
     /// Runs a body, which executes one job, in this process and over two workers.
@@ -55,9 +52,7 @@ impl Cases {
             let folder = tempfile::tempdir().expect("there is room for files");
             let environment = format!("{case} {}", folder.path().display());
             let command = WorkerCommand {
-                arguments: [&self.test, "--exact", "--test-threads=1"]
-                    .map(str::to_owned)
-                    .into(),
+                arguments: [&self.test, "--exact", "--test-threads=1"].map(str::to_owned).into(),
                 environment: vec![(CASE.to_owned(), environment)],
             };
             body(&Way {
@@ -108,10 +103,7 @@ impl Way {
 
     /// Returns a sink that collects records in files.
     pub fn gather<T>(&self, name: &str) -> Gather<T> {
-        Gather {
-            folder: self.folder.join(name),
-            record: PhantomData,
-        }
+        Gather { folder: self.folder.join(name), record: PhantomData }
     }
 }
 
@@ -123,10 +115,7 @@ pub struct Gather<T> {
 
 impl<T> Clone for Gather<T> {
     fn clone(&self) -> Self {
-        Gather {
-            folder: self.folder.clone(),
-            record: PhantomData,
-        }
+        Gather { folder: self.folder.clone(), record: PhantomData }
     }
 }
 

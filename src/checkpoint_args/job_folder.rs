@@ -29,19 +29,14 @@ pub(super) fn open_job_folder(parent: &Path, job: &str) -> Result<Storage, Check
         // Another job may have had the folder until it was deleted.
         Owner::Nobody => plain == job && !is_used(parent, &distinct)?,
     };
-    if uses_plain {
-        Ok(shared)
-    } else {
-        open_below(parent, &distinct)
-    }
+    if uses_plain { Ok(shared) } else { open_below(parent, &distinct) }
 }
 
 /// Fails if the job would leave state behind that an earlier version has stored in a local folder named like the URL `parent`.
 pub(super) fn check_no_state_is_left(parent: &Path, job: &str) -> Result<(), CheckpointError> {
     let folders = [without_special_characters(job), distinct_name(job)];
-    let checked = folders
-        .iter()
-        .try_for_each(|folder| check_not_stored_locally(&parent.join(folder)));
+    let checked =
+        folders.iter().try_for_each(|folder| check_not_stored_locally(&parent.join(folder)));
 
     // The job has moved once the real location has a checkpoint.
     let has_moved = || {
@@ -142,17 +137,10 @@ mod tests {
         let mut folders: Vec<String> = Vec::new();
         for job in jobs {
             let folder = folder_of(parent.path(), job);
-            assert!(
-                folder.len() <= 255 && !folder.contains(['.', '/']),
-                "{folder}"
-            );
+            assert!(folder.len() <= 255 && !folder.contains(['.', '/']), "{folder}");
             assert!(!folders.contains(&folder), "{job} shares {folder}");
             save(&*open_below(parent.path(), &folder).expect("opens"), job, 1);
-            assert_eq!(
-                folder_of(parent.path(), job),
-                folder,
-                "after its first checkpoint"
-            );
+            assert_eq!(folder_of(parent.path(), job), folder, "after its first checkpoint");
             folders.push(folder);
         }
         assert_eq!(folders[0], "orders-eu");
@@ -188,9 +176,7 @@ mod tests {
     fn damaged_checkpoints_and_those_of_a_cluster_are_found() {
         let parent = tempfile::tempdir().expect("a temporary folder");
         let shared = open_below(parent.path(), "orders-eu").expect("opens");
-        shared
-            .publish("chk-3/_metadata", b"damaged")
-            .expect("writes");
+        shared.publish("chk-3/_metadata", b"damaged").expect("writes");
         assert_eq!(folder_of(parent.path(), "orders/eu"), "orders-eu");
         // On a cluster, the folder has the job's id, and its checkpoints name the job.
         let id = "0123456789abcdef0123456789abcdef";

@@ -46,9 +46,7 @@ impl ClusterArgs {
     pub(super) fn managers(&self) -> Result<JobManagers, CallError> {
         let config = Config::load().map_err(super::failed)?;
         let managers = config.jobmanagers(&self.url(&config));
-        managers
-            .map(JobManagers::for_command)
-            .map_err(super::failed)
+        managers.map(JobManagers::for_command).map_err(super::failed)
     }
 }
 
@@ -152,11 +150,7 @@ pub struct UpgradeArgs {
     #[arg(long)]
     pub(super) replace: bool,
     /// New program, and all of its arguments
-    #[arg(
-        value_name = "PROGRAM",
-        required_unless_present = "rollback",
-        trailing_var_arg = true
-    )]
+    #[arg(value_name = "PROGRAM", required_unless_present = "rollback", trailing_var_arg = true)]
     pub(super) program: Vec<String>,
 }
 
@@ -287,12 +281,7 @@ pub struct StopArgs {
     #[command(flatten)]
     pub(super) job: JobArgs,
     /// Folder that gets a subfolder with the savepoint
-    #[arg(
-        long,
-        short = 'p',
-        value_name = "DIR",
-        show_default("next to the job's checkpoints")
-    )]
+    #[arg(long, short = 'p', value_name = "DIR", show_default("next to the job's checkpoints"))]
     pub(super) savepoint_path: Option<String>,
     /// Fire all windows first, as at the end of the input
     #[arg(long)]

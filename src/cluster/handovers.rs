@@ -20,11 +20,7 @@ const RESCALE_TIMEOUT: Duration = Duration::from_secs(120);
 
 /// Changes the parallelism of a job.
 pub(crate) fn rescale(arguments: &RescaleArgs) -> Outcome {
-    let RescaleArgs {
-        job,
-        parallelism,
-        in_place,
-    } = arguments;
+    let RescaleArgs { job, parallelism, in_place } = arguments;
     let managers = job.cluster.managers()?.waiting_for(RESCALE_TIMEOUT);
     let (id, handover) = (&job.job, random_id());
     let path =
@@ -69,9 +65,7 @@ pub(crate) fn upgrade(arguments: &UpgradeArgs) -> Outcome {
         Some((program, words)) => {
             let url = arguments.job.cluster.url(&Config::load().map_err(failed)?);
             let mut command = Command::new(program);
-            command
-                .args(words)
-                .args(["--jobmanager", &url, "--job-upgrade", &job.id]);
+            command.args(words).args(["--jobmanager", &url, "--job-upgrade", &job.id]);
             let status = command.envs([upgrade.environment()]).status();
             let status = status.map_err(|error| failed(start_error(Path::new(program), &error)))?;
             if !status.success() {
@@ -83,9 +77,7 @@ pub(crate) fn upgrade(arguments: &UpgradeArgs) -> Outcome {
         }
     }
     let result = follow(&managers, (&job.id, &upgrade.id), "upgrade", true)?;
-    Ok(arguments
-        .job
-        .render("result", &result, format!("{result}\n")))
+    Ok(arguments.job.render("result", &result, format!("{result}\n")))
 }
 
 /// Waits for the end of a handover, and returns its result.

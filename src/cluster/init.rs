@@ -34,12 +34,7 @@ pub struct InitArgs {
     #[arg(long)]
     renew: bool,
     /// Write Kubernetes Secrets instead of folders: NAME-authority, NAME-jobmanager, NAME-taskmanager and NAME-client
-    #[arg(
-        long,
-        value_name = "NAME",
-        requires = "host",
-        conflicts_with = "directory"
-    )]
+    #[arg(long, value_name = "NAME", requires = "host", conflicts_with = "directory")]
     secret: Option<String>,
 }
 
@@ -59,10 +54,7 @@ impl ClusterFiles {
             let name = path.file_name().unwrap_or_default().to_string_lossy();
             name.starts_with(kind)
         };
-        let folders = fs::read_dir(&self.0)
-            .ok()?
-            .flatten()
-            .map(|entry| entry.path());
+        let folders = fs::read_dir(&self.0).ok()?.flatten().map(|entry| entry.path());
         // Any of several will do on this machine: each JobManager's certificate is also valid for `localhost`.
         Some(folders.filter(named).min()?.join("config.yaml"))
     }
@@ -70,10 +62,7 @@ impl ClusterFiles {
     /// Returns the certificates with which users connect to JobManagers.
     pub(super) fn client(&self) -> TlsFiles {
         let folder = self.0.join("client");
-        TlsFiles {
-            keystore: Some(folder.join("keystore.pem")),
-            truststore: folder.join("ca.pem"),
-        }
+        TlsFiles { keystore: Some(folder.join("keystore.pem")), truststore: folder.join("ca.pem") }
     }
 }
 

@@ -92,16 +92,12 @@ pub(super) fn duration_text(ms: i64) -> String {
 pub(crate) fn list(arguments: &ListArgs) -> Outcome {
     let managers = arguments.cluster.managers()?;
     let found: Vec<serde_json::Value> = managers.get("/tidegate/v1/jobs")?;
-    let shown = found
-        .into_iter()
-        .filter(|job| arguments.all || job["ended"].is_null());
+    let shown = found.into_iter().filter(|job| arguments.all || job["ended"].is_null());
     let shown: Vec<serde_json::Value> = shown.collect();
     if arguments.json {
         return Ok(format!("{}\n", serde_json::Value::Array(shown)));
     }
-    let jobs = shown
-        .into_iter()
-        .filter_map(|job| serde_json::from_value::<Job>(job).ok());
+    let jobs = shown.into_iter().filter_map(|job| serde_json::from_value::<Job>(job).ok());
     let mut table = Table::new(&["job", "id", "status", ">runs", ">slots", ">attempt", "note"]);
     let now = Clock::System.now().0;
     for job in jobs {
@@ -117,11 +113,7 @@ pub(crate) fn list(arguments: &ListArgs) -> Outcome {
         ]);
     }
     if table.is_empty() {
-        let advice = if arguments.all {
-            ""
-        } else {
-            "; --all also lists jobs that have ended"
-        };
+        let advice = if arguments.all { "" } else { "; --all also lists jobs that have ended" };
         return Ok(format!("no job runs{advice}\n"));
     }
     Ok(table.render())
@@ -189,9 +181,7 @@ fn wait_for_end(managers: &JobManagers, id: &str) -> Result<Option<Job>, CallErr
 
 /// Returns the absolute path of a folder, because the job runs in another folder than this command.
 fn absolute(folder: &str) -> Result<String, CallError> {
-    Location::parse(folder.as_ref())
-        .map(Location::into_absolute)
-        .map_err(failed)
+    Location::parse(folder.as_ref()).map(Location::into_absolute).map_err(failed)
 }
 
 /// Takes a savepoint, and returns its location.
@@ -215,10 +205,8 @@ pub(crate) fn stop(arguments: &StopArgs) -> Outcome {
     let managers = arguments.job.cluster.managers()?;
     let job: Job = summary(&managers, &arguments.job.job)?;
     let folder = arguments.savepoint_path.as_deref();
-    let action = OrderAction::Stop {
-        folder: folder.map(absolute).transpose()?,
-        drain: arguments.drain,
-    };
+    let action =
+        OrderAction::Stop { folder: folder.map(absolute).transpose()?, drain: arguments.drain };
     let location = order(&arguments.job, &action)?;
     // The job can be resumed once it has ended. The savepoint is complete in either case.
     wait_for_end(&managers, &job.id)?;
@@ -230,11 +218,7 @@ pub(crate) fn stop(arguments: &StopArgs) -> Outcome {
 pub(crate) fn resume(arguments: &JobArgs) -> Outcome {
     let managers = arguments.cluster.managers()?;
     // With the same id, a repeated request starts no second job.
-    let path = format!(
-        "/tidegate/v1/jobs/{}/resume?id={}",
-        arguments.job,
-        random_id()
-    );
+    let path = format!("/tidegate/v1/jobs/{}/resume?id={}", arguments.job, random_id());
     let id: String = managers.post(&path, &())?;
     let text = format!("submitted job {id}, which resumes {}\n", arguments.job);
     Ok(arguments.render("resumed", &id, text))
@@ -255,10 +239,7 @@ pub(crate) fn logs(arguments: &LogsArgs) -> Outcome {
         })?
     };
     if arguments.json {
-        return Ok(format!(
-            "{}\n",
-            serde_json::json!({ "job": name, "logs": text })
-        ));
+        return Ok(format!("{}\n", serde_json::json!({ "job": name, "logs": text })));
     }
     Ok(text)
 }

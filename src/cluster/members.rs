@@ -152,14 +152,7 @@ fn jobmanager_table(members: Vec<Member>) -> String {
 }
 
 fn taskmanager_table(taskmanagers: Vec<TaskManager>, lost: Vec<LostTaskManager>) -> String {
-    let mut table = Table::new(&[
-        "TaskManager",
-        "address",
-        "process",
-        ">slots",
-        ">free",
-        "status",
-    ]);
+    let mut table = Table::new(&["TaskManager", "address", "process", ">slots", ">free", "status"]);
     for taskmanager in taskmanagers {
         let region = match taskmanager.region.as_str() {
             "" => String::new(),

@@ -45,8 +45,5 @@ type Outcome = Result<String, CallError>;
 
 /// Returns the error of a command that failed before or after its requests.
 fn failed(reason: impl ToString) -> CallError {
-    CallError::Refused {
-        status: 0,
-        text: reason.to_string(),
-    }
+    CallError::Refused { status: 0, text: reason.to_string() }
 }

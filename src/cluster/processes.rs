@@ -78,10 +78,7 @@ impl ConfigArgs {
 /// Returns values that are separated by commas.
 fn list(text: Option<&str>) -> Vec<String> {
     let values = text.unwrap_or_default().split(',').map(str::trim);
-    values
-        .filter(|value| !value.is_empty())
-        .map(str::to_owned)
-        .collect()
+    values.filter(|value| !value.is_empty()).map(str::to_owned).collect()
 }
 
 /// Fails if the settings of a JobManager contradict each other, or name something that is missing.
@@ -89,9 +86,7 @@ pub(crate) fn check_config(config: &Config) -> Result<(), String> {
     let options = InstanceOptions {
         members: list(config.text("jobmanager.members")),
         // This is an option of the command line.
-        shared_folder: config
-            .text("taskmanager.orchestrator")
-            .map(|_| PathBuf::new()),
+        shared_folder: config.text("taskmanager.orchestrator").map(|_| PathBuf::new()),
         ..InstanceOptions::default()
     };
     availability::settings(config, options.members.len())?;
@@ -104,8 +99,7 @@ pub(crate) fn check_config(config: &Config) -> Result<(), String> {
 fn address<T: FromStr>(config: &Config, name: &str) -> Result<Option<T>, String> {
     let text = config.text(name);
     let parsed = text.map(|text| {
-        text.parse()
-            .map_err(|_| format!("invalid {name} '{text}': expected an IP address"))
+        text.parse().map_err(|_| format!("invalid {name} '{text}': expected an IP address"))
     });
     parsed.transpose()
 }
@@ -124,12 +118,7 @@ pub struct JobManagerArgs {
     #[arg(long, value_name = "NAME")]
     region: Option<String>,
     /// URLs, separated by commas: of all JobManagers that start a new cluster, or of any in an existing one
-    #[arg(
-        long,
-        value_name = "URLS",
-        value_delimiter = ',',
-        show_default("only this one")
-    )]
+    #[arg(long, value_name = "URLS", value_delimiter = ',', show_default("only this one"))]
     members: Vec<String>,
     /// Folder for the cluster's record
     #[arg(long, value_name = "DIR", value_parser = local_path())]
@@ -148,12 +137,7 @@ pub struct JobManagerArgs {
     #[arg(long, value_name = "DIR", value_parser = local_path())]
     instances: Option<PathBuf>,
     /// Slots of each TaskManager that `tidegate scale` starts
-    #[arg(
-        long,
-        value_name = "N",
-        requires = "instances",
-        show_default("the machine's cores")
-    )]
+    #[arg(long, value_name = "N", requires = "instances", show_default("the machine's cores"))]
     instance_slots: Option<u32>,
     /// Milliseconds after which a TaskManager is considered lost if its heartbeats stop
     #[arg(long, value_name = "MS", show_default(DEFAULT_TASK_MANAGER_TIMEOUT.as_millis()))]
@@ -166,12 +150,7 @@ pub struct JobManagerArgs {
 #[derive(Args)]
 pub struct TaskManagerArgs {
     /// URLs of the JobManagers, separated by commas
-    #[arg(
-        long,
-        value_name = "URLS",
-        value_delimiter = ',',
-        show_default(DEFAULT_URL)
-    )]
+    #[arg(long, value_name = "URLS", value_delimiter = ',', show_default(DEFAULT_URL))]
     jobmanager: Vec<String>,
     /// Maximum number of subtasks of each task that this TaskManager runs
     #[arg(long, value_name = "N", show_default("the machine's cores"))]
@@ -223,11 +202,7 @@ pub enum ClusterCommand {
 #[derive(Args)]
 pub struct DirectoryArgs {
     /// Folder of the cluster
-    #[arg(
-        long,
-        value_name = "DIR",
-        show_default("~/.local/state/tidegate/cluster")
-    )]
+    #[arg(long, value_name = "DIR", show_default("~/.local/state/tidegate/cluster"))]
     directory: Option<PathBuf>,
 }
 
@@ -271,9 +246,7 @@ pub(super) fn token_of(file: &Path) -> io::Result<String> {
 /// Denies other users access to files that earlier versions created in a folder. The user's own files there stay as they
 /// are.
 fn restrict_created_files(directory: &Path) {
-    CREATED_FILES
-        .iter()
-        .for_each(|name| private_file::restrict_all(&directory.join(name)));
+    CREATED_FILES.iter().for_each(|name| private_file::restrict_all(&directory.join(name)));
 }
 
 /// Fails if other machines can reach an address without TLS.
@@ -319,10 +292,7 @@ fn unreadable(file: &Path, error: &io::Error) -> String {
 
 /// Returns the ports of the processes of jobs.
 fn ports(config: &Config) -> PortRange {
-    config
-        .text("taskmanager.data.bind-port")
-        .and_then(|text| text.parse().ok())
-        .unwrap_or_default()
+    config.text("taskmanager.data.bind-port").and_then(|text| text.parse().ok()).unwrap_or_default()
 }
 
 fn listen_address(config: &Config) -> Result<SocketAddr, String> {
@@ -342,9 +312,7 @@ fn cluster_token(
     directory: &Path,
 ) -> Result<(PathBuf, String), String> {
     let configured = config.text("security.token-file").map(PathBuf::from);
-    let file = chosen
-        .or(configured)
-        .unwrap_or_else(|| directory.join("token"));
+    let file = chosen.or(configured).unwrap_or_else(|| directory.join("token"));
     let token = token_of(&file).map_err(|error| unreadable(&file, &error))?;
     Ok((file, token))
 }
@@ -360,14 +328,9 @@ pub(crate) fn run_jobmanager(mut arguments: JobManagerArgs) -> Result<(), String
     if arguments.members.is_empty() {
         arguments.members = list(config.text("jobmanager.members"));
     }
-    let region = arguments
-        .region
-        .as_deref()
-        .or(config.text("jobmanager.region"));
+    let region = arguments.region.as_deref().or(config.text("jobmanager.region"));
     let region = region.unwrap_or_default().to_owned();
-    let timeout = config
-        .time("heartbeat.timeout")
-        .unwrap_or(DEFAULT_TASK_MANAGER_TIMEOUT);
+    let timeout = config.time("heartbeat.timeout").unwrap_or(DEFAULT_TASK_MANAGER_TIMEOUT);
     let chosen_url = config.text("rest.address").map(str::to_owned);
     let directory = arguments.directory;
     let tls = certificates(&config)?;
@@ -376,9 +339,7 @@ pub(crate) fn run_jobmanager(mut arguments: JobManagerArgs) -> Result<(), String
     let url = |url: &String| url.trim_end_matches('/').to_owned();
     let scheme = if tls.is_some() { "https" } else { "http" };
     let default_url = || format!("{scheme}://{listen}");
-    let artifacts = arguments
-        .programs
-        .unwrap_or_else(|| directory.join("programs"));
+    let artifacts = arguments.programs.unwrap_or_else(|| directory.join("programs"));
     let options = InstanceOptions {
         shared_folder: arguments.instances,
         directory: directory.clone(),
@@ -394,11 +355,7 @@ pub(crate) fn run_jobmanager(mut arguments: JobManagerArgs) -> Result<(), String
         autoscaler: autoscaler::settings(&config)?,
         availability: availability::settings(&config, arguments.members.len())?,
         listen,
-        url: arguments
-            .url
-            .or(chosen_url)
-            .as_ref()
-            .map_or_else(default_url, url),
+        url: arguments.url.or(chosen_url).as_ref().map_or_else(default_url, url),
         region,
         members: arguments.members.iter().map(url).collect(),
         artifacts,
@@ -408,12 +365,8 @@ pub(crate) fn run_jobmanager(mut arguments: JobManagerArgs) -> Result<(), String
         must_authenticate: config.flag("security.ssl.rest.authentication-enabled") == Some(true),
         accept_programs: arguments.accept_programs
             || config.flag("web.submit.enable") == Some(true),
-        taskmanager_timeout: arguments
-            .taskmanager_timeout
-            .map_or(timeout, Duration::from_millis),
-        job_retention: config
-            .time("jobstore.expiration-time")
-            .unwrap_or(DEFAULT_JOB_RETENTION),
+        taskmanager_timeout: arguments.taskmanager_timeout.map_or(timeout, Duration::from_millis),
+        job_retention: config.time("jobstore.expiration-time").unwrap_or(DEFAULT_JOB_RETENTION),
         log_retention: log::retention(&config),
     };
     regions::configure(&config, &mut settings)?;
@@ -438,13 +391,8 @@ pub(crate) fn run_taskmanager(mut arguments: TaskManagerArgs) -> Result<(), Stri
     }
     let host =
         address(&config, "taskmanager.host")?.unwrap_or(Host::Fixed(Ipv4Addr::LOCALHOST.into()));
-    let slots = arguments
-        .slots
-        .or(config.number("taskmanager.numberOfTaskSlots"));
-    let host = arguments
-        .host
-        .unwrap_or(host)
-        .resolve(&arguments.jobmanager)?;
+    let slots = arguments.slots.or(config.number("taskmanager.numberOfTaskSlots"));
+    let host = arguments.host.unwrap_or(host).resolve(&arguments.jobmanager)?;
     let is_encrypted = tls.as_ref().is_some_and(|tls| tls.internal.is_some());
     check_exposure(&config, host, is_encrypted)?;
     let token_file = config.text("security.token-file").map(PathBuf::from);
@@ -455,18 +403,14 @@ pub(crate) fn run_taskmanager(mut arguments: TaskManagerArgs) -> Result<(), Stri
             .map_err(|error| unreadable(file, &error))?,
         None => {
             let known = || Some(KnownCluster::find(arguments.jobmanager.first()?)?.token);
-            let token = std::env::var(tidegate::actors::http::TOKEN_VARIABLE)
-                .ok()
-                .or_else(known);
+            let token = std::env::var(tidegate::actors::http::TOKEN_VARIABLE).ok().or_else(known);
             token
                 .ok_or("token of this cluster not found; give --token-file or set TIDEGATE_TOKEN")?
         }
     };
     let cores = tidegate::actors::threads::available_cores() as u32;
     let directory = arguments.directory;
-    let fractions = config
-        .memory_fractions()
-        .map_err(|error| error.to_string())?;
+    let fractions = config.memory_fractions().map_err(|error| error.to_string())?;
     let settings = TaskManagerSettings {
         jobmanagers: arguments.jobmanager,
         token,
@@ -479,9 +423,7 @@ pub(crate) fn run_taskmanager(mut arguments: TaskManagerArgs) -> Result<(), Stri
         folder: directory.join("logs"),
         instance: arguments.instance,
         region: regions::of_taskmanager(&config, arguments.region)?,
-        artifacts: arguments
-            .programs
-            .unwrap_or_else(|| directory.join("programs")),
+        artifacts: arguments.programs.unwrap_or_else(|| directory.join("programs")),
         log_retention: log::retention(&config),
         logs_output,
     };
@@ -495,9 +437,7 @@ impl DirectoryArgs {
         }
         let state = std::env::var_os("XDG_STATE_HOME").map(PathBuf::from);
         let home = || Some(PathBuf::from(std::env::var_os("HOME")?).join(".local/state"));
-        let state = state
-            .or_else(home)
-            .ok_or("HOME is not set; give --directory DIR")?;
+        let state = state.or_else(home).ok_or("HOME is not set; give --directory DIR")?;
         Ok(state.join("tidegate/cluster"))
     }
 }

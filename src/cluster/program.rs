@@ -79,18 +79,8 @@ fn job_info(arguments: &InfoArgs, job: &str) -> Outcome {
 }
 
 fn render(info: JobInfo) -> String {
-    let Summary {
-        id,
-        name,
-        status,
-        attempt,
-        slots,
-        started,
-        ended,
-        waits,
-        error,
-        problem,
-    } = info.summary;
+    let Summary { id, name, status, attempt, slots, started, ended, waits, error, problem } =
+        info.summary;
     let now = Clock::System.now().0;
     let configuration = info.configuration.iter();
     let configuration = configuration.map(|(name, value)| format!("{name}: {value}"));

@@ -26,9 +26,7 @@ pub(crate) fn region(command: &RegionCommand) -> Outcome {
             let (region, endpoint) = (&arguments.region, &arguments.endpoint);
             let managers = arguments.cluster.managers()?;
             managers.register_region(region, endpoint)?;
-            Ok(format!(
-                "registered {endpoint} as the endpoint of {region}\n"
-            ))
+            Ok(format!("registered {endpoint} as the endpoint of {region}\n"))
         }
         RegionCommand::Failover(arguments) => switch(arguments, "failover"),
         RegionCommand::FailBack(arguments) => switch(arguments, "fail-back"),
@@ -57,10 +55,7 @@ fn switch(arguments: &SwitchArgs, action: &str) -> Outcome {
         status = managers.region_status()?;
     }
     let active = &status.active_region;
-    Ok(format!(
-        "{active} is the active region\n{}",
-        render(&status)
-    ))
+    Ok(format!("{active} is the active region\n{}", render(&status)))
 }
 
 fn render(status: &RegionsStatus) -> String {
@@ -72,9 +67,8 @@ fn render(status: &RegionsStatus) -> String {
     if status.enabled {
         let (healthy, all) = (status.healthy_regions, status.total_regions);
         let primary = &status.primary_region;
-        text += &line(&format!(
-            "{healthy} of {all} regions are healthy; the primary one is {primary}"
-        ));
+        text +=
+            &line(&format!("{healthy} of {all} regions are healthy; the primary one is {primary}"));
         text += &format!("\n{}", region_table(&status.regions));
     }
     if !status.jobs.is_empty() {
@@ -122,15 +116,7 @@ fn region_table(regions: &[RegionStatus]) -> String {
 }
 
 fn job_table(jobs: &[JobRegionStatus]) -> String {
-    let headings = [
-        "job",
-        "name",
-        "region",
-        "standby",
-        ">checkpoint",
-        ">copy",
-        "status",
-    ];
+    let headings = ["job", "name", "region", "standby", ">checkpoint", ">copy", "status"];
     let mut table = Table::new(&headings);
     let number = |id: Option<u64>| id.map(|id| id.to_string()).unwrap_or_default();
     for job in jobs {

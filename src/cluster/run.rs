@@ -77,11 +77,7 @@ fn wait_for_submission(
         }
         if began.elapsed() > timeout {
             // It waits for the end of its job.
-            return if submission.has_arrived() {
-                child.wait().map(Some)
-            } else {
-                Ok(None)
-            };
+            return if submission.has_arrived() { child.wait().map(Some) } else { Ok(None) };
         }
         pause(POLL_INTERVAL);
     }
@@ -97,11 +93,7 @@ struct Submission {
 
 impl Submission {
     fn new(managers: JobManagers) -> Self {
-        Submission {
-            id: random_id(),
-            earlier: jobs(&managers),
-            managers,
-        }
+        Submission { id: random_id(), earlier: jobs(&managers), managers }
     }
 
     /// Returns `true` if the cluster has the job. A program that was built with an older version chooses its id itself, so any

@@ -41,9 +41,7 @@ impl fmt::Display for Problem {
 
 /// Returns the reasons why desired TaskManagers are missing. An older cluster names none.
 pub(super) fn problems(managers: &JobManagers) -> Vec<Problem> {
-    managers
-        .get("/tidegate/v1/taskmanagers/problems")
-        .unwrap_or_default()
+    managers.get("/tidegate/v1/taskmanagers/problems").unwrap_or_default()
 }
 
 /// Changes the number of TaskManagers, and waits until that many report.
@@ -66,10 +64,8 @@ pub(crate) fn scale(arguments: &ScaleArgs) -> Outcome {
             return Ok(format!("{wanted} TaskManagers, {slots} slots{kept}\n"));
         }
         let problems = problems(&managers);
-        let problem = problems
-            .iter()
-            .max_by_key(|problem| problem.is_lasting)
-            .filter(|_| reporting < wanted);
+        let problem =
+            problems.iter().max_by_key(|problem| problem.is_lasting).filter(|_| reporting < wanted);
         if began.elapsed() > TIMEOUT || problem.is_some_and(|problem| problem.is_lasting) {
             let reason = match problem {
                 Some(problem) => problem.to_string(),

@@ -20,11 +20,8 @@ struct Token {
 pub(crate) fn token(command: &TokenCommand) -> Outcome {
     match command {
         TokenCommand::Create(arguments) => {
-            let token = Token {
-                name: arguments.name.clone(),
-                role: arguments.role.clone(),
-                created: 0,
-            };
+            let token =
+                Token { name: arguments.name.clone(), role: arguments.role.clone(), created: 0 };
             let secret: String = arguments.cluster.managers()?.post(PATH, &token)?;
             Ok(format!("{secret}\n"))
         }

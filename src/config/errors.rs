@@ -69,9 +69,7 @@ fn lines(errors: &[ConfigError]) -> String {
 
 /// Returns the most similar setting as advice, or how to list all of them. `origin` is a file or an environment variable.
 fn advice(name: &str, origin: &str) -> String {
-    let nearest = KEYS
-        .iter()
-        .max_by(|a, b| similarity(name, a).total_cmp(&similarity(name, b)));
+    let nearest = KEYS.iter().max_by(|a, b| similarity(name, a).total_cmp(&similarity(name, b)));
     match nearest.filter(|key| similarity(name, key) > 0.5) {
         Some(key) if origin.to_uppercase().starts_with(VARIABLES) => {
             let variable = key.environment_variable();
@@ -84,10 +82,7 @@ fn advice(name: &str, origin: &str) -> String {
 
 /// Compares a name with a setting, from 0 to 1. The first words of the setting may be missing, as in `checkpoint.dir`.
 fn similarity(name: &str, key: &Key) -> f64 {
-    let ends = key
-        .name
-        .match_indices('.')
-        .map(|(dot, _)| &key.name[dot + 1..]);
+    let ends = key.name.match_indices('.').map(|(dot, _)| &key.name[dot + 1..]);
     // Of two settings with the same end, the one that has no more words is nearer.
     let ends = ends.map(|end| 0.9 * strsim::normalized_damerau_levenshtein(name, end));
     let whole = strsim::normalized_damerau_levenshtein(name, key.name);

@@ -38,13 +38,7 @@ pub(super) const fn key(
     kind: Kind,
     about: &'static str,
 ) -> Key {
-    Key {
-        name,
-        default,
-        kind,
-        variable: None,
-        about,
-    }
+    Key { name, default, kind, variable: None, about }
 }
 
 /// Returns the number of settings in all groups.
@@ -68,10 +62,7 @@ pub(super) const fn join<const N: usize>(mut groups: &[&[Key]]) -> [Key; N] {
 
 impl Key {
     pub(super) const fn or(self, variable: &'static str) -> Key {
-        Key {
-            variable: Some(variable),
-            ..self
-        }
+        Key { variable: Some(variable), ..self }
     }
 
     /// Returns the environment variable that is named after this setting.

@@ -19,10 +19,9 @@ pub(super) fn check_limits(name: &str, value: &str) -> Result<(), String> {
             bytes(value).is_some_and(|bytes| bytes >= 256 << 20),
             "at least 256 MB, with a unit, such as 2048m or 2 Gi",
         ),
-        MANAGED_FRACTION | NETWORK_FRACTION => (
-            is_within(MemoryFractions::RANGE),
-            "a number from 0.001 to 0.9",
-        ),
+        MANAGED_FRACTION | NETWORK_FRACTION => {
+            (is_within(MemoryFractions::RANGE), "a number from 0.001 to 0.9")
+        }
         "taskmanager.cpu.cores" => (is_within(0.01..=4096.0), "a number from 0.01 to 4096"),
         "taskmanager.instances.max" => (is_within(1.0..=1000.0), "at most 1000"),
         "job.autoscaler.utilization.max"
@@ -32,10 +31,9 @@ pub(super) fn check_limits(name: &str, value: &str) -> Result<(), String> {
             time(value).is_some_and(|time| (3..=300).contains(&time.as_secs())),
             "a time from 3 s to 5 min",
         ),
-        "kubernetes.namespace" => (
-            is_label(value, 63),
-            "at most 63 lower-case letters, digits and inner hyphens",
-        ),
+        "kubernetes.namespace" => {
+            (is_label(value, 63), "at most 63 lower-case letters, digits and inner hyphens")
+        }
         "kubernetes.cluster-id" => (
             is_label(value, 45),
             "at most 45 lower-case letters, digits and inner hyphens, so that pods have names of at most 63",
@@ -44,20 +42,17 @@ pub(super) fn check_limits(name: &str, value: &str) -> Result<(), String> {
             value.starts_with("https://") || value.starts_with("http://"),
             "a URL such as https://node1:6443",
         ),
-        "cross-region.failover-delay" | "cross-region.region-timeout" => (
-            time(value).is_some_and(|time| time.as_secs() >= 1),
-            "at least 1 s",
-        ),
+        "cross-region.failover-delay" | "cross-region.region-timeout" => {
+            (time(value).is_some_and(|time| time.as_secs() >= 1), "at least 1 s")
+        }
         "cross-region.health-check-interval"
         | "high-availability.heartbeat-interval"
-        | "high-availability.instance-timeout" => (
-            time(value).is_some_and(|time| time.as_millis() >= 100),
-            "at least 100 ms",
-        ),
+        | "high-availability.instance-timeout" => {
+            (time(value).is_some_and(|time| time.as_millis() >= 100), "at least 100 ms")
+        }
         _ => return Ok(()),
     };
-    fits.then_some(())
-        .ok_or_else(|| format!("expected {expected}"))
+    fits.then_some(()).ok_or_else(|| format!("expected {expected}"))
 }
 
 /// Returns `true` for a name that Kubernetes accepts.

@@ -46,10 +46,7 @@ mod tests {
     fn the_defaults_are_those_of_workers() {
         let defaults = Config::default().memory_fractions();
         assert_eq!(defaults.ok(), Some(MemoryFractions::default()));
-        assert_eq!(
-            fractions(MANAGED_FRACTION, "0.8").ok(),
-            MemoryFractions::new(0.8, 0.1)
-        );
+        assert_eq!(fractions(MANAGED_FRACTION, "0.8").ok(), MemoryFractions::new(0.8, 0.1));
     }
 
     #[test]

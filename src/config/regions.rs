@@ -18,9 +18,7 @@ pub(super) const ABOUT: &str = "# cross-region.regions.NAME.endpoint is the URL 
 pub(super) fn parse_name(name: &str) -> Option<(&str, &str)> {
     let name = name.strip_prefix("cross-region.").unwrap_or(name);
     let (region, field) = name.strip_prefix("regions.")?.rsplit_once('.')?;
-    [ENDPOINT, HEALTH_CHECK_PATH]
-        .contains(&field)
-        .then_some((region, field))
+    [ENDPOINT, HEALTH_CHECK_PATH].contains(&field).then_some((region, field))
 }
 
 fn check(region: &str, field: &str, value: &str) -> Result<(), String> {
@@ -37,8 +35,7 @@ fn check(region: &str, field: &str, value: &str) -> Result<(), String> {
 
 /// Returns `true` for two spellings of one region. Environment variables have neither small letters nor hyphens.
 fn is_same_region(a: &str, b: &str) -> bool {
-    a.replace('_', "-")
-        .eq_ignore_ascii_case(&b.replace('_', "-"))
+    a.replace('_', "-").eq_ignore_ascii_case(&b.replace('_', "-"))
 }
 
 impl Config {
@@ -59,12 +56,7 @@ impl Config {
             return Ok(());
         }
         if let Err(reason) = check(region, field, &value) {
-            return Err(ConfigError::Value {
-                origin,
-                name,
-                value,
-                reason,
-            });
+            return Err(ConfigError::Value { origin, name, value, reason });
         }
         self.0.insert(name, Setting { value, origin });
         Ok(())
@@ -79,10 +71,7 @@ impl Config {
         self.0.iter().filter_map(move |(name, setting)| {
             let (region, _) = parse_name(name).filter(|name| name.1 == field)?;
             let known = known.iter().find(|known| is_same_region(known, region));
-            Some((
-                known.map_or(region, String::as_str).to_owned(),
-                &*setting.value,
-            ))
+            Some((known.map_or(region, String::as_str).to_owned(), &*setting.value))
         })
     }
 
@@ -90,15 +79,13 @@ impl Config {
     #[doc(hidden)]
     pub fn region_endpoints(&self, known: &[String]) -> BTreeMap<String, RegionEndpoint> {
         let all = self.of_regions(ENDPOINT, known);
-        all.filter_map(|(region, url)| Some((region, url.parse().ok()?)))
-            .collect()
+        all.filter_map(|(region, url)| Some((region, url.parse().ok()?))).collect()
     }
 
     /// Returns the paths at which endpoints are checked, by region.
     #[doc(hidden)]
     pub fn region_check_paths(&self, known: &[String]) -> BTreeMap<String, String> {
         let all = self.of_regions(HEALTH_CHECK_PATH, known);
-        all.map(|(region, path)| (region, path.to_owned()))
-            .collect()
+        all.map(|(region, path)| (region, path.to_owned())).collect()
     }
 }

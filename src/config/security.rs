@@ -45,9 +45,8 @@ impl Config {
         }
         let truststore = "security.ssl.rest.truststore";
         let inherited = internal.clone();
-        let trusted = self
-            .file(truststore)
-            .or(inherited.as_ref().map(|files| files.truststore.clone()));
+        let trusted =
+            self.file(truststore).or(inherited.as_ref().map(|files| files.truststore.clone()));
         let keystore = self.file("security.ssl.rest.keystore");
         Ok(Some(TlsSettings {
             rest: TlsFiles {

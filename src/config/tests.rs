@@ -18,12 +18,7 @@ fn nested_and_dotted_names_mean_the_same() {
     let values = |config: Result<Config, String>| {
         let config = config.expect("it is good");
         let name = "execution.checkpointing.interval";
-        (
-            config.time(name),
-            config
-                .text("execution.checkpointing.dir")
-                .map(str::to_owned),
-        )
+        (config.time(name), config.text("execution.checkpointing.dir").map(str::to_owned))
     };
     assert_eq!(values(nested), values(dotted));
     assert_eq!(read("# nothing yet\n"), Ok(Config::default()));
@@ -46,10 +41,7 @@ fn times_may_be_days() {
 #[test]
 fn errors_name_the_setting_and_what_is_expected() {
     for (text, words) in [
-        (
-            "paralelism.default: 4",
-            "did you mean 'parallelism.default'?",
-        ),
+        ("paralelism.default: 4", "did you mean 'parallelism.default'?"),
         ("zzz: 1", "`tidegate config show` lists all settings"),
         ("rest.port: http", "expected a whole number from 1 on"),
         ("heartbeat.timeout: soon", "expected a time such as"),
@@ -82,10 +74,7 @@ fn a_missing_space_after_a_colon_is_named() {
     let error = read("zzz: 1\njobmanager.members:\n  http://a:1,\n  http://b:1").expect_err("zzz");
     assert!(error.contains("unknown setting 'zzz'"), "{error}");
     let error = read("parallelism.default = 2").expect_err("no colon");
-    assert!(
-        error.contains("such as `parallelism.default: 4`"),
-        "{error}"
-    );
+    assert!(error.contains("such as `parallelism.default: 4`"), "{error}");
 }
 
 /// Returns the error for an environment variable, if it has one.
@@ -102,18 +91,12 @@ fn misspelled_variables_are_rejected_with_the_variable_that_was_meant() {
         ("TIDEGATE__REST_PORT", "rest.port"),
         ("TIDEGATE_PARALLELISM_DEFAULT", "parallelism.default"),
         ("tidegate__parallelism__default", "parallelism.default"),
-        (
-            "TIDEGATE__TASKMANAGER__NUMBER_OF_TASK_SLOTS",
-            "taskmanager.numberOfTaskSlots",
-        ),
+        ("TIDEGATE__TASKMANAGER__NUMBER_OF_TASK_SLOTS", "taskmanager.numberOfTaskSlots"),
     ] {
         let error = misspelled(variable, "4").expect(variable);
         let key = find(setting, "").expect("a setting");
         let wanted = key.environment_variable();
-        assert!(
-            error.starts_with(&format!("{variable}: unknown setting '")),
-            "{error}"
-        );
+        assert!(error.starts_with(&format!("{variable}: unknown setting '")), "{error}");
         assert!(
             error.ends_with(&format!("; did you mean '{setting}', which is {wanted}?")),
             "{error}"
@@ -146,17 +129,11 @@ fn settings_and_other_variables_are_accepted() {
 fn the_shown_settings_are_a_valid_file_with_the_same_meaning() {
     let config = read("parallelism.default: 4\nrestart-strategy: fixed:3:100").expect("it is good");
     let shown = config.show();
-    assert!(
-        shown.contains("default: 1\n") && shown.contains("from "),
-        "{shown}"
-    );
+    assert!(shown.contains("default: 1\n") && shown.contains("from "), "{shown}");
     let again = read(&shown).expect("it is good");
     assert_eq!(again.number("parallelism.default"), Some(4));
     assert_eq!(again.text("restart-strategy"), Some("fixed:3:100"));
-    assert_eq!(
-        again.time("heartbeat.timeout"),
-        Some(Duration::from_secs(2))
-    );
+    assert_eq!(again.time("heartbeat.timeout"), Some(Duration::from_secs(2)));
 }
 
 #[test]
@@ -224,10 +201,6 @@ fn line_ends_and_encodings_of_other_systems_are_read() {
         assert_eq!(config.text("parallelism.default"), Some("4"), "{bytes:?}");
     }
 
-    assert!(
-        read("# port\rrest.port:8081\r")
-            .unwrap_err()
-            .contains("line 2 has no space")
-    );
+    assert!(read("# port\rrest.port:8081\r").unwrap_err().contains("line 2 has no space"));
     assert!(read("#\0\n\0a\0").unwrap_err().contains("save it as UTF-8"));
 }

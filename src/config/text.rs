@@ -14,13 +14,9 @@ pub(super) fn decode(bytes: Vec<u8>) -> Result<String, String> {
     };
 
     // UTF-16 without its mark has zeros, and YAML ends at the first one.
-    let text = text
-        .filter(|text| !text.contains('\0'))
-        .ok_or("it is not UTF-8 text; save it as UTF-8")?;
-    Ok(text
-        .trim_start_matches('\u{feff}')
-        .replace("\r\n", "\n")
-        .replace('\r', "\n"))
+    let text =
+        text.filter(|text| !text.contains('\0')).ok_or("it is not UTF-8 text; save it as UTF-8")?;
+    Ok(text.trim_start_matches('\u{feff}').replace("\r\n", "\n").replace('\r', "\n"))
 }
 
 /// Finds the first line such as `rest.port:8081`. Returns an error that shows the line with the missing space.

@@ -9,11 +9,8 @@ pub(super) fn flatten(name: &str, value: &Value, into: &mut Vec<(String, String)
     match value {
         Value::Object(fields) => {
             for (segment, value) in fields {
-                let full_name = if name.is_empty() {
-                    segment.clone()
-                } else {
-                    format!("{name}.{segment}")
-                };
+                let full_name =
+                    if name.is_empty() { segment.clone() } else { format!("{name}.{segment}") };
                 flatten(&full_name, value, into);
             }
         }
@@ -61,10 +58,7 @@ pub(super) fn time(text: &str) -> Option<Duration> {
 fn split_days(text: &str) -> Option<(u64, &str)> {
     let (days, rest) = text.split_at(text.find(|c: char| !c.is_ascii_digit())?);
     let rest = rest.trim_start();
-    let (unit, rest) = rest.split_at(
-        rest.find(|c: char| !c.is_alphabetic())
-            .unwrap_or(rest.len()),
-    );
+    let (unit, rest) = rest.split_at(rest.find(|c: char| !c.is_alphabetic()).unwrap_or(rest.len()));
     let is_day = matches!(unit, "d" | "day" | "days");
     is_day.then_some((days.parse().ok()?, rest.trim_start()))
 }
@@ -85,11 +79,9 @@ pub(super) fn check(kind: Kind, value: &str) -> Result<(), String> {
         Kind::Number => "expected a whole number from 1 on".to_owned(),
         Kind::Time => "expected a time such as 10 s, 500 ms, 1 h 30 min or 1 d".to_owned(),
         Kind::Flag => "expected true or false".to_owned(),
-        Kind::OneOf(words) => format!(
-            "expected one of {}{}",
-            words.join(", "),
-            suggest(value, words)
-        ),
+        Kind::OneOf(words) => {
+            format!("expected one of {}{}", words.join(", "), suggest(value, words))
+        }
     };
     fits.then_some(()).ok_or_else(expected)
 }
@@ -98,10 +90,7 @@ pub(super) fn check(kind: Kind, value: &str) -> Result<(), String> {
 fn suggest(value: &str, words: &[&str]) -> String {
     let distance =
         |word: &&&str| strsim::damerau_levenshtein(&word.to_lowercase(), &value.to_lowercase());
-    let nearest = words
-        .iter()
-        .min_by_key(distance)
-        .filter(|word| distance(word) <= word.len() / 3);
+    let nearest = words.iter().min_by_key(distance).filter(|word| distance(word) <= word.len() / 3);
     nearest.map_or_else(String::new, |word| format!("; did you mean '{word}'?"))
 }
 
@@ -117,7 +106,5 @@ pub(super) fn bytes(text: &str) -> Option<u64> {
         _ => return None,
     };
     let bytes = number.trim().parse::<f64>().ok()? * (1_u64 << shift) as f64;
-    (0.0..i64::MAX as f64)
-        .contains(&bytes)
-        .then_some(bytes as u64)
+    (0.0..i64::MAX as f64).contains(&bytes).then_some(bytes as u64)
 }

@@ -20,10 +20,9 @@ pub(super) fn find_misspelled(
         .map(|(name, _)| name)
         .collect();
     misspelled.sort_unstable();
-    let errors = misspelled.into_iter().map(|variable| ConfigError::Unknown {
-        name: setting_name(&variable),
-        origin: variable,
-    });
+    let errors = misspelled
+        .into_iter()
+        .map(|variable| ConfigError::Unknown { name: setting_name(&variable), origin: variable });
     errors.collect()
 }
 

@@ -23,17 +23,11 @@ const CHECK_WIRE: &str = "TIDEGATE_CHECK_WIRE";
 pub(super) fn configure(args: &mut EnvArgs) -> Config {
     let reject = |kind, text: String| -> ! { clap::Error::raw(kind, text).exit() };
     // All processes of a job must build the same graph, so those on a cluster ignore their machine's configuration.
-    let loaded = if env::var_os(SETTINGS_VARIABLE).is_some() {
-        Config::of_job()
-    } else {
-        Config::load()
-    };
+    let loaded =
+        if env::var_os(SETTINGS_VARIABLE).is_some() { Config::of_job() } else { Config::load() };
     let completed = loaded.and_then(|config| args.complete(&config).map(|()| config));
     let config = completed.unwrap_or_else(|error| {
-        reject(
-            clap::error::ErrorKind::ValueValidation,
-            format!("{error}\n"),
-        )
+        reject(clap::error::ErrorKind::ValueValidation, format!("{error}\n"))
     });
     if let Some(option) = args.checkpoints.without_folder() {
         let text = format!(

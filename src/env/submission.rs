@@ -36,9 +36,7 @@ fn upgrade(managers: &JobManagers, id: &str, program: (&Job, &Submission)) -> Re
             eprintln!("{result}");
             Ok(())
         }
-        Some(Err(reason)) => Err(Error::user(format_args!(
-            "could not upgrade job {id}: {reason}"
-        ))),
+        Some(Err(reason)) => Err(Error::user(format_args!("could not upgrade job {id}: {reason}"))),
         None => Err(Error::external(format_args!(
             "the cluster no longer knows the upgrade of job {id}; `tidegate info {id}` shows its state"
         ))),
@@ -94,15 +92,10 @@ impl StreamEnv {
         self.check_locations().map_err(Error::user)?;
         let managers = self.config.jobmanagers(url)?;
         let upgraded = later_options::upgraded_job();
-        let running = upgraded
-            .as_ref()
-            .map(|job| find_running_job(&managers, job));
+        let running = upgraded.as_ref().map(|job| find_running_job(&managers, job));
         let running = running.transpose()?.flatten();
         // Sinks may know the job by its name, so it keeps that.
-        let kept = running
-            .as_ref()
-            .map(|job| job.name.clone())
-            .or(upgraded.clone());
+        let kept = running.as_ref().map(|job| job.name.clone()).or(upgraded.clone());
         let chosen = kept.unwrap_or_else(|| super::job_name(name));
         let job = self.graph_named(&chosen)?;
         let submission = self.submission((chosen != name).then_some(chosen));
@@ -130,14 +123,10 @@ impl StreamEnv {
     /// Returns the command line and environment of the job's processes. `name` overrides the one in the program.
     fn submission(&self, name: Option<String>) -> Submission {
         let value = |name: &str| Some((name.to_owned(), std::env::var(name).ok()?));
-        let environment = self
-            .args
-            .env
-            .iter()
-            .filter_map(|given| match given.split_once('=') {
-                Some((name, value)) => Some((name.to_owned(), value.to_owned())),
-                None => value(given),
-            });
+        let environment = self.args.env.iter().filter_map(|given| match given.split_once('=') {
+            Some((name, value)) => Some((name.to_owned(), value.to_owned())),
+            None => value(given),
+        });
         let reserved = [JOB_REGION_VARIABLE, JOB_NAME_VARIABLE];
         let environment = environment.filter(|(name, _)| !reserved.contains(&name.as_str()));
         let environment = environment.chain(name.map(|name| (JOB_NAME_VARIABLE.to_owned(), name)));
@@ -158,15 +147,9 @@ impl StreamEnv {
         let restore = checkpoints.restore.as_deref().map(Path::new);
         restore.map(check_not_stored_locally).transpose()?;
 
-        let locations = [
-            checkpoints.checkpoint_dir.as_deref(),
-            checkpoints.savepoint_dir.as_deref(),
-            restore,
-        ];
-        locations
-            .into_iter()
-            .flatten()
-            .try_for_each(|location| Location::parse(location).map(drop))
+        let locations =
+            [checkpoints.checkpoint_dir.as_deref(), checkpoints.savepoint_dir.as_deref(), restore];
+        locations.into_iter().flatten().try_for_each(|location| Location::parse(location).map(drop))
     }
 
     /// Fails for `--restore latest`, which would find nothing: each submission has its own folder.
@@ -189,11 +172,7 @@ impl StreamEnv {
         self.check_restore()?;
         let mut run = self.run.clone();
         let (mut checkpoints, mut folder) = (self.args.checkpoints.clone(), role.job.clone());
-        let storage = checkpoints
-            .checkpoint_dir
-            .as_deref()
-            .map(Location::parse)
-            .transpose()?;
+        let storage = checkpoints.checkpoint_dir.as_deref().map(Location::parse).transpose()?;
         let storage = storage.map(Location::into_absolute);
         if let Some((region, storage)) = role.region.as_ref().zip(storage.as_ref()) {
             checkpoints.checkpoint_dir = Some(storage_in(storage, &region.name).into());

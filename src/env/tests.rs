@@ -30,10 +30,7 @@ fn checkpoints_warn_of_a_source_that_can_not_be_replayed() {
     env.source("numbers", tidegate_connectors::Values::new(0..3))
         .sink("out too", tidegate_connectors::BlackHole);
     let plan = env.graph("job").expect("a graph").plan();
-    assert!(
-        plan.warnings.is_empty(),
-        "without checkpoints there is nothing to warn of"
-    );
+    assert!(plan.warnings.is_empty(), "without checkpoints there is nothing to warn of");
     env.settings_mut().checkpoints = Some(CheckpointSettings::default());
     let plan = env.graph("job").expect("a graph").plan();
     let [warning] = &plan.warnings[..] else {
@@ -44,9 +41,7 @@ fn checkpoints_warn_of_a_source_that_can_not_be_replayed() {
     assert!(plan.to_string().contains(warning));
     let job = env.start("job").expect("starts");
     let metrics = job.telemetry().metrics.snapshot(0);
-    let told = metrics
-        .iter()
-        .filter(|m| m.name == "loses_records_at_restart");
+    let told = metrics.iter().filter(|m| m.name == "loses_records_at_restart");
     assert_eq!(told.count(), 1);
     job.wait().expect("ends well");
 }
@@ -58,10 +53,7 @@ fn the_format_of_a_plan_must_follow_an_equals_sign() {
     assert_eq!(plan(&["--plan"]), Some(PlanFormat::Picture));
     assert_eq!(plan(&["--plan=json"]), Some(PlanFormat::Json));
     let error = parse(&["--plan", "json"]).expect_err("is the program's own argument");
-    assert!(
-        error.to_string().contains("unexpected argument 'json'"),
-        "{error}"
-    );
+    assert!(error.to_string().contains("unexpected argument 'json'"), "{error}");
 }
 
 #[test]

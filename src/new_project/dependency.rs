@@ -28,9 +28,7 @@ impl Dependency {
             return from_path(folder);
         }
         let command = std::env::current_exe().and_then(|path| path.canonicalize());
-        let above = command
-            .ok()
-            .and_then(|path| Some(path.parent()?.parent()?.to_owned()));
+        let above = command.ok().and_then(|path| Some(path.parent()?.parent()?.to_owned()));
         find_installed(above.as_deref(), Path::new(CHECKOUT))
     }
 
@@ -43,11 +41,9 @@ impl Dependency {
                 quote(&path.to_string_lossy())
             ),
             Dependency::Git(url, None) => format!("tidegate = {{ git = {} }}", quote(url)),
-            Dependency::Git(url, Some((kind, name))) => format!(
-                "tidegate = {{ git = {}, {kind} = {} }}",
-                quote(url),
-                quote(name)
-            ),
+            Dependency::Git(url, Some((kind, name))) => {
+                format!("tidegate = {{ git = {}, {kind} = {} }}", quote(url), quote(name))
+            }
         }
     }
 }
@@ -59,21 +55,15 @@ fn from_git(url: &str, arguments: &NewArgs) -> Result<Dependency, String> {
             "invalid URL '{url}': expected a form like https://host/tidegate.git, ssh://git@host/tidegate.git or file:///folder"
         ));
     }
-    let revisions = [
-        ("branch", &arguments.branch),
-        ("tag", &arguments.tag),
-        ("rev", &arguments.rev),
-    ];
-    let mut given = revisions
-        .into_iter()
-        .filter_map(|(kind, name)| Some((kind, name.clone()?)));
+    let revisions =
+        [("branch", &arguments.branch), ("tag", &arguments.tag), ("rev", &arguments.rev)];
+    let mut given = revisions.into_iter().filter_map(|(kind, name)| Some((kind, name.clone()?)));
     Ok(Dependency::Git(url.to_owned(), given.next()))
 }
 
 fn from_path(folder: &Path) -> Result<Dependency, String> {
-    let absolute = folder
-        .canonicalize()
-        .map_err(|error| failed("find the sources in", folder, &error))?;
+    let absolute =
+        folder.canonicalize().map_err(|error| failed("find the sources in", folder, &error))?;
     if !has_crate(&absolute) {
         return Err(format!(
             "could not find the crate 'tidegate' in {}: its Cargo.toml is missing or belongs to another crate; \
@@ -103,9 +93,7 @@ fn find_installed(prefix: Option<&Path>, checkout: &Path) -> Result<Dependency, 
         None => Err(format!(
             "could not find the sources of Tidegate: neither {} nor {} has them; \
              pass --path with the folder of a checkout, or --git with the URL of a repository",
-            installed
-                .unwrap_or_else(|| INSTALLED_CRATES.into())
-                .display(),
+            installed.unwrap_or_else(|| INSTALLED_CRATES.into()).display(),
             checkout.display()
         )),
     }
@@ -124,9 +112,7 @@ fn has_crate(folder: &Path) -> bool {
 
 /// Quotes a text for TOML, which has the escapes of JSON but also wants the character DEL escaped.
 fn quote(text: &str) -> String {
-    serde_json::Value::from(text)
-        .to_string()
-        .replace('\u{7f}', "\\u007F")
+    serde_json::Value::from(text).to_string().replace('\u{7f}', "\\u007F")
 }
 
 #[cfg(test)]

@@ -78,10 +78,9 @@ pub(crate) fn run(arguments: &NewArgs) -> Result<String, String> {
     name::check_name(&name)?;
     let dependency = Dependency::find(arguments)?;
     fs::create_dir(folder).map_err(|error| match error.kind() {
-        ErrorKind::AlreadyExists => format!(
-            "could not create {}: it already exists; choose another name",
-            folder.display()
-        ),
+        ErrorKind::AlreadyExists => {
+            format!("could not create {}: it already exists; choose another name", folder.display())
+        }
         ErrorKind::NotFound => format!(
             "could not create {}: the folder above does not exist; create it first",
             folder.display()
@@ -109,9 +108,8 @@ fn write_files(folder: &Path, name: &str, dependency: &Dependency) -> Result<(),
     for (path, text) in FILES {
         write(&folder.join(path), &text.replace("{name}", name))?;
     }
-    let manifest = MANIFEST
-        .replace("{name}", name)
-        .replace("{tidegate}", &dependency.manifest_line());
+    let manifest =
+        MANIFEST.replace("{name}", name).replace("{tidegate}", &dependency.manifest_line());
     let path = folder.join("Cargo.toml");
     write(&path, &manifest)?;
     let end = match find_workspace(folder) {
@@ -170,9 +168,7 @@ fn missing_tools(path: impl AsRef<OsStr>) -> String {
     let is_missing =
         |tool: &str| !std::env::split_paths(&path).any(|folder| folder.join(tool).is_file());
     let missing = tools.iter().filter(|(tool, _)| is_missing(tool));
-    missing
-        .map(|(tool, advice)| format!("\n`{tool}` was not found. Install {advice}.\n"))
-        .collect()
+    missing.map(|(tool, advice)| format!("\n`{tool}` was not found. Install {advice}.\n")).collect()
 }
 
 /// Returns the error of an operation on a file or folder.

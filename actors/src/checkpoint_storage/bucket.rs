@@ -66,10 +66,7 @@ trait Cloud: Sized {
 pub fn open(location: &str) -> Result<ObjectStorage, CheckpointError> {
     let variables: Vec<_> = std::env::vars_os()
         .filter_map(|(name, value)| {
-            Some((
-                name.into_string().ok()?,
-                value.to_string_lossy().into_owned(),
-            ))
+            Some((name.into_string().ok()?, value.to_string_lossy().into_owned()))
         })
         .collect();
     open_with(location, &variables)
@@ -118,10 +115,7 @@ fn open_in<C: Cloud>(url: String, variables: &Variables) -> Result<ObjectStorage
     let requests = client(&cloud, variables, Purpose::Requests).map_err(failed)?;
     let uploads = client(&cloud, variables, Purpose::Uploads).map_err(failed)?;
 
-    let hints = Hints {
-        credentials: cloud.credentials(),
-        advice: C::ADVICE,
-    };
+    let hints = Hints { credentials: cloud.credentials(), advice: C::ADVICE };
     ObjectStorage::with_uploads(requests, uploads, url, hints)
 }
 
@@ -142,12 +136,9 @@ fn client<C: Cloud>(
     // A total timeout would bound the size of the files that can be read. A read timeout includes the time in which a
     // request is sent, so it would bound the parts of large files.
     let (mut options, retry_timeout) = match purpose {
-        Purpose::Requests => (
-            options
-                .with_timeout_disabled()
-                .with_read_timeout(READ_TIMEOUT),
-            RETRY_TIMEOUT,
-        ),
+        Purpose::Requests => {
+            (options.with_timeout_disabled().with_read_timeout(READ_TIMEOUT), RETRY_TIMEOUT)
+        }
         Purpose::Uploads => (options.with_timeout(UPLOAD_TIMEOUT), UPLOAD_RETRY_TIMEOUT),
     };
     for (key, value) in variables.client_settings(C::PREFIX)? {
@@ -161,12 +152,6 @@ fn client<C: Cloud>(
         options = options.with_allow_http(true);
     }
 
-    let retry = RetryConfig {
-        backoff: BackoffConfig::default(),
-        max_retries: 10,
-        retry_timeout,
-    };
-    cloud
-        .client(options, retry)
-        .map_err(|error| error.to_string())
+    let retry = RetryConfig { backoff: BackoffConfig::default(), max_retries: 10, retry_timeout };
+    cloud.client(options, retry).map_err(|error| error.to_string())
 }

@@ -31,9 +31,7 @@ pub struct LocalStorage {
 impl LocalStorage {
     /// Creates a storage for a folder. The folder is created with the first file.
     pub fn new(root: impl Into<PathBuf>) -> Self {
-        LocalStorage {
-            root: without_file_scheme(root),
-        }
+        LocalStorage { root: without_file_scheme(root) }
     }
 
     /// Returns the storage that contains a checkpoint's folder, and the path of that folder. Files that checkpoints
@@ -124,9 +122,7 @@ impl LocalStorage {
         let temporary = PathBuf::from(temporary);
         let stored = self.write_temporary(path, &temporary, make).and_then(|()| {
             name(&temporary, &target).map_err(|error| match error.kind() {
-                ErrorKind::AlreadyExists => CheckpointError::Exists {
-                    path: self.location(path),
-                },
+                ErrorKind::AlreadyExists => CheckpointError::Exists { path: self.location(path) },
                 _ => self.failed("rename", path, &error),
             })
         });
@@ -159,11 +155,7 @@ impl LocalStorage {
     }
 
     fn list_into(&self, folder: &str, into: &mut Vec<Stored>) -> Result<(), CheckpointError> {
-        let full = if folder.is_empty() {
-            self.root.clone()
-        } else {
-            self.full(folder)?
-        };
+        let full = if folder.is_empty() { self.root.clone() } else { self.full(folder)? };
         let failed = |error: io::Error| self.failed("list", folder, &error);
         let entries = match fs::read_dir(full) {
             Err(error) if error.kind() == ErrorKind::NotFound => return Ok(()),
@@ -249,9 +241,7 @@ impl CheckpointStorage for LocalStorage {
     fn read(&self, path: &str, at_most: u64) -> Result<Vec<u8>, CheckpointError> {
         let full = self.full(path)?;
         let failed = |error: io::Error| match error.kind() {
-            ErrorKind::NotFound => CheckpointError::Missing {
-                path: self.location(path),
-            },
+            ErrorKind::NotFound => CheckpointError::Missing { path: self.location(path) },
             _ => self.failed("read", path, &error),
         };
         let file = File::open(full).map_err(failed)?;
@@ -271,9 +261,7 @@ impl CheckpointStorage for LocalStorage {
     fn read_range(&self, path: &str, offset: u64, length: u64) -> Result<Vec<u8>, CheckpointError> {
         let full = self.full(path)?;
         let failed = |error: io::Error| match error.kind() {
-            ErrorKind::NotFound => CheckpointError::Missing {
-                path: self.location(path),
-            },
+            ErrorKind::NotFound => CheckpointError::Missing { path: self.location(path) },
             _ => self.failed("read", path, &error),
         };
         let mut file = File::open(full).map_err(failed)?;

@@ -19,12 +19,8 @@ fn paths(storage: &LocalStorage) -> Vec<String> {
 fn written_files_can_be_read_listed_and_deleted() {
     let (_folder, storage) = storage();
     assert!(paths(&storage).is_empty(), "no folder yet");
-    storage
-        .write("chk-1/b", &[b"ti", b"", b"de"])
-        .expect("writes");
-    storage
-        .publish("chk-1/_metadata", b"gate")
-        .expect("publishes");
+    storage.write("chk-1/b", &[b"ti", b"", b"de"]).expect("writes");
+    storage.publish("chk-1/_metadata", b"gate").expect("publishes");
     storage.write("a", &[]).expect("writes");
     assert_eq!(storage.read("chk-1/b", 4).expect("reads"), b"tide");
     assert_eq!(paths(&storage), ["a", "chk-1/_metadata", "chk-1/b"]);
@@ -81,10 +77,7 @@ fn a_missing_file_and_a_file_that_is_too_long_are_errors() {
     let (_folder, storage) = storage();
     storage.write("a", &[b"tide"]).expect("writes");
     let missing = storage.read("b", 9).expect_err("missing");
-    assert!(
-        matches!(missing, CheckpointError::Missing { .. }),
-        "{missing}"
-    );
+    assert!(matches!(missing, CheckpointError::Missing { .. }), "{missing}");
     let longer = storage.read("a", 3).expect_err("longer").to_string();
     assert!(longer.contains("has 4 bytes where at most 3"), "{longer}");
 }

@@ -26,9 +26,7 @@ impl Location {
 
         match bucket_scheme(&scheme) {
             Some(scheme) => Ok(Location::Bucket(format!("{scheme}://{rest}"))),
-            None => Err(CheckpointError::UnsupportedUrl {
-                location: without_login(&location),
-            }),
+            None => Err(CheckpointError::UnsupportedUrl { location: without_login(&location) }),
         }
     }
 
@@ -36,10 +34,9 @@ impl Location {
     pub fn into_absolute(self) -> String {
         match self {
             Location::Bucket(url) => url,
-            Location::Local(path) => std::path::absolute(&path)
-                .unwrap_or(path)
-                .to_string_lossy()
-                .into_owned(),
+            Location::Local(path) => {
+                std::path::absolute(&path).unwrap_or(path).to_string_lossy().into_owned()
+            }
         }
     }
 }
@@ -62,8 +59,5 @@ pub fn check_not_stored_locally(url: &Path) -> Result<(), CheckpointError> {
         None if folder.join(METADATA).exists() => storage.location(""),
         None => return Ok(()),
     };
-    Err(CheckpointError::StoredLocally {
-        location: without_login(url),
-        path,
-    })
+    Err(CheckpointError::StoredLocally { location: without_login(url), path })
 }

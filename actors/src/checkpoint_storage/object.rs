@@ -36,10 +36,7 @@ use may_fail;
 
 #[cfg_attr(not(feature = "failpoints"), expect(dead_code))]
 fn injected(text: Option<String>) -> StoreError {
-    StoreError::Generic {
-        store: "failpoint",
-        source: text.unwrap_or_default().into(),
-    }
+    StoreError::Generic { store: "failpoint", source: text.unwrap_or_default().into() }
 }
 
 /// A folder in an object store. Clones share the connections.
@@ -116,10 +113,7 @@ impl ObjectStorage {
             name,
             runtime: Some(runtime),
         };
-        Ok(ObjectStorage {
-            shared: Arc::new(shared),
-            prefix: String::new(),
-        })
+        Ok(ObjectStorage { shared: Arc::new(shared), prefix: String::new() })
     }
 
     /// Returns the storage of a folder below this one.
@@ -160,9 +154,7 @@ impl ObjectStorage {
                     store: "thread",
                     source: error.into(),
                 })?;
-                thread
-                    .join()
-                    .unwrap_or_else(|panic| std::panic::resume_unwind(panic))
+                thread.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic))
             }),
             Err(_) => wait(),
         };
@@ -190,10 +182,7 @@ impl ObjectStorage {
 
     /// Returns the object at a path.
     fn object(&self, path: &str) -> Result<ObjectPath, CheckpointError> {
-        let bad = |reason| CheckpointError::BadPath {
-            path: path.to_owned(),
-            reason,
-        };
+        let bad = |reason| CheckpointError::BadPath { path: path.to_owned(), reason };
         let inside = path
             .split('/')
             .all(|name| !matches!(name, "" | "." | "..") && !name.contains(['\\', '\0']));
@@ -208,12 +197,10 @@ impl ObjectStorage {
         match (folder, self.prefix.as_str()) {
             ("", "") => Ok(None),
             ("", prefix) => {
-                ObjectPath::parse(prefix)
-                    .map(Some)
-                    .map_err(|_| CheckpointError::BadPath {
-                        path: prefix.to_owned(),
-                        reason: "no object can have that name",
-                    })
+                ObjectPath::parse(prefix).map(Some).map_err(|_| CheckpointError::BadPath {
+                    path: prefix.to_owned(),
+                    reason: "no object can have that name",
+                })
             }
             (folder, _) => self.object(folder).map(Some),
         }
@@ -241,9 +228,7 @@ impl fmt::Debug for ObjectStorage {
 
 impl CheckpointStorage for ObjectStorage {
     fn location(&self, path: &str) -> String {
-        join(&self.shared.name, &join(&self.prefix, path))
-            .trim_end_matches('/')
-            .to_owned()
+        join(&self.shared.name, &join(&self.prefix, path)).trim_end_matches('/').to_owned()
     }
 
     fn open_location(
@@ -254,10 +239,8 @@ impl CheckpointStorage for ObjectStorage {
         match location.strip_prefix(&name) {
             Some(path) => {
                 let (parent, folder) = path.rsplit_once('/').unwrap_or(("", path));
-                let whole = ObjectStorage {
-                    shared: self.shared.clone(),
-                    prefix: parent.to_owned(),
-                };
+                let whole =
+                    ObjectStorage { shared: self.shared.clone(), prefix: parent.to_owned() };
                 Ok((Arc::new(whole), folder.to_owned()))
             }
             None => super::of_checkpoint(Path::new(location)),
@@ -267,13 +250,8 @@ impl CheckpointStorage for ObjectStorage {
     fn write_stream(&self, path: &str, make: &mut Make<'_>) -> Result<(), CheckpointError> {
         let object = self.object(path)?;
         may_fail!("object_store::before_put", self, "write", path);
-        let mut upload = Upload {
-            storage: self,
-            path,
-            object,
-            gathered: Vec::new(),
-            multipart: None,
-        };
+        let mut upload =
+            Upload { storage: self, path, object, gathered: Vec::new(), multipart: None };
         match make(&mut |bytes| upload.put(bytes)) {
             Ok(()) => upload.finish()?,
             Err(error) => {
@@ -379,12 +357,7 @@ fn chain(error: &StoreError) -> String {
 
 /// Returns the HTTP status of an error. The client offers it only as text.
 fn status(error: &StoreError) -> Option<u16> {
-    chain(error)
-        .split("status code: ")
-        .nth(1)?
-        .get(..3)?
-        .parse()
-        .ok()
+    chain(error).split("status code: ").nth(1)?.get(..3)?.parse().ok()
 }
 
 fn refuses_credentials(error: &StoreError) -> bool {

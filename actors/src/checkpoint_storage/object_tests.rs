@@ -25,12 +25,8 @@ fn paths(storage: &ObjectStorage) -> Vec<String> {
 
 fn check_all(storage: &ObjectStorage) {
     assert!(paths(storage).is_empty(), "nothing yet");
-    storage
-        .write("chk-1/b", &[b"ti", b"", b"de"])
-        .expect("writes");
-    storage
-        .publish("chk-1/_metadata", b"gate")
-        .expect("publishes");
+    storage.write("chk-1/b", &[b"ti", b"", b"de"]).expect("writes");
+    storage.publish("chk-1/_metadata", b"gate").expect("publishes");
     storage.write("a", &[]).expect("writes");
     assert_eq!(storage.read("chk-1/b", 4).expect("reads"), b"tide");
     let error = storage.read("chk-1/b", 3).expect_err("too large");
@@ -58,9 +54,8 @@ fn written_files_can_be_read_listed_and_deleted() {
 /// Streams a file that is larger than one part of an upload, and reads ranges of it.
 fn check_streams(storage: &dyn CheckpointStorage) {
     let piece = |n: u8| vec![n; 3 << 20];
-    let write = storage.write_stream("chk-1/large", &mut |put| {
-        (0..14).try_for_each(|n| put(&piece(n)))
-    });
+    let write =
+        storage.write_stream("chk-1/large", &mut |put| (0..14).try_for_each(|n| put(&piece(n))));
     write.expect("writes");
     let length = 14 * (3 << 20);
     let whole = storage.read("chk-1/large", length).expect("reads");
@@ -68,10 +63,7 @@ fn check_streams(storage: &dyn CheckpointStorage) {
     for (offset, count) in [(0, 1), (length - 2, 2), (5 << 20, 9 << 20), (7, 0)] {
         let range = storage.read_range("chk-1/large", offset, count);
         let (from, to) = (offset as usize, (offset + count) as usize);
-        assert!(
-            range.expect("reads") == whole[from..to],
-            "{count} from {offset}"
-        );
+        assert!(range.expect("reads") == whole[from..to], "{count} from {offset}");
     }
     let beyond = storage.read_range("chk-1/large", length - 1, 5);
     assert_eq!(beyond.expect("reads what there is"), [13]);
@@ -79,9 +71,7 @@ fn check_streams(storage: &dyn CheckpointStorage) {
     assert!(none.expect("reads what there is").is_empty());
     let broken = storage.write_stream("chk-1/broken", &mut |put| {
         put(&piece(1))?;
-        Err(CheckpointError::Missing {
-            path: "what it is made of".to_owned(),
-        })
+        Err(CheckpointError::Missing { path: "what it is made of".to_owned() })
     });
     broken.expect_err("it can't be made");
     let listed = storage.list("").expect("lists");
@@ -164,15 +154,10 @@ fn a_location_can_be_opened_again() {
     assert_eq!(storage.location(""), "s3://bucket/checkpoints/a job");
     let location = storage.location("savepoint-1-a");
     assert_eq!(location, "s3://bucket/checkpoints/a job/savepoint-1-a");
-    storage
-        .publish("savepoint-1-a/_metadata", b"gate")
-        .expect("publishes");
+    storage.publish("savepoint-1-a/_metadata", b"gate").expect("publishes");
     let (other, folder) = storage.open_location(&location).expect("the same store");
     assert_eq!(folder, "savepoint-1-a");
-    assert_eq!(
-        other.read("savepoint-1-a/_metadata", 9).expect("reads"),
-        b"gate"
-    );
+    assert_eq!(other.read("savepoint-1-a/_metadata", 9).expect("reads"), b"gate");
 }
 
 #[test]

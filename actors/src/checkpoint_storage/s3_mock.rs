@@ -115,9 +115,7 @@ impl MockS3 {
             ("AZURE_AUTHORITY_HOST", &endpoint),
             ("AZURE_MSI_ENDPOINT", &identity),
         ];
-        variables
-            .map(|(name, value)| (name.to_owned(), value.to_owned()))
-            .to_vec()
+        variables.map(|(name, value)| (name.to_owned(), value.to_owned())).to_vec()
     }
 
     /// Returns the header `Authorization` of the latest request.
@@ -127,12 +125,7 @@ impl MockS3 {
 
     /// Reacts in this way to the next requests of this method for objects whose path ends with `path`.
     pub fn react(&self, method: &'static str, path: &str, times: usize, reaction: Reaction) {
-        lock(&self.state).rules.push(Rule {
-            method,
-            path: path.to_owned(),
-            times,
-            reaction,
-        });
+        lock(&self.state).rules.push(Rule { method, path: path.to_owned(), times, reaction });
     }
 
     /// Returns an object.
@@ -149,9 +142,7 @@ impl MockS3 {
     pub fn count(&self, method: &str, path: &str) -> usize {
         let state = lock(&self.state);
         let requests = state.requests.iter();
-        requests
-            .filter(|r| r.starts_with(method) && r.ends_with(path))
-            .count()
+        requests.filter(|r| r.starts_with(method) && r.ends_with(path)).count()
     }
 }
 
@@ -163,11 +154,7 @@ fn serve(mut connection: TcpStream, state: &Mutex<State>) -> std::io::Result<()>
         let mut state = lock(state);
         let line = format!("{} {}", request.method, request.path);
         state.requests.push(line);
-        state.authorization = request
-            .headers
-            .get("authorization")
-            .cloned()
-            .unwrap_or_default();
+        state.authorization = request.headers.get("authorization").cloned().unwrap_or_default();
         let rule = state.rules.iter_mut().find(|rule| {
             rule.times > 0 && rule.method == request.method && request.path.ends_with(&rule.path)
         });
@@ -205,12 +192,11 @@ fn serve(mut connection: TcpStream, state: &Mutex<State>) -> std::io::Result<()>
     match reaction {
         Some(Reaction::BreakOff) => connection.write_all(&body[..length / 2]),
         Some(Reaction::Slow(pause)) => {
-            body.chunks(length.div_ceil(10).max(1))
-                .try_for_each(|piece| {
-                    connection.write_all(piece)?;
-                    wait(pause);
-                    Ok(())
-                })
+            body.chunks(length.div_ceil(10).max(1)).try_for_each(|piece| {
+                connection.write_all(piece)?;
+                wait(pause);
+                Ok(())
+            })
         }
         _ => connection.write_all(body),
     }
@@ -242,9 +228,7 @@ fn receive(connection: &TcpStream) -> std::io::Result<Option<Request>> {
     reader.read_exact(&mut body)?;
     Ok(Some(Request {
         method: method.to_owned(),
-        path: in_bucket
-            .map_or(&*path, |path| path.trim_start_matches('/'))
-            .to_owned(),
+        path: in_bucket.map_or(&*path, |path| path.trim_start_matches('/')).to_owned(),
         query: query.to_owned(),
         headers,
         body,
@@ -267,17 +251,10 @@ fn execute(
     objects: &mut BTreeMap<String, Vec<u8>>,
     overwrites: bool,
 ) -> Response {
-    let answer = |status, headers: String, body: Vec<u8>| Response {
-        status,
-        headers,
-        body,
-    };
+    let answer = |status, headers: String, body: Vec<u8>| Response { status, headers, body };
     let found = objects.get(&request.path);
     let must_be_new = request.headers.contains_key("if-none-match")
-        || request
-            .headers
-            .get("x-goog-if-generation-match")
-            .is_some_and(|wanted| wanted == "0");
+        || request.headers.get("x-goog-if-generation-match").is_some_and(|wanted| wanted == "0");
 
     match request.method.as_str() {
         _ if request.path.starts_with('/') => {

@@ -255,10 +255,7 @@ impl Checkpointing {
 
     /// Deletes subsumed checkpoints whose grace period is over.
     pub(crate) fn retire(&self, retain: u32, grace: Duration) {
-        let retention = Retention {
-            grace,
-            ..self.retention(retain)
-        };
+        let retention = Retention { grace, ..self.retention(retain) };
         let now = Clock::System.now();
         failpoint!("checkpointing::before_retire");
         let _lock = self.registry_lock.lock();
@@ -295,10 +292,7 @@ impl Checkpointing {
     }
 
     fn retention(&self, retain: u32) -> Retention {
-        Retention {
-            retain: retain as usize,
-            ..self.retention
-        }
+        Retention { retain: retain as usize, ..self.retention }
     }
 }
 

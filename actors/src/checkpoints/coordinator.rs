@@ -148,15 +148,7 @@ impl CheckpointCoordinator {
         {
             let (checkpoint, bytes) = (complete.id.0, complete.state_size);
             let millis = complete.end_to_end_duration;
-            tracing::debug!(
-                job,
-                run,
-                attempt,
-                checkpoint,
-                bytes,
-                millis,
-                "checkpoint completed"
-            );
+            tracing::debug!(job, run, attempt, checkpoint, bytes, millis, "checkpoint completed");
         }
         if counts.failed > before.failed
             && let Some(failed) = &latest.failed
@@ -169,14 +161,7 @@ impl CheckpointCoordinator {
             && let Some(new) = history.history.front()
         {
             let (checkpoint, savepoint) = (new.id.0, new.is_savepoint);
-            tracing::debug!(
-                job,
-                run,
-                attempt,
-                checkpoint,
-                savepoint,
-                "checkpoint triggered"
-            );
+            tracing::debug!(job, run, attempt, checkpoint, savepoint, "checkpoint triggered");
         }
     }
 
@@ -205,11 +190,8 @@ impl CheckpointCoordinator {
         match action {
             Action::Trigger(barrier) => {
                 let target = self.target(barrier.id, barrier.kind);
-                let order = Order::Trigger(TriggerCheckpoint {
-                    barrier,
-                    target,
-                    at: self.clock.now(),
-                });
+                let order =
+                    Order::Trigger(TriggerCheckpoint { barrier, target, at: self.clock.now() });
                 failpoint!("coordinator::before_trigger");
                 self.directory.order_all(&order);
                 failpoint!("coordinator::after_trigger");
@@ -260,10 +242,9 @@ impl CheckpointCoordinator {
             folder: String::new(),
         };
         let target = match kind {
-            BarrierKind::Checkpoint => CheckpointLocation {
-                folder: checkpoint_folder(id),
-                ..root()
-            },
+            BarrierKind::Checkpoint => {
+                CheckpointLocation { folder: checkpoint_folder(id), ..root() }
+            }
             BarrierKind::Savepoint | BarrierKind::Stop => {
                 // Savepoints are taken one by one in the order of their requests, so this one belongs to the
                 // oldest request without a reply.
@@ -280,9 +261,7 @@ impl CheckpointCoordinator {
     }
 
     fn publish(&mut self, publication: Publication<SubtaskFile>, ctx: &mut Context<Self>) {
-        let Publication {
-            id, kind, files, ..
-        } = publication;
+        let Publication { id, kind, files, .. } = publication;
         let mut metadata = CheckpointMetadata::new(id, kind, self.job.name.as_str());
         metadata.graph_hash = self.job.hash();
         metadata.parameters = Some(self.job.saved_parameters());
@@ -368,18 +347,11 @@ impl CheckpointCoordinator {
     }
 
     fn reply(&mut self, request: RequestId, result: Result<CheckpointId, String>) {
-        let Some(Request {
-            reply, location, ..
-        }) = self.requests.remove(&request)
-        else {
+        let Some(Request { reply, location, .. }) = self.requests.remove(&request) else {
             return;
         };
-        let target = |id| {
-            self.targets
-                .get(&id)
-                .map(CheckpointLocation::location)
-                .unwrap_or_default()
-        };
+        let target =
+            |id| self.targets.get(&id).map(CheckpointLocation::location).unwrap_or_default();
         let result = result.map(target);
         // `RunningJob::wait` reads `location` once the job has ended, perhaps before the reply arrives.
         if let Ok(taken) = &result {
@@ -429,19 +401,10 @@ impl Handler<TakeSavepoint> for CheckpointCoordinator {
     type Result = ();
 
     fn handle(&mut self, order: TakeSavepoint, ctx: &mut Self::Context) {
-        let TakeSavepoint {
-            kind,
-            folder,
-            reply,
-            location,
-        } = order;
+        let TakeSavepoint { kind, folder, reply, location } = order;
         let request = RequestId(self.next_request);
         self.next_request += 1;
-        let asked = Request {
-            folder,
-            reply,
-            location,
-        };
+        let asked = Request { folder, reply, location };
         self.requests.insert(request, asked);
         self.handle_event(Event::SavepointRequested { request, kind }, ctx);
     }

@@ -82,11 +82,7 @@ fn publish(
     let Err(error) = storage.publish(path, content) else {
         return Ok(());
     };
-    if storage.resolve_publication(path, content)? {
-        Ok(())
-    } else {
-        Err(error)
-    }
+    if storage.resolve_publication(path, content)? { Ok(()) } else { Err(error) }
 }
 
 fn path(number: u64) -> String {
@@ -96,10 +92,7 @@ fn path(number: u64) -> String {
 fn numbers(storage: &dyn CheckpointStorage) -> Result<Vec<u64>, CheckpointError> {
     let all = storage.list(CLAIMS)?;
     let number = |path: &str| path.rsplit('/').next()?.parse().ok();
-    Ok(all
-        .iter()
-        .filter_map(|stored| number(&stored.path))
-        .collect())
+    Ok(all.iter().filter_map(|stored| number(&stored.path)).collect())
 }
 
 #[cfg(test)]

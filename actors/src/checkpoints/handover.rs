@@ -44,11 +44,7 @@ impl fmt::Display for HandoverStep {
         match self {
             HandoverStep::Start => f.write_str("starting the next run"),
             HandoverStep::Copy(_) => f.write_str("taking a checkpoint"),
-            HandoverStep::Rehearse {
-                rehearsal,
-                checkpoint,
-                ..
-            } => match rehearsal {
+            HandoverStep::Rehearse { rehearsal, checkpoint, .. } => match rehearsal {
                 Rehearsal::Check => write!(f, "checking the state of checkpoint {checkpoint}"),
                 Rehearsal::Trial => write!(f, "trying the program from checkpoint {checkpoint}"),
                 Rehearsal::Preload => write!(f, "loading checkpoint {checkpoint}"),

@@ -68,8 +68,7 @@ impl Attempts<'_> {
 
     async fn run_attempts(&self) -> Outcome {
         let checkpointing = self.checkpointing();
-        self.control
-            .set_checkpointing(checkpointing.map(|(c, _)| c.clone()));
+        self.control.set_checkpointing(checkpointing.map(|(c, _)| c.clone()));
         let strategy = checkpointing.map_or(RestartStrategy::None, |(c, _)| c.restart.clone());
         if let Err(reason) = strategy.check() {
             return Outcome::failed(Error::user(reason));
@@ -159,22 +158,11 @@ impl Attempts<'_> {
         outcome: &mut Outcome,
         history: &mut AttemptHistory,
     ) -> Option<Duration> {
-        let Outcome::Failed {
-            fault: error,
-            stuck,
-            opened,
-            given_up,
-            stopped,
-            ..
-        } = outcome
-        else {
+        let Outcome::Failed { fault: error, stuck, opened, given_up, stopped, .. } = outcome else {
             return None;
         };
-        let (job, run, attempt) = (
-            self.telemetry.job.name.as_str(),
-            self.settings.run,
-            self.control.attempt(),
-        );
+        let (job, run, attempt) =
+            (self.telemetry.job.name.as_str(), self.settings.run, self.control.attempt());
         tracing::debug!(job, run, attempt, "attempt failed: {error}");
         history.has_stopped |= *stopped;
         self.telemetry.journal.fail(error);
@@ -188,10 +176,7 @@ impl Attempts<'_> {
             tracing::debug!(job, run, attempt, "giving up: a restart can't help");
             return None;
         }
-        match history
-            .policy
-            .on_failure(self.telemetry.clock.monotonic(), error)
-        {
+        match history.policy.on_failure(self.telemetry.clock.monotonic(), error) {
             Decision::GiveUp(reason) => {
                 let why = reason.as_deref().unwrap_or("the job never restarts");
                 tracing::debug!(job, run, attempt, "giving up: {why}");
@@ -257,8 +242,6 @@ impl Attempts<'_> {
     fn checkpointing(&self) -> Option<(&Checkpointing, &CheckpointSettings)> {
         let checkpointing = self.settings.checkpointing.as_ref()?;
         let settings = self.telemetry.job.settings.checkpoints.as_ref()?;
-        checkpointing
-            .takes_checkpoints()
-            .then_some((checkpointing, settings))
+        checkpointing.takes_checkpoints().then_some((checkpointing, settings))
     }
 }

@@ -95,10 +95,7 @@ mod tests {
         assert_eq!(id.len(), 32);
         assert_eq!(job_id(&storage, Some("other")), Some(id));
         let storage = MemoryStorage::default();
-        assert_eq!(
-            job_id(&storage, Some("of the cluster")).as_deref(),
-            Some("of the cluster")
-        );
+        assert_eq!(job_id(&storage, Some("of the cluster")).as_deref(), Some("of the cluster"));
         storage.damage(JOB_ID, |id| *id = vec![0xff]);
         assert_eq!(job_id(&storage, None), None);
         let full = MemoryStorage::default();

@@ -269,16 +269,11 @@ impl RunningJob {
             }),
             Some(Ok(Outcome::Cancelled { stuck })) => {
                 let stuck = stuck_subtasks(&stuck);
-                Err(Error::cancelled(format_args!(
-                    "job '{job}' was cancelled{stuck}"
-                )))
+                Err(Error::cancelled(format_args!("job '{job}' was cancelled{stuck}")))
             }
-            Some(Ok(Outcome::Failed {
-                fault: error,
-                stuck,
-                given_up,
-                ..
-            })) => Err(failed(&job, error, &stuck, given_up.as_deref())),
+            Some(Ok(Outcome::Failed { fault: error, stuck, given_up, .. })) => {
+                Err(failed(&job, error, &stuck, given_up.as_deref()))
+            }
             _ => {
                 let error = Error::internal("the thread of the job panicked");
                 Err(failed(&job, error, &[], None))

@@ -82,10 +82,7 @@ pub struct SupervisionTimeouts {
 
 impl Default for SupervisionTimeouts {
     fn default() -> Self {
-        SupervisionTimeouts {
-            turn: DEFAULT_TURN_PATIENCE,
-            stop: DEFAULT_STOP_PATIENCE,
-        }
+        SupervisionTimeouts { turn: DEFAULT_TURN_PATIENCE, stop: DEFAULT_STOP_PATIENCE }
     }
 }
 
@@ -174,11 +171,7 @@ impl Supervisor {
         began: Instant,
         done: impl FnOnce(Outcome) + 'static,
     ) -> Self {
-        let alive: Vec<_> = job
-            .tasks
-            .iter()
-            .map(|t| vec![true; t.parallelism as usize])
-            .collect();
+        let alive: Vec<_> = job.tasks.iter().map(|t| vec![true; t.parallelism as usize]).collect();
         let unopened = alive.iter().map(Vec::len).sum();
         Supervisor {
             starting: job.task_ids().collect(),
@@ -252,8 +245,7 @@ impl Supervisor {
     fn stop_all(&mut self) {
         self.directory.order_all(&Order::Kill);
         // A later failure or a cancellation must not extend the wait.
-        self.give_up_at
-            .get_or_insert(Instant::now() + self.patience.stop);
+        self.give_up_at.get_or_insert(Instant::now() + self.patience.stop);
         if self.awaits_answer()
             && let Some(events) = &self.region_events
         {
@@ -292,10 +284,7 @@ impl Supervisor {
         };
         let subtasks = tasks.iter().flat_map(|task| {
             let all = 0..self.job.tasks[task.0 as usize].parallelism;
-            all.map(|subtask| SubtaskRef {
-                task: task.0,
-                subtask,
-            })
+            all.map(|subtask| SubtaskRef { task: task.0, subtask })
         });
         coordinator.do_send(CheckpointEvent(Event::SubtasksLost {
             subtasks: subtasks.collect(),
@@ -327,10 +316,7 @@ impl Supervisor {
         if let Some(region) = &mut self.failed_region
             && !is_stopping
             && region.give_up_at.is_some()
-            && region
-                .tasks
-                .iter()
-                .all(|task| !self.alive[task.0 as usize].contains(&true))
+            && region.tasks.iter().all(|task| !self.alive[task.0 as usize].contains(&true))
         {
             region.give_up_at = None;
             let (tasks, error) = (region.tasks.clone(), region.cause.0.clone());

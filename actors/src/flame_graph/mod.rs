@@ -137,10 +137,7 @@ impl Call {
     fn call(&mut self, name: &str) -> &mut Call {
         let known = self.calls.iter().position(|call| call.name == name);
         let index = known.unwrap_or_else(|| {
-            self.calls.push(Call {
-                name: name.to_owned(),
-                ..Call::default()
-            });
+            self.calls.push(Call { name: name.to_owned(), ..Call::default() });
             self.calls.len() - 1
         });
         &mut self.calls[index]
@@ -148,19 +145,13 @@ impl Call {
 
     /// Adds the called functions with at least `min_samples` to `frames`, the most frequent first.
     fn add_frames(mut self, min_samples: u64, depth: u32, mut begin: u64, frames: &mut Vec<Frame>) {
-        self.calls
-            .sort_by(|a, b| (b.samples, &a.name).cmp(&(a.samples, &b.name)));
+        self.calls.sort_by(|a, b| (b.samples, &a.name).cmp(&(a.samples, &b.name)));
         for mut call in self.calls {
             if call.samples < min_samples {
                 return;
             }
             let samples = call.samples;
-            frames.push(Frame {
-                name: std::mem::take(&mut call.name),
-                depth,
-                begin,
-                samples,
-            });
+            frames.push(Frame { name: std::mem::take(&mut call.name), depth, begin, samples });
             call.add_frames(min_samples, depth + 1, begin, frames);
             begin += samples;
         }
@@ -169,9 +160,7 @@ impl Call {
 
 fn is_hidden(name: &str) -> bool {
     let name = name.trim_start_matches('<');
-    HIDDEN_FUNCTIONS
-        .iter()
-        .any(|prefix| name.starts_with(prefix))
+    HIDDEN_FUNCTIONS.iter().any(|prefix| name.starts_with(prefix))
 }
 
 /// Returns the last names of a path, without type parameters: `Map::process` for
@@ -242,10 +231,7 @@ mod tests {
         let cases = [
             ("shop::appraise", "shop::appraise"),
             ("shop::main::{closure#2}", "shop::main::{closure}"),
-            (
-                "shop::main::{{closure}}::h0123456789abcdef",
-                "shop::main::{closure}",
-            ),
+            ("shop::main::{{closure}}::h0123456789abcdef", "shop::main::{closure}"),
             (
                 "<engine::node::Node<O, fn(u8) -> engine::X> as engine::Collector<T>>::collect",
                 "Node::collect",
@@ -262,11 +248,7 @@ mod tests {
     #[test]
     fn stacks_are_merged_below_the_turn_of_a_subtask() {
         let stack = |names: &[&str]| -> Vec<String> {
-            let begin = [
-                "start",
-                "tidegate_engine::task::Subtask::step",
-                "std::panic::x",
-            ];
+            let begin = ["start", "tidegate_engine::task::Subtask::step", "std::panic::x"];
             let names = begin.iter().chain(names);
             names.map(|name| (*name).to_owned()).collect()
         };
@@ -279,9 +261,7 @@ mod tests {
         ];
         let graph = FlameGraph::new("subtasks-0", Duration::from_secs(1), stacks);
         let frames = graph.frames.iter();
-        let seen: Vec<_> = frames
-            .map(|f| (&*f.name, f.depth, f.begin, f.samples))
-            .collect();
+        let seen: Vec<_> = frames.map(|f| (&*f.name, f.depth, f.begin, f.samples)).collect();
         let wanted = [
             ("shop::work", 0, 0, 899),
             ("shop::add", 1, 0, 600),

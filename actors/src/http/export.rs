@@ -46,9 +46,8 @@ async fn read<T: Send + 'static>(
 }
 
 fn unreadable(id: u64, reason: &str) -> HttpResponse {
-    HttpResponse::Gone().body(format!(
-        "the job's master could not read checkpoint {id}: {reason}\n"
-    ))
+    HttpResponse::Gone()
+        .body(format!("the job's master could not read checkpoint {id}: {reason}\n"))
 }
 
 async fn metadata(
@@ -87,12 +86,7 @@ async fn files(
         Ok(files) => files.into(),
         Err(reason) => return unreadable(id, &reason),
     };
-    let sender = FileSender {
-        export,
-        checkpoint,
-        files,
-        offset: 0,
-    };
+    let sender = FileSender { export, checkpoint, files, offset: 0 };
     HttpResponse::Ok().streaming(stream::try_unfold(sender, FileSender::next_chunk))
 }
 

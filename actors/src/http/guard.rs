@@ -23,11 +23,7 @@ pub(super) struct Guard {
 
 impl Guard {
     pub fn new(address: SocketAddr, settings: &HttpSettings) -> Self {
-        Guard {
-            address,
-            token: settings.token.clone(),
-            show_records: settings.show_records,
-        }
+        Guard { address, token: settings.token.clone(), show_records: settings.show_records }
     }
 
     /// Returns the error response for a request without permission; `None` if the request is permitted.
@@ -130,10 +126,7 @@ mod tests {
     use actix_web::test::TestRequest;
 
     fn rejected(token: Option<&str>, request: TestRequest) -> Option<u16> {
-        let settings = HttpSettings {
-            token: token.map(str::to_owned),
-            ..HttpSettings::default()
-        };
+        let settings = HttpSettings { token: token.map(str::to_owned), ..HttpSettings::default() };
         let guard = Guard::new(([127, 0, 0, 1], 8081).into(), &settings);
         let rejection = guard.reject(&request.to_srv_request());
         rejection.map(|response| response.status().as_u16())
@@ -145,20 +138,10 @@ mod tests {
 
     #[test]
     fn only_requests_to_this_machine_from_its_own_pages_are_answered() {
-        for host in [
-            "localhost:8081",
-            "127.0.0.1:8081",
-            "[::1]:8081",
-            "localhost",
-        ] {
+        for host in ["localhost:8081", "127.0.0.1:8081", "[::1]:8081", "localhost"] {
             assert_eq!(rejected(None, get(host)), None, "{host}");
         }
-        for host in [
-            "evil.example:8081",
-            "192.168.1.7:8081",
-            "",
-            "localhost.evil.example",
-        ] {
+        for host in ["evil.example:8081", "192.168.1.7:8081", "", "localhost.evil.example"] {
             assert_eq!(rejected(None, get(host)), Some(403), "{host}");
         }
         let from = |origin: &str| get("localhost:8081").insert_header((header::ORIGIN, origin));
@@ -166,10 +149,7 @@ mod tests {
         for origin in ["http://localhost:3000", "https://evil.example", "null"] {
             assert_eq!(rejected(None, from(origin)), Some(403), "{origin}");
         }
-        assert_eq!(
-            rejected(None, get("localhost").method(Method::POST)),
-            Some(405)
-        );
+        assert_eq!(rejected(None, get("localhost").method(Method::POST)), Some(405));
     }
 
     #[test]

@@ -46,10 +46,7 @@ mod tests {
             graph.add_operator(vertex, "numbers", "source");
             graph.set_factory(task, Arc::new(|_| unreachable!("nothing runs")));
         });
-        let settings = JobSettings {
-            parallelism: 1,
-            ..JobSettings::default()
-        };
+        let settings = JobSettings { parallelism: 1, ..JobSettings::default() };
         let job = graph.finish("asked", settings).expect("a sound graph");
         Telemetry::new(Arc::new(job), Clock::System)
     }
@@ -71,10 +68,8 @@ mod tests {
     #[test]
     fn one_connection_gets_the_headers_of_each_path() {
         actix_rt::System::new().block_on(async {
-            let settings = HttpSettings {
-                address: Some("127.0.0.1:0".to_owned()),
-                ..HttpSettings::default()
-            };
+            let settings =
+                HttpSettings { address: Some("127.0.0.1:0".to_owned()), ..HttpSettings::default() };
             let socket = HttpSocket::bind(&settings).expect("a free port");
             let address = socket.address();
             let server = socket.serve(telemetry()).expect("it serves");
@@ -92,10 +87,7 @@ mod tests {
                 // A body would be in front of the next answer.
                 let answer = head(&mut stream, path).await;
                 assert!(answer.starts_with("HTTP/1.1 200"), "{path}: {answer}");
-                assert!(
-                    answer.contains(&format!("content-type: {kind}")),
-                    "{answer}"
-                );
+                assert!(answer.contains(&format!("content-type: {kind}")), "{answer}");
             }
             handle.stop(false).await;
         });

@@ -76,15 +76,8 @@ pub struct HttpSettings {
 impl HttpSettings {
     /// Creates settings for an address. The token comes from the environment, if [`TOKEN_VARIABLE`] is set.
     pub fn from_env(address: Option<&str>) -> Self {
-        let token = std::env::var(TOKEN_VARIABLE)
-            .ok()
-            .filter(|token| !token.is_empty());
-        HttpSettings {
-            address: address.map(str::to_owned),
-            token,
-            show_records: false,
-            tls: None,
-        }
+        let token = std::env::var(TOKEN_VARIABLE).ok().filter(|token| !token.is_empty());
+        HttpSettings { address: address.map(str::to_owned), token, show_records: false, tls: None }
     }
 }
 
@@ -154,15 +147,10 @@ impl HttpSocket {
             None => first_free()?,
         };
         let unspecified = SocketAddr::from((Ipv4Addr::UNSPECIFIED, 0));
-        let address = listener.local_addr().map_err(|cause| HttpError::Bind {
-            address: unspecified,
-            cause,
-        })?;
-        Ok(HttpSocket {
-            listener,
-            address,
-            settings,
-        })
+        let address = listener
+            .local_addr()
+            .map_err(|cause| HttpError::Bind { address: unspecified, cause })?;
+        Ok(HttpSocket { listener, address, settings })
     }
 
     /// Returns the bound address, with the port that the system chose.
@@ -197,9 +185,7 @@ impl HttpSocket {
                 .configure(export::routes)
                 .configure(routes::routes)
         };
-        let server = HttpServer::new(app)
-            .workers(1)
-            .max_connections(MAX_CONNECTIONS);
+        let server = HttpServer::new(app).workers(1).max_connections(MAX_CONNECTIONS);
         // The job handles signals. By default, the server would stop at the first one.
         let server = server.disable_signals();
         if let Some(files) = &self.settings.tls {
@@ -230,18 +216,11 @@ fn resolve(address: &str) -> Result<SocketAddr, HttpError> {
         return Ok((Ipv4Addr::LOCALHOST, port).into());
     }
     // `localhost` may resolve to an IPv6 address, which clients of 127.0.0.1 don't reach.
-    if let Some(port) = address
-        .strip_prefix(DEFAULT_HOST)
-        .and_then(|rest| rest.strip_prefix(':'))
-    {
+    if let Some(port) = address.strip_prefix(DEFAULT_HOST).and_then(|rest| rest.strip_prefix(':')) {
         let port = port.parse::<u16>().map_err(|_| unknown())?;
         return Ok((Ipv4Addr::LOCALHOST, port).into());
     }
-    address
-        .to_socket_addrs()
-        .ok()
-        .and_then(|mut found| found.next())
-        .ok_or_else(unknown)
+    address.to_socket_addrs().ok().and_then(|mut found| found.next()).ok_or_else(unknown)
 }
 
 #[cfg(test)]
@@ -267,9 +246,7 @@ mod tests {
             }
         }
         for token in [None, Some("")] {
-            let error = bind("0.0.0.0:0", token)
-                .expect_err("unprotected")
-                .to_string();
+            let error = bind("0.0.0.0:0", token).expect_err("unprotected").to_string();
             assert!(error.contains("set TIDEGATE_TOKEN"), "{error}");
         }
         assert!(bind("0.0.0.0:0", Some("secret")).is_ok());
@@ -302,10 +279,7 @@ mod tests {
 
     #[test]
     fn a_token_is_not_shown() {
-        let settings = HttpSettings {
-            token: Some("secret".into()),
-            ..HttpSettings::default()
-        };
+        let settings = HttpSettings { token: Some("secret".into()), ..HttpSettings::default() };
         assert!(!format!("{settings:?}").contains("secret"));
     }
 }

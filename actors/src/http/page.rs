@@ -6,11 +6,7 @@ use actix_web::{HttpResponse, web};
 
 /// Path, type and content of each file.
 const FILES: [(&str, &str, &str); 3] = [
-    (
-        "/",
-        "text/html; charset=utf-8",
-        include_str!("../../dashboard/dist/index.html"),
-    ),
+    ("/", "text/html; charset=utf-8", include_str!("../../dashboard/dist/index.html")),
     (
         "/dashboard.js",
         "text/javascript; charset=utf-8",

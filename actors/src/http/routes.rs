@@ -96,10 +96,7 @@ pub(super) fn routes(config: &mut web::ServiceConfig) {
                 .route("/figures", get().to(figures))
                 .route("/history", get().to(history))
                 .route("/subtasks", get().to(subtasks::list))
-                .route(
-                    "/subtasks/{subtask}/flame-graph",
-                    get().to(subtasks::flame_graph),
-                )
+                .route("/subtasks/{subtask}/flame-graph", get().to(subtasks::flame_graph))
                 .route("/events", get().to(events))
                 .route("/checkpoints", get().to(checkpoints))
                 .route("/observe", get().to(observe))
@@ -109,9 +106,8 @@ pub(super) fn routes(config: &mut web::ServiceConfig) {
 
 /// Returns the response for an unknown job.
 pub(super) fn job_not_found(id: &str) -> HttpResponse {
-    HttpResponse::NotFound().body(format!(
-        "job '{id}' not found; /tidegate/v1/jobs lists the job of this server\n"
-    ))
+    HttpResponse::NotFound()
+        .body(format!("job '{id}' not found; /tidegate/v1/jobs lists the job of this server\n"))
 }
 
 /// Returns the response of `answer` if `id` is that of the job.
@@ -120,11 +116,7 @@ pub(super) fn of_job(
     telemetry: &Telemetry,
     answer: impl FnOnce(&Telemetry) -> HttpResponse,
 ) -> HttpResponse {
-    if id == CURRENT || id == telemetry.id {
-        answer(telemetry)
-    } else {
-        job_not_found(id)
-    }
+    if id == CURRENT || id == telemetry.id { answer(telemetry) } else { job_not_found(id) }
 }
 
 async fn metrics(names: Query<Names>, telemetry: Data<Telemetry>) -> HttpResponse {
@@ -162,9 +154,7 @@ async fn whole_report(
 }
 
 async fn figures(id: Path<String>, telemetry: Data<Telemetry>) -> HttpResponse {
-    of_job(&id, &telemetry, |telemetry| {
-        HttpResponse::Ok().json(&*telemetry.live.latest())
-    })
+    of_job(&id, &telemetry, |telemetry| HttpResponse::Ok().json(&*telemetry.live.latest()))
 }
 
 /// Sends the metrics of each second, until the job has ended.
@@ -215,15 +205,11 @@ async fn events(id: Path<String>, after: Query<After>, telemetry: Data<Telemetry
 }
 
 async fn checkpoints(id: Path<String>, telemetry: Data<Telemetry>) -> HttpResponse {
-    of_job(&id, &telemetry, |telemetry| {
-        HttpResponse::Ok().json(telemetry.checkpoints.latest())
-    })
+    of_job(&id, &telemetry, |telemetry| HttpResponse::Ok().json(telemetry.checkpoints.latest()))
 }
 
 async fn observe(id: Path<String>, telemetry: Data<Telemetry>) -> HttpResponse {
-    of_job(&id, &telemetry, |telemetry| {
-        HttpResponse::Ok().json(telemetry.observe())
-    })
+    of_job(&id, &telemetry, |telemetry| HttpResponse::Ok().json(telemetry.observe()))
 }
 
 /// Samples the next records on an edge.
@@ -294,11 +280,7 @@ fn summarize(records: Vec<SampledRecord>, rates: &[f64]) -> RecordSample {
             example: example.value.clone(),
         })
         .collect();
-    keys.sort_by(|a, b| {
-        b.share
-            .total_cmp(&a.share)
-            .then_with(|| a.hash.cmp(&b.hash))
-    });
+    keys.sort_by(|a, b| b.share.total_cmp(&a.share).then_with(|| a.hash.cmp(&b.hash)));
     keys.truncate(10);
     RecordSample { records, keys }
 }
@@ -309,19 +291,12 @@ mod tests {
 
     #[test]
     fn the_most_frequent_key_comes_first() {
-        let record = |hash, value: &str| SampledRecord {
-            at: None,
-            hash,
-            to: 1,
-            value: value.to_owned(),
-        };
+        let record =
+            |hash, value: &str| SampledRecord { at: None, hash, to: 1, value: value.to_owned() };
         let few = [(7, "a"), (9, "b"), (9, "c"), (9, "d")].map(|(hash, text)| record(hash, text));
         let sample = summarize(few.to_vec(), &[]);
         let shares: Vec<_> = sample.keys.iter().map(|key| key.share).collect();
-        assert_eq!(
-            (sample.keys[0].hash.as_str(), shares),
-            ("0000000000000009", vec![0.75, 0.25])
-        );
+        assert_eq!((sample.keys[0].hash.as_str(), shares), ("0000000000000009", vec![0.75, 0.25]));
         assert_eq!(sample.keys[0].example, "b");
         assert_eq!(summarize(Vec::new(), &[]), RecordSample::default());
         // The other consumer gets a tenth of the records, though as many of them are sampled.

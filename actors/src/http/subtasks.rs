@@ -97,11 +97,7 @@ fn select<'a>(
     let count = selected.len();
     selected.drain(..query.offset.min(count));
     selected.truncate(query.limit.unwrap_or(count));
-    ChosenSubtasks {
-        count,
-        subtasks: selected,
-        spread,
-    }
+    ChosenSubtasks { count, subtasks: selected, spread }
 }
 
 /// Records a flame graph of the thread that runs the subtasks with a number.
@@ -120,10 +116,7 @@ pub(super) async fn flame_graph(
     };
     let request = FlameGraphRequest {
         subtask,
-        seconds: seconds
-            .seconds
-            .unwrap_or(3)
-            .clamp(1, MAX_FLAME_GRAPH_SECONDS),
+        seconds: seconds.seconds.unwrap_or(3).clamp(1, MAX_FLAME_GRAPH_SECONDS),
     };
     let recorded = match found.worker {
         Some(worker) => telemetry.workers.flame_graph(worker, request).await,

@@ -109,10 +109,7 @@ impl JobManagers {
 
     /// Gives up soon if nothing listens at any address. Processes of a cluster wait longer, as their JobManagers restart.
     pub fn for_command(self) -> Self {
-        JobManagers {
-            refused_patience: REFUSED_PATIENCE,
-            ..self
-        }
+        JobManagers { refused_patience: REFUSED_PATIENCE, ..self }
     }
 
     /// Creates a client for the cluster at this URL. If this user has started the cluster on this machine, token and
@@ -152,22 +149,13 @@ impl JobManagers {
     /// Sets the certificates.
     pub fn with_tls(self, tls: Option<TlsFiles>) -> Self {
         let (agent, downloads) = (OnceLock::new(), OnceLock::new());
-        JobManagers {
-            agent,
-            downloads,
-            tls,
-            ..self
-        }
+        JobManagers { agent, downloads, tls, ..self }
     }
 
     /// Sets the longest wait for each response.
     pub fn waiting_for(self, timeout: Duration) -> Self {
         let agent = OnceLock::new();
-        JobManagers {
-            agent,
-            timeout,
-            ..self
-        }
+        JobManagers { agent, timeout, ..self }
     }
 
     fn agent(&self) -> Result<&Agent, ureq::Error> {
@@ -200,10 +188,7 @@ impl JobManagers {
 
     /// Returns the URLs of all known JobManagers.
     pub fn urls(&self) -> Vec<String> {
-        self.urls
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
-            .clone()
+        self.urls.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
     /// Returns the URL of the JobManager that answered last.
@@ -313,10 +298,7 @@ impl JobManagers {
         let text = if text.is_empty() { "null" } else { &text };
         serde_json::from_str(text).map_err(|error| {
             let advice = "run the same version of Tidegate as the cluster";
-            rejected(
-                0,
-                format!("could not decode the response: {error}; {advice}"),
-            )
+            rejected(0, format!("could not decode the response: {error}; {advice}"))
         })
     }
 
@@ -370,9 +352,8 @@ impl JobManagers {
     ) -> Result<Box<dyn io::Read>, CallError> {
         let answer = self.send(|url| {
             let method = body.map_or(Method::GET, |_| Method::POST);
-            let mut request = ureq::http::Request::builder()
-                .method(method)
-                .uri(format!("{url}{path}"));
+            let mut request =
+                ureq::http::Request::builder().method(method).uri(format!("{url}{path}"));
             if let Some(token) = &self.token {
                 request = request.header("Authorization", format!("Bearer {token}"));
             }

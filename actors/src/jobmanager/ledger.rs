@@ -24,12 +24,8 @@ impl ClusterLedger {
 impl CheckpointLedger for ClusterLedger {
     fn record(&self, id: CheckpointId, location: &str) -> Recording {
         let path = format!("/tidegate/v1/internal/masters/{}/checkpoints", self.job);
-        let checkpoint = CheckpointEntry {
-            run: self.run,
-            id: id.0,
-            location: location.to_owned(),
-            created: 0,
-        };
+        let checkpoint =
+            CheckpointEntry { run: self.run, id: id.0, location: location.to_owned(), created: 0 };
         let traits = self.traits();
         let notice = CheckpointNotice { checkpoint, traits };
         self.managers.post(&path, &notice).unwrap_or_else(|error| {

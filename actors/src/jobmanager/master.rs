@@ -125,10 +125,7 @@ pub fn lead(role: &MasterRole, job: Job, mut settings: RunSettings, storage: Str
     let managers = managers.with_tls(tls.as_ref().map(TlsSettings::to_jobmanager));
     let managers = Arc::new(managers);
     let left = take_checkpoints(&mut settings);
-    let handover = left
-        .as_ref()
-        .map(|left| left.handover.clone())
-        .unwrap_or_default();
+    let handover = left.as_ref().map(|left| left.handover.clone()).unwrap_or_default();
     handover.set_start(role.takes_over, role.resume_at);
     if let Some(checkpointing) = &mut settings.checkpointing {
         if let Some(region) = &role.region {
@@ -187,10 +184,7 @@ pub fn lead(role: &MasterRole, job: Job, mut settings: RunSettings, storage: Str
 
 /// Starts the job's thread.
 fn start(role: &MasterRole, job: Job, settings: RunSettings) -> Result<RunningJob> {
-    let checkpointing = settings
-        .checkpointing
-        .as_ref()
-        .zip(job.settings.checkpoints.as_ref());
+    let checkpointing = settings.checkpointing.as_ref().zip(job.settings.checkpoints.as_ref());
     // Such a run would not wait for the switch, and write beside the present one.
     if role.takes_over && !checkpointing.is_some_and(|(c, _)| c.takes_checkpoints()) {
         return Err(Error::user(

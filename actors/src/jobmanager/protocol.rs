@@ -82,12 +82,7 @@ pub struct JobEnd {
 impl JobEnd {
     /// Creates the end of a job that has neither a result nor a report.
     pub fn without_result(status: JobStatus, error: Option<Error>) -> Self {
-        JobEnd {
-            status,
-            error,
-            result: None,
-            last: None,
-        }
+        JobEnd { status, error, result: None, last: None }
     }
 }
 

@@ -25,10 +25,7 @@ pub enum ScalingAction {
 impl ScalingAction {
     /// Returns `true` if the size changes.
     pub fn is_change(self) -> bool {
-        matches!(
-            self,
-            ScalingAction::ScaleUp | ScalingAction::ScaleDown | ScalingAction::GoBack
-        )
+        matches!(self, ScalingAction::ScaleUp | ScalingAction::ScaleDown | ScalingAction::GoBack)
     }
 }
 

@@ -86,10 +86,7 @@ impl Upgrade {
         program: Option<(&Job, &Submission)>,
     ) -> Result {
         let spec = program.map(|(graph, submission)| upload(managers, graph, submission));
-        let request = UpgradeRequest {
-            spec: spec.transpose()?,
-            options: self.options,
-        };
+        let request = UpgradeRequest { spec: spec.transpose()?, options: self.options };
 
         let mut path = path(job, &self.id);
         if self.allow_non_restored_state {

@@ -99,10 +99,7 @@ pub struct InputFigures {
 impl VertexFigures {
     /// Returns the backlog without the latest burst, for which the job has time until the next one.
     pub(crate) fn overdue(&self) -> Option<u64> {
-        let burst = self
-            .input
-            .bursts
-            .map_or(0.0, |bursts| bursts.rate * bursts.seconds);
+        let burst = self.input.bursts.map_or(0.0, |bursts| bursts.rate * bursts.seconds);
         Some(self.pending?.saturating_sub(burst.ceil() as u64))
     }
 }

@@ -46,9 +46,8 @@ fn job_samples(telemetry: &Telemetry, labels: &Labels) -> Vec<MetricSample> {
     let checkpoints = telemetry.checkpoints.latest();
     let (counts, last) = (checkpoints.counts, checkpoints.latest.completed);
     // Flink reports -1 before the first checkpoint.
-    let of_last = last.map_or((-1.0, -1.0), |last| {
-        (last.end_to_end_duration as f64, last.state_size as f64)
-    });
+    let of_last =
+        last.map_or((-1.0, -1.0), |last| (last.end_to_end_duration as f64, last.state_size as f64));
     let values = [
         ("uptime", figures.uptime_ms as f64),
         ("numRestarts", f64::from(figures.attempt.saturating_sub(1))),
@@ -60,9 +59,7 @@ fn job_samples(telemetry: &Telemetry, labels: &Labels) -> Vec<MetricSample> {
         ("lastCheckpointSize", of_last.1),
     ];
     let values = values.into_iter();
-    values
-        .map(|(name, value)| sample(&["jobmanager", "job"], name, labels, value))
-        .collect()
+    values.map(|(name, value)| sample(&["jobmanager", "job"], name, labels, value)).collect()
 }
 
 /// Returns the metrics that a TaskManager of Flink has for each subtask.
@@ -142,10 +139,7 @@ pub fn of_task(subtask: &SubtaskFigures) -> [(&'static str, f64); 11] {
         ("busyTimeMsPerSecond", 1000.0 * subtask.busy),
         ("backPressuredTimeMsPerSecond", 1000.0 * subtask.blocked),
         ("idleTimeMsPerSecond", 1000.0 * idle),
-        (
-            "isBackPressured",
-            f64::from(u8::from(subtask.blocked > 0.5)),
-        ),
+        ("isBackPressured", f64::from(u8::from(subtask.blocked > 0.5))),
         ("mailboxSize", subtask.queued as f64),
     ]
 }

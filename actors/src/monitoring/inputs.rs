@@ -15,10 +15,8 @@ impl InputWatch {
         let mut is_complete = vec![true; vertices.len()];
         telemetry.stats.each(|id, _, stats| {
             let vertex = &mut vertices[id];
-            vertex.input.partitions = vertex
-                .input
-                .partitions
-                .saturating_add(stats.splits.partitions());
+            vertex.input.partitions =
+                vertex.input.partitions.saturating_add(stats.splits.partitions());
             vertex.input.is_held |= stats.splits.is_held();
             match stats.splits.pending() {
                 Some(pending) => {
@@ -32,10 +30,8 @@ impl InputWatch {
         self.0.resize(vertices.len(), Arrivals::default());
         for (id, vertex) in vertices.iter_mut().enumerate() {
             let pending = vertex.pending.filter(|_| is_complete[id]);
-            self.0[id].add(
-                second,
-                pending.map(|pending| pending.saturating_add(vertex.records_in)),
-            );
+            self.0[id]
+                .add(second, pending.map(|pending| pending.saturating_add(vertex.records_in)));
             vertex.input.bursts = self.0[id].bursts();
         }
     }

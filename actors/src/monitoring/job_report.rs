@@ -97,11 +97,7 @@ impl JobDescription {
         let job = &telemetry.job;
         let edges = (0..job.edges.len() as u32).map(|edge| {
             let (from, to) = job.ends(EdgeId(edge));
-            JobEdge {
-                from: from.0,
-                to: to.0,
-                kind: job.edges[edge as usize].kind,
-            }
+            JobEdge { from: from.0, to: to.0, kind: job.edges[edge as usize].kind }
         });
         JobDescription {
             job: JobEntry::new(telemetry),

@@ -37,10 +37,7 @@ pub enum JobStatus {
 impl JobStatus {
     /// Returns `true` if the job has ended.
     pub fn has_ended(self) -> bool {
-        matches!(
-            self,
-            JobStatus::Finished | JobStatus::Canceled | JobStatus::Failed
-        )
+        matches!(self, JobStatus::Finished | JobStatus::Canceled | JobStatus::Failed)
     }
 }
 
@@ -138,10 +135,7 @@ pub struct Journal {
 impl Journal {
     /// Creates an empty journal.
     pub fn new(clock: Clock) -> Self {
-        Journal {
-            entries: Arc::default(),
-            clock,
-        }
+        Journal { entries: Arc::default(), clock }
     }
 
     fn lock(&self) -> MutexGuard<'_, Entries> {
@@ -226,14 +220,7 @@ impl Journal {
     pub(crate) fn add(&self, kind: EventKind, text: String, operator: Option<String>) {
         let at = self.clock.now().0;
         let mut entries = self.lock();
-        let event = JobEvent {
-            number: 0,
-            at,
-            attempt: entries.attempt,
-            kind,
-            text,
-            operator,
-        };
+        let event = JobEvent { number: 0, at, attempt: entries.attempt, kind, text, operator };
         if kind == EventKind::Failure {
             entries.failure = Some(event.clone());
         }
@@ -271,10 +258,7 @@ mod tests {
         assert_eq!(all.len(), MAX_EVENTS);
         let kinds = [all[0].kind, all[1].kind];
         assert_eq!(kinds, [EventKind::Status, EventKind::Checkpoint]);
-        assert_eq!(
-            all[1].text, "checkpoint 1",
-            "the oldest checkpoint is dropped"
-        );
+        assert_eq!(all[1].text, "checkpoint 1", "the oldest checkpoint is dropped");
         assert_eq!(journal.events(MAX_EVENTS as u64).len(), 1);
         assert_eq!(journal.status().0, JobStatus::Initializing);
     }

@@ -26,10 +26,7 @@ struct Kept {
 
 impl Default for LiveBoard {
     fn default() -> Self {
-        LiveBoard {
-            latest: Arc::new(watch::Sender::default()),
-            kept: Arc::default(),
-        }
+        LiveBoard { latest: Arc::new(watch::Sender::default()), kept: Arc::default() }
     }
 }
 

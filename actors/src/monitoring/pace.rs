@@ -39,10 +39,7 @@ impl Pace {
                 .map(|(_, vertex)| rate(vertex))
                 .sum()
         };
-        let watermarks = figures
-            .vertices
-            .iter()
-            .filter_map(|vertex| vertex.watermark);
+        let watermarks = figures.vertices.iter().filter_map(|vertex| vertex.watermark);
 
         Pace {
             at: figures.at,

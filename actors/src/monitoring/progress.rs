@@ -113,11 +113,7 @@ impl Progress {
         let (at, read) = self.before.first().copied().unwrap_or_default();
         self.before.push((now.elapsed, now.read));
         let seconds = now.elapsed.saturating_sub(at).as_secs_f64();
-        if seconds > 0.0 {
-            (now.read.saturating_sub(read) as f64 / seconds) as u64
-        } else {
-            0
-        }
+        if seconds > 0.0 { (now.read.saturating_sub(read) as f64 / seconds) as u64 } else { 0 }
     }
 }
 
@@ -195,11 +191,7 @@ impl ProgressThread {
     pub fn start(telemetry: Telemetry) -> Self {
         let (stop, stopped) = mpsc::channel::<()>();
         let terminal = io::stderr().is_terminal();
-        let period = if terminal {
-            TERMINAL_INTERVAL
-        } else {
-            LOG_INTERVAL
-        };
+        let period = if terminal { TERMINAL_INTERVAL } else { LOG_INTERVAL };
         let show = move || {
             let mut progress = Progress::default();
             let mut shown = false;
@@ -215,23 +207,14 @@ impl ProgressThread {
             };
             if finished {
                 // A new `Progress` has no earlier lines, so it shows the rate of the whole job.
-                print(
-                    terminal,
-                    &Progress::default().line(&Figures::of(&telemetry)),
-                );
+                print(terminal, &Progress::default().line(&Figures::of(&telemetry)));
             } else if shown && terminal {
                 print(terminal, &progress.line(&Figures::of(&telemetry)));
             }
             stderr::keep_line();
         };
-        let thread = thread::Builder::new()
-            .name("tidegate-progress".into())
-            .spawn(show)
-            .ok();
-        ProgressThread {
-            stop: Some(stop),
-            thread,
-        }
+        let thread = thread::Builder::new().name("tidegate-progress".into()).spawn(show).ok();
+        ProgressThread { stop: Some(stop), thread }
     }
 
     /// Shows a last line with the totals of the job. Must only be called if the job has succeeded.
@@ -265,11 +248,7 @@ mod tests {
     use super::*;
 
     fn at(ms: u64, read: u64) -> Figures {
-        Figures {
-            elapsed: Duration::from_millis(ms),
-            read,
-            ..Figures::default()
-        }
+        Figures { elapsed: Duration::from_millis(ms), read, ..Figures::default() }
     }
 
     #[test]
@@ -324,12 +303,8 @@ mod tests {
 
     #[test]
     fn numbers_have_thousands_separators() {
-        for (number, text) in [
-            (0, "0"),
-            (999, "999"),
-            (1_000, "1,000"),
-            (12_345_678, "12,345,678"),
-        ] {
+        for (number, text) in [(0, "0"), (999, "999"), (1_000, "1,000"), (12_345_678, "12,345,678")]
+        {
             assert_eq!(grouped(number), text);
         }
     }

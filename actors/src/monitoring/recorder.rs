@@ -184,10 +184,7 @@ impl Recorder {
         let (job, stages) = (&self.telemetry.job, &self.telemetry.stages);
         let late = self.late.diagnose(job, subtasks);
         let found = late.unwrap_or_else(|| blame_stage(found, job, stages));
-        if self
-            .diagnosis
-            .update(add_checkpoints(found, checkpoints), at)
-        {
+        if self.diagnosis.update(add_checkpoints(found, checkpoints), at) {
             self.report_diagnosis();
         }
         let mut diagnosis = self.diagnosis.current().clone();
@@ -203,9 +200,7 @@ impl Recorder {
 
     /// Adds a new reason for the job's pace to the log and the journal.
     fn report_diagnosis(&self) {
-        let Diagnosis {
-            kind, text, advice, ..
-        } = self.diagnosis.current();
+        let Diagnosis { kind, text, advice, .. } = self.diagnosis.current();
         let (job, attempt) = (&self.telemetry.job, self.attempt);
         let message = format!("{text} {advice}");
         let message = message.trim_end();
@@ -251,9 +246,7 @@ impl Recorder {
             all.push(SubtaskFigures {
                 vertex: seen.vertex_id,
                 subtask: seen.subtask,
-                worker: workers
-                    .as_ref()
-                    .map(|ranges| ranges.worker_of(seen.subtask)),
+                worker: workers.as_ref().map(|ranges| ranges.worker_of(seen.subtask)),
                 records_in: counted.records_in,
                 records_out: counted.records_out,
                 bytes_in: seen.bytes_in,
@@ -370,11 +363,7 @@ impl Recorder {
             if std::mem::replace(reported, key) == key {
                 continue;
             }
-            let name = if figures.is_savepoint {
-                "savepoint"
-            } else {
-                "checkpoint"
-            };
+            let name = if figures.is_savepoint { "savepoint" } else { "checkpoint" };
             let (id, duration) = (figures.id, figures.end_to_end_duration);
             let (kind, text) = match &figures.failure_message {
                 Some(reason) => (
@@ -383,10 +372,7 @@ impl Recorder {
                 ),
                 None => (
                     EventKind::Checkpoint,
-                    format!(
-                        "{name} {id} complete in {duration} ms, {} bytes",
-                        figures.state_size
-                    ),
+                    format!("{name} {id} complete in {duration} ms, {} bytes", figures.state_size),
                 ),
             };
             self.telemetry.journal.add(kind, text, None);
@@ -399,9 +385,7 @@ impl Recorder {
             return;
         };
         let edges: Vec<_> = self.telemetry.job.edges_into(VertexId(vertex)).collect();
-        let ends = edges
-            .iter()
-            .flat_map(|e| self.telemetry.stats.edge_ends(e.0));
+        let ends = edges.iter().flat_map(|e| self.telemetry.stats.edge_ends(e.0));
         match self.sampled {
             None => {
                 ends.for_each(|end| end.sampling.request(SAMPLE_RECORDS));
@@ -437,16 +421,12 @@ fn summarize(checkpoints: &CheckpointHistory, at: i64) -> CheckpointSummary {
         last_ms: last.map_or(0, |f| f.end_to_end_duration.max(0) as u64),
         last_bytes: last.map_or(0, |f| f.state_size),
         last_age_ms: last.map_or(0, |f| age(f.trigger_timestamp)),
-        running: checkpoints
-            .history
-            .iter()
-            .find(is_running)
-            .map(|f| RunningCheckpoint {
-                id: f.id,
-                lasts_ms: age(f.trigger_timestamp),
-                acknowledged: f.num_acknowledged_subtasks,
-                subtasks: f.num_subtasks,
-            }),
+        running: checkpoints.history.iter().find(is_running).map(|f| RunningCheckpoint {
+            id: f.id,
+            lasts_ms: age(f.trigger_timestamp),
+            acknowledged: f.num_acknowledged_subtasks,
+            subtasks: f.num_subtasks,
+        }),
     }
 }
 
@@ -461,10 +441,7 @@ fn worst(subtasks: &[SubtaskFigures]) -> Vec<SubtaskFigures> {
     }
     chosen.sort_unstable();
     chosen.dedup();
-    chosen
-        .into_iter()
-        .map(|index: usize| subtasks[index].clone())
-        .collect()
+    chosen.into_iter().map(|index: usize| subtasks[index].clone()).collect()
 }
 
 /// Returns the earliest event times, and the latest one for comparison.

@@ -249,22 +249,15 @@ impl Telemetry {
             let pause = last.subtasks.iter().map(|s| s.timing.sync_micros).max();
             values.extend([
                 ("checkpoint.last.id", last.id.0 as f64),
-                (
-                    "checkpoint.last.duration.seconds",
-                    last.end_to_end_duration as f64 / 1e3,
-                ),
+                ("checkpoint.last.duration.seconds", last.end_to_end_duration as f64 / 1e3),
                 ("checkpoint.last.bytes", last.state_size as f64),
-                (
-                    "checkpoint.last.pause.seconds",
-                    pause.unwrap_or(0) as f64 / 1e6,
-                ),
+                ("checkpoint.last.pause.seconds", pause.unwrap_or(0) as f64 / 1e6),
             ]);
         }
         let values = values.into_iter();
         let values = values.map(|(name, value)| (name, MetricValue::Gauge(value)));
         let all = counted.into_iter().chain(values);
-        all.map(|(name, value)| self.job_sample(name, value))
-            .collect()
+        all.map(|(name, value)| self.job_sample(name, value)).collect()
     }
 
     fn of_job(&self, name: &str, value: f64) -> MetricSample {
@@ -281,10 +274,7 @@ impl Telemetry {
     }
 
     fn of_stage(&self, stage: &StageStatus) -> Vec<MetricSample> {
-        let labels = [
-            ("job", self.job.name.clone()),
-            ("stage", stage.name.clone()),
-        ];
+        let labels = [("job", self.job.name.clone()), ("stage", stage.name.clone())];
         let values = [
             ("pressure", stage.pressure),
             ("queue", stage.queue),
@@ -306,10 +296,7 @@ impl Telemetry {
             ("pressure", report.pressure),
             ("pressure.queue", report.sample.queue),
             ("pressure.credit", report.sample.credit),
-            (
-                "pressure.latency.seconds",
-                report.sample.latency_ms / 1000.0,
-            ),
+            ("pressure.latency.seconds", report.sample.latency_ms / 1000.0),
             ("pressure.errors", report.sample.error_rate),
             ("pressure.memory", report.sample.memory),
             ("pressure.network", report.sample.network),
@@ -327,9 +314,7 @@ pub(crate) fn gauges(
     labels: &[(&str, String)],
     values: &[(&str, f64)],
 ) -> Vec<MetricSample> {
-    let labels = labels
-        .iter()
-        .map(|(name, value)| ((*name).to_owned(), value.clone()));
+    let labels = labels.iter().map(|(name, value)| ((*name).to_owned(), value.clone()));
     let labels: Vec<_> = labels.collect();
     let sample = |(name, value): &(&str, f64)| MetricSample {
         scope: vec![scope.to_owned()],

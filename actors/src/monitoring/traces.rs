@@ -25,16 +25,12 @@ use tidegate_engine::checkpoint::CheckpointId;
 use tidegate_engine::checkpoint::history::{CheckpointFigures, CheckpointStatus};
 
 /// Environment variables with the URL of the collector. The first one that is set counts.
-const ENDPOINT_VARIABLES: [&str; 2] = [
-    "OTEL_EXPORTER_OTLP_TRACES_ENDPOINT",
-    "OTEL_EXPORTER_OTLP_ENDPOINT",
-];
+const ENDPOINT_VARIABLES: [&str; 2] =
+    ["OTEL_EXPORTER_OTLP_TRACES_ENDPOINT", "OTEL_EXPORTER_OTLP_ENDPOINT"];
 
 /// Environment variables with the timeout of a request, in milliseconds. The first one that is set counts.
-const TIMEOUT_VARIABLES: [&str; 2] = [
-    "OTEL_EXPORTER_OTLP_TRACES_TIMEOUT",
-    "OTEL_EXPORTER_OTLP_TIMEOUT",
-];
+const TIMEOUT_VARIABLES: [&str; 2] =
+    ["OTEL_EXPORTER_OTLP_TRACES_TIMEOUT", "OTEL_EXPORTER_OTLP_TIMEOUT"];
 /// The timeout of a request if no variable sets it.
 const DEFAULT_TIMEOUT: Duration = Duration::from_secs(10);
 
@@ -72,10 +68,7 @@ impl TraceThread {
             }
         };
         let thread = thread::Builder::new().name("tidegate-traces".into());
-        Some(TraceThread {
-            stop: Some(stop),
-            thread: thread.spawn(send).ok(),
-        })
+        Some(TraceThread { stop: Some(stop), thread: thread.spawn(send).ok() })
     }
 }
 
@@ -129,10 +122,8 @@ impl Traces {
         if is_local(endpoint) {
             client = client.no_proxy();
         }
-        let exporter = SpanExporter::builder()
-            .with_http()
-            .with_http_client(client.build()?)
-            .build()?;
+        let exporter =
+            SpanExporter::builder().with_http().with_http_client(client.build()?).build()?;
 
         let name = service_name(&SdkProvidedResourceDetector.detect());
         let resource = Resource::builder().with_service_name(name).build();
@@ -152,11 +143,8 @@ impl Traces {
     /// Sends the checkpoints and restarts that have ended since the last call.
     fn send_new(&mut self, telemetry: &Telemetry) {
         let history = telemetry.checkpoints.latest().history;
-        self.sent
-            .retain(|id| history.iter().any(|known| known.id == *id));
-        let ended = history
-            .iter()
-            .filter(|c| c.status != CheckpointStatus::InProgress);
+        self.sent.retain(|id| history.iter().any(|known| known.id == *id));
+        let ended = history.iter().filter(|c| c.status != CheckpointStatus::InProgress);
         for checkpoint in ended {
             if self.sent.insert(checkpoint.id) {
                 self.send_checkpoint(telemetry, checkpoint);
@@ -201,9 +189,7 @@ impl Traces {
         subtasks.sort_by_key(|subtask| -subtask.end_to_end_duration);
         for subtask in subtasks.into_iter().take(MAX_SUBTASK_SPANS) {
             let name = telemetry.job.tasks[subtask.who.task as usize].name.clone();
-            let snapshot = self
-                .tracer
-                .span_builder(format!("{name}/{}", subtask.who.subtask));
+            let snapshot = self.tracer.span_builder(format!("{name}/{}", subtask.who.subtask));
             let snapshot = snapshot
                 .with_start_time(time(began))
                 .with_attributes([KeyValue::new("bytes", subtask.state_size as i64)]);
@@ -221,14 +207,9 @@ mod tests {
 
     #[test]
     fn the_environment_may_name_the_service() {
-        let names = [
-            ("orders", "orders"),
-            ("unknown_service:flights", "tidegate"),
-        ];
+        let names = [("orders", "orders"), ("unknown_service:flights", "tidegate")];
         for (detected, expected) in names {
-            let environment = Resource::builder_empty()
-                .with_service_name(detected)
-                .build();
+            let environment = Resource::builder_empty().with_service_name(detected).build();
             assert_eq!(service_name(&environment), Value::from(expected));
         }
     }

@@ -68,11 +68,7 @@ impl Arrivals {
     fn is_jump(&self, index: usize) -> bool {
         let around =
             index.saturating_sub(NEIGHBOURS)..self.intervals.len().min(index + NEIGHBOURS + 1);
-        let mut around: Vec<f64> = self
-            .intervals
-            .range(around)
-            .map(|one| one.records)
-            .collect();
+        let mut around: Vec<f64> = self.intervals.range(around).map(|one| one.records).collect();
         around.sort_by(f64::total_cmp);
         self.intervals[index].records
             >= MIN_JUMP_RECORDS.max(JUMP_FACTOR * around[around.len() / 2])
@@ -85,23 +81,16 @@ impl Arrivals {
         let end = jumps.last()?.second;
 
         // Several producers commit at different times, so a whole period has the longest pause in it.
-        let longest_pause = jumps
-            .windows(2)
-            .map(|pair| pair[1].second - pair[0].second)
-            .fold(0.0, f64::max);
+        let longest_pause =
+            jumps.windows(2).map(|pair| pair[1].second - pair[0].second).fold(0.0, f64::max);
         let shortest = MIN_SECONDS.max(0.75 * longest_pause);
-        let start = jumps
-            .iter()
-            .map(|one| one.second)
-            .rfind(|second| end - second >= shortest);
+        let start = jumps.iter().map(|one| one.second).rfind(|second| end - second >= shortest);
         let seconds = start.map_or(ASSUMED_SECONDS, |start| end - start);
 
         let counted = jumps.iter().filter(|one| Some(one.second) > start);
         let in_bursts = counted.map(|one| one.records).sum::<f64>() / seconds;
-        let between = self
-            .intervals
-            .iter()
-            .filter(|one| !one.is_jump && now - one.second < MIN_SECONDS);
+        let between =
+            self.intervals.iter().filter(|one| !one.is_jump && now - one.second < MIN_SECONDS);
         let steady = between.map(|one| one.records).sum::<f64>().max(0.0) / MIN_SECONDS;
 
         let has_stopped = now - end > 2.0 * seconds;
@@ -131,26 +120,14 @@ mod tests {
     #[test]
     fn the_rate_is_that_of_whole_periods() {
         assert_eq!(rate(|second| 3600 * u64::from(second % 36 == 0)), Some(100));
-        assert_eq!(
-            rate(|second| 10 + 2000 * u64::from(second % 600 < 3)),
-            Some(20)
-        );
-        assert_eq!(
-            rate(|second| 30_000 * u64::from([0, 40].contains(&(second % 600)))),
-            Some(100)
-        );
+        assert_eq!(rate(|second| 10 + 2000 * u64::from(second % 600 < 3)), Some(20));
+        assert_eq!(rate(|second| 30_000 * u64::from([0, 40].contains(&(second % 600)))), Some(100));
     }
 
     #[test]
     fn a_rise_a_hiccup_and_bursts_that_have_ended_are_none() {
         assert_eq!(rate(|second| 9000 * u64::from(second > 3585)), None);
-        assert_eq!(
-            rate(|second| if second == 3590 { 9000 } else { 1000 }),
-            None
-        );
-        assert_eq!(
-            rate(|second| 6000 * u64::from(second % 60 == 0 && second < 3400)),
-            None
-        );
+        assert_eq!(rate(|second| if second == 3590 { 9000 } else { 1000 }), None);
+        assert_eq!(rate(|second| 6000 * u64::from(second % 60 == 0 && second < 3400)), None);
     }
 }

@@ -27,10 +27,7 @@ pub struct PressureBoard(Arc<Mutex<Vec<PressureReport>>>);
 impl PressureBoard {
     /// Returns the newest report of each vertex; empty before the first interval has passed.
     pub fn latest(&self) -> Vec<PressureReport> {
-        self.0
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
-            .clone()
+        self.0.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
     /// Returns the report of the vertex with the highest pressure.
@@ -176,14 +173,7 @@ impl BackPressureController {
         let stages = self.stages.stages().into_iter();
         for stage in stages.filter(|stage| stage.level >= PressureLevel::High) {
             let (name, queue, latency_ms) = (stage.name, stage.queue, stage.latency_ms);
-            tracing::info!(
-                job = self.job.name,
-                stage = name,
-                queue,
-                latency_ms,
-                "{}",
-                stage.level
-            );
+            tracing::info!(job = self.job.name, stage = name, queue, latency_ms, "{}", stage.level);
         }
     }
 

@@ -44,11 +44,7 @@ pub(super) fn has_no_exchange(job: &JobGraph) -> bool {
 
 /// Describes the limit that the partitions of a source set.
 pub(super) fn describe_partitions(job: &JobGraph, source: VertexId, count: u32) -> String {
-    let noun = if count == 1 {
-        "partition"
-    } else {
-        "partitions"
-    };
+    let noun = if count == 1 { "partition" } else { "partitions" };
     format!(
         "The input of '{}' has {count} {noun}, and a partition has only one reader.",
         job.vertex_name(source)
@@ -142,9 +138,7 @@ pub fn blame_stage(found: Diagnosis, job: &JobGraph, stages: &StageControl) -> D
         let name = &job.operators[operator as usize].name;
         stages.stages().iter().any(|stage| stage.name == *name)
     };
-    let Some((name, why)) = stages
-        .full_stage()
-        .filter(|_| found.operator.is_some_and(is_stage))
+    let Some((name, why)) = stages.full_stage().filter(|_| found.operator.is_some_and(is_stage))
     else {
         return found;
     };

@@ -24,30 +24,16 @@ fn job(parallelism: u32, tasks: u32) -> Job {
         g.add_operator(to, "out", "sink");
         let edge = g.add_edge(from, Some(to), EdgeKind::Hash);
         g.register_edge_type::<u64, tidegate_engine::exchange::ByKey<fn(&u64) -> u64, u64>>(edge);
-        for task in if tasks == 2 {
-            vec![first, second]
-        } else {
-            vec![first]
-        } {
+        for task in if tasks == 2 { vec![first, second] } else { vec![first] } {
             g.set_factory(task, Arc::new(|_| unreachable!("nothing runs")));
         }
     });
-    let settings = JobSettings {
-        parallelism,
-        ..JobSettings::default()
-    };
+    let settings = JobSettings { parallelism, ..JobSettings::default() };
     graph.finish("counts", settings).expect("a sound graph")
 }
 
 fn subtask(vertex: u32, subtask: u32, busy: f64, blocked: f64) -> SubtaskFigures {
-    SubtaskFigures {
-        vertex,
-        subtask,
-        busy,
-        blocked,
-        in_rate: 1000.0,
-        ..SubtaskFigures::default()
-    }
+    SubtaskFigures { vertex, subtask, busy, blocked, in_rate: 1000.0, ..SubtaskFigures::default() }
 }
 
 fn waits_for(mut subtask: SubtaskFigures, obstacle: BlockedBy) -> SubtaskFigures {
@@ -56,10 +42,7 @@ fn waits_for(mut subtask: SubtaskFigures, obstacle: BlockedBy) -> SubtaskFigures
 }
 
 fn to(subtask: u32) -> BlockedBy {
-    BlockedBy::Channel {
-        edge: 0,
-        to: subtask,
-    }
+    BlockedBy::Channel { edge: 0, to: subtask }
 }
 
 fn seen(job: &Job, cpu: f64, subtasks: &[SubtaskFigures]) -> Diagnosis {
@@ -73,11 +56,7 @@ fn with_input(
     subtasks: &[SubtaskFigures],
     input: InputFigures,
 ) -> (Diagnosis, Option<String>) {
-    let source = VertexFigures {
-        pending: Some(5000),
-        input,
-        ..VertexFigures::default()
-    };
+    let source = VertexFigures { pending: Some(5000), input, ..VertexFigures::default() };
     let interval = Interval {
         subtasks,
         vertices: &[source],
@@ -102,39 +81,17 @@ fn users_and_the_autoscaler_get_the_same_limit_although_no_subtask_waits() {
     let mut hot_key = actors(0.9, 0.1);
     hot_key[2].in_rate = 9000.0;
     let any = InputFigures::default();
-    let one_partition = InputFigures {
-        partitions: 1,
-        ..any
-    };
-    let held = InputFigures {
-        is_held: true,
-        ..any
-    };
+    let one_partition = InputFigures { partitions: 1, ..any };
+    let held = InputFigures { is_held: true, ..any };
     let bursts = InputFigures {
-        bursts: Some(Bursts {
-            rate: 100.0,
-            seconds: 60.0,
-            is_measured: true,
-        }),
+        bursts: Some(Bursts { rate: 100.0, seconds: 60.0, is_measured: true }),
         ..one_partition
     };
 
     for (subtasks, cpu, input, words, is_obstacle) in [
-        (
-            hot_key,
-            1.0,
-            one_partition,
-            "busy 90 % of the time, and the others 10 %",
-            true,
-        ),
+        (hot_key, 1.0, one_partition, "busy 90 % of the time, and the others 10 %", true),
         (actors(0.9, 0.9), 0.05, any, "blocks its threads", true),
-        (
-            actors(0.9, 0.1),
-            1.0,
-            one_partition,
-            "has 1 partition,",
-            true,
-        ),
+        (actors(0.9, 0.1), 1.0, one_partition, "has 1 partition,", true),
         (actors(0.9, 0.8), 1.7, one_partition, "full speed", false),
         (actors(0.1, 0.1), 0.2, held, "alignment pauses", true),
         (actors(0.9, 0.8), 1.7, held, "full speed", false),
@@ -150,10 +107,7 @@ fn users_and_the_autoscaler_get_the_same_limit_although_no_subtask_waits() {
 fn a_fixed_parallelism_is_an_obstacle() {
     let mut graph = JobGraph::clone(&job(1, 2));
     graph.fixed.extend([VertexId(1)]);
-    let subtasks = [
-        waits_for(subtask(0, 0, 0.1, 0.9), to(0)),
-        subtask(1, 0, 0.99, 0.0),
-    ];
+    let subtasks = [waits_for(subtask(0, 0, 0.1, 0.9), to(0)), subtask(1, 0, 0.99, 0.0)];
 
     let (found, obstacle) = with_input(&graph, 1.1, &subtasks, InputFigures::default());
     assert!(found.problem && obstacle.unwrap().ends_with("its parallelism is fixed."));
@@ -161,31 +115,19 @@ fn a_fixed_parallelism_is_an_obstacle() {
 
 #[test]
 fn a_job_that_keeps_up_has_no_problem() {
-    let quiet = seen(
-        &job(1, 1),
-        0.1,
-        &[subtask(0, 0, 0.1, 0.0), subtask(1, 0, 0.1, 0.0)],
-    );
+    let quiet = seen(&job(1, 1), 0.1, &[subtask(0, 0, 0.1, 0.0), subtask(1, 0, 0.1, 0.0)]);
     assert_eq!((quiet.kind, quiet.problem), (Bottleneck::Source, false));
-    let fast = seen(
-        &job(1, 1),
-        1.0,
-        &[subtask(0, 0, 0.97, 0.0), subtask(1, 0, 0.97, 0.0)],
-    );
+    let fast = seen(&job(1, 1), 1.0, &[subtask(0, 0, 0.97, 0.0), subtask(1, 0, 0.97, 0.0)]);
     assert_eq!((fast.kind, fast.problem), (Bottleneck::Speed, false));
     assert!(fast.text.contains("97 %"), "{}", fast.text);
 }
 
 #[test]
 fn full_threads_are_seen_though_no_actor_is_busy_all_the_time() {
-    let all: Vec<_> = (0..16)
-        .map(|n| waits_for(subtask(n / 8, n % 8, 0.5, 0.0), BlockedBy::RateLimit))
-        .collect();
+    let all: Vec<_> =
+        (0..16).map(|n| waits_for(subtask(n / 8, n % 8, 0.5, 0.0), BlockedBy::RateLimit)).collect();
     let find = |cpu| seen(&job(8, 1), cpu, &all).kind;
-    assert_eq!(
-        (find(3.9), find(0.3)),
-        (Bottleneck::Speed, Bottleneck::BlockingCode)
-    );
+    assert_eq!((find(3.9), find(0.3)), (Bottleneck::Speed, Bottleneck::BlockingCode));
 }
 
 #[test]
@@ -202,10 +144,7 @@ fn a_sink_that_takes_no_records_is_named_with_its_silence() {
     let source = waits_for(subtask(0, 0, 0.05, 0.9), BlockedBy::Operator(2));
     let found = seen(&job(1, 1), 0.1, &[source, out]);
     assert_eq!((found.kind, found.vertex), (Bottleneck::Outside, Some(1)));
-    assert_eq!(
-        found.text,
-        "'out' holds the job back: its system has not answered for 12 s."
-    );
+    assert_eq!(found.text, "'out' holds the job back: its system has not answered for 12 s.");
 }
 
 #[test]
@@ -216,18 +155,12 @@ fn a_stage_that_waits_for_credit_is_not_to_blame() {
     let stages = StageControl::default();
     let blamed = || blame_stage(found.clone(), &job, &stages);
     assert_eq!(blamed().operator, Some(0));
-    for (name, kind) in [
-        ("numbers", StageKind::Gateway),
-        ("out", StageKind::FinalSink),
-    ] {
+    for (name, kind) in [("numbers", StageKind::Gateway), ("out", StageKind::FinalSink)] {
         stages.join(name, 0, 1, StageLimits::of(kind));
     }
     assert_eq!(blamed().operator, Some(0), "no stage is full");
     let held = 2400;
-    let full = StageReport {
-        held,
-        ..StageReport::default()
-    };
+    let full = StageReport { held, ..StageReport::default() };
     stages.report("out", 0, full);
     assert_eq!((blamed().operator, blamed().vertex), (Some(2), Some(1)));
     let text = "'out' holds the job back: 2400 records wait for their acknowledgement.";
@@ -243,18 +176,10 @@ fn obstacles_are_followed_to_their_end() {
 
     let found = seen(&job(1, 2), 1.1, &[source.clone(), subtask(1, 0, 0.99, 0.0)]);
     assert_eq!((found.kind, found.vertex), (Bottleneck::Processor, Some(1)));
-    assert!(
-        found.text.contains("its 1 subtask is busy 99 %"),
-        "{}",
-        found.text
-    );
+    assert!(found.text.contains("its 1 subtask is busy 99 %"), "{}", found.text);
 
     let found = seen(&job(1, 2), 0.1, &[source, subtask(1, 0, 0.99, 0.0)]);
-    assert_eq!(
-        found.kind,
-        Bottleneck::BlockingCode,
-        "the processor is idle"
-    );
+    assert_eq!(found.kind, Bottleneck::BlockingCode, "the processor is idle");
 }
 
 #[test]
@@ -326,22 +251,11 @@ fn a_silent_split_holds_event_time_back_and_an_idle_one_does_not() {
     let moving = time("orders[0]", Some(100_000), 300);
     let found = find(&[moving.clone(), time("orders[1]", Some(20_000), 41_000)]);
     assert_eq!(found.kind, Bottleneck::EventTime);
-    assert!(
-        found.text.contains("orders[1] of 'numbers'"),
-        "{}",
-        found.text
-    );
+    assert!(found.text.contains("orders[1] of 'numbers'"), "{}", found.text);
     assert!(found.text.contains("for 41 s"), "{}", found.text);
     let found = find(&[moving.clone(), time("orders[1]", None, 41_000)]);
-    assert!(
-        found.text.starts_with("Event time has not started"),
-        "{}",
-        found.text
-    );
-    let idle = EventTime {
-        idle: true,
-        ..time("orders[1]", Some(20_000), 41_000)
-    };
+    assert!(found.text.starts_with("Event time has not started"), "{}", found.text);
+    let idle = EventTime { idle: true, ..time("orders[1]", Some(20_000), 41_000) };
     assert_eq!(find(&[moving.clone(), idle]).kind, Bottleneck::Source);
     let young = time("orders[1]", Some(20_000), 2_000);
     assert_eq!(find(&[moving, young]).kind, Bottleneck::Source);
@@ -349,26 +263,13 @@ fn a_silent_split_holds_event_time_back_and_an_idle_one_does_not() {
 
 #[test]
 fn a_reason_is_reported_after_three_intervals() {
-    let reason = |kind| Diagnosis {
-        kind,
-        ..Diagnosis::default()
-    };
+    let reason = |kind| Diagnosis { kind, ..Diagnosis::default() };
     let mut steady = SteadyDiagnosis::default();
-    let peaks = [
-        Bottleneck::Source,
-        Bottleneck::Skew,
-        Bottleneck::Source,
-        Bottleneck::Source,
-    ];
-    let reported: Vec<bool> = (0..4)
-        .map(|n| steady.update(reason(peaks[n]), n as i64))
-        .collect();
+    let peaks = [Bottleneck::Source, Bottleneck::Skew, Bottleneck::Source, Bottleneck::Source];
+    let reported: Vec<bool> = (0..4).map(|n| steady.update(reason(peaks[n]), n as i64)).collect();
     assert_eq!(reported, [false; 4], "none lasted for three intervals");
     assert!(steady.update(reason(Bottleneck::Source), 4));
-    assert_eq!(
-        (steady.current().kind, steady.current().since),
-        (Bottleneck::Source, 2)
-    );
+    assert_eq!((steady.current().kind, steady.current().since), (Bottleneck::Source, 2));
     assert!(!steady.update(reason(Bottleneck::Source), 5), "it is known");
 }
 
@@ -423,10 +324,7 @@ fn a_failed_job_names_its_cause_and_a_running_one_does_not() {
     let find = |status| diagnose_end(&job, status, failure(), 2_000);
     let again = find(JobStatus::Running).expect("it has failed a second ago");
     assert!(again.problem && again.text.starts_with("The job restarted after"));
-    assert_eq!(
-        diagnose_end(&job, JobStatus::Running, failure(), 90_000),
-        None
-    );
+    assert_eq!(diagnose_end(&job, JobStatus::Running, failure(), 90_000), None);
     let failed = find(JobStatus::Failed).expect("it has failed");
     assert_eq!(failed.text, "The job has failed: 'counts' panicked");
     assert_eq!((failed.vertex, failed.since), (Some(1), 1_000));

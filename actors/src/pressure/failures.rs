@@ -17,10 +17,7 @@ pub fn diagnose_end(
     failure: Option<JobEvent>,
     at: i64,
 ) -> Option<Diagnosis> {
-    let ended = |text: &str| Diagnosis {
-        text: text.to_owned(),
-        ..Diagnosis::default()
-    };
+    let ended = |text: &str| Diagnosis { text: text.to_owned(), ..Diagnosis::default() };
     let (text, failure) = match (status, failure) {
         (JobStatus::Finished, _) => return Some(ended("The job has finished.")),
         (JobStatus::Canceled, _) => return Some(ended("The job was cancelled.")),
@@ -52,10 +49,7 @@ pub fn add_checkpoints(found: Diagnosis, checkpoints: &CheckpointHistory) -> Dia
     let Some(failed) = latest.filter(|c| c.status == CheckpointStatus::Failed) else {
         return found;
     };
-    let reason = failed
-        .failure_message
-        .as_deref()
-        .unwrap_or("no reason is known");
+    let reason = failed.failure_message.as_deref().unwrap_or("no reason is known");
     if found.problem {
         // The obstacle of the records also delays the barriers, so it comes first.
         return Diagnosis {

@@ -76,10 +76,7 @@ impl BackPressureHandle {
             credits: None,
             refused: false,
         }));
-        let pressure = stages
-            .iter()
-            .map(|stage| stage.pressure)
-            .fold(0.0, f64::max);
+        let pressure = stages.iter().map(|stage| stage.pressure).fold(0.0, f64::max);
         // Stages know their cause immediately. The diagnosis covers all operators, but waits until a cause has lasted.
         let diagnosis = &self.live.latest().diagnosis;
         let diagnosed = || diagnosis.problem.then(|| diagnosis.text.clone());

@@ -36,11 +36,7 @@ impl Verdict {
         let arrived = records - self.records;
         if arrived >= MIN_RECORDS {
             let late_percent = (late.saturating_sub(self.late) * 100 / arrived).min(100);
-            *self = Verdict {
-                records,
-                late,
-                late_percent,
-            };
+            *self = Verdict { records, late, late_percent };
         }
     }
 }
@@ -55,9 +51,8 @@ impl LateWatch {
             self.0[of_vertex[0].vertex as usize].update(records, late);
         }
 
-        let (vertex, verdict) = (0..)
-            .zip(&self.0)
-            .find(|(_, verdict)| verdict.late_percent >= MIN_LATE_PERCENT)?;
+        let (vertex, verdict) =
+            (0..).zip(&self.0).find(|(_, verdict)| verdict.late_percent >= MIN_LATE_PERCENT)?;
         let of_vertex = subtasks.iter().filter(|subtask| subtask.vertex == vertex);
         let watermark = of_vertex.filter_map(|subtask| subtask.watermark).max();
         let event_time = watermark.map(|at| format!(": event time is at {}", Timestamp(at)));
@@ -80,8 +75,6 @@ impl LateWatch {
 
     /// Returns `true` if the latest call has returned a diagnosis.
     pub fn has_found(&self) -> bool {
-        self.0
-            .iter()
-            .any(|verdict| verdict.late_percent >= MIN_LATE_PERCENT)
+        self.0.iter().any(|verdict| verdict.late_percent >= MIN_LATE_PERCENT)
     }
 }

@@ -69,17 +69,11 @@ pub fn measure_load(
     let window = Window::new(history, window)?;
     let ids = 0..job.vertices.len();
     let is_source = |id: &usize| job.edges_into(VertexId(*id as u32)).next().is_none();
-    let scalable = || {
-        ids.clone()
-            .map(|id| VertexId(id as u32))
-            .filter(|id| !job.fixed.contains(id))
-    };
+    let scalable =
+        || ids.clone().map(|id| VertexId(id as u32)).filter(|id| !job.fixed.contains(id));
     let mut load = JobLoad {
         parallelism: scalable().map(|id| job.parallelism(id)).max().unwrap_or(0),
-        key_groups: scalable()
-            .map(|id| job.max_parallelism(id))
-            .max()
-            .unwrap_or(0),
+        key_groups: scalable().map(|id| job.max_parallelism(id)).max().unwrap_or(0),
         has_failing_checkpoints: window.latest().diagnosis.kind == Bottleneck::Checkpoints,
         is_bounded: job.bounded,
         cpu: window.mean(|one| one.cpu),
@@ -87,19 +81,10 @@ pub fn measure_load(
     };
     let mut factors = vec![1.0; job.vertices.len()];
     for source in ids.clone().filter(is_source) {
-        let (read, backlog) = (
-            window.of_vertex(source, |v| v.in_rate),
-            window.backlog(source),
-        );
-        let bursts = window
-            .latest()
-            .vertices
-            .get(source)
-            .and_then(|vertex| vertex.input.bursts);
-        let arriving = bursts.map_or_else(
-            || (read + window.growth(source)).max(0.0),
-            |bursts| bursts.rate,
-        );
+        let (read, backlog) = (window.of_vertex(source, |v| v.in_rate), window.backlog(source));
+        let bursts = window.latest().vertices.get(source).and_then(|vertex| vertex.input.bursts);
+        let arriving =
+            bursts.map_or_else(|| (read + window.growth(source)).max(0.0), |bursts| bursts.rate);
         load.processed += read;
         load.arriving += arriving;
         if let Some(backlog) = backlog {
@@ -138,31 +123,19 @@ impl<'a> Window<'a> {
         };
         let attempt = history.rsplit(is_earlier).next()?;
         let start_of = |millis: u64| {
-            attempt
-                .iter()
-                .rposition(|one| one.uptime_ms.saturating_add(millis) <= latest.uptime_ms)
+            attempt.iter().rposition(|one| one.uptime_ms.saturating_add(millis) <= latest.uptime_ms)
         };
 
         let mut first = start_of(length.as_millis().max(1) as u64)?;
-        for bursts in latest
-            .vertices
-            .iter()
-            .filter_map(|vertex| vertex.input.bursts)
-        {
+        for bursts in latest.vertices.iter().filter_map(|vertex| vertex.input.bursts) {
             first = first.min(start_of((1000.0 * bursts.seconds) as u64).unwrap_or(0));
         }
-        Some(Window {
-            before: &attempt[first],
-            intervals: &attempt[first + 1..],
-        })
+        Some(Window { before: &attempt[first], intervals: &attempt[first + 1..] })
     }
 
     /// Returns the latest obstacle, if the diagnosis has found one in most intervals.
     fn obstacle(&self) -> Option<String> {
-        let mut found = self
-            .intervals
-            .iter()
-            .filter_map(|one| one.obstacle.as_ref());
+        let mut found = self.intervals.iter().filter_map(|one| one.obstacle.as_ref());
         let is_lasting = 2 * found.clone().count() > self.intervals.len();
         found.next_back().filter(|_| is_lasting).cloned()
     }
@@ -183,10 +156,7 @@ impl<'a> Window<'a> {
     /// Returns the records per second by which the backlog of a source grows.
     fn growth(&self, source: usize) -> f64 {
         let known = |one: &JobFigures| {
-            Some((
-                one.uptime_ms as f64,
-                one.vertices.get(source)?.pending? as f64,
-            ))
+            Some((one.uptime_ms as f64, one.vertices.get(source)?.pending? as f64))
         };
         let later = self.intervals.iter().filter_map(|one| known(one));
         let mut all = known(self.before).into_iter().chain(later);
@@ -200,14 +170,8 @@ impl<'a> Window<'a> {
 
     /// Returns the backlog of a source that has lasted. Records that arrive in bursts don't count.
     fn backlog(&self, source: usize) -> Option<u64> {
-        let recent = self
-            .intervals
-            .iter()
-            .rev()
-            .take(self.intervals.len().div_ceil(3));
-        recent
-            .filter_map(|one| one.vertices.get(source)?.overdue())
-            .min()
+        let recent = self.intervals.iter().rev().take(self.intervals.len().div_ceil(3));
+        recent.filter_map(|one| one.vertices.get(source)?.overdue()).min()
     }
 }
 
@@ -227,10 +191,8 @@ fn propagate(job: &JobGraph, window: &Window<'_>, factors: &mut [f64]) {
             inputs[*to].1 += rate;
         }
         let mut has_changed = false;
-        for (factor, (needed, present)) in factors
-            .iter_mut()
-            .zip(inputs)
-            .filter(|(_, input)| input.1 > 0.0)
+        for (factor, (needed, present)) in
+            factors.iter_mut().zip(inputs).filter(|(_, input)| input.1 > 0.0)
         {
             has_changed |= std::mem::replace(factor, needed / present) != needed / present;
         }
@@ -259,10 +221,7 @@ fn measure_tasks(job: &JobGraph, window: &Window<'_>, factors: &[f64]) -> Vec<Ta
         let widest = *vertices.iter().max_by_key(|id| job.parallelism(**id))?;
         let rate = |id: &VertexId| window.of_vertex(id.0 as usize, |v| v.in_rate);
         let present: f64 = vertices.iter().map(rate).sum();
-        let needed: f64 = vertices
-            .iter()
-            .map(|id| rate(id) * factors[id.0 as usize])
-            .sum();
+        let needed: f64 = vertices.iter().map(|id| rate(id) * factors[id.0 as usize]).sum();
         Some(TaskLoad {
             busy: window.of_vertex(widest.0 as usize, |v| v.busy)
                 * f64::from(job.parallelism(widest)),
@@ -292,10 +251,7 @@ fn find_partition_limit(
     } else {
         count.max(job.parallelism(source)).saturating_mul(2)
     };
-    Some(PartitionLimit {
-        parallelism,
-        reason: shortened(describe_partitions(job, source, count)),
-    })
+    Some(PartitionLimit { parallelism, reason: shortened(describe_partitions(job, source, count)) })
 }
 
 #[cfg(test)]

@@ -13,11 +13,7 @@ const WINDOW_TIME: Duration = Duration::from_secs(30);
 fn job(parallelism: u32) -> Job {
     let graph = GraphRef::default();
     graph.edit(|g| {
-        let operators = [
-            ("orders", SOURCE_KIND),
-            ("rates", SOURCE_KIND),
-            ("join", "sink"),
-        ];
+        let operators = [("orders", SOURCE_KIND), ("rates", SOURCE_KIND), ("join", "sink")];
         let [orders, rates, join] = operators.map(|(name, kind)| {
             let task = g.add_task();
             let vertex = g.add_vertex(task);
@@ -33,10 +29,7 @@ fn job(parallelism: u32) -> Job {
             );
         }
     });
-    let settings = JobSettings {
-        parallelism,
-        ..JobSettings::default()
-    };
+    let settings = JobSettings { parallelism, ..JobSettings::default() };
     graph.finish("join", settings).expect("a sound graph")
 }
 
@@ -49,10 +42,7 @@ fn history(parallelism: u32, change: impl Fn(u64, &mut JobFigures)) -> Vec<Arc<J
         busiest: busy / f64::from(subtasks),
         ..VertexFigures::default()
     };
-    let edge = EdgeFigures {
-        rate: 100.0,
-        ..EdgeFigures::default()
-    };
+    let edge = EdgeFigures { rate: 100.0, ..EdgeFigures::default() };
     let second = |second| {
         let mut figures = JobFigures {
             uptime_ms: second * 1000,
@@ -74,11 +64,7 @@ fn history(parallelism: u32, change: impl Fn(u64, &mut JobFigures)) -> Vec<Arc<J
 }
 
 fn load(parallelism: u32, change: impl Fn(u64, &mut JobFigures)) -> Option<JobLoad> {
-    measure_load(
-        &job(parallelism),
-        &history(parallelism, change),
-        WINDOW_TIME,
-    )
+    measure_load(&job(parallelism), &history(parallelism, change), WINDOW_TIME)
 }
 
 #[test]
@@ -95,14 +81,9 @@ fn the_needed_cores_do_not_depend_on_the_size() {
 
 #[test]
 fn a_growing_backlog_counts_for_the_tasks_that_its_records_reach() {
-    let load = load(2, |second, figures| {
-        figures.vertices[0].pending = Some(2000 * second)
-    });
+    let load = load(2, |second, figures| figures.vertices[0].pending = Some(2000 * second));
     let load = load.expect("the window is full");
-    assert_eq!(
-        (load.arriving, load.processed, load.backlog),
-        (3100.0, 1100.0, Some(62_000))
-    );
+    assert_eq!((load.arriving, load.processed, load.backlog), (3100.0, 1100.0, Some(62_000)));
     let factor = (3000.0 + 62_000.0 / 300.0) / 1000.0;
     // Half of the join's input comes from the orders.
     let expected = 0.2 * factor + 0.1 + 0.6 * (factor + 1.0) / 2.0;
@@ -119,20 +100,9 @@ fn a_burst_is_no_backlog() {
 
 #[test]
 fn a_restart_within_the_window_leaves_no_load() {
-    assert_eq!(
-        load(2, |second, figures| figures.attempt +=
-            u32::from(second > 20)),
-        None
-    );
-    assert!(
-        load(2, |second, figures| figures.attempt +=
-            u32::from(second > 5))
-        .is_some()
-    );
-    assert_eq!(
-        measure_load(&job(2), &history(2, |_, _| {})[..29], WINDOW_TIME),
-        None
-    );
+    assert_eq!(load(2, |second, figures| figures.attempt += u32::from(second > 20)), None);
+    assert!(load(2, |second, figures| figures.attempt += u32::from(second > 5)).is_some());
+    assert_eq!(measure_load(&job(2), &history(2, |_, _| {})[..29], WINDOW_TIME), None);
 }
 
 #[test]
@@ -151,13 +121,11 @@ fn an_obstacle_counts_if_most_intervals_have_it() {
 #[test]
 fn behind_an_exchange_a_job_exceeds_its_partitions_in_steps() {
     let limit = |parallelism| {
-        load(parallelism, |_, figures| {
-            figures.vertices[0].input.partitions = 2
-        })
-        .unwrap()
-        .partition_limit
-        .unwrap()
-        .parallelism
+        load(parallelism, |_, figures| figures.vertices[0].input.partitions = 2)
+            .unwrap()
+            .partition_limit
+            .unwrap()
+            .parallelism
     };
     assert_eq!([1, 2, 4].map(limit), [4, 4, 8]);
 }
@@ -192,9 +160,7 @@ fn transactions_need_the_cores_of_their_mean_rate() {
             }));
 
             let kept = &history[history.len().saturating_sub(600)..];
-            let cores = measure_load(&job, kept, WINDOW_TIME)
-                .unwrap_or_default()
-                .needed_cores;
+            let cores = measure_load(&job, kept, WINDOW_TIME).unwrap_or_default().needed_cores;
             let least = if second > 2 * period + 30 { 0.95 } else { 0.0 };
             assert!(
                 (least..1.05).contains(&cores),

@@ -129,15 +129,8 @@ impl PressureMonitor {
             }
         };
         let vertices = (0..topology.0.len()).map(watched).collect();
-        let origins = (0..topology.0.len())
-            .map(|id| topology.sources_of(id))
-            .collect();
-        PressureMonitor {
-            topology,
-            settings,
-            vertices,
-            origins,
-        }
+        let origins = (0..topology.0.len()).map(|id| topology.sources_of(id)).collect();
+        PressureMonitor { topology, settings, vertices, origins }
     }
 
     /// Returns the job's topology.
@@ -154,10 +147,7 @@ impl PressureMonitor {
         let mut tick = Tick::default();
         for (id, mut sample) in samples.into_iter().enumerate() {
             // A vertex is also short of credit if one of its consumers is.
-            let downstream = self
-                .topology
-                .consumers(id)
-                .map(|c| self.level_of_account(c));
+            let downstream = self.topology.consumers(id).map(|c| self.level_of_account(c));
             sample.credit = downstream.fold(sample.credit, f64::max);
             let pressure = combine(&sample, &self.settings.weights);
             let watched = &mut self.vertices[id];
@@ -193,10 +183,7 @@ impl PressureMonitor {
         let (last, numbers) = (before[id], now[id]);
         let received = numbers.records_in.saturating_sub(last.records_in);
         let failed = numbers.dead_letters.saturating_sub(last.dead_letters);
-        let pressed = numbers
-            .backpressured_ns
-            .saturating_sub(last.backpressured_ns) as f64
-            / 1e9;
+        let pressed = numbers.backpressured_ns.saturating_sub(last.backpressured_ns) as f64 / 1e9;
         let pressed = pressed / (seconds * f64::from(vertex.parallelism.max(1)));
         let waiting = numbers.buffered as f64 / (numbers.buffered + numbers.credits).max(1) as f64;
         let in_flight = self.in_flight(id, now);
@@ -219,18 +206,10 @@ impl PressureMonitor {
         }
         // Without any processed record, the latency is at least the time without progress.
         let stuck = received == 0 && in_flight > 0;
-        watched.stalled = if stuck {
-            watched.stalled + elapsed
-        } else {
-            Duration::ZERO
-        };
+        watched.stalled = if stuck { watched.stalled + elapsed } else { Duration::ZERO };
         watched.update_account(&self.topology.0[id].name, arrived, received, rate);
         // Little's law: the number of records in a system is their rate times their time in it.
-        let wait = if received > 0 {
-            in_flight as f64 * seconds / received as f64
-        } else {
-            0.0
-        };
+        let wait = if received > 0 { in_flight as f64 * seconds / received as f64 } else { 0.0 };
         PressureSample {
             queue: in_flight as f64 / (in_flight + credits).max(1) as f64,
             credit: pressed.max(waiting).min(1.0),
@@ -252,20 +231,12 @@ impl PressureMonitor {
             return 0;
         }
         let sent: u64 = producers.iter().map(|p| now[*p].records_out).sum();
-        let shares = |v: &usize| {
-            self.topology.0[*v]
-                .producers
-                .iter()
-                .any(|p| producers.contains(p))
-        };
+        let shares =
+            |v: &usize| self.topology.0[*v].producers.iter().any(|p| producers.contains(p));
         let sharing: Vec<usize> = (0..now.len()).filter(shares).collect();
         // The difference is right only if none of these consumers has another producer.
-        let closed = |v: &usize| {
-            self.topology.0[*v]
-                .producers
-                .iter()
-                .all(|p| producers.contains(p))
-        };
+        let closed =
+            |v: &usize| self.topology.0[*v].producers.iter().all(|p| producers.contains(p));
         if !sharing.iter().all(closed) {
             return 0;
         }
@@ -273,9 +244,7 @@ impl PressureMonitor {
     }
 
     fn level_of_account(&self, id: usize) -> f64 {
-        self.vertices[id]
-            .flow
-            .channel_pressure(&self.topology.0[id].name)
+        self.vertices[id].flow.channel_pressure(&self.topology.0[id].name)
     }
 
     fn decide(&mut self, tick: &mut Tick) {
@@ -287,10 +256,8 @@ impl PressureMonitor {
             let worst = tick.reports.iter().filter(downstream);
             // Errors of the source itself don't count: to read invalid records more slowly does not make them valid.
             let from_outside = |r: &&PressureReport| !self.topology.is_source(r.vertex_id as usize);
-            let errors = worst
-                .filter(from_outside)
-                .map(|r| r.sample.error_rate)
-                .fold(0.0, f64::max);
+            let errors =
+                worst.filter(from_outside).map(|r| r.sample.error_rate).fold(0.0, f64::max);
             let memory = tick.reports[id].sample.memory;
             let worst = errors.max(memory);
             let held = self.vertices[id].held;
@@ -364,11 +331,7 @@ impl Watched {
     /// Adopts a level that has lasted long enough. Returns the previous level if it changed.
     fn confirm_level(&mut self) -> Option<PressureLevel> {
         let seen = PressureLevel::of(self.pressure);
-        let count = if self.candidate.0 == seen {
-            self.candidate.1 + 1
-        } else {
-            1
-        };
+        let count = if self.candidate.0 == seen { self.candidate.1 + 1 } else { 1 };
         self.candidate = (seen, count);
         let change = count >= MIN_INTERVALS && seen != self.level;
         change.then(|| std::mem::replace(&mut self.level, seen))

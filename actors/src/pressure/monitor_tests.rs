@@ -4,10 +4,7 @@ use super::*;
 use crate::pressure::topology::VertexTopology;
 
 fn around(memory: f64) -> Surroundings {
-    Surroundings {
-        memory,
-        ..Surroundings::default()
-    }
+    Surroundings { memory, ..Surroundings::default() }
 }
 
 const TICK_INTERVAL: Duration = Duration::from_millis(100);
@@ -18,37 +15,19 @@ fn vertex(name: &str, producers: Vec<usize>) -> VertexTopology {
         name: name.to_owned(),
         task: 0,
         parallelism: 1,
-        least_credits: if producers.is_empty() {
-            0
-        } else {
-            least_credits
-        },
-        most_credits: if producers.is_empty() {
-            0
-        } else {
-            most_credits
-        },
+        least_credits: if producers.is_empty() { 0 } else { least_credits },
+        most_credits: if producers.is_empty() { 0 } else { most_credits },
         producers,
         mixed: false,
     }
 }
 
 fn line() -> JobTopology {
-    JobTopology(vec![
-        vertex("read", vec![]),
-        vertex("work", vec![0]),
-        vertex("out", vec![1]),
-    ])
+    JobTopology(vec![vertex("read", vec![]), vertex("work", vec![0]), vertex("out", vec![1])])
 }
 
 fn monitor(throttle: ThrottlePolicy) -> PressureMonitor {
-    PressureMonitor::new(
-        line(),
-        PressureSettings {
-            throttle,
-            ..PressureSettings::default()
-        },
-    )
+    PressureMonitor::new(line(), PressureSettings { throttle, ..PressureSettings::default() })
 }
 
 /// Returns the metrics of a job that keeps up: everything read is processed and written, with little in flight.
@@ -65,29 +44,11 @@ fn flowing(tick: u64) -> Vec<Measured> {
 /// Returns the metrics of a blocked job: the sink receives nothing, and everything before it is full.
 fn blocked(ticks: u64) -> Vec<Measured> {
     let pressed = ticks * 100_000_000;
-    let base = Measured {
-        backpressured_ns: pressed,
-        ..Measured::default()
-    };
+    let base = Measured { backpressured_ns: pressed, ..Measured::default() };
     vec![
-        Measured {
-            records_in: 5_000,
-            records_out: 4_000,
-            buffered: 1_000,
-            ..base
-        },
-        Measured {
-            records_in: 3_000,
-            records_out: 2_000,
-            buffered: 1_000,
-            ..base
-        },
-        Measured {
-            records_in: 1_000,
-            records_out: 1_000,
-            credits: 0,
-            ..base
-        },
+        Measured { records_in: 5_000, records_out: 4_000, buffered: 1_000, ..base },
+        Measured { records_in: 3_000, records_out: 2_000, buffered: 1_000, ..base },
+        Measured { records_in: 1_000, records_out: 1_000, credits: 0, ..base },
     ]
 }
 
@@ -116,27 +77,12 @@ fn a_blocked_sink_and_its_producers_are_critical_but_credits_suffice() {
     let sink = &last.reports[2];
     assert_eq!((sink.sample.queue, sink.sample.credit), (1.0, 1.0));
     assert!(sink.sample.latency_ms >= 3_000.0, "{sink:?}");
-    assert_eq!(
-        PressureLevel::of(combine(&sink.sample, &super::super::VERTEX_WEIGHTS)),
-        sink.level
-    );
+    assert_eq!(PressureLevel::of(combine(&sink.sample, &super::super::VERTEX_WEIGHTS)), sink.level);
     assert_eq!(sink.level, PressureLevel::Critical);
     assert_eq!(last.reports[1].level, PressureLevel::Critical);
-    assert!(
-        last.reports[0].level >= PressureLevel::Moderate,
-        "{:?}",
-        last.reports[0]
-    );
-    let of_sink: Vec<_> = levels
-        .iter()
-        .filter(|(id, _)| *id == 2)
-        .map(|(_, l)| *l)
-        .collect();
-    let all = [
-        PressureLevel::Healthy,
-        PressureLevel::Moderate,
-        PressureLevel::High,
-    ];
+    assert!(last.reports[0].level >= PressureLevel::Moderate, "{:?}", last.reports[0]);
+    let of_sink: Vec<_> = levels.iter().filter(|(id, _)| *id == 2).map(|(_, l)| *l).collect();
+    let all = [PressureLevel::Healthy, PressureLevel::Moderate, PressureLevel::High];
     assert_eq!(of_sink, all, "each level was reached once");
 }
 
@@ -144,9 +90,7 @@ fn a_blocked_sink_and_its_producers_are_critical_but_credits_suffice() {
 fn critical_memory_limits_the_source_to_the_slowest_vertex_until_it_is_below_high() {
     let mut monitor = monitor(ThrottlePolicy::OnCritical);
     let decided = |monitor: &mut PressureMonitor, tick, memory| {
-        monitor
-            .tick(&flowing(tick), TICK_INTERVAL, around(memory))
-            .decisions
+        monitor.tick(&flowing(tick), TICK_INTERVAL, around(memory)).decisions
     };
     for tick in 1..=30 {
         assert_eq!(decided(&mut monitor, tick, 0.89), []);
@@ -157,16 +101,8 @@ fn critical_memory_limits_the_source_to_the_slowest_vertex_until_it_is_below_hig
     assert!((99_000.0..101_000.0).contains(&rate), "{rate}");
     assert_eq!(decided(&mut monitor, 32, 1.0), [], "held once");
     assert_eq!(decided(&mut monitor, 33, 0.8), [], "0.8 is not below high");
-    assert!(
-        monitor
-            .tick(&flowing(34), TICK_INTERVAL, around(0.85))
-            .reports[0]
-            .held
-    );
-    assert_eq!(
-        decided(&mut monitor, 35, 0.79),
-        [Decision::Release { vertex: 0 }]
-    );
+    assert!(monitor.tick(&flowing(34), TICK_INTERVAL, around(0.85)).reports[0].held);
+    assert_eq!(decided(&mut monitor, 35, 0.79), [Decision::Release { vertex: 0 }]);
     assert_eq!(decided(&mut monitor, 36, 0.79), []);
 }
 
@@ -176,10 +112,7 @@ fn a_filter_does_not_lower_the_rate() {
     for tick in 1..=30 {
         let mut now = flowing(tick);
         now[1].records_out = 100 * tick;
-        now[2] = Measured {
-            records_in: 100 * tick,
-            ..now[2]
-        };
+        now[2] = Measured { records_in: 100 * tick, ..now[2] };
         monitor.tick(&now, TICK_INTERVAL, around(0.0));
     }
     let rate = monitor.sustained(0);
@@ -221,10 +154,7 @@ fn a_source_that_reads_nothing_is_held_when_it_reads_again() {
 #[test]
 fn a_slow_source_keeps_the_minimum() {
     let trickle = |records_in| {
-        let each = Measured {
-            records_in,
-            ..Measured::default()
-        };
+        let each = Measured { records_in, ..Measured::default() };
         vec![each; 3]
     };
     let mut monitor = monitor(ThrottlePolicy::OnCritical);
@@ -241,11 +171,7 @@ fn errors_after_a_source_throttle_it_and_its_own_errors_do_not() {
         let mut now = flowing(6);
         now[failing].dead_letters = 1_000_000;
         let decisions = monitor.tick(&now, TICK_INTERVAL, around(0.0)).decisions;
-        assert_eq!(
-            !decisions.is_empty(),
-            held,
-            "vertex {failing}: {decisions:?}"
-        );
+        assert_eq!(!decisions.is_empty(), held, "vertex {failing}: {decisions:?}");
     }
 }
 
@@ -277,22 +203,13 @@ fn without_throttling_the_monitor_only_measures() {
 fn an_account_is_throttled_at_the_high_water_mark_and_recovers_on_completion() {
     let mut monitor = monitor(ThrottlePolicy::Off);
     let sent = |sent, received| {
-        let producer = Measured {
-            records_out: sent,
-            ..Measured::default()
-        };
-        let consumer = Measured {
-            records_in: received,
-            ..Measured::default()
-        };
+        let producer = Measured { records_out: sent, ..Measured::default() };
+        let consumer = Measured { records_in: received, ..Measured::default() };
         vec![producer, consumer, Measured::default()]
     };
     monitor.tick(&sent(1_000, 0), TICK_INTERVAL, around(0.0));
     let account = &monitor.vertices[1].flow;
-    assert_eq!(
-        (account.back_pressure_level(), account.status()[0].in_flight),
-        (1.0, 1_000)
-    );
+    assert_eq!((account.back_pressure_level(), account.status()[0].in_flight), (1.0, 1_000));
     monitor.tick(&sent(2_000, 0), TICK_INTERVAL, around(0.0));
     assert!(monitor.vertices[1].flow.is_throttled("work"));
     assert_eq!(monitor.vertices[1].unfunded, 1_000);

@@ -45,11 +45,8 @@ impl JobTopology {
                 let producers = job.parallelism(from);
                 let (from_task, to_task) = job.tasks_of(edge);
                 // Within a task, subtask i calls subtask i directly, without a channel.
-                let direct = if from_task == to_task {
-                    producers.min(topology.parallelism)
-                } else {
-                    0
-                };
+                let direct =
+                    if from_task == to_task { producers.min(topology.parallelism) } else { 0 };
                 let channels = (producers * topology.parallelism).saturating_sub(direct);
                 let settings = job.settings.channels.shared_by(producers);
                 let sum = |sum: u32, each: u32| sum.saturating_add(each.saturating_mul(channels));

@@ -78,11 +78,7 @@ impl WorkerBoard {
             if pending.as_ref().is_some_and(|p| !p.reply.is_closed()) {
                 return Err(IN_USE.to_owned());
             }
-            *pending = Some(PendingFlameGraph {
-                request,
-                is_sent: false,
-                reply,
-            });
+            *pending = Some(PendingFlameGraph { request, is_sent: false, reply });
         }
         match timeout(request.time() + SYMBOL_TIMEOUT, answer).await {
             Ok(Ok(answer)) => answer,

@@ -30,12 +30,7 @@ struct Encoded {
 
 impl Border {
     pub fn new(job: Arc<Job>, network: NetworkMemory) -> Self {
-        Border {
-            job,
-            network,
-            windows: BTreeMap::new(),
-            failed: None,
-        }
+        Border { job, network, windows: BTreeMap::new(), failed: None }
     }
 
     /// Returns `false` while the window of a channel to another process is full.
@@ -63,9 +58,7 @@ impl Border {
     }
 
     fn keep_error<T>(&mut self, result: Result<T>) -> Option<T> {
-        result
-            .map_err(|error| self.failed.get_or_insert(error))
-            .ok()
+        result.map_err(|error| self.failed.get_or_insert(error)).ok()
     }
 
     fn try_send(
@@ -102,21 +95,10 @@ impl Border {
             Content::Batch { .. } => {
                 let records = records.ok_or_else(|| Error::internal("a batch without bytes"))?;
                 let (batch, barrier) = EncodedBatch::open(records)?;
-                Message::Batch {
-                    from,
-                    batch: Box::new(batch),
-                    barrier,
-                }
+                Message::Batch { from, batch: Box::new(batch), barrier }
             }
-            Content::Barrier(barrier) => Message::Barrier {
-                from,
-                barrier: barrier.into(),
-            },
-            Content::Credit(records) => Message::Credit {
-                from,
-                records,
-                buffers: Vec::new(),
-            },
+            Content::Barrier(barrier) => Message::Barrier { from, barrier: barrier.into() },
+            Content::Credit(records) => Message::Credit { from, records, buffers: Vec::new() },
             Content::Release { segments, window } => {
                 let size = window.min(self.network.channel_segments());
                 if let Some(window) = self.windows.get_mut(&(edge, from)) {
@@ -136,13 +118,8 @@ impl Border {
     ) -> (Option<Message>, Option<AnyBatch>) {
         let encoded = encode(&self.job, &self.network, edge, message, FRAME_BYTES);
         let received = encoded.and_then(|encoded| {
-            let header = Header {
-                attempt: 0,
-                edge,
-                from: encoded.from,
-                to,
-                content: encoded.content,
-            };
+            let header =
+                Header { attempt: 0, edge, from: encoded.from, to, content: encoded.content };
             let records = encoded.records.map(Received::from);
             Ok((self.receive(Parcel { header, records })?, encoded.rest))
         });
@@ -159,9 +136,7 @@ fn encode(
     max_bytes: usize,
 ) -> Result<Encoded> {
     let (from, content, records, rest) = match message {
-        Message::Batch {
-            from, mut batch, ..
-        } => {
+        Message::Batch { from, mut batch, .. } => {
             let mut frame = network.frame();
             job.wire(edge)?.encode(&mut batch, &mut frame, max_bytes)?;
             let (bytes, releases) = (frame.len() as u32, 0);
@@ -172,10 +147,5 @@ fn encode(
         Message::Credit { from, records, .. } => (from, Content::Credit(records), None, None),
         Message::Barrier { from, barrier } => (from, Content::Barrier(barrier.into()), None, None),
     };
-    Ok(Encoded {
-        from,
-        content,
-        records,
-        rest,
-    })
+    Ok(Encoded { from, content, records, rest })
 }

@@ -121,10 +121,7 @@ mod tests {
         let calls = WorkerCalls::default();
         assert_eq!(calls.wanted(), None);
         let master = SocketAddr::from(([127, 0, 0, 1], 7000));
-        assert_eq!(
-            (calls.call(0, master, "t"), calls.call(0, master, "t")),
-            (1, 2)
-        );
+        assert_eq!((calls.call(0, master, "t"), calls.call(0, master, "t")), (1, 2));
         let end = WorkerEnd {
             worker: 0,
             life: 1,

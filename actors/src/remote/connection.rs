@@ -78,10 +78,7 @@ impl<G: Greeting> Acceptor<G> {
 
     /// Also accepts connections of processes on this machine that call [`connect_locally`].
     pub fn with_unix_socket(listener: TcpListener, settings: ConnectionSettings) -> Self {
-        let name = listener
-            .local_addr()
-            .ok()
-            .and_then(|port| unix_socket_name(port, &settings));
+        let name = listener.local_addr().ok().and_then(|port| unix_socket_name(port, &settings));
         let mut listeners = vec![Listener::Port(listener)];
         match name.map(UnixListener::bind) {
             None => {}
@@ -153,10 +150,7 @@ impl fmt::Display for Stream {
 fn unix_socket_name(port: SocketAddr, settings: &ConnectionSettings) -> Option<String> {
     // The secret keeps other programs from taking the name first.
     let secret = hex(&Sha256::digest(&settings.token)[..16]);
-    settings
-        .tls
-        .is_none()
-        .then(|| format!("\0tidegate/{port}/{secret}"))
+    settings.tls.is_none().then(|| format!("\0tidegate/{port}/{secret}"))
 }
 
 /// Returns the halves of a Unix connection. Fails if its other end belongs to another user.
@@ -213,9 +207,7 @@ async fn receive_greeting<G: Greeting>(
     frames.decoder_mut().set_max_frame_length(G::MAX_BYTES);
     let first = timeout(GREETING_TIMEOUT, frames.next()).await;
     let first = first.map_err(|_| {
-        Error::external(format_args!(
-            "it has sent no greeting for {GREETING_TIMEOUT:?}"
-        ))
+        Error::external(format_args!("it has sent no greeting for {GREETING_TIMEOUT:?}"))
     })?;
     let first = first.ok_or_else(|| Error::external("it was closed before its greeting"))?;
     let greeting: G = decode_control(&first.map_err(Error::external)?)?;
@@ -224,11 +216,7 @@ async fn receive_greeting<G: Greeting>(
     }
     frames.decoder_mut().set_max_frame_length(MAX_FRAME_BYTES);
     let link = Link::over(writer);
-    Ok(Incoming {
-        greeting,
-        link,
-        frames,
-    })
+    Ok(Incoming { greeting, link, frames })
 }
 
 /// Connects to another process of this run, and also returns the local address. Retries until `retry_time` has passed

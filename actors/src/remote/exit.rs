@@ -40,12 +40,6 @@ pub fn last_words(text: &str) -> String {
 /// ```
 pub fn was_killed(status: &str) -> bool {
     // SIGHUP, SIGINT, SIGQUIT, SIGKILL and SIGTERM: other processes and terminals send these.
-    let killed = [
-        "signal: 1 ",
-        "signal: 2 ",
-        "signal: 3 ",
-        "signal: 9 ",
-        "signal: 15 ",
-    ];
+    let killed = ["signal: 1 ", "signal: 2 ", "signal: 3 ", "signal: 9 ", "signal: 15 "];
     killed.iter().any(|signal| status.starts_with(signal))
 }

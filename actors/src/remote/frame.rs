@@ -93,10 +93,7 @@ impl Link {
             let _ = write_frames(frames, &mut connection).await;
             let _ = connection.shutdown().await;
         });
-        Link {
-            frames: sender,
-            writer: Some(writer.abort_handle()),
-        }
+        Link { frames: sender, writer: Some(writer.abort_handle()) }
     }
 }
 

@@ -65,25 +65,12 @@ fn data_frames(job: &Arc<Job>) -> Vec<Vec<u8>> {
     let barrier = Barrier::checkpoint(3).to_unaligned();
     batch.signals = vec![Signal::Watermark(Timestamp(9)), Signal::Barrier(barrier)];
     let (link, mut sent) = Link::without_connection();
-    let remote = RemoteSubtask {
-        link,
-        attempt: 1,
-        task: TaskId(0),
-        number: 1,
-    };
+    let remote = RemoteSubtask { link, attempt: 1, task: TaskId(0), number: 1 };
     let mut border = Border::new(job.clone(), NetworkMemory::default());
     let (from, batch, records, buffers) = (0, Box::new(batch), 500, Vec::new());
     let messages = [
-        Message::Batch {
-            from,
-            batch,
-            barrier: Some(barrier),
-        },
-        Message::Credit {
-            from,
-            records,
-            buffers,
-        },
+        Message::Batch { from, batch, barrier: Some(barrier) },
+        Message::Credit { from, records, buffers },
         Message::Barrier { from, barrier },
     ];
     let frame = |message| {
@@ -118,9 +105,7 @@ fn control_frames(job: &Job) -> [Vec<u8>; 5] {
         attempt: 1,
         task: 0,
         subtask: 1,
-        order: WireOrder::Notify(Notice::Aborted {
-            id: Barrier::checkpoint(3).id,
-        }),
+        order: WireOrder::Notify(Notice::Aborted { id: Barrier::checkpoint(3).id }),
     };
     let exited = ToMaster::Exited {
         attempt: 1,
@@ -220,8 +205,5 @@ fn damaged_frames_are_errors_or_values() {
         let mut stream = BytesMut::from(&frame[..]);
         while let Ok(Some(_)) = codec().decode(&mut stream) {}
     }
-    assert!(
-        accepted > 0 && rejected > 0,
-        "{accepted} accepted, {rejected} rejected"
-    );
+    assert!(accepted > 0 && rejected > 0, "{accepted} accepted, {rejected} rejected");
 }

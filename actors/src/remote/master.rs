@@ -123,12 +123,8 @@ impl Workers {
             current: self.current.clone(),
         };
         actix_rt::spawn(connection.run(frames, self.settings.timeout));
-        self.connected.borrow_mut()[worker as usize] = Some(ConnectedWorker {
-            link,
-            data: hello.data,
-            process,
-            lost,
-        });
+        self.connected.borrow_mut()[worker as usize] =
+            Some(ConnectedWorker { link, data: hello.data, process, lost });
     }
 
     /// Starts an attempt. Returns the addresses of its subtasks.
@@ -146,11 +142,7 @@ impl Workers {
             checkpoints: receivers.coordinator.is_some(),
             rehearsal: plan.rehearsal,
         };
-        send_to_all(
-            &connected,
-            &ToWorker::StartAttempt(Box::new(order)),
-            &receivers,
-        );
+        send_to_all(&connected, &ToWorker::StartAttempt(Box::new(order)), &receivers);
         let tasks = self.job.task_ids().map(|task| {
             let subtasks = self.addresses_of(task, plan.number, &connected, &mut receivers);
             (task, subtasks)
@@ -174,11 +166,7 @@ impl Workers {
             restored: plan.restored,
             begun: plan.begun,
         };
-        send_to_all(
-            &connected,
-            &ToWorker::RestartRegion(Box::new(order)),
-            receivers,
-        );
+        send_to_all(&connected, &ToWorker::RestartRegion(Box::new(order)), receivers);
         let restarted = tasks.iter().map(|task| {
             receivers.attempts[task.0 as usize] = number;
             let subtasks = self.addresses_of(*task, number, &connected, receivers);

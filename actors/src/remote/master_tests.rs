@@ -33,10 +33,7 @@ fn job() -> Arc<Job> {
         g.add_operator(vertex, "numbers", "source");
         g.set_factory(task, Arc::new(|_| unreachable!("nothing runs")));
     });
-    let settings = JobSettings {
-        parallelism: 1,
-        ..JobSettings::default()
-    };
+    let settings = JobSettings { parallelism: 1, ..JobSettings::default() };
     Arc::new(graph.finish("lost", settings).expect("a sound graph"))
 }
 
@@ -67,10 +64,7 @@ async fn connect(job: &Job, calls: &WorkerCalls) -> (Link, OwnedReadHalf) {
 fn an_attempt_fails_if_its_worker_was_lost_just_before() {
     System::new().block_on(async {
         let (job, calls) = (job(), WorkerCalls::default());
-        let settings = WorkerSettings {
-            calls: Some(calls.clone()),
-            ..WorkerSettings::new(1)
-        };
+        let settings = WorkerSettings { calls: Some(calls.clone()), ..WorkerSettings::new(1) };
         let workers = Workers::new(job.clone(), settings).expect("it has a subtask");
         let (ready, connection) = tokio::join!(workers.ready(), connect(&job, &calls));
         ready.expect("the worker has said hello");
@@ -84,10 +78,8 @@ fn an_attempt_fails_if_its_worker_was_lost_just_before() {
         while calls.wanted().is_some_and(|c| !c.connected.is_empty()) {
             yield_now().await;
         }
-        let (telemetry, (sender, ended)) = (
-            Telemetry::new(job.clone(), Clock::System),
-            oneshot::channel(),
-        );
+        let (telemetry, (sender, ended)) =
+            (Telemetry::new(job.clone(), Clock::System), oneshot::channel());
         let supervisor = Supervisor::new(
             job,
             telemetry.stats.clone(),
@@ -96,17 +88,11 @@ fn an_attempt_fails_if_its_worker_was_lost_just_before() {
             Instant::now(),
             move |outcome| drop(sender.send(outcome)),
         );
-        let plan = AttemptPlan {
-            number: 1,
-            restored: None,
-            begun: Begun::default(),
-            rehearsal: None,
-        };
+        let plan =
+            AttemptPlan { number: 1, restored: None, begun: Begun::default(), rehearsal: None };
         let receivers = Receivers::new(1, supervisor.start(), None, telemetry);
         workers.begin(plan, receivers);
-        let outcome = timeout(TEST_TIMEOUT, ended)
-            .await
-            .expect("the attempt ends");
+        let outcome = timeout(TEST_TIMEOUT, ended).await.expect("the attempt ends");
         let error = match outcome.expect("the supervisor tells how") {
             Outcome::Failed { fault, .. } => fault.to_string(),
             other => panic!("{other:?}"),
@@ -119,10 +105,7 @@ fn an_attempt_fails_if_its_worker_was_lost_just_before() {
 fn a_process_of_the_cluster_that_never_says_hello_is_started_again() {
     System::new().block_on(async {
         let (job, calls) = (job(), WorkerCalls::default());
-        let settings = WorkerSettings {
-            calls: Some(calls.clone()),
-            ..WorkerSettings::new(1)
-        };
+        let settings = WorkerSettings { calls: Some(calls.clone()), ..WorkerSettings::new(1) };
         let mut workers = Workers::new(job.clone(), settings).expect("it has a subtask");
         workers.start_timeout = Duration::from_millis(1);
         let second = async {
@@ -132,9 +115,7 @@ fn a_process_of_the_cluster_that_never_says_hello_is_started_again() {
             connect(&job, &calls).await
         };
         let both = async { tokio::join!(workers.ready(), second) };
-        let (ready, _connection) = timeout(TEST_TIMEOUT, both)
-            .await
-            .expect("it is called again");
+        let (ready, _connection) = timeout(TEST_TIMEOUT, both).await.expect("it is called again");
         ready.expect("the second process has said hello");
     });
 }

@@ -102,11 +102,7 @@ pub(super) struct SegmentWindow {
 impl Default for SegmentWindow {
     /// Returns the window that every consumer has. Its first release names the real size.
     fn default() -> Self {
-        SegmentWindow {
-            size: 1,
-            in_flight: 0,
-            unrequested: 0,
-        }
+        SegmentWindow { size: 1, in_flight: 0, unrequested: 0 }
     }
 }
 

@@ -54,9 +54,7 @@ pub(super) fn relay(
         let _ = copy_lines(&mut from, to);
         Vec::new()
     };
-    thread::Builder::new()
-        .name("tidegate-output".into())
-        .spawn(copy)
+    thread::Builder::new().name("tidegate-output".into()).spawn(copy)
 }
 
 fn copy_lines(from: &mut impl BufRead, to: Stream) -> io::Result<()> {
@@ -65,11 +63,7 @@ fn copy_lines(from: &mut impl BufRead, to: Stream) -> io::Result<()> {
         let bytes = from.fill_buf()?;
         let length = bytes.len();
         if length == 0 {
-            return if unfinished.is_empty() {
-                Ok(())
-            } else {
-                to.write(&unfinished)
-            };
+            return if unfinished.is_empty() { Ok(()) } else { to.write(&unfinished) };
         }
         // Workers share this stream, so incomplete lines would mix.
         match bytes.iter().rposition(|byte| *byte == b'\n') {

@@ -77,10 +77,7 @@ impl Parcel {
         let release = Header {
             from: header.to,
             to: header.from,
-            content: Content::Release {
-                segments: releases,
-                window: network.channel_segments(),
-            },
+            content: Content::Release { segments: releases, window: network.channel_segments() },
             ..header
         };
         let _release = (releases > 0).then(|| Release(release, link.clone()));
@@ -164,22 +161,14 @@ mod tests {
     use actix::System;
 
     fn header(content: Content) -> Header {
-        Header {
-            attempt: 3,
-            edge: EdgeId(7),
-            from: 1,
-            to: 2,
-            content,
-        }
+        Header { attempt: 3, edge: EdgeId(7), from: 1, to: 2, content }
     }
 
     #[test]
     fn frames_arrive_whole_through_a_narrow_connection_and_are_released_when_dropped() {
         System::new().block_on(async {
-            let (sender, receiver) = (
-                NetworkMemory::new(1 << 20, 1),
-                NetworkMemory::new(1 << 20, 2),
-            );
+            let (sender, receiver) =
+                (NetworkMemory::new(1 << 20, 1), NetworkMemory::new(1 << 20, 2));
             let (near, mut far) = tokio::io::duplex(1000);
             let link = Link::over(Box::new(near));
             let sizes = [10, 200_000, 65_536, 1];
@@ -188,18 +177,13 @@ mod tests {
                 let mut frame = sender.frame();
                 frame.extend(&bytes(size));
                 let releases = if size == 1 { 7 } else { 0 };
-                let batch = header(Content::Batch {
-                    bytes: size,
-                    releases,
-                });
+                let batch = header(Content::Batch { bytes: size, releases });
                 batch.send(&link, Some(frame)).expect("encodes");
             }
             let (back, mut answers) = Link::without_connection();
             let mut parcels = Vec::new();
             for size in sizes {
-                let parcel = Parcel::read(&mut far, &receiver, &back)
-                    .await
-                    .expect("is sound");
+                let parcel = Parcel::read(&mut far, &receiver, &back).await.expect("is sound");
                 let frame = parcel.records.as_ref().expect("it is a batch").as_ref();
                 assert!(frame.segments().flatten().eq(&bytes(size)));
                 parcels.push(parcel);
@@ -211,21 +195,9 @@ mod tests {
             let answer = answers.try_recv().expect("the last frame asks for it");
             let answer: Vec<u8> = answer.parts().flatten().copied().collect();
             let answer = Parcel::read(&mut &answer[..], &sender, &link).await;
-            let Header {
-                attempt,
-                from,
-                to,
-                content,
-                ..
-            } = answer.expect("is sound").header;
+            let Header { attempt, from, to, content, .. } = answer.expect("is sound").header;
             assert_eq!((attempt, from, to), (3, 2, 1));
-            assert!(matches!(
-                content,
-                Content::Release {
-                    segments: 7,
-                    window: 8
-                }
-            ));
+            assert!(matches!(content, Content::Release { segments: 7, window: 8 }));
             assert!(answers.is_empty());
         });
     }
@@ -234,16 +206,8 @@ mod tests {
     fn lengths_beyond_the_limits_are_rejected_before_anything_is_allocated() {
         let (link, mut sent) = Link::without_connection();
         let (bytes, releases) = (u32::MAX, 0);
-        header(Content::Batch { bytes, releases })
-            .send(&link, None)
-            .expect("encodes");
-        let batch = sent
-            .try_recv()
-            .expect("was sent")
-            .parts()
-            .flatten()
-            .copied()
-            .collect();
+        header(Content::Batch { bytes, releases }).send(&link, None).expect("encodes");
+        let batch = sent.try_recv().expect("was sent").parts().flatten().copied().collect();
         let network = NetworkMemory::new(1 << 20, 1);
         for bytes in [batch, vec![0xff; 4]] {
             let read = System::new().block_on(Parcel::read(&mut &bytes[..], &network, &link));

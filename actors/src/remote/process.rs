@@ -50,11 +50,7 @@ impl WorkerProcess {
     ) -> Result<Self> {
         if let Some(calls) = settings.calls.clone() {
             let life = calls.call(number, master, token);
-            let process = Process::InCluster {
-                calls,
-                life,
-                machine: None,
-            };
+            let process = Process::InCluster { calls, life, machine: None };
             return Ok(WorkerProcess { number, process });
         }
         let failed = |error: io::Error| {
@@ -66,10 +62,7 @@ impl WorkerProcess {
         let (stdout, stderr) = (child.stdout.take(), child.stderr.take());
         let stdout = stdout.map(|from| relay(from, Stream::Output, start_marker(number)));
         let stderr = stderr.map(|from| relay(from, Stream::Error, start_marker(number)));
-        let output = [
-            stdout.transpose().map_err(failed)?,
-            stderr.transpose().map_err(failed)?,
-        ];
+        let output = [stdout.transpose().map_err(failed)?, stderr.transpose().map_err(failed)?];
         let process = Process::Child { child, output };
         Ok(WorkerProcess { number, process })
     }
@@ -80,10 +73,9 @@ impl WorkerProcess {
             Process::Child { child, .. } => {
                 format!("worker {} (process {})", self.number, child.id())
             }
-            Process::InCluster {
-                machine: Some(machine),
-                ..
-            } => format!("worker {} at {machine}", self.number),
+            Process::InCluster { machine: Some(machine), .. } => {
+                format!("worker {} at {machine}", self.number)
+            }
             Process::InCluster { .. } => format!("worker {}", self.number),
         }
     }
@@ -199,11 +191,7 @@ fn worker_command(settings: &WorkerSettings) -> Command {
         command.arg0(name);
     }
     // In a separate process group, workers don't get the terminal's Ctrl-C: the master decides what follows.
-    command
-        .process_group(0)
-        .stdin(Stdio::null())
-        .stdout(Stdio::piped())
-        .stderr(Stdio::piped());
+    command.process_group(0).stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::piped());
     match &settings.command {
         None => command.args(arguments),
         Some(other) => command
@@ -230,10 +218,7 @@ mod tests {
         let mut line = String::new();
         output.read_line(&mut line).expect("it has started both");
         let mut output_of_both = move || output.read_to_end(&mut Vec::new());
-        let process = Process::Child {
-            child,
-            output: [None, None],
-        };
+        let process = Process::Child { child, output: [None, None] };
         let mut worker = WorkerProcess { number: 0, process };
         end(&mut worker);
         // The output ends when no process holds it any more.

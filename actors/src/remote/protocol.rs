@@ -45,18 +45,9 @@ pub(super) enum ToWorker {
     /// Starts an attempt of a pipelined region, while the others keep running.
     RestartRegion(Box<RegionOrder>),
     /// Forwards an order to one subtask of an attempt.
-    Order {
-        attempt: u32,
-        task: u32,
-        subtask: u32,
-        order: WireOrder,
-    },
+    Order { attempt: u32, task: u32, subtask: u32, order: WireOrder },
     /// Samples this many records that a producer subtask sends over an edge.
-    SampleRecords {
-        edge: u32,
-        producer: u32,
-        records: u32,
-    },
+    SampleRecords { edge: u32, producer: u32, records: u32 },
     /// Records a flame graph of one of the worker's threads.
     TakeFlameGraph(FlameGraphRequest),
     /// Sets the lowest watermark that each alignment group has in the other workers.
@@ -116,12 +107,7 @@ pub(crate) struct RestoredFrom {
 #[derive(Debug, Serialize, Deserialize)]
 pub(super) enum WireOrder {
     Start,
-    Trigger {
-        barrier: WireBarrier,
-        storage: String,
-        folder: String,
-        at: Timestamp,
-    },
+    Trigger { barrier: WireBarrier, storage: String, folder: String, at: Timestamp },
     Notify(Notice),
     Handover(HandoverNotice),
     EndInput,
@@ -169,19 +155,13 @@ impl Storages {
     pub fn decode_order(&mut self, order: WireOrder) -> Result<Order> {
         Ok(match order {
             WireOrder::Start => Order::Start,
-            WireOrder::Trigger {
-                barrier,
-                storage,
-                folder,
-                at,
-            } => Order::Trigger(TriggerCheckpoint {
-                barrier: barrier.into(),
-                target: CheckpointLocation {
-                    storage: self.open(&storage)?,
-                    folder,
-                },
-                at,
-            }),
+            WireOrder::Trigger { barrier, storage, folder, at } => {
+                Order::Trigger(TriggerCheckpoint {
+                    barrier: barrier.into(),
+                    target: CheckpointLocation { storage: self.open(&storage)?, folder },
+                    at,
+                })
+            }
             WireOrder::Notify(notice) => Order::Notify(notice),
             WireOrder::Handover(notice) => Order::Handover(notice),
             WireOrder::EndInput => Order::EndInput,
@@ -198,12 +178,7 @@ pub(super) enum ToMaster {
     /// A subtask's chain is built.
     Opened { attempt: u32 },
     /// A subtask has ended.
-    Exited {
-        attempt: u32,
-        task: u32,
-        subtask: u32,
-        status: ExitStatus,
-    },
+    Exited { attempt: u32, task: u32, subtask: u32, status: ExitStatus },
     /// An event of a checkpoint, as JSON: subtasks leave out empty fields, and bincode needs all of them.
     Checkpoint { attempt: u32, event: String },
     /// The worker had to give up an attempt.

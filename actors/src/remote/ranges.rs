@@ -83,10 +83,7 @@ mod tests {
             all.iter().for_each(|worker| counts[*worker as usize] += 1);
             assert!(all.is_sorted(), "{all:?}");
             let (least, most) = (counts.iter().min(), counts.iter().max());
-            assert!(
-                most.zip(least).is_some_and(|(m, l)| m - l <= 1),
-                "{counts:?}"
-            );
+            assert!(most.zip(least).is_some_and(|(m, l)| m - l <= 1), "{counts:?}");
             assert_eq!(ranges.to_string().parse(), Ok(ranges));
         }
     }

@@ -31,9 +31,8 @@ pub(super) async fn connect(address: SocketAddr, retry_time: Duration) -> io::Re
 pub(super) fn set_options(connection: &TcpStream, timeout: Duration) {
     let _ = connection.set_nodelay(true);
     let socket = SockRef::from(connection);
-    let keepalive = TcpKeepalive::new()
-        .with_time(KEEPALIVE_INTERVAL)
-        .with_interval(KEEPALIVE_INTERVAL);
+    let keepalive =
+        TcpKeepalive::new().with_time(KEEPALIVE_INTERVAL).with_interval(KEEPALIVE_INTERVAL);
     let set = socket
         .set_tcp_keepalive(&keepalive)
         .and_then(|()| socket.set_tcp_user_timeout(Some(timeout)));

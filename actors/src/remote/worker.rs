@@ -56,12 +56,9 @@ pub fn serve(job: Job, settings: &RunSettings, assignment: Assignment) -> Result
 fn print_start_marker(worker: u32) -> Result {
     let outputs: [Box<dyn Write>; 2] = [Box::new(std::io::stdout()), Box::new(std::io::stderr())];
     for mut output in outputs {
-        output
-            .write_all(start_marker(worker).as_bytes())
-            .and_then(|()| output.flush())
-            .map_err(|error| {
-                Error::external(format_args!("could not write to the master: {error}"))
-            })?;
+        output.write_all(start_marker(worker).as_bytes()).and_then(|()| output.flush()).map_err(
+            |error| Error::external(format_args!("could not write to the master: {error}")),
+        )?;
     }
     Ok(())
 }
@@ -116,9 +113,7 @@ impl Worker {
     async fn run(self: Rc<Self>) -> Result {
         let Assignment { master, token, .. } = &self.assignment;
         let failed = |error: std::io::Error| {
-            Error::external(format_args!(
-                "could not reach the master at {master}: {error}"
-            ))
+            Error::external(format_args!("could not reach the master at {master}: {error}"))
         };
         let settings = self.connection_settings();
         let buffer = Hello::READ_BUFFER_BYTES;
@@ -166,22 +161,13 @@ impl Worker {
                     master.send(encode_control(&ToMaster::Failed { attempt, error })?);
                 }
             }
-            ToWorker::Order {
-                attempt,
-                task,
-                subtask,
-                order,
-            } => {
+            ToWorker::Order { attempt, task, subtask, order } => {
                 // Orders of earlier attempts are ignored.
                 if self.attempts.borrow().get(task as usize) == Some(&attempt) {
                     self.forward_order(TaskId(task), subtask, order)?;
                 }
             }
-            ToWorker::SampleRecords {
-                edge,
-                producer,
-                records,
-            } => {
+            ToWorker::SampleRecords { edge, producer, records } => {
                 let sampling = &self.stats.edge(edge, producer).sampling;
                 // The master repeats its request until records arrive, and that must not restart the sample.
                 if sampling.wanted() == 0 {

@@ -23,12 +23,7 @@ pub struct Backend {
 impl Backend {
     /// Creates a backend. Its folder is created with the first database.
     pub(super) fn new(common: Arc<Common>, name: String) -> Self {
-        Backend {
-            common,
-            name,
-            folders: AtomicU64::new(0),
-            databases: Mutex::default(),
-        }
+        Backend { common, name, folders: AtomicU64::new(0), databases: Mutex::default() }
     }
 
     /// Returns the path of a new folder in this backend; the caller creates it.
@@ -43,9 +38,7 @@ impl Backend {
     }
 
     fn list(&self) -> MutexGuard<'_, Vec<Weak<Database>>> {
-        self.databases
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
+        self.databases.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Returns the open databases.

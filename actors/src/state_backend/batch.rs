@@ -16,11 +16,7 @@ pub(super) struct Batch<'a> {
 
 impl<'a> Batch<'a> {
     pub fn new(database: &'a Database) -> Self {
-        Batch {
-            database,
-            batch: WriteBatch::default(),
-            last: None,
-        }
+        Batch { database, batch: WriteBatch::default(), last: None }
     }
 
     fn family(&mut self, name: &'a str) -> Result<Arc<BoundColumnFamily<'a>>> {

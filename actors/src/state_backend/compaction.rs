@@ -55,9 +55,7 @@ impl CompactionBudget {
 
     /// Returns the bytes that were flushed since the last call.
     fn fresh(&mut self, flushed: BTreeMap<String, u64>) -> u64 {
-        let fresh = flushed
-            .iter()
-            .filter(|(name, _)| !self.flushed.contains(*name));
+        let fresh = flushed.iter().filter(|(name, _)| !self.flushed.contains(*name));
         let fresh = fresh.map(|(_, bytes)| bytes).sum();
         self.flushed = flushed.into_keys().collect();
         fresh
@@ -217,13 +215,8 @@ fn shard_files(files: &[LiveFile], state: &str) -> BTreeMap<u32, ShardFiles> {
 /// Returns the level-0 files of all shards, with their sizes.
 fn flushed_files(files: &[LiveFile], state: &str) -> BTreeMap<String, u64> {
     let is_of_shard = |file: &&LiveFile| shard_number(&file.column_family_name, state).is_some();
-    let flushed = files
-        .iter()
-        .filter(is_of_shard)
-        .filter(|file| file.level == 0);
-    flushed
-        .map(|file| (file.name.clone(), file.size as u64))
-        .collect()
+    let flushed = files.iter().filter(is_of_shard).filter(|file| file.level == 0);
+    flushed.map(|file| (file.name.clone(), file.size as u64)).collect()
 }
 
 /// Returns the number of runs that a shard may still gain before RocksDB compacts it.

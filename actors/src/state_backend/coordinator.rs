@@ -91,9 +91,7 @@ impl StateCoordinator {
     /// Returns the sizes of all backends in use.
     pub fn report(&self) -> StateReport {
         let mut tracked = self.tracked();
-        tracked
-            .1
-            .retain(|_, tracked| tracked.backend.strong_count() > 0);
+        tracked.1.retain(|_, tracked| tracked.backend.strong_count() > 0);
         let alive = tracked.1.iter().filter_map(|(id, tracked)| {
             let databases = tracked.backend.upgrade()?.databases();
             let sum = |name: &str| databases.iter().map(|d| d.property(name)).sum();

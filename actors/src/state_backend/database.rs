@@ -174,11 +174,7 @@ impl Common {
         options.set_max_write_buffer_number(WRITE_BUFFERS);
         options.set_write_buffer_manager(&self.memory.buffers);
         // Ingestions slow down on their own. A stop would block a turn until a compaction of the whole state ends.
-        let unstalled = if is_filtered {
-            NEVER_STALLED_RUNS
-        } else {
-            compaction_trigger
-        };
+        let unstalled = if is_filtered { NEVER_STALLED_RUNS } else { compaction_trigger };
         options.set_level_zero_slowdown_writes_trigger(unstalled + SLOWDOWN_BEYOND);
         options.set_level_zero_stop_writes_trigger(unstalled + STOP_BEYOND);
         options.set_max_background_jobs(BACKGROUND_JOBS);
@@ -195,11 +191,7 @@ impl Common {
         options.set_memtable_whole_key_filtering(true);
         options.set_keep_log_file_num(1);
         let mut blocks = BlockBasedOptions::default();
-        let largest = if is_filtered {
-            FILTERED_BLOCK_SIZE
-        } else {
-            usize::MAX
-        };
+        let largest = if is_filtered { FILTERED_BLOCK_SIZE } else { usize::MAX };
         blocks.set_block_size(largest.min(self.settings.block_size as usize));
         blocks.set_block_cache(&self.memory.blocks);
         blocks.set_cache_index_and_filter_blocks(true);
@@ -248,9 +240,7 @@ pub(super) fn failed(action: &str, path: &Path, error: impl std::fmt::Display) -
     } else {
         ""
     };
-    Error::internal(format_args!(
-        "state in {path}: can't {action}: {error}{advice}"
-    ))
+    Error::internal(format_args!("state in {path}: can't {action}: {error}{advice}"))
 }
 
 impl Database {

@@ -11,18 +11,14 @@ const BLOCK_BYTES: u64 = 512;
 
 /// Returns the bytes that all processes together may still write below `state_dir`.
 pub(super) fn free_bytes(state_dir: &Path) -> io::Result<u64> {
-    let budget = std::env::var(STATE_DISK_VARIABLE)
-        .ok()
-        .and_then(|bytes| bytes.parse().ok());
+    let budget = std::env::var(STATE_DISK_VARIABLE).ok().and_then(|bytes| bytes.parse().ok());
     free_within(state_dir, budget)
 }
 
 fn free_within(state_dir: &Path, budget: Option<u64>) -> io::Result<u64> {
     let disk = rustix::fs::statvfs(state_dir)?;
     let free = disk.f_bavail.saturating_mul(disk.f_frsize);
-    Ok(budget.map_or(free, |budget| {
-        free.min(budget.saturating_sub(used_bytes(state_dir)))
-    }))
+    Ok(budget.map_or(free, |budget| free.min(budget.saturating_sub(used_bytes(state_dir)))))
 }
 
 fn used_bytes(state_dir: &Path) -> u64 {

@@ -40,13 +40,7 @@ struct State {
 impl State {
     fn open(state: &StateCoordinator, storage: &Arc<MemoryStorage>) -> Self {
         let (table, spill) = spilled(state);
-        State {
-            table,
-            spill,
-            model: Model::new(),
-            storage: storage.clone(),
-            next: 1,
-        }
+        State { table, spill, model: Model::new(), storage: storage.clone(), next: 1 }
     }
 
     fn set(&mut self, key: u64, version: u64) {
@@ -104,11 +98,7 @@ fn restored(
 
 fn together(subtasks: &[State]) -> Model {
     let models = subtasks.iter().map(|subtask| &subtask.model);
-    let whole: Model = models
-        .clone()
-        .flatten()
-        .map(|(k, v)| (*k, v.clone()))
-        .collect();
+    let whole: Model = models.clone().flatten().map(|(k, v)| (*k, v.clone())).collect();
     assert_eq!(whole.len(), models.map(|model| model.len()).sum::<usize>());
     whole
 }
@@ -145,23 +135,15 @@ fn a_growing_state_is_divided_and_every_checkpoint_meanwhile_restores_it() {
     }
     assert!(moving > 2, "checkpoints while entries move: {moving}");
     assert_eq!(Vec::from_iter(formats), ["rocksdb", "rocksdb-parts"]);
-    let families = state
-        .database()
-        .property_of("uid/values", "rocksdb.live-sst-files-size");
+    let families = state.database().property_of("uid/values", "rocksdb.live-sst-files-size");
     assert_eq!(families, 0, "the family of the whole is dropped");
     // A state that was saved undivided can be divided later. Its subtasks may differ in that.
     let (image, _) = state.checkpoint(1);
     let mut three = restored(&coordinator, &[image], &storage, 3);
-    let images: Vec<_> = three
-        .iter_mut()
-        .map(|subtask| subtask.checkpoint(3).0)
-        .collect();
+    let images: Vec<_> = three.iter_mut().map(|subtask| subtask.checkpoint(3).0).collect();
     for parallelism in [1, 2, 5] {
         let subtasks = restored(&coordinator, &images, &storage, parallelism);
-        assert!(
-            together(&subtasks) == state.model,
-            "parallelism {parallelism}"
-        );
+        assert!(together(&subtasks) == state.model, "parallelism {parallelism}");
     }
 }
 
@@ -195,10 +177,7 @@ fn a_state_with_divided_and_undivided_subtasks_can_be_rescaled() {
     }
     assert!(two[1].is_moving());
     let expected = together(&two);
-    let images: Vec<_> = two
-        .iter_mut()
-        .map(|subtask| subtask.checkpoint(2).0)
-        .collect();
+    let images: Vec<_> = two.iter_mut().map(|subtask| subtask.checkpoint(2).0).collect();
     for parallelism in [1, 2, 3, 16] {
         let subtasks = restored(&coordinator, &images, &storage, parallelism);
         assert!(together(&subtasks) == expected, "parallelism {parallelism}");

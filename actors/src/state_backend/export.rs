@@ -55,11 +55,7 @@ impl ThreadExport {
         // Compaction comes after the result is sent, so that the checkpoint doesn't wait for it.
         let compact = move || database.compactor.after_checkpoint(&database);
         jobs.start(shards.database.path(), work, compact)?;
-        Ok(ThreadExport {
-            result,
-            database: shards.database.clone(),
-            allows_writes,
-        })
+        Ok(ThreadExport { result, database: shards.database.clone(), allows_writes })
     }
 
     /// Returns a snapshot without files. Uploading it fails with `reason`, so the checkpoint is declined and the job
@@ -160,9 +156,7 @@ impl Drop for Links {
 /// Returns an error if the disk has no room for the write buffers and for a file with `backlog` bytes of the state log.
 /// RocksDB would also fail to flush the buffers, and then reject all further writes.
 fn check_room(database: &Database, backlog: u64) -> Result<(), String> {
-    let free = database
-        .free_disk_bytes()
-        .map_err(|error| error.to_string())?;
+    let free = database.free_disk_bytes().map_err(|error| error.to_string())?;
     let needed = database.property("rocksdb.cur-size-all-mem-tables") + backlog + OVERHEAD;
     if free < needed {
         return Err(format!(
@@ -203,11 +197,7 @@ fn export(shards: &Shards, backlog: Option<Backlog>) -> Result<IncrementalSnapsh
         entries: shards.estimate(),
         files: Vec::new(),
     };
-    Ok(IncrementalSnapshot {
-        index,
-        manifest,
-        local: Local(Some(Arc::new(links))),
-    })
+    Ok(IncrementalSnapshot { index, manifest, local: Local(Some(Arc::new(links))) })
 }
 
 /// Adds the table files of a folder to `names`. Returns the manifest, after a line with its name.

@@ -102,11 +102,7 @@ impl Growth {
 
     /// Returns the number of level-0 files from which ingestions are delayed.
     pub fn max_undelayed_files(&self) -> u64 {
-        MAX_UNDELAYED_FILES
-            + self
-                .counts()
-                .postponed_files
-                .saturating_sub(MIN_MERGED_FILES)
+        MAX_UNDELAYED_FILES + self.counts().postponed_files.saturating_sub(MIN_MERGED_FILES)
     }
 
     /// Counts written entries, and postpones or resumes compaction.
@@ -115,10 +111,7 @@ impl Growth {
         let files = database.level_zero_files();
         let lost = self.reads.swap(0, Relaxed) * (files + LOWER_LEVELS) * ENTRIES_PER_READ_FILE;
         counts.cost = counts.cost.saturating_add(written.entries + lost);
-        counts.keys = counts
-            .keys
-            .saturating_add(written.added)
-            .saturating_sub(written.removed);
+        counts.keys = counts.keys.saturating_add(written.added).saturating_sub(written.removed);
         if !counts.is_uncounted {
             counts.max_keys = counts.max_keys.max(counts.keys);
         }

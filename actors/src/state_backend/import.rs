@@ -59,12 +59,7 @@ pub(super) fn open(
     failpoint!("state_backend::before_fetch");
     fetch(files, image, &folder)?;
     failpoint!("state_backend::after_fetch");
-    let database = Database::open(
-        backend.clone(),
-        folder,
-        current.state(),
-        current.is_filtered(),
-    )?;
+    let database = Database::open(backend.clone(), folder, current.state(), current.is_filtered())?;
     let layout = database.layout(groups)?;
     Ok((database, layout))
 }

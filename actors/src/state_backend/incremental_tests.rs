@@ -77,11 +77,7 @@ pub(super) fn job(
 ) -> RestoredJob {
     let storage: Arc<dyn CheckpointStorage> = storage.clone();
     let job = RestoredJob::new(CheckpointId(1), (0..).zip(images));
-    job.with_files(FilesOrigin {
-        storage,
-        is_same_job: is_own,
-    })
-    .of_same_program(true)
+    job.with_files(FilesOrigin { storage, is_same_job: is_own }).of_same_program(true)
 }
 
 /// Restores at a parallelism, and checks that each subtask has only keys of its key groups.
@@ -175,21 +171,11 @@ fn a_checkpoint_uploads_only_what_changed_since_the_previous_one() {
     let (second, bytes) = save(&mut table, 2, 1, &storage, turn);
     assert!(bytes * 33 < all_bytes, "{bytes} of {all_bytes}");
     assert!(files(&second).index.files.len() > files(&first).index.files.len());
-    spill.notify_checkpoint(Notice::Aborted {
-        id: CheckpointId(2),
-    });
+    spill.notify_checkpoint(Notice::Aborted { id: CheckpointId(2) });
     // Checkpoint 2 was aborted, so later checkpoints can't refer to its files.
     let (third, bytes) = save(&mut table, 3, 1, &storage, turn);
-    assert!(
-        bytes * 33 < all_bytes && bytes > 0,
-        "{bytes} of {all_bytes}"
-    );
-    let since: Vec<u64> = files(&third)
-        .index
-        .files
-        .iter()
-        .map(|f| f.since.0)
-        .collect();
+    assert!(bytes * 33 < all_bytes && bytes > 0, "{bytes} of {all_bytes}");
+    let since: Vec<u64> = files(&third).index.files.iter().map(|f| f.since.0).collect();
     assert!(since.iter().all(|id| *id == 1 || *id == 3), "{since:?}");
 
     // A new attempt refers to the files of its checkpoint only if they belong to the same job.
@@ -283,16 +269,10 @@ fn a_damaged_or_missing_file_is_named_and_the_failed_restore_leaves_nothing_behi
     };
     storage.damage(&path, |bytes| bytes[10] ^= 1);
     let message = failure();
-    assert!(
-        message.contains(&path) && message.contains("damaged"),
-        "{message}"
-    );
+    assert!(message.contains(&path) && message.contains("damaged"), "{message}");
     storage.delete(&path).expect("deletes");
     let message = failure();
-    assert!(
-        message.contains(&path) && message.contains("missing"),
-        "{message}"
-    );
+    assert!(message.contains(&path) && message.contains("missing"), "{message}");
     let process = std::fs::read_dir(folder.path()).expect("lists").next();
     let process = process.expect("a folder").expect("lists").path();
     let left = std::fs::read_dir(process).expect("lists").flatten();

@@ -127,9 +127,7 @@ impl SortedFiles<'_> {
         #[cfg(test)]
         database.fail_if_planned()?;
         let files = vec![&self.path];
-        let ingested = database
-            .db
-            .ingest_external_file_cf_opts(&family, &options, files);
+        let ingested = database.db.ingest_external_file_cf_opts(&family, &options, files);
         ingested.map_err(error)?;
         failpoint!("state_backend::after_ingest");
         database.compactor.count_ingested(file.file_size());

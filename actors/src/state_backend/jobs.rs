@@ -42,8 +42,7 @@ impl Jobs {
         };
         let thread = thread::Builder::new().name("state-export".to_owned());
         let thread = thread.spawn(run);
-        self.threads
-            .push(thread.map_err(|error| failed("start a thread", folder, error))?);
+        self.threads.push(thread.map_err(|error| failed("start a thread", folder, error))?);
         Ok(())
     }
 

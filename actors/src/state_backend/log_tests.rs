@@ -98,10 +98,7 @@ fn keys_become_cold_when_the_index_outgrows_its_memory() {
     assert_eq!(lookups(&mut checked, (0..1000).rev()), 1000);
     assert_eq!(lookups(&mut checked, (0..1000).rev()), 0, "they are back");
     let ascending = (1000..20_000).step_by(GROUPS as usize);
-    assert!(
-        lookups(&mut checked, ascending) < 20,
-        "these are read ahead"
-    );
+    assert!(lookups(&mut checked, ascending) < 20, "these are read ahead");
     assert!(checked.swept() == checked.model);
 }
 
@@ -158,14 +155,9 @@ fn after_a_restore_a_filter_spares_the_lookups_of_new_keys() {
         let (image, _) = checkpoint(&mut checked, 1);
         let mut checked = checked.restored((&state, pattern), (&image, &checked.model), 0..GROUPS);
         let before = metric(&state, "index_bytes");
-        maintain_until(&mut checked, |checked| {
-            lookups(checked, (5003..5013).rev()) == 0
-        });
+        maintain_until(&mut checked, |checked| lookups(checked, (5003..5013).rev()) == 0);
         let filter = metric(&state, "index_bytes").saturating_sub(before);
-        assert!(
-            filter < 2000 * 3,
-            "it leaves the memory to the index: {filter}"
-        );
+        assert!(filter < 2000 * 3, "it leaves the memory to the index: {filter}");
         assert_eq!(lookups(&mut checked, (0..2000).rev()), 2000);
     }
 }
@@ -307,10 +299,7 @@ fn compaction_waits_while_a_state_only_grows_and_is_hardly_read() {
         let files = |checked: &Checked| checked.database().db.live_files().expect("lists").len();
         assert_eq!(files(&checked), 24);
         if is_read {
-            assert!(
-                lookups(&mut checked, (0..1000).rev()) > 500,
-                "these are cold"
-            );
+            assert!(lookups(&mut checked, (0..1000).rev()) > 500, "these are cold");
         } else {
             for version in 1..4 {
                 set(&mut checked, 0..6000, version);

@@ -74,12 +74,7 @@ impl Checked {
         let (_, factory) = state.create("tm-001", "job-123");
         let mut store = factory.open("uid", "values", GROUPS).expect("opens");
         store.set_access_pattern(pattern).expect("prepares");
-        Checked {
-            store,
-            factory,
-            model: Map::new(),
-            storage: Arc::default(),
-        }
+        Checked { store, factory, model: Map::new(), storage: Arc::default() }
     }
 
     pub fn database(&self) -> Arc<Database> {
@@ -159,15 +154,8 @@ impl Checked {
         new.storage = self.storage.clone();
         new.model = then.clone();
         new.model.retain(|key, _| groups.contains(&key[1].into()));
-        let origin = FilesOrigin {
-            storage: self.storage.clone(),
-            is_same_job: true,
-        };
-        let files = RestoredFiles {
-            images: vec![image],
-            groups,
-            origin: Some(&origin),
-        };
+        let origin = FilesOrigin { storage: self.storage.clone(), is_same_job: true };
+        let files = RestoredFiles { images: vec![image], groups, origin: Some(&origin) };
         new.store.import(&files).expect("imports");
         new
     }

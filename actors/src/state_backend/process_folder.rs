@@ -112,14 +112,9 @@ impl ProcessFolder {
     /// Returns the folder with the folders of all processes, for a path in one of them.
     pub fn state_dir_of(path: &Path) -> &Path {
         let is_of_process = |folder: &&Path| {
-            folder
-                .file_name()
-                .is_some_and(|name| name.to_string_lossy().starts_with(PREFIX))
+            folder.file_name().is_some_and(|name| name.to_string_lossy().starts_with(PREFIX))
         };
-        path.ancestors()
-            .find(is_of_process)
-            .and_then(Path::parent)
-            .unwrap_or(path)
+        path.ancestors().find(is_of_process).and_then(Path::parent).unwrap_or(path)
     }
 
     pub fn path(&self) -> &Path {
@@ -237,9 +232,7 @@ mod tests {
     #[test]
     fn a_folder_of_an_earlier_version_stays_while_a_database_may_be_opened() {
         let state_dir = tempfile::tempdir().expect("a folder");
-        let left = state_dir
-            .path()
-            .join("tidegate-4294967295-0000000000000000");
+        let left = state_dir.path().join("tidegate-4294967295-0000000000000000");
         let database = left.join("state-1/database-0");
         fs::create_dir_all(&database).expect("creates");
         delete_unused(state_dir.path());

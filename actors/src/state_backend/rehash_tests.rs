@@ -85,11 +85,7 @@ fn restored_entries_go_to_the_subtasks_that_own_their_keys_after_hashes_have_cha
         let job = RestoredJob::new(CheckpointId(1), (0..).zip(images)).with_files(origin);
         let (mut found, mut saved) = (BTreeMap::new(), Vec::new());
         for me in 0..parallelism {
-            let share = KeyShare {
-                me,
-                parallelism,
-                max_parallelism: GROUPS,
-            };
+            let share = KeyShare { me, parallelism, max_parallelism: GROUPS };
             let mut table = Table::default();
             spill(&mut table, &backend);
             let restored = job.operator("uid", me, parallelism, GROUPS).expect("fits");

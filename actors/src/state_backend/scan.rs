@@ -71,13 +71,7 @@ impl ThreadScan {
         let ((start, started), (begun, fixed)) = (sync_channel(1), sync_channel(1));
         let scanned = shards.clone();
         let run = move || {
-            let never = |_| {
-                failed(
-                    "read",
-                    scanned.database.path(),
-                    "an earlier write has failed",
-                )
-            };
+            let never = |_| failed("read", scanned.database.path(), "an earlier write has failed");
             let started = started.recv().map_err(never).and_then(|ready| ready);
             if let Err(error) = started.and_then(|()| read(&scanned, begun, &send)) {
                 drop(send.send(Err(error)));

@@ -179,9 +179,7 @@ impl Shards {
         }
         self.unchecked.store(0, Relaxed);
         let mut layout = self.layout().clone();
-        let size = self
-            .database
-            .property_of(&layout.whole, "rocksdb.live-sst-files-size");
+        let size = self.database.property_of(&layout.whole, "rocksdb.live-sst-files-size");
         if size >= DIVIDED_AT_BUFFERS.saturating_mul(buffer) {
             layout.divide();
             self.set_layout(layout);

@@ -81,10 +81,7 @@ impl SortedRun {
 
     /// Creates an empty run with room for `count` changes, whose keys and values have `bytes` bytes.
     pub fn with_capacity(count: usize, bytes: usize) -> Self {
-        SortedRun {
-            bytes: Vec::with_capacity(bytes),
-            entries: Vec::with_capacity(count),
-        }
+        SortedRun { bytes: Vec::with_capacity(bytes), entries: Vec::with_capacity(count) }
     }
 
     pub fn push(&mut self, key: &[u8], change: Change<'_>) {

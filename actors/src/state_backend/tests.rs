@@ -76,17 +76,10 @@ impl Traffic {
     }
 
     pub(super) fn change(&mut self, table: &mut Table, model: &mut Model, keys: u64) {
-        let key = if self.next(2) == 0 {
-            self.next(50)
-        } else {
-            self.next(keys)
-        };
+        let key = if self.next(2) == 0 { self.next(50) } else { self.next(keys) };
         let hash = key_hash(&key);
         match self.next(8) {
-            0 => assert_eq!(
-                table.remove(hash, &key).expect("removes"),
-                model.remove(&key)
-            ),
+            0 => assert_eq!(table.remove(hash, &key).expect("removes"), model.remove(&key)),
             1 => assert_eq!(table.get(hash, &key).expect("reads"), model.get(&key)),
             2 => {
                 let value = (self.next(1000), "set".repeat(self.next(20) as usize));
@@ -108,9 +101,7 @@ impl Traffic {
 }
 
 pub(super) fn turn(table: &mut Table) {
-    StateVisitor::enforce_memory_limit()
-        .keyed("values", table)
-        .expect("maintains");
+    StateVisitor::enforce_memory_limit().keyed("values", table).expect("maintains");
 }
 
 pub(super) fn image(capture: SnapshotBuilder, parallelism: u32) -> OperatorSnapshot {
@@ -174,11 +165,7 @@ fn state_of_ten_times_the_memory_limit_survives_a_restart_at_another_parallelism
     });
     assert_eq!(all(&mut table), model);
     drop(table);
-    assert_eq!(
-        state.report().backends,
-        [],
-        "its database went with the table"
-    );
+    assert_eq!(state.report().backends, [], "its database went with the table");
 
     let job = RestoredJob::new(CheckpointId(1), [(0, image)]);
     let mut whole = spilled(&state);
@@ -219,12 +206,7 @@ fn a_snapshot_can_move_from_memory_to_rocksdb_and_back() {
         _ => Vec::new(),
     };
     assert_eq!(names(&image), names(&from_memory));
-    load(
-        &mut in_memory,
-        &RestoredJob::new(CheckpointId(2), [(0, image)]),
-        0,
-        1,
-    );
+    load(&mut in_memory, &RestoredJob::new(CheckpointId(2), [(0, image)]), 0, 1);
     assert_eq!(all(&mut in_memory), model);
 }
 
@@ -270,9 +252,7 @@ fn a_scan_returns_the_entries_at_its_start_in_key_order() {
     let folder = temporary();
     let state = coordinator(folder.path(), 1 << 20);
     let (_, spill) = state.create("tm-001", "job-123");
-    let mut backing = spill
-        .open("uid", "values", GROUPS)
-        .expect("a column family");
+    let mut backing = spill.open("uid", "values", GROUPS).expect("a column family");
     let write = |from: u32, value: &str| {
         let mut changes = WriteBatch::default();
         for n in from..from + 30_000 {
@@ -294,9 +274,8 @@ fn a_scan_returns_the_entries_at_its_start_in_key_order() {
         Ok(())
     };
     while !scan.next(1000, &mut visit).expect("reads") {}
-    let expected: Vec<_> = (0..30_000u32)
-        .map(|n| (n.to_be_bytes().to_vec(), b"then".to_vec()))
-        .collect();
+    let expected: Vec<_> =
+        (0..30_000u32).map(|n| (n.to_be_bytes().to_vec(), b"then".to_vec())).collect();
     assert!(seen.into_inner() == expected);
     let mut value = Vec::new();
     let found = backing.get(&10_000u32.to_be_bytes(), &mut value);
@@ -308,18 +287,14 @@ fn a_scan_returns_the_entries_at_its_start_in_key_order() {
 #[test]
 fn backends_are_tracked_measured_and_cleaned_up() {
     let folder = temporary();
-    let left = folder
-        .path()
-        .join("tidegate-4294967295-0000000000000000/state-1");
+    let left = folder.path().join("tidegate-4294967295-0000000000000000/state-1");
     fs::create_dir_all(&left).expect("a folder");
     let state = Arc::new(coordinator(folder.path(), 1 << 20));
     assert!(!left.exists(), "that process no longer runs");
     let (first, spill) = state.create("tm-001", "job-123");
     let (second, other) = state.create("tm-002", "job-123");
     assert_ne!(first, second);
-    let mut backing = spill
-        .open("uid", "values", GROUPS)
-        .expect("a column family");
+    let mut backing = spill.open("uid", "values", GROUPS).expect("a column family");
     let mut changes = WriteBatch::default();
     let put = changes.put(|bytes| {
         bytes.extend(b"key, value");
@@ -329,19 +304,11 @@ fn backends_are_tracked_measured_and_cleaned_up() {
     let text = tidegate_engine::metrics::render_prometheus(&state.samples());
     assert!(text.contains("tidegate_state_written_bytes"), "{text}");
     let report = state.report();
-    let owners: Vec<_> = report
-        .backends
-        .iter()
-        .map(|b| b.task_manager.as_str())
-        .collect();
+    let owners: Vec<_> = report.backends.iter().map(|b| b.task_manager.as_str()).collect();
     assert_eq!(owners, ["tm-001", "tm-002"]);
     assert_eq!(report.backends[0].keys, 1);
     drop((spill, other));
-    assert_eq!(
-        state.report().backends.len(),
-        1,
-        "a state still uses the first"
-    );
+    assert_eq!(state.report().backends.len(), 1, "a state still uses the first");
     drop(backing);
     drop(state);
     let left = fs::read_dir(folder.path()).expect("lists").count();

@@ -37,18 +37,14 @@ fn only_reads_of_cold_keys_start_a_warm_up() {
     let folder = temporary();
     let state = coordinator_with(folder.path(), 1 << 20, LARGE_BUFFER);
     let mut checked = restored(&state, 20_000);
-    maintain_until(&mut checked, |checked| {
-        lookups(checked, (30_000..30_100).rev()) < 10
-    });
+    maintain_until(&mut checked, |checked| lookups(checked, (30_000..30_100).rev()) < 10);
     assert_eq!(metric(&state, "log_bytes"), 0);
     assert_eq!(lookups(&mut checked, (0..200).rev()), 200);
     maintain_until(&mut checked, |checked| {
         checked.check_key(&key(0));
         metric(&state, "log_bytes") >= 20_000 * 80
     });
-    maintain_until(&mut checked, |checked| {
-        lookups(checked, (0..20_000).rev()) == 0
-    });
+    maintain_until(&mut checked, |checked| lookups(checked, (0..20_000).rev()) == 0);
 }
 
 #[test]

@@ -68,13 +68,7 @@ impl SubtaskAddresses {
 
     /// Sends an order to the first `max` subtasks of a task.
     pub(crate) fn order(&self, TaskId(task): TaskId, max: usize, order: &Order) {
-        for subtask in self
-            .now()
-            .get(task as usize)
-            .into_iter()
-            .flatten()
-            .take(max)
-        {
+        for subtask in self.now().get(task as usize).into_iter().flatten().take(max) {
             subtask.order(order.clone());
         }
     }

@@ -40,7 +40,6 @@ impl ProcessMemory {
 
         let operators = (0..job.operators.len() as u32).map(OperatorId);
         let bytes = operators.map(share).fold(0, u64::saturating_add);
-        self.spill_threshold
-            .is_none_or(|threshold| bytes <= threshold)
+        self.spill_threshold.is_none_or(|threshold| bytes <= threshold)
     }
 }

@@ -110,11 +110,7 @@ impl Drop for ExitGuard {
     fn drop(&mut self) {
         let status = self.status.take().unwrap_or(ExitStatus::Lost);
         let (task, subtask) = (self.task, self.subtask);
-        self.reports.exited.do_send(Exited {
-            task,
-            subtask,
-            status,
-        });
+        self.reports.exited.do_send(Exited { task, subtask, status });
     }
 }
 
@@ -127,24 +123,13 @@ impl SubtaskActor {
     /// Creates the actor of subtask `number` of `task`.
     pub fn new(shared: Shared, task: TaskId, number: u32) -> Self {
         let job = &shared.job;
-        let vertices = job
-            .vertices
-            .iter()
-            .enumerate()
-            .filter(|(_, v)| v.task == task);
-        let stats = vertices
-            .map(|(id, _)| shared.stats.subtask(id as u32, number))
-            .collect();
+        let vertices = job.vertices.iter().enumerate().filter(|(_, v)| v.task == task);
+        let stats = vertices.map(|(id, _)| shared.stats.subtask(id as u32, number)).collect();
         let reports = shared.reports.clone();
         SubtaskActor {
             subtask: None,
             outbox: ActorOutbox::new(job, shared.directory.clone(), shared.network.clone()),
-            exit: ExitGuard {
-                reports,
-                task: task.0,
-                subtask: number,
-                status: None,
-            },
+            exit: ExitGuard { reports, task: task.0, subtask: number, status: None },
             stats,
             started: false,
             scheduled: false,
@@ -160,9 +145,7 @@ impl SubtaskActor {
     fn build(&mut self, ctx: &mut Context<Self>) -> Result {
         let address = ctx.address();
         let waker = Waker::new(move || address.do_send(Wake));
-        let Shared {
-            job, stats, clock, ..
-        } = &self.shared;
+        let Shared { job, stats, clock, .. } = &self.shared;
         let (clock, stats) = (clock.clone(), stats.clone());
         let graph = job.graph().clone();
         let mut build = BuildContext::new(graph, self.exit.subtask, clock, stats, waker);
@@ -190,10 +173,7 @@ impl SubtaskActor {
     }
 
     fn reference(&self) -> SubtaskRef {
-        SubtaskRef {
-            task: self.exit.task,
-            subtask: self.exit.subtask,
-        }
+        SubtaskRef { task: self.exit.task, subtask: self.exit.subtask }
     }
 
     fn create_participant(&self) -> Participant {
@@ -212,9 +192,8 @@ impl SubtaskActor {
             return participant;
         };
         let participant = participant.spilling(state.spill(&local_task_manager(), &job.name));
-        let fits = restored
-            .as_ref()
-            .is_none_or(|restored| self.shared.process.can_hold(job, restored));
+        let fits =
+            restored.as_ref().is_none_or(|restored| self.shared.process.can_hold(job, restored));
         match job.settings.state {
             StateBackend::Auto(_) if fits => participant.spill_on_request(),
             _ => participant,
@@ -249,10 +228,8 @@ impl SubtaskActor {
     /// Adds the source's position to the error of a step. Other errors than a panic in the source's own slice know their
     /// record, or that they have none.
     fn on_current_record(&self, error: Error) -> Error {
-        let position = self
-            .subtask
-            .as_ref()
-            .and_then(|s| catch(|| Ok(s.position())).ok().flatten());
+        let position =
+            self.subtask.as_ref().and_then(|s| catch(|| Ok(s.position())).ok().flatten());
         error.on_record(|| position.unwrap_or_default())
     }
 
@@ -262,12 +239,10 @@ impl SubtaskActor {
         if !self.started || std::mem::replace(&mut self.scheduled, true) {
             return;
         }
-        ctx.spawn(
-            wrap_future::<_, Self>(YieldOnce(false)).map(|(), actor, ctx| {
-                actor.scheduled = false;
-                actor.step(ctx);
-            }),
-        );
+        ctx.spawn(wrap_future::<_, Self>(YieldOnce(false)).map(|(), actor, ctx| {
+            actor.scheduled = false;
+            actor.step(ctx);
+        }));
     }
 
     /// Runs one step, and then schedules the next one or ends the subtask.

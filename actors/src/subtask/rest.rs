@@ -111,11 +111,7 @@ impl SubtaskActor {
         };
         let rest = now.duration_since(since).as_nanos() as u64;
         for stats in &self.stats {
-            let counter = if blocked {
-                &stats.backpressured_ns
-            } else {
-                &stats.idle_ns
-            };
+            let counter = if blocked { &stats.backpressured_ns } else { &stats.idle_ns };
             // Cleared first, as readers add the rest in progress to the counter.
             stats.rest_began.store(0, Relaxed);
             counter.fetch_add(rest, Relaxed);

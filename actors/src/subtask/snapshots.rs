@@ -136,13 +136,9 @@ impl SubtaskCheckpointCoordinator {
     }
 
     fn request_checkpoint(&mut self) {
-        if self
-            .requested
-            .is_none_or(|at| at.elapsed() >= REQUEST_INTERVAL)
-        {
+        if self.requested.is_none_or(|at| at.elapsed() >= REQUEST_INTERVAL) {
             self.requested = Some(Instant::now());
-            self.coordinator
-                .do_send(CheckpointEvent(Event::CheckpointRequested));
+            self.coordinator.do_send(CheckpointEvent(Event::CheckpointRequested));
         }
     }
 
@@ -183,8 +179,7 @@ impl SubtaskCheckpointCoordinator {
         if !std::mem::replace(&mut self.drained, true) {
             failpoint!("snapshots::before_drained");
             let subtask = self.me;
-            self.coordinator
-                .do_send(CheckpointEvent(Event::Drained { subtask }));
+            self.coordinator.do_send(CheckpointEvent(Event::Drained { subtask }));
             failpoint!("snapshots::after_drained");
         }
     }

@@ -7,6 +7,5 @@ pub(crate) async fn blocking<T: Send + 'static>(
     work: impl FnOnce() -> Result<T> + Send + 'static,
 ) -> Result<T> {
     let work = tokio::task::spawn_blocking(move || catch(work));
-    work.await
-        .unwrap_or_else(|error| Err(Error::internal(error)))
+    work.await.unwrap_or_else(|error| Err(Error::internal(error)))
 }

@@ -24,10 +24,7 @@ static CACHE: LazyLock<AddressCache> = LazyLock::new(|| {
 
 fn start_lookup(host: String) -> io::Result<()> {
     let look_up = move || CACHE.record(&host, (host.as_str(), 0).to_socket_addrs());
-    thread::Builder::new()
-        .name("tidegate-dns".into())
-        .spawn(look_up)
-        .map(drop)
+    thread::Builder::new().name("tidegate-dns".into()).spawn(look_up).map(drop)
 }
 
 /// Returns the variable with which a child process reaches the same hosts without DNS.
@@ -60,9 +57,7 @@ impl Resolver for CachingResolver {
             (Some(host), Some("http")) => (host, 80),
             (Some(host), Some("https")) => (host, 443),
             _ => {
-                return Err(ureq::Error::BadUri(
-                    "expected http://HOST or https://HOST".to_owned(),
-                ));
+                return Err(ureq::Error::BadUri("expected http://HOST or https://HOST".to_owned()));
             }
         };
         let port = url.port_u16().unwrap_or(default_port);

@@ -146,10 +146,7 @@ pub fn usage_of(process: u32) -> Option<(u64, Duration)> {
     let mut ticks = || fields.next()?.parse::<u64>().ok();
     let ticks = ticks()? + ticks()?;
     let bytes = resident_bytes_of(&process.to_string())?;
-    Some((
-        bytes,
-        Duration::from_millis(ticks * 1000 / TICKS_PER_SECOND),
-    ))
+    Some((bytes, Duration::from_millis(ticks * 1000 / TICKS_PER_SECOND)))
 }
 
 /// Returns half of the memory that [`total_memory`] finds.
@@ -160,11 +157,7 @@ pub fn half_of_available_memory() -> Option<u64> {
 /// Returns the memory that this process may use: that of the machine, or less if a control group or `TIDEGATE_MEMORY`
 /// limits it. `None` if the system does not report any.
 pub fn total_memory() -> Option<u64> {
-    let limits = [
-        machine_memory(),
-        ControlGroups::of_process().memory_limit(),
-        granted_memory(),
-    ];
+    let limits = [machine_memory(), ControlGroups::of_process().memory_limit(), granted_memory()];
     limits.into_iter().flatten().min()
 }
 

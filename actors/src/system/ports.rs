@@ -65,9 +65,7 @@ pub fn listen(address: SocketAddr) -> io::Result<TcpListener> {
         return listen_at(address);
     }
 
-    let range: Option<PortRange> = std::env::var(VARIABLE)
-        .ok()
-        .and_then(|text| text.parse().ok());
+    let range: Option<PortRange> = std::env::var(VARIABLE).ok().and_then(|text| text.parse().ok());
     range.unwrap_or_default().listen(address.ip())
 }
 

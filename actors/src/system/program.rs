@@ -26,12 +26,7 @@ const BUILD_ID_OWNER: &[u8] = b"GNU\0";
 /// Checkpoints of such a program are restored like those of another program, which takes longer.
 pub(crate) fn identifier() -> Option<&'static str> {
     static KNOWN: OnceLock<Option<String>> = OnceLock::new();
-    let read = || {
-        File::open(EXECUTABLE)
-            .and_then(|file| build_id(&file))
-            .ok()
-            .flatten()
-    };
+    let read = || File::open(EXECUTABLE).and_then(|file| build_id(&file)).ok().flatten();
     KNOWN.get_or_init(read).as_deref()
 }
 

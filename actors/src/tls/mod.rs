@@ -51,11 +51,8 @@ pub enum CertificateRole {
 
 impl CertificateRole {
     /// All roles.
-    pub const ALL: [CertificateRole; 3] = [
-        CertificateRole::JobManager,
-        CertificateRole::TaskManager,
-        CertificateRole::Client,
-    ];
+    pub const ALL: [CertificateRole; 3] =
+        [CertificateRole::JobManager, CertificateRole::TaskManager, CertificateRole::Client];
 
     /// Returns the DNS name for which the certificates of this role are valid.
     ///

@@ -34,10 +34,7 @@ fn provider() -> Arc<CryptoProvider> {
 }
 
 fn unread(path: &Path, reason: impl ToString) -> TlsError {
-    TlsError::File {
-        path: path.display().to_string(),
-        reason: reason.to_string(),
-    }
+    TlsError::File { path: path.display().to_string(), reason: reason.to_string() }
 }
 
 /// Returns the certificates of a file.
@@ -73,9 +70,7 @@ fn read_keystore(path: &Path) -> Result<CertifiedKey, TlsError> {
 fn read_truststore(path: &Path) -> Result<Arc<RootCertStore>, TlsError> {
     let mut roots = RootCertStore::empty();
     for certificate in certificates(path)? {
-        roots
-            .add(certificate)
-            .map_err(|error| unread(path, error))?;
+        roots.add(certificate).map_err(|error| unread(path, error))?;
     }
     Ok(Arc::new(roots))
 }
@@ -143,13 +138,8 @@ impl ClientCertVerifier for OfRole<dyn ClientCertVerifier> {
         intermediates: &[CertificateDer<'_>],
         now: UnixTime,
     ) -> Result<ClientCertVerified, rustls::Error> {
-        let verified = self
-            .verifier
-            .verify_client_cert(certificate, intermediates, now)?;
-        verify_server_name(
-            &ParsedCertificate::try_from(certificate)?,
-            &name_of(self.role),
-        )?;
+        let verified = self.verifier.verify_client_cert(certificate, intermediates, now)?;
+        verify_server_name(&ParsedCertificate::try_from(certificate)?, &name_of(self.role))?;
         Ok(verified)
     }
 
@@ -159,8 +149,7 @@ impl ClientCertVerifier for OfRole<dyn ClientCertVerifier> {
         certificate: &CertificateDer<'_>,
         signed: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, rustls::Error> {
-        self.verifier
-            .verify_tls12_signature(message, certificate, signed)
+        self.verifier.verify_tls12_signature(message, certificate, signed)
     }
 
     fn verify_tls13_signature(
@@ -169,8 +158,7 @@ impl ClientCertVerifier for OfRole<dyn ClientCertVerifier> {
         certificate: &CertificateDer<'_>,
         signed: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, rustls::Error> {
-        self.verifier
-            .verify_tls13_signature(message, certificate, signed)
+        self.verifier.verify_tls13_signature(message, certificate, signed)
     }
 
     fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
@@ -188,8 +176,7 @@ impl ServerCertVerifier for OfRole<WebPkiServerVerifier> {
         now: UnixTime,
     ) -> Result<ServerCertVerified, rustls::Error> {
         let name = name_of(self.role);
-        self.verifier
-            .verify_server_cert(certificate, intermediates, &name, ocsp, now)
+        self.verifier.verify_server_cert(certificate, intermediates, &name, ocsp, now)
     }
 
     fn verify_tls12_signature(
@@ -198,8 +185,7 @@ impl ServerCertVerifier for OfRole<WebPkiServerVerifier> {
         certificate: &CertificateDer<'_>,
         signed: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, rustls::Error> {
-        self.verifier
-            .verify_tls12_signature(message, certificate, signed)
+        self.verifier.verify_tls12_signature(message, certificate, signed)
     }
 
     fn verify_tls13_signature(
@@ -208,8 +194,7 @@ impl ServerCertVerifier for OfRole<WebPkiServerVerifier> {
         certificate: &CertificateDer<'_>,
         signed: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, rustls::Error> {
-        self.verifier
-            .verify_tls13_signature(message, certificate, signed)
+        self.verifier.verify_tls13_signature(message, certificate, signed)
     }
 
     fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
@@ -221,11 +206,7 @@ impl TlsFiles {
     fn client_verifier(&self, is_required: bool) -> Result<Arc<dyn ClientCertVerifier>, TlsError> {
         let roots = read_truststore(&self.truststore)?;
         let verifier = WebPkiClientVerifier::builder_with_provider(roots, provider());
-        let verifier = if is_required {
-            verifier
-        } else {
-            verifier.allow_unauthenticated()
-        };
+        let verifier = if is_required { verifier } else { verifier.allow_unauthenticated() };
         let built = verifier.build();
         built.map_err(|error| unread(&self.truststore, error))
     }
@@ -237,12 +218,7 @@ impl TlsFiles {
             Callers::Role(role) => Arc::new(OfRole { role, verifier }),
             _ => verifier,
         };
-        let missing = || {
-            unread(
-                &self.truststore,
-                "a server also needs a key and a certificate",
-            )
-        };
+        let missing = || unread(&self.truststore, "a server also needs a key and a certificate");
         let keystore = self.keystore.as_deref().ok_or_else(missing)?;
         let config = ServerConfig::builder_with_provider(provider());
         let config = config.with_safe_default_protocol_versions();
@@ -306,10 +282,7 @@ impl TlsFiles {
                 algorithms,
             )
         };
-        let Err(error) = as_client
-            .map(drop)
-            .or_else(|error| as_server().map_err(|_| error))
-        else {
+        let Err(error) = as_client.map(drop).or_else(|error| as_server().map_err(|_| error)) else {
             return Ok(());
         };
         let path = path.display().to_string();
@@ -341,10 +314,7 @@ pub struct PeerCertificate {
 impl PeerCertificate {
     /// Creates it from a certificate that a handshake has verified.
     pub fn new(certificate: CertificateDer<'static>) -> Self {
-        let mut shown = PeerCertificate {
-            certificate,
-            role: None,
-        };
+        let mut shown = PeerCertificate { certificate, role: None };
         let mut roles = CertificateRole::ALL.into_iter();
         shown.role = roles.find(|role| shown.is_valid_for(role.name()));
         shown

@@ -29,11 +29,7 @@ impl TlsFiles {
     /// Returns an agent for plain HTTP, and fails if there are files.
     pub(crate) fn agent(files: Option<&Self>, config: Config) -> Result<Agent, TlsError> {
         match files {
-            None => Ok(Agent::with_parts(
-                config,
-                DefaultConnector::new(),
-                CachingResolver,
-            )),
+            None => Ok(Agent::with_parts(config, DefaultConnector::new(), CachingResolver)),
             Some(_) => Err(TlsError::Unsupported),
         }
     }

@@ -71,10 +71,7 @@ pub(super) fn is_within(now: i64, at: i64, time: Duration) -> bool {
 impl JobView {
     /// Checks the job, which may get `room` more slots.
     pub(super) fn check(&self, now: i64, room: u32, trend: &mut JobTrend) -> Verdict {
-        let check = self
-            .load
-            .as_ref()
-            .map(|load| Check::new(self, load, now, room));
+        let check = self.load.as_ref().map(|load| Check::new(self, load, now, room));
         let utilization = check.as_ref().map(Check::utilization);
         let verdict = match (self.find_hindrance(now), check) {
             (None, Some(check)) => check.decide(trend),
@@ -82,16 +79,10 @@ impl JobView {
                 (trend.overloaded_checks, trend.low) = (0, None);
                 let window = sentences::time(self.settings.window);
                 let measuring = || format!("The load is being measured over {window}.");
-                Verdict {
-                    text: hindrance.unwrap_or_else(measuring),
-                    ..Verdict::default()
-                }
+                Verdict { text: hindrance.unwrap_or_else(measuring), ..Verdict::default() }
             }
         };
-        Verdict {
-            utilization,
-            ..verdict
-        }
+        Verdict { utilization, ..verdict }
     }
 
     fn find_hindrance(&self, now: i64) -> Option<String> {
@@ -134,11 +125,7 @@ impl<'a> Check<'a> {
     fn new(job: &'a JobView, load: &'a JobLoad, now: i64, room: u32) -> Self {
         let size = load.parallelism.max(1);
         // Advice names the size that the job needs.
-        let room = if job.settings.is_dry_run {
-            u32::MAX
-        } else {
-            room
-        };
+        let room = if job.settings.is_dry_run { u32::MAX } else { room };
         // Containers on one machine report their quotas as its cores, so the job may use more.
         let cores = f64::from(job.cores.max(1)).max(load.cpu);
         // Busy time is wall time, so it includes the wait for a core.
@@ -152,17 +139,7 @@ impl<'a> Check<'a> {
             needed_cores = f64::from(size) * load.arriving / load.processed;
         }
         let settings = &job.settings;
-        Check {
-            job,
-            settings,
-            load,
-            now,
-            room,
-            size,
-            needed_cores,
-            has_backlog,
-            falls_behind,
-        }
+        Check { job, settings, load, now, room, size, needed_cores, has_backlog, falls_behind }
     }
 
     fn utilization(&self) -> f64 {
@@ -171,22 +148,12 @@ impl<'a> Check<'a> {
 
     /// Returns the nearest size within the job's limits.
     fn limited(&self, size: u32) -> u32 {
-        let AutoscalerSettings {
-            min_parallelism,
-            max_parallelism,
-            ..
-        } = *self.settings;
-        size.max(min_parallelism)
-            .min(max_parallelism)
-            .min(self.load.key_groups.max(1))
+        let AutoscalerSettings { min_parallelism, max_parallelism, .. } = *self.settings;
+        size.max(min_parallelism).min(max_parallelism).min(self.load.key_groups.max(1))
     }
 
     fn wanted(&self) -> u32 {
-        self.limited(size_for(
-            self.needed_cores,
-            self.load.key_groups,
-            self.settings.target(),
-        ))
+        self.limited(size_for(self.needed_cores, self.load.key_groups, self.settings.target()))
     }
 
     fn describe_load(&self) -> String {
@@ -203,11 +170,8 @@ impl<'a> Check<'a> {
             || self.utilization() > self.settings.max_utilization
             || self.falls_behind
             || self.load.obstacle.is_some();
-        trend.overloaded_checks = if is_overloaded {
-            trend.overloaded_checks.saturating_add(1)
-        } else {
-            0
-        };
+        trend.overloaded_checks =
+            if is_overloaded { trend.overloaded_checks.saturating_add(1) } else { 0 };
         let is_low = !is_overloaded
             && !self.has_backlog
             && self.utilization() < self.settings.min_utilization;
@@ -216,21 +180,11 @@ impl<'a> Check<'a> {
 
         let limited = self.limited(self.size);
         if limited != self.size {
-            let AutoscalerSettings {
-                min_parallelism: min,
-                max_parallelism: max,
-                ..
-            } = self.settings;
-            return self.resize(
-                limited,
-                &format!("Its parallelism must be from {min} to {max}."),
-            );
+            let AutoscalerSettings { min_parallelism: min, max_parallelism: max, .. } =
+                self.settings;
+            return self.resize(limited, &format!("Its parallelism must be from {min} to {max}."));
         }
-        match (
-            trend.overloaded_checks >= OVERLOADED_CHECKS,
-            futile,
-            trend.low,
-        ) {
+        match (trend.overloaded_checks >= OVERLOADED_CHECKS, futile, trend.low) {
             (true, Some((size, reason)), _) => self.change(ScalingAction::GoBack, size, &reason),
             (true, None, _) => self.scale_up(),
             (false, _, Some((since, largest)))
@@ -240,20 +194,13 @@ impl<'a> Check<'a> {
                 trend.low = None;
                 self.scale_down(largest)
             }
-            _ => Verdict {
-                text: self.describe_load(),
-                ..Verdict::default()
-            },
+            _ => Verdict { text: self.describe_load(), ..Verdict::default() },
         }
     }
 
     /// Returns the size before the latest scale-up and the reason to go back, if that scale-up had no effect.
     fn find_futile_scale_up(&self, trend: &mut JobTrend) -> Option<(u32, String)> {
-        let latest = self
-            .job
-            .decisions
-            .iter()
-            .rfind(|one| one.action.is_change())?;
+        let latest = self.job.decisions.iter().rfind(|one| one.action.is_change())?;
         let is_open = latest.action == ScalingAction::ScaleUp
             && latest.from < self.size
             && trend.confirmed != Some(latest.at)
@@ -275,10 +222,7 @@ impl<'a> Check<'a> {
             "More slots had no effect: the job processed {} records per second before, and {} now. {}The next attempt waits for {}.",
             rate(before),
             rate(self.load.processed),
-            self.load
-                .obstacle
-                .as_ref()
-                .map_or(String::new(), |text| format!("{text} ")),
+            self.load.obstacle.as_ref().map_or(String::new(), |text| format!("{text} ")),
             sentences::time(self.settings.block_time())
         );
         Some((self.limited(latest.from), reason)).filter(|(size, _)| *size < self.size)
@@ -302,10 +246,7 @@ impl<'a> Check<'a> {
         match self.wanted() {
             wanted if wanted > self.size => self.resize(wanted, &self.describe_load()),
             _ if self.limited(u32::MAX) > self.size => self.stay(&self.describe_load()),
-            _ => self.stay(&format!(
-                "{} This is its highest parallelism.",
-                self.describe_load()
-            )),
+            _ => self.stay(&format!("{} This is its highest parallelism.", self.describe_load())),
         }
     }
 
@@ -324,13 +265,9 @@ impl<'a> Check<'a> {
         let reason = format!("{} That was below {low} for {delay}.", self.describe_load());
         match (smaller.peek().is_some(), smaller.find(fits_memory)) {
             (_, Some(to)) => self.resize(to, &reason),
-            (true, None) => self.stay(&format!(
-                "{reason} Its state would not fit into the memory of fewer slots."
-            )),
-            (false, None) => Verdict {
-                text: self.describe_load(),
-                ..Verdict::default()
-            },
+            (true, None) => self
+                .stay(&format!("{reason} Its state would not fit into the memory of fewer slots.")),
+            (false, None) => Verdict { text: self.describe_load(), ..Verdict::default() },
         }
     }
 
@@ -342,11 +279,8 @@ impl<'a> Check<'a> {
             is_relevant && is_within(self.now, one.at, self.settings.block_time())
         };
         if let Some(block) = self.job.decisions.iter().rfind(blocks) {
-            let cause = if block.action == ScalingAction::Fail {
-                "has failed"
-            } else {
-                "had no effect"
-            };
+            let cause =
+                if block.action == ScalingAction::Fail { "has failed" } else { "had no effect" };
             let time = sentences::time(self.settings.block_time());
             return self.stay(&format!(
                 "{reason} The last change {cause}, so the next one waits for {time}."
@@ -356,11 +290,7 @@ impl<'a> Check<'a> {
         match wanted.min(self.room.saturating_add(self.job.slots)) {
             to if to < self.size => self.change(ScalingAction::ScaleDown, to, reason),
             to if to == self.size => self.stay(&full),
-            to => self.change(
-                ScalingAction::ScaleUp,
-                to,
-                if to < wanted { &full } else { reason },
-            ),
+            to => self.change(ScalingAction::ScaleUp, to, if to < wanted { &full } else { reason }),
         }
     }
 
@@ -372,45 +302,28 @@ impl<'a> Check<'a> {
             return self.conclude(ScalingAction::Advise, to, text);
         }
         // Operators with a fixed parallelism may be wider than the others.
-        let needed = if self.job.slots > from {
-            to.max(self.job.slots)
-        } else {
-            to
-        };
+        let needed = if self.job.slots > from { to.max(self.job.slots) } else { to };
         let (pause, extra_slots) = match needed <= self.room {
             true => ("", needed),
             false => (", with a pause", needed.saturating_sub(self.job.slots)),
         };
         let text = format!("{name}: {from} -> {slots}{pause}. {reason}");
-        Verdict {
-            extra_slots,
-            ..self.conclude(action, to, text)
-        }
+        Verdict { extra_slots, ..self.conclude(action, to, text) }
     }
 
     fn stay(&self, reason: &str) -> Verdict {
-        let text = format!(
-            "{}: stays at {}. {reason}",
-            self.job.name,
-            count(self.size, "slot")
-        );
+        let text = format!("{}: stays at {}. {reason}", self.job.name, count(self.size, "slot"));
         self.conclude(ScalingAction::Stay, self.size, text)
     }
 
     /// Returns the verdict with a decision. One that changes nothing is not recorded again while it is recent.
     fn conclude(&self, action: ScalingAction, to: u32, text: String) -> Verdict {
         let is_repeated = self.job.decisions.last().is_some_and(|last| {
-            let had_obstacle = last
-                .load
-                .as_ref()
-                .is_some_and(|load| load.obstacle.is_some());
+            let had_obstacle = last.load.as_ref().is_some_and(|load| load.obstacle.is_some());
             let is_same =
                 (last.action, last.to, had_obstacle) == (action, to, self.load.obstacle.is_some());
-            let time = if is_same {
-                self.settings.block_time()
-            } else {
-                self.settings.stabilization
-            };
+            let time =
+                if is_same { self.settings.block_time() } else { self.settings.stabilization };
             !action.is_change() && is_within(self.now, last.at, time)
         });
         let decision = ScalingDecision {
@@ -421,10 +334,6 @@ impl<'a> Check<'a> {
             load: Some(self.load.clone()),
             text: text.clone(),
         };
-        Verdict {
-            text,
-            decision: (!is_repeated).then_some(decision),
-            ..Verdict::default()
-        }
+        Verdict { text, decision: (!is_repeated).then_some(decision), ..Verdict::default() }
     }
 }

@@ -68,16 +68,10 @@ impl PoolView {
     ) -> Option<PoolChange> {
         let (settings, present) = (&self.settings, self.instances.len() as u32);
         let demand = self.demand.saturating_add(extra_slots);
-        let by_slots = demand
-            .saturating_sub(self.other_slots)
-            .div_ceil(self.slots.max(1));
+        let by_slots = demand.saturating_sub(self.other_slots).div_ceil(self.slots.max(1));
         let full = self.observe(now, trend);
         // One without work gives the next run of a job room.
-        let busy = self
-            .instances
-            .iter()
-            .filter(|one| one.used_slots > 0)
-            .count() as u32;
+        let busy = self.instances.iter().filter(|one| one.used_slots > 0).count() as u32;
         let by_memory = full.map_or(0, |_| busy + 1);
         let needed = by_slots.max(by_memory).max(self.min).min(self.max);
         if std::mem::replace(&mut trend.present, present) != present || needed >= present {
@@ -86,11 +80,9 @@ impl PoolView {
         let jobs = format!("The jobs need {}", count(demand, "slot"));
         if needed > present {
             let reason = match full.filter(|_| by_memory > by_slots) {
-                Some(one) => format!(
-                    "{} uses {} of its memory.",
-                    one.name,
-                    sentences::percent(one.memory)
-                ),
+                Some(one) => {
+                    format!("{} uses {} of its memory.", one.name, sentences::percent(one.memory))
+                }
                 None if by_slots > present => format!("{jobs}, handovers included."),
                 // The orchestrator itself keeps the minimum.
                 None => return None,
@@ -121,20 +113,14 @@ impl PoolView {
             .iter()
             .filter(|one| one.cpu.max(one.memory) < self.settings.min_utilization)
         {
-            trend.calm_since.insert(
-                one.name.clone(),
-                earlier.get(&one.name).copied().unwrap_or(now),
-            );
+            trend
+                .calm_since
+                .insert(one.name.clone(), earlier.get(&one.name).copied().unwrap_or(now));
         }
-        let full = self
-            .instances
-            .iter()
-            .find(|one| one.memory > self.settings.max_utilization);
+        let full = self.instances.iter().find(|one| one.memory > self.settings.max_utilization);
         trend.full_since = full.map(|_| trend.full_since.unwrap_or(now));
         full.filter(|_| {
-            trend
-                .full_since
-                .is_some_and(|since| !is_within(now, since, self.settings.window))
+            trend.full_since.is_some_and(|since| !is_within(now, since, self.settings.window))
         })
     }
 
@@ -152,40 +138,19 @@ impl PoolView {
                 && since
                     .is_some_and(|since| !is_within(now, *since, self.settings.scale_down_delay))
         };
-        let calm = self
-            .instances
-            .iter()
-            .filter(is_calm)
-            .min_by_key(|one| one.used_slots);
-        (
-            calm.map(name).into_iter().collect(),
-            " Its jobs move, with a pause.",
-        )
+        let calm = self.instances.iter().filter(is_calm).min_by_key(|one| one.used_slots);
+        (calm.map(name).into_iter().collect(), " Its jobs move, with a pause.")
     }
 
     fn conclude(&self, now: i64, add: u32, drain: Vec<String>, reason: &str) -> Option<PoolChange> {
         let from = self.instances.len() as u32;
         let to = from + add - drain.len() as u32;
-        let decision = |action, text| ScalingDecision {
-            at: now,
-            action,
-            from,
-            to,
-            load: None,
-            text,
-        };
+        let decision =
+            |action, text| ScalingDecision { at: now, action, from, to, load: None, text };
         if !self.settings.is_dry_run {
-            let action = if add > 0 {
-                ScalingAction::ScaleUp
-            } else {
-                ScalingAction::ScaleDown
-            };
+            let action = if add > 0 { ScalingAction::ScaleUp } else { ScalingAction::ScaleDown };
             let decision = decision(action, format!("TaskManagers: {from} -> {to}. {reason}"));
-            return Some(PoolChange {
-                add,
-                drain,
-                decision,
-            });
+            return Some(PoolChange { add, drain, decision });
         }
         let text =
             format!("TaskManagers: would go from {from} to {to}, but this is a dry run. {reason}");
@@ -194,10 +159,6 @@ impl PoolView {
             .last_decision
             .as_ref()
             .is_some_and(|last| (last.action, last.from, last.to) == (decision.action, from, to));
-        (!is_known).then_some(PoolChange {
-            add: 0,
-            drain: Vec::new(),
-            decision,
-        })
+        (!is_known).then_some(PoolChange { add: 0, drain: Vec::new(), decision })
     }
 }

@@ -30,11 +30,7 @@ pub(super) fn time(time: Duration) -> String {
 pub(super) fn overload(load: &JobLoad) -> String {
     let (arriving, processed) = (rate(load.arriving), rate(load.processed));
     let slots = count(load.parallelism, "slot");
-    let verb = if load.parallelism == 1 {
-        "processes"
-    } else {
-        "process"
-    };
+    let verb = if load.parallelism == 1 { "processes" } else { "process" };
     format!("{arriving} records arrive per second, and {slots} {verb} {processed}.")
 }
 
@@ -52,8 +48,5 @@ pub(super) fn catching_up(load: &JobLoad, utilization: f64) -> String {
 /// Describes the load of a job that keeps up.
 pub(super) fn usage(load: &JobLoad, utilization: f64) -> String {
     let (arriving, slots) = (rate(load.arriving), count(load.parallelism, "slot"));
-    format!(
-        "{arriving} records arrive per second, and need {} of {slots}.",
-        percent(utilization)
-    )
+    format!("{arriving} records arrive per second, and need {} of {slots}.", percent(utilization))
 }

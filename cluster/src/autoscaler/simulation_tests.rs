@@ -46,10 +46,7 @@ fn capacity(size: u32) -> f64 {
 impl World {
     fn new(seed: u64, size: u32, max_instances: u32) -> Self {
         let mut view = cluster(size);
-        view.pool = Some(PoolView {
-            max: max_instances,
-            ..pool(&[])
-        });
+        view.pool = Some(PoolView { max: max_instances, ..pool(&[]) });
         World {
             dice: Dice(seed.wrapping_mul(0x9e37_79b9_7f4a_7c15) | 1),
             view,
@@ -98,16 +95,9 @@ impl World {
             self.outage -= 1;
             return self.window.clear();
         }
-        let processed = self
-            .backlog
-            .min(capacity(self.size()) * CHECK_SECONDS / cost);
+        let processed = self.backlog.min(capacity(self.size()) * CHECK_SECONDS / cost);
         self.backlog -= processed;
-        self.window.push_back(Interval {
-            arrived,
-            processed,
-            backlog: self.backlog,
-            cost,
-        });
+        self.window.push_back(Interval { arrived, processed, backlog: self.backlog, cost });
         if self.window.len() > WINDOW_CHECKS {
             self.window.pop_front();
         }
@@ -116,16 +106,9 @@ impl World {
     fn advance_change(&mut self) {
         match self.change.take() {
             Some((0, ..)) if self.is_unlucky(10) => {
-                let last = self.view.jobs[0]
-                    .decisions
-                    .last()
-                    .cloned()
-                    .expect("it has started the change");
-                let failure = ScalingDecision {
-                    at: self.now,
-                    action: ScalingAction::Fail,
-                    ..last
-                };
+                let last =
+                    self.view.jobs[0].decisions.last().cloned().expect("it has started the change");
+                let failure = ScalingDecision { at: self.now, action: ScalingAction::Fail, ..last };
                 self.view.jobs[0].decisions.push(failure);
             }
             Some((0, size, _)) => {
@@ -144,13 +127,7 @@ impl World {
             |value: fn(&Interval) -> f64| self.window.iter().map(value).sum::<f64>() / seconds;
         let (arriving, processed) = (rate(|one| one.arrived), rate(|one| one.processed));
         let busy = rate(|one| one.processed * one.cost);
-        let backlog = self
-            .window
-            .iter()
-            .rev()
-            .take(2)
-            .map(|one| one.backlog as u64)
-            .min();
+        let backlog = self.window.iter().rev().take(2).map(|one| one.backlog as u64).min();
         (self.window.len() == WINDOW_CHECKS).then(|| JobLoad {
             parallelism: self.size(),
             key_groups: KEY_GROUPS,
@@ -170,36 +147,19 @@ impl World {
         let max = self.view.pool.as_ref().map_or(0, |pool| pool.max);
         let demand = size + self.change.map_or(0, |change| change.2);
         let used: Vec<u32> = (0..self.instances).map(used).collect();
-        self.view.pool = Some(PoolView {
-            max,
-            demand,
-            ..pool(&used)
-        });
+        self.view.pool = Some(PoolView { max, demand, ..pool(&used) });
         self.view.room = [(String::new(), 2 * max - demand)].into();
         let job = &mut self.view.jobs[0];
-        (job.load, job.hindrance) = (
-            load,
-            self.change.map(|_| "The job is being rescaled.".to_owned()),
-        );
+        (job.load, job.hindrance) =
+            (load, self.change.map(|_| "The job is being rescaled.".to_owned()));
         let mut plan = decide_scaling(self.now, &self.view, &mut self.trends);
         if let Some(change) = plan.pool {
             self.instances = self.instances + change.add - change.drain.len() as u32;
         }
-        let Verdict {
-            decision,
-            extra_slots,
-            ..
-        } = plan.verdicts.remove(0);
-        if let Some(decision) = decision
-            .as_ref()
-            .filter(|decision| decision.action.is_change())
-        {
+        let Verdict { decision, extra_slots, .. } = plan.verdicts.remove(0);
+        if let Some(decision) = decision.as_ref().filter(|decision| decision.action.is_change()) {
             // TaskManagers take up to two minutes to start.
-            self.change = Some((
-                self.dice.below(2 * CHECKS_PER_MINUTE),
-                decision.to,
-                extra_slots,
-            ));
+            self.change = Some((self.dice.below(2 * CHECKS_PER_MINUTE), decision.to, extra_slots));
         }
         self.view.jobs[0].decisions.extend(decision);
         let needed = size + self.change.map_or(0, |change| change.2);
@@ -217,15 +177,11 @@ fn three_times_the_load_takes_at_most_three_steps() {
         let (mut world, cores) = (World::new(size.into(), size, 200), 0.55 * f64::from(size));
         world.run(5, |_| cores);
         world.run(60, |_| 3.0 * cores);
-        let right = (1..=KEY_GROUPS)
-            .find(|size| capacity(*size) > 3.0 * cores)
-            .expect("one is enough");
+        let right =
+            (1..=KEY_GROUPS).find(|size| capacity(*size) > 3.0 * cores).expect("one is enough");
         let sizes = &world.sizes;
         assert!(sizes.len() <= 4 && world.backlog == 0.0, "{sizes:?}");
-        assert!(
-            (right..=3 * right).contains(&world.size()),
-            "{sizes:?} for {right}"
-        );
+        assert!((right..=3 * right).contains(&world.size()), "{sizes:?} for {right}");
     }
 }
 
@@ -253,11 +209,7 @@ fn random_loads_delays_and_failures_never_make_the_size_oscillate_or_leave_its_l
         let mut world = World::new(seed, 4, 8 + seed as u32 % 40);
         let (min, max) = (1 + seed as u32 % 4, 6 + seed as u32 % 50);
         let settings = &mut world.view.jobs[0].settings;
-        (
-            settings.min_parallelism,
-            settings.max_parallelism,
-            world.has_faults,
-        ) = (min, max, true);
+        (settings.min_parallelism, settings.max_parallelism, world.has_faults) = (min, max, true);
         for _ in 0..8 {
             let cores =
                 0.2 + world.dice.below(100).pow(2) as f64 / 10_000.0 * 0.7 * f64::from(max.min(16));
@@ -277,9 +229,7 @@ fn random_loads_delays_and_failures_never_make_the_size_oscillate_or_leave_its_l
             world.sizes
         );
         let decisions = &world.view.jobs[0].decisions;
-        let undone = decisions
-            .iter()
-            .find(|decision| decision.action == ScalingAction::GoBack);
+        let undone = decisions.iter().find(|decision| decision.action == ScalingAction::GoBack);
         assert_eq!(undone, None, "seed {seed}: more slots always help this job");
         changes += world.sizes.len() - 1;
     }

@@ -39,11 +39,7 @@ pub(super) fn cluster(slots: u32) -> ClusterView {
         memory: 0.1,
         decisions: Vec::new(),
     };
-    ClusterView {
-        jobs: vec![job],
-        room: [(String::new(), 100)].into(),
-        pool: None,
-    }
+    ClusterView { jobs: vec![job], room: [(String::new(), 100)].into(), pool: None }
 }
 
 /// Returns a pool with instances of 2 slots, which use this many.
@@ -76,11 +72,7 @@ struct Bench {
 impl Bench {
     /// Creates a job with `slots` whose input needs `cores`.
     fn new(slots: u32, cores: f64) -> Self {
-        let mut bench = Bench {
-            view: cluster(slots),
-            trends: Trends::default(),
-            now: 0,
-        };
+        let mut bench = Bench { view: cluster(slots), trends: Trends::default(), now: 0 };
         bench.set_load(slots, cores);
         bench
     }
@@ -130,9 +122,7 @@ impl Bench {
     fn decides(&mut self, seconds: i64, text: &str) {
         let found = self.next(3600);
         assert!(
-            found
-                .as_ref()
-                .is_some_and(|found| found.0 == seconds && found.1.contains(text)),
+            found.as_ref().is_some_and(|found| found.0 == seconds && found.1.contains(text)),
             "{found:?}"
         );
     }
@@ -165,10 +155,7 @@ fn an_overloaded_job_grows_at_the_third_check_and_gets_taskmanagers() {
     assert_eq!(bench.next(60), Some((15, text.to_owned())));
     bench.view.pool = None;
     bench.set_load(6, 5.0);
-    bench.decides(
-        40,
-        "6 -> 9 slots. 450,000 records arrive per second, and need 83 % of 6 slots.",
-    );
+    bench.decides(40, "6 -> 9 slots. 450,000 records arrive per second, and need 83 % of 6 slots.");
     assert_eq!(Bench::new(2, 1.55).next(3600), None);
 }
 
@@ -189,10 +176,7 @@ fn a_backlog_a_hot_key_or_much_state_keep_a_job_from_shrinking() {
     let mut bench = Bench::new(8, 1.0);
     bench.load().busiest = 0.74;
     bench.decides(605, "8 -> 6 slots");
-    for (memory, text) in [
-        (0.4, "8 -> 6 slots"),
-        (0.55, "would not fit into the memory"),
-    ] {
+    for (memory, text) in [(0.4, "8 -> 6 slots"), (0.55, "would not fit into the memory")] {
         let mut bench = Bench::new(8, 1.0);
         bench.job().memory = memory;
         bench.decides(605, text);
@@ -280,10 +264,7 @@ fn a_dry_run_only_advises() {
     bench.view.pool = Some(pool(&[2]));
     bench.view.room.clear();
     bench.decides(15, "would go from 2 to 6 slots, but this is a dry run");
-    assert_eq!(
-        (bench.job().decisions[0].action, bench.next(800)),
-        (ScalingAction::Advise, None)
-    );
+    assert_eq!((bench.job().decisions[0].action, bench.next(800)), (ScalingAction::Advise, None));
 }
 
 #[test]
@@ -292,19 +273,14 @@ fn taskmanagers_follow_the_slots_and_the_memory() {
         let mut bench = Bench::new(1, 0.5);
         change(bench.view.pool.insert(pool(used)));
         let found = bench.next(3600);
-        found.map_or(String::new(), |(seconds, text)| {
-            format!("{seconds} s: {text}")
-        })
+        found.map_or(String::new(), |(seconds, text)| format!("{seconds} s: {text}"))
     };
     assert_eq!(
         decides(&[2], |pool| pool.demand = 5),
         "5 s: TaskManagers: 1 -> 3. The jobs need 5 slots, handovers included."
     );
     assert!(decides(&[2], |pool| pool.demand = 99).contains("1 -> 10."));
-    assert_eq!(
-        decides(&[2], |pool| (pool.demand, pool.other_slots) = (5, 3)),
-        ""
-    );
+    assert_eq!(decides(&[2], |pool| (pool.demand, pool.other_slots) = (5, 3)), "");
     assert_eq!(
         decides(&[2], |pool| pool.instances[0].memory = 0.9),
         "35 s: TaskManagers: 1 -> 2. tm-1 uses 90 % of its memory."
@@ -315,10 +291,7 @@ fn taskmanagers_follow_the_slots_and_the_memory() {
     );
     assert!(decides(&[1, 1], |_| {}).ends_with("for 10 min. Its jobs move, with a pause."));
     assert_eq!(
-        decides(&[1, 1], |pool| pool
-            .instances
-            .iter_mut()
-            .for_each(|one| one.cpu = 0.4)),
+        decides(&[1, 1], |pool| pool.instances.iter_mut().for_each(|one| one.cpu = 0.4)),
         ""
     );
 }
@@ -327,22 +300,12 @@ fn taskmanagers_follow_the_slots_and_the_memory() {
 fn a_job_overrides_the_settings_of_the_cluster() {
     let of_job = |json: &str| {
         let environment = vec![(SETTINGS_VARIABLE.to_owned(), json.to_owned())];
-        SETTINGS.of_job(&JobSpec {
-            environment,
-            ..JobSpec::default()
-        })
+        SETTINGS.of_job(&JobSpec { environment, ..JobSpec::default() })
     };
     let chosen = of_job(
         r#"{"job.autoscaler.scaling.enabled":"false","job.autoscaler.vertex.max-parallelism":"8"}"#,
     );
-    assert_eq!(
-        chosen,
-        Ok(AutoscalerSettings {
-            is_dry_run: true,
-            max_parallelism: 8,
-            ..SETTINGS
-        })
-    );
+    assert_eq!(chosen, Ok(AutoscalerSettings { is_dry_run: true, max_parallelism: 8, ..SETTINGS }));
     assert_eq!(
         of_job(r#"{"job.autoscaler.utilization.max":"0.5"}"#).map(|settings| settings.target()),
         Ok(0.4)
@@ -353,10 +316,7 @@ fn a_job_overrides_the_settings_of_the_cluster() {
         "vertex.min-parallelism\":\"0",
         "enabled\":\"yes",
     ] {
-        assert!(
-            of_job(&format!("{{\"job.autoscaler.{wrong}\"}}")).is_err(),
-            "{wrong}"
-        );
+        assert!(of_job(&format!("{{\"job.autoscaler.{wrong}\"}}")).is_err(), "{wrong}");
     }
 }
 
@@ -364,15 +324,10 @@ fn a_job_overrides_the_settings_of_the_cluster() {
 fn a_job_grows_only_to_its_partitions() {
     for (slots, text) in [(1, "1 -> 2 slots"), (2, "stays at 2 slots")] {
         let mut bench = Bench::new(slots, 15.0);
-        bench.load().partition_limit = Some(PartitionLimit {
-            parallelism: 2,
-            reason: "2 partitions.".to_owned(),
-        });
+        bench.load().partition_limit =
+            Some(PartitionLimit { parallelism: 2, reason: "2 partitions.".to_owned() });
         let (_, decision) = bench.next(60).unwrap();
-        assert!(
-            decision.contains(text) && decision.ends_with("2 partitions."),
-            "{decision}"
-        );
+        assert!(decision.contains(text) && decision.ends_with("2 partitions."), "{decision}");
     }
 }
 
@@ -385,8 +340,5 @@ fn a_job_that_catches_up_no_faster_goes_back() {
     bench.job().slots = 26;
     bench.load().parallelism = 26;
     let decision = bench.next(120).unwrap_or_default().1;
-    assert!(
-        decision.contains("26 -> 2 slots. More slots had no effect"),
-        "'{decision}'"
-    );
+    assert!(decision.contains("26 -> 2 slots. More slots had no effect"), "'{decision}'");
 }

@@ -34,12 +34,9 @@ pub(super) const ROUTES: &[Entry] = &[
     )
     .answers_with("application/octet-stream")
     .local(),
-    put(
-        Manage,
-        "/tidegate/v1/artifacts/{hash}",
-        "Stores a program under its SHA-256",
-        |r| r.to(store),
-    )
+    put(Manage, "/tidegate/v1/artifacts/{hash}", "Stores a program under its SHA-256", |r| {
+        r.to(store)
+    })
     .local()
     .takes_program(),
     put(
@@ -50,12 +47,9 @@ pub(super) const ROUTES: &[Entry] = &[
     )
     .local()
     .takes_program(),
-    get_as(
-        Internal,
-        "/tidegate/v1/internal/artifacts/{hash}",
-        "Sends a program",
-        |r| r.to(content),
-    )
+    get_as(Internal, "/tidegate/v1/internal/artifacts/{hash}", "Sends a program", |r| {
+        r.to(content)
+    })
     .local(),
 ];
 
@@ -128,22 +122,14 @@ pub(super) async fn share(manager: &Data<Manager>, hash: &str) {
 /// Returns the URLs of the other JobManagers.
 fn others(manager: &Manager) -> Vec<String> {
     let members = manager.replica.read(|registry| registry.members.clone());
-    let others = members
-        .iter()
-        .filter(|(id, _)| **id != manager.replica.id());
-    others
-        .map(|(_, member)| manager.settings.url_of(member))
-        .collect()
+    let others = members.iter().filter(|(id, _)| **id != manager.replica.id());
+    others.map(|(_, member)| manager.settings.url_of(member)).collect()
 }
 
 /// Returns `true` if a JobManager has a program, and `None` if it does not answer.
 async fn has(manager: &Manager, jobmanager: &str, hash: &str) -> Option<bool> {
     let url = format!("{jobmanager}/tidegate/v1/artifacts/{hash}");
-    let asked = manager
-        .clients
-        .jobmanagers
-        .get(url)
-        .timeout(REQUEST_TIMEOUT);
+    let asked = manager.clients.jobmanagers.get(url).timeout(REQUEST_TIMEOUT);
     let asked = asked.bearer_auth(&manager.settings.token);
     let answer = asked.send().await.ok()?;
     answer.text().await.ok().map(|text| text == "true")
@@ -159,9 +145,10 @@ async fn copy_to(manager: &Manager, jobmanager: &str, hash: &str) {
         return;
     };
     if let Ok(file) = tokio::fs::File::open(&path).await {
-        let copy = manager.clients.jobmanagers.put(format!(
-            "{jobmanager}/tidegate/v1/internal/artifacts/{hash}"
-        ));
+        let copy = manager
+            .clients
+            .jobmanagers
+            .put(format!("{jobmanager}/tidegate/v1/internal/artifacts/{hash}"));
         let copy = copy.body(reqwest::Body::wrap_stream(chunks(file)));
         if let Err(error) = copy.bearer_auth(&manager.settings.token).send().await {
             tracing::warn!("could not copy a program to {jobmanager}: {error}");
@@ -173,9 +160,10 @@ async fn copy_to(manager: &Manager, jobmanager: &str, hash: &str) {
 pub(super) async fn fetch_from_others(manager: &Manager, hash: &str) -> Option<reqwest::Response> {
     for jobmanager in others(manager) {
         if has(manager, &jobmanager, hash).await == Some(true) {
-            let asked = manager.clients.jobmanagers.get(format!(
-                "{jobmanager}/tidegate/v1/internal/artifacts/{hash}"
-            ));
+            let asked = manager
+                .clients
+                .jobmanagers
+                .get(format!("{jobmanager}/tidegate/v1/internal/artifacts/{hash}"));
             let answer = asked.bearer_auth(&manager.settings.token).send().await;
             if let Some(answer) = answer.ok().filter(|answer| answer.status().is_success()) {
                 return Some(answer);

@@ -19,10 +19,7 @@ pub(super) struct Audit {
 
 impl Audit {
     pub fn open(folder: &Path) -> io::Result<Self> {
-        let audit = Audit {
-            path: folder.join("audit.log"),
-            lock: Mutex::default(),
-        };
+        let audit = Audit { path: folder.join("audit.log"), lock: Mutex::default() };
         // Fail at the start if the file can't be written, and not at the first change.
         audit.append("")?;
         Ok(audit)
@@ -36,9 +33,7 @@ impl Audit {
         if !is_logged || request.headers().contains_key(FORWARDED) {
             return;
         }
-        let from = request
-            .peer_addr()
-            .map(|peer| peer.ip().to_canonical().to_string());
+        let from = request.peer_addr().map(|peer| peer.ip().to_canonical().to_string());
         let line = serde_json::json!({
             "at": Clock::System.now().to_string(),
             "who": caller,

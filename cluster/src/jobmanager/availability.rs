@@ -26,11 +26,7 @@ struct Streak {
 
 impl Streak {
     fn new(holds: bool) -> Self {
-        Streak {
-            holds,
-            since: Instant::now(),
-            is_reported: false,
-        }
+        Streak { holds, since: Instant::now(), is_reported: false }
     }
 
     /// Records the condition. Returns `true` once, when it has been false for `timeout`.
@@ -121,9 +117,7 @@ impl Transfers {
 /// Notes the members whose settings for regions differ from this leader's, for the status.
 fn note_differences(manager: &Manager, members: &[MemberStatus]) {
     let hash = manager.settings.regions.as_ref().map(RegionSettings::hash);
-    let differing = members
-        .iter()
-        .filter(|one| one.alive && one.regions_hash != hash);
+    let differing = members.iter().filter(|one| one.alive && one.regions_hash != hash);
     let differing = differing.map(|member| member.id).collect();
     manager.view_regions(|_, lead| lead.differing_members = differing);
 }

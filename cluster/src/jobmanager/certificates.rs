@@ -56,25 +56,16 @@ fn client(tls: Option<ClientConfig>) -> Result<reqwest::Client, reqwest::Error> 
             .connect_timeout(CONNECT_TIMEOUT)
     };
     match tls {
-        Some(tls) => client()
-            .https_only(true)
-            .tls_backend_preconfigured(tls)
-            .build(),
+        Some(tls) => client().https_only(true).tls_backend_preconfigured(tls).build(),
         // Small systems lack the certificates of public authorities, which plain HTTP doesn't need.
-        None => client()
-            .build()
-            .or_else(|_| client().tls_certs_only([]).build()),
+        None => client().build().or_else(|_| client().tls_certs_only([]).build()),
     }
 }
 
 /// Returns the TLS settings of the server; `None` for plain HTTP.
 pub(super) fn server(settings: &JobManagerSettings) -> Result<Option<ServerConfig>, TlsError> {
     // Commands made for Flink have a token and no certificate.
-    let callers = if settings.must_authenticate {
-        Callers::WithCertificate
-    } else {
-        Callers::Any
-    };
+    let callers = if settings.must_authenticate { Callers::WithCertificate } else { Callers::Any };
     let files = settings.tls.as_ref().map(|tls| tls.at_jobmanager());
     files.map(|files| files.server(callers)).transpose()
 }
@@ -106,7 +97,5 @@ pub(super) fn may_come_from(
     let host = host.as_ref().and_then(|url| url.host());
     let host = host.map(|host| host.trim_matches(['[', ']']));
     let shown = request.conn_data::<PeerCertificate>();
-    shown
-        .zip(host)
-        .is_some_and(|(shown, host)| shown.is_valid_for(host))
+    shown.zip(host).is_some_and(|(shown, host)| shown.is_valid_for(host))
 }

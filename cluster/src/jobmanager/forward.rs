@@ -40,11 +40,7 @@ pub(super) async fn read_body(
     needs: Permission,
 ) -> Result<Bytes, Refusal> {
     let is_internal = needs >= Permission::Internal || request.headers().contains_key(FORWARDED);
-    let max_bytes = if is_internal {
-        MAX_INTERNAL_BODY_BYTES
-    } else {
-        MAX_BODY_BYTES
-    };
+    let max_bytes = if is_internal { MAX_INTERNAL_BODY_BYTES } else { MAX_BODY_BYTES };
     let mut payload = request.take_payload();
     let read = async {
         let mut content = Vec::new();
@@ -59,12 +55,8 @@ pub(super) async fn read_body(
         }
         Ok(Bytes::from(content))
     };
-    let late = || {
-        Refusal::new(
-            StatusCode::REQUEST_TIMEOUT,
-            "the body of the request arrived too slowly",
-        )
-    };
+    let late =
+        || Refusal::new(StatusCode::REQUEST_TIMEOUT, "the body of the request arrived too slowly");
     let read = tokio::time::timeout(BODY_TIMEOUT, read).await;
     read.unwrap_or_else(|_| Err(late()))
 }
@@ -72,9 +64,7 @@ pub(super) async fn read_body(
 /// Returns a body that was read before as the payload of a request.
 pub(super) fn payload_of(content: Bytes) -> Payload {
     let stream = stream::once(async move { Ok(content) });
-    Payload::Stream {
-        payload: Box::pin(stream),
-    }
+    Payload::Stream { payload: Box::pin(stream) }
 }
 
 /// Forwards a request to the leader, and returns its answer; `None` if this JobManager leads. Without a `body`, it streams that
@@ -147,13 +137,8 @@ pub(super) async fn request_leader(
     path: &str,
 ) -> Option<HttpResponse> {
     let leader = manager.replica.leadership().leader;
-    let leader = manager
-        .url(leader)
-        .filter(|_| leader != manager.replica.id())?;
-    let request = manager
-        .clients
-        .jobmanagers
-        .request(method, format!("{leader}{path}"));
+    let leader = manager.url(leader).filter(|_| leader != manager.replica.id())?;
+    let request = manager.clients.jobmanagers.request(method, format!("{leader}{path}"));
     let request = request.bearer_auth(&manager.settings.token);
     let answer = request.header(FORWARDED, "1").send().await.ok()?;
     let is_handled = !answer.headers().contains_key(UNHANDLED);

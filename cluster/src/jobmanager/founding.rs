@@ -64,10 +64,7 @@ async fn decide(
     settings: &JobManagerSettings,
     client: &reqwest::Client,
 ) -> Result<(Birth, BTreeMap<u64, Member>), JobManagerError> {
-    let me = Member {
-        url: settings.url.clone(),
-        region: settings.region.clone(),
-    };
+    let me = Member { url: settings.url.clone(), region: settings.region.clone() };
     let others = settings.members.iter();
     let others: Vec<&String> = others.filter(|url| !is_same(url, &me.url)).collect();
     let is_listed = others.len() < settings.members.len() || others.is_empty();
@@ -124,9 +121,7 @@ async fn request_founding(
     settings: &JobManagerSettings,
     client: &reqwest::Client,
 ) -> Option<Founding> {
-    let request = client
-        .get(format!("{other}{FOUNDING_PATH}"))
-        .timeout(REQUEST_TIMEOUT);
+    let request = client.get(format!("{other}{FOUNDING_PATH}")).timeout(REQUEST_TIMEOUT);
     let answer = request.bearer_auth(&settings.token).send().await.ok()?;
     let text = answer.error_for_status().ok()?.text().await.ok()?;
     serde_json::from_str(&text).ok()
@@ -139,15 +134,9 @@ async fn join(
     client: &reqwest::Client,
 ) -> Option<Admission> {
     let request = client.post(format!("{other}{JOIN_PATH}"));
-    let request = request
-        .bearer_auth(&settings.token)
-        .timeout(5 * REQUEST_TIMEOUT);
+    let request = request.bearer_auth(&settings.token).timeout(5 * REQUEST_TIMEOUT);
     let request = request.header("content-type", "application/json");
-    let sent = request
-        .body(serde_json::to_vec(me).ok()?)
-        .send()
-        .await
-        .ok()?;
+    let sent = request.body(serde_json::to_vec(me).ok()?).send().await.ok()?;
     let text = sent.error_for_status().ok()?.text().await.ok()?;
     serde_json::from_str(&text).ok()
 }

@@ -273,11 +273,7 @@ mod tests {
 
     /// Tokens that are named like their roles.
     fn find(hash: &str) -> Option<(String, Role)> {
-        let roles = [
-            ("read", Role::Read),
-            ("submit", Role::Submit),
-            ("admin", Role::Admin),
-        ];
+        let roles = [("read", Role::Read), ("submit", Role::Submit), ("admin", Role::Admin)];
         let mut roles = roles.into_iter();
         let (name, role) = roles.find(|(name, _)| hash_of(name) == hash)?;
         Some((name.to_owned(), role))
@@ -309,19 +305,13 @@ mod tests {
             let changes = (entry.method)() != actix_web::http::Method::GET;
             assert!(!changes || entry.needs > Permission::Read, "{}", entry.path);
             let is_internal = entry.path.contains("/internal/");
-            assert_eq!(
-                is_internal,
-                entry.needs >= Permission::Internal,
-                "{}",
-                entry.path
-            );
+            assert_eq!(is_internal, entry.needs >= Permission::Internal, "{}", entry.path);
         }
         let needs = |path: &str| {
             let mut all = ours()
                 .chain(flink())
                 .filter(|entry| (entry.method)() != actix_web::http::Method::GET);
-            all.find(|entry| entry.path == path)
-                .map(|entry| entry.needs)
+            all.find(|entry| entry.path == path).map(|entry| entry.needs)
         };
         for (path, expected) in [
             ("/jars/upload", Permission::Manage),

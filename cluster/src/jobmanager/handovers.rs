@@ -24,11 +24,8 @@ const MAX_REASON_BYTES: usize = 16 << 10;
 
 /// Rejects an invalid id of a handover.
 pub(super) fn check_id(id: &str) -> Result<(), Failure> {
-    let invalid = || {
-        Failure::Invalid(format!(
-            "invalid handover id '{id}': expected 32 hexadecimal digits"
-        ))
-    };
+    let invalid =
+        || Failure::Invalid(format!("invalid handover id '{id}': expected 32 hexadecimal digits"));
     is_id(id).then_some(()).ok_or_else(invalid)
 }
 
@@ -52,23 +49,11 @@ pub(super) async fn find_obstacle(
     options: HandoverOptions,
 ) -> Option<String> {
     let support = support_of(manager, id, record).await;
-    let forgetful = support
-        .iter()
-        .flatten()
-        .flat_map(|support| &support.forgetful);
+    let forgetful = support.iter().flatten().flat_map(|support| &support.forgetful);
     let forgetful: Vec<String> = forgetful.map(|name| format!("'{name}'")).collect();
-    let free: u32 = taskmanagers_of(manager, record)
-        .iter()
-        .map(|one| one.free)
-        .sum();
+    let free: u32 = taskmanagers_of(manager, record).iter().map(|one| one.free).sum();
     // The slots of a handover that is replaced become free.
-    let free = free
-        + record
-            .handovers
-            .next_workers()
-            .iter()
-            .map(|site| site.slots)
-            .sum::<u32>();
+    let free = free + record.handovers.next_workers().iter().map(|site| site.slots).sum::<u32>();
     Some(if !record.spec.checkpoints {
         "the job takes no checkpoints, so it has nothing to resume from; submit it with --checkpoint-dir".to_owned()
     } else if !spec.checkpoints {
@@ -132,17 +117,7 @@ pub(super) async fn prepare(
     (id, spec, options): (String, JobSpec, HandoverOptions),
 ) -> Result<(), Failure> {
     let (run, spec) = (record.run, Box::new(spec));
-    change(
-        manager,
-        job,
-        HandoverChange::Prepare {
-            id,
-            run,
-            spec,
-            options,
-        },
-    )
-    .await
+    change(manager, job, HandoverChange::Prepare { id, run, spec, options }).await
 }
 
 /// Records a change of a job's handover.
@@ -165,9 +140,7 @@ pub(super) async fn hear_next_master(
     report: &mut MasterReport,
 ) -> Result<(), Failure> {
     let run = handover.run;
-    manager
-        .sessions
-        .record_heartbeat(master_key(job, run), None, report.support.take(), None);
+    manager.sessions.record_heartbeat(master_key(job, run), None, report.support.take(), None);
     if let Some(end) = report.end.take() {
         return change(manager, job, abort(run, record.describe_end_of_run(end))).await;
     }
@@ -175,11 +148,7 @@ pub(super) async fn hear_next_master(
         |next: &&NextRun| (&next.call, next.address) != (&report.call, report.address);
     if let Some(next) = handover.next.as_ref().filter(is_outdated) {
         let (call, address) = (report.call.clone(), report.address);
-        let next = NextRun {
-            call,
-            address,
-            ..next.clone()
-        };
+        let next = NextRun { call, address, ..next.clone() };
         change(manager, job, HandoverChange::Assign(run, next)).await?;
     }
     record_step(manager, job, handover, report.handover.take()).await
@@ -193,16 +162,12 @@ pub(super) async fn record_step(
     report: Option<HandoverReport>,
 ) -> Result<(), Failure> {
     match report.filter(|report| report.run == handover.run && report.step == handover.step) {
-        Some(HandoverReport {
-            run,
-            step,
-            next: Ok(next),
-        }) => change(manager, job, HandoverChange::Advance(run, step, next)).await,
-        Some(HandoverReport {
-            run,
-            next: Err(reason),
-            ..
-        }) => change(manager, job, abort(run, reason)).await,
+        Some(HandoverReport { run, step, next: Ok(next) }) => {
+            change(manager, job, HandoverChange::Advance(run, step, next)).await
+        }
+        Some(HandoverReport { run, next: Err(reason), .. }) => {
+            change(manager, job, abort(run, reason)).await
+        }
         None => Ok(()),
     }
 }

@@ -57,22 +57,13 @@ pub(super) const ROUTES: &[Entry] = &[
 ];
 
 fn status(is_good: bool) -> StatusCode {
-    if is_good {
-        StatusCode::OK
-    } else {
-        StatusCode::SERVICE_UNAVAILABLE
-    }
+    if is_good { StatusCode::OK } else { StatusCode::SERVICE_UNAVAILABLE }
 }
 
 /// Answers `/health` for a cluster with this leader; 0 for none.
 pub(super) fn health_of(leader: u64) -> HttpResponse {
     let text = if leader > 0 { "running" } else { "no leader" };
-    let health = Health {
-        status: text,
-        leader,
-        region: None,
-        active_region: None,
-    };
+    let health = Health { status: text, leader, region: None, active_region: None };
     HttpResponse::build(status(leader > 0)).json(health)
 }
 
@@ -82,10 +73,7 @@ pub(super) fn readiness(reason: Option<String>) -> HttpResponse {
         None => "ready",
         Some(_) => "not ready",
     };
-    let readiness = Readiness {
-        status: text,
-        reason,
-    };
+    let readiness = Readiness { status: text, reason };
     HttpResponse::build(status(text == "ready")).json(readiness)
 }
 

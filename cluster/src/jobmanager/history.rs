@@ -64,11 +64,7 @@ async fn history(manager: Data<Manager>) -> HttpResponse {
             .map(|change| PastLeader {
                 at: change.at,
                 member: change.member,
-                url: registry
-                    .members
-                    .get(&change.member)
-                    .map(url)
-                    .unwrap_or_default(),
+                url: registry.members.get(&change.member).map(url).unwrap_or_default(),
                 term: change.term,
             })
             .collect(),

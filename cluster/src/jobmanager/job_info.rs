@@ -65,16 +65,11 @@ async fn info(job: Path<String>, manager: Data<Manager>) -> Answer {
         summary: JobSummary::new(&id, &record, &manager.sessions),
         program: record.spec.artifact.clone(),
         arguments: hide_in_arguments(&record.spec.arguments),
-        environment: environment
-            .filter(|name| name != SETTINGS_VARIABLE)
-            .collect(),
+        environment: environment.filter(|name| name != SETTINGS_VARIABLE).collect(),
         configuration: configuration(&record.spec),
         folder: record.spec.folder.clone(),
         checkpoint: record.checkpoint_location().map(str::to_owned),
-        savepoints: record
-            .savepoints()
-            .map(|(_, path)| path.to_owned())
-            .collect(),
+        savepoints: record.savepoints().map(|(_, path)| path.to_owned()).collect(),
         restarts: record.restarts.clone(),
     }))
 }
@@ -87,11 +82,7 @@ async fn timeline(job: Path<String>, manager: Data<Manager>) -> Answer {
 /// Returns the configuration of the user who submitted a job.
 fn configuration(spec: &JobSpec) -> BTreeMap<String, String> {
     let shown = spec.settings().into_iter().map(|(name, value)| {
-        let value = if is_secret(&name) {
-            HIDDEN.to_owned()
-        } else {
-            hide_in_text(&value)
-        };
+        let value = if is_secret(&name) { HIDDEN.to_owned() } else { hide_in_text(&value) };
         (name, value)
     });
     shown.collect()

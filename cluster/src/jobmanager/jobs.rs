@@ -205,11 +205,7 @@ impl JobSummary {
             problem: job.end.is_none().then(problem).flatten(),
             loss: job.restarts.last().cloned(),
             region: job.placement.region.clone(),
-            handover: job
-                .handovers
-                .current
-                .as_ref()
-                .map(|current| current.step.to_string()),
+            handover: job.handovers.current.as_ref().map(|current| current.step.to_string()),
         }
     }
 }
@@ -335,16 +331,10 @@ async fn order(
 async fn answer(path: Path<(String, String)>, manager: Data<Manager>) -> Answer {
     let (job, order) = path.into_inner();
     let (_, record) = find(&manager, &job)?;
-    let found = record
-        .orders
-        .into_iter()
-        .find(|known| known.order.id == order);
+    let found = record.orders.into_iter().find(|known| known.order.id == order);
     let found = found.ok_or_else(|| Failure::Missing(format!("job {job} has no order {order}")))?;
     // A job that has ended answers no more orders.
-    let gone = record
-        .end
-        .is_some()
-        .then(|| Err("the job ended before that".to_owned()));
+    let gone = record.end.is_some().then(|| Err("the job ended before that".to_owned()));
     Ok(HttpResponse::Ok().json(found.answer.or(gone)))
 }
 
@@ -362,12 +352,8 @@ async fn forward_to_master(request: HttpRequest, manager: Data<Manager>) -> Answ
         });
     }
     let Some(master) = manager.replica.read(|registry| Master::of(registry, &id)) else {
-        let reason = record
-            .waits
-            .unwrap_or_else(|| "its processes are starting".to_owned());
-        return Err(Failure::Missing(format!(
-            "job {id} does not run yet: {reason}"
-        )));
+        let reason = record.waits.unwrap_or_else(|| "its processes are starting".to_owned());
+        return Err(Failure::Missing(format!("job {id} does not run yet: {reason}")));
     };
     let mut path_at_master = String::new();
     if !path.is_empty() {
@@ -377,11 +363,8 @@ async fn forward_to_master(request: HttpRequest, manager: Data<Manager>) -> Answ
         path_at_master.push_str(&format!("?{}", request.query_string()));
     }
     let request = master.request_job(&manager, &path_at_master);
-    let timeout = if path.ends_with("/flame-graph") {
-        FLAME_GRAPH_TIMEOUT
-    } else {
-        RESPONSE_TIMEOUT
-    };
+    let timeout =
+        if path.ends_with("/flame-graph") { FLAME_GRAPH_TIMEOUT } else { RESPONSE_TIMEOUT };
     Ok(relay(start_response(request, &id, timeout).await?))
 }
 

@@ -72,10 +72,7 @@ pub(super) async fn leave(id: Path<u64>, manager: Data<Manager>) -> Answer {
 /// Returns the reason why a JobManager can't leave: without it, or already now, no majority answers.
 fn refusal(members: &[MemberStatus], group: &Group, id: u64) -> Option<String> {
     let answers = |voter: &&u64| members.iter().any(|m| m.id == **voter && m.alive);
-    let (all, alive) = (
-        group.voters.len(),
-        group.voters.iter().filter(answers).count(),
-    );
+    let (all, alive) = (group.voters.len(), group.voters.iter().filter(answers).count());
     if 2 * alive <= all {
         return Some(format!(
             "could not remove JobManager {id}: a majority of all {all} must agree, and {alive} answer; start the others first"
@@ -115,18 +112,9 @@ pub(super) async fn was_removed(manager: &Manager) -> bool {
     if group.voters.is_empty() || group.contains(me) {
         return false;
     }
-    for url in manager
-        .urls()
-        .iter()
-        .filter(|url| **url != manager.settings.url)
-    {
-        let request = manager
-            .clients
-            .jobmanagers
-            .get(format!("{url}/tidegate/v1/members"));
-        let request = request
-            .timeout(REQUEST_TIMEOUT)
-            .bearer_auth(&manager.settings.token);
+    for url in manager.urls().iter().filter(|url| **url != manager.settings.url) {
+        let request = manager.clients.jobmanagers.get(format!("{url}/tidegate/v1/members"));
+        let request = request.timeout(REQUEST_TIMEOUT).bearer_auth(&manager.settings.token);
         let answer = async { request.send().await?.error_for_status()?.text().await };
         let members = answer.await.ok().map(|text| serde_json::from_str(&text));
         if let Some(Ok(members)) = members {
@@ -143,16 +131,10 @@ mod tests {
 
     /// Checks the removal of a member of a group, in which only some answer.
     fn check(all: u64, alive: &[u64], id: u64) -> Option<String> {
-        let status = |id| MemberStatus {
-            id,
-            alive: alive.contains(&id),
-            ..MemberStatus::default()
-        };
+        let status =
+            |id| MemberStatus { id, alive: alive.contains(&id), ..MemberStatus::default() };
         let members: Vec<MemberStatus> = (1..=all).map(status).collect();
-        let group = Group {
-            voters: (1..=all).collect(),
-            ..Group::default()
-        };
+        let group = Group { voters: (1..=all).collect(), ..Group::default() };
         refusal(&members, &group, id)
     }
 
@@ -169,18 +151,8 @@ mod tests {
             assert_eq!(check(all, alive, id), None, "{all}, {alive:?}, {id}");
         }
         for (all, alive, id, words) in [
-            (
-                2,
-                &[1][..],
-                2,
-                "a majority of all 2 must agree, and 1 answer",
-            ),
-            (
-                4,
-                &[1, 2],
-                4,
-                "a majority of all 4 must agree, and 2 answer",
-            ),
+            (2, &[1][..], 2, "a majority of all 2 must agree, and 1 answer"),
+            (4, &[1, 2], 4, "a majority of all 4 must agree, and 2 answer"),
             (3, &[1, 2], 2, "only 1 of 2 would answer"),
             (5, &[1, 2, 3], 3, "only 2 of 4 would answer"),
         ] {

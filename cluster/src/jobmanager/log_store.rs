@@ -97,10 +97,7 @@ mod tests {
             ("ab/2/worker-0-1".to_owned(), "three\n".to_owned()),
         ];
         assert_eq!(store.read("ab", 1000), expected);
-        assert_eq!(
-            store.read("tm", 8),
-            [("tm".to_owned(), "last\n".to_owned())]
-        );
+        assert_eq!(store.read("tm", 8), [("tm".to_owned(), "last\n".to_owned())]);
         for name in ["", "../x", "a//b", "/etc/passwd", "a/b/c/d", "a.b"] {
             assert!(store.add(name, "x").is_err(), "{name}");
             assert_eq!(store.read(name, 9), []);

@@ -40,14 +40,9 @@ pub(super) const ROUTES: &[Entry] = &[
         |r| r.to(log_of_process),
     )
     .answers_with("text/plain"),
-    post(
-        Internal,
-        log_sender::PATH,
-        "Stores new lines of logs",
-        |r| r.to(store),
-    )
-    .takes::<Vec<LogPiece>>()
-    .local(),
+    post(Internal, log_sender::PATH, "Stores new lines of logs", |r| r.to(store))
+        .takes::<Vec<LogPiece>>()
+        .local(),
     get_as(
         JobManager,
         "/tidegate/v1/internal/logs/{name:.*}",
@@ -113,9 +108,7 @@ pub(super) async fn process_log(manager: &Manager, key: &str) -> String {
 
 fn text_response(text: String) -> HttpResponse {
     let mut response = HttpResponse::Ok();
-    response
-        .content_type("text/plain; charset=utf-8")
-        .body(text)
+    response.content_type("text/plain; charset=utf-8").body(text)
 }
 
 /// Collects the ends of the logs of all processes of a job.
@@ -197,10 +190,8 @@ fn send_log(manager: &Weak<Manager>, managers: &Arc<JobManagers>) {
     // The thread must not keep the record open after the end of this JobManager.
     while let Some(manager) = manager.upgrade() {
         managers.update_urls(manager.urls());
-        let own = crate::log_file::own_file().map(|path| LogSource {
-            name: jobmanager_log(manager.replica.id()),
-            path,
-        });
+        let own = crate::log_file::own_file()
+            .map(|path| LogSource { name: jobmanager_log(manager.replica.id()), path });
         if checked.is_none_or(|at| at.elapsed() > CHECK_INTERVAL) {
             manager.logs.delete_old(manager.settings.log_retention);
             checked = Some(Instant::now());

@@ -107,9 +107,8 @@ impl Manager {
     /// Returns the URLs of all members. This one comes first, so that a new process doesn't wait for a lost machine.
     pub fn urls(&self) -> Vec<String> {
         let url = |member: &Member| self.settings.url_of(member);
-        let mut urls: Vec<String> = self
-            .replica
-            .read(|registry| registry.members.values().map(url).collect());
+        let mut urls: Vec<String> =
+            self.replica.read(|registry| registry.members.values().map(url).collect());
         urls.sort_by_key(|url| *url != self.settings.url);
         urls
     }
@@ -147,12 +146,7 @@ impl Manager {
         self.replica.read(|registry| {
             self.regions.with_lead(term, |contacts, lead| {
                 let now = Clock::System.now().0;
-                let view = RegionView {
-                    settings,
-                    registry,
-                    contacts,
-                    now,
-                };
+                let view = RegionView { settings, registry, contacts, now };
                 read(&view, lead)
             })
         })
@@ -160,11 +154,8 @@ impl Manager {
 
     /// Returns the reasons why desired TaskManagers are missing.
     pub fn pool_problems(&self) -> Vec<PoolProblem> {
-        let mut problems = self
-            .pool_problems
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
-            .clone();
+        let mut problems =
+            self.pool_problems.lock().unwrap_or_else(PoisonError::into_inner).clone();
         self.replica
             .read(|registry| problems.retain(|one| !registry.pool.is_leaving(&one.instance)));
         problems
@@ -172,15 +163,9 @@ impl Manager {
 
     /// Replaces these reasons, and logs new ones.
     pub fn set_pool_problems(&self, problems: Vec<PoolProblem>) {
-        let mut known = self
-            .pool_problems
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner);
-        for PoolProblem {
-            instance,
-            reason,
-            is_lasting,
-        } in problems.iter().filter(|one| !known.contains(one))
+        let mut known = self.pool_problems.lock().unwrap_or_else(PoisonError::into_inner);
+        for PoolProblem { instance, reason, is_lasting } in
+            problems.iter().filter(|one| !known.contains(one))
         {
             match (instance.as_str(), is_lasting) {
                 ("", _) => tracing::warn!("could not manage TaskManagers, retrying: {reason}"),

@@ -79,10 +79,7 @@ pub(super) async fn plan_vertices(
         }
         // A plan lacks the parallelism of the job, but most vertices have it.
         let usual = vertices_with.into_iter().max_by_key(|(_, count)| *count);
-        return Ok((
-            plan.vertices,
-            usual.map_or(1, |(parallelism, _)| parallelism),
-        ));
+        return Ok((plan.vertices, usual.map_or(1, |(parallelism, _)| parallelism)));
     };
     let description = &report.description;
     let vertices = description.plan.vertices.clone();

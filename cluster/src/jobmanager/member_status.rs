@@ -70,12 +70,9 @@ impl MemberStatus {
 pub(super) fn own_status(manager: &Manager) -> MemberStatus {
     let leadership = manager.replica.leadership();
     let id = manager.replica.id();
-    let known = manager
-        .replica
-        .read(|registry| registry.members.get(&id).cloned());
-    let (url, region) = known
-        .map(|member| (manager.settings.url_of(&member), member.region))
-        .unwrap_or_default();
+    let known = manager.replica.read(|registry| registry.members.get(&id).cloned());
+    let (url, region) =
+        known.map(|member| (manager.settings.url_of(&member), member.region)).unwrap_or_default();
     MemberStatus {
         id,
         url,
@@ -99,9 +96,7 @@ pub(super) fn own_status(manager: &Manager) -> MemberStatus {
 fn certificate_warning(manager: &Manager) -> Option<String> {
     let tls = manager.settings.tls.as_ref()?;
     let problem = tls.check_in(RENEWAL_NOTICE_TIME).err()?;
-    Some(format!(
-        "{problem}; `tidegate cluster init --renew` creates new certificates"
-    ))
+    Some(format!("{problem}; `tidegate cluster init --renew` creates new certificates"))
 }
 
 /// Requests the status of all JobManagers. Only the leader calls this, because it knows the voters.
@@ -115,10 +110,7 @@ pub(super) async fn statuses(manager: &Manager) -> Vec<MemberStatus> {
             continue;
         }
         let url = manager.settings.url_of(&member);
-        let request = manager
-            .clients
-            .jobmanagers
-            .get(format!("{url}/tidegate/v1/members/self"));
+        let request = manager.clients.jobmanagers.get(format!("{url}/tidegate/v1/members/self"));
         let request = request.timeout(REQUEST_TIMEOUT);
         let answer = request.bearer_auth(&manager.settings.token).send().await;
         let (text, problem) = match answer {
@@ -162,10 +154,7 @@ pub(super) fn leader_rank(manager: &Manager, region: &str, is_standby: bool) -> 
 /// Transfers the leadership to a voter that answers, if possible to a primary in the active region. Returns `false` if
 /// there is none.
 pub(super) async fn transfer_leadership(manager: &Manager) -> bool {
-    let candidates = statuses(manager)
-        .await
-        .into_iter()
-        .filter(MemberStatus::can_lead);
+    let candidates = statuses(manager).await.into_iter().filter(MemberStatus::can_lead);
     let rank = |member: &MemberStatus| leader_rank(manager, &member.region, member.standby);
     let Some(next) = candidates.min_by_key(rank) else {
         return false;

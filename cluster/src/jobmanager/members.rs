@@ -13,36 +13,21 @@ use actix_web::web::{Data, Json, Path};
 use actix_web::{HttpRequest, HttpResponse};
 
 pub(super) const ROUTES: &[Entry] = &[
-    get_as(
-        JobManager,
-        FOUNDING_PATH,
-        "Returns whether this JobManager has a record",
-        |r| r.to(has_record),
-    )
-    .local(),
-    post(
-        JobManager,
-        JOIN_PATH,
-        "Adds a JobManager to the cluster",
-        |r| r.to(join),
-    ),
-    get("/tidegate/v1/members", "Lists the JobManagers", |r| {
-        r.to(members)
+    get_as(JobManager, FOUNDING_PATH, "Returns whether this JobManager has a record", |r| {
+        r.to(has_record)
     })
-    .answers::<Vec<MemberStatus>>(),
-    get(
-        "/tidegate/v1/members/self",
-        "Describes the JobManager that answers",
-        |r| r.to(this_member),
-    )
+    .local(),
+    post(JobManager, JOIN_PATH, "Adds a JobManager to the cluster", |r| r.to(join)),
+    get("/tidegate/v1/members", "Lists the JobManagers", |r| r.to(members))
+        .answers::<Vec<MemberStatus>>(),
+    get("/tidegate/v1/members/self", "Describes the JobManager that answers", |r| {
+        r.to(this_member)
+    })
     .answers::<MemberStatus>()
     .local(),
-    delete(
-        Manage,
-        "/tidegate/v1/members/{id}",
-        "Removes a JobManager from the cluster",
-        |r| r.to(leaving::leave),
-    )
+    delete(Manage, "/tidegate/v1/members/{id}", "Removes a JobManager from the cluster", |r| {
+        r.to(leaving::leave)
+    })
     .idempotent(),
     post(
         Manage,
@@ -64,17 +49,13 @@ pub(super) fn asks_for_itself(
 ) -> bool {
     let member = serde_json::from_slice::<Member>(content.unwrap_or_default());
     // The handler rejects an invalid member with a reason.
-    member.map_or(true, |member| {
-        may_come_from(&manager.settings, request, &member.url)
-    })
+    member.map_or(true, |member| may_come_from(&manager.settings, request, &member.url))
 }
 
 /// Adds a JobManager to the record, and returns its number.
 async fn join(member: Json<Member>, manager: Data<Manager>) -> Answer {
     let member = member.into_inner();
-    let join = Command::Join {
-        member: member.clone(),
-    };
+    let join = Command::Join { member: member.clone() };
     manager.change(join).await?;
     let members = manager.replica.read(|registry| registry.members.clone());
     // A repeated request may have added this URL twice. The newest number is valid.

@@ -36,11 +36,7 @@ pub(super) async fn run(manager: Arc<Manager>) {
         };
         if !manager.replica.leadership().leads {
             // These versions may be outdated when this JobManager leads again.
-            manager
-                .versions
-                .lock()
-                .unwrap_or_else(PoisonError::into_inner)
-                .clear();
+            manager.versions.lock().unwrap_or_else(PoisonError::into_inner).clear();
             if was_removed(&manager).await {
                 manager.removed.notify_one();
             }
@@ -149,10 +145,7 @@ mod tests {
     use super::*;
 
     fn member(url: &str) -> Member {
-        Member {
-            url: url.to_owned(),
-            region: String::new(),
-        }
+        Member { url: url.to_owned(), region: String::new() }
     }
 
     #[test]
@@ -214,10 +207,7 @@ mod tests {
         let members = BTreeMap::from([(2, member("b"))]);
         let mut group = Group::default();
         group.voters.extend([1, 2]);
-        assert_eq!(
-            next_step(&members, &[], &group, 1),
-            Some(Step::TransferLeadership)
-        );
+        assert_eq!(next_step(&members, &[], &group, 1), Some(Step::TransferLeadership));
         let leave = Step::Change(MemberChange::Leave(1));
         assert_eq!(next_step(&members, &[], &group, 2), Some(leave));
     }

@@ -39,9 +39,7 @@ async fn metrics(manager: Data<Manager>) -> HttpResponse {
         jobs = running_jobs(&manager);
         of_regions = regions::render(&manager).unwrap_or_default();
     }
-    let texts = jobs
-        .iter()
-        .map(|job| metrics_of_job(&manager, job.master.as_ref()));
+    let texts = jobs.iter().map(|job| metrics_of_job(&manager, job.master.as_ref()));
     let texts = join_all(texts).await;
     for (job, text) in jobs.iter().zip(&texts) {
         let labels = [("job_id", job.id.as_str()), ("job_name", job.name.as_str())];
@@ -89,10 +87,7 @@ fn samples_of_process(manager: &Manager) -> Vec<MetricSample> {
         metric("leads", f64::from(u8::from(leadership.leads))),
         metric("knows.leader", f64::from(u8::from(leadership.leader > 0))),
         metric("term", leadership.term as f64),
-        metric(
-            "process.resident.bytes",
-            resident_bytes().unwrap_or(0) as f64,
-        ),
+        metric("process.resident.bytes", resident_bytes().unwrap_or(0) as f64),
         cpu,
     ]
 }
@@ -107,12 +102,9 @@ fn samples_of_cluster(manager: &Manager) -> Vec<MetricSample> {
         (registry.members.len(), jobs)
     });
     // An alert on a status needs its series before the first job has it.
-    for status in [
-        JobStatus::Initializing,
-        JobStatus::Running,
-        JobStatus::Restarting,
-        JobStatus::Failed,
-    ] {
+    for status in
+        [JobStatus::Initializing, JobStatus::Running, JobStatus::Restarting, JobStatus::Failed]
+    {
         jobs.entry(status.to_string()).or_default();
     }
     let taskmanagers = taskmanager_statuses(manager);
@@ -157,12 +149,7 @@ fn failed_jobs(registry: &Registry) -> Vec<MetricSample> {
         .filter(|(_, job)| job.status == JobStatus::Failed && !is_replaced(job));
     failed
         .map(|(id, job)| {
-            sample(
-                "cluster",
-                "job.failed",
-                &[("job_id", id), ("job_name", &job.spec.name)],
-                1.0,
-            )
+            sample("cluster", "job.failed", &[("job_id", id), ("job_name", &job.spec.name)], 1.0)
         })
         .collect()
 }

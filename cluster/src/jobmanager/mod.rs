@@ -160,16 +160,9 @@ async fn open_record(
         let sender = sender.clone();
         let folder = settings.folder.join("record");
         let spans_regions = settings.regions.is_some();
-        Replica::start(
-            RaftSettings {
-                folder,
-                birth,
-                spans_regions,
-            },
-            move |message| {
-                drop(sender.send(message));
-            },
-        )
+        Replica::start(RaftSettings { folder, birth, spans_regions }, move |message| {
+            drop(sender.send(message));
+        })
     };
     if let Some(replica) = start(None)? {
         return Ok((replica, BTreeMap::new()));
@@ -201,11 +194,7 @@ async fn run_tasks(
     }
     if let Some(settings) = manager.settings.orchestrator.clone() {
         let orchestrator = settings.open(&manager.settings.token)?;
-        tasks.spawn_local(pool::reconciler::run(
-            manager.clone(),
-            settings,
-            orchestrator,
-        ));
+        tasks.spawn_local(pool::reconciler::run(manager.clone(), settings, orchestrator));
         tasks.spawn_local(pool::draining::run(manager.clone()));
     }
     let server = serve_api(manager, listener.try_clone()?)?;
@@ -247,10 +236,8 @@ fn remember_cluster(settings: &JobManagerSettings) {
             // `tidegate cluster init` has stored a client certificate there.
             let left = KnownCluster::find(&settings.url);
             let left = left.filter(|left| left.token == settings.token);
-            left.and_then(|left| left.tls).unwrap_or(TlsFiles {
-                keystore: None,
-                truststore: tls.rest.truststore.clone(),
-            })
+            left.and_then(|left| left.tls)
+                .unwrap_or(TlsFiles { keystore: None, truststore: tls.rest.truststore.clone() })
         }),
     };
     if let Err(error) = known.remember(&settings.url) {
@@ -276,12 +263,8 @@ fn serve_api(manager: &Arc<Manager>, listener: TcpListener) -> Result<Server, Jo
     };
     let server = HttpServer::new(app).workers(2).shutdown_timeout(1);
     // Slow handshakes must not delay other connections.
-    let server = server
-        .max_connections(MAX_CONNECTIONS)
-        .max_connection_rate(MAX_CONNECTIONS);
-    let server = server
-        .on_connect(certificates::keep_certificate)
-        .disable_signals();
+    let server = server.max_connections(MAX_CONNECTIONS).max_connection_rate(MAX_CONNECTIONS);
+    let server = server.on_connect(certificates::keep_certificate).disable_signals();
     Ok(match tls {
         Some(tls) => server.listen_rustls_0_23(listener, tls)?.run(),
         None => server.listen(listener)?.run(),

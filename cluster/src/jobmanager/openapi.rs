@@ -108,9 +108,7 @@ pub(super) fn describe<'a>(
     let mut types = Types::new();
     // Internal routes are for the cluster's own processes.
     let ours = ours.filter(|entry| entry.needs < Permission::Internal);
-    let groups = ours
-        .map(|e| (e, "Tidegate"))
-        .chain(flink.map(|e| (e, "Flink")));
+    let groups = ours.map(|e| (e, "Tidegate")).chain(flink.map(|e| (e, "Flink")));
     for (entry, group) in groups {
         let (names, path) = parameters(entry.path);
         let method = (entry.method)().as_str().to_lowercase();
@@ -149,10 +147,7 @@ mod tests {
         let member = &described["components"]["schemas"]["MemberStatus"]["properties"]["leader"];
         assert_eq!(member["type"], "boolean", "{member}");
         let text = described.to_string();
-        assert!(
-            !text.contains("internal"),
-            "those are for the cluster's own processes"
-        );
+        assert!(!text.contains("internal"), "those are for the cluster's own processes");
         assert!(described["paths"]["/tidegate/v1/members"]["get"].is_object());
     }
 

@@ -72,21 +72,10 @@ pub(super) async fn give_order(
         && action != OrderAction::Cancel
         && !has_live_master(&manager.sessions, &job, &record)
     {
-        return Err(Failure::Invalid(format!(
-            "the job does not run now: {reason}"
-        )));
+        return Err(Failure::Invalid(format!("the job does not run now: {reason}")));
     }
-    tracing::debug!(
-        job,
-        run = record.run,
-        order = id,
-        ?action,
-        "recording an order"
-    );
-    let order = JobOrder {
-        id: id.clone(),
-        action,
-    };
+    tracing::debug!(job, run = record.run, order = id, ?action, "recording an order");
+    let order = JobOrder { id: id.clone(), action };
     let at = Clock::System.now().0;
     manager.change(Command::Order { job, order, at }).await?;
     Ok(id)
@@ -94,13 +83,8 @@ pub(super) async fn give_order(
 
 /// Rejects or rewrites the URL of a savepoint. The job's program may be an older one, which takes it for a local folder.
 fn resolve_folder(action: &mut OrderAction) -> Result<(), Failure> {
-    if let OrderAction::Savepoint {
-        folder: Some(folder),
-    }
-    | OrderAction::Stop {
-        folder: Some(folder),
-        ..
-    } = action
+    if let OrderAction::Savepoint { folder: Some(folder) }
+    | OrderAction::Stop { folder: Some(folder), .. } = action
     {
         let location = Location::parse(folder.as_ref())
             .map_err(|error| Failure::Invalid(error.to_string()))?;

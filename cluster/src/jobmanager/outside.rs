@@ -74,10 +74,7 @@ impl Outside {
             let ready = reason.clone();
             App::new()
                 .route(FOUNDING_PATH, web::get().to(founding.clone()))
-                .route(
-                    health::HEALTH,
-                    web::route().to(async || health::health_of(0)),
-                )
+                .route(health::HEALTH, web::route().to(async || health::health_of(0)))
                 .route(
                     health::READY,
                     web::route().to(move || {
@@ -97,10 +94,7 @@ impl Outside {
             Some(tls) => server.listen_rustls_0_23(shared, tls)?.run(),
             None => server.listen(shared)?.run(),
         };
-        Ok(Outside {
-            handle: server.handle(),
-            serving: actix_rt::spawn(server),
-        })
+        Ok(Outside { handle: server.handle(), serving: actix_rt::spawn(server) })
     }
 
     /// Stops the server. Another one can use its listener afterwards.

@@ -56,11 +56,7 @@ async fn send_to(manager: Arc<Manager>, to: u64, mut messages: UnboundedReceiver
             let request = request.bearer_auth(&manager.settings.token).body(body);
             let request = request.header(VERSION, version::supported());
             // A snapshot of the whole record may take longer.
-            let request = if has_snapshot {
-                request
-            } else {
-                request.timeout(REQUEST_TIMEOUT)
-            };
+            let request = if has_snapshot { request } else { request.timeout(REQUEST_TIMEOUT) };
             let answer = request.send().await.ok()?;
             // The receiver knows that this JobManager was removed.
             if answer.status() == reqwest::StatusCode::GONE {

@@ -72,11 +72,7 @@ pub(super) struct Refusal {
 impl Refusal {
     pub fn new(status: StatusCode, reason: impl Into<String>) -> Self {
         let reason = reason.into();
-        Refusal {
-            status,
-            reason,
-            caller: None,
-        }
+        Refusal { status, reason, caller: None }
     }
 }
 

@@ -67,8 +67,6 @@ pub(super) async fn plan_of(manager: &Manager, spec: &JobSpec) -> Result<Plan, F
         let printed: String = text.trim().chars().take(MAX_QUOTED_CHARS).collect();
         let (status, last) = (ended.status, ended.last_words);
         let printed = if printed.is_empty() { last } else { printed };
-        Failure::Invalid(format!(
-            "the program printed no plan and ended with {status}:\n{printed}"
-        ))
+        Failure::Invalid(format!("the program printed no plan and ended with {status}:\n{printed}"))
     })
 }

@@ -59,9 +59,7 @@ async fn resize(count: Json<u32>, manager: Data<Manager>) -> Answer {
     };
     wait_for_reports(&manager).await;
     let statuses = taskmanager_statuses(&manager);
-    let others = statuses
-        .iter()
-        .filter(|one| one.instance.is_empty() && one.slots > 0);
+    let others = statuses.iter().filter(|one| one.instance.is_empty() && one.slots > 0);
     let others = others.count() as u32;
     let own = count.saturating_sub(others);
     let (min, max) = (settings.min_instances, settings.max_instances);
@@ -120,9 +118,7 @@ async fn wait_for_reports(manager: &Manager) {
 /// Returns the used slots of each instance that reports.
 fn used_slots(manager: &Manager) -> BTreeMap<String, u32> {
     let statuses = taskmanager_statuses(manager).into_iter();
-    statuses
-        .map(|one| (one.instance, one.slots - one.free))
-        .collect()
+    statuses.map(|one| (one.instance, one.slots - one.free)).collect()
 }
 
 fn now() -> i64 {

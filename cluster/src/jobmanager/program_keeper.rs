@@ -84,11 +84,7 @@ async fn delete_unneeded(manager: &Manager) {
 async fn leaders_list(manager: &Manager) -> Option<BTreeSet<String>> {
     let leader = manager.url(manager.replica.leadership().leader)?;
     let url = format!("{leader}{}", program_files::PATH);
-    let request = manager
-        .clients
-        .jobmanagers
-        .get(url)
-        .timeout(REQUEST_TIMEOUT);
+    let request = manager.clients.jobmanagers.get(url).timeout(REQUEST_TIMEOUT);
     let answer = request.bearer_auth(&manager.settings.token).send().await;
     let answer = answer.ok()?.error_for_status().ok()?;
     serde_json::from_str(&answer.text().await.ok()?).ok()

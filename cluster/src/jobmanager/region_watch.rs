@@ -118,10 +118,7 @@ impl RegionWatch {
         let mut state = self.lock();
         let lead = match state.lead.take() {
             Some((known, _, lead)) if known == term => lead,
-            _ => Lead {
-                copies: Copies::new(term, timeout),
-                ..Lead::default()
-            },
+            _ => Lead { copies: Copies::new(term, timeout), ..Lead::default() },
         };
         state.lead = Some((term, contacts, lead));
     }

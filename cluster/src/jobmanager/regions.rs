@@ -114,9 +114,7 @@ pub(super) fn check_region(manager: &Manager, region: &str) -> Result<(), Failur
         return Ok(());
     }
     let (region, names) = (region.escape_debug(), names.join(", "));
-    Err(Failure::Missing(format!(
-        "region '{region}' not found; the cluster has {names}"
-    )))
+    Err(Failure::Missing(format!("region '{region}' not found; the cluster has {names}")))
 }
 
 /// Fails if a JobManager could not read commands about regions.

@@ -21,12 +21,9 @@ const PATH: &str = "/tidegate/v1/internal/relay/{job}/{path:.*}";
 
 // All are local: the leader may be far away.
 pub(super) const ROUTES: &[Entry] = &[
-    get_as(
-        JobManager,
-        PATH,
-        "Relays a request from another region to the master of a job",
-        |r| r.to(relay_request),
-    )
+    get_as(JobManager, PATH, "Relays a request from another region to the master of a job", |r| {
+        r.to(relay_request)
+    })
     .local(),
     post(
         JobManager,
@@ -108,11 +105,7 @@ impl Master {
         path: &str,
         body: Option<Bytes>,
     ) -> reqwest::Result<reqwest::Response> {
-        let scheme = if manager.settings.has_certificates() {
-            "https"
-        } else {
-            "http"
-        };
+        let scheme = if manager.settings.has_certificates() { "https" } else { "http" };
         let url = format!("{scheme}://{}{path}", self.address);
         send(manager, &manager.clients.masters, url, body).await
     }
@@ -184,8 +177,5 @@ async fn relay_request(request: HttpRequest, body: Bytes, manager: Data<Manager>
 
 async fn relay_checkpoint(request: HttpRequest, body: Bytes, manager: Data<Manager>) -> Answer {
     let (master, body) = read_request(&request, body, &manager)?;
-    answer_of(
-        &master,
-        master.request(&manager, request.path(), body).await,
-    )
+    answer_of(&master, master.request(&manager, request.path(), body).await)
 }

@@ -26,12 +26,9 @@ use tidegate_engine::checkpoint::{CheckpointId, codec};
 use tidegate_engine::clock::Clock;
 
 pub(super) const ROUTES: &[Entry] = &[
-    post(
-        JobManager,
-        peers::PATH,
-        "Receives Raft messages, which replicate the record",
-        |r| r.to(raft),
-    )
+    post(JobManager, peers::PATH, "Receives Raft messages, which replicate the record", |r| {
+        r.to(raft)
+    })
     .local(),
     post(
         Internal,
@@ -73,10 +70,7 @@ async fn raft(request: HttpRequest, body: Bytes, manager: Data<Manager>) -> Answ
         // still be needed for that.
         let has_left = |registry: &Registry| registry.has_left(message.from);
         if manager.replica.read(has_left) && !manager.replica.group().contains(message.from) {
-            tracing::debug!(
-                member = message.from,
-                "rejected messages of a removed member"
-            );
+            tracing::debug!(member = message.from, "rejected messages of a removed member");
             return Ok(HttpResponse::Gone().finish());
         }
         let sender = manager.url(message.from);
@@ -144,27 +138,17 @@ async fn checkpoint(
         let reason = "the job is about to move, and its checkpoints wait\n";
         return Ok(HttpResponse::ServiceUnavailable().body(reason));
     }
-    let complete = Command::Complete {
-        job: job.clone(),
-        checkpoint,
-    };
+    let complete = Command::Complete { job: job.clone(), checkpoint };
     let recording = match manager.replica.propose(complete).await? {
         Ok(()) => {
             tracing::debug!(job, run, checkpoint = id, "recorded a complete checkpoint");
             manager.view_regions(|view, lead| lead.copies.note_completion(&job, id, view.now));
             Recording::Recorded
         }
-        Err(Refused::Older(newest)) => Recording::Older {
-            newest: CheckpointId(newest),
-        },
+        Err(Refused::Older(newest)) => Recording::Older { newest: CheckpointId(newest) },
         // The run was replaced, or the job has ended: this master must stop.
         Err(refused) => {
-            tracing::debug!(
-                job,
-                run,
-                checkpoint = id,
-                "rejected a checkpoint: {refused}"
-            );
+            tracing::debug!(job, run, checkpoint = id, "rejected a checkpoint: {refused}");
             Recording::TakenOver
         }
     };
@@ -175,9 +159,7 @@ async fn checkpoint(
 async fn master(job: Path<String>, report: Json<MasterReport>, manager: Data<Manager>) -> Answer {
     let (job, mut report) = (job.into_inner(), report.into_inner());
     let run = report.run;
-    let known = manager
-        .replica
-        .read(|registry| registry.jobs.get(&job).cloned());
+    let known = manager.replica.read(|registry| registry.jobs.get(&job).cloned());
     if let Some(record) = &known
         && let Some(handover) = waiting_handover(record, run)
     {
@@ -187,11 +169,7 @@ async fn master(job: Path<String>, report: Json<MasterReport>, manager: Data<Man
     let Some(record) = known.filter(|record| record.run == run) else {
         // A leader that was replaced unnoticed does not know the latest run, and must not end it.
         manager.replica.confirm().await?;
-        tracing::debug!(
-            job,
-            run,
-            "rejected the report of a master whose run was replaced"
-        );
+        tracing::debug!(job, run, "rejected the report of a master whose run was replaced");
         return Ok(orders_for_master(&manager, &job, &report));
     };
     // The master repeats its last report until it hears that the job has ended.
@@ -199,9 +177,7 @@ async fn master(job: Path<String>, report: Json<MasterReport>, manager: Data<Man
         return Ok(orders_for_master(&manager, &job, &report));
     }
     let (problem, support) = (report.problem.take(), report.support.take());
-    manager
-        .sessions
-        .record_heartbeat(master_key(&job, run), problem, support, report.load.take());
+    manager.sessions.record_heartbeat(master_key(&job, run), problem, support, report.load.take());
     if let Some(pace) = report.pace.take() {
         manager.timelines.add(&job, &record, report.attempt, pace);
     }
@@ -211,12 +187,7 @@ async fn master(job: Path<String>, report: Json<MasterReport>, manager: Data<Man
     }
     if let Some(end) = report.end.take() {
         let (end, at) = (Box::new(end), now());
-        let command = Command::End {
-            job: job.clone(),
-            run,
-            end,
-            at,
-        };
+        let command = Command::End { job: job.clone(), run, end, at };
         log_decision(&command);
         manager.change(command).await?;
     } else {
@@ -265,17 +236,12 @@ fn orders_for_master(manager: &Manager, job: &str, report: &MasterReport) -> Htt
             handover: record.handovers.current.as_deref().map(Handover::order),
             scaling: Some(ScalingOrder {
                 window_ms: manager.settings.autoscaler.window.as_millis() as u64,
-                decision: record
-                    .decisions
-                    .last()
-                    .map(|last| (last.at, last.text.clone())),
+                decision: record.decisions.last().map(|last| (last.at, last.text.clone())),
             }),
         })
     });
-    HttpResponse::Ok().json(orders.unwrap_or_else(|| MasterOrders {
-        fenced: true,
-        ..MasterOrders::default()
-    }))
+    HttpResponse::Ok()
+        .json(orders.unwrap_or_else(|| MasterOrders { fenced: true, ..MasterOrders::default() }))
 }
 
 /// Records a master's report if it differs from the record. Each change is synced to the disks of a majority, and most reports
@@ -337,14 +303,7 @@ fn worker_ends(manager: &Manager, job: &str, report: &MasterReport) -> Vec<Worke
 
 /// Returns the workers whose TaskManager is lost.
 fn unreachable_workers(registry: &Registry, workers: &[WorkerSite]) -> Vec<u32> {
-    let is_lost = |id| {
-        registry
-            .taskmanagers
-            .get(id)
-            .is_some_and(|one| one.lost.is_some())
-    };
+    let is_lost = |id| registry.taskmanagers.get(id).is_some_and(|one| one.lost.is_some());
     let workers = (0..).zip(workers);
-    workers
-        .filter_map(|(worker, site)| is_lost(&site.taskmanager).then_some(worker))
-        .collect()
+    workers.filter_map(|(worker, site)| is_lost(&site.taskmanager).then_some(worker)).collect()
 }

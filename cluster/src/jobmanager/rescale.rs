@@ -44,15 +44,9 @@ async fn set_parallelism(
     way: Query<Way>,
     manager: Data<Manager>,
 ) -> Answer {
-    way.handover
-        .as_deref()
-        .map_or(Ok(()), handovers::check_id)?;
+    way.handover.as_deref().map_or(Ok(()), handovers::check_id)?;
     let (id, record) = find(&manager, &job)?;
-    if way
-        .handover
-        .as_ref()
-        .is_some_and(|id| record.handovers.status(id).is_some())
-    {
+    if way.handover.as_ref().is_some_and(|id| record.handovers.status(id).is_some()) {
         return Ok(HttpResponse::Ok().json(Rescaled::Handover));
     }
     let rescaled = rescale_job(&manager, &id, *wanted, &way).await?;
@@ -99,12 +93,8 @@ pub(super) async fn rescale(
     wanted: BTreeMap<u32, u32>,
     way: &Way,
 ) -> Result<Rescaled, Failure> {
-    let parallelism = |vertex: &PlanVertex| {
-        wanted
-            .get(&vertex.id)
-            .copied()
-            .unwrap_or(vertex.parallelism)
-    };
+    let parallelism =
+        |vertex: &PlanVertex| wanted.get(&vertex.id).copied().unwrap_or(vertex.parallelism);
     for vertex in vertices {
         if !(1..=vertex.max_parallelism).contains(&parallelism(vertex)) {
             return Err(Failure::Invalid(format!(
@@ -116,16 +106,9 @@ pub(super) async fn rescale(
     }
     let (id, record) = end_earlier_handover(manager, id).await?;
     let present = |vertex: &PlanVertex| {
-        *record
-            .spec
-            .parallelism
-            .get(&vertex.id)
-            .unwrap_or(&vertex.parallelism)
+        *record.spec.parallelism.get(&vertex.id).unwrap_or(&vertex.parallelism)
     };
-    if vertices
-        .iter()
-        .all(|vertex| parallelism(vertex) == present(vertex))
-    {
+    if vertices.iter().all(|vertex| parallelism(vertex) == present(vertex)) {
         return Ok(Rescaled::Unchanged);
     }
     let mut spec = record.spec.clone();
@@ -169,10 +152,7 @@ async fn hand_over(
     id: Option<String>,
 ) -> Result<Option<String>, Failure> {
     // The program has proved itself.
-    let options = HandoverOptions {
-        trial: Some(false),
-        ..HandoverOptions::default()
-    };
+    let options = HandoverOptions { trial: Some(false), ..HandoverOptions::default() };
     if let Some(obstacle) = find_obstacle(manager, job, record, spec, options).await {
         return Ok(Some(obstacle));
     }
@@ -246,17 +226,12 @@ async fn take_checkpoint(manager: &Manager, id: &str) -> Result<(), Failure> {
     let order = give_order(manager, id, None, OrderAction::Checkpoint).await?;
     let taken = wait_for(manager, id, |now| {
         let asked = now.orders.iter().find(|known| known.order.id == order);
-        let ended = now
-            .end
-            .as_ref()
-            .map(|_| Err("the job has ended".to_owned()));
+        let ended = now.end.as_ref().map(|_| Err("the job has ended".to_owned()));
         asked.and_then(|known| known.answer.clone()).or(ended)
     });
     let taken = taken.await?;
     let refused = |reason| {
-        Failure::Invalid(format!(
-            "the job can't be restarted without a checkpoint: {reason}"
-        ))
+        Failure::Invalid(format!("the job can't be restarted without a checkpoint: {reason}"))
     };
     taken.map(drop).map_err(refused)
 }

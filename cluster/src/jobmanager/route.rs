@@ -78,18 +78,12 @@ impl Entry {
 
     /// Lets each JobManager answer itself.
     pub const fn local(self) -> Self {
-        Entry {
-            is_local: true,
-            ..self
-        }
+        Entry { is_local: true, ..self }
     }
 
     /// Allows to repeat a request whose answer was lost with the leader.
     pub const fn idempotent(self) -> Self {
-        Entry {
-            is_idempotent: true,
-            ..self
-        }
+        Entry { is_idempotent: true, ..self }
     }
 
     /// Returns `true` if requests change nothing.
@@ -99,26 +93,17 @@ impl Entry {
 
     /// Sets the type of the JSON in its requests.
     pub const fn takes<T: JsonSchema>(self) -> Self {
-        Entry {
-            takes: Some(SchemaGenerator::subschema_for::<T>),
-            ..self
-        }
+        Entry { takes: Some(SchemaGenerator::subschema_for::<T>), ..self }
     }
 
     /// Sets the type of the JSON in its answers.
     pub const fn answers<T: JsonSchema>(self) -> Self {
-        Entry {
-            answers: Answers::Json(SchemaGenerator::subschema_for::<T>),
-            ..self
-        }
+        Entry { answers: Answers::Json(SchemaGenerator::subschema_for::<T>), ..self }
     }
 
     /// Sets the media type of answers that are not JSON.
     pub const fn answers_with(self, kind: &'static str) -> Self {
-        Entry {
-            answers: Answers::Other(kind),
-            ..self
-        }
+        Entry { answers: Answers::Other(kind), ..self }
     }
 
     /// Returns `true` if a repeated request has no second effect.
@@ -141,10 +126,7 @@ impl Entry {
 
     /// Lets the handler read the body, because a program is too large for memory.
     pub const fn takes_program(self) -> Self {
-        Entry {
-            content: Content::Program,
-            ..self
-        }
+        Entry { content: Content::Program, ..self }
     }
 }
 

@@ -19,13 +19,12 @@ use serde_json::{Map, Value};
 use tidegate_actors::http::end_stream_of_head;
 
 /// The route that describes all others, so it is part of the table itself.
-const DESCRIPTION: &[Entry] = &[get(
-    "/tidegate/v1/openapi.json",
-    "Describes all routes, in the form of OpenAPI 3.1",
-    |r| r.to(describe),
-)
-.answers::<Map<String, Value>>()
-.local()];
+const DESCRIPTION: &[Entry] =
+    &[get("/tidegate/v1/openapi.json", "Describes all routes, in the form of OpenAPI 3.1", |r| {
+        r.to(describe)
+    })
+    .answers::<Map<String, Value>>()
+    .local()];
 
 async fn describe() -> HttpResponse {
     HttpResponse::Ok().json(openapi::describe(ours(), flink()))

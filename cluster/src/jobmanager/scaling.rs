@@ -86,10 +86,8 @@ impl Lead {
         let view = self.observer.observe(manager, &self.changes, is_new);
         let plan = decide_scaling(Clock::System.now().0, &view, &mut self.trends);
         let ids = view.jobs.iter().map(|job| job.id.clone());
-        *manager
-            .verdicts
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner) = ids.zip(plan.verdicts.clone()).collect();
+        *manager.verdicts.lock().unwrap_or_else(PoisonError::into_inner) =
+            ids.zip(plan.verdicts.clone()).collect();
         if let Some(change) = plan.pool {
             resize_pool(manager, last_instance, change).await;
         }
@@ -116,18 +114,9 @@ impl Lead {
 async fn resize_pool(
     manager: &Manager,
     last_instance: u64,
-    PoolChange {
-        add,
-        drain,
-        decision,
-    }: PoolChange,
+    PoolChange { add, drain, decision }: PoolChange,
 ) {
-    let resize = Command::Resize {
-        last_instance,
-        add,
-        drain,
-        at: decision.at,
-    };
+    let resize = Command::Resize { last_instance, add, drain, at: decision.at };
     if !decision.action.is_change() || manager.change(resize).await.is_ok() {
         record(manager, None, decision).await;
     }
@@ -136,17 +125,11 @@ async fn resize_pool(
 /// Records and logs a decision. Returns `false` if the record has not accepted it.
 async fn record(manager: &Manager, job: Option<&str>, decision: ScalingDecision) -> bool {
     let text = decision.text.clone();
-    let command = Command::Decide {
-        job: job.map(str::to_owned),
-        decision: Box::new(decision),
-    };
+    let command = Command::Decide { job: job.map(str::to_owned), decision: Box::new(decision) };
     let recorded = manager.change(command).await;
     match &recorded {
         Ok(()) => tracing::info!(job, "autoscaler: {text}"),
-        Err(error) => tracing::warn!(
-            job,
-            "could not record a decision of the autoscaler: {error}"
-        ),
+        Err(error) => tracing::warn!(job, "could not record a decision of the autoscaler: {error}"),
     }
     recorded.is_ok()
 }

@@ -383,10 +383,7 @@ fn place_workers(needed: u32, free: &mut BTreeMap<&str, u32>) -> Vec<WorkerSite>
         let slots = missing.min(*free);
         *free -= slots;
         missing -= slots;
-        workers.push(WorkerSite {
-            taskmanager: (*taskmanager).to_owned(),
-            slots,
-        });
+        workers.push(WorkerSite { taskmanager: (*taskmanager).to_owned(), slots });
     }
     workers
 }

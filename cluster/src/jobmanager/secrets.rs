@@ -83,14 +83,8 @@ mod tests {
     #[test]
     fn secrets_are_hidden_and_the_rest_stays() {
         for (given, shown) in [
-            (
-                "--topic orders --parallelism 4",
-                "--topic orders --parallelism 4",
-            ),
-            (
-                "--db-password hunter2 --fast",
-                "--db-password ****** --fast",
-            ),
+            ("--topic orders --parallelism 4", "--topic orders --parallelism 4"),
+            ("--db-password hunter2 --fast", "--db-password ****** --fast"),
             ("--api_key=abc --port=5", "--api_key=****** --port=5"),
             ("--quiet-token --fast x", "--quiet-token --fast x"),
             (
@@ -103,10 +97,7 @@ mod tests {
             assert_eq!(hide_in_arguments(&arguments).join(" "), shown);
         }
         for (given, shown) in [
-            (
-                "host=db password=x user=ann",
-                "host=db password=****** user=ann",
-            ),
+            ("host=db password=x user=ann", "host=db password=****** user=ann"),
             ("host=db password='a b' user=ann", "host=db password=******"),
             ("größe=3;token=ü", "größe=3;token=******"),
             ("", ""),

@@ -56,40 +56,25 @@ impl State {
     /// Returns the time without a report of each master that a TaskManager reports as running.
     fn silences(&self, id: &str, report: &TaskManagerReport) -> HashMap<String, Duration> {
         let before = self.taskmanagers.get(id);
-        let gap = before.map_or(Duration::ZERO, |before| {
-            before.seen.elapsed().min(MAX_COUNTED_GAP)
-        });
-        let running = report
-            .processes
-            .iter()
-            .filter(|process| process.end.is_none());
+        let gap =
+            before.map_or(Duration::ZERO, |before| before.seen.elapsed().min(MAX_COUNTED_GAP));
+        let running = report.processes.iter().filter(|process| process.end.is_none());
         let masters = running.filter(|process| is_master(&process.key));
         let silence = |key: &String| {
             let before = before?;
-            let has_reported = self
-                .masters
-                .get(key)
-                .is_some_and(|heard| heard.seen >= before.seen);
+            let has_reported = self.masters.get(key).is_some_and(|heard| heard.seen >= before.seen);
             let silent = before.silent.get(key).filter(|_| !has_reported)?;
             Some(*silent + gap)
         };
         masters
-            .map(|process| {
-                (
-                    process.key.clone(),
-                    silence(&process.key).unwrap_or_default(),
-                )
-            })
+            .map(|process| (process.key.clone(), silence(&process.key).unwrap_or_default()))
             .collect()
     }
 }
 
 impl Sessions {
     pub fn new(timeout: Duration) -> Self {
-        Sessions {
-            timeout,
-            state: Mutex::default(),
-        }
+        Sessions { timeout, state: Mutex::default() }
     }
 
     fn lock(&self) -> MutexGuard<'_, State> {
@@ -112,16 +97,9 @@ impl Sessions {
         // Only the TaskManager that runs a process has its log. The key of a TaskManager's log is its id.
         let runs =
             |key: &String| key == id || report.processes.iter().any(|process| process.key == *key);
-        let open = state
-            .logs
-            .iter()
-            .filter(|(key, text)| text.is_none() && runs(key));
+        let open = state.logs.iter().filter(|(key, text)| text.is_none() && runs(key));
         let open = open.map(|(key, _)| key.clone()).collect();
-        let session = Session {
-            seen: Instant::now(),
-            silent: state.silences(id, &report),
-            report,
-        };
+        let session = Session { seen: Instant::now(), silent: state.silences(id, &report), report };
         state.taskmanagers.insert(id.to_owned(), session);
         open
     }
@@ -131,15 +109,11 @@ impl Sessions {
         let mut state = self.lock();
         // Lost TaskManagers are kept for a while, because their reports have the ends of processes.
         let retention = 20 * self.timeout;
-        state
-            .taskmanagers
-            .retain(|_, session| session.seen.elapsed() < retention);
+        state.taskmanagers.retain(|_, session| session.seen.elapsed() < retention);
         let alive = state.taskmanagers.iter();
         let alive = alive.filter(|(_, session)| session.seen.elapsed() < self.timeout);
         let seen = |session: &Session| (session.seen.elapsed(), session.report.clone());
-        alive
-            .map(|(id, session)| (id.clone(), seen(session)))
-            .collect()
+        alive.map(|(id, session)| (id.clone(), seen(session))).collect()
     }
 
     /// Records the heartbeat of a master, with the reason why its job needs attention, its support of handovers, and the load.
@@ -151,12 +125,7 @@ impl Sessions {
         load: Option<JobLoad>,
     ) {
         let seen = Instant::now();
-        let heartbeat = Heartbeat {
-            seen,
-            problem,
-            support,
-            load,
-        };
+        let heartbeat = Heartbeat { seen, problem, support, load };
         self.lock().masters.insert(master, heartbeat);
     }
 
@@ -169,10 +138,7 @@ impl Sessions {
     pub fn load_of(&self, master: &str) -> Option<JobLoad> {
         let state = self.lock();
         let heartbeat = state.masters.get(master)?;
-        heartbeat
-            .load
-            .clone()
-            .filter(|_| heartbeat.seen.elapsed() < self.timeout)
+        heartbeat.load.clone().filter(|_| heartbeat.seen.elapsed() < self.timeout)
     }
 
     /// Returns the ability of a master to hand its job over; `None` if it has sent no heartbeat.
@@ -184,9 +150,7 @@ impl Sessions {
     pub fn has_heartbeat(&self, master: &str) -> bool {
         let mut state = self.lock();
         let timeout = self.timeout;
-        state
-            .masters
-            .retain(|_, heartbeat| heartbeat.seen.elapsed() < timeout);
+        state.masters.retain(|_, heartbeat| heartbeat.seen.elapsed() < timeout);
         state.masters.contains_key(master)
     }
 
@@ -235,9 +199,7 @@ impl Sessions {
     pub fn processes_on(&self, taskmanager: &str) -> Vec<ProcessReport> {
         let state = self.lock();
         let report = state.taskmanagers.get(taskmanager);
-        report
-            .map(|session| session.report.processes.clone())
-            .unwrap_or_default()
+        report.map(|session| session.report.processes.clone()).unwrap_or_default()
     }
 
     /// Orders a process without a job.
@@ -350,11 +312,7 @@ mod tests {
             thread::park_timeout(Duration::from_millis(1));
             sessions.report("tm", report(&keys));
         }
-        assert_eq!(
-            sessions.silence_of("tm", keys[1]),
-            None,
-            "workers report to it"
-        );
+        assert_eq!(sessions.silence_of("tm", keys[1]), None, "workers report to it");
         sessions.record_heartbeat(keys[0].to_owned(), None, None, None);
         sessions.report("tm", report(&keys));
         assert_eq!(silence(), Some(Duration::ZERO));
@@ -363,11 +321,7 @@ mod tests {
             thread::park_timeout(MAX_COUNTED_GAP);
         }
         sessions.report("tm", report(&keys));
-        assert_eq!(
-            silence(),
-            Some(MAX_COUNTED_GAP),
-            "the whole machine was silent"
-        );
+        assert_eq!(silence(), Some(MAX_COUNTED_GAP), "the whole machine was silent");
         sessions.report("tm", report(&[]));
         assert_eq!(silence(), None, "its process is gone");
     }

@@ -139,10 +139,7 @@ impl JobManagerSettings {
 
     /// Returns the error of a JobManager that its members don't list.
     pub(super) fn not_among_members(&self) -> JobManagerError {
-        JobManagerError::NotListed {
-            url: self.url.clone(),
-            members: self.members.join(", "),
-        }
+        JobManagerError::NotListed { url: self.url.clone(), members: self.members.join(", ") }
     }
 
     /// Returns the URL of a member. Those that joined before the cluster had TLS are recorded with `http`.

@@ -19,20 +19,14 @@ pub(super) async fn add_job(
     origin: Origin<'_>,
 ) -> Result<(), Failure> {
     for _ in 0..MAX_PLANS {
-        let planned = manager
-            .replica
-            .read(|registry| plan(manager, registry, id, &spec, origin));
+        let planned = manager.replica.read(|registry| plan(manager, registry, id, &spec, origin));
         let Some(command) = planned? else {
             return Ok(());
         };
 
         if let Command::Submit { spec, .. } | Command::Continue { spec, .. } = &command {
             check_chosen_region(manager, spec)?;
-            tracing::debug!(
-                job = id,
-                from = restore_location(&spec.arguments),
-                "submitted a job"
-            );
+            tracing::debug!(job = id, from = restore_location(&spec.arguments), "submitted a job");
         }
         match manager.change(command).await {
             // The next plan sees which job the record has.
@@ -49,12 +43,8 @@ pub(super) async fn add_job(
 /// Returns `true` if two jobs differ at most in the state and the region in which they have started.
 pub(super) fn is_same_submission(one: &JobSpec, other: &JobSpec) -> bool {
     let [one, other] = [one, other].map(|spec| {
-        let mut spec = JobSpec {
-            arguments: without_restore(&spec.arguments),
-            ..spec.clone()
-        };
-        spec.environment
-            .retain(|(name, _)| name != JOB_REGION_VARIABLE);
+        let mut spec = JobSpec { arguments: without_restore(&spec.arguments), ..spec.clone() };
+        spec.environment.retain(|(name, _)| name != JOB_REGION_VARIABLE);
         spec
     });
     one.has_program_of(&other)
@@ -78,30 +68,17 @@ fn plan(
         None => {}
     }
 
-    let mut start = registry
-        .plan_start(spec.clone(), origin)
-        .map_err(Failure::Conflict)?;
+    let mut start = registry.plan_start(spec.clone(), origin).map_err(Failure::Conflict)?;
     if let Some(region) = &start.region {
-        let active = manager
-            .settings
-            .regions
-            .as_ref()
-            .map(|settings| settings.active(registry));
+        let active = manager.settings.regions.as_ref().map(|settings| settings.active(registry));
         start_in(&mut start.spec, region, active);
     }
-    Ok(Some(registry.start_command(
-        id.to_owned(),
-        start,
-        Clock::System.now().0,
-    )))
+    Ok(Some(registry.start_command(id.to_owned(), start, Clock::System.now().0)))
 }
 
 fn check_chosen_region(manager: &Manager, spec: &JobSpec) -> Result<(), Failure> {
     let checked = spec.region().map(|region| check_region(manager, region));
-    checked
-        .transpose()
-        .map(drop)
-        .map_err(|error| Failure::Invalid(error.to_string()))
+    checked.transpose().map(drop).map_err(|error| Failure::Invalid(error.to_string()))
 }
 
 /// Lets a job start in the region that has its checkpoint. `active` is `None` on a cluster without regions.
@@ -111,10 +88,8 @@ fn start_in(spec: &mut JobSpec, region: &str, active: Option<&str>) {
         return;
     }
 
-    spec.environment
-        .retain(|(name, _)| name != JOB_REGION_VARIABLE);
+    spec.environment.retain(|(name, _)| name != JOB_REGION_VARIABLE);
     if active.is_some() {
-        spec.environment
-            .push((JOB_REGION_VARIABLE.to_owned(), region.to_owned()));
+        spec.environment.push((JOB_REGION_VARIABLE.to_owned(), region.to_owned()));
     }
 }

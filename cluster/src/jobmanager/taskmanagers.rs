@@ -14,12 +14,8 @@ use tidegate_actors::jobmanager::TaskManagerReport;
 use tidegate_actors::memory_use::MemoryParts;
 
 pub(super) const ROUTES: &[Entry] =
-    &[
-        get("/tidegate/v1/taskmanagers", "Lists the TaskManagers", |r| {
-            r.to(taskmanagers)
-        })
-        .answers::<Vec<TaskManagerStatus>>(),
-    ];
+    &[get("/tidegate/v1/taskmanagers", "Lists the TaskManagers", |r| r.to(taskmanagers))
+        .answers::<Vec<TaskManagerStatus>>()];
 
 /// The status of a TaskManager, from its last report.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
@@ -75,9 +71,7 @@ pub(super) fn taskmanager_statuses(manager: &Manager) -> Vec<TaskManagerStatus> 
     let alive = manager.sessions.alive().into_iter();
     let status =
         |(id, (seen, report)): (String, (Duration, TaskManagerReport))| TaskManagerStatus {
-            free: report
-                .slots
-                .saturating_sub(used.get(&id).copied().unwrap_or(0)),
+            free: report.slots.saturating_sub(used.get(&id).copied().unwrap_or(0)),
             id,
             host: report.host,
             instance: report.instance,

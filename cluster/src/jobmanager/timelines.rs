@@ -56,18 +56,12 @@ impl Timelines {
         if !timelines.contains_key(id) {
             timelines.retain(|_, other| other.end() > Some(pace.at.saturating_sub(MAX_AGE_MS)));
         }
-        timelines
-            .entry(id.to_owned())
-            .or_default()
-            .add(&job.spec, (job.run, attempt.max(1)), pace);
+        timelines.entry(id.to_owned()).or_default().add(&job.spec, (job.run, attempt.max(1)), pace);
     }
 
     /// Returns the points of a job, oldest first.
     pub fn of(&self, id: &str) -> VecDeque<TimelinePoint> {
-        self.lock()
-            .get(id)
-            .map(|timeline| timeline.points.clone())
-            .unwrap_or_default()
+        self.lock().get(id).map(|timeline| timeline.points.clone()).unwrap_or_default()
     }
 }
 

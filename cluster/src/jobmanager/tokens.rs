@@ -17,10 +17,8 @@ use tidegate_engine::clock::Clock;
 const MAX_NAME_BYTES: usize = 100;
 
 pub(super) const ROUTES: &[Entry] = &[
-    get_as(Manage, "/tidegate/v1/tokens", "Lists the tokens", |r| {
-        r.to(list)
-    })
-    .answers::<Vec<TokenEntry>>(),
+    get_as(Manage, "/tidegate/v1/tokens", "Lists the tokens", |r| r.to(list))
+        .answers::<Vec<TokenEntry>>(),
     post(
         Manage,
         "/tidegate/v1/tokens",
@@ -29,12 +27,7 @@ pub(super) const ROUTES: &[Entry] = &[
     )
     .takes::<TokenEntry>()
     .answers::<String>(),
-    delete(
-        Manage,
-        "/tidegate/v1/tokens/{name}",
-        "Removes a token",
-        |r| r.to(remove),
-    ),
+    delete(Manage, "/tidegate/v1/tokens/{name}", "Removes a token", |r| r.to(remove)),
 ];
 
 /// A token without its secret.
@@ -79,11 +72,7 @@ async fn create(entry: Json<TokenEntry>, manager: Data<Manager>) -> Answer {
         )));
     }
     let secret = new_secret().map_err(|error| Failure::Invalid(error.to_string()))?;
-    let token = Token {
-        role,
-        hash: hash_of(&secret),
-        created: Clock::System.now().0,
-    };
+    let token = Token { role, hash: hash_of(&secret), created: Clock::System.now().0 };
     tracing::debug!(token = name, ?role, "creating a token");
     let grant = Command::Grant { name, token };
     manager.change(grant).await?;
@@ -92,9 +81,7 @@ async fn create(entry: Json<TokenEntry>, manager: Data<Manager>) -> Answer {
 
 async fn remove(name: Path<String>, manager: Data<Manager>) -> Answer {
     let name = name.into_inner();
-    let is_known = manager
-        .replica
-        .read(|registry| registry.tokens.contains_key(&name));
+    let is_known = manager.replica.read(|registry| registry.tokens.contains_key(&name));
     if !is_known {
         return Err(Failure::Missing(format!(
             "token '{name}' not found; `tidegate token list` lists them all"

@@ -69,15 +69,10 @@ impl Docker {
         // New engines reject old versions of the API, and an engine may be upgraded while its containers run.
         let ping = self.api.client.get("http://docker/_ping");
         let ping = self.api.send(ping, None, &[]).await?;
-        let version = ping
-            .headers
-            .get("api-version")
-            .and_then(|value| value.to_str().ok());
+        let version = ping.headers.get("api-version").and_then(|value| value.to_str().ok());
         let version = version.ok_or_else(|| self.api.invalid("the header Api-Version"))?;
         let url = format!("http://docker/v{version}/{path}");
-        self.api
-            .send(self.api.client.request(method, url), content, tolerated)
-            .await
+        self.api.send(self.api.client.request(method, url), content, tolerated).await
     }
 
     fn container(&self, spec: &InstanceSpec) -> Value {
@@ -108,11 +103,8 @@ impl Docker {
     async fn map_user(&self, container: &mut Value) -> Result<(), OrchestratorError> {
         // A proxy in front of the socket may allow only requests about containers.
         let engine = self.call(Method::GET, "info", None, &[403]).await?.json;
-        let has = |option: &str| {
-            elements(&engine["SecurityOptions"])
-                .iter()
-                .any(|one| one == option)
-        };
+        let has =
+            |option: &str| elements(&engine["SecurityOptions"]).iter().any(|one| one == option);
 
         if has("name=rootless") {
             container["User"] = "0:0".into();
@@ -124,15 +116,10 @@ impl Docker {
 
     /// Returns the last line of a container's log, if the engine has it.
     async fn last_line(&self, name: &str) -> Option<String> {
-        let path = format!(
-            "containers/{}-{name}/logs?stdout=true&stderr=true&tail=1",
-            self.cluster
-        );
+        let path =
+            format!("containers/{}-{name}/logs?stdout=true&stderr=true&tail=1", self.cluster);
         let log = self.call(Method::GET, &path, None, &[]).await.ok()?.body;
-        Some(
-            self.api
-                .printable(&String::from_utf8_lossy(log.get(LOG_HEADER_BYTES..)?)),
-        )
+        Some(self.api.printable(&String::from_utf8_lossy(log.get(LOG_HEADER_BYTES..)?)))
     }
 
     fn status(&self, container: &Value) -> InstanceStatus {
@@ -147,11 +134,7 @@ impl Docker {
             name: text(&container["Labels"][INSTANCE_LABEL]).to_owned(),
             phase,
             // The rest is the time since the exit, which would make each message a new one.
-            message: message
-                .split_inclusive(')')
-                .next()
-                .unwrap_or_default()
-                .to_owned(),
+            message: message.split_inclusive(')').next().unwrap_or_default().to_owned(),
             template_hash: text(&container["Labels"][TEMPLATE_LABEL]).to_owned(),
             ..InstanceStatus::default()
         }
@@ -160,11 +143,7 @@ impl Docker {
 
 impl Orchestrator for Docker {
     fn template_hash(&self) -> Call<'_, String> {
-        Box::pin(async {
-            Ok(short_hash(
-                &self.container(&InstanceSpec::default()).to_string(),
-            ))
-        })
+        Box::pin(async { Ok(short_hash(&self.container(&InstanceSpec::default()).to_string())) })
     }
 
     fn list_instances(&self) -> Call<'_, Vec<InstanceStatus>> {
@@ -176,14 +155,9 @@ impl Orchestrator for Docker {
                 return Err(self.api.invalid("a list of containers"));
             }
 
-            let mut statuses: Vec<_> = elements(&listed)
-                .iter()
-                .map(|one| self.status(one))
-                .collect();
-            for status in statuses
-                .iter_mut()
-                .filter(|one| one.phase == InstancePhase::Failed)
-            {
+            let mut statuses: Vec<_> =
+                elements(&listed).iter().map(|one| self.status(one)).collect();
+            for status in statuses.iter_mut().filter(|one| one.phase == InstancePhase::Failed) {
                 if let Some(line) = self.last_line(&status.name).await {
                     status.message += &format!(": {line}");
                 }
@@ -207,15 +181,10 @@ impl Orchestrator for Docker {
             let mut container = self.container(spec);
             self.map_user(&mut container).await?;
             container["Labels"][TEMPLATE_LABEL] = self.template_hash().await?.into();
-            let (create, start) = (
-                format!("containers/create?name={name}"),
-                format!("containers/{name}/start"),
-            );
-            self.call(Method::POST, &create, Some(&container), &[409])
-                .await?;
-            self.call(Method::POST, &start, None, &[304])
-                .await
-                .map(drop)
+            let (create, start) =
+                (format!("containers/create?name={name}"), format!("containers/{name}/start"));
+            self.call(Method::POST, &create, Some(&container), &[409]).await?;
+            self.call(Method::POST, &start, None, &[304]).await.map(drop)
         })
     }
 
@@ -223,9 +192,7 @@ impl Orchestrator for Docker {
         Box::pin(async move {
             let path = format!("containers/{}-{name}?force=true&v=true", self.cluster);
             // 409: its removal is in progress.
-            self.call(Method::DELETE, &path, None, &[404, 409])
-                .await
-                .map(drop)
+            self.call(Method::DELETE, &path, None, &[404, 409]).await.map(drop)
         })
     }
 }
@@ -236,10 +203,7 @@ pub fn remove_containers(folder: &Path, token: &str) -> Result<usize, Orchestrat
     let Ok(socket) = std::fs::read_to_string(&file) else {
         return Ok(0);
     };
-    let settings = DockerSettings {
-        socket: socket.into(),
-        ..DockerSettings::default()
-    };
+    let settings = DockerSettings { socket: socket.into(), ..DockerSettings::default() };
     let docker = Docker::new(settings, InstanceSettings::default(), token)?;
     block_on(async {
         let containers = docker.list_instances().await?;

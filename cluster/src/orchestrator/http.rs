@@ -37,22 +37,13 @@ impl Api {
         // An error means that a provider is installed already, and any is good.
         drop(rustls::crypto::ring::default_provider().install_default());
         // A proxy or the target of a redirection would see the token and the template.
-        let builder = builder
-            .no_proxy()
-            .redirect(reqwest::redirect::Policy::none());
+        let builder = builder.no_proxy().redirect(reqwest::redirect::Policy::none());
         // Commands have a runtime for each request, and connections end with it.
         let builder = builder.pool_max_idle_per_host(0);
         let client = builder.timeout(REQUEST_TIMEOUT).build().map_err(|error| {
-            Rejected(format!(
-                "could not prepare requests to {name}: {}",
-                root_cause(&error)
-            ))
+            Rejected(format!("could not prepare requests to {name}: {}", root_cause(&error)))
         })?;
-        Ok(Api {
-            client,
-            name,
-            secrets: Vec::new(),
-        })
+        Ok(Api { client, name, secrets: Vec::new() })
     }
 
     /// Sends a request. Fails unless its status means success or is `tolerated`.
@@ -64,9 +55,7 @@ impl Api {
     ) -> Result<Response, OrchestratorError> {
         let name = &self.name;
         if let Some(content) = content {
-            request = request
-                .header(CONTENT_TYPE, "application/json")
-                .body(content.to_string());
+            request = request.header(CONTENT_TYPE, "application/json").body(content.to_string());
         }
         let lost = |error| Unavailable(format!("{name} does not answer: {}", root_cause(&error)));
         let mut response = request.send().await.map_err(lost)?;
@@ -81,12 +70,7 @@ impl Api {
         let status = response.status().as_u16();
         if response.status().is_success() || tolerated.contains(&status) {
             let headers = response.headers().clone();
-            return Ok(Response {
-                status,
-                headers,
-                json,
-                body,
-            });
+            return Ok(Response { status, headers, json, body });
         }
         let body = String::from_utf8_lossy(&body);
         let reason = self.printable(json["message"].as_str().unwrap_or(&body));
@@ -99,10 +83,7 @@ impl Api {
 
     /// Returns the error for a response that isn't as expected.
     pub fn invalid(&self, expected: &str) -> OrchestratorError {
-        Unavailable(format!(
-            "invalid response of {}: expected {expected}",
-            self.name
-        ))
+        Unavailable(format!("invalid response of {}: expected {expected}", self.name))
     }
 
     /// Returns a text of the platform as one short line, without secrets and control characters.

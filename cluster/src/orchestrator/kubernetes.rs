@@ -71,12 +71,7 @@ impl Kubernetes {
     ) -> Result<Self, OrchestratorError> {
         let mut namespace = Namespace::open(settings.api.clone())?;
         namespace.api.secrets = settings.template.secrets();
-        Ok(Kubernetes {
-            settings,
-            instance,
-            namespace,
-            own_pod: OnceCell::new(),
-        })
+        Ok(Kubernetes { settings, instance, namespace, own_pod: OnceCell::new() })
     }
 
     /// Returns the pod of this JobManager; `null` if it has none.
@@ -85,11 +80,7 @@ impl Kubernetes {
             return Ok(Value::Null);
         };
 
-        let pod = self
-            .namespace
-            .call(Method::GET, &format!("pods/{name}"), None, &[])
-            .await?
-            .json;
+        let pod = self.namespace.call(Method::GET, &format!("pods/{name}"), None, &[]).await?.json;
         if !pod["spec"].is_object() {
             return Err(self.namespace.api.invalid("a pod"));
         }
@@ -152,9 +143,7 @@ impl Kubernetes {
 
     async fn pod(&self, spec: &InstanceSpec) -> Result<Value, OrchestratorError> {
         let cluster = &self.settings.cluster_id;
-        let mut arguments = self
-            .instance
-            .command(spec, &format!("{HOME}/{}", spec.name));
+        let mut arguments = self.instance.command(spec, &format!("{HOME}/{}", spec.name));
         let config = format!("{SECURITY}/config.yaml");
         arguments.extend(["--config", &config, "--host", "$(POD_IP)"].map(str::to_owned));
         let mut container = json!({ "name": CONTAINER, "args": arguments });
@@ -173,10 +162,7 @@ impl Kubernetes {
         });
 
         let own_pod = self.own_pod.get_or_try_init(|| self.read_own_pod()).await?;
-        let mut pod = self
-            .settings
-            .template
-            .apply(self.defaults(own_pod), &required);
+        let mut pod = self.settings.template.apply(self.defaults(own_pod), &required);
         if let Some(bytes) = self.settings.disk {
             claim_disk(&mut pod, bytes);
         }
@@ -185,9 +171,7 @@ impl Kubernetes {
 
     fn status(&self, pod: &Value) -> InstanceStatus {
         let (phase, cause) = find_phase(&pod["status"]);
-        let code = cause["exitCode"]
-            .as_i64()
-            .map(|code| format!("exit code {code}"));
+        let code = cause["exitCode"].as_i64().map(|code| format!("exit code {code}"));
         // The message of a container that has exited is the end of its log.
         let message = text(&cause["message"]).lines().last();
         let parts = [cause["reason"].as_str(), code.as_deref(), message];
@@ -210,9 +194,7 @@ fn find_phase(status: &Value) -> (InstancePhase, &Value) {
     let containers = elements(&status["containerStatuses"]);
     let ours = containers.iter().find(|one| one["name"] == CONTAINER);
     let state = &ours.unwrap_or(&Value::Null)["state"];
-    let all = elements(&status["initContainerStatuses"])
-        .iter()
-        .chain(ours);
+    let all = elements(&status["initContainerStatuses"]).iter().chain(ours);
     let mut waiting = all.map(|one| &one["state"]["waiting"]);
     let exit = &state["terminated"];
     // An evicted TaskManager exits without an error.
@@ -232,19 +214,13 @@ fn find_phase(status: &Value) -> (InstancePhase, &Value) {
         let mut conditions = elements(&status["conditions"]).iter();
         let unscheduled =
             conditions.find(|one| one["type"] == "PodScheduled" && one["status"] == "False");
-        (
-            InstancePhase::Pending,
-            unscheduled.unwrap_or(&state["waiting"]),
-        )
+        (InstancePhase::Pending, unscheduled.unwrap_or(&state["waiting"]))
     }
 }
 
 /// Returns the security context of a TaskManager. OpenShift admits only ids like those that it has given the JobManager.
 fn security_context(own_pod: &Value, jobmanager: &Value) -> Value {
-    let contexts = [
-        &jobmanager["securityContext"],
-        &own_pod["spec"]["securityContext"],
-    ];
+    let contexts = [&jobmanager["securityContext"], &own_pod["spec"]["securityContext"]];
     let id = |name: &str| {
         contexts
             .iter()
@@ -283,31 +259,17 @@ fn avoiding(nodes: &[String]) -> Value {
 
 impl Orchestrator for Kubernetes {
     fn template_hash(&self) -> Call<'_, String> {
-        Box::pin(async {
-            Ok(short_hash(
-                &self.pod(&InstanceSpec::default()).await?.to_string(),
-            ))
-        })
+        Box::pin(async { Ok(short_hash(&self.pod(&InstanceSpec::default()).await?.to_string())) })
     }
 
     fn list_instances(&self) -> Call<'_, Vec<InstanceStatus>> {
         Box::pin(async {
-            let path = format!(
-                "pods?labelSelector={CLUSTER_LABEL}%3D{}",
-                self.settings.cluster_id
-            );
-            let listed = self
-                .namespace
-                .call(Method::GET, &path, None, &[])
-                .await?
-                .json;
+            let path = format!("pods?labelSelector={CLUSTER_LABEL}%3D{}", self.settings.cluster_id);
+            let listed = self.namespace.call(Method::GET, &path, None, &[]).await?.json;
             if listed["kind"] != "PodList" {
                 return Err(self.namespace.api.invalid("a list of pods"));
             }
-            Ok(elements(&listed["items"])
-                .iter()
-                .map(|pod| self.status(pod))
-                .collect())
+            Ok(elements(&listed["items"]).iter().map(|pod| self.status(pod)).collect())
         })
     }
 
@@ -319,33 +281,22 @@ impl Orchestrator for Kubernetes {
             // The StatefulSet may have been created again, with another `uid`.
             let own_pod = self.read_own_pod().await?;
             pod["metadata"]["ownerReferences"] =
-                owners(&self.namespace, &self.settings.cluster_id, &own_pod)
-                    .await?
-                    .into();
+                owners(&self.namespace, &self.settings.cluster_id, &own_pod).await?.into();
 
             if !spec.avoided_machines.is_empty() {
                 merge(&mut pod, &avoiding(&spec.avoided_machines));
             }
             // By default, Kubernetes ignores misspelled fields.
             let path = "pods?fieldValidation=Strict";
-            self.namespace
-                .call(Method::POST, path, Some(&pod), &[409])
-                .await
-                .map(drop)
+            self.namespace.call(Method::POST, path, Some(&pod), &[409]).await.map(drop)
         })
     }
 
     fn delete_instance<'a>(&'a self, name: &'a str) -> Call<'a, ()> {
         Box::pin(async move {
             // With a grace period, the pod of a lost node would stay until the node returns.
-            let path = format!(
-                "pods/{}-{name}?gracePeriodSeconds=0",
-                self.settings.cluster_id
-            );
-            self.namespace
-                .call(Method::DELETE, &path, None, &[404])
-                .await
-                .map(drop)
+            let path = format!("pods/{}-{name}?gracePeriodSeconds=0", self.settings.cluster_id);
+            self.namespace.call(Method::DELETE, &path, None, &[404]).await.map(drop)
         })
     }
 }

@@ -28,11 +28,7 @@ impl KubernetesApi {
     /// Returns the server and the service account of this pod; `None` outside of a pod, or without a service account.
     pub fn from_pod() -> Option<Self> {
         let host = std::env::var("KUBERNETES_SERVICE_HOST").ok()?;
-        let host = if host.contains(':') {
-            format!("[{host}]")
-        } else {
-            host
-        };
+        let host = if host.contains(':') { format!("[{host}]") } else { host };
         let port = std::env::var("KUBERNETES_SERVICE_PORT").ok()?;
         let account = Path::new(SERVICE_ACCOUNT);
         Some(KubernetesApi {

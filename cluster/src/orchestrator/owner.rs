@@ -15,10 +15,8 @@ pub(super) async fn owners(
     jobmanager: &Value,
 ) -> Result<Vec<Value>, OrchestratorError> {
     let without_control = |owner: &Value| json!({ "apiVersion": owner["apiVersion"], "kind": owner["kind"], "name": owner["name"], "uid": owner["uid"] });
-    let of_jobmanager: Vec<Value> = elements(&jobmanager["metadata"]["ownerReferences"])
-        .iter()
-        .map(without_control)
-        .collect();
+    let of_jobmanager: Vec<Value> =
+        elements(&jobmanager["metadata"]["ownerReferences"]).iter().map(without_control).collect();
 
     let name = format!("{cluster_id}-taskmanager-owner");
     match write_config_map(namespace, &name, &of_jobmanager).await {
@@ -44,18 +42,10 @@ async fn write_config_map(
 ) -> Result<Value, OrchestratorError> {
     let map = json!({ "apiVersion": "v1", "kind": "ConfigMap", "metadata": { "name": name, "ownerReferences": owners } });
 
-    let mut written = namespace
-        .call(
-            Method::PUT,
-            &format!("configmaps/{name}"),
-            Some(&map),
-            &[404],
-        )
-        .await?;
+    let mut written =
+        namespace.call(Method::PUT, &format!("configmaps/{name}"), Some(&map), &[404]).await?;
     if written.status == 404 {
-        written = namespace
-            .call(Method::POST, "configmaps", Some(&map), &[409])
-            .await?;
+        written = namespace.call(Method::POST, "configmaps", Some(&map), &[409]).await?;
     }
 
     match &written.json["metadata"]["uid"] {

@@ -38,19 +38,10 @@ impl PodTemplate {
             return Err("expected `kind: Pod`, with a list in spec.containers".to_owned());
         }
         if !spec["restartPolicy"].is_null() {
-            return Err(
-                "remove restartPolicy: the cluster replaces TaskManagers itself".to_owned(),
-            );
+            return Err("remove restartPolicy: the cluster replaces TaskManagers itself".to_owned());
         }
-        if elements(containers)
-            .iter()
-            .filter(|one| one["name"] == CONTAINER)
-            .count()
-            > 1
-        {
-            return Err(format!(
-                "expected at most one container with the name '{CONTAINER}'"
-            ));
+        if elements(containers).iter().filter(|one| one["name"] == CONTAINER).count() > 1 {
+            return Err(format!("expected at most one container with the name '{CONTAINER}'"));
         }
         Ok(PodTemplate(pod))
     }
@@ -65,15 +56,9 @@ impl PodTemplate {
     /// Returns the values of all environment variables.
     pub(super) fn secrets(&self) -> Vec<String> {
         let lists = ["containers", "initContainers"].map(|list| elements(&self.0["spec"][list]));
-        let variables = lists
-            .into_iter()
-            .flatten()
-            .flat_map(|one| elements(&one["env"]));
+        let variables = lists.into_iter().flatten().flat_map(|one| elements(&one["env"]));
         let values = variables.filter_map(|variable| variable["value"].as_str());
-        values
-            .filter(|value| value.len() >= MIN_SECRET_BYTES)
-            .map(str::to_owned)
-            .collect()
+        values.filter(|value| value.len() >= MIN_SECRET_BYTES).map(str::to_owned).collect()
     }
 }
 
@@ -92,11 +77,7 @@ pub(super) fn merge(into: &mut Value, patch: &Value) {
         (Value::Array(into), Value::Array(patch)) if patch.iter().all(Value::is_object) => {
             for element in patch {
                 // A volume may be mounted several times.
-                let key = if element["mountPath"].is_null() {
-                    "name"
-                } else {
-                    "mountPath"
-                };
+                let key = if element["mountPath"].is_null() { "name" } else { "mountPath" };
                 let is_same =
                     |known: &&mut Value| !element[key].is_null() && known[key] == element[key];
                 match into.iter_mut().find(is_same) {

@@ -40,11 +40,7 @@ pub(super) struct Processes {
 
 impl Processes {
     pub fn new(settings: ProcessSettings, instance: InstanceSettings) -> Self {
-        Processes {
-            folder: settings.folder,
-            instance,
-            children: RefCell::default(),
-        }
+        Processes { folder: settings.folder, instance, children: RefCell::default() }
     }
 
     fn file(&self, name: &str) -> PathBuf {
@@ -69,12 +65,7 @@ impl Processes {
                         format!("its process has exited; its last output: {output}"),
                     )
                 };
-            InstanceStatus {
-                name,
-                phase,
-                message,
-                ..InstanceStatus::default()
-            }
+            InstanceStatus { name, phase, message, ..InstanceStatus::default() }
         };
         processes(&self.folder).into_iter().map(status).collect()
     }
@@ -87,14 +78,9 @@ impl Processes {
             Err(error) if error.kind() == io::ErrorKind::AlreadyExists => return Ok(()),
             created => created?,
         };
-        let arguments = self
-            .instance
-            .command(spec, &self.folder.join(name).to_string_lossy());
+        let arguments = self.instance.command(spec, &self.folder.join(name).to_string_lossy());
         let mut process = LocalProcess { pid: 0, arguments };
-        let memory = self
-            .instance
-            .memory
-            .map(|bytes| ("TIDEGATE_MEMORY", bytes.to_string()));
+        let memory = self.instance.memory.map(|bytes| ("TIDEGATE_MEMORY", bytes.to_string()));
         let child = process.start(&self.log(name), memory)?;
         self.children.borrow_mut().push(child);
         private_file::write(&self.file(name), &serde_json::to_vec(&process)?)
@@ -129,17 +115,11 @@ impl Orchestrator for Processes {
     }
 
     fn create_instance<'a>(&'a self, spec: &'a InstanceSpec) -> Call<'a, ()> {
-        Box::pin(async {
-            self.create(spec)
-                .map_err(|error| self.error("start a process", &error))
-        })
+        Box::pin(async { self.create(spec).map_err(|error| self.error("start a process", &error)) })
     }
 
     fn delete_instance<'a>(&'a self, name: &'a str) -> Call<'a, ()> {
-        Box::pin(async {
-            self.delete(name)
-                .map_err(|error| self.error("delete files", &error))
-        })
+        Box::pin(async { self.delete(name).map_err(|error| self.error("delete files", &error)) })
     }
 }
 
@@ -175,18 +155,13 @@ mod tests {
     #[test]
     fn a_taskmanager_that_was_never_started_counts_as_ended_after_a_while() {
         let folder = tempfile::tempdir().expect("a folder");
-        let settings = ProcessSettings {
-            folder: folder.path().to_owned(),
-        };
+        let settings = ProcessSettings { folder: folder.path().to_owned() };
         let orchestrator = Processes::new(settings, InstanceSettings::default());
         let file = File::create_new(folder.path().join("tm-1.json")).expect("a file");
         let phase = || orchestrator.list().first().map(|one| one.phase);
         assert_eq!(phase(), Some(InstancePhase::Running));
         // Another JobManager is starting it, so this one must not.
-        let spec = InstanceSpec {
-            name: "tm-1".to_owned(),
-            ..InstanceSpec::default()
-        };
+        let spec = InstanceSpec { name: "tm-1".to_owned(), ..InstanceSpec::default() };
         orchestrator.create(&spec).expect("nothing to do");
         let earlier = SystemTime::now() - 2 * START_TIMEOUT;
         file.set_modified(earlier).expect("sets the time");

@@ -29,9 +29,8 @@ fn serve<S: Read + Write>(
             let mut connection = BufReader::new(accept());
             let mut head = String::new();
             while connection.read_line(&mut head).expect("a line") > 2 {}
-            let length = head
-                .lines()
-                .find_map(|line| line.strip_prefix("content-length: ")?.parse().ok());
+            let length =
+                head.lines().find_map(|line| line.strip_prefix("content-length: ")?.parse().ok());
             let content = serde_json::from_reader((&mut connection).take(length.unwrap_or(0)))
                 .unwrap_or_default();
             let next = if head.starts_with("GET /_ping") {
@@ -53,23 +52,15 @@ struct Platform {
 }
 
 fn instance() -> InstanceSettings {
-    InstanceSettings {
-        arguments: Vec::new(),
-        slots: 2,
-        memory: Some(2 << 30),
-        millicores: 1500,
-    }
+    InstanceSettings { arguments: Vec::new(), slots: 2, memory: Some(2 << 30), millicores: 1500 }
 }
 
 fn docker(responses: Vec<String>) -> Platform {
     let folder = tempfile::tempdir().expect("a folder");
     let socket = folder.path().join("socket");
     let server = UnixListener::bind(&socket).expect("a socket");
-    let settings = DockerSettings {
-        socket,
-        folder: folder.path().to_owned(),
-        ..DockerSettings::default()
-    };
+    let settings =
+        DockerSettings { socket, folder: folder.path().to_owned(), ..DockerSettings::default() };
     Platform {
         orchestrator: Box::new(
             docker::Docker::new(settings, instance(), "token").expect("a client"),
@@ -101,12 +92,7 @@ fn kubernetes_with(responses: Vec<String>, change: fn(&mut KubernetesSettings)) 
         "containers": [{ "name": "sidecar" }, { "name": "taskmanager", "env": [{ "name": "PASSWORD", "value": "hunter2" }] }],
     }});
     let mut settings = KubernetesSettings {
-        api: KubernetesApi {
-            url,
-            token_file,
-            ca_file: None,
-            namespace: "shop".to_owned(),
-        },
+        api: KubernetesApi { url, token_file, ca_file: None, namespace: "shop".to_owned() },
         cluster_id: "orders".to_owned(),
         own_pod: None,
         image: Some("tidegate:1".to_owned()),
@@ -126,10 +112,7 @@ fn kubernetes_with(responses: Vec<String>, change: fn(&mut KubernetesSettings)) 
 
 impl Platform {
     fn create(&self) -> Result<(), OrchestratorError> {
-        let spec = InstanceSpec {
-            name: "tm-1".to_owned(),
-            ..InstanceSpec::default()
-        };
+        let spec = InstanceSpec { name: "tm-1".to_owned(), ..InstanceSpec::default() };
         block_on(self.orchestrator.create_instance(&spec))
     }
 
@@ -143,15 +126,9 @@ fn a_broken_response_is_never_an_empty_list() {
     let half = "HTTP/1.1 200 OK\r\ncontent-length: 100\r\n\r\n[".to_owned();
     for (broken, expected) in [
         (response(429, "later"), "answers 429: later"),
-        (
-            response(500, json!({ "message": "no\n\u{1b}[2Jleader" })),
-            "answers 500: no  [2Jleader",
-        ),
+        (response(500, json!({ "message": "no\n\u{1b}[2Jleader" })), "answers 500: no  [2Jleader"),
         (response(200, "<html>"), "expected a list"),
-        (
-            response(200, " ".repeat(100 << 20)),
-            "expected at most 16 MB",
-        ),
+        (response(200, " ".repeat(100 << 20)), "expected at most 16 MB"),
         (half, "does not answer"),
         (String::new(), "does not answer"),
     ] {
@@ -167,33 +144,15 @@ fn a_broken_response_is_never_an_empty_list() {
 
 #[test]
 fn the_calls_of_an_earlier_leader_can_be_repeated() {
-    let engine = docker(vec![
-        response(200, "{}"),
-        response(409, ""),
-        response(304, ""),
-        response(404, ""),
-    ]);
-    for platform in [
-        &engine,
-        &kubernetes(vec![owner(), response(409, ""), response(404, "")]),
-    ] {
+    let engine =
+        docker(vec![response(200, "{}"), response(409, ""), response(304, ""), response(404, "")]);
+    for platform in [&engine, &kubernetes(vec![owner(), response(409, ""), response(404, "")])] {
         assert_eq!(platform.create(), Ok(()));
-        assert_eq!(
-            block_on(platform.orchestrator.delete_instance("tm-1")),
-            Ok(())
-        );
+        assert_eq!(block_on(platform.orchestrator.delete_instance("tm-1")), Ok(()));
     }
     engine.next_request();
-    assert!(
-        engine
-            .next_request()
-            .0
-            .starts_with("POST /v1.52/containers/create?name=tidegate-")
-    );
-    assert!(
-        engine.next_request().0.contains("-tm-1/start"),
-        "its creator may have died before"
-    );
+    assert!(engine.next_request().0.starts_with("POST /v1.52/containers/create?name=tidegate-"));
+    assert!(engine.next_request().0.contains("-tm-1/start"), "its creator may have died before");
 }
 
 #[test]
@@ -218,22 +177,13 @@ fn a_pod_has_all_fields_of_its_template_and_each_request_the_latest_token() {
     assert_eq!(platform.create(), Ok(()));
     platform.next_request();
     let (head, pod) = platform.next_request();
-    assert!(
-        head.contains("/namespaces/shop/pods") && head.contains("Bearer second"),
-        "{head}"
-    );
+    assert!(head.contains("/namespaces/shop/pods") && head.contains("Bearer second"), "{head}");
     for (path, expected) in [
         ("/metadata/name", json!("orders-tm-1")),
         ("/spec/futureField", json!(1)),
         ("/spec/automountServiceAccountToken", json!(false)),
-        (
-            "/spec/volumes/3",
-            json!({ "name": "state", "hostPath": { "path": "/ssd" } }),
-        ),
-        (
-            "/spec/containers/0/resources/limits",
-            json!({ "cpu": "1500m", "memory": "2048Mi" }),
-        ),
+        ("/spec/volumes/3", json!({ "name": "state", "hostPath": { "path": "/ssd" } })),
+        ("/spec/containers/0/resources/limits", json!({ "cpu": "1500m", "memory": "2048Mi" })),
         ("/spec/containers/0/env/2/name", json!("PASSWORD")),
         ("/spec/containers/1", json!({ "name": "sidecar" })),
     ] {
@@ -248,34 +198,15 @@ fn the_phase_of_a_pod_is_that_of_its_taskmanager() {
     let state = |state| json!({ "phase": "Running", "containerStatuses": [{ "name": "taskmanager", "state": state }] });
     let full = json!({ "type": "PodScheduled", "status": "False", "reason": "Unschedulable", "message": "Insufficient cpu" });
     let mut evicted = state(json!({ "terminated": { "exitCode": 0 } }));
-    pod::merge(
-        &mut evicted,
-        &json!({ "reason": "Evicted", "message": "no room" }),
-    );
+    pod::merge(&mut evicted, &json!({ "reason": "Evicted", "message": "no room" }));
 
     for (status, phase, message) in [
-        (
-            json!({ "conditions": [full] }),
-            Pending,
-            "Unschedulable: Insufficient cpu",
-        ),
-        (
-            json!({ "phase": "Failed", "reason": "Evicted" }),
-            Failed,
-            "Evicted",
-        ),
+        (json!({ "conditions": [full] }), Pending, "Unschedulable: Insufficient cpu"),
+        (json!({ "phase": "Failed", "reason": "Evicted" }), Failed, "Evicted"),
         (state(json!({ "running": {} })), Running, ""),
         (evicted, Failed, "Evicted: no room"),
-        (
-            state(json!({ "waiting": { "reason": "ErrImagePull" } })),
-            Failed,
-            "ErrImagePull",
-        ),
-        (
-            state(json!({ "terminated": { "exitCode": 0 } })),
-            Stopped,
-            "exit code 0",
-        ),
+        (state(json!({ "waiting": { "reason": "ErrImagePull" } })), Failed, "ErrImagePull"),
+        (state(json!({ "terminated": { "exitCode": 0 } })), Stopped, "exit code 0"),
         (
             state(json!({ "terminated": { "exitCode": 1, "message": "a\nerror: b\n" } })),
             Failed,
@@ -319,14 +250,8 @@ fn a_pod_has_the_ids_and_the_present_owner_of_its_jobmanager() {
             ("/metadata/ownerReferences/0/uid", json!(expected)),
             ("/spec/securityContext/runAsUser", json!(7000)),
             ("/spec/securityContext/fsGroup", json!(7001)),
-            (
-                "/spec/containers/0/resources/requests/ephemeral-storage",
-                json!("100Mi"),
-            ),
-            (
-                "/spec/containers/0/env/2/value",
-                json!((80 << 20).to_string()),
-            ),
+            ("/spec/containers/0/resources/requests/ephemeral-storage", json!("100Mi")),
+            ("/spec/containers/0/env/2/value", json!((80 << 20).to_string())),
         ] {
             assert_eq!(pod.pointer(path), Some(&expected), "{path}");
         }
@@ -335,10 +260,9 @@ fn a_pod_has_the_ids_and_the_present_owner_of_its_jobmanager() {
 
 #[test]
 fn a_container_runs_as_this_user_although_its_engine_maps_ids() {
-    for (option, path, expected) in [
-        ("name=rootless", "/User", "0:0"),
-        ("name=userns", "/HostConfig/UsernsMode", "host"),
-    ] {
+    for (option, path, expected) in
+        [("name=rootless", "/User", "0:0"), ("name=userns", "/HostConfig/UsernsMode", "host")]
+    {
         let engine = docker(vec![
             response(200, json!({ "SecurityOptions": [option] })),
             response(201, "{}"),
@@ -347,20 +271,15 @@ fn a_container_runs_as_this_user_although_its_engine_maps_ids() {
         assert_eq!(engine.create(), Ok(()));
 
         engine.next_request();
-        assert_eq!(
-            engine.next_request().1.pointer(path),
-            Some(&json!(expected))
-        );
+        assert_eq!(engine.next_request().1.pointer(path), Some(&json!(expected)));
     }
 }
 
 #[test]
 fn a_failed_container_has_the_last_line_of_its_log() {
     let listed = json!([{ "State": "exited", "Status": "Exited (1) 2 seconds ago" }]);
-    let engine = docker(vec![
-        response(200, listed),
-        response(200, "\x02\0\0\0\0\0\0\x10error: no token\n"),
-    ]);
+    let engine =
+        docker(vec![response(200, listed), response(200, "\x02\0\0\0\0\0\0\x10error: no token\n")]);
 
     let listed = block_on(engine.orchestrator.list_instances()).expect("a list");
     assert_eq!(listed[0].message, "Exited (1): error: no token");

@@ -66,19 +66,12 @@ mod tests {
             let (url, region) = (format!("http://{id}"), (*region).to_owned());
             (id, Member { url, region })
         };
-        Registry {
-            members: regions.iter().zip(1..).map(member).collect(),
-            ..Registry::default()
-        }
+        Registry { members: regions.iter().zip(1..).map(member).collect(), ..Registry::default() }
     }
 
     #[test]
     fn no_two_members_campaign_at_the_same_time_and_the_active_region_comes_first() {
-        for regions in [
-            &["a", "a", "a"][..],
-            &["a", "b", "a", "b", "c"],
-            &["a", "b", "c"],
-        ] {
+        for regions in [&["a", "a", "a"][..], &["a", "b", "a", "b", "c"], &["a", "b", "c"]] {
             let record = record(regions);
             let members = &record.members;
             for lost in 0..=members.len() as u64 {

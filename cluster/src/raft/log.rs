@@ -173,9 +173,7 @@ impl Log {
 
     /// Replaces term, vote and commit index.
     pub fn set_hard(&mut self, hard: HardState, changes: &mut Changes) -> Result<(), LogError> {
-        changes
-            .0
-            .put(HARD_KEY, encode(&(hard.term, hard.vote, hard.commit))?);
+        changes.0.put(HARD_KEY, encode(&(hard.term, hard.vote, hard.commit))?);
         self.hard = hard;
         Ok(())
     }
@@ -208,9 +206,7 @@ impl Log {
         self.set_conf(metadata.get_conf_state().clone(), changes)?;
         self.compacted = (index, term);
         changes.0.put(COMPACTED_KEY, encode(&self.compacted)?);
-        changes
-            .0
-            .put(SNAPSHOT_KEY, encode(&WireSnapshot::from(&snapshot))?);
+        changes.0.put(SNAPSHOT_KEY, encode(&WireSnapshot::from(&snapshot))?);
         self.snapshot = snapshot;
         Ok(())
     }
@@ -230,9 +226,7 @@ impl Log {
         let metadata = snapshot.mut_metadata();
         (metadata.index, metadata.term) = (applied, term);
         metadata.set_conf_state(self.conf.clone());
-        changes
-            .0
-            .put(SNAPSHOT_KEY, encode(&WireSnapshot::from(&snapshot))?);
+        changes.0.put(SNAPSHOT_KEY, encode(&WireSnapshot::from(&snapshot))?);
         self.snapshot = snapshot;
         // The snapshot lacks the entries that are not applied yet.
         while self.entries.len() as u64 > keep && self.compacted.0 < applied {
@@ -301,13 +295,7 @@ impl Storage for Log {
         }
         let begin = (low - self.compacted.0 - 1) as usize;
         let count = high.saturating_sub(low) as usize;
-        let mut found: Vec<Entry> = self
-            .entries
-            .iter()
-            .skip(begin)
-            .take(count)
-            .cloned()
-            .collect();
+        let mut found: Vec<Entry> = self.entries.iter().skip(begin).take(count).cloned().collect();
         if found.len() < count {
             return Err(raft::Error::Store(StorageError::Unavailable));
         }
@@ -323,9 +311,7 @@ impl Storage for Log {
             return Err(raft::Error::Store(StorageError::Compacted));
         }
         let found = self.entries.get((index - self.compacted.0 - 1) as usize);
-        found
-            .map(|entry| entry.term)
-            .ok_or(raft::Error::Store(StorageError::Unavailable))
+        found.map(|entry| entry.term).ok_or(raft::Error::Store(StorageError::Unavailable))
     }
 
     fn first_index(&self) -> raft::Result<u64> {
@@ -343,9 +329,7 @@ impl Storage for Log {
         let is_named = conf.voters.contains(&to) || conf.learners.contains(&to);
         if metadata.index < request_index || !is_named {
             self.wants_snapshot.set(true);
-            return Err(raft::Error::Store(
-                StorageError::SnapshotTemporarilyUnavailable,
-            ));
+            return Err(raft::Error::Store(StorageError::SnapshotTemporarilyUnavailable));
         }
         Ok(self.snapshot.clone())
     }
@@ -381,23 +365,17 @@ mod tests {
         let log = Log::open(&path, || Some((7, first()))).expect("it is new");
         let mut log = log.expect("it has a first snapshot");
         let mut changes = Changes::default();
-        log.append(entries(2..=6, 1), &mut changes)
-            .expect("encodes");
-        log.append(entries(5..=5, 2), &mut changes)
-            .expect("encodes");
+        log.append(entries(2..=6, 1), &mut changes).expect("encodes");
+        log.append(entries(5..=5, 2), &mut changes).expect("encodes");
         log.commit(5, &mut changes).expect("encodes");
-        log.compact(b"record".to_vec(), 4, 2, &mut changes)
-            .expect("encodes");
+        log.compact(b"record".to_vec(), 4, 2, &mut changes).expect("encodes");
         log.write(changes, true).expect("writes");
         drop(log);
         let log = Log::open(&path, || unreachable!("it exists")).expect("opens");
         let log = log.expect("it exists");
         assert_eq!(log.member, 7);
         assert_eq!((log.first_index(), log.last_index()), (Ok(4), Ok(5)));
-        assert_eq!(
-            (log.term(3), log.term(4), log.term(5)),
-            (Ok(1), Ok(1), Ok(2))
-        );
+        assert_eq!((log.term(3), log.term(4), log.term(5)), (Ok(1), Ok(1), Ok(2)));
         assert_eq!(log.hard.commit, 5);
         assert_eq!(log.first_snapshot().get_data(), b"record");
         assert_eq!(log.first_snapshot().get_metadata().index, 4);
@@ -413,8 +391,7 @@ mod tests {
         let mut log = log.expect("it has a first snapshot");
         for index in 2..=50 {
             let mut changes = Changes::default();
-            log.append(entries(index..=index, 1), &mut changes)
-                .expect("encodes");
+            log.append(entries(index..=index, 1), &mut changes).expect("encodes");
             log.write(changes, true).expect("writes");
         }
         drop(log);

@@ -200,11 +200,7 @@ impl Member {
             }
             Input::Unreachable(id) => self.node.report_unreachable(id),
             Input::SnapshotSent(id, arrived) => {
-                let status = if arrived {
-                    SnapshotStatus::Finish
-                } else {
-                    SnapshotStatus::Failure
-                };
+                let status = if arrived { SnapshotStatus::Finish } else { SnapshotStatus::Failure };
                 self.node.report_snapshot(id, status);
             }
             Input::Transfer(id) => self.node.transfer_leader(id),
@@ -287,10 +283,7 @@ impl Member {
         let registry = read_registry(&snapshot)?;
         self.applied = snapshot.get_metadata().index;
         self.node.mut_store().install(snapshot, changes)?;
-        *self
-            .registry
-            .write()
-            .unwrap_or_else(PoisonError::into_inner) = registry;
+        *self.registry.write().unwrap_or_else(PoisonError::into_inner) = registry;
         Ok(())
     }
 
@@ -352,12 +345,9 @@ impl Member {
         let applied = self.applied;
         let _ = self.applied_index.send_replace(applied);
         if self.must_apply.is_some_and(|index| index <= applied) {
-            self.has_caught_up
-                .send_if_modified(|known| !std::mem::replace(known, true));
+            self.has_caught_up.send_if_modified(|known| !std::mem::replace(known, true));
         }
-        let ready = self
-            .confirmed_reads
-            .extract_if(.., |(index, _)| *index <= applied);
+        let ready = self.confirmed_reads.extract_if(.., |(index, _)| *index <= applied);
         for (_, reply) in ready {
             let _ = reply.send(());
         }
@@ -383,10 +373,7 @@ impl Member {
             }
             let proposal = Proposal::read(&entry)?;
             let applied = {
-                let mut registry = self
-                    .registry
-                    .write()
-                    .unwrap_or_else(PoisonError::into_inner);
+                let mut registry = self.registry.write().unwrap_or_else(PoisonError::into_inner);
                 let version = registry.version;
                 let applied = registry.apply(proposal.command);
                 if registry.version != version {
@@ -418,9 +405,7 @@ impl Member {
             }
             let is_near = progress.recent_active && progress.matched + MAX_LEARNER_LAG >= last;
             // A short log has fewer entries than `MAX_LEARNER_LAG`, and a new learner has none of them.
-            group
-                .learners
-                .insert(*id, leads && is_near && progress.matched > 0);
+            group.learners.insert(*id, leads && is_near && progress.matched > 0);
         }
         self.group.send_if_modified(|known| {
             let has_changed = *known != group;
@@ -449,11 +434,7 @@ impl Member {
         let store = self.node.store();
         // The first entry of a term is applied after all that earlier leaders have committed.
         let is_current = raft::Storage::term(store, self.applied).is_ok_and(|of| of == term);
-        let now = Leadership {
-            leader: self.node.raft.leader_id,
-            term,
-            leads: leads && is_current,
-        };
+        let now = Leadership { leader: self.node.raft.leader_id, term, leads: leads && is_current };
         let member = self.node.raft.id;
         self.leadership.send_if_modified(|known| {
             let has_changed = *known != now;
@@ -467,11 +448,7 @@ impl Member {
 }
 
 fn log_leadership(member: u64, now: Leadership) {
-    let Leadership {
-        leader,
-        term,
-        leads,
-    } = now;
+    let Leadership { leader, term, leads } = now;
     match leader {
         0 => tracing::info!(member, term, "no JobManager leads"),
         _ if leads => tracing::info!(member, term, "this JobManager leads"),

@@ -145,11 +145,8 @@ impl Replica {
         let Some(log) = Log::open(&settings.folder, first)? else {
             return Ok(None);
         };
-        let election_tick = if settings.spans_regions {
-            DISTANT_ELECTION_TICK
-        } else {
-            ELECTION_TICK
-        };
+        let election_tick =
+            if settings.spans_regions { DISTANT_ELECTION_TICK } else { ELECTION_TICK };
         let (member, replica) = Member::new(log, election_tick, Box::new(send))?;
         member
             .spawn()

@@ -20,13 +20,7 @@ fn start(id: u64, folder: &std::path::Path, group: &Running) {
         1..=3 => members.collect(),
         _ => BTreeMap::new(),
     };
-    let birth = Birth {
-        id,
-        first: Registry {
-            members: first,
-            ..Registry::default()
-        },
-    };
+    let birth = Birth { id, first: Registry { members: first, ..Registry::default() } };
     let settings = RaftSettings {
         spans_regions: false,
         folder: folder.join(id.to_string()),
@@ -63,22 +57,15 @@ fn a_change_survives_the_loss_of_the_leader_and_reaches_all_members() {
     for id in 1..=3 {
         start(id, folder.path(), &group);
     }
-    let runtime = tokio::runtime::Builder::new_current_thread()
-        .enable_all()
-        .build();
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
     let runtime = runtime.expect("a runtime");
-    let submit = |job: &str| Command::Submit {
-        job: job.to_owned(),
-        spec: JobSpec::default(),
-        at: 1,
-    };
+    let submit =
+        |job: &str| Command::Submit { job: job.to_owned(), spec: JobSpec::default(), at: 1 };
     let first = leader(&group, 0);
     let made = runtime.block_on(first.propose(submit("a")));
     assert_eq!(made, Ok(Ok(())));
     assert_eq!(runtime.block_on(first.confirm()), Ok(()));
-    let Leadership {
-        leader: id, term, ..
-    } = first.leadership();
+    let Leadership { leader: id, term, .. } = first.leadership();
     group.lock().expect("no thread panics")[id as usize - 1] = None;
     drop(first);
     let second = leader(&group, term);
@@ -101,10 +88,7 @@ fn a_change_survives_the_loss_of_the_leader_and_reaches_all_members() {
 fn until(what: &str, mut holds: impl FnMut() -> bool) {
     let began = Instant::now();
     while !holds() {
-        assert!(
-            began.elapsed() < Duration::from_secs(30),
-            "timed out waiting until {what}"
-        );
+        assert!(began.elapsed() < Duration::from_secs(30), "timed out waiting until {what}");
         thread::park_timeout(Duration::from_millis(5));
     }
 }
@@ -116,9 +100,7 @@ fn a_new_member_receives_the_record_and_votes_and_an_old_one_leaves() {
     for id in 1..=3 {
         start(id, folder.path(), &group);
     }
-    let runtime = tokio::runtime::Builder::new_current_thread()
-        .enable_all()
-        .build();
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
     let runtime = runtime.expect("a runtime");
     let first = leader(&group, 0);
     let (job, spec) = ("a".to_owned(), JobSpec::default());
@@ -127,9 +109,7 @@ fn a_new_member_receives_the_record_and_votes_and_an_old_one_leaves() {
     first.change_member(MemberChange::Listen(4));
     until("it is known", || first.group().learners.contains_key(&4));
     start(4, folder.path(), &group);
-    until("it has caught up", || {
-        first.group().learners.get(&4) == Some(&true)
-    });
+    until("it has caught up", || first.group().learners.get(&4) == Some(&true));
     first.change_member(MemberChange::Vote(4));
     until("it votes", || first.group().voters.contains(&4));
     let gone = (1..=3).find(|id| *id != first.id()).expect("two follow");
@@ -137,9 +117,7 @@ fn a_new_member_receives_the_record_and_votes_and_an_old_one_leaves() {
     until("one has left", || !first.group().voters.contains(&gone));
     let new = group.lock().expect("no thread panics")[3].clone();
     let new = new.expect("it runs");
-    until("it has the record", || {
-        new.read(|registry| registry.jobs.contains_key("a"))
-    });
+    until("it has the record", || new.read(|registry| registry.jobs.contains_key("a")));
 }
 
 /// Set for the child process of the test below, whose thread panics.
@@ -153,10 +131,7 @@ fn a_panic_of_the_thread_ends_the_process() {
             let (url, region) = (format!("http://127.0.0.1:{id}"), String::new());
             (id, JobManager { url, region })
         });
-        let first = Registry {
-            members: members.collect(),
-            ..Registry::default()
-        };
+        let first = Registry { members: members.collect(), ..Registry::default() };
         let settings = RaftSettings {
             spans_regions: false,
             folder: folder.path().to_owned(),
@@ -170,9 +145,7 @@ fn a_panic_of_the_thread_ends_the_process() {
     }
     let name = "raft::node::tests::a_panic_of_the_thread_ends_the_process";
     let mut again = std::process::Command::new(std::env::current_exe().expect("Linux knows it"));
-    let again = again
-        .args(["--exact", name, "--nocapture"])
-        .env(VICTIM, "1");
+    let again = again.args(["--exact", name, "--nocapture"]).env(VICTIM, "1");
     let ended = again.output().expect("it starts");
     let said = String::from_utf8_lossy(&ended.stderr);
     assert_eq!(ended.status.code(), Some(1), "{said}");

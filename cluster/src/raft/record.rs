@@ -59,9 +59,5 @@ struct RecordVersion {
 /// Fails if this program is too old for a record of this version.
 pub(super) fn check_version(found: u32) -> Result<(), LogError> {
     let known = version::supported();
-    if found <= known {
-        Ok(())
-    } else {
-        Err(LogError::Newer { found, known })
-    }
+    if found <= known { Ok(()) } else { Err(LogError::Newer { found, known }) }
 }

@@ -77,8 +77,7 @@ fn read(log: &Log) -> Result<Survivor, LogError> {
     let first = first.max(log.first_snapshot().get_metadata().index + 1);
     let context = GetEntriesContext::empty(false);
     let entries = if first <= last {
-        log.entries(first, last + 1, None, context)
-            .map_err(read_error)?
+        log.entries(first, last + 1, None, context).map_err(read_error)?
     } else {
         Vec::new()
     };
@@ -88,11 +87,7 @@ fn read(log: &Log) -> Result<Survivor, LogError> {
             let _ = registry.apply(Proposal::read(&entry)?.command);
         }
     }
-    Ok(Survivor {
-        id: log.member,
-        last: (log.term(last).map_err(read_error)?, last),
-        registry,
-    })
+    Ok(Survivor { id: log.member, last: (log.term(last).map_err(read_error)?, last), registry })
 }
 
 /// Replaces the log by a snapshot of the record for a group of one.
@@ -136,10 +131,7 @@ mod tests {
         let replica = replica.expect("it has a record");
         let began = Instant::now();
         while !replica.leadership().leads {
-            assert!(
-                began.elapsed() < Duration::from_secs(30),
-                "it does not lead"
-            );
+            assert!(began.elapsed() < Duration::from_secs(30), "it does not lead");
             std::thread::park_timeout(Duration::from_millis(5));
         }
         replica
@@ -160,9 +152,7 @@ mod tests {
     #[test]
     fn the_last_member_founds_a_group_with_its_record() {
         let folder = tempfile::tempdir().expect("a folder");
-        let runtime = tokio::runtime::Builder::new_current_thread()
-            .enable_all()
-            .build();
+        let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
         let runtime = runtime.expect("a runtime");
         let first = Registry {
             members: BTreeMap::from([member(1)]),
@@ -170,17 +160,9 @@ mod tests {
             ..Registry::default()
         };
         let replica = lead(folder.path(), Some(first));
-        let submit = |job: &str| Command::Submit {
-            job: job.to_owned(),
-            spec: JobSpec::default(),
-            at: 1,
-        };
-        for command in [
-            submit("a"),
-            Command::Join {
-                member: member(2).1,
-            },
-        ] {
+        let submit =
+            |job: &str| Command::Submit { job: job.to_owned(), spec: JobSpec::default(), at: 1 };
+        for command in [submit("a"), Command::Join { member: member(2).1 }] {
             assert_eq!(runtime.block_on(replica.propose(command)), Ok(Ok(())));
         }
         // This voter doesn't exist, so the group has lost its quorum.
@@ -194,11 +176,7 @@ mod tests {
         drop(replica);
         let seen = survivor(folder.path(), false);
         assert_eq!(seen.registry.members.len(), 2);
-        assert_eq!(
-            survivor(folder.path(), true),
-            seen,
-            "reading it has changed the record"
-        );
+        assert_eq!(survivor(folder.path(), true), seen, "reading it has changed the record");
         let replica = lead(folder.path(), None);
         assert!(replica.leadership().term > term + (1 << 19));
         replica.read(|registry| {

@@ -68,17 +68,11 @@ struct World {
 }
 
 /// The regions of five members. Groups of three use the first ones.
-const REGIONS: [&[&str]; 3] = [
-    &["a"; 5],
-    &["a", "b", "c", "a", "b"],
-    &["b", "a", "a", "b", "c"],
-];
+const REGIONS: [&[&str]; 3] = [&["a"; 5], &["a", "b", "c", "a", "b"], &["b", "a", "a", "b", "c"]];
 
 fn digest(registry: &Registry) -> u64 {
     let mut hasher = DefaultHasher::new();
-    serde_json::to_string(registry)
-        .expect("it is JSON")
-        .hash(&mut hasher);
+    serde_json::to_string(registry).expect("it is JSON").hash(&mut hasher);
     hasher.finish()
 }
 
@@ -120,10 +114,7 @@ impl World {
             let url = format!("http://{id}");
             (id, JobManager { url, region })
         });
-        let first = Registry {
-            members: members.collect(),
-            ..Registry::default()
-        };
+        let first = Registry { members: members.collect(), ..Registry::default() };
         let machine = &mut self.machines[index];
         let mut options = Options::default();
         options.set_env(&machine.disk);
@@ -131,11 +122,8 @@ impl World {
         let log = Log::open_with(options, Path::new("/record"), birth).expect("the disk is good");
         let sender = self.outgoing.clone();
         let send = move |message| drop(sender.send(message));
-        let member = super::Member::new(
-            log.expect("it has a beginning"),
-            ELECTION_TICK,
-            Box::new(send),
-        );
+        let member =
+            super::Member::new(log.expect("it has a beginning"), ELECTION_TICK, Box::new(send));
         machine.running = Some(member.expect("the log is good"));
     }
 
@@ -157,8 +145,7 @@ impl World {
             5 => {
                 let cut_off = index as u64 + 1;
                 let others = (1..=count).filter(|id| *id != cut_off);
-                self.cut
-                    .extend(others.flat_map(|id| [(cut_off, id), (id, cut_off)]));
+                self.cut.extend(others.flat_map(|id| [(cut_off, id), (id, cut_off)]));
             }
             6..=8 => self.cut.clear(),
             9 => {
@@ -179,11 +166,7 @@ impl World {
         };
         self.jobs += 1;
         let job = format!("{:06}", self.jobs);
-        let command = Command::Submit {
-            job: job.clone(),
-            spec: JobSpec::default(),
-            at: 1,
-        };
+        let command = Command::Submit { job: job.clone(), spec: JobSpec::default(), at: 1 };
         let (reply, answer) = oneshot::channel();
         let command = serde_json::to_vec(&command).expect("it is JSON");
         let proposed = member.handle(Input::Propose(command, reply));
@@ -195,11 +178,7 @@ impl World {
         if let Some((member, _)) = &mut self.machines[index].running {
             let (reply, confirmed) = oneshot::channel();
             member.handle(Input::Confirm(reply)).expect("it is fine");
-            self.reading.push(Reading {
-                member: index,
-                confirmed,
-                must_see: self.confirmed.len(),
-            });
+            self.reading.push(Reading { member: index, confirmed, must_see: self.confirmed.len() });
         }
     }
 
@@ -221,8 +200,7 @@ impl World {
             }
             let delay = if is_faulty { self.dice.below(8) } else { 1 };
             if is_faulty && self.dice.below(30) == 0 {
-                self.network
-                    .push((self.tick + 1 + self.dice.below(30), message.clone()));
+                self.network.push((self.tick + 1 + self.dice.below(30), message.clone()));
             }
             self.network.push((self.tick + delay, message));
         }
@@ -260,29 +238,21 @@ impl World {
                 assert_eq!(known, record, "records differ after index {index}");
             }
         }
-        for proposed in self
-            .proposed
-            .extract_if(.., |proposed| !proposed.answer.is_empty())
-        {
+        for proposed in self.proposed.extract_if(.., |proposed| !proposed.answer.is_empty()) {
             let mut answer = proposed.answer;
             if let Ok(applied) = answer.try_recv() {
                 assert_eq!(applied, Ok(()));
                 self.confirmed.push(proposed.job);
             }
         }
-        for reading in self
-            .reading
-            .extract_if(.., |reading| !reading.confirmed.is_empty())
-        {
+        for reading in self.reading.extract_if(.., |reading| !reading.confirmed.is_empty()) {
             let mut confirmed = reading.confirmed;
             if let (Ok(()), Some((_, replica))) =
                 (confirmed.try_recv(), &self.machines[reading.member].running)
             {
                 let must_see = &self.confirmed[..reading.must_see];
                 replica.read(|registry| {
-                    let missing = must_see
-                        .iter()
-                        .find(|job| !registry.jobs.contains_key(*job));
+                    let missing = must_see.iter().find(|job| !registry.jobs.contains_key(*job));
                     assert_eq!(missing, None, "a confirmed read misses a confirmed change");
                 });
             }
@@ -304,28 +274,15 @@ impl World {
             self.step(false);
         }
         let running = self.machines.iter().flat_map(|machine| &machine.running);
-        let records: Vec<Registry> = running
-            .map(|(_, replica)| replica.read(Registry::clone))
-            .collect();
-        assert!(
-            records.windows(2).all(|pair| pair[0] == pair[1]),
-            "members don't agree again"
-        );
-        let lost = self
-            .confirmed
-            .iter()
-            .find(|job| !records[0].jobs.contains_key(*job));
+        let records: Vec<Registry> =
+            running.map(|(_, replica)| replica.read(Registry::clone)).collect();
+        assert!(records.windows(2).all(|pair| pair[0] == pair[1]), "members don't agree again");
+        let lost = self.confirmed.iter().find(|job| !records[0].jobs.contains_key(*job));
         assert_eq!(lost, None, "a confirmed change is lost");
         let running = self.machines.iter().flat_map(|machine| &machine.running);
-        let leading = running
-            .filter(|(_, replica)| replica.leadership().leads)
-            .count();
+        let leading = running.filter(|(_, replica)| replica.leadership().leads).count();
         assert_eq!(leading, 1, "one member leads after the faults");
-        (
-            self.confirmed.len(),
-            self.leaders.len() as u64,
-            self.snapshots,
-        )
+        (self.confirmed.len(), self.leaders.len() as u64, self.snapshots)
     }
 }
 
@@ -335,9 +292,7 @@ fn term_of(member: &super::Member) -> u64 {
 
 #[test]
 fn confirmed_changes_survive_lost_messages_cut_links_and_deaths() {
-    let chosen = std::env::var("TIDEGATE_SEED")
-        .ok()
-        .and_then(|seed| seed.parse().ok());
+    let chosen = std::env::var("TIDEGATE_SEED").ok().and_then(|seed| seed.parse().ok());
     let seeds = chosen.map_or(1..=SEEDS, |seed| seed..=seed);
     let (mut changes, mut terms, mut snapshots) = (0, 0, 0);
     for seed in seeds {
@@ -362,13 +317,10 @@ fn a_member_from_another_region_campaigns_late_as_soon_as_it_has_joined() {
     let log = log.expect("it has a beginning");
     let (mut member, replica) =
         super::Member::new(log, ELECTION_TICK, Box::new(drop)).expect("the log is good");
-    let members = ["a", "a", "a", "b"]
-        .into_iter()
-        .zip(1..)
-        .map(|(region, id)| {
-            let (url, region) = (format!("http://{id}"), region.to_owned());
-            (id, JobManager { url, region })
-        });
+    let members = ["a", "a", "a", "b"].into_iter().zip(1..).map(|(region, id)| {
+        let (url, region) = (format!("http://{id}"), region.to_owned());
+        (id, JobManager { url, region })
+    });
     replica.registry.write().expect("no thread panics").members = members.collect();
     member.tick();
     let time = member.node.raft.randomized_election_timeout();
@@ -382,10 +334,8 @@ fn the_debug_log_shows_an_election() {
     let mut options = Options::default();
     options.set_env(&disk);
     let (url, region) = ("http://1".to_owned(), String::new());
-    let first = Registry {
-        members: [(1, JobManager { url, region })].into(),
-        ..Registry::default()
-    };
+    let first =
+        Registry { members: [(1, JobManager { url, region })].into(), ..Registry::default() };
     let birth = || Some((1, first_snapshot(&first)));
     let log = Log::open_with(options, Path::new("/record"), birth).expect("the disk is good");
     let messages = capture(tracing::Level::DEBUG, || {

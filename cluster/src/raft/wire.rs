@@ -63,11 +63,8 @@ mod protobuf_free {
         ConfState, Entry, EntryType, Message, MessageType, Snapshot, SnapshotMetadata,
     };
 
-    const ENTRY_KINDS: [EntryType; 3] = [
-        EntryType::EntryNormal,
-        EntryType::EntryConfChange,
-        EntryType::EntryConfChangeV2,
-    ];
+    const ENTRY_KINDS: [EntryType; 3] =
+        [EntryType::EntryNormal, EntryType::EntryConfChange, EntryType::EntryConfChangeV2];
 
     /// The kinds of messages that members send each other.
     const MESSAGE_KINDS: [MessageType; 12] = [
@@ -161,9 +158,7 @@ mod protobuf_free {
         fn from(mut message: Message) -> Self {
             let kind = message.get_msg_type();
             let kind = MESSAGE_KINDS.iter().position(|known| *known == kind);
-            let snapshot = message
-                .has_snapshot()
-                .then(|| message.get_snapshot().into());
+            let snapshot = message.has_snapshot().then(|| message.get_snapshot().into());
             let entries = message.take_entries().into_iter();
             WireMessage {
                 // Other kinds never leave a member. If one did, the receiver would drop it.
@@ -225,12 +220,7 @@ mod tests {
         entry.set_data(b"change".to_vec().into());
         let mut message = eraftpb::Message::default();
         message.set_msg_type(eraftpb::MessageType::MsgAppend);
-        (
-            message.to,
-            message.from,
-            message.commit,
-            message.reject_hint,
-        ) = (2, 1, 6, 9);
+        (message.to, message.from, message.commit, message.reject_hint) = (2, 1, 6, 9);
         message.set_entries(vec![entry].into());
         let wire = WireMessage::from(message.clone());
         assert_eq!(wire.into_message(), Some(message));

@@ -98,11 +98,7 @@ pub(crate) struct Copies {
 
 impl Copies {
     pub fn new(term: u64, timeout: Duration) -> Self {
-        Copies {
-            term,
-            timeout_ms: millis(timeout),
-            ..Copies::default()
-        }
+        Copies { term, timeout_ms: millis(timeout), ..Copies::default() }
     }
 
     /// Notes the time at which a checkpoint was recorded.
@@ -116,13 +112,7 @@ impl Copies {
 
     /// Notes the answer to a command that [`Copies::exchange`] has returned. A copy that isn't recorded is ordered again.
     pub fn note_answer(&mut self, command: &Command, is_applied: bool, now: i64) {
-        let Command::RecordCopy {
-            job,
-            region,
-            checkpoint,
-            ..
-        } = command
-        else {
+        let Command::RecordCopy { job, region, checkpoint, .. } = command else {
             return;
         };
         let copies = self.jobs.get_mut(job).filter(|one| one.region == *region);
@@ -168,9 +158,7 @@ impl Copies {
         let rate = view.settings.replication_rate;
         let rate = rate.map(|rate| (rate / copies.len().max(1) as u64).max(1));
         let deletions = self.deletions.get(copier.region);
-        let all = copies
-            .into_iter()
-            .chain(deletions.and_then(|one| one.running.as_ref()));
+        let all = copies.into_iter().chain(deletions.and_then(|one| one.running.as_ref()));
         let assigned = all.filter(|running| running.taskmanager == copier.id);
         let mut orders: Vec<CopyOrder> = assigned.map(|running| running.order.clone()).collect();
         for order in &mut orders {
@@ -233,9 +221,7 @@ impl Copies {
 
     fn receive_deletion(&mut self, now: i64, copier: Copier<'_>, commands: &mut Vec<Command>) {
         let deletions = self.deletions.entry(copier.region.to_owned()).or_default();
-        deletions
-            .failed
-            .retain(|_, at| (now - *at).abs() < MAX_RETRY_DELAY_MS);
+        deletions.failed.retain(|_, at| (now - *at).abs() < MAX_RETRY_DELAY_MS);
         let Some((running, report)) = find_report(&mut deletions.running, copier, now) else {
             return;
         };
@@ -259,10 +245,7 @@ impl Copies {
         });
         due.sort_by_key(|(_, job)| {
             let copy = job.placement.copies.get(copier.region);
-            (
-                job.placement.target.is_none(),
-                copy.map(|copy| copy.created),
-            )
+            (job.placement.target.is_none(), copy.map(|copy| copy.created))
         });
         let running = self.jobs.values().flat_map(|one| &one.running).count();
         for (id, job) in due.into_iter().take(MAX_RUNNING.saturating_sub(running)) {
@@ -305,9 +288,7 @@ impl Copies {
         if deletions.running.is_some() || !is_responsible(view, copier, copier.region) {
             return;
         }
-        let limit = view
-            .now
-            .saturating_sub(millis(view.settings.copy_retention));
+        let limit = view.now.saturating_sub(millis(view.settings.copy_retention));
         let leftovers = view.registry.regions.leftovers.iter();
         let mut due = leftovers.filter(|one| one.region == copier.region && one.since <= limit);
         let found =
@@ -319,9 +300,7 @@ impl Copies {
             key: self.next_key(),
             storage: leftover.storage.clone(),
             folder: leftover.folder.clone(),
-            task: CopyTask::Delete {
-                only_copies: leftover.only_copies,
-            },
+            task: CopyTask::Delete { only_copies: leftover.only_copies },
         };
         let deletions = self.deletions.entry(copier.region.to_owned()).or_default();
         deletions.running = Some(Running::new(copier, order, view.now));
@@ -335,12 +314,7 @@ impl Copies {
 
 impl Running {
     fn new(copier: Copier<'_>, order: CopyOrder, now: i64) -> Self {
-        Running {
-            taskmanager: copier.id.to_owned(),
-            order,
-            seen: now,
-            fetched_bytes: 0,
-        }
+        Running { taskmanager: copier.id.to_owned(), order, seen: now, fetched_bytes: 0 }
     }
 }
 
@@ -371,9 +345,7 @@ fn find_report<'a, 'b>(
     copier: Copier<'b>,
     now: i64,
 ) -> Option<(&'a mut Running, &'b CopyReport)> {
-    let running = running
-        .as_mut()
-        .filter(|one| one.taskmanager == copier.id)?;
+    let running = running.as_mut().filter(|one| one.taskmanager == copier.id)?;
     running.seen = now;
     let mut reports = copier.reports.iter();
     let report = reports.find(|report| report.key == running.order.key)?;

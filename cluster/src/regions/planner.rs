@@ -67,9 +67,8 @@ impl Planner {
         let mut chases = std::mem::take(&mut self.chases);
         let mut free = view.free_slots();
         // Jobs that don't run get the free slots first.
-        let (lost, others): (Vec<_>, Vec<_>) = view
-            .placed_jobs()
-            .partition(|(_, job)| view.is_lost(&job.placement.region));
+        let (lost, others): (Vec<_>, Vec<_>) =
+            view.placed_jobs().partition(|(_, job)| view.is_lost(&job.placement.region));
         for (id, job) in lost.iter().chain(&others) {
             plan.commands.extend(view.cancel_lost_move(id, job));
         }
@@ -157,8 +156,7 @@ impl<'a> RegionView<'a> {
     ) {
         // The region may be back, and not have reported to this leader yet.
         if !self.contacts.has_all_reports {
-            plan.waits
-                .extend(job.waits.clone().map(|reason| (id.to_owned(), reason)));
+            plan.waits.extend(job.waits.clone().map(|reason| (id.to_owned(), reason)));
             return;
         }
         let (from, standby) = (&job.placement.region, self.standby_for(job));
@@ -219,11 +217,7 @@ impl<'a> RegionView<'a> {
     ) -> Chase {
         let copy = job.placement.copies.get(&target.region).map(|copy| copy.id);
         let since = target.since;
-        let mut chase = chase.unwrap_or(Chase {
-            since,
-            copy,
-            ..Chase::default()
-        });
+        let mut chase = chase.unwrap_or(Chase { since, copy, ..Chase::default() });
         if std::mem::replace(&mut chase.copy, copy) != copy {
             chase.late_copies += 1;
         }
@@ -261,10 +255,7 @@ impl<'a> RegionView<'a> {
         }
         commands.push(Command::Order {
             job: id.to_owned(),
-            order: JobOrder {
-                id: order,
-                action: OrderAction::Checkpoint,
-            },
+            order: JobOrder { id: order, action: OrderAction::Checkpoint },
             at: self.now,
         });
         false

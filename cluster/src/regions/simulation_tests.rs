@@ -117,8 +117,7 @@ impl World {
             }
             3..5 => {
                 let switch = [Switch::Failover, Switch::FailBack][self.dice.below(2) as usize];
-                self.proposed
-                    .extend(self.leader.view().switch(switch, region));
+                self.proposed.extend(self.leader.view().switch(switch, region));
             }
             5 => self.replace_leader(),
             _ => {}
@@ -162,12 +161,7 @@ impl World {
     }
 
     fn update_contacts(&mut self) {
-        let Leader {
-            contacts,
-            registry,
-            now,
-            ..
-        } = &mut self.leader;
+        let Leader { contacts, registry, now, .. } = &mut self.leader;
         contacts.has_all_reports = *now - self.leads_since > TIMEOUT_MS;
         for (name, site) in &mut self.sites {
             site.away = site.away.saturating_sub(1);
@@ -178,10 +172,7 @@ impl World {
                 Duration::from_millis((*now - site.reported.max(self.leads_since)) as u64);
             let has_reported = site.reported >= self.leads_since;
             let is_live = has_reported && *now - site.reported < TIMEOUT_MS;
-            let jobs = registry
-                .jobs
-                .values()
-                .filter(|job| job.placement.region == *name);
+            let jobs = registry.jobs.values().filter(|job| job.placement.region == *name);
             let contact = Contact {
                 silence,
                 has_reported,
@@ -200,22 +191,15 @@ impl World {
         let mut masters = std::mem::take(&mut self.masters);
         let jobs = &self.leader.registry.jobs;
         masters.retain(|master| !self.is_up(&master.region) || jobs[master.job].run == master.run);
-        for (id, job) in JOBS
-            .iter()
-            .filter_map(|(id, ..)| Some((*id, jobs.get(*id)?)))
-        {
+        for (id, job) in JOBS.iter().filter_map(|(id, ..)| Some((*id, jobs.get(*id)?))) {
             let region = job.placement.region.clone();
             if !self.is_up(&region) {
                 continue;
             }
-            if !masters
-                .iter()
-                .any(|master| (master.job, master.run) == (id, job.run))
-            {
+            if !masters.iter().any(|master| (master.job, master.run) == (id, job.run)) {
                 // A run whose master has died is replaced.
                 if !self.started.insert((id, job.run)) {
-                    self.proposed
-                        .push_back(self.leader.begin(id, &region, None));
+                    self.proposed.push_back(self.leader.begin(id, &region, None));
                     continue;
                 }
                 masters.push(self.start_master(id));
@@ -233,10 +217,7 @@ impl World {
         let region = record.placement.region.clone();
         if let Some(newest) = record.checkpoints.last() {
             let is_here = newest.location.starts_with(&format!("/{region}/"));
-            assert!(
-                is_here && self.stored.contains(&newest.location),
-                "{newest:?} in {region}"
-            );
+            assert!(is_here && self.stored.contains(&newest.location), "{newest:?} in {region}");
         }
         let first = self.leader.entry(job, &region, 0).location;
         let prefix = first.trim_end_matches('0').to_owned();
@@ -254,10 +235,7 @@ impl World {
 
     /// Returns the numbers of the stored checkpoints whose location starts like this, the lowest first.
     fn numbers(&self, prefix: &str) -> Vec<u64> {
-        let all = self
-            .stored
-            .iter()
-            .filter_map(|location| location.strip_prefix(prefix));
+        let all = self.stored.iter().filter_map(|location| location.strip_prefix(prefix));
         let mut numbers: Vec<u64> = all.filter_map(|number| number.parse().ok()).collect();
         numbers.sort_unstable();
         numbers
@@ -276,8 +254,7 @@ impl World {
         master.waits &= job.run != master.run || job.newest_checkpoint() < master.last;
         if !master.waits && self.dice.below(2) == 0 {
             (master.last, master.waits) = (master.last + 1, true);
-            self.stored
-                .insert(format!("{}{}", master.prefix, master.last));
+            self.stored.insert(format!("{}{}", master.prefix, master.last));
             let work = self.sites.values().flat_map(|site| &site.work);
             let read = work.filter_map(|(order, ..)| match &order.task {
                 CopyTask::Fetch(task) if task.job == master.job => Some(task.checkpoint),
@@ -293,8 +270,7 @@ impl World {
                 created: 0,
             };
             let job = master.job.to_owned();
-            self.proposed
-                .push_back(Command::Complete { job, checkpoint });
+            self.proposed.push_back(Command::Complete { job, checkpoint });
         }
     }
 
@@ -310,8 +286,7 @@ impl World {
                     _ if fails => CopyEnd::Failed("the disk is full".to_owned()),
                     CopyTask::Fetch(task) => self.fetch(task, &order.folder, &folder),
                     CopyTask::Delete { .. } => {
-                        self.stored
-                            .retain(|location| !location.starts_with(&folder));
+                        self.stored.retain(|location| !location.starts_with(&folder));
                         CopyEnd::Deleted
                     }
                 });
@@ -325,10 +300,7 @@ impl World {
             for order in orders {
                 if work.iter().all(|(known, ..)| known.key != order.key) {
                     let key = order.key.clone();
-                    let report = CopyReport {
-                        key,
-                        ..CopyReport::default()
-                    };
+                    let report = CopyReport { key, ..CopyReport::default() };
                     work.push((order, 1 + self.dice.below(4), report));
                 }
             }
@@ -344,12 +316,7 @@ impl World {
         let location = format!("{folder}chk-{id}");
         self.stored.insert(location.clone());
         self.delete_subsumed(&format!("{folder}chk-"), &task.kept);
-        CopyEnd::Copied(CheckpointEntry {
-            run: task.run,
-            id,
-            location,
-            created: self.leader.now,
-        })
+        CopyEnd::Copied(CheckpointEntry { run: task.run, id, location, created: self.leader.now })
     }
 
     fn apply_first(&mut self, count: usize) {
@@ -362,19 +329,15 @@ impl World {
                 _ => 0,
             };
             let is_applied = self.leader.registry.apply(command.clone()).is_ok();
-            self.leader
-                .copies
-                .note_answer(&command, is_applied, self.leader.now);
+            self.leader.copies.note_answer(&command, is_applied, self.leader.now);
             match command {
                 Command::Complete { job, checkpoint } if is_applied && checkpoint.id > before => {
                     let highest = self.committed.insert(job, checkpoint.id).unwrap_or(0);
                     assert!(checkpoint.id > highest, "{checkpoint:?} reuses a number");
                 }
-                Command::Begin {
-                    job,
-                    region: Some(change),
-                    ..
-                } if is_applied => self.check_move(&job, &change, before),
+                Command::Begin { job, region: Some(change), .. } if is_applied => {
+                    self.check_move(&job, &change, before)
+                }
                 _ => {}
             }
         }
@@ -383,15 +346,9 @@ impl World {
     /// Checks a move of a job whose newest checkpoint was `newest`.
     fn check_move(&self, job: &str, change: &RegionMove, newest: u64) {
         assert_ne!(job, "bound");
-        assert!(
-            change.is_failover || change.checkpoint == newest,
-            "{change:?}"
-        );
+        assert!(change.is_failover || change.checkpoint == newest, "{change:?}");
         let committed = self.committed.get(job).copied().unwrap_or(0);
-        assert_eq!(
-            change.last_checkpoint, committed,
-            "it names all that may repeat"
-        );
+        assert_eq!(change.last_checkpoint, committed, "it names all that may repeat");
     }
 
     /// Checks that the record names no copy that can't be restored.
@@ -414,10 +371,7 @@ impl World {
         for (id, job) in &view.registry.jobs {
             let standby = view.standby_for(job).expect("all regions are live");
             let copy = job.placement.copies.get(standby).map(|copy| copy.id);
-            assert!(
-                copy > before.get(id).copied(),
-                "{id} has no new copy: {job:#?}"
-            );
+            assert!(copy > before.get(id).copied(), "{id} has no new copy: {job:#?}");
             assert!(id == "bound" || job.placement.target.is_none(), "{job:#?}");
         }
         let regions = &view.registry.regions;

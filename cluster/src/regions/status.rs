@@ -176,9 +176,8 @@ impl<'a> RegionView<'a> {
             warnings.push(text.to_owned());
         }
         for id in details.differing_members {
-            warnings.push(format!(
-                "JobManager {id} has other cross-region settings than the leader"
-            ));
+            warnings
+                .push(format!("JobManager {id} has other cross-region settings than the leader"));
         }
         for (name, contact) in &self.contacts.regions {
             if !contact.taskmanagers.is_empty() && self.names().all(|known| known != name) {
@@ -196,12 +195,7 @@ const OVERTAKEN: &str = "its checkpoints complete faster than they are copied; r
                          cross-region.replication-rate, and order the move again";
 
 fn job_text(job: &JobRegionStatus) -> String {
-    let text = match (
-        &job.waits,
-        &job.obstacle,
-        &job.target_region,
-        job.copy_age_ms,
-    ) {
+    let text = match (&job.waits, &job.obstacle, &job.target_region, job.copy_age_ms) {
         (Some(reason), ..) => format!("waits: {reason}"),
         (_, Some(obstacle), ..) => format!("can't move: {obstacle}"),
         (_, _, Some(target), _) => format!("moves to {target}"),

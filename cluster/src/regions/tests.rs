@@ -42,10 +42,7 @@ impl Leader {
             endpoints: BTreeMap::new(),
             health_check_paths: BTreeMap::new(),
         };
-        let registry = Registry {
-            version: 4,
-            ..Registry::default()
-        };
+        let registry = Registry { version: 4, ..Registry::default() };
         Leader {
             settings,
             registry,
@@ -91,12 +88,8 @@ impl Leader {
         region: &str,
         reports: &[CopyReport],
     ) -> (Vec<CopyOrder>, Vec<Command>) {
-        let copier = Copier {
-            id: region,
-            region,
-            reports,
-            urls_for: &|region| vec![region.to_owned()],
-        };
+        let copier =
+            Copier { id: region, region, reports, urls_for: &|region| vec![region.to_owned()] };
         let mut copies = std::mem::take(&mut self.copies);
         let exchanged = copies.exchange(&self.view(), copier);
         self.copies = copies;
@@ -110,10 +103,7 @@ impl Leader {
             job: job.to_owned(),
             run: record.run + 1,
             master: region.to_owned(),
-            workers: vec![WorkerSite {
-                taskmanager: region.to_owned(),
-                slots: record.spec.slots,
-            }],
+            workers: vec![WorkerSite { taskmanager: region.to_owned(), slots: record.spec.slots }],
             loss: None,
             region: change.map(Box::new),
             at: self.now,
@@ -123,10 +113,10 @@ impl Leader {
     /// Returns the report of a master that runs, and has carried out all orders.
     pub fn report(&self, job: &str) -> Command {
         let record = &self.registry.jobs[job];
-        let answers = record.orders.iter().map(|known| OrderAnswer {
-            id: known.order.id.clone(),
-            result: Ok(String::new()),
-        });
+        let answers = record
+            .orders
+            .iter()
+            .map(|known| OrderAnswer { id: known.order.id.clone(), result: Ok(String::new()) });
         Command::Report {
             job: job.to_owned(),
             run: record.run,
@@ -171,10 +161,7 @@ impl Leader {
         self.apply(Command::PlaceJob { job, region });
         self.apply(begin);
         self.apply(self.report(id));
-        let traits = JobTraits {
-            storage: "/{region}".to_owned(),
-            bound: bound.map(str::to_owned),
-        };
+        let traits = JobTraits { storage: "/{region}".to_owned(), bound: bound.map(str::to_owned) };
         let (job, run) = (id.to_owned(), 1);
         self.apply(Command::DescribeJob { job, run, traits });
     }
@@ -190,11 +177,7 @@ impl Leader {
         let (silence, has_taskmanager) = (Duration::from_secs(seconds), region != NAMES[2]);
         let is_live = has_taskmanager && seconds < 2;
         let contact = Contact {
-            silence: if has_taskmanager {
-                silence
-            } else {
-                Duration::MAX
-            },
+            silence: if has_taskmanager { silence } else { Duration::MAX },
             has_reported: has_taskmanager,
             member_silence: silence,
             live_members: u32::from(seconds < 2),

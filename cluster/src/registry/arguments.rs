@@ -31,10 +31,7 @@ pub(crate) fn without_restore(arguments: &[String]) -> Vec<String> {
 /// Returns the arguments of a program that drops the state of operators that it doesn't have.
 pub(crate) fn allowing_non_restored_state(arguments: &[String]) -> Vec<String> {
     let (options, _) = split(arguments);
-    if options
-        .iter()
-        .any(|option| option == ALLOW_NON_RESTORED_STATE)
-    {
+    if options.iter().any(|option| option == ALLOW_NON_RESTORED_STATE) {
         return arguments.to_vec();
     }
     with_options(arguments, &[ALLOW_NON_RESTORED_STATE])
@@ -64,15 +61,9 @@ mod tests {
     fn a_resumed_program_gets_one_location() {
         for (given, expected) in [
             ("", "--restore /new"),
-            (
-                "--fast --restore /old in.csv",
-                "--fast in.csv --restore /new",
-            ),
+            ("--fast --restore /old in.csv", "--fast in.csv --restore /new"),
             ("--restore=/old --fast", "--fast --restore /new"),
-            (
-                "--fast -- --restore /old",
-                "--fast --restore /new -- --restore /old",
-            ),
+            ("--fast -- --restore /old", "--fast --restore /new -- --restore /old"),
         ] {
             let given: Vec<String> = given.split_whitespace().map(str::to_owned).collect();
             assert_eq!(restoring(&given, "/new").join(" "), expected);

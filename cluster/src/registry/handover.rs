@@ -99,11 +99,7 @@ impl Handover {
 
     /// Returns the order for the masters of both runs.
     pub fn order(&self) -> HandoverOrder {
-        HandoverOrder {
-            run: self.run,
-            step: self.step.clone(),
-            options: self.options,
-        }
+        HandoverOrder { run: self.run, step: self.step.clone(), options: self.options }
     }
 }
 
@@ -122,17 +118,12 @@ impl Handovers {
 
     /// Returns `true` from the switch until the first checkpoint of the new run.
     pub fn can_go_back(&self) -> bool {
-        self.current
-            .as_ref()
-            .is_some_and(|current| current.switched_at().is_some())
+        self.current.as_ref().is_some_and(|current| current.switched_at().is_some())
     }
 
     /// Returns the workers that wait for the switch.
     pub fn next_workers(&self) -> &[WorkerSite] {
-        let next = self
-            .current
-            .as_ref()
-            .and_then(|current| current.next.as_ref());
+        let next = self.current.as_ref().and_then(|current| current.next.as_ref());
         next.map_or(&[], |next| &next.workers)
     }
 
@@ -163,10 +154,8 @@ impl Handovers {
 impl JobRecord {
     /// Describes the end of a run that was to take the job over. The job itself has not failed, although the error says so.
     pub fn describe_end_of_run(&self, end: JobEnd) -> String {
-        let text = end.error.map_or_else(
-            || format!("it is {}", end.status),
-            |error| error.to_string(),
-        );
+        let text =
+            end.error.map_or_else(|| format!("it is {}", end.status), |error| error.to_string());
         let cause = text.strip_prefix(&format!("job '{}' failed: ", self.spec.name));
         cause.unwrap_or(&text).to_owned()
     }
@@ -179,11 +168,7 @@ impl JobRecord {
     /// Returns the programs that the job runs, or may go to.
     pub fn artifacts(&self) -> impl Iterator<Item = &String> {
         let current = self.handovers.current.iter().map(|current| &current.spec);
-        let previous = self
-            .handovers
-            .previous
-            .as_deref()
-            .filter(|_| self.end.is_none());
+        let previous = self.handovers.previous.as_deref().filter(|_| self.end.is_none());
         let specs = [&self.spec].into_iter().chain(current).chain(previous);
         specs.map(|spec| &spec.artifact)
     }
@@ -205,16 +190,8 @@ impl JobRecord {
             return Ok(());
         }
         let (run, step) = (self.next_run(), HandoverStep::Start);
-        let handover = Handover {
-            id,
-            options,
-            run,
-            spec,
-            next: None,
-            step,
-            requested: at,
-            since: at,
-        };
+        let handover =
+            Handover { id, options, run, spec, next: None, step, requested: at, since: at };
         (self.handovers.last_run, self.handovers.current) = (run, Some(Box::new(handover)));
         Ok(())
     }
@@ -245,13 +222,7 @@ impl JobRecord {
         let Some(current) = &mut self.handovers.current else {
             return;
         };
-        let Some(NextRun {
-            master,
-            workers,
-            call,
-            address,
-        }) = current.next.take()
-        else {
+        let Some(NextRun { master, workers, call, address }) = current.next.take() else {
             return self.abort_handover("the next run has no processes".to_owned(), at);
         };
         std::mem::swap(&mut self.spec, &mut current.spec);
@@ -289,10 +260,7 @@ impl JobRecord {
         if let Some(ended) = self.handovers.end(HandoverStatus::Failed(text)) {
             self.spec = ended.spec;
         }
-        self.add_loss(
-            format!("rolled back to checkpoint {checkpoint}: {reason}"),
-            at,
-        );
+        self.add_loss(format!("rolled back to checkpoint {checkpoint}: {reason}"), at);
         self.handovers.resume_at = Some(checkpoint);
         // A run without processes fences the failed one at once, although the next may have to wait for slots.
         (self.run, self.is_replaced) = (self.next_run(), true);
@@ -313,15 +281,7 @@ impl Registry {
         let knows_lineage = self.knows_lineage();
         let record = self.running_job(job)?;
         match (change, record.handovers.current.as_deref_mut()) {
-            (
-                HandoverChange::Prepare {
-                    id,
-                    run,
-                    spec,
-                    options,
-                },
-                _,
-            ) => {
+            (HandoverChange::Prepare { id, run, spec, options }, _) => {
                 if record.handovers.status(&id).is_some() {
                     return Ok(());
                 }

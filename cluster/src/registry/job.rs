@@ -210,9 +210,7 @@ impl JobRecord {
 
     /// Returns `true` if the record has this restart, or the eviction that has caused it.
     pub fn knows_restart(&self, restart: &JobRestart) -> bool {
-        self.restarts
-            .iter()
-            .any(|known| known == restart || explains(known, restart))
+        self.restarts.iter().any(|known| known == restart || explains(known, restart))
     }
 
     /// Adds a restart, unless it is known.
@@ -279,11 +277,7 @@ impl JobRecord {
 
     /// Replaces the actual state by the one that the master reports.
     pub(super) fn update(&mut self, report: MasterReport, at: i64) {
-        if let Some(restart) = report
-            .restart
-            .as_ref()
-            .filter(|_| self.handovers.can_go_back())
-        {
+        if let Some(restart) = report.restart.as_ref().filter(|_| self.handovers.can_go_back()) {
             return self.abort_handover(format!("the new run has failed: {}", restart.reason), at);
         }
         self.spec.checkpoints = report.checkpoints;
@@ -328,10 +322,7 @@ impl JobRecord {
             return;
         }
         let cancels = order.action == OrderAction::Cancel;
-        self.orders.push(OrderRecord {
-            order,
-            answer: None,
-        });
+        self.orders.push(OrderRecord { order, answer: None });
         // A client still waits for each order without an answer, so these stay.
         let answered = self.orders.iter().filter(|o| o.answer.is_some()).count();
         if answered > MAX_ANSWERED_ORDERS

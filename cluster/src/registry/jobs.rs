@@ -86,8 +86,7 @@ impl Registry {
         job: &str,
         checkpoint: CheckpointEntry,
     ) -> Result<(), Refused> {
-        self.job_in_run(job, checkpoint.run)?
-            .complete_checkpoint(checkpoint)
+        self.job_in_run(job, checkpoint.run)?.complete_checkpoint(checkpoint)
     }
 
     pub(super) fn count_crash(&mut self, job: &str, run: u64, attempt: u32) -> Result<(), Refused> {
@@ -142,25 +141,17 @@ impl Registry {
     /// Returns a job whose latest run is this one. This fences all earlier runs.
     pub(super) fn job_in_run(&mut self, job: &str, run: u64) -> Result<&mut JobRecord, Refused> {
         let record = self.running_job(job)?;
-        if record.run == run {
-            Ok(record)
-        } else {
-            Err(Refused::OtherRun(run))
-        }
+        if record.run == run { Ok(record) } else { Err(Refused::OtherRun(run)) }
     }
 
     /// Removes jobs that have ended.
     pub(super) fn forget_jobs(&mut self, jobs: &[String]) {
-        self.jobs
-            .retain(|id, job| job.end.is_none() || !jobs.contains(id));
+        self.jobs.retain(|id, job| job.end.is_none() || !jobs.contains(id));
     }
 
     /// Removes the oldest of too many ended jobs, and the metrics of those that ended long ago.
     pub(super) fn forget_ended_jobs(&mut self) {
-        let ended = self
-            .jobs
-            .iter()
-            .filter_map(|(id, job)| Some((job.ended?, id.clone())));
+        let ended = self.jobs.iter().filter_map(|(id, job)| Some((job.ended?, id.clone())));
         let mut ended: Vec<(i64, String)> = ended.collect();
         ended.sort_unstable();
         let count = ended.len();

@@ -60,13 +60,7 @@ impl Registry {
     pub(crate) fn start_command(&self, job: String, start: Start, at: i64) -> Command {
         let spec = start.spec;
         match start.lineage.filter(|_| self.knows_lineage()) {
-            Some(lineage) => Command::Continue {
-                job,
-                spec,
-                lineage,
-                seen: self.job_events,
-                at,
-            },
+            Some(lineage) => Command::Continue { job, spec, lineage, seen: self.job_events, at },
             None => Command::Submit { job, spec, at },
         }
     }
@@ -91,10 +85,7 @@ impl Registry {
             return Err(Refused::Outdated(other.clone()));
         }
 
-        let record = JobRecord {
-            lineage,
-            ..JobRecord::new(spec, at)
-        };
+        let record = JobRecord { lineage, ..JobRecord::new(spec, at) };
         self.jobs.insert(job.clone(), record);
         self.count_event(&job);
         Ok(())
@@ -114,9 +105,7 @@ impl Registry {
     /// Returns `true` if the next start by name depends on a job that has ended, so the record must not forget it.
     pub(crate) fn is_awaited(&self, id: &str, job: &JobRecord) -> bool {
         job.lineage.is_named
-            && self
-                .predecessor_by_name(&job.spec.name)
-                .is_some_and(|(latest, _)| latest == id)
+            && self.predecessor_by_name(&job.spec.name).is_some_and(|(latest, _)| latest == id)
     }
 
     fn plan_resumption(&self, mut spec: JobSpec, earlier: Job<'_>) -> Result<Start, String> {
@@ -130,9 +119,7 @@ impl Registry {
             ));
         }
 
-        let location = record
-            .resume_location()
-            .map_err(|reason| format!("job {id} {reason}"))?;
+        let location = record.resume_location().map_err(|reason| format!("job {id} {reason}"))?;
         spec.arguments = restoring(&spec.arguments, location);
         Ok(Start {
             spec,
@@ -175,11 +162,7 @@ impl Registry {
     /// Plans a job as its arguments describe it. A user may go back to an older savepoint, or try one in another job.
     fn plan_submission(&self, spec: JobSpec) -> Result<Start, String> {
         let Some(location) = start_location(&spec) else {
-            return Ok(Start {
-                spec,
-                region: None,
-                lineage: None,
-            });
+            return Ok(Start { spec, region: None, lineage: None });
         };
 
         let owner = self.jobs.iter().find(|job| has_saved(*job, &location));
@@ -201,15 +184,8 @@ impl Registry {
             owner.1.spec.name == spec.name
                 || owner.1.end.is_some() && self.successor(*owner).is_none()
         };
-        let lineage = owner
-            .filter(is_continued)
-            .map(inherited)
-            .unwrap_or_default();
-        Ok(Start {
-            spec,
-            region: None,
-            lineage: Some(lineage),
-        })
+        let lineage = owner.filter(is_continued).map(inherited).unwrap_or_default();
+        Ok(Start { spec, region: None, lineage: Some(lineage) })
     }
 
     /// Returns the job that continues one that has ended. A job that has ended before its first checkpoint doesn't count.
@@ -240,9 +216,7 @@ impl Registry {
     }
 
     fn named(&self, name: &str) -> impl Iterator<Item = Job<'_>> {
-        self.jobs
-            .iter()
-            .filter(move |(_, job)| job.spec.name == name)
+        self.jobs.iter().filter(move |(_, job)| job.spec.name == name)
     }
 }
 
@@ -251,10 +225,7 @@ fn line_of((id, job): Job<'_>) -> &String {
 }
 
 fn inherited(earlier: Job<'_>) -> Lineage {
-    Lineage {
-        first: Some(line_of(earlier).clone()),
-        ..earlier.1.lineage.clone()
-    }
+    Lineage { first: Some(line_of(earlier).clone()), ..earlier.1.lineage.clone() }
 }
 
 /// Orders jobs by their end. Those of older records have only its time.
@@ -264,14 +235,8 @@ fn order(job: &JobRecord) -> (u64, Option<i64>) {
 
 /// Returns `true` if a job has taken the checkpoint or savepoint at this location.
 fn has_saved((id, job): Job<'_>, location: &Path) -> bool {
-    let folder = location
-        .parent()
-        .and_then(Path::file_name)
-        .unwrap_or_default();
-    let mut known = job
-        .savepoints()
-        .map(|(_, saved)| saved)
-        .chain(job.checkpoint_location());
+    let folder = location.parent().and_then(Path::file_name).unwrap_or_default();
+    let mut known = job.savepoints().map(|(_, saved)| saved).chain(job.checkpoint_location());
     folder.to_string_lossy().starts_with(id)
         || known.any(|saved| comparable(&job.spec, saved) == location)
 }

@@ -104,10 +104,7 @@ impl JobRecord {
             // Later checkpoints belong to a history that the job leaves.
             placement.copies.retain(|_, other| other.id <= copy.id);
             if let Some(newest) = self.checkpoints.last().filter(|last| last.id == copy.id) {
-                let original = CheckpointEntry {
-                    created: copy.created,
-                    ..newest.clone()
-                };
+                let original = CheckpointEntry { created: copy.created, ..newest.clone() };
                 // The master of a lost region may still run, and delete it.
                 if !change.is_failover {
                     placement.copies.insert(change.from.clone(), original);
@@ -159,11 +156,7 @@ impl Registry {
         if epoch != placement.epoch || region == placement.region || !is_usable {
             return Err(Refused::Outdated(job.to_owned()));
         }
-        if let Some(newer) = placement
-            .copies
-            .get(&region)
-            .filter(|c| c.id > checkpoint.id)
-        {
+        if let Some(newer) = placement.copies.get(&region).filter(|c| c.id > checkpoint.id) {
             return Err(Refused::Older(newer.id));
         }
         // The folders of earlier epochs are deleted once no copy in them is needed.

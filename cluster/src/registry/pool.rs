@@ -56,8 +56,7 @@ impl TaskManagerPool {
     /// Returns the instances that stay.
     pub fn kept(&self) -> impl Iterator<Item = &String> {
         let kept = self.instances.iter();
-        kept.filter(|(_, instance)| instance.draining.is_none())
-            .map(|(name, _)| name)
+        kept.filter(|(_, instance)| instance.draining.is_none()).map(|(name, _)| name)
     }
 
     /// Returns `true` for an instance that gets no new work, because it is to stop.
@@ -90,9 +89,7 @@ const PREFIX: &str = "tm-";
 impl Registry {
     /// Returns `true` if a job waits, as it does without enough slots.
     pub fn lacks_slots(&self) -> bool {
-        self.jobs
-            .values()
-            .any(|job| job.end.is_none() && job.waits.is_some())
+        self.jobs.values().any(|job| job.end.is_none() && job.waits.is_some())
     }
 
     /// Adds instances, and drains others. `last_instance` is the latest one that the proposer knew.
@@ -111,10 +108,7 @@ impl Registry {
         }
         for _ in 0..add {
             pool.last_instance += 1;
-            let instance = Instance {
-                created: at,
-                draining: None,
-            };
+            let instance = Instance { created: at, draining: None };
             let name = TaskManagerPool::name_of(pool.last_instance);
             pool.instances.insert(name, instance);
         }
@@ -128,25 +122,14 @@ impl Registry {
 
     pub(super) fn remove_instance(&mut self, name: &str, eviction: Option<Eviction>) {
         self.pool.instances.remove(name);
-        let Some(Eviction {
-            message,
-            attempts,
-            at,
-        }) = eviction
-        else {
+        let Some(Eviction { message, attempts, at }) = eviction else {
             return;
         };
 
         for JobAttempt { job, run, attempt } in attempts {
             if let Some(job) = self.jobs.get_mut(&job) {
                 let reason = format!("{EVICTION} {name}: {message}");
-                job.add_restart(JobRestart {
-                    run,
-                    attempt,
-                    at,
-                    reason,
-                    operator: None,
-                });
+                job.add_restart(JobRestart { run, attempt, at, reason, operator: None });
             }
         }
     }

@@ -105,11 +105,7 @@ impl Regions {
 
     /// Returns `true` if the leader has recorded the loss of a region, and not yet its return.
     pub fn is_lost(&self, region: &str) -> bool {
-        self.is_enabled()
-            && self
-                .states
-                .get(region)
-                .is_some_and(|one| one.lost.is_some())
+        self.is_enabled() && self.states.get(region).is_some_and(|one| one.lost.is_some())
     }
 
     /// Returns `true` if the JobManagers of a region must not vote.
@@ -153,7 +149,6 @@ impl Regions {
     }
 
     pub(super) fn forget_folder(&mut self, region: &str, folder: &str) {
-        self.leftovers
-            .retain(|one| one.region != region || one.folder != folder);
+        self.leftovers.retain(|one| one.region != region || one.folder != folder);
     }
 }

@@ -26,10 +26,7 @@ impl JobRecord {
         self.orders.iter().filter_map(|known| {
             let action = &known.order.action;
             let location = known.answer.as_ref()?.as_ref().ok()?;
-            let saves = matches!(
-                action,
-                OrderAction::Savepoint { .. } | OrderAction::Stop { .. }
-            );
+            let saves = matches!(action, OrderAction::Savepoint { .. } | OrderAction::Stop { .. });
             saves.then_some((action, location.as_str()))
         })
     }
@@ -47,9 +44,8 @@ impl JobRecord {
 
     /// Returns the location from which a job that has ended resumes.
     pub(super) fn resume_location(&self) -> Result<&str, NoState> {
-        let stop = self
-            .savepoints()
-            .rfind(|(action, _)| matches!(action, OrderAction::Stop { .. }));
+        let stop =
+            self.savepoints().rfind(|(action, _)| matches!(action, OrderAction::Stop { .. }));
         match stop {
             Some((OrderAction::Stop { drain: true, .. }, _)) => return Err(NoState::Drained),
             Some((_, location)) => return Ok(location),
@@ -77,8 +73,5 @@ impl JobRecord {
 }
 
 fn is_savepoint(location: &str) -> bool {
-    location
-        .rsplit('/')
-        .next()
-        .is_some_and(|name| name.starts_with("savepoint-"))
+    location.rsplit('/').next().is_some_and(|name| name.starts_with("savepoint-"))
 }

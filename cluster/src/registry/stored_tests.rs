@@ -186,10 +186,7 @@ fn commands_and_the_record_of_regions_keep_their_stored_form() {
     let stored = serde_json::to_value(&registry).expect("it is JSON");
     let fields = [&stored["regions"], &stored["jobs"]["a"]["placement"]];
     assert_eq!(serde_json::json!(fields), expected);
-    assert_eq!(
-        serde_json::from_value::<Registry>(stored).ok(),
-        Some(registry)
-    );
+    assert_eq!(serde_json::from_value::<Registry>(stored).ok(), Some(registry));
 }
 
 #[test]
@@ -208,10 +205,7 @@ fn decisions_keep_their_stored_form_and_are_recorded_once() {
     }
     let stored = serde_json::to_value(&registry).expect("it is JSON");
     let expected: Value = serde_json::from_str(&format!("[{decision}]")).expect("it is JSON");
-    assert_eq!(
-        [&stored["decisions"], &stored["jobs"]["a"]["decisions"]],
-        [&expected; 2]
-    );
+    assert_eq!([&stored["decisions"], &stored["jobs"]["a"]["decisions"]], [&expected; 2]);
 }
 
 #[test]
@@ -224,24 +218,14 @@ fn an_eviction_replaces_the_loss_that_it_has_caused() {
     for lines in [[first, loss, eviction], [first, eviction, loss]] {
         let mut registry = Registry::default();
         registry
-            .apply(Command::Submit {
-                job: "a".to_owned(),
-                spec: Default::default(),
-                at: 10,
-            })
+            .apply(Command::Submit { job: "a".to_owned(), spec: Default::default(), at: 10 })
             .unwrap();
         for line in lines {
             registry.apply(serde_json::from_str(line).unwrap()).unwrap();
         }
 
-        let reasons: Vec<_> = registry.jobs["a"]
-            .restarts
-            .iter()
-            .map(|restart| &restart.reason)
-            .collect();
-        assert_eq!(
-            reasons,
-            ["the platform has ended TaskManager tm-1: no room"]
-        );
+        let reasons: Vec<_> =
+            registry.jobs["a"].restarts.iter().map(|restart| &restart.reason).collect();
+        assert_eq!(reasons, ["the platform has ended TaskManager tm-1: no room"]);
     }
 }

@@ -50,8 +50,7 @@ impl Registry {
         at: i64,
     ) {
         // A lost TaskManager that was started again has another id, and the same folder.
-        self.taskmanagers
-            .retain(|_, known| known.lost.is_none() || !known.is_at(host, &folder));
+        self.taskmanagers.retain(|_, known| known.lost.is_none() || !known.is_at(host, &folder));
         let known = self.taskmanagers.entry(id).or_insert(TaskManagerRecord {
             host,
             folder,

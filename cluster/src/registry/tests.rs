@@ -8,9 +8,7 @@ use tidegate_actors::journal::JobStatus;
 fn submitted() -> Registry {
     let mut registry = Registry::default();
     let (job, spec) = ("a".to_owned(), JobSpec::default());
-    registry
-        .apply(Command::Submit { job, spec, at: 1 })
-        .expect("it is new");
+    registry.apply(Command::Submit { job, spec, at: 1 }).expect("it is new");
     registry
 }
 
@@ -27,36 +25,19 @@ fn start(run: u64) -> Command {
 }
 
 fn end(run: u64) -> Command {
-    let end = JobEnd {
-        status: JobStatus::Finished,
-        error: None,
-        result: None,
-        last: None,
-    };
-    Command::End {
-        job: "a".to_owned(),
-        run,
-        end: Box::new(end),
-        at: 9,
-    }
+    let end = JobEnd { status: JobStatus::Finished, error: None, result: None, last: None };
+    Command::End { job: "a".to_owned(), run, end: Box::new(end), at: 9 }
 }
 
 #[test]
 fn a_run_that_was_replaced_changes_nothing() {
     let mut registry = submitted();
     assert_eq!(registry.apply(start(1)), Ok(()));
-    assert_eq!(
-        registry.apply(start(1)),
-        Err(Refused::OtherRun(1)),
-        "sent twice"
-    );
+    assert_eq!(registry.apply(start(1)), Err(Refused::OtherRun(1)), "sent twice");
     assert_eq!(registry.apply(start(2)), Ok(()));
     assert_eq!(registry.apply(end(1)), Err(Refused::OtherRun(1)));
     assert_eq!(registry.apply(end(2)), Ok(()));
-    assert_eq!(
-        registry.apply(start(3)),
-        Err(Refused::Ended("a".to_owned()))
-    );
+    assert_eq!(registry.apply(start(3)), Err(Refused::Ended("a".to_owned())));
     assert_eq!(registry.jobs["a"].status, JobStatus::Finished);
 }
 
@@ -65,19 +46,10 @@ fn only_the_latest_run_completes_checkpoints_and_their_numbers_never_go_back() {
     let mut registry = submitted();
     let complete = |run, id| Command::Complete {
         job: "a".to_owned(),
-        checkpoint: CheckpointEntry {
-            run,
-            id,
-            location: format!("/checkpoints/{id}"),
-            created: 0,
-        },
+        checkpoint: CheckpointEntry { run, id, location: format!("/checkpoints/{id}"), created: 0 },
     };
     registry.apply(start(1)).expect("it is the first run");
-    assert_eq!(
-        registry.apply(complete(1, 0)),
-        Ok(()),
-        "it starts without one"
-    );
+    assert_eq!(registry.apply(complete(1, 0)), Ok(()), "it starts without one");
     assert_eq!(registry.apply(complete(1, 3)), Ok(()));
     assert_eq!(registry.apply(complete(1, 3)), Ok(()), "sent twice");
     registry.apply(start(2)).expect("the master was lost");
@@ -94,9 +66,7 @@ fn the_delay_before_the_next_run_grows_with_each_quick_loss_of_a_master() {
     let mut registry = submitted();
     let delay = |registry: &Registry| {
         let job = &registry.jobs["a"];
-        (2..200_000)
-            .take_while(|now| job.must_back_off(*now))
-            .count()
+        (2..200_000).take_while(|now| job.must_back_off(*now)).count()
     };
     let mut delays = Vec::new();
     for run in 1..=9 {
@@ -106,10 +76,7 @@ fn the_delay_before_the_next_run_grows_with_each_quick_loss_of_a_master() {
     let expected = [0, 1000, 2000, 4000, 8000, 16_000, 32_000, 60_000, 60_000];
     assert_eq!(delays, expected);
     let hour_ago = 2 - 3_600_000;
-    assert!(
-        !registry.jobs["a"].must_back_off(hour_ago),
-        "a clock was set back"
-    );
+    assert!(!registry.jobs["a"].must_back_off(hour_ago), "a clock was set back");
 }
 
 #[test]
@@ -117,11 +84,7 @@ fn a_token_keeps_its_name_until_it_is_removed() {
     let mut registry = Registry::default();
     let grant = |hash: &str| Command::Grant {
         name: "ci".to_owned(),
-        token: Token {
-            role: Role::Submit,
-            hash: hash.to_owned(),
-            created: 1,
-        },
+        token: Token { role: Role::Submit, hash: hash.to_owned(), created: 1 },
     };
     assert_eq!(registry.apply(grant("a")), Ok(()));
     assert_eq!(registry.apply(grant("a")), Ok(()), "sent twice");
@@ -135,18 +98,12 @@ fn a_token_keeps_its_name_until_it_is_removed() {
 #[test]
 fn a_job_without_a_run_is_cancelled_immediately() {
     let mut registry = submitted();
-    let order = JobOrder {
-        id: "1".to_owned(),
-        action: OrderAction::Cancel,
-    };
+    let order = JobOrder { id: "1".to_owned(), action: OrderAction::Cancel };
     let job = "a".to_owned();
     let cancel = Command::Order { job, order, at: 5 };
     assert_eq!(registry.apply(cancel), Ok(()));
     let record = &registry.jobs["a"];
-    assert_eq!(
-        (record.status, record.ended),
-        (JobStatus::Canceled, Some(5))
-    );
+    assert_eq!((record.status, record.ended), (JobStatus::Canceled, Some(5)));
 }
 
 #[test]
@@ -154,10 +111,7 @@ fn the_record_survives_as_json() {
     let mut registry = submitted();
     registry.apply(start(1)).expect("it is the first run");
     let text = serde_json::to_vec(&registry).expect("it is encoded");
-    assert_eq!(
-        serde_json::from_slice::<Registry>(&text).expect("it is read"),
-        registry
-    );
+    assert_eq!(serde_json::from_slice::<Registry>(&text).expect("it is read"), registry);
 }
 
 #[test]
@@ -166,19 +120,10 @@ fn the_oldest_of_many_ended_jobs_are_forgotten() {
     for n in 0..MAX_ENDED_JOBS as i64 + 5 {
         let job = format!("{n:05}");
         let spec = JobSpec::default();
-        let submit = Command::Submit {
-            job: job.clone(),
-            spec,
-            at: n,
-        };
+        let submit = Command::Submit { job: job.clone(), spec, at: n };
         registry.apply(submit).expect("it is new");
-        let order = JobOrder {
-            id: "1".to_owned(),
-            action: OrderAction::Cancel,
-        };
-        registry
-            .apply(Command::Order { job, order, at: n })
-            .expect("it waits");
+        let order = JobOrder { id: "1".to_owned(), action: OrderAction::Cancel };
+        registry.apply(Command::Order { job, order, at: n }).expect("it waits");
     }
     registry.forget_ended_jobs();
     assert_eq!(registry.jobs.len(), MAX_ENDED_JOBS);
@@ -188,11 +133,7 @@ fn the_oldest_of_many_ended_jobs_are_forgotten() {
 #[test]
 fn an_attempt_counts_once_even_if_several_processes_crash_and_a_checkpoint_resets_the_count() {
     let mut registry = submitted();
-    let crash = |run, attempt| Command::CountCrash {
-        job: "a".to_owned(),
-        run,
-        attempt,
-    };
+    let crash = |run, attempt| Command::CountCrash { job: "a".to_owned(), run, attempt };
     let count = |registry: &Registry| registry.jobs["a"].crashes.count;
     registry.apply(start(1)).expect("it is the first run");
     for (attempt, expected) in [(0, 1), (0, 1), (2, 2), (1, 2)] {
@@ -205,18 +146,9 @@ fn an_attempt_counts_once_even_if_several_processes_crash_and_a_checkpoint_reset
     assert_eq!(count(&registry), 3, "it outlives the master");
     let checkpoint = |id| Command::Complete {
         job: "a".to_owned(),
-        checkpoint: CheckpointEntry {
-            run: 2,
-            id,
-            location: String::new(),
-            created: 0,
-        },
+        checkpoint: CheckpointEntry { run: 2, id, location: String::new(), created: 0 },
     };
-    assert_eq!(
-        registry.apply(checkpoint(0)),
-        Ok(()),
-        "it starts without one"
-    );
+    assert_eq!(registry.apply(checkpoint(0)), Ok(()), "it starts without one");
     assert_eq!(count(&registry), 3);
     assert_eq!(registry.apply(checkpoint(1)), Ok(()));
     assert_eq!(registry.apply(crash(2, 0)), Ok(()), "seen again");

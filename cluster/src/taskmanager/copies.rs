@@ -49,8 +49,7 @@ impl Drop for Task {
 impl Copies {
     /// Starts the orders that are new, and cancels all others.
     pub fn reconcile(&mut self, orders: Vec<CopyOrder>, settings: &TaskManagerSettings) {
-        self.tasks
-            .retain(|key, _| orders.iter().any(|order| order.key == *key));
+        self.tasks.retain(|key, _| orders.iter().any(|order| order.key == *key));
         for order in orders {
             let rate = match &order.task {
                 CopyTask::Fetch(task) => task.rate.unwrap_or(0),
@@ -66,10 +65,7 @@ impl Copies {
     fn start(&mut self, order: CopyOrder, rate: u64, settings: &TaskManagerSettings) {
         let progress = Arc::new(Progress::default());
         progress.rate.store(rate, Relaxed);
-        let mut report = CopyReport {
-            key: order.key.clone(),
-            ..CopyReport::default()
-        };
+        let mut report = CopyReport { key: order.key.clone(), ..CopyReport::default() };
         let worker = Worker {
             managers: self.client(&order, settings),
             verified: self.verified_in(&order),
@@ -82,12 +78,7 @@ impl Copies {
             let reason = format!("could not start a thread: {error}");
             report.end = Some(CopyEnd::Failed(reason));
         }
-        let task = Task {
-            thread: thread.ok(),
-            progress,
-            report,
-            updated: Instant::now(),
-        };
+        let task = Task { thread: thread.ok(), progress, report, updated: Instant::now() };
         self.tasks.insert(task.report.key.clone(), task);
     }
 
@@ -154,9 +145,7 @@ struct Worker {
 impl Worker {
     fn run(self) -> CopyEnd {
         self.work().unwrap_or_else(|error| {
-            let CopyOrder {
-                storage, folder, ..
-            } = &self.order;
+            let CopyOrder { storage, folder, .. } = &self.order;
             let reason = match &self.order.task {
                 CopyTask::Fetch(task) => format!("checkpoint {}: {error}", task.checkpoint),
                 CopyTask::Delete { .. } => error.to_string(),

@@ -26,10 +26,7 @@ impl ProcessLogs {
     }
 
     fn get(&self) -> Vec<LogSource> {
-        self.0
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
-            .clone()
+        self.0.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
 }
 
@@ -48,10 +45,7 @@ pub(super) fn start(
         loop {
             let mut logs = shared.get();
             let own = log_file::own_file();
-            logs.extend(own.map(|path| LogSource {
-                name: id.clone(),
-                path,
-            }));
+            logs.extend(own.map(|path| LogSource { name: id.clone(), path }));
             sender.send(&logs);
             if checked.elapsed() > CHECK_INTERVAL {
                 let is_used = |path: &Path| logs.iter().any(|log| log.path == path);

@@ -33,13 +33,9 @@ impl TaskManager {
     /// Returns `true` if the wait after SIGTERM is over.
     pub(super) fn has_drained(&self) -> bool {
         self.draining_since.is_some_and(|since| {
-            let is_idle = self
-                .processes
-                .values()
-                .all(|process| process.pid().is_none());
-            let is_alone = self
-                .alone_since
-                .is_some_and(|since| since.elapsed() > DRAIN_SILENCE_TIMEOUT);
+            let is_idle = self.processes.values().all(|process| process.pid().is_none());
+            let is_alone =
+                self.alone_since.is_some_and(|since| since.elapsed() > DRAIN_SILENCE_TIMEOUT);
             is_idle || is_alone || since.elapsed() > DRAIN_TIMEOUT
         })
     }
@@ -91,10 +87,7 @@ impl TaskManager {
 
     /// Returns `true` if a JobManager has received the report that all processes have ended.
     fn has_left(&self) -> bool {
-        let confirmed = self
-            .reporter
-            .last()
-            .filter(|_| self.reporter.is_confirmed());
+        let confirmed = self.reporter.last().filter(|_| self.reporter.is_confirmed());
         confirmed.is_some_and(|report| {
             let mut processes = report.processes.iter();
             report.slots == 0 && processes.all(|process| process.end.is_some())

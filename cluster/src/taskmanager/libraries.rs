@@ -18,10 +18,7 @@ pub(super) fn search_path(environment: &[(String, String)]) -> Option<(&'static 
     let maps = fs::read_to_string("/proc/self/maps").unwrap_or_default();
     let folders = folders(&env::current_exe().unwrap_or_default(), &maps);
     // The last value of a variable counts.
-    let ordered = environment
-        .iter()
-        .rev()
-        .find(|(name, _)| name == SEARCH_PATH);
+    let ordered = environment.iter().rev().find(|(name, _)| name == SEARCH_PATH);
     let ordered = ordered.map(|(_, value)| OsString::from(value));
     let set = ordered.or_else(|| env::var_os(SEARCH_PATH));
     Some((SEARCH_PATH, join(set, &folders)?))
@@ -32,9 +29,7 @@ fn folders(program: &Path, maps: &str) -> Vec<PathBuf> {
     let archive = program.ancestors().nth(2).map(|root| root.join("lib"));
     let archive = archive.filter(|folder| folder.join(ROCKSDB).is_file());
     // The sixth field is the path, which may contain spaces.
-    let mapped = maps
-        .lines()
-        .filter_map(|line| line.find('/').map(|at| Path::new(&line[at..])));
+    let mapped = maps.lines().filter_map(|line| line.find('/').map(|at| Path::new(&line[at..])));
     let mut loaded = mapped.filter(|file| file.file_name().is_some_and(|name| name == ROCKSDB));
     let loaded = loaded.next().and_then(Path::parent).map(Path::to_owned);
     let mut folders: Vec<PathBuf> = archive.into_iter().chain(loaded).collect();
@@ -48,10 +43,7 @@ fn join(set: Option<OsString>, folders: &[PathBuf]) -> Option<OsString> {
     let set = set.filter(|set| !set.is_empty());
     // Names with a separator can't be written into a search path.
     let is_writable = |folder: &&PathBuf| env::join_paths([folder]).is_ok();
-    let added = folders
-        .iter()
-        .filter(is_writable)
-        .map(|folder| folder.clone().into_os_string());
+    let added = folders.iter().filter(is_writable).map(|folder| folder.clone().into_os_string());
     let added: Vec<OsString> = added.collect();
     if added.is_empty() {
         return None;
@@ -89,10 +81,7 @@ mod tests {
         assert_eq!(join(None, &lib), Some("/opt/lib".into()));
         assert_eq!(join(Some("".into()), &lib), Some("/opt/lib".into()));
         let set = Some("/mine:/yours".into());
-        assert_eq!(
-            join(set.clone(), &lib),
-            Some("/mine:/yours:/opt/lib".into())
-        );
+        assert_eq!(join(set.clone(), &lib), Some("/mine:/yours:/opt/lib".into()));
         assert_eq!(join(set.clone(), &[]), None, "it stays as it is");
         assert_eq!(join(set, &["/a:b".into()]), None);
     }

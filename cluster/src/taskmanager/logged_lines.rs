@@ -18,11 +18,7 @@ impl LoggedLines {
     /// Creates the output of the process with this key.
     pub fn new(key: &str) -> Self {
         let (job, process) = key.split_once('/').unwrap_or(("", key));
-        LoggedLines {
-            job: job.to_owned(),
-            process: process.to_owned(),
-            begun: Vec::new(),
-        }
+        LoggedLines { job: job.to_owned(), process: process.to_owned(), begun: Vec::new() }
     }
 
     /// Logs the lines that are complete.

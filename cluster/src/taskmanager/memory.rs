@@ -76,13 +76,9 @@ impl MemoryGuard {
 
     /// Returns the environment variables with which a process reads its share.
     pub fn environment(&self, share: &Share) -> Vec<(String, String)> {
-        let variables = share
-            .board
-            .iter()
-            .flat_map(|board| board.environment(share.bytes, self.fractions));
-        variables
-            .map(|(name, value)| (name.to_owned(), value))
-            .collect()
+        let variables =
+            share.board.iter().flat_map(|board| board.environment(share.bytes, self.fractions));
+        variables.map(|(name, value)| (name.to_owned(), value)).collect()
     }
 
     /// Notes the present memory of the TaskManager, and the number of processes that Linux has killed.
@@ -95,10 +91,7 @@ impl MemoryGuard {
     /// Returns the memory that all slots together have for state and network.
     pub fn parts_total(&self) -> MemoryParts {
         let budget = self.fractions.divide(self.total);
-        MemoryParts {
-            state: budget.state,
-            network: budget.network,
-        }
+        MemoryParts { state: budget.state, network: budget.network }
     }
 
     /// Ends the process that exceeds its share most, if the memory is almost full.
@@ -109,11 +102,8 @@ impl MemoryGuard {
         self.checked = Instant::now();
         // The memory of a killed process is free only after its exit.
         let is_ending = processes.values().any(|p| p.is_killed && p.pid().is_some());
-        let full = || {
-            self.groups
-                .find_full(FULL_PERCENT)
-                .or_else(|| self.find_spent_grant(processes))
-        };
+        let full =
+            || self.groups.find_full(FULL_PERCENT).or_else(|| self.find_spent_grant(processes));
         let Some(full) = full().filter(|_| !is_ending) else {
             return;
         };
@@ -122,9 +112,7 @@ impl MemoryGuard {
             let pid = process.pid()?;
             used.get(&pid).copied()
         };
-        let shares = processes
-            .values()
-            .map(|process| (used(process), process.share.bytes));
+        let shares = processes.values().map(|process| (used(process), process.share.bytes));
         let victim = find_victim(shares, full.used);
         let victim = victim.and_then(|victim| processes.values_mut().nth(victim));
         if let Some(victim) = victim {
@@ -218,10 +206,7 @@ mod tests {
     #[test]
     fn the_process_that_exceeds_its_share_most_has_to_end() {
         let victim = |shares: &[(Option<u64>, u64)]| find_victim(shares.iter().copied(), 100);
-        assert_eq!(
-            victim(&[(Some(900), 800), (Some(400), 100), (None, 0)]),
-            Some(1)
-        );
+        assert_eq!(victim(&[(Some(900), 800), (Some(400), 100), (None, 0)]), Some(1));
         assert_eq!(victim(&[(Some(10), 100), (Some(95), 100)]), Some(1));
         assert_eq!(victim(&[(None, 100)]), None, "it has ended");
         assert_eq!(victim(&[(Some(10), 100)]), None, "others use the memory");
@@ -229,10 +214,8 @@ mod tests {
 
     #[test]
     fn shares_follow_slots_and_together_are_all_of_the_memory() {
-        let guard = MemoryGuard {
-            total: 1000 << 20,
-            ..MemoryGuard::new(4, MemoryFractions::default())
-        };
+        let guard =
+            MemoryGuard { total: 1000 << 20, ..MemoryGuard::new(4, MemoryFractions::default()) };
         let ranges = SubtaskRanges::of_slots(&[1, 3]);
         let share = |worker| {
             let address = ([127, 0, 0, 1], 1).into();
@@ -242,18 +225,9 @@ mod tests {
         assert_eq!([0, 1].map(|w| share(w).bytes >> 20), [250, 750]);
         let variables = guard.environment(&share(1));
         assert!(variables.contains(&("TIDEGATE_MEMORY".to_owned(), (750 << 20).to_string())));
-        let full = FullGroup {
-            used: 960 << 20,
-            limit: 1000 << 20,
-        };
+        let full = FullGroup { used: 960 << 20, limit: 1000 << 20 };
         let reason = reason(&share(0), 600 << 20, full);
-        for expected in [
-            "worker 0",
-            "960 of 1000 MiB",
-            "600 MiB",
-            "250 MiB",
-            "--parallelism",
-        ] {
+        for expected in ["worker 0", "960 of 1000 MiB", "600 MiB", "250 MiB", "--parallelism"] {
             assert!(reason.contains(expected), "{expected}: {reason}");
         }
     }

@@ -122,10 +122,7 @@ impl Process {
     /// Creates a process that could not be started.
     pub fn failed(log: PathBuf, reason: String) -> Self {
         let mut process = Process::new(log);
-        process.end = Some(ProcessEnd {
-            status: "an error".to_owned(),
-            last_words: reason,
-        });
+        process.end = Some(ProcessEnd { status: "an error".to_owned(), last_words: reason });
         process
     }
 
@@ -190,11 +187,7 @@ impl Process {
     /// Returns the end of the log.
     pub fn last_output(&self) -> String {
         // A program's plan is needed completely.
-        let shown = if self.is_errand {
-            MAX_PLAN_BYTES
-        } else {
-            MAX_SHOWN_LOG_BYTES
-        };
+        let shown = if self.is_errand { MAX_PLAN_BYTES } else { MAX_SHOWN_LOG_BYTES };
         log_file::read_end(&self.log, shown)
     }
 }
@@ -254,10 +247,7 @@ mod tests {
         assert_eq!(end.status, "exit status: 3");
         assert_eq!(end.last_words, "error: no input");
         while system::groups().iter().any(|(_, of)| *of == group) {
-            assert!(
-                began.elapsed() < Duration::from_secs(60),
-                "`sleep` still runs"
-            );
+            assert!(began.elapsed() < Duration::from_secs(60), "`sleep` still runs");
             pause(Duration::from_millis(1));
         }
         let mode = |path: &Path| fs::metadata(path).unwrap().permissions().mode() & 0o777;

@@ -40,11 +40,7 @@ impl Reporter {
         };
         let thread = thread::Builder::new().name("tidegate-reports".into());
         thread.spawn(send)?;
-        Ok(Reporter {
-            reports: sender,
-            last: None,
-            state: State::Lost,
-        })
+        Ok(Reporter { reports: sender, last: None, state: State::Lost })
     }
 
     /// Returns `true` if the last report was answered or lost.
@@ -70,11 +66,7 @@ impl Reporter {
 
     /// Records that the last report was answered, or lost.
     pub fn receive(&mut self, is_confirmed: bool) {
-        self.state = if is_confirmed {
-            State::Confirmed
-        } else {
-            State::Lost
-        };
+        self.state = if is_confirmed { State::Confirmed } else { State::Lost };
     }
 
     /// Returns the last report.

@@ -54,9 +54,7 @@ impl Marks {
     /// let marks = Marks::of(Path::new("letters"));
     /// ```
     pub fn of(letters: &Path) -> Self {
-        Marks {
-            folder: letters.join(MARKS),
-        }
+        Marks { folder: letters.join(MARKS) }
     }
 
     fn path(&self, number: u64, kind: &str) -> PathBuf {
@@ -181,11 +179,7 @@ impl Marks {
         let marked = self.numbers("jsonl")?.into_iter().map(|n| (n, "jsonl"));
         for (number, kind) in taken.chain(marked) {
             for line in BufReader::new(File::open(self.path(number, kind))?).split(b'\n') {
-                let state = if kind == "taken" {
-                    State::Taken
-                } else {
-                    State::Marked
-                };
+                let state = if kind == "taken" { State::Taken } else { State::Marked };
                 states.insert(id_of(&line?), state);
             }
             if !self.path(number, "refused").exists() {
@@ -216,10 +210,7 @@ mod tests {
         marks.add(b"{\"id\":\"a\"}\n").expect("it is marked again");
         assert_eq!(marks.first_untaken().expect("two were taken"), 3);
         let states = marks.states().expect("they are there");
-        assert_eq!(
-            (&states["a"], &states["b"]),
-            (&State::Marked, &State::Taken)
-        );
+        assert_eq!((&states["a"], &states["b"]), (&State::Marked, &State::Taken));
         let left = fs::read_dir(&marks.folder).expect("it is there").count();
         assert_eq!(left, 3, "no hidden file stays behind");
     }

@@ -75,10 +75,7 @@ impl DeadLetterFolder {
     /// let letters = DeadLetterFolder::new("letters");
     /// ```
     pub fn new(path: impl Into<PathBuf>) -> Self {
-        DeadLetterFolder {
-            path: without_file_scheme(path),
-            is_in_all_regions: false,
-        }
+        DeadLetterFolder { path: without_file_scheme(path), is_in_all_regions: false }
     }
 
     /// Promises that the path leads to the same files in all regions of a cluster. Otherwise the job stays in its region.

@@ -255,25 +255,15 @@ impl<T: Record> Reader<T> {
         let (events_in, events) = bounded(2);
         let spawned = thread::Builder::new().name("tidegate-letters".into());
         let thread = spawned.spawn(move || {
-            let mut reading = Reading {
-                marks,
-                events: events_in,
-                waker,
-            };
+            let mut reading = Reading { marks, events: events_in, waker };
             if let Err(error) = catch(|| reading.run(&orders_out)) {
                 reading.report(Event::Failed(error));
             }
         });
         let thread = thread.map_err(|error| {
-            Error::external(format_args!(
-                "can't start a thread to read dead letters: {error}"
-            ))
+            Error::external(format_args!("can't start a thread to read dead letters: {error}"))
         })?;
-        Ok(Reader {
-            events,
-            orders: Some(orders),
-            thread: Some(thread),
-        })
+        Ok(Reader { events, orders: Some(orders), thread: Some(thread) })
     }
 }
 
@@ -340,10 +330,7 @@ impl<T: Record> Reading<T> {
                 match take_again(&line) {
                     Ok(letter) if behind > next => chunk.push_back((behind, letter)),
                     Ok(_) => {}
-                    Err(reason) => refused.push(Refused {
-                        id: id_of(&line),
-                        reason,
-                    }),
+                    Err(reason) => refused.push(Refused { id: id_of(&line), reason }),
                 }
                 line.clear();
                 if chunk.len() == CHUNK_LETTERS {
@@ -357,10 +344,7 @@ impl<T: Record> Reading<T> {
                 );
                 self.marks.refuse(next.file, &refused)?;
             }
-            next = Position {
-                file: next.file + 1,
-                lines: 0,
-            };
+            next = Position { file: next.file + 1, lines: 0 };
             self.report(Event::Letters((chunk, next)));
         }
         Ok(next)
@@ -398,10 +382,7 @@ mod tests {
         let mut operator = with_letter_and_end(folder.path());
         let mut out = Collected::default();
         while let Progress::Suspended = operator.resume(&mut out).expect("it reads the letter") {
-            assert!(
-                !operator.awaits(),
-                "the subtask sleeps, and nothing will wake it for the end"
-            );
+            assert!(!operator.awaits(), "the subtask sleeps, and nothing will wake it for the end");
         }
     }
 }

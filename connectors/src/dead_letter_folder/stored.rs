@@ -183,11 +183,7 @@ impl StoredLetters {
         } else {
             files.push(path.to_owned());
         }
-        Ok(StoredLetters {
-            files: files.into_iter(),
-            open: None,
-            line: Vec::new(),
-        })
+        Ok(StoredLetters { files: files.into_iter(), open: None, line: Vec::new() })
     }
 
     /// Returns the next letter and its line. A damaged line is an error that names the file; the next call continues
@@ -265,14 +261,9 @@ mod tests {
 
     fn again<T: Record + Clone>(record: T) -> (String, Vec<u8>) {
         let mut line = Vec::new();
-        LetterOut
-            .encode(&letter(record), &mut line)
-            .expect("every record can be a letter");
+        LetterOut.encode(&letter(record), &mut line).expect("every record can be a letter");
         let (at, record, origin) = take_again::<T>(&line).expect("it comes back");
-        assert_eq!(
-            (at, origin.as_deref()),
-            (Timestamp(1000), Some("orders.csv:7"))
-        );
+        assert_eq!((at, origin.as_deref()), (Timestamp(1000), Some("orders.csv:7")));
         let text = String::from_utf8(line).expect("JSON is text");
         (text, codec::encode(&record).expect("it was encoded before"))
     }
@@ -289,43 +280,25 @@ mod tests {
         let mut letters = StoredLetters::open(file.path()).expect("it is there");
         let mut next = || letters.next().expect("a letter").expect("it is JSON").0;
         let letter = next();
-        assert_eq!(
-            (letter.record, letter.raw_base64),
-            (Value::from("x\u{1}"), None)
-        );
+        assert_eq!((letter.record, letter.raw_base64), (Value::from("x\u{1}"), None));
         let letter = next();
-        assert_eq!(
-            (letter.id.as_str(), letter.operator.as_str()),
-            ("0a", "rows")
-        );
+        assert_eq!((letter.id.as_str(), letter.operator.as_str()), ("0a", "rows"));
         assert_eq!(letter.raw_base64.as_deref(), Some("/w=="));
-        assert_eq!(
-            (letter.key.as_deref(), letter.headers.len()),
-            (Some("k"), 1)
-        );
+        assert_eq!((letter.key.as_deref(), letter.headers.len()), (Some("k"), 1));
     }
 
     #[test]
     fn records_come_back_exactly_even_those_that_json_cannot_hold() {
         let (text, _) = again(("tide".to_owned(), 7));
-        assert!(
-            text.contains(r#""record":["tide",7]"#) && !text.contains("encoded"),
-            "{text}"
-        );
+        assert!(text.contains(r#""record":["tide",7]"#) && !text.contains("encoded"), "{text}");
         for number in [f64::NAN, f64::INFINITY, 0.1 + 0.2] {
             assert_eq!(again(number).1, codec::encode(&number).expect("a number"));
         }
         let by_pair = BTreeMap::from([((1, 2), 3)]);
-        assert_eq!(
-            again(by_pair.clone()).1,
-            codec::encode(&by_pair).expect("a map")
-        );
+        assert_eq!(again(by_pair.clone()).1, codec::encode(&by_pair).expect("a map"));
         let (bytes, _) = again(vec![0u8, 255, 128]);
         assert!(bytes.contains(r#""record":[0,255,128]"#), "{bytes}");
         let nothing: Option<Option<u8>> = Some(None);
-        assert_eq!(
-            again(nothing).1,
-            codec::encode(&nothing).expect("an option")
-        );
+        assert_eq!(again(nothing).1, codec::encode(&nothing).expect("an option"));
     }
 }

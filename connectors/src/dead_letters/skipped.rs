@@ -16,10 +16,7 @@ impl SkippedInputs {
             return input;
         }
         inputs.retain(|_, input| input.strong_count() > 0);
-        let input = Arc::new(SkippedInput {
-            name: name.to_owned(),
-            count: AtomicU64::new(0),
-        });
+        let input = Arc::new(SkippedInput { name: name.to_owned(), count: AtomicU64::new(0) });
         inputs.insert(name.to_owned(), Arc::downgrade(&input));
         input
     }

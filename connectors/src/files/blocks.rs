@@ -174,15 +174,11 @@ impl<F: BlockFormat> Source for BlockFileSource<F> {
 
     fn open(&self, context: &mut OpenContext<'_>) -> Result<BlockReader<F>> {
         let splits = match context.restored_splits()? {
-            Some(restored) => restored
-                .iter()
-                .map(|split| codec::decode(split))
-                .collect::<Result<_>>()?,
+            Some(restored) => {
+                restored.iter().map(|split| codec::decode(split)).collect::<Result<_>>()?
+            }
             None => {
-                let all = context
-                    .begun()
-                    .map_or_else(|| self.list(), codec::decode)?
-                    .into_iter();
+                let all = context.begun().map_or_else(|| self.list(), codec::decode)?.into_iter();
                 all.skip(context.subtask() as usize)
                     .step_by(context.parallelism() as usize)
                     .collect()

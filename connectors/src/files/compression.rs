@@ -96,10 +96,7 @@ pub(crate) struct ZstdFrames<R> {
 
 impl<R: BufRead> ZstdFrames<R> {
     pub(crate) fn new(input: R) -> Self {
-        ZstdFrames {
-            input,
-            frame: FrameDecoder::new(),
-        }
+        ZstdFrames { input, frame: FrameDecoder::new() }
     }
 
     /// Decodes a block, or starts a frame. Returns `false` at the end of the input.

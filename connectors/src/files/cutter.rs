@@ -242,10 +242,7 @@ mod tests {
         let line_end = LineEnd::CarriageReturn;
         let records = |text| records_of(text, Rules { line_end, ..CSV });
         assert_eq!(records("a,b\rc\r"), ["a,b\r", "c\r"]);
-        assert_eq!(
-            records("\"a\r\",b\r\"c\r\nd\""),
-            ["\"a\r\",b\r", "\"c\r\nd\""]
-        );
+        assert_eq!(records("\"a\r\",b\r\"c\r\nd\""), ["\"a\r\",b\r", "\"c\r\nd\""]);
         assert_eq!(records("1,\"a\r2,b\r"), ["1,\"a\r", "2,b\r"]);
     }
 

@@ -53,8 +53,7 @@ impl Decoded {
         self.text.resize(3 * bytes.len() + 16, 0);
         self.returned = 0;
         let (result, read, written) =
-            self.decoder
-                .decode_to_utf8_without_replacement(bytes, &mut self.text, is_last);
+            self.decoder.decode_to_utf8_without_replacement(bytes, &mut self.text, is_last);
         self.begin += read;
         self.text.truncate(written);
         match result {

@@ -25,10 +25,7 @@ struct Separator {
 
 impl Separator {
     fn new() -> Self {
-        Separator {
-            state: State::Before,
-            depth: 0,
-        }
+        Separator { state: State::Before, depth: 0 }
     }
 
     /// Replaces a piece by its elements, of which each ends with a newline. Returns their length.
@@ -113,12 +110,7 @@ pub(crate) struct Elements {
 
 impl Elements {
     pub(super) fn new(input: Input, can_grow: bool) -> Self {
-        Elements {
-            input,
-            separator: Separator::new(),
-            can_grow,
-            rest: None,
-        }
+        Elements { input, separator: Separator::new(), can_grow, rest: None }
     }
 }
 

@@ -122,10 +122,7 @@ impl Extent {
     fn new(work: &Work) -> Self {
         let sizes = work.splits.iter().map(Split::size);
         let size = work.follow.is_none().then(|| sizes.sum()).flatten();
-        Extent {
-            read: Arc::default(),
-            size,
-        }
+        Extent { read: Arc::default(), size }
     }
 
     /// Returns `true` if the files are read once, and can be read again.
@@ -186,14 +183,7 @@ impl Fetcher {
             Error::external(format_args!("can't start a thread to read files: {error}"))
         })?;
         let (events, emptied, thread) = (Some(events), Some(emptied), Some(spawned));
-        Ok(Fetcher {
-            events,
-            emptied,
-            is_awaited,
-            thread,
-            joins,
-            extent,
-        })
+        Ok(Fetcher { events, emptied, is_awaited, thread, joins, extent })
     }
 
     /// Returns the next event. `None` means that the waker will be called.
@@ -231,10 +221,7 @@ impl Drop for Fetcher {
         // The thread may wait at either channel, so both must be closed before the join.
         self.events = None;
         self.emptied = None;
-        if let Some(thread) = self
-            .thread
-            .take()
-            .filter(|thread| self.joins || thread.is_finished())
+        if let Some(thread) = self.thread.take().filter(|thread| self.joins || thread.is_finished())
         {
             let _ = thread.join();
         }
@@ -283,10 +270,7 @@ impl Thread {
     fn read_all(&self, work: &Work) -> Result<Result, Gone> {
         let mut before = 0;
         for (number, split) in work.splits.iter().enumerate() {
-            let (begin, size) = (
-                split.range.map_or(0, |range| range.0),
-                split.size().unwrap_or(0),
-            );
+            let (begin, size) = (split.range.map_or(0, |range| range.0), split.size().unwrap_or(0));
             let mut file = match self.open(split, number, work.options)? {
                 Ok(file) => file,
                 Err(error) => return Ok(Err(error)),

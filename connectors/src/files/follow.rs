@@ -70,10 +70,7 @@ pub(crate) fn restore(
             restored.returns.insert(identity.inode, identity);
         }
         let unknown = || identity::checksum(split.path.as_os_str().as_encoded_bytes());
-        if is_mine(
-            split.identity.map_or_else(unknown, |i| i.first_record),
-            share,
-        ) {
+        if is_mine(split.identity.map_or_else(unknown, |i| i.first_record), share) {
             mine.push(split);
         }
     }
@@ -126,9 +123,7 @@ impl<'a> Follower<'a> {
             thread,
             options: work.options,
             follow,
-            known: splits
-                .map(|(n, split)| (n, Followed::new(split, None)))
-                .collect(),
+            known: splits.map(|(n, split)| (n, Followed::new(split, None))).collect(),
             next: work.splits.len(),
             open: VecDeque::new(),
             search: Search::new(follow),
@@ -140,11 +135,7 @@ impl<'a> Follower<'a> {
         loop {
             let round = self.scan().and_then(|()| self.read());
             let paused = round.and_then(|caught_up| {
-                if caught_up {
-                    Ok(self.thread.pause(self.follow.every)?)
-                } else {
-                    Ok(())
-                }
+                if caught_up { Ok(self.thread.pause(self.follow.every)?) } else { Ok(()) }
             });
             match paused {
                 Ok(()) => {}
@@ -160,8 +151,7 @@ impl<'a> Follower<'a> {
         (split.identity, split.line_end) = (Some(found.identity), found.line_end);
         // The subtask must know the split before its first block, or a checkpoint would miss it.
         self.thread.send(Event::Found(self.next, split.clone()))?;
-        self.known
-            .insert(self.next, Followed::new(split, Some(found)));
+        self.known.insert(self.next, Followed::new(split, Some(found)));
         self.next += 1;
         Ok(())
     }

@@ -110,11 +110,7 @@ impl Followed {
             return Ok(false);
         }
         if now != before && now.is_regular {
-            let read = if self.is_compressed {
-                0
-            } else {
-                self.bytes_read()
-            };
+            let read = if self.is_compressed { 0 } else { self.bytes_read() };
             let head = Head::read(&self.split.path).ok();
             let identity = self.identity.filter(|_| now.length >= read);
             let Some((mut identity, head)) = identity.zip(head).filter(|(i, head)| head.has(i))
@@ -170,9 +166,7 @@ impl Followed {
 
     /// Updates a file that was renamed, copied or compressed.
     pub(super) fn move_to(&mut self, found: &Arrival) {
-        let is_renamed = self
-            .stamp
-            .is_some_and(|seen| seen.is_same_file(&found.stamp));
+        let is_renamed = self.stamp.is_some_and(|seen| seen.is_same_file(&found.stamp));
         if found.is_compressed && !is_renamed {
             // The open file is complete, and faster to read than its compressed copy.
             self.is_final = true;
@@ -220,11 +214,8 @@ impl Followed {
         if identity.first_record != found.identity.first_record {
             return None;
         }
-        let shrank = self
-            .split
-            .at
-            .as_ref()
-            .is_some_and(|at| found.stamp.length < at.plain_offset());
+        let shrank =
+            self.split.at.as_ref().is_some_and(|at| found.stamp.length < at.plain_offset());
         // The length of compressed data says nothing about the position in their content.
         if shrank && !found.is_compressed && found.stamp.is_regular {
             return None;
@@ -250,10 +241,7 @@ impl Followed {
 
     /// Returns `true` if the found path is a second link to this file.
     pub(super) fn is_linked_as(&self, found: &Arrival) -> bool {
-        self.missed == 0
-            && self
-                .stamp
-                .is_some_and(|stamp| stamp.is_same_file(&found.stamp))
+        self.missed == 0 && self.stamp.is_some_and(|stamp| stamp.is_same_file(&found.stamp))
     }
 
     /// Returns the relation of a found file to this one.

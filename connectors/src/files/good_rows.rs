@@ -33,11 +33,7 @@ pub(super) struct Rows {
 impl Rows {
     /// Begins a split. `has_good` is `true` if an earlier attempt has read a good row of it.
     pub(super) fn new(split: usize, has_good: bool) -> Self {
-        Rows {
-            split: Some(split),
-            has_good,
-            ..Rows::default()
-        }
+        Rows { split: Some(split), has_good, ..Rows::default() }
     }
 
     /// Counts a bad row.
@@ -81,20 +77,13 @@ impl<F: Format> Search<F> {
     ) -> Result<Self> {
         let splits = vec![Split::new(ranged.path.clone(), None)];
         let positions = ReadPositions::new(&splits);
-        let work = Work {
-            splits,
-            options,
-            follow: None,
-        };
+        let work = Work { splits, options, follow: None };
         let fetcher = Fetcher::start(work, waker.clone())?;
         // The readers of the ranges apply the source's policy.
         let bad = OnError::Skip.open("")?.share(None);
         let (options, origin) = ((options, waker), RecordOrigin::default());
         let reader = FileReader::new(format, options, fetcher, positions, bad, origin);
-        Ok(Search {
-            split: number,
-            reader: Box::new(reader),
-        })
+        Ok(Search { split: number, reader: Box::new(reader) })
     }
 
     /// Reads some rows. Returns `None` once there is a good one or the file is empty. Fails if all rows are bad.

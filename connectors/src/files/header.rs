@@ -14,11 +14,8 @@ pub(super) fn find(bytes: &[u8], options: ReadOptions, mut line: u64) -> Option<
         let end = options.rules.line_end.find(rest);
         let end = end.map_or(rest.len(), |at| at + 1);
         if !is_above(&rest[..end], options, line) {
-            let length = if options.has_header {
-                Cutter::first_end(options.rules, rest)
-            } else {
-                0
-            };
+            let length =
+                if options.has_header { Cutter::first_end(options.rules, rest) } else { 0 };
             return Some(begin..begin + length);
         }
         (begin, line) = (begin + end, line + 1);
@@ -29,9 +26,7 @@ pub(super) fn find(bytes: &[u8], options: ReadOptions, mut line: u64) -> Option<
 /// Returns how to cut the records of a file with this header.
 pub(super) fn framing(header: &[u8], options: ReadOptions) -> Framing {
     match (options.rules.framing, options.find_separator) {
-        (Framing::Quoted { .. }, Some(find)) => Framing::Quoted {
-            delimiter: find(header),
-        },
+        (Framing::Quoted { .. }, Some(find)) => Framing::Quoted { delimiter: find(header) },
         (framing, _) => framing,
     }
 }

@@ -79,10 +79,7 @@ impl Head {
         let mut input = Input::new(File::open(path)?)?;
         let is_compressed = input.is_compressed();
         let mut bytes = Vec::new();
-        let read = input
-            .by_ref()
-            .take(MAX_COVERED as u64)
-            .read_to_end(&mut bytes);
+        let read = input.by_ref().take(MAX_COVERED as u64).read_to_end(&mut bytes);
         let is_whole = match read {
             // A plain file may still grow; compressed data that end regularly count as complete.
             Ok(_) => is_compressed && bytes.len() < MAX_COVERED,
@@ -92,11 +89,7 @@ impl Head {
             Err(_) if is_compressed => true,
             Err(error) => return Err(error),
         };
-        Ok(Head {
-            bytes,
-            is_compressed,
-            is_whole,
-        })
+        Ok(Head { bytes, is_compressed, is_whole })
     }
 
     /// Reads the first bytes of an open, plain file, and leaves its position as it is.
@@ -112,11 +105,7 @@ impl Head {
             }
         }
         bytes.truncate(filled);
-        Ok(Head {
-            bytes,
-            is_compressed: false,
-            is_whole: false,
-        })
+        Ok(Head { bytes, is_compressed: false, is_whole: false })
     }
 
     /// Returns `true` if these bytes begin with the bytes that an identity covers.
@@ -176,9 +165,7 @@ impl Head {
         if options.has_header {
             let end = header::find(records, options, 1).map_or(records.len(), |found| found.end);
             if end < records.len()
-                || line_end
-                    .find_last(records)
-                    .is_some_and(|at| at + 1 == records.len())
+                || line_end.find_last(records).is_some_and(|at| at + 1 == records.len())
             {
                 records = &records[end..];
             } else if !self.is_whole && records.len() < MAX_COVERED {

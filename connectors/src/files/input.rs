@@ -57,8 +57,7 @@ impl Input {
             Input::Decoded(decoded) => return decoded.input.position(),
             Input::Elements(elements) => return elements.input.position(),
         };
-        file.and_then(|file| file.stream_position().ok())
-            .unwrap_or(0)
+        file.and_then(|file| file.stream_position().ok()).unwrap_or(0)
     }
 }
 
@@ -85,9 +84,7 @@ pub(crate) struct GzipMembers {
 impl GzipMembers {
     fn new(file: File) -> Self {
         let file = BufReader::with_capacity(1 << 16, file);
-        GzipMembers {
-            member: Some(GzDecoder::new(file)),
-        }
+        GzipMembers { member: Some(GzDecoder::new(file)) }
     }
 
     /// Begins the next member. Returns `false` at the end of the file.

@@ -96,10 +96,7 @@ pub(crate) struct LineEndSearch {
 
 impl LineEndSearch {
     pub(crate) fn new(rules: Rules, has_header: bool) -> Self {
-        let rules = Rules {
-            line_end: LineEnd::CarriageReturn,
-            ..rules
-        };
+        let rules = Rules { line_end: LineEnd::CarriageReturn, ..rules };
         LineEndSearch {
             rules,
             cutter: Cutter::new(rules),
@@ -112,8 +109,7 @@ impl LineEndSearch {
 
     /// Returns `true` if a pipe or a device has sent no newline for too long.
     pub(crate) fn is_overdue(&self) -> bool {
-        self.began
-            .is_some_and(|began| began.elapsed() >= STREAM_TIMEOUT)
+        self.began.is_some_and(|began| began.elapsed() >= STREAM_TIMEOUT)
     }
 
     /// Returns the end of the lines; `None` asks for more bytes. `bytes` begin with the file, and contain all of it if
@@ -151,11 +147,7 @@ impl LineEndSearch {
                 return None;
             }
         }
-        is_all.then_some(if self.has_returns {
-            LineEnd::CarriageReturn
-        } else {
-            LineEnd::Newline
-        })
+        is_all.then_some(if self.has_returns { LineEnd::CarriageReturn } else { LineEnd::Newline })
     }
 }
 
@@ -165,11 +157,7 @@ mod tests {
     use super::*;
 
     fn line_end(text: &str, framing: Framing, has_header: bool) -> LineEnd {
-        let rules = Rules {
-            framing,
-            line_end: LineEnd::default(),
-            max_record_bytes: 100,
-        };
+        let rules = Rules { framing, line_end: LineEnd::default(), max_record_bytes: 100 };
         let whole = LineEnd::read(text.as_bytes(), rules, has_header).unwrap();
         let mut search = LineEndSearch::new(rules, has_header);
         let pieces = (0..text.len()).map(|end| search.decide(&text.as_bytes()[..end], false));
@@ -218,11 +206,8 @@ mod tests {
     }
 
     fn line_end_of(text: &str) -> LineEnd {
-        let rules = Rules {
-            framing: Framing::Lines,
-            line_end: LineEnd::default(),
-            max_record_bytes: 100,
-        };
+        let rules =
+            Rules { framing: Framing::Lines, line_end: LineEnd::default(), max_record_bytes: 100 };
         LineEnd::read(text.as_bytes(), rules, false).unwrap()
     }
 }

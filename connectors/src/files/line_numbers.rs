@@ -24,11 +24,7 @@ struct Counted {
 impl LineNumbers {
     /// Describes a position: its line, or its offset if the line is too far away to be counted.
     pub(super) fn describe(&self, mark: &FileMark, line: u64, offset: u64) -> String {
-        let line = if mark.ranged {
-            self.line_at(mark, offset)
-        } else {
-            Some(line)
-        };
+        let line = if mark.ranged { self.line_at(mark, offset) } else { Some(line) };
         match line {
             Some(line) if mark.form.is_array => format!("record {line} of {}", mark.name),
             Some(line) => format!("{}:{line}", mark.name),
@@ -39,10 +35,7 @@ impl LineNumbers {
     fn line_at(&self, mark: &FileMark, offset: u64) -> Option<u64> {
         let mut counted = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         if counted.path.as_ref() != Some(&mark.path) || counted.offset > offset {
-            *counted = Counted {
-                path: Some(mark.path.clone()),
-                ..Counted::default()
-            };
+            *counted = Counted { path: Some(mark.path.clone()), ..Counted::default() };
         }
         if offset - counted.offset > MAX_COUNTED_BYTES {
             return None;

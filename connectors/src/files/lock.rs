@@ -82,11 +82,7 @@ impl FileLock {
             let mut file = file.map_err(|error| file_error("create", &path, &error))?;
             match try_share(&mut file, &path, &requester) {
                 Ok(Try::Held { taken_over }) => {
-                    return Ok(Some(FileLock {
-                        file,
-                        path,
-                        taken_over,
-                    }));
+                    return Ok(Some(FileLock { file, path, taken_over }));
                 }
                 Ok(Try::HeldBy(owner)) => return Err(refused(output, &owner, &requester)),
                 Ok(Try::Again) => {}
@@ -131,9 +127,7 @@ fn try_share(file: &mut File, path: &Path, requester: &Owner) -> io::Result<Try>
     file.rewind()?;
     file.read_to_string(&mut text)?;
     // A damaged line counts as an unknown owner, from which no run may take over.
-    let owners = text
-        .lines()
-        .map(|line| serde_json::from_str(line).unwrap_or_default());
+    let owners = text.lines().map(|line| serde_json::from_str(line).unwrap_or_default());
     let owners: Vec<Owner> = owners.collect();
     if owners.contains(requester) {
         return Ok(Try::Held { taken_over: false });
@@ -165,9 +159,7 @@ fn locked(tried: Result<(), TryLockError>) -> io::Result<bool> {
 #[cold]
 fn refused(output: &Path, owner: &Owner, requester: &Owner) -> Error {
     let output = output.display();
-    let Owner {
-        sink, job, process, ..
-    } = owner;
+    let Owner { sink, job, process, .. } = owner;
     if owner.run == requester.run {
         return Error::user(format_args!(
             "could not write to {output}: the sink '{sink}' of this job writes there too; give each sink a path of \

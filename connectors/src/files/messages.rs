@@ -132,11 +132,7 @@ impl<D: Decoder> BlockFormat for Messages<D> {
     #[inline]
     fn parse<'a>(&mut self, (): &(), bytes: &'a [u8]) -> Result<Parsed<'a, D::Item>, String> {
         let (raw, length) = frames::first(bytes, D::IS_TEXT);
-        Ok(Parsed {
-            decoded: self.0.decode(&Message::new(raw)),
-            raw,
-            length,
-        })
+        Ok(Parsed { decoded: self.0.decode(&Message::new(raw)), raw, length })
     }
 }
 

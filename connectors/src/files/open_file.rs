@@ -179,11 +179,7 @@ impl OpenFile {
 
     /// Returns the number of bytes that have been read of a plain file; 0 if it is converted.
     pub(crate) fn bytes_read(&self) -> u64 {
-        if self.form.is_plain() {
-            self.offset + self.filled as u64
-        } else {
-            0
-        }
+        if self.form.is_plain() { self.offset + self.filled as u64 } else { 0 }
     }
 
     /// Returns `true` while a plain file has a name in some folder.
@@ -323,11 +319,7 @@ impl OpenFile {
             self.begin_oversized();
         }
         // A recycled buffer is never truncated, because growing it again would fill it with zeros.
-        let size = self
-            .options
-            .block_bytes
-            .max(self.filled * 2)
-            .max(self.buffer.len());
+        let size = self.options.block_bytes.max(self.filled * 2).max(self.buffer.len());
         self.buffer.resize(size, 0);
         true
     }
@@ -371,10 +363,7 @@ impl OpenFile {
         newline?;
         self.line += 1;
         self.cutter = Cutter::new(self.options.rules);
-        self.whole = self
-            .cutter
-            .last_end(&self.buffer[..self.filled])
-            .unwrap_or(0);
+        self.whole = self.cutter.last_end(&self.buffer[..self.filled]).unwrap_or(0);
         self.oversized.take()
     }
 
@@ -441,14 +430,7 @@ impl OpenFile {
             self.end();
         }
         let mark = self.mark.clone().expect("the mark was made above");
-        Some(Block {
-            mark,
-            bytes,
-            start,
-            end,
-            line,
-            offset,
-        })
+        Some(Block { mark, bytes, start, end, line, offset })
     }
 
     /// Reads the header from the buffer, and returns its end.

@@ -50,12 +50,7 @@ impl PartFile {
         let file = options.open(&hidden);
         let file = file.map_err(|error| file_error("create", &hidden, &error))?;
         failpoint!("file_sink::after_create");
-        Ok(PartFile {
-            file,
-            hidden,
-            whole,
-            length: 0,
-        })
+        Ok(PartFile { file, hidden, whole, length: 0 })
     }
 
     /// Opens the hidden file of a part to append to it. `length` is its present length.
@@ -63,12 +58,7 @@ impl PartFile {
         let hidden = hidden(&whole);
         let file = File::options().append(true).open(&hidden);
         let file = file.map_err(|error| file_error("continue", &hidden, &error))?;
-        Ok(PartFile {
-            file,
-            hidden,
-            whole,
-            length,
-        })
+        Ok(PartFile { file, hidden, whole, length })
     }
 
     pub(crate) fn write(&mut self, bytes: &[u8]) -> Result {
@@ -137,12 +127,7 @@ pub(crate) fn remove(path: &Path) -> Result {
 
 impl PartFiles {
     pub(crate) fn new(target: Target, sync: bool) -> Self {
-        PartFiles {
-            target,
-            sync,
-            next: 0,
-            open: None,
-        }
+        PartFiles { target, sync, next: 0, open: None }
     }
 
     fn part_file(&mut self) -> Result<&mut PartFile> {
@@ -223,9 +208,7 @@ pub(crate) fn hidden(whole: &Path) -> PathBuf {
 /// Returns `true` for the names of parts, finished or not. They contain two numbers; in a job with checkpoints, three
 /// numbers and a random one.
 pub(crate) fn is_part_name(name: &str) -> bool {
-    let in_progress = name
-        .strip_prefix('.')
-        .and_then(|n| n.strip_suffix(".inprogress"));
+    let in_progress = name.strip_prefix('.').and_then(|n| n.strip_suffix(".inprogress"));
     let part_file = in_progress.unwrap_or(name);
     let Some(numbers) = part_file.strip_prefix("part-") else {
         return false;

@@ -27,9 +27,7 @@ pub(super) fn find_matches(pattern: &Path) -> Result<Vec<PathBuf>> {
             "invalid pattern '{pattern}': {why}; write [*] for a character that is not a wildcard"
         ))
     };
-    let text = pattern
-        .to_str()
-        .ok_or_else(|| invalid(&"it is not UTF-8"))?;
+    let text = pattern.to_str().ok_or_else(|| invalid(&"it is not UTF-8"))?;
     let mut found = Vec::new();
     for text in expand_braces(text) {
         let segments = text.split('/').filter(|segment| !segment.is_empty());
@@ -115,11 +113,7 @@ fn list(folder: &Path) -> Result<Vec<String>> {
 fn is_metadata(path: &Path, pattern: &str) -> bool {
     let names = path.iter().filter_map(|name| name.to_str());
     let mut marked = names.filter(|name| name.starts_with('_'));
-    let wanted = || {
-        pattern
-            .split('/')
-            .filter(|segment| segment.starts_with('_'))
-    };
+    let wanted = || pattern.split('/').filter(|segment| segment.starts_with('_'));
     marked.any(|name| !wanted().any(|segment| Pattern::new(segment).is_ok_and(|p| p.matches(name))))
 }
 
@@ -139,12 +133,8 @@ fn expand_braces(pattern: &str) -> Vec<String> {
             '}' if depth == 1 && !options.is_empty() => {
                 options.push(&pattern[from..at]);
                 let (before, after) = (&pattern[..begin], &pattern[at + 1..]);
-                let expanded = options
-                    .iter()
-                    .map(|option| format!("{before}{option}{after}"));
-                return expanded
-                    .flat_map(|pattern| expand_braces(&pattern))
-                    .collect();
+                let expanded = options.iter().map(|option| format!("{before}{option}{after}"));
+                return expanded.flat_map(|pattern| expand_braces(&pattern)).collect();
             }
             '}' => depth -= 1,
             _ => {}

@@ -38,14 +38,7 @@ pub(crate) struct Split {
 impl Split {
     /// Creates a split of a whole file, or of the records that begin in a range of it.
     pub(crate) fn new(path: Arc<Path>, range: Option<(u64, u64)>) -> Self {
-        Split {
-            path,
-            range,
-            at: None,
-            done: false,
-            identity: None,
-            line_end: None,
-        }
+        Split { path, range, at: None, done: false, identity: None, line_end: None }
     }
 }
 
@@ -105,10 +98,7 @@ pub(crate) struct Inputs {
 
 impl Inputs {
     pub(crate) fn new(paths: Vec<PathBuf>) -> Self {
-        Inputs {
-            paths: paths.into_iter().map(without_file_scheme).collect(),
-            recursive: true,
-        }
+        Inputs { paths: paths.into_iter().map(without_file_scheme).collect(), recursive: true }
     }
 
     /// Returns the files of a bounded source. Fails if there are none.
@@ -117,11 +107,7 @@ impl Inputs {
         if !files.is_empty() {
             return Ok(files);
         }
-        let names: Vec<_> = self
-            .paths
-            .iter()
-            .map(|path| path.display().to_string())
-            .collect();
+        let names: Vec<_> = self.paths.iter().map(|path| path.display().to_string()).collect();
         Err(Error::user(match names.as_slice() {
             [] => "no path was given; name a file or a folder to read".to_owned(),
             names => format!("no files found in {}; check the path", names.join(", ")),
@@ -187,9 +173,7 @@ fn remove_repetitions(files: Vec<Arc<Path>>) -> Vec<Arc<Path>> {
             kept.push(Some(path));
             continue;
         };
-        let nth = by_inode
-            .entry((meta.dev(), meta.ino()))
-            .or_insert(kept.len());
+        let nth = by_inode.entry((meta.dev(), meta.ino())).or_insert(kept.len());
         let other = kept.get(*nth).cloned().flatten();
         let Some(other) = other.filter(|other| is_same_file(other, &path, meta.nlink())) else {
             kept.push(Some(path));
@@ -315,10 +299,7 @@ fn is_splittable(path: &Path, options: ReadOptions) -> Result<bool> {
 pub(crate) fn unreadable(path: &Path, error: &io::Error) -> Error {
     let hint = match (error.kind(), std::env::current_dir()) {
         (ErrorKind::NotFound, Ok(folder)) if path.is_relative() => {
-            format!(
-                "; check the path, which is relative to {}",
-                folder.display()
-            )
+            format!("; check the path, which is relative to {}", folder.display())
         }
         (ErrorKind::NotFound, _) => "; check the path".to_owned(),
         (ErrorKind::PermissionDenied, _) => "; let this user read it".to_owned(),
@@ -331,11 +312,7 @@ pub(crate) fn unreadable(path: &Path, error: &io::Error) -> Error {
 /// Returns the error of a split whose file can't be opened.
 #[cold]
 pub(super) fn missing(split: &Split, error: &io::Error) -> Error {
-    let Some(at) = split
-        .at
-        .as_ref()
-        .filter(|_| error.kind() == io::ErrorKind::NotFound)
-    else {
+    let Some(at) = split.at.as_ref().filter(|_| error.kind() == io::ErrorKind::NotFound) else {
         return unreadable(&split.path, error);
     };
     Error::external(format_args!(

@@ -44,13 +44,8 @@ impl ReadPosition {
 }
 
 /// A saved split: path, range, position, `true` if it is read to its end, identity.
-type Saved = (
-    Vec<u8>,
-    Option<(u64, u64)>,
-    Option<(u64, u64, Option<Vec<u8>>)>,
-    bool,
-    Option<Identity>,
-);
+type Saved =
+    (Vec<u8>, Option<(u64, u64)>, Option<(u64, u64, Option<Vec<u8>>)>, bool, Option<Identity>);
 
 pub(crate) fn encode(split: &Split) -> Result<Vec<u8>> {
     let path = split.path.as_os_str().as_bytes().to_vec();
@@ -60,13 +55,7 @@ pub(crate) fn encode(split: &Split) -> Result<Vec<u8>> {
     if !form.is_plain() {
         let has_returns = split.line_end == Some(LineEnd::CarriageReturn);
         let encoding = form.encoding.map(Encoding::name).unwrap_or_default();
-        return codec::encode(&(
-            CONVERSION_VERSION,
-            saved,
-            has_returns,
-            encoding,
-            form.is_array,
-        ));
+        return codec::encode(&(CONVERSION_VERSION, saved, has_returns, encoding, form.is_array));
     }
     let version = match split.line_end {
         Some(LineEnd::CarriageReturn) => CARRIAGE_RETURNS,
@@ -84,10 +73,7 @@ pub(crate) fn decode(bytes: &[u8]) -> Result<Split> {
             let (_, saved, returns, encoding, is_array) =
                 codec::decode::<(u8, Saved, bool, String, bool)>(bytes)?;
             has_returns = returns;
-            form = Form {
-                encoding: Encoding::for_label(encoding.as_bytes()),
-                is_array,
-            };
+            form = Form { encoding: Encoding::for_label(encoding.as_bytes()), is_array };
             saved
         }
         Some(&WITHOUT_IDENTITY) => {
@@ -101,12 +87,7 @@ pub(crate) fn decode(bytes: &[u8]) -> Result<Split> {
             ));
         }
     };
-    let at = at.map(|(offset, line, header)| ReadPosition {
-        offset,
-        line,
-        header,
-        form,
-    });
+    let at = at.map(|(offset, line, header)| ReadPosition { offset, line, header, form });
     let path: Arc<Path> = Path::new(OsStr::from_bytes(&path)).into();
     // A position must mean the same record again. Without one, the file's first bytes decide.
     let line_end = match bytes.first() {
@@ -114,14 +95,7 @@ pub(crate) fn decode(bytes: &[u8]) -> Result<Split> {
         Some(&CONVERSION_VERSION) if has_returns => Some(LineEnd::CarriageReturn),
         _ => (at.is_some() || identity.is_some()).then_some(LineEnd::Newline),
     };
-    Ok(Split {
-        path,
-        range,
-        at,
-        done,
-        identity,
-        line_end,
-    })
+    Ok(Split { path, range, at, done, identity, line_end })
 }
 
 /// The splits of one reader, by the numbers that the reading thread gave them.
@@ -200,12 +174,7 @@ impl ReadPositions {
             if let Some((mark, line, offset)) = entry.newest.take() {
                 let header = (!mark.provisional).then(|| mark.header.clone());
                 entry.split.line_end = Some(mark.line_end);
-                entry.split.at = Some(ReadPosition {
-                    offset,
-                    line,
-                    header,
-                    form: mark.form,
-                });
+                entry.split.at = Some(ReadPosition { offset, line, header, form: mark.form });
             }
             encode(&entry.split)
         });
@@ -246,13 +215,8 @@ mod tests {
     #[test]
     fn positions_of_older_versions_are_restored() {
         // As earlier versions saved them: version, path, range, position, whether it is done.
-        let saved = (
-            1u8,
-            &b"/tmp/a"[..],
-            None::<(u64, u64)>,
-            Some((7u64, 3u64, Some(vec![b'h']))),
-            false,
-        );
+        let saved =
+            (1u8, &b"/tmp/a"[..], None::<(u64, u64)>, Some((7u64, 3u64, Some(vec![b'h']))), false);
         let split = decode(&codec::encode(&saved).unwrap()).unwrap();
         assert_eq!((&*split.path, split.identity), (Path::new("/tmp/a"), None));
         let at = split.at.unwrap();

@@ -118,11 +118,7 @@ impl<F: Format> FileReader<F> {
             }
             Some(Event::Oversized(oversized)) => self.refuse(oversized)?,
             Some(Event::Block(block)) => {
-                if self
-                    .mark
-                    .as_ref()
-                    .is_none_or(|mark| !Arc::ptr_eq(mark, &block.mark))
-                {
+                if self.mark.as_ref().is_none_or(|mark| !Arc::ptr_eq(mark, &block.mark)) {
                     self.enter(&block.mark);
                     self.framing = header::framing(&block.mark.header, self.setup.0);
                     // An unusable header is reported at the first line.
@@ -153,8 +149,7 @@ impl<F: Format> FileReader<F> {
         }
         self.mark = Some(mark.clone());
         let (mark, lines) = (mark.clone(), self.lines.clone());
-        self.origin
-            .enter(move |line, offset| lines.describe(&mark, line, offset));
+        self.origin.enter(move |line, offset| lines.describe(&mark, line, offset));
     }
 
     /// Ends a split. Fails if its file has bad rows only, or starts to search other ranges for a good one.
@@ -215,14 +210,7 @@ impl<F: Format> FileReader<F> {
 
     #[cold]
     fn refuse(&mut self, oversized: Oversized) -> Result {
-        let Oversized {
-            mark,
-            raw,
-            length,
-            line,
-            offset,
-            behind,
-        } = oversized;
+        let Oversized { mark, raw, length, line, offset, behind } = oversized;
         self.enter(&mark);
         self.origin.set(line, offset);
         self.note(&mark, behind.0, behind.1);
@@ -255,11 +243,7 @@ impl<F: Format> FileReader<F> {
         out: &mut C,
     ) -> Result<(usize, usize)> {
         let (mut parsed, mut emitted) = (0, 0);
-        let Rules {
-            framing,
-            line_end,
-            max_record_bytes,
-        } = self.rules;
+        let Rules { framing, line_end, max_record_bytes } = self.rules;
         while parsed < budget {
             let rest = &block.bytes[block.start..block.end];
             if rest.is_empty() {
@@ -270,11 +254,7 @@ impl<F: Format> FileReader<F> {
             let (record, is_rest) = (trimmed(&rest[..end]), line_end.is_rest(&rest[..end]));
             let (line, offset) = (block.line, block.offset);
             self.origin.set(line, offset);
-            let lines = if framing == Framing::Lines {
-                1
-            } else {
-                line_end.count(&rest[..end])
-            };
+            let lines = if framing == Framing::Lines { 1 } else { line_end.count(&rest[..end]) };
             block.line += lines;
             block.offset += end as u64;
             block.start += end;
@@ -326,9 +306,7 @@ fn name_encoding(reason: &str, form: Form) -> String {
         return reason.to_owned();
     };
     // The position names the line, in which a byte is hard to find.
-    let after = after
-        .split_once(" (byte ")
-        .map_or(after, |(after, _)| after);
+    let after = after.split_once(" (byte ").map_or(after, |(after, _)| after);
     match form.encoding {
         Some(encoding) => format!("{before}not {} text{after}", encoding.name()),
         None => format!(

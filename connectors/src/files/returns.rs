@@ -27,10 +27,7 @@ pub(super) struct Returns {
 impl Returns {
     /// Starts with the files in the checkpoint.
     pub(super) fn new(recognized: HashMap<u64, Identity>) -> Self {
-        Returns {
-            recognized,
-            waiting: HashMap::new(),
-        }
+        Returns { recognized, waiting: HashMap::new() }
     }
 
     /// Forgets waiting files that no longer exist.
@@ -49,11 +46,8 @@ impl Returns {
     ) -> Option<(LineEnd, Option<Identity>)> {
         let recognized = self.recognized.get(&stamp.inode);
         let is_recognized = recognized.is_some_and(|identity| head.has(identity));
-        let line_end = if is_recognized {
-            LineEnd::CarriageReturn
-        } else {
-            head.line_end(path, options)
-        };
+        let line_end =
+            if is_recognized { LineEnd::CarriageReturn } else { head.line_end(path, options) };
         options.rules.line_end = line_end;
         let identity = head.identity(stamp, options);
         let is_certain = is_recognized || head.is_compressed || line_end == LineEnd::Newline;

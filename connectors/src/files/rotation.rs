@@ -49,9 +49,7 @@ fn name(path: &Path) -> Option<&str> {
 }
 
 fn uncompressed(name: &str) -> &str {
-    name.strip_suffix(".gz")
-        .or(name.strip_suffix(".zst"))
-        .unwrap_or(name)
+    name.strip_suffix(".gz").or(name.strip_suffix(".zst")).unwrap_or(name)
 }
 
 /// Returns the name that a log has while it is written: `app.log` for `app.log.1` and `app-20240102.log`.

@@ -73,11 +73,7 @@ impl Search {
             folders,
             logs: logs
                 .into_iter()
-                .map(|path| Log {
-                    path,
-                    last: None,
-                    is_matched: false,
-                })
+                .map(|path| Log { path, last: None, is_matched: false })
                 .collect(),
             patterns,
             has_matched: false,
@@ -120,11 +116,7 @@ impl Search {
         });
         let last = self.has_matched.then_some(None);
         self.has_matched = true;
-        self.logs.extend(files.into_iter().map(|path| Log {
-            path,
-            last,
-            is_matched: true,
-        }));
+        self.logs.extend(files.into_iter().map(|path| Log { path, last, is_matched: true }));
         Ok(folders.into_iter().collect())
     }
 
@@ -182,8 +174,7 @@ impl Follower<'_> {
         let mut found = self.search.list(self.follow.inputs.recursive)?;
         let lost = self.find_at_home(&mut found)?;
         let restored = self.follow.restored.newest.is_some();
-        self.search
-            .add_rotated(&mut found, !lost.is_empty(), restored);
+        self.search.add_rotated(&mut found, !lost.is_empty(), restored);
         let arrivals = self.identify(found)?;
         let mut new_files = self.find_moved(arrivals, &lost)?;
         new_files.sort_by_key(|file| file.stamp.modified);
@@ -207,8 +198,7 @@ impl Follower<'_> {
             if known.update_at_path(now.or_else(|| Stamp::of(&path)))? {
                 found.remove(&path);
                 if let Some(identity) = known.identity.filter(|_| known.identity != before) {
-                    self.thread
-                        .send(Event::Identified(number, path, identity))?;
+                    self.thread.send(Event::Identified(number, path, identity))?;
                 }
                 known.missed = 0;
                 continue;
@@ -268,14 +258,9 @@ impl Follower<'_> {
                 None => {
                     self.search.ignored.insert(path, stamp);
                 }
-                Some(identity) => arrivals.push(Arrival {
-                    path,
-                    stamp,
-                    role,
-                    identity,
-                    is_compressed,
-                    line_end,
-                }),
+                Some(identity) => {
+                    arrivals.push(Arrival { path, stamp, role, identity, is_compressed, line_end })
+                }
             }
         }
         Ok(arrivals)
@@ -330,8 +315,7 @@ impl Follower<'_> {
                 known.move_to(arrival);
                 self.search.seen = self.search.seen.max(arrival.stamp.modified);
                 let (path, identity) = (arrival.path.clone(), arrival.identity);
-                self.thread
-                    .send(Event::Identified(number, path, identity))?;
+                self.thread.send(Event::Identified(number, path, identity))?;
             }
         }
         let others = arrivals.into_iter().enumerate();
@@ -379,22 +363,13 @@ impl Follower<'_> {
             // During a rotation, a forgotten log would count as one that was never read.
             return Ok(());
         }
-        let rotated = self
-            .known
-            .iter()
-            .filter(|(_, known)| known.role != Role::Input);
+        let rotated = self.known.iter().filter(|(_, known)| known.role != Role::Input);
         let age = |known: &Followed| known.identity.map(|identity| identity.modified);
-        let mut rotated: Vec<_> = rotated
-            .map(|(number, known)| (age(known), *number))
-            .collect();
+        let mut rotated: Vec<_> = rotated.map(|(number, known)| (age(known), *number)).collect();
         rotated.sort_unstable();
         let old = rotated.len().saturating_sub(MAX_ROTATED);
         for (_, number) in rotated.into_iter().take(old) {
-            if self
-                .known
-                .get(&number)
-                .is_some_and(|known| !known.has_changed)
-            {
+            if self.known.get(&number).is_some_and(|known| !known.has_changed) {
                 self.forget(number)?;
             }
         }

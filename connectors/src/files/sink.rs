@@ -253,10 +253,7 @@ impl<E> FileSink<E> {
         if meta.is_dir() {
             return Ok(());
         }
-        Err(Error::user(format_args!(
-            "can't write into {}: it is not a folder",
-            folder.display()
-        )))
+        Err(Error::user(format_args!("can't write into {}: it is not a folder", folder.display())))
     }
 
     /// Returns the parts of earlier runs. Fails if the folder has other files.
@@ -345,10 +342,7 @@ impl<E> FileSink<E> {
                 let prefix = format!("part-{subtask}-{attempt}");
                 WriterThread::start(StagedParts::new(path, prefix, sync), waker)?
             } else {
-                let target = Target::PartFiles {
-                    folder: path,
-                    subtask,
-                };
+                let target = Target::PartFiles { folder: path, subtask };
                 WriterThread::start(PartFiles::new(target, sync), waker)?
             };
             return Ok(thread);
@@ -368,11 +362,7 @@ impl<T: 'static, E: Encode<T>> Sink<T> for FileSink<E> {
 
     fn check(&self) -> Result {
         local_path(&self.path).map_err(Error::user)?;
-        if self.single {
-            self.check_single()
-        } else {
-            self.earlier_part_files().map(drop)
-        }
+        if self.single { self.check_single() } else { self.earlier_part_files().map(drop) }
     }
 
     fn is_region_bound(&self) -> bool {
@@ -428,19 +418,11 @@ impl<T: 'static, E: Encode<T>> Sink<T> for FileSink<E> {
             RollingEncoder::new(encode, self.rolling, clock)
         };
         let writer = BufferedWriter::new(encoder, thread);
-        Ok(if staged {
-            writer.with_two_phase(RollingEncoder::at_barrier::<T>)
-        } else {
-            writer
-        })
+        Ok(if staged { writer.with_two_phase(RollingEncoder::at_barrier::<T>) } else { writer })
     }
 
     fn state_parameters(&self) -> StateParameters {
-        let kind = if self.single {
-            "single file"
-        } else {
-            "part files"
-        };
+        let kind = if self.single { "single file" } else { "part files" };
 
         // Output may move together with its path, and the recovery fails for each file that is missing there.
         let path = self.path.clone();

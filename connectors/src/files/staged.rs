@@ -21,11 +21,7 @@ pub(crate) enum Committable {
     /// The form of [`Committable::File`] in older checkpoints.
     Single { length: u64, ended: bool },
     /// A single file: its length at the checkpoint, `true` at the end of the input, and its last bytes to recognize it.
-    File {
-        length: u64,
-        ended: bool,
-        tail: Vec<u8>,
-    },
+    File { length: u64, ended: bool, tail: Vec<u8> },
 }
 
 /// The longest tail of a [`Committable::File`].
@@ -34,11 +30,9 @@ const MAX_TAIL: u64 = 64;
 impl Committable {
     pub(crate) fn decode(bytes: &[u8]) -> Result<Self> {
         Ok(match codec::decode(bytes)? {
-            Committable::Single { length, ended } => Committable::File {
-                length,
-                ended,
-                tail: Vec::new(),
-            },
+            Committable::Single { length, ended } => {
+                Committable::File { length, ended, tail: Vec::new() }
+            }
             committable => committable,
         })
     }
@@ -234,12 +228,7 @@ impl SingleFileState {
             }
             return Ok(SingleFileState::New);
         };
-        let Committable::File {
-            length,
-            ended,
-            tail,
-        } = Committable::decode(newest)?
-        else {
+        let Committable::File { length, ended, tail } = Committable::decode(newest)? else {
             return Err(wrong_output_kind());
         };
         if taken_over && hidden.exists() {
@@ -336,9 +325,9 @@ impl BlockingWriter for StagedFile {
     fn write(&mut self, bytes: &mut Vec<u8>) -> Result {
         match self.part_file()? {
             Some(part_file) => part_file.write(bytes),
-            None => Err(Error::internal(
-                "records came for a file that a checkpoint says is complete",
-            )),
+            None => {
+                Err(Error::internal("records came for a file that a checkpoint says is complete"))
+            }
         }
     }
 
@@ -368,20 +357,11 @@ impl BlockingWriter for StagedFile {
             SingleFileState::New | SingleFileState::GoesOn(_) => hidden(&self.path),
         };
         let tail = read_tail(&path, length).map_err(|error| file_error("read", &path, &error))?;
-        codec::encode(&Committable::File {
-            length,
-            ended,
-            tail,
-        })
+        codec::encode(&Committable::File { length, ended, tail })
     }
 
     fn commit(&mut self, committable: Vec<u8>, last: bool) -> Result {
-        let Committable::File {
-            length,
-            ended,
-            tail,
-        } = Committable::decode(&committable)?
-        else {
+        let Committable::File { length, ended, tail } = Committable::decode(&committable)? else {
             return Err(wrong_output_kind());
         };
         if !(last && ended) {
@@ -429,10 +409,7 @@ mod tests {
         let folder = tempfile::tempdir().unwrap();
         let path = folder.path().join("out");
         fs::write(hidden(&path), "1\n2\n3").unwrap();
-        let older = codec::encode(&Committable::Single {
-            length: 4,
-            ended: false,
-        });
+        let older = codec::encode(&Committable::Single { length: 4, ended: false });
         let begun = SingleFileState::recover(&path, Some(&older.unwrap()), false).unwrap();
         assert_eq!(begun, SingleFileState::GoesOn(4));
         assert_eq!(fs::read_to_string(hidden(&path)).unwrap(), "1\n2\n");

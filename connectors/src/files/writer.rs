@@ -19,11 +19,7 @@ pub(crate) struct Rolling {
 /// Returns limits that are never reached.
 impl Default for Rolling {
     fn default() -> Self {
-        Rolling {
-            bytes: u64::MAX,
-            records: u64::MAX,
-            every: None,
-        }
+        Rolling { bytes: u64::MAX, records: u64::MAX, every: None }
     }
 }
 
@@ -51,13 +47,7 @@ pub struct RollingEncoder<E> {
 impl<E> RollingEncoder<E> {
     /// Creates an encoder for a folder of parts.
     pub(crate) fn new(encode: E, rolling: Rolling, clock: Clock) -> Self {
-        RollingEncoder {
-            encode,
-            rolling,
-            clock,
-            current: None,
-            single: false,
-        }
+        RollingEncoder { encode, rolling, clock, current: None, single: false }
     }
 
     /// Creates an encoder for a single file.
@@ -73,11 +63,7 @@ impl<E> RollingEncoder<E> {
             SingleFileState::New | SingleFileState::GoesOn(0) => encoder.encode.begin(),
             SingleFileState::GoesOn(_) => encoder.encode.go_on(),
         }
-        encoder.current = Some(RollingFile {
-            bytes: 0,
-            records: 0,
-            due: Timestamp::MAX,
-        });
+        encoder.current = Some(RollingFile { bytes: 0, records: 0, due: Timestamp::MAX });
         encoder
     }
 
@@ -121,15 +107,9 @@ impl<T: 'static, E: Encode<T>> FillBuffer<T> for RollingEncoder<E> {
             Some(current) => current,
             None => {
                 self.encode.begin();
-                let due = self
-                    .rolling
-                    .every
-                    .map_or(Timestamp::MAX, |age| self.clock.monotonic() + age);
-                self.current.insert(RollingFile {
-                    bytes: 0,
-                    records: 0,
-                    due,
-                })
+                let due =
+                    self.rolling.every.map_or(Timestamp::MAX, |age| self.clock.monotonic() + age);
+                self.current.insert(RollingFile { bytes: 0, records: 0, due })
             }
         };
         let before = buffer.items.len();
@@ -151,10 +131,7 @@ impl<T: 'static, E: Encode<T>> FillBuffer<T> for RollingEncoder<E> {
     /// Rolls a part that has reached its age. Other records stay in the buffer, because readers see whole parts only.
     fn end_turn(&mut self, now: Timestamp, buffer: &mut ThreadBuffer) -> Result<Timestamp> {
         buffer.thread.pump()?;
-        let due = self
-            .current
-            .as_ref()
-            .map_or(Timestamp::MAX, |current| current.due);
+        let due = self.current.as_ref().map_or(Timestamp::MAX, |current| current.due);
         let monotonic = self.clock.monotonic();
         if due > monotonic {
             return Ok(due.rebased(monotonic, now));

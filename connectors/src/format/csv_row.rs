@@ -76,11 +76,7 @@ impl<T: DeserializeOwned + 'static> CsvRow<T> {
         if let Some(reader) = &mut self.reader {
             return reader.decode(row);
         }
-        let mut reader = self
-            .options
-            .clone()
-            .unwrap_or_default()
-            .delimiter(self.delimiter);
+        let mut reader = self.options.clone().unwrap_or_default().delimiter(self.delimiter);
         reader.begin(self.header().as_bytes())?;
         self.reader.insert(reader).decode(row)
     }
@@ -91,19 +87,13 @@ impl<T: DeserializeOwned + 'static> Decoder for CsvRow<T> {
     const IS_TEXT: bool = true;
 
     fn check(&self) -> Result {
-        self.options
-            .iter()
-            .try_for_each(Csv::check_settings)
-            .map_err(Error::user)
+        self.options.iter().try_for_each(Csv::check_settings).map_err(Error::user)
     }
 
     #[inline]
     fn decode(&mut self, message: &Message<'_>) -> Decoded<T> {
         let row = message.bytes();
-        let row = row
-            .strip_suffix(b"\r\n")
-            .or(row.strip_suffix(b"\n"))
-            .unwrap_or(row);
+        let row = row.strip_suffix(b"\r\n").or(row.strip_suffix(b"\n")).unwrap_or(row);
         match self.read(row) {
             Ok(record) => record.map_or(Decoded::Skip, Decoded::Record),
             Err(Bad::Record(reason)) if reason.contains(" set .") => {

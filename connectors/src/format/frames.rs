@@ -28,13 +28,7 @@ pub(crate) fn append<T, E: Encoder<T>>(
 #[inline]
 pub(crate) fn first(frames: &[u8], is_text: bool) -> (&[u8], usize) {
     let (message, length) = first_complete(frames, is_text).unwrap_or((frames, frames.len()));
-    (
-        message
-            .strip_suffix(b"\r")
-            .filter(|_| is_text)
-            .unwrap_or(message),
-        length,
-    )
+    (message.strip_suffix(b"\r").filter(|_| is_text).unwrap_or(message), length)
 }
 
 #[inline]
@@ -66,9 +60,7 @@ pub(crate) fn read(
     if end > 0 || buffer.is_empty() {
         input.consume(end);
     } else if is_text {
-        let length = input
-            .take(max_bytes as u64 + 1)
-            .read_until(b'\n', &mut frames)?;
+        let length = input.take(max_bytes as u64 + 1).read_until(b'\n', &mut frames)?;
         check_length(length as u64, max_bytes)?;
     } else {
         let length = varint::read(input)?;

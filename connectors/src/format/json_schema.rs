@@ -74,10 +74,7 @@ impl<T> JsonSchema<T> {
 
     /// Lets a sink write records that don't fit its schema. Use it if `Serialize` and `Deserialize` of the type differ.
     pub fn skip_type_check(self) -> Self {
-        JsonSchema {
-            checks_type: false,
-            ..self
-        }
+        JsonSchema { checks_type: false, ..self }
     }
 }
 
@@ -156,11 +153,7 @@ impl<T: Serialize + DeserializeOwned + 'static> Encoder<T> for JsonSchema<T> {
             return crate::json::write(value, out);
         };
 
-        let mut writer = write::Writer {
-            schema,
-            is_strict: self.checks_type,
-            out,
-        };
+        let mut writer = write::Writer { schema, is_strict: self.checks_type, out };
         let written = Tree::of(value).and_then(|tree| writer.write(&tree, schema.root));
         written.map_err(|misfit| format!("the schema {}", misfit.explain::<T>()))
     }

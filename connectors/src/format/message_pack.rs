@@ -46,10 +46,7 @@ impl<T: DeserializeOwned + 'static> Decoder for MessagePack<T> {
     fn decode(&mut self, message: &Message<'_>) -> Decoded<T> {
         read(message.bytes())
             .map_err(|misfit| {
-                format!(
-                    "it is not the MessagePack expected: {}",
-                    misfit.describe("key")
-                )
+                format!("it is not the MessagePack expected: {}", misfit.describe("key"))
             })
             .into()
     }
@@ -70,9 +67,7 @@ fn read<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, Misfit> {
         Ok(record) if notes.is_exact() => Ok(record),
         first => {
             let first = first.map_err(|error| notes.locate(error));
-            notes.read_again(first, false, || {
-                read_whole(bytes, |input| tree::parse(input)).ok()
-            })
+            notes.read_again(first, false, || read_whole(bytes, |input| tree::parse(input)).ok())
         }
     }
 }

@@ -18,20 +18,12 @@ mod protobuf;
 #[cfg(feature = "schema-registry")]
 mod registry;
 #[cfg(test)]
-#[cfg(all(
-    feature = "avro",
-    feature = "msgpack",
-    feature = "protobuf",
-    feature = "socket"
-))]
+#[cfg(all(feature = "avro", feature = "msgpack", feature = "protobuf", feature = "socket"))]
 mod tests;
 #[cfg(feature = "schema-registry")]
 pub mod unscaled;
 #[cfg(any(feature = "files", feature = "socket"))]
-#[cfg_attr(
-    not(feature = "avro"),
-    allow(dead_code, reason = "only Avro needs all of it")
-)]
+#[cfg_attr(not(feature = "avro"), allow(dead_code, reason = "only Avro needs all of it"))]
 mod varint;
 
 #[cfg(feature = "avro")]
@@ -218,10 +210,7 @@ impl<'a> Message<'a> {
     pub fn header(&self, name: &str) -> Option<&'a [u8]> {
         #[cfg(feature = "kafka")]
         if let Some(headers) = self.headers {
-            return list_headers(headers)
-                .filter(|(key, _)| *key == name)
-                .last()?
-                .1;
+            return list_headers(headers).filter(|(key, _)| *key == name).last()?.1;
         }
         None
     }

@@ -105,15 +105,12 @@ impl<T: Serialize + DeserializeOwned> Mapping<T> for Described {
             message?.get_field(*number)?.kind().as_message().cloned()
         });
 
-        let fields = message
-            .iter()
-            .flat_map(MessageDescriptor::fields)
-            .map(|field| OwnField {
-                number: field.number(),
-                name: Some(field.name().to_owned()),
-                kinds: vec![outline::keyword(field.field_descriptor_proto().r#type())],
-                is_repeated: field.is_list() || field.is_map(),
-            });
+        let fields = message.iter().flat_map(MessageDescriptor::fields).map(|field| OwnField {
+            number: field.number(),
+            name: Some(field.name().to_owned()),
+            kinds: vec![outline::keyword(field.field_descriptor_proto().r#type())],
+            is_repeated: field.is_list() || field.is_map(),
+        });
         fields.collect()
     }
 }
@@ -156,9 +153,7 @@ fn decode_descriptors(set: &[u8]) -> Result<DescriptorPool, String> {
     };
 
     // The library panics while it describes another syntax.
-    let files = FileDescriptorSet::decode(set)
-        .map_err(|error| invalid(&error))?
-        .file;
+    let files = FileDescriptorSet::decode(set).map_err(|error| invalid(&error))?.file;
     if let Some(file) = files
         .iter()
         .find(|file| !matches!(file.syntax.as_deref(), None | Some("proto2" | "proto3")))
@@ -214,10 +209,7 @@ impl<T, M> Protobuf<T, M> {
 
     /// Trusts that the fields of the message have the same numbers and types in the registry, whatever their names are.
     pub fn skip_type_check(self) -> Self {
-        Protobuf {
-            checks_type: false,
-            ..self
-        }
+        Protobuf { checks_type: false, ..self }
     }
 }
 
@@ -242,9 +234,7 @@ fn find_messages<T>(
 ) -> Result<MessageNames, String> {
     let outline = Outline::parse(schema.expect(KIND)?)?;
     if let Some(mapping) = compared {
-        fit::check(&outline, name, direction, |path, likely| {
-            mapping.fields(path, likely)
-        })?;
+        fit::check(&outline, name, direction, |path, likely| mapping.fields(path, likely))?;
     }
     Ok(outline.names)
 }
@@ -272,9 +262,7 @@ impl<T: 'static, M: Mapping<T>> Decoder for Protobuf<T, M> {
     }
 
     fn open(&mut self, format: &FormatContext<'_>, subtask: &OpenContext<'_>) -> Result {
-        self.schemas
-            .iter_mut()
-            .for_each(|schemas| schemas.open(format, subtask));
+        self.schemas.iter_mut().for_each(|schemas| schemas.open(format, subtask));
         Ok(())
     }
 
@@ -288,12 +276,7 @@ impl<T: 'static, M: Mapping<T>> Decoder for Protobuf<T, M> {
             message,
             &self.registration.subject,
             |schema| {
-                find_messages(
-                    schema,
-                    name,
-                    self.checks_type.then_some(mapping),
-                    Direction::Reading,
-                )
+                find_messages(schema, name, self.checks_type.then_some(mapping), Direction::Reading)
             },
             |messages, place, mut payload| {
                 let found = match place {
@@ -324,9 +307,7 @@ impl<T: 'static, M: Mapping<T>> Encoder<T> for Protobuf<T, M> {
             let found = find_messages(schema, name, compared, Direction::Writing)?
                 .into_iter()
                 .find(|(_, known)| known == name);
-            found
-                .map(|(indexes, _)| indexes)
-                .ok_or_else(|| format!("has no message {name}"))
+            found.map(|(indexes, _)| indexes).ok_or_else(|| format!("has no message {name}"))
         };
         let (mut prefix, indexes) = self.registration.resolve(
             &schemas.registry,
@@ -337,9 +318,7 @@ impl<T: 'static, M: Mapping<T>> Encoder<T> for Protobuf<T, M> {
         if indexes != [0] {
             varint::append(zigzag(indexes.len() as i64), &mut prefix);
         }
-        indexes
-            .iter()
-            .for_each(|index| varint::append(zigzag(*index), &mut prefix));
+        indexes.iter().for_each(|index| varint::append(zigzag(*index), &mut prefix));
         Ok(prefix)
     }
 

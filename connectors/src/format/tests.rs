@@ -26,26 +26,12 @@ fn registered() -> Avro<u64> {
 fn files_resume_at_any_record_with_any_parallelism() {
     let cuts = [(2, 1, 5), (1, 30_000, 100), (3, 777, 0)];
     let (containers, messages) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
-    write_all(
-        &FileSink::avro(containers.path(), LONG).roll_records(40_000),
-        2,
-        0..100_000_u64,
-    )
-    .unwrap();
-    write_all(
-        &FileSink::encoder(registered(), messages.path()),
-        2,
-        0..100_000,
-    )
-    .unwrap();
+    write_all(&FileSink::avro(containers.path(), LONG).roll_records(40_000), 2, 0..100_000_u64)
+        .unwrap();
+    write_all(&FileSink::encoder(registered(), messages.path()), 2, 0..100_000).unwrap();
     for read in [
         read_in_attempts(&FileSource::avro(containers.path()), &cuts, 100, 2),
-        read_in_attempts(
-            &FileSource::decoder(registered(), messages.path()),
-            &cuts,
-            100,
-            2,
-        ),
+        read_in_attempts(&FileSource::decoder(registered(), messages.path()), &cuts, 100, 2),
     ] {
         let mut numbers = read.unwrap();
         numbers.sort_unstable();
@@ -64,10 +50,7 @@ fn avro_files_have_exactly_the_records_that_checkpoints_cover() {
                 &sink,
                 0,
                 1,
-                &Attempt {
-                    begun: recover(&sink, restored).unwrap(),
-                    ..Attempt::first()
-                },
+                &Attempt { begun: recover(&sink, restored).unwrap(), ..Attempt::first() },
             )
             .unwrap()
         };
@@ -94,24 +77,13 @@ fn records_that_do_not_fit_are_skipped_and_damage_is_an_error() {
     let path = folder.path().join("numbers.avro");
     let read = || read_all(&FileSource::avro::<u8>(&path).on_error(OnError::Skip), 1);
     let write = |numbers: &[i32]| {
-        write_all(
-            &FileSink::avro(&path, LONG).single_file(),
-            1,
-            numbers.to_vec(),
-        )
-        .unwrap()
+        write_all(&FileSink::avro(&path, LONG).single_file(), 1, numbers.to_vec()).unwrap()
     };
     write(&[]);
     assert_eq!(read().fault, None);
     let header_bytes = fs::read(&path).unwrap().len();
     write(&[-1]);
-    assert!(
-        read()
-            .fault
-            .unwrap()
-            .message()
-            .contains("could not read any record")
-    );
+    assert!(read().fault.unwrap().message().contains("could not read any record"));
     write(&[1, 1000, 2]);
     assert_eq!((read().values, read().dead_letters), (vec![1, 2], 1));
     let whole = fs::read(&path).unwrap();
@@ -136,16 +108,9 @@ fn each_file_gets_its_footer() {
         }
     }
     let folder = tempfile::tempdir().unwrap();
-    write_all(
-        &FileSink::with_encoding(Sentence, folder.path()).roll_records(2),
-        1,
-        *b"abc",
-    )
-    .unwrap();
-    assert_eq!(
-        read_all(&FileSource::lines(folder.path()), 1).values,
-        ["ab.", "c."]
-    );
+    write_all(&FileSink::with_encoding(Sentence, folder.path()).roll_records(2), 1, *b"abc")
+        .unwrap();
+    assert_eq!(read_all(&FileSource::lines(folder.path()), 1).values, ["ab.", "c."]);
     let object =
         write_all(&FileSink::with_encoding(Sentence, "s3://bucket/key"), 1, []).unwrap_err();
     assert!(object.message().contains("name a local path"));
@@ -164,12 +129,7 @@ fn echo<T: Clone + PartialEq + std::fmt::Debug + 'static>(
         let (mut reader, _) = server.accept()?;
         bytes.chunks(1).try_for_each(|byte| reader.write_all(byte))
     });
-    write_all(
-        &SocketSink::connect(&address).encoder(format.clone()),
-        1,
-        records.to_vec(),
-    )
-    .unwrap();
+    write_all(&SocketSink::connect(&address).encoder(format.clone()), 1, records.to_vec()).unwrap();
     let read = read_all(&SocketLines::connect(address).decoder(format), 1);
     assert_eq!((&read.values[..], read.fault), (records, None));
 }
@@ -191,10 +151,7 @@ fn all_formats_work_over_sockets() {
             .subject(Subject::Named("a".to_owned())),
         &texts,
     );
-    let rows = [1, 2].map(|id| Row {
-        id,
-        name: "a;\"b".to_owned(),
-    });
+    let rows = [1, 2].map(|id| Row { id, name: "a;\"b".to_owned() });
     echo(CsvRow::new(["id", "name"]).delimiter(b';'), &rows);
     echo(CsvRow::new(["x", "y"]), &[(1, 2), (3, 4)]);
     assert!(
@@ -207,11 +164,9 @@ fn all_formats_work_over_sockets() {
 
 #[test]
 fn deep_or_overlong_message_pack_is_invalid() {
-    for bytes in [
-        &[0x91; 100_000][..],
-        &[0xdd, 0xff, 0xff, 0xff, 0xff],
-        &[0xdb, 0xff, 0xff, 0xff, 0xff],
-    ] {
+    for bytes in
+        [&[0x91; 100_000][..], &[0xdd, 0xff, 0xff, 0xff, 0xff], &[0xdb, 0xff, 0xff, 0xff, 0xff]]
+    {
         assert!(matches!(
             MessagePack::<serde_json::Value>::default().decode(&Message::new(bytes)),
             Decoded::Invalid(_)

@@ -24,18 +24,11 @@ pub(super) struct LocalAddress {
 
 impl fmt::Display for LocalAddress {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let LocalAddress {
-            host,
-            address,
-            kind,
-        } = self;
+        let LocalAddress { host, address, kind } = self;
         if address.to_string() != *host {
             write!(f, "{host} is ")?;
         }
-        write!(
-            f,
-            "{address}, a {kind} address; call .allow_local(true) if the service is there"
-        )
+        write!(f, "{address}, a {kind} address; call .allow_local(true) if the service is there")
     }
 }
 
@@ -78,11 +71,7 @@ fn local_kind(address: IpAddr) -> Option<&'static str> {
 
 /// Fails if an address of `host` is local.
 pub(super) fn check(host: &str, address: IpAddr) -> Result<(), LocalAddress> {
-    let refused = |kind| LocalAddress {
-        host: host.to_owned(),
-        address,
-        kind,
-    };
+    let refused = |kind| LocalAddress { host: host.to_owned(), address, kind };
     local_kind(address).map_or(Ok(()), |kind| Err(refused(kind)))
 }
 
@@ -145,9 +134,7 @@ mod tests {
     #[test]
     fn private_and_public_networks_are_allowed() {
         let allowed = ["10.0.0.1", "192.168.1.1", "172.16.0.1", "93.184.216.34"];
-        let allowed = allowed
-            .into_iter()
-            .chain(["fd12::1", "fd00:ec3::1", "2606:2800::1"]);
+        let allowed = allowed.into_iter().chain(["fd12::1", "fd00:ec3::1", "2606:2800::1"]);
         for address in allowed {
             assert_eq!(kind(address), None, "{address}");
         }

@@ -178,9 +178,7 @@ impl<T: Serialize> HttpClient<T> {
         record: &T,
     ) -> impl Future<Output = Result<HttpAnswer, HttpError>> + Send + use<T> {
         let opened = self.connection.get_or_init(|| self.settings.connect());
-        let request = opened
-            .clone()
-            .and_then(|connection| Ok((connection, self.encode(record)?)));
+        let request = opened.clone().and_then(|connection| Ok((connection, self.encode(record)?)));
         async move {
             let (connection, message) = request?;
             connection.request(message).await
@@ -237,10 +235,8 @@ impl HttpAnswer {
     pub fn json<R: DeserializeOwned>(&self) -> Result<R, HttpError> {
         crate::mapping::json::read(&self.body).map_err(|cause| {
             let wanted = std::any::type_name::<R>();
-            HttpError::permanent(format_args!(
-                "could not read an answer as {wanted}: {cause}"
-            ))
-            .with_status(self.status)
+            HttpError::permanent(format_args!("could not read an answer as {wanted}: {cause}"))
+                .with_status(self.status)
         })
     }
 }

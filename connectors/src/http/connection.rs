@@ -138,9 +138,7 @@ impl Settings {
             // Without TLS, a machine needs no certificates.
             client = client.tls_certs_only([]);
         }
-        let client = client
-            .build()
-            .map_err(|error| HttpError::connection(&shown(&url), &error))?;
+        let client = client.build().map_err(|error| HttpError::connection(&shown(&url), &error))?;
         Ok(Arc::new(Connection {
             client,
             method,
@@ -182,9 +180,7 @@ impl Connection {
         is_repeated: bool,
     ) -> Result<(), HttpError> {
         let mut response = self.send(message, is_repeated).await?;
-        self.read(&mut response, MAX_ANSWER_BYTES.min(self.max_answer_bytes))
-            .await
-            .map(drop)
+        self.read(&mut response, MAX_ANSWER_BYTES.min(self.max_answer_bytes)).await.map(drop)
     }
 
     /// Sends a message and waits for the head of the answer. Fails unless the status is a success.
@@ -327,9 +323,7 @@ fn parse_date(text: &str) -> Option<Timestamp> {
     }
     // The forms of RFC 850 and of `asctime` in C.
     let older = ["%A, %d-%b-%y %H:%M:%S GMT", "%a %b %e %H:%M:%S %Y"];
-    let mut dates = older
-        .iter()
-        .filter_map(|form| DateTime::strptime(form, text).ok());
+    let mut dates = older.iter().filter_map(|form| DateTime::strptime(form, text).ok());
     TimeZone::UTC.to_timestamp(dates.next()?).ok()
 }
 
@@ -344,12 +338,7 @@ fn pause(headers: &HeaderMap) -> Option<Duration> {
     let now = text(DATE).and_then(parse_date);
     let now = now.unwrap_or_else(Timestamp::now);
     // A date in the past means now.
-    Some(
-        parse_date(after)?
-            .duration_since(now)
-            .try_into()
-            .unwrap_or_default(),
-    )
+    Some(parse_date(after)?.duration_since(now).try_into().unwrap_or_default())
 }
 
 #[cfg(test)]
@@ -369,10 +358,7 @@ mod tests {
         assert_eq!(pause_of("120"), Some(Duration::from_secs(120)));
         let date = "Wed, 21 Oct 2015 07:28:09 GMT";
         assert_eq!(pause_of(date), Some(Duration::from_secs(9)));
-        for older in [
-            "Wednesday, 21-Oct-15 07:28:09 GMT",
-            "Wed Oct 21 07:28:09 2015",
-        ] {
+        for older in ["Wednesday, 21-Oct-15 07:28:09 GMT", "Wed Oct 21 07:28:09 2015"] {
             assert_eq!(pause_of(older), Some(Duration::from_secs(9)), "{older}");
         }
         let first = "Sun Nov  1 07:28:00 2015";

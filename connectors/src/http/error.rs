@@ -24,19 +24,13 @@ pub struct HttpError {
 impl HttpError {
     /// Creates an error that a retry would cause again.
     pub(super) fn permanent(text: impl fmt::Display) -> Self {
-        HttpError {
-            text: text.to_string(),
-            status: None,
-        }
+        HttpError { text: text.to_string(), status: None }
     }
 
     /// Creates a temporary error. `after` is the retry delay that the service asks for.
     pub(super) fn transient(text: impl fmt::Display, after: Option<Duration>) -> Self {
         let text = match after {
-            Some(after) => format!(
-                "{text}{RETRY_AFTER}{} s",
-                after.min(MAX_RETRY_AFTER).as_secs()
-            ),
+            Some(after) => format!("{text}{RETRY_AFTER}{} s", after.min(MAX_RETRY_AFTER).as_secs()),
             None => format!("{text}{RETRY_LATER}"),
         };
         HttpError { text, status: None }
@@ -51,9 +45,7 @@ impl HttpError {
         }
         let text = format_args!("could not reach {url}: {cause}");
         // An I/O error shows the text of the error that it holds, and doesn't call it its source.
-        let held = cause
-            .downcast_ref::<io::Error>()
-            .and_then(io::Error::get_ref);
+        let held = cause.downcast_ref::<io::Error>().and_then(io::Error::get_ref);
         let tls = held.and_then(|held| held.downcast_ref::<rustls::Error>());
         if let Some(rustls::Error::InvalidCertificate(_)) = tls {
             return HttpError::permanent(format_args!(
@@ -114,11 +106,7 @@ impl std::error::Error for HttpError {}
 
 impl From<HttpError> for Error {
     fn from(error: HttpError) -> Self {
-        if error.is_transient() {
-            Error::external(error)
-        } else {
-            Error::user(error)
-        }
+        if error.is_transient() { Error::external(error) } else { Error::user(error) }
     }
 }
 

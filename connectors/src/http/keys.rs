@@ -28,23 +28,15 @@ pub(super) struct Keys {
 
 impl Keys {
     pub(super) fn new(run: u64, subtask: u32, parallelism: u32) -> Self {
-        Keys {
-            run,
-            subtask,
-            parallelism,
-            counters: vec![0; COUNTERS],
-        }
+        Keys { run, subtask, parallelism, counters: vec![0; COUNTERS] }
     }
 
     /// Returns the key of the next record.
     pub(super) fn next(&mut self, at: Timestamp, body: &[u8]) -> String {
         // A cryptographic hash: an attacker who finds two records with the same hash could suppress one of them.
-        let digest = Sha256::new()
-            .chain_update(at.0.to_le_bytes())
-            .chain_update(body);
-        let hash = digest.finalize()[..16]
-            .iter()
-            .fold(0, |hash, byte| hash << 8 | u128::from(*byte));
+        let digest = Sha256::new().chain_update(at.0.to_le_bytes()).chain_update(body);
+        let hash =
+            digest.finalize()[..16].iter().fold(0, |hash, byte| hash << 8 | u128::from(*byte));
         let counter = &mut self.counters[hash as usize % COUNTERS];
         *counter = counter.wrapping_add(1);
         format!("{:016x}-{}-{hash:032x}-{counter}", self.run, self.subtask)
@@ -104,11 +96,7 @@ mod tests {
             let begin = |subtask| {
                 let me = (subtask, parallelism);
                 let merged = saved.clone().into_iter().reduce(|a, b| a.merge(b, me));
-                Keys {
-                    subtask,
-                    parallelism,
-                    ..merged.unwrap()
-                }
+                Keys { subtask, parallelism, ..merged.unwrap() }
             };
             let mut all: Vec<Keys> = (0..parallelism).map(begin).collect();
             for keys in &mut all {

@@ -197,11 +197,7 @@ impl<T: Serialize + Send + 'static> Sink<T> for HttpSink<T> {
 
     fn open(&self, context: &mut OpenContext<'_>) -> Result<HttpWriter<T>> {
         let run = context.begun().map(codec::decode).transpose()?;
-        let keys = Keys::new(
-            run.unwrap_or_default(),
-            context.subtask(),
-            context.parallelism(),
-        );
+        let keys = Keys::new(run.unwrap_or_default(), context.subtask(), context.parallelism());
         let (first, longest) = self.pauses;
         let settings = AsyncSettings::unordered()
             .capacity(self.capacity)

@@ -137,11 +137,8 @@ impl<T: Serialize> HttpWriter<T> {
                     "could not deliver a record: {reason}; to continue without such records, set another policy with \
                      .on_error(OnError::Skip) or .on_error(DeadLetters::file(..))"
                 );
-                let error = if is_transient {
-                    Error::external(message)
-                } else {
-                    Error::user(message)
-                };
+                let error =
+                    if is_transient { Error::external(message) } else { Error::user(message) };
                 // The source has read further by now.
                 return Err(match letter.origin {
                     Some(origin) => error.on_record(|| origin),
@@ -213,8 +210,7 @@ impl<T: Serialize + 'static> SinkWriter<T> for HttpWriter<T> {
     fn write(&mut self, at: Timestamp, value: T) -> Result {
         let (key, body) = self.client.encode(&value).map_err(Error::user)?;
         let key = key.unwrap_or_else(|| self.keys.next(at, &body));
-        self.calls
-            .process(at, Request { key, body }, &mut Arrived)?;
+        self.calls.process(at, Request { key, body }, &mut Arrived)?;
         self.give_up()
     }
 

@@ -72,10 +72,7 @@ impl KafkaAdmin {
     /// # Ok(()) }
     /// ```
     pub fn partitions(&self, topic: &str) -> Result<Option<i32>> {
-        let metadata = self
-            .client
-            .inner()
-            .fetch_metadata(Some(topic), REQUEST_TIMEOUT);
+        let metadata = self.client.inner().fetch_metadata(Some(topic), REQUEST_TIMEOUT);
         let metadata = metadata.map_err(|error| self.unanswered(&error))?;
         let found = metadata.topics().iter().find(|found| found.name() == topic);
         // Brokers describe unknown topics too, with an error.
@@ -190,24 +187,16 @@ impl KafkaAdmin {
             None => return Err(self.silent()),
             Some(results) => results.map_err(|error| self.unanswered(&error))?,
         };
-        Ok(results
-            .into_iter()
-            .find_map(|result| result.err().map(|(_, code)| code)))
+        Ok(results.into_iter().find_map(|result| result.err().map(|(_, code)| code)))
     }
 
     /// Waits until each partition has a leader. Before that, clients can't use the topic.
     fn await_leaders(&self, topic: &str, partitions: i32) -> Result {
         let started = Instant::now();
         loop {
-            let metadata = self
-                .client
-                .inner()
-                .fetch_metadata(Some(topic), REQUEST_TIMEOUT);
+            let metadata = self.client.inner().fetch_metadata(Some(topic), REQUEST_TIMEOUT);
             let metadata = metadata.map_err(|error| self.unanswered(&error))?;
-            let found = metadata
-                .topics()
-                .iter()
-                .flat_map(|topic| topic.partitions());
+            let found = metadata.topics().iter().flat_map(|topic| topic.partitions());
             if found.filter(|partition| partition.leader() >= 0).count() as i32 >= partitions {
                 return Ok(());
             }
@@ -228,10 +217,7 @@ impl KafkaAdmin {
 
     fn unanswered(&self, error: &rdkafka::error::KafkaError) -> Error {
         let trouble = self.errors.error_suffix();
-        Error::external(format_args!(
-            "{} does not answer: {error}{trouble}",
-            self.servers
-        ))
+        Error::external(format_args!("{} does not answer: {error}{trouble}", self.servers))
     }
 
     fn refused(&self, what: &str, topic: &str, code: RDKafkaErrorCode) -> Error {

@@ -50,10 +50,7 @@ pub enum KafkaError {
 impl KafkaError {
     /// Creates the error for one property.
     pub(crate) fn property(property: impl Into<String>, why: impl fmt::Display) -> Self {
-        KafkaError::Property {
-            property: property.into(),
-            why: why.to_string(),
-        }
+        KafkaError::Property { property: property.into(), why: why.to_string() }
     }
 }
 
@@ -129,11 +126,7 @@ pub struct Sasl {
 
 impl Sasl {
     fn new(mechanism: &'static str, user: impl Into<String>, password: impl Into<String>) -> Self {
-        Sasl {
-            mechanism,
-            user: user.into(),
-            password: password.into(),
-        }
+        Sasl { mechanism, user: user.into(), password: password.into() }
     }
 
     /// Uses PLAIN, which sends the password itself. Use it together with [`Tls`] only.
@@ -349,9 +342,7 @@ impl ClientSettings {
         // A broker may wait this long for its replicas before it responds.
         let replicas = self.get("request.timeout.ms");
         let replicas = replicas.and_then(|millis| millis.trim().parse().ok());
-        replicas
-            .unwrap_or(0)
-            .clamp(RESPONSE_TIMEOUT_MS, MAX_RESPONSE_TIMEOUT_MS)
+        replicas.unwrap_or(0).clamp(RESPONSE_TIMEOUT_MS, MAX_RESPONSE_TIMEOUT_MS)
     }
 
     /// Returns the configuration of a client. `defaults` hold unless the user has set the property. `fixed` always
@@ -397,9 +388,7 @@ impl ClientSettings {
             // Checked alone, so that the error names the property.
             let mut alone = ClientConfig::new();
             alone.set(set_by, value);
-            alone
-                .create_native_config()
-                .map_err(|error| refused(set_by, &error))?;
+            alone.create_native_config().map_err(|error| refused(set_by, &error))?;
             config.set(name, value);
         }
         // Otherwise the `log` crate decides the level, but these messages go to `tracing`.
@@ -435,9 +424,8 @@ impl ClientSettings {
             (None, Some(_)) => "SASL_PLAINTEXT",
             (Some(_), Some(_)) => "SASL_SSL",
         };
-        if let Some(set) = self
-            .get("security.protocol")
-            .filter(|set| !set.eq_ignore_ascii_case(protocol))
+        if let Some(set) =
+            self.get("security.protocol").filter(|set| !set.eq_ignore_ascii_case(protocol))
         {
             let why = format_args!(
                 "'{set}' contradicts .tls(..) and .sasl(..), which make it '{protocol}'"

@@ -25,9 +25,7 @@ impl ClientErrors {
     pub(crate) fn error_suffix(&self) -> String {
         let heard = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         let last_error = heard.last_error.as_ref();
-        last_error
-            .map(|error| format!(": {error}"))
-            .unwrap_or_default()
+        last_error.map(|error| format!(": {error}")).unwrap_or_default()
     }
 
     /// Returns the last error if waiting can't help: wrong credentials, or a fatal error of the client.
@@ -120,14 +118,9 @@ mod tests {
     #[test]
     fn wrong_credentials_stay_the_reported_error_until_a_call_succeeds() {
         let errors = ClientErrors::default();
-        errors.record_error(
-            &KafkaError::Global(RDKafkaErrorCode::Authentication),
-            "wrong password",
-        );
-        errors.record_error(
-            &KafkaError::Global(RDKafkaErrorCode::AllBrokersDown),
-            "all down",
-        );
+        errors
+            .record_error(&KafkaError::Global(RDKafkaErrorCode::Authentication), "wrong password");
+        errors.record_error(&KafkaError::Global(RDKafkaErrorCode::AllBrokersDown), "all down");
         assert_eq!(errors.permanent_error().as_deref(), Some("wrong password"));
         errors.well();
         errors.record_error(

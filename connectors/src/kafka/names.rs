@@ -46,9 +46,7 @@ pub(super) fn canonical(name: &str) -> &str {
 /// Returns the error for a property that only Tidegate sets.
 #[cold]
 pub(super) fn not_by_property(name: &str, value: &str) -> KafkaError {
-    let builder = BUILDERS
-        .iter()
-        .find(|(name_of, _)| *name_of == canonical(name));
+    let builder = BUILDERS.iter().find(|(name_of, _)| *name_of == canonical(name));
     match builder {
         Some((_, builder)) => KafkaError::property(name, format_args!("set it with {builder}")),
         None => KafkaError::property(

@@ -63,12 +63,7 @@ mod tests {
     use super::*;
 
     fn broker(state: &str, waitresp_cnt: i64, rxidle: i64) -> Broker {
-        Broker {
-            state: state.to_owned(),
-            waitresp_cnt,
-            rxidle,
-            ..Broker::default()
-        }
+        Broker { state: state.to_owned(), waitresp_cnt, rxidle, ..Broker::default() }
     }
 
     #[test]
@@ -87,10 +82,7 @@ mod tests {
         outage.silent(": refused");
         let error = outage.timeout_error().expect("it lasts");
         let message = error.message();
-        assert!(
-            message.starts_with("no broker of here:9092 has answered for"),
-            "{error}"
-        );
+        assert!(message.starts_with("no broker of here:9092 has answered for"), "{error}");
         assert!(
             message.ends_with(" s (.broker_timeout(..) is how long the job waits): refused"),
             "{error}"

@@ -43,11 +43,7 @@ impl<K: Hash + Eq + Clone, V: Clone> OpenRequests<K, V> {
         }
         let (result, waiting) = watch::channel(None);
         open.insert(key.clone(), WaitingRecord(waiting));
-        Role::First(FirstRecord {
-            requests: self,
-            key: key.clone(),
-            result,
-        })
+        Role::First(FirstRecord { requests: self, key: key.clone(), result })
     }
 }
 

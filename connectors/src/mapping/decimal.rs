@@ -66,21 +66,14 @@ impl Decimal {
         if scale.unsigned_abs() > MAX_DIGITS as u64 {
             return Err(too_many_digits(MAX_DIGITS));
         }
-        Ok(Decimal {
-            digits,
-            scale: scale as i32,
-        })
+        Ok(Decimal { digits, scale: scale as i32 })
     }
 
     /// Reads digits as Java writes them: big-endian, in two's complement.
     pub fn of_bytes(bytes: &[u8], scale: i64) -> Result<Self> {
         let digits = if bytes.len() <= size_of::<i128>() {
             let sign = -i128::from(bytes.first().is_some_and(|first| *first >= 0x80));
-            Digits::Small(
-                bytes
-                    .iter()
-                    .fold(sign, |number, byte| number << 8 | i128::from(*byte)),
-            )
+            Digits::Small(bytes.iter().fold(sign, |number, byte| number << 8 | i128::from(*byte)))
         } else if bytes.len() <= MAX_DIGITS * 5 / 12 {
             // Five bytes hold twelve digits.
             BigInt::from_signed_bytes_be(bytes).into()
@@ -102,11 +95,7 @@ impl Decimal {
         let exponent: i32 = exponent.parse().map_err(|_| invalid())?;
         let (sign, number) = number.split_at(number.starts_with(['-', '+']).into());
         let (whole, fraction) = number.split_once('.').unwrap_or((number, ""));
-        if !whole
-            .bytes()
-            .chain(fraction.bytes())
-            .all(|digit| digit.is_ascii_digit())
-        {
+        if !whole.bytes().chain(fraction.bytes()).all(|digit| digit.is_ascii_digit()) {
             return Err(invalid());
         }
         if whole.len() + fraction.len() > MAX_DIGITS {
@@ -141,18 +130,14 @@ impl Decimal {
     pub fn into_integer(self, scale: Scale, schema_scale: Option<i32>) -> Result<i128> {
         match self.with_scale(places(scale, schema_scale)?)?.digits {
             Digits::Small(number) => Ok(number),
-            Digits::Large(_) => Err(Misfit::value(
-                "the decimal is too large for an integer; use a String",
-            )),
+            Digits::Large(_) => {
+                Err(Misfit::value("the decimal is too large for an integer; use a String"))
+            }
         }
     }
 
     pub fn to_float(&self) -> Result<f64> {
-        parse_finite(&ShortText::new(format_args!(
-            "{}e{}",
-            &*self.digits.text(),
-            -self.scale
-        )))
+        parse_finite(&ShortText::new(format_args!("{}e{}", &*self.digits.text(), -self.scale)))
     }
 
     pub fn scale(&self) -> i32 {

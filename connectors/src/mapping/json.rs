@@ -32,19 +32,14 @@ fn read_again<'a, T: DeserializeOwned>(
     let first_error = first.as_ref().err().map(|error| notes.locate(error));
     let first = first.map_err(|error| notes.locate(error));
 
-    notes
-        .read_again(first, true, || parse(json).ok())
-        .map_err(|second| {
-            // Only the first error has a position, but the second attempt may have got further.
-            let is_same = |first: &Misfit| {
-                first.to_string().starts_with(&second.to_string())
-                    || (second.cause() == Cause::Type && first.path() == second.path())
-            };
-            first_error
-                .filter(is_same)
-                .unwrap_or(second)
-                .describe("key")
-        })
+    notes.read_again(first, true, || parse(json).ok()).map_err(|second| {
+        // Only the first error has a position, but the second attempt may have got further.
+        let is_same = |first: &Misfit| {
+            first.to_string().starts_with(&second.to_string())
+                || (second.cause() == Cause::Type && first.path() == second.path())
+        };
+        first_error.filter(is_same).unwrap_or(second).describe("key")
+    })
 }
 
 /// Returns the tree of a JSON value. Unlike a `serde_json::Value`, it has the exact text of each number.
@@ -87,10 +82,7 @@ impl<'a> Iterator for Tokens<'a> {
             }
             at + 1
         } else {
-            let word = self
-                .0
-                .iter()
-                .take_while(|byte| !is_gap(byte) && !b"[]{}".contains(byte));
+            let word = self.0.iter().take_while(|byte| !is_gap(byte) && !b"[]{}".contains(byte));
             word.count().max(1)
         };
         self.0.split_off(..length)
@@ -141,10 +133,7 @@ fn text(quoted: &[u8]) -> Tree<'_> {
     } else {
         serde_json::from_slice::<&str>(quoted).map(Into::into)
     };
-    text.map_or_else(
-        |_| Tree::Invalid("the text is not valid Unicode".to_owned()),
-        Tree::Text,
-    )
+    text.map_or_else(|_| Tree::Invalid("the text is not valid Unicode".to_owned()), Tree::Text)
 }
 
 #[cfg(test)]
@@ -164,11 +153,7 @@ mod tests {
 
     fn person(id: u32, name: Option<&str>) -> Person {
         let name = name.map(str::to_owned);
-        Person {
-            id,
-            name,
-            nothing: (),
-        }
+        Person { id, name, nothing: () }
     }
 
     #[test]
@@ -191,36 +176,14 @@ mod tests {
 
     #[test]
     fn all_else_is_read_as_by_serde_json() {
-        for json in [
-            r#"{"id":1"#,
-            r#"{"id":"x"}"#,
-            "{}",
-            "7",
-            r#"{"id":1} 2"#,
-            "[1]",
-        ] {
-            let want = serde_json::from_str::<Person>(json)
-                .unwrap_err()
-                .to_string();
+        for json in [r#"{"id":1"#, r#"{"id":"x"}"#, "{}", "7", r#"{"id":1} 2"#, "[1]"] {
+            let want = serde_json::from_str::<Person>(json).unwrap_err().to_string();
             let error = read::<Person>(json.as_bytes()).unwrap_err();
-            let key = if json == r#"{"id":"x"}"# {
-                "key 'id': "
-            } else {
-                ""
-            };
+            let key = if json == r#"{"id":"x"}"# { "key 'id': " } else { "" };
             assert_eq!(error, format!("{key}{want}"));
         }
         let map = read::<BTreeMap<String, f64>>(br#"{"B":1.5,"b":2}"#);
-        assert_eq!(
-            map.ok(),
-            Some(BTreeMap::from([
-                ("B".to_owned(), 1.5),
-                ("b".to_owned(), 2.0)
-            ]))
-        );
-        assert_eq!(
-            read::<(u8, Option<bool>)>(b"[1,null]").ok(),
-            Some((1, None))
-        );
+        assert_eq!(map.ok(), Some(BTreeMap::from([("B".to_owned(), 1.5), ("b".to_owned(), 2.0)])));
+        assert_eq!(read::<(u8, Option<bool>)>(b"[1,null]").ok(), Some((1, None)));
     }
 }

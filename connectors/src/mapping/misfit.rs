@@ -36,11 +36,7 @@ pub(crate) enum Cause {
 impl Misfit {
     #[cold]
     pub fn new(cause: Cause, reason: impl fmt::Display) -> Self {
-        Misfit(Box::new(Details {
-            cause,
-            path: String::new(),
-            reason: reason.to_string(),
-        }))
+        Misfit(Box::new(Details { cause, path: String::new(), reason: reason.to_string() }))
     }
 
     pub fn value(reason: impl fmt::Display) -> Self {
@@ -95,11 +91,9 @@ impl Misfit {
     #[cold]
     pub fn explain<T>(self) -> String {
         match self.0.cause {
-            Cause::MissingField => format!(
-                "has no field '{}', which {} needs",
-                self.0.path,
-                short_name::<T>()
-            ),
+            Cause::MissingField => {
+                format!("has no field '{}', which {} needs", self.0.path, short_name::<T>())
+            }
             Cause::Damage => format!("does not fit the bytes: {self}"),
             _ => format!("does not fit {}: {self}", short_name::<T>()),
         }
@@ -131,9 +125,9 @@ impl serde::de::Error for Misfit {
 
     fn invalid_type(found: Unexpected<'_>, expected: &dyn Expected) -> Self {
         match found {
-            Unexpected::Unit => Self::value(format_args!(
-                "expected {expected}, found null; use an Option"
-            )),
+            Unexpected::Unit => {
+                Self::value(format_args!("expected {expected}, found null; use an Option"))
+            }
             _ => Self::mismatch(format_args!("expected {expected}, found {found}")),
         }
     }

@@ -46,9 +46,7 @@ impl FieldNames {
                 None => fields.push((field, vec![found.name])),
             }
         }
-        Some(FieldNames(
-            fields.into_iter().map(|(_, names)| names).collect(),
-        ))
+        Some(FieldNames(fields.into_iter().map(|(_, names)| names).collect()))
     }
 
     /// Returns the fields of a struct for which serde lists these names, anywhere in a record with the fields of `record`.
@@ -77,18 +75,12 @@ impl FieldNames {
         };
         let is_near = |field: &Field| {
             let mut unused = unused.iter();
-            unused.any(|nth| {
-                field
-                    .iter()
-                    .any(|known| has_same_letters(known, name(*nth)))
-            })
+            unused.any(|nth| field.iter().any(|known| has_same_letters(known, name(*nth))))
         };
 
         let mut matches = Matches::default();
         for field in &open {
-            let found = unused
-                .iter()
-                .filter_map(|nth| Some((*nth, similar(field, *nth)?)));
+            let found = unused.iter().filter_map(|nth| Some((*nth, similar(field, *nth)?)));
             match found.collect::<Vec<_>>()[..] {
                 [] if !is_near(field) => matches.missing.push((*field).clone()),
                 [(nth, fitting)]
@@ -112,9 +104,7 @@ pub(crate) fn find_similar<S: AsRef<str>>(
     names: impl Iterator<Item = S>,
     wanted: &str,
 ) -> Option<usize> {
-    let mut similar = names
-        .enumerate()
-        .filter(|(_, name)| is_similar(name.as_ref(), wanted));
+    let mut similar = names.enumerate().filter(|(_, name)| is_similar(name.as_ref(), wanted));
     let (position, _) = similar.next()?;
     similar.next().is_none().then_some(position)
 }
@@ -122,9 +112,7 @@ pub(crate) fn find_similar<S: AsRef<str>>(
 /// Returns `true` for names such as `userId` and `USER_ID`.
 pub(crate) fn has_same_letters(one: &str, other: &str) -> bool {
     fn letters(name: &str) -> impl Iterator<Item = char> {
-        name.chars()
-            .filter(|c| c.is_alphanumeric())
-            .flat_map(char::to_lowercase)
+        name.chars().filter(|c| c.is_alphanumeric()).flat_map(char::to_lowercase)
     }
     letters(one).eq(letters(other))
 }
@@ -136,11 +124,7 @@ pub(crate) fn is_similar(one: &str, other: &str) -> bool {
     if one.is_ascii() || other.is_ascii() {
         return one.eq_ignore_ascii_case(other);
     }
-    let lower = |name: &'_ str| {
-        name.chars()
-            .flat_map(char::to_lowercase)
-            .collect::<String>()
-    };
+    let lower = |name: &'_ str| name.chars().flat_map(char::to_lowercase).collect::<String>();
     lower(one) == lower(other)
 }
 
@@ -179,11 +163,7 @@ pub(crate) fn warn_once(warning: Option<String>) {
 
 #[cfg(test)]
 pub(crate) fn has_warned(words: &str) -> bool {
-    LOGGED
-        .lock()
-        .unwrap()
-        .iter()
-        .any(|warning| warning.contains(words))
+    LOGGED.lock().unwrap().iter().any(|warning| warning.contains(words))
 }
 
 #[cfg(test)]
@@ -209,11 +189,7 @@ mod tests {
 
     fn renamed(names: &[&str]) -> Vec<(usize, &'static str)> {
         let found = matches(names);
-        assert_eq!(
-            (found.ambiguous, found.missing),
-            (vec![], vec![]),
-            "{names:?}"
-        );
+        assert_eq!((found.ambiguous, found.missing), (vec![], vec![]), "{names:?}");
         found.renamed
     }
 
@@ -225,16 +201,8 @@ mod tests {
             [(0, "Id"), (1, "name"), (2, "town")]
         );
         assert_eq!(renamed(&["Id", "Title", "town"]), [(1, "title")]);
-        assert_eq!(
-            renamed(&["Id", "NAME", "name", "town"]),
-            [],
-            "the exact name wins"
-        );
-        assert_eq!(
-            renamed(&["Id", "Name", "nick", "town"]),
-            [],
-            "an alias is exact, too"
-        );
+        assert_eq!(renamed(&["Id", "NAME", "name", "town"]), [], "the exact name wins");
+        assert_eq!(renamed(&["Id", "Name", "nick", "town"]), [], "an alias is exact, too");
         assert_eq!(renamed(&["Id"]), [], "optional fields may be missing");
         assert!(is_similar("GRÖßE", "größe") && !is_similar("größe", "grosse"));
     }
@@ -243,10 +211,7 @@ mod tests {
     fn ambiguous_and_unknown_names_are_told_apart() {
         let name = vec!["name", "nick", "title"];
         let found = matches(&["Id", "Name", "NAME", "town"]);
-        assert_eq!(
-            (found.renamed, found.ambiguous),
-            (vec![], vec![name.clone()])
-        );
+        assert_eq!((found.renamed, found.ambiguous), (vec![], vec![name.clone()]));
         let found = matches(&["Id", "full_name", "town"]);
         assert_eq!((&found.renamed, &found.missing), (&vec![], &vec![name]));
         let warning = warning(&found.missing, "column", &["Id", "full_name", "town"]);
@@ -255,10 +220,7 @@ mod tests {
             warning.starts_with("could not find a column for field 'name' or 'nick' or 'title', "),
             "{warning}"
         );
-        assert!(
-            warning.contains("the columns are 'Id', 'full_name', 'town'"),
-            "{warning}"
-        );
+        assert!(warning.contains("the columns are 'Id', 'full_name', 'town'"), "{warning}");
     }
 
     #[test]

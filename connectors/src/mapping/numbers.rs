@@ -27,11 +27,7 @@ impl Scale {
     pub const fn newtype_name(places: Option<u8>) -> &'static str {
         match places {
             None => UNSCALED_NAME,
-            Some(places) => {
-                SCALED_NAME
-                    .split_at(UNSCALED_NAME.len() + 1 + places as usize)
-                    .0
-            }
+            Some(places) => SCALED_NAME.split_at(UNSCALED_NAME.len() + 1 + places as usize).0,
         }
     }
 
@@ -68,9 +64,7 @@ pub(crate) fn without_zero_fraction(text: &str) -> &str {
 /// Returns the integer that equals a float.
 pub(crate) fn whole(number: f64) -> Result<i128, Misfit> {
     if number.fract() != 0.0 || number.abs() >= 1e38 {
-        return Err(Misfit::value(format_args!(
-            "expected an integer, found {number:?}"
-        )));
+        return Err(Misfit::value(format_args!("expected an integer, found {number:?}")));
     }
     Ok(number as i128)
 }
@@ -80,19 +74,14 @@ pub(crate) fn whole(number: f64) -> Result<i128, Misfit> {
 pub(crate) fn narrow<E: Error>(number: f64) -> Result<f32, E> {
     let narrow = number as f32;
     if narrow.is_infinite() && number.is_finite() {
-        return Err(E::custom(format_args!(
-            "{number:e} is too large for a float of 32 bits"
-        )));
+        return Err(E::custom(format_args!("{number:e} is too large for a float of 32 bits")));
     }
     Ok(narrow)
 }
 
 /// Parses digits as a float. Fails if they would become infinite.
 pub(crate) fn parse_finite(digits: &str) -> Result<f64, Misfit> {
-    let number = digits
-        .parse()
-        .ok()
-        .filter(|number: &f64| number.is_finite());
+    let number = digits.parse().ok().filter(|number: &f64| number.is_finite());
     number.ok_or_else(|| Misfit::value(format_args!("{digits:.40} is too large for a float")))
 }
 

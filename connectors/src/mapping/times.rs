@@ -117,10 +117,7 @@ impl TimeType {
     }
 
     pub fn time_of(self, number: i64) -> Time {
-        Time {
-            form: self.form,
-            nanos: i128::from(number) * i128::from(self.unit),
-        }
+        Time { form: self.form, nanos: i128::from(number) * i128::from(self.unit) }
     }
 
     #[inline]
@@ -149,11 +146,7 @@ pub(crate) struct Time {
 
 impl Time {
     pub fn of_millis(millis: i64) -> Self {
-        TimeType {
-            form: Form::Instant,
-            unit: MILLI,
-        }
-        .time_of(millis)
+        TimeType { form: Form::Instant, unit: MILLI }.time_of(millis)
     }
 
     /// Creates an instant as Protobuf and MessagePack store it.
@@ -168,10 +161,7 @@ impl Time {
     }
 
     pub fn of_civil(form: Form, time: DateTime) -> Self {
-        Time {
-            form,
-            nanos: time.duration_since(EPOCH).as_nanos(),
-        }
+        Time { form, nanos: time.duration_since(EPOCH).as_nanos() }
     }
 
     pub fn of_day(time: civil::Time) -> Self {
@@ -181,9 +171,7 @@ impl Time {
     /// Parses text as in RFC 3339.
     pub fn parse(form: Form, text: &str) -> Result<Self> {
         let time = match form {
-            Form::Date => text
-                .parse()
-                .map(|date: civil::Date| Time::of_civil(form, date.into())),
+            Form::Date => text.parse().map(|date: civil::Date| Time::of_civil(form, date.into())),
             Form::TimeOfDay => text.parse().map(Time::of_day),
             Form::Local => text.parse().map(|time| Time::of_civil(form, time)),
             Form::Instant | Form::LocalOrUtc => return Time::parse_instant(form, text),
@@ -207,10 +195,7 @@ impl Time {
 
     /// Converts to a unit. It rounds down, also before 1970.
     fn in_unit(self, unit: i64) -> Result<i64> {
-        self.nanos
-            .div_euclid(unit.into())
-            .try_into()
-            .map_err(|_| out_of_range())
+        self.nanos.div_euclid(unit.into()).try_into().map_err(|_| out_of_range())
     }
 
     pub fn millis(self) -> Result<i64> {
@@ -218,18 +203,13 @@ impl Time {
     }
 
     pub fn seconds_and_nanos(self) -> Result<(i64, i32)> {
-        Ok((
-            self.in_unit(SECOND)?,
-            self.nanos.rem_euclid(SECOND.into()) as i32,
-        ))
+        Ok((self.in_unit(SECOND)?, self.nanos.rem_euclid(SECOND.into()) as i32))
     }
 
     /// Returns the time in UTC. Unlike jiff's instants, this includes 9999-12-31, which databases use for "never".
     pub fn civil(self) -> Result<DateTime> {
         let (seconds, nanos) = self.seconds_and_nanos()?;
-        EPOCH
-            .checked_add(SignedDuration::new(seconds, nanos))
-            .map_err(|_| out_of_range())
+        EPOCH.checked_add(SignedDuration::new(seconds, nanos)).map_err(|_| out_of_range())
     }
 
     /// Returns text as in RFC 3339, in the form that the type `T` parses.

@@ -67,15 +67,9 @@ pub(crate) fn fields_at<T: DeserializeOwned>(path: &[&'static str]) -> Option<Ty
     // One pass for each name, because a type stops after the first error.
     let names = names.iter().map(|name| {
         let answer = probe::<T>(&[path, &[*name, KEY_ONLY]].concat());
-        FieldName {
-            name,
-            field: answer.field,
-        }
+        FieldName { name, field: answer.field }
     });
-    Some(TypeFields {
-        is_optional: record.is_optional,
-        names: names.collect(),
-    })
+    Some(TypeFields { is_optional: record.is_optional, names: names.collect() })
 }
 
 #[derive(Default)]
@@ -89,11 +83,7 @@ struct Answer {
 fn probe<T: DeserializeOwned>(path: &[&'static str]) -> Answer {
     let mut answer = Answer::default();
     // Always fails: no question is answered with a value.
-    let _ = T::deserialize(Question {
-        path,
-        is_record: true,
-        answer: &mut answer,
-    });
+    let _ = T::deserialize(Question { path, is_record: true, answer: &mut answer });
     answer
 }
 

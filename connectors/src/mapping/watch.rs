@@ -37,11 +37,7 @@ impl<'de> Notes<'de> {
 
     #[inline(always)]
     fn visitor<V>(&self, inner: V, fields: &'static [&'static str]) -> Visit<'_, 'de, V> {
-        Visit {
-            inner,
-            notes: self,
-            fields,
-        }
+        Visit { inner, notes: self, fields }
     }
 
     /// Returns `true` if a record that was read needs no second attempt.
@@ -56,9 +52,7 @@ impl<'de> Notes<'de> {
         self.path
             .borrow()
             .iter()
-            .fold(Misfit::new(Cause::Damage, error), |misfit, key| {
-                misfit.within(key)
-            })
+            .fold(Misfit::new(Cause::Damage, error), |misfit, key| misfit.within(key))
     }
 
     /// Reads the record again from its tree. The first attempt stands if the record is damaged or too large for a tree.
@@ -101,8 +95,7 @@ impl<'de, D: Deserializer<'de>> Deserializer<'de> for Watch<'_, 'de, D> {
         fields: &'static [&'static str],
         visitor: V,
     ) -> Result<V::Value, D::Error> {
-        self.inner
-            .deserialize_struct(name, fields, self.notes.visitor(visitor, fields))
+        self.inner.deserialize_struct(name, fields, self.notes.visitor(visitor, fields))
     }
 
     #[inline]
@@ -183,8 +176,7 @@ impl<'de, A: VariantAccess<'de>> VariantAccess<'de> for Watch<'_, 'de, A> {
         fields: &'static [&'static str],
         visitor: V,
     ) -> Result<V::Value, A::Error> {
-        self.inner
-            .struct_variant(fields, self.notes.visitor(visitor, fields))
+        self.inner.struct_variant(fields, self.notes.visitor(visitor, fields))
     }
 
     watch_visitor! { tuple_variant(length: usize) }

@@ -24,11 +24,7 @@ pub(super) struct RowBudget {
 impl RowBudget {
     pub fn new(context: &OpenContext<'_>) -> Self {
         let max_bytes = (context.buffer_budget() / COPIES).clamp(MIN_BYTES, MAX_BYTES);
-        RowBudget {
-            max_bytes: max_bytes as usize,
-            is_full: Arc::default(),
-            waker: context.waker(),
-        }
+        RowBudget { max_bytes: max_bytes as usize, is_full: Arc::default(), waker: context.waker() }
     }
 
     /// Reports the bytes of all rows that are not committed.

@@ -110,9 +110,7 @@ impl Connection {
             server,
             timeout,
             outage,
-            statement_timeout: timeout
-                .max(MIN_STATEMENT_TIMEOUT)
-                .saturating_add(TIMEOUT_STEP),
+            statement_timeout: timeout.max(MIN_STATEMENT_TIMEOUT).saturating_add(TIMEOUT_STEP),
             closed,
             session: None,
         }
@@ -174,8 +172,7 @@ impl Connection {
         action: impl Display,
         work: impl Fn(&mut Session) -> Result<R, Failure> + Send + Sync + 'static,
     ) -> Result<R> {
-        self.retry(&action, work)
-            .map_err(|failure| self.explain(action, failure))
+        self.retry(&action, work).map_err(|failure| self.explain(action, failure))
     }
 
     /// Does some work like [`Connection::run`], for callers that treat some failures themselves.
@@ -238,12 +235,10 @@ pub(super) fn check(server: &Server, target: &Target, timeout: Duration) -> Resu
         .run_once(|_| Ok(()))
         .map_err(|failure| explain(&server.config, "connect to the database", failure))?;
     let described = target.clone();
-    connection
-        .run_once(move |session| session.columns(&described))
-        .map_err(|failure| {
-            let action = format_args!("read the columns of '{table}'");
-            explain(&server.config, action, failure)
-        })?;
+    connection.run_once(move |session| session.columns(&described)).map_err(|failure| {
+        let action = format_args!("read the columns of '{table}'");
+        explain(&server.config, action, failure)
+    })?;
     let tried = target.clone();
     let inserted = connection.run_once(move |session| insert_nothing(session, &tried));
     inserted.map_err(|failure| match failure {
@@ -262,14 +257,10 @@ pub(super) fn check(server: &Server, target: &Target, timeout: Duration) -> Resu
 fn insert_nothing(session: &mut Session, target: &Target) -> Result<(), Failure> {
     let columns = session.columns(target)?;
     let none = Vec::<Option<String>>::new();
-    let none: Vec<(&(dyn ToSql + Sync), Type)> = columns
-        .iter()
-        .map(|_| (&none as _, Type::TEXT_ARRAY))
-        .collect();
+    let none: Vec<(&(dyn ToSql + Sync), Type)> =
+        columns.iter().map(|_| (&none as _, Type::TEXT_ARRAY)).collect();
     session.begin("")?;
-    session
-        .client()?
-        .execute_typed(&insert(target, &columns), &none)?;
+    session.client()?.execute_typed(&insert(target, &columns), &none)?;
     Ok(session.client()?.batch_execute("ROLLBACK")?)
 }
 
@@ -295,10 +286,7 @@ mod tests {
         while !client.query(sessions, &[&name]).unwrap().is_empty() {}
         let failure = connection.run_once(|session| session.begin(""));
         let error = connection.explain("write rows", failure.unwrap_err());
-        assert!(
-            error.message().contains("raise it for the user of the URL"),
-            "{error}"
-        );
+        assert!(error.message().contains("raise it for the user of the URL"), "{error}");
     }
 
     #[test]
@@ -315,10 +303,7 @@ mod tests {
         let result = result.recv_timeout(Duration::from_secs(20));
         let error = result.expect("it waits for ever").unwrap_err();
         let message = error.message();
-        assert!(
-            message.starts_with("could not write rows: no server at 127.0.0.1:"),
-            "{error}"
-        );
+        assert!(message.starts_with("could not write rows: no server at 127.0.0.1:"), "{error}");
         let waits = "has answered for 1 s (.commit_timeout(..) is how long the job waits)";
         assert!(message.ends_with(waits), "{error}");
     }

@@ -77,9 +77,7 @@ impl Epoch {
             let Attempt { id, sink } = &self.attempt;
             let parameters: [(&(dyn ToSql + Sync), Type); 2] =
                 [(sink, Type::TEXT), (id, Type::TEXT)];
-            session
-                .client()?
-                .execute_typed(DELETE_MARKERS, &parameters)?;
+            session.client()?.execute_typed(DELETE_MARKERS, &parameters)?;
         }
         Ok(session.client()?.batch_execute("COMMIT")?)
     }
@@ -108,10 +106,8 @@ impl Epoch {
                 count += 1;
             }
             // With its types, the statement needs no name in the server, and no separate round trip.
-            let parameters: Vec<(&(dyn ToSql + Sync), Type)> = texts
-                .iter()
-                .map(|texts| (texts as _, Type::TEXT_ARRAY))
-                .collect();
+            let parameters: Vec<(&(dyn ToSql + Sync), Type)> =
+                texts.iter().map(|texts| (texts as _, Type::TEXT_ARRAY)).collect();
             session.client()?.execute_typed(&sql, &parameters)?;
         }
         Ok(())

@@ -127,9 +127,7 @@ pub(super) fn explain(config: &Config, action: impl Display, failure: Failure) -
             let column = row.and_then(|row| row.column.as_ref());
             let column = column.map_or_else(String::new, |name| format!("column '{name}': "));
             let row = row.map_or_else(String::new, |row| format!(" (row {})", row.text));
-            return Error::user(format_args!(
-                "could not {action}: {column}{cause}{row}; {advice}"
-            ));
+            return Error::user(format_args!("could not {action}: {column}{cause}{row}; {advice}"));
         }
     };
     if error.code() == Some(&SqlState::QUERY_CANCELED) {
@@ -165,11 +163,7 @@ pub(super) fn is_transient(error: &postgres::Error) -> bool {
     };
     // Connection, rollback, resources, operator intervention and system errors.
     ["08", "40", "53", "57", "58"].contains(&class(code))
-        || [
-            SqlState::LOCK_NOT_AVAILABLE,
-            SqlState::READ_ONLY_SQL_TRANSACTION,
-        ]
-        .contains(code)
+        || [SqlState::LOCK_NOT_AVAILABLE, SqlState::READ_ONLY_SQL_TRANSACTION].contains(code)
 }
 
 /// Returns `true` if other transactions were in the way, or too much work for the timeout.

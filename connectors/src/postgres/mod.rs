@@ -204,11 +204,7 @@ impl<T: Serialize + DeserializeOwned> PostgresSink<T> {
                 columns.join(", ")
             )));
         }
-        Ok(Target {
-            table: table.clone(),
-            columns,
-            key: self.key.clone(),
-        })
+        Ok(Target { table: table.clone(), columns, key: self.key.clone() })
     }
 
     fn run(&self) -> MutexGuard<'_, Option<JobRun>> {

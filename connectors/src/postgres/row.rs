@@ -26,12 +26,7 @@ pub(super) fn encode<T: Serialize>(
 ) -> Result<(), String> {
     let begin = row.len();
     row.resize(begin + columns.names.len(), Value::Null);
-    let fields = Fields {
-        columns,
-        row: &mut row[begin..],
-        next: 0,
-        key: None,
-    };
+    let fields = Fields { columns, row: &mut row[begin..], next: 0, key: None };
     record.serialize(fields).map_err(|stop| stop.to_string())
 }
 
@@ -73,11 +68,8 @@ impl Fields<'_> {
     fn set(&mut self, name: &str, value: Value) -> Result<(), Stop> {
         let names = self.columns.names;
         let in_order = names.get(self.next).is_some_and(|column| column == name);
-        let index = if in_order {
-            Some(self.next)
-        } else {
-            names.iter().position(|column| column == name)
-        };
+        let index =
+            if in_order { Some(self.next) } else { names.iter().position(|column| column == name) };
         match index {
             Some(index) => {
                 self.row[index] = value;
@@ -224,9 +216,7 @@ impl SerializeMap for Fields<'_> {
             FieldValue::Single(Value::Text(name) | Value::Literal(name)) => Some(name),
             FieldValue::Single(Value::Integer(number)) => Some(number.to_string()),
             _ => {
-                return Err(Stop::Failed(
-                    "the name of a column must be a string".to_owned(),
-                ));
+                return Err(Stop::Failed("the name of a column must be a string".to_owned()));
             }
         };
         Ok(())
@@ -410,13 +400,7 @@ mod tests {
         lines: Vec<(u8, char)>,
     }
 
-    const ORDER: Order = Order {
-        id: 7,
-        note: None,
-        paid: true,
-        price: 0.1,
-        lines: Vec::new(),
-    };
+    const ORDER: Order = Order { id: 7, note: None, paid: true, price: 0.1, lines: Vec::new() };
 
     fn row(
         record: &impl Serialize,
@@ -424,11 +408,7 @@ mod tests {
         selected: bool,
     ) -> Result<Vec<Value>, String> {
         let names: Vec<String> = columns.iter().map(|name| (*name).to_owned()).collect();
-        let columns = Columns {
-            names: &names,
-            selected,
-            ..Columns::default()
-        };
+        let columns = Columns { names: &names, selected, ..Columns::default() };
         let mut row = Vec::new();
         encode(record, columns, &mut row).map(|()| row)
     }
@@ -441,10 +421,7 @@ mod tests {
             row(&ORDER, &["id", "note", "paid", "price", "lines"], false).unwrap(),
             [Value::Integer(7), Value::Null, paid.clone(), price, lines]
         );
-        assert_eq!(
-            row(&ORDER, &["paid", "id"], true).unwrap(),
-            [paid, Value::Integer(7)]
-        );
+        assert_eq!(row(&ORDER, &["paid", "id"], true).unwrap(), [paid, Value::Integer(7)]);
         let error = row(&ORDER, &["paid", "id"], false).unwrap_err();
         assert!(error.contains("'price' has no column"), "{error}");
         let error = row(&7, &["id"], false).unwrap_err();
@@ -461,11 +438,7 @@ mod tests {
         assert_eq!((start, end), (Value::Integer(1000), Value::Integer(2000)));
         assert_eq!(key, Value::Text("a".into()));
         assert!(matches!(value, Value::Json(json) if json.starts_with("[1.5,")));
-        let windowed = Windowed {
-            key: (),
-            window,
-            value: f64::NAN,
-        };
+        let windowed = Windowed { key: (), window, value: f64::NAN };
         let row = row(&windowed, &["window_start", "value"], true).unwrap();
         assert_eq!(row, [Value::Integer(1000), Value::Literal("NaN".into())]);
     }

@@ -16,15 +16,10 @@ pub(super) struct Server {
 /// Removes an option from a URL, or from pairs such as `host=db sslmode=require`. Returns its value.
 fn take_option(url: &mut String, name: &str) -> Option<String> {
     let is_url = url.starts_with("postgres://") || url.starts_with("postgresql://");
-    let (start, separator) = if is_url {
-        (url.rfind('?')? + 1, "&")
-    } else {
-        (0, " ")
-    };
+    let (start, separator) = if is_url { (url.rfind('?')? + 1, "&") } else { (0, " ") };
     let prefix = format!("{name}=");
-    let (found, others): (Vec<_>, Vec<_>) = url[start..]
-        .split(separator)
-        .partition(|option| option.starts_with(&prefix));
+    let (found, others): (Vec<_>, Vec<_>) =
+        url[start..].split(separator).partition(|option| option.starts_with(&prefix));
     let value = percent_decode_str(found.last()?[prefix.len()..].trim_matches('\''))
         .decode_utf8_lossy()
         .into_owned();
@@ -38,9 +33,8 @@ impl Server {
         let mut url = url.to_owned();
         let mode = take_option(&mut url, "sslmode");
         let files = ["sslrootcert", "sslcert", "sslkey"].map(|name| take_option(&mut url, name));
-        let mode = mode
-            .as_deref()
-            .or((files[0].as_deref() == Some("system")).then_some("verify-full"));
+        let mode =
+            mode.as_deref().or((files[0].as_deref() == Some("system")).then_some("verify-full"));
         let mut config: Config = url.parse().map_err(|error| format!("{error}"))?;
         config.ssl_mode(match mode {
             None => config.get_ssl_mode(),
@@ -77,12 +71,7 @@ impl Server {
             Host::Tcp(name) if self.config.get_hostaddrs().is_empty() => dns::resolve(name, 0).ok(),
             _ => None,
         };
-        let hosts = self
-            .config
-            .get_hosts()
-            .iter()
-            .map(resolve)
-            .collect::<Option<Vec<_>>>()?;
+        let hosts = self.config.get_hosts().iter().map(resolve).collect::<Option<Vec<_>>>()?;
 
         let mut configs = vec![self.config.clone(); hosts.iter().map(Vec::len).max()?];
         for addresses in hosts {

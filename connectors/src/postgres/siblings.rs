@@ -41,9 +41,7 @@ impl Drop for Entry {
 /// Returns the other sinks of a run.
 pub(super) fn siblings_of(run: u64, uid: &str) -> Vec<Sibling> {
     let sinks = sinks();
-    let others = sinks
-        .iter()
-        .filter(|sink| sink.run == run && sink.uid != uid);
+    let others = sinks.iter().filter(|sink| sink.run == run && sink.uid != uid);
     others.cloned().collect()
 }
 

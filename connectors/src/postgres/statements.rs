@@ -50,33 +50,21 @@ fn join(texts: impl Iterator<Item = String>) -> String {
 
 /// Inserts rows. With a key, the last row of each key replaces the one in the table.
 pub(super) fn insert(target: &Target, columns: &[Column]) -> String {
-    let into = format!(
-        "INSERT INTO {} ({})",
-        quote_table(&target.table),
-        quote_all(&target.columns)
-    );
+    let into =
+        format!("INSERT INTO {} ({})", quote_table(&target.table), quote_all(&target.columns));
     let values = join(columns.iter().enumerate().map(value));
     if target.key.is_empty() {
         return format!("{into} SELECT {values} FROM {}", rows(columns, ""));
     }
     // One statement can't change a row twice. The order keeps subtasks from waiting for each other in a circle.
     let is_key = |column: &Column| target.key.contains(&column.name);
-    let keys = columns
-        .iter()
-        .enumerate()
-        .filter(|(_, column)| is_key(column));
+    let keys = columns.iter().enumerate().filter(|(_, column)| is_key(column));
     // The full type rounds as the column does. Otherwise two keys could become one in the table.
     let keys = join(keys.map(|(i, column)| format!("v{i}::{}", column.full_type)));
-    let updated = target
-        .columns
-        .iter()
-        .filter(|name| !target.key.contains(name));
+    let updated = target.columns.iter().filter(|name| !target.key.contains(name));
     let updated = join(updated.map(|name| format!("{0} = EXCLUDED.{0}", quote(name))));
-    let action = if updated.is_empty() {
-        "NOTHING".to_owned()
-    } else {
-        format!("UPDATE SET {updated}")
-    };
+    let action =
+        if updated.is_empty() { "NOTHING".to_owned() } else { format!("UPDATE SET {updated}") };
     format!(
         "{into} SELECT DISTINCT ON ({keys}) {values} FROM {} ORDER BY {keys}, number DESC ON CONFLICT ({}) DO {action}",
         rows(columns, " WITH ORDINALITY"),

@@ -59,12 +59,7 @@ fn dropping_the_writer_does_not_wait_for_a_silent_server() {
     thread::spawn(move || {
         let sink = PostgresSink::<Node>::table("nodes").url(url);
         let mut writing = Writing::begin(&sink, 0, 1, &Attempt::first()).unwrap();
-        writing
-            .write(Node {
-                id: 1,
-                parent: None,
-            })
-            .unwrap();
+        writing.write(Node { id: 1, parent: None }).unwrap();
         let phases = SinkWriter::<Node>::two_phase(&mut writing.writer);
         phases.unwrap().prepare_commit(CheckpointId(1)).unwrap();
         let _waiting = connections.recv_timeout(TEST_TIMEOUT).unwrap();
@@ -114,10 +109,7 @@ fn a_trial_knows_the_rows_that_wait_for_their_commit() {
     );
     client.batch_execute(&create).unwrap();
     let sink = PostgresSink::<Node>::table(format!("{schema}.nodes")).url(&url);
-    let attempt = Attempt {
-        begun: recover(&sink, None).unwrap(),
-        ..Attempt::first()
-    };
+    let attempt = Attempt { begun: recover(&sink, None).unwrap(), ..Attempt::first() };
     let mut writing = Writing::begin(&sink, 0, 1, &attempt).unwrap();
     let mut prepare = |id, parent, checkpoint| {
         writing.write(Node { id, parent })?;
@@ -130,19 +122,12 @@ fn a_trial_knows_the_rows_that_wait_for_their_commit() {
     // In the next attempt, the checkpoint commits both.
     recover(&sink, Some(waiting.to_vec())).unwrap();
     let mut writing = Writing::begin(&sink, 0, 1, &attempt).unwrap();
-    writing
-        .write(Node {
-            id: 3,
-            parent: Some(7),
-        })
-        .unwrap();
+    writing.write(Node { id: 3, parent: Some(7) }).unwrap();
     let error = writing.prepare::<Node>(4).unwrap_err().to_string();
     assert!(error.contains("insert the missing row first"), "{error}");
     let count = format!("SELECT count(*) FROM {schema}.nodes");
     assert_eq!(client.query_one(&count, &[]).unwrap().get::<_, i64>(0), 2);
-    client
-        .batch_execute(&format!("DROP SCHEMA {schema} CASCADE"))
-        .unwrap();
+    client.batch_execute(&format!("DROP SCHEMA {schema} CASCADE")).unwrap();
 }
 
 #[test]
@@ -150,30 +135,19 @@ fn a_value_that_does_not_fit_is_reported_with_its_column() {
     let Some(url) = real_server() else { return };
     let mut client = Client::connect(&url, NoTls).unwrap();
     let schema = format!("unfit_{}", std::process::id());
-    client
-        .batch_execute(&format!("CREATE SCHEMA {schema}"))
-        .unwrap();
+    client.batch_execute(&format!("CREATE SCHEMA {schema}")).unwrap();
     for (columns, cause) in [
-        (
-            "total bigint, key int",
-            "column 'key': invalid input syntax for type integer",
-        ),
+        ("total bigint, key int", "column 'key': invalid input syntax for type integer"),
         (
             "total bigint, key varchar(3)",
             "column 'key': value too long for type character varying(3)",
         ),
-        (
-            "total bigint, key char(3)",
-            "column 'key': value too long for type character(3)",
-        ),
+        ("total bigint, key char(3)", "column 'key': value too long for type character(3)"),
         (
             "total smallint, key text",
             "column 'total': value \"70000\" is out of range for type smallint",
         ),
-        (
-            "total numeric(4), key text",
-            "column 'total': numeric field overflow",
-        ),
+        ("total numeric(4), key text", "column 'total': numeric field overflow"),
         (
             "total bigint, key text, inverse bigint GENERATED ALWAYS AS (1 / (total - 70000)) STORED",
             "division by zero",
@@ -182,10 +156,7 @@ fn a_value_that_does_not_fit_is_reported_with_its_column() {
         let create = format!("CREATE TABLE {schema}.totals ({columns})");
         client.batch_execute(&create).unwrap();
         let sink = PostgresSink::<Total>::table(format!("{schema}.totals")).url(&url);
-        let attempt = Attempt {
-            begun: recover(&sink, None).unwrap(),
-            ..Attempt::first()
-        };
+        let attempt = Attempt { begun: recover(&sink, None).unwrap(), ..Attempt::first() };
         let mut writing = Writing::begin(&sink, 0, 1, &attempt).unwrap();
         for (key, total) in [("1", 1), ("four", 70_000)] {
             let key = key.to_owned();
@@ -194,11 +165,7 @@ fn a_value_that_does_not_fit_is_reported_with_its_column() {
         let error = writing.prepare::<Total>(1).unwrap_err().to_string();
         assert!(error.contains(&format!("totals': {cause}")), "{error}");
         assert!(error.contains("(row key = four, total = 70000)"), "{error}");
-        client
-            .batch_execute(&format!("DROP TABLE {schema}.totals"))
-            .unwrap();
+        client.batch_execute(&format!("DROP TABLE {schema}.totals")).unwrap();
     }
-    client
-        .batch_execute(&format!("DROP SCHEMA {schema} CASCADE"))
-        .unwrap();
+    client.batch_execute(&format!("DROP SCHEMA {schema} CASCADE")).unwrap();
 }

@@ -127,24 +127,16 @@ mod tests {
 
     #[test]
     fn each_mode_checks_as_much_as_libpq() {
-        let Some(url) = std::env::var("TIDEGATE_POSTGRES")
-            .ok()
-            .filter(|url| url != "none")
-        else {
+        let Some(url) = std::env::var("TIDEGATE_POSTGRES").ok().filter(|url| url != "none") else {
             return;
         };
         let connect = |host: &str, options: &str| {
             let server = Server::parse(&format!("{}?{options}", url.replace("127.0.0.1", host)))
                 .expect(options);
-            server
-                .connect()
-                .map_err(|error| format!("{:?}", error.source()))
+            server.connect().map_err(|error| format!("{:?}", error.source()))
         };
-        let folder: String = connect("localhost", "")
-            .unwrap()
-            .query_one("SHOW data_directory", &[])
-            .unwrap()
-            .get(0);
+        let folder: String =
+            connect("localhost", "").unwrap().query_one("SHOW data_directory", &[]).unwrap().get(0);
         // The server's certificate is its own authority, and valid for localhost.
         let trusted =
             |mode| format!("sslrootcert={folder}/server.crt&sslmode={mode}&application_name=a");

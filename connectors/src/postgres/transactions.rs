@@ -96,18 +96,17 @@ impl<T> Rows<T> {
 
     /// Creates the table of markers if it is missing.
     pub(super) fn create_markers(&mut self) -> Result {
-        self.connection
-            .run("create table 'tidegate_commits'", |session| {
-                // Even with IF NOT EXISTS, creating it needs a privilege that the user may lack.
-                if has_markers(session)? {
-                    return Ok(());
-                }
-                match session.client()?.batch_execute(CREATE_MARKERS) {
-                    // Another job has created it at the same time.
-                    Err(error) if !has_markers(session)? => Err(error.into()),
-                    _ => Ok(()),
-                }
-            })
+        self.connection.run("create table 'tidegate_commits'", |session| {
+            // Even with IF NOT EXISTS, creating it needs a privilege that the user may lack.
+            if has_markers(session)? {
+                return Ok(());
+            }
+            match session.client()?.batch_execute(CREATE_MARKERS) {
+                // Another job has created it at the same time.
+                Err(error) if !has_markers(session)? => Err(error.into()),
+                _ => Ok(()),
+            }
+        })
     }
 
     /// Commits epochs of a restored checkpoint, oldest first. Returns those that refer to rows which are missing so
@@ -146,11 +145,7 @@ impl<T> Rows<T> {
 
     /// Upserts the rows of a restored epoch if this program does so. That resolves conflicts with rows in the table.
     fn adopt(&self, epoch: &mut Epoch) {
-        let Target {
-            table,
-            columns,
-            key,
-        } = &mut epoch.target;
+        let Target { table, columns, key } = &mut epoch.target;
         let is_known = self.target.key.iter().all(|key| columns.contains(key));
         if *table == self.target.table && is_known && !self.target.key.is_empty() {
             key.clone_from(&self.target.key);
@@ -185,11 +180,7 @@ impl<T> Rows<T> {
             return Ok(());
         };
         let error = self.connection.explain(epoch.action(), failure);
-        if self.is_marked(epoch)? {
-            Ok(())
-        } else {
-            Err(error)
-        }
+        if self.is_marked(epoch)? { Ok(()) } else { Err(error) }
     }
 
     /// Returns `true` if an epoch was committed although there was an error: the answer may have been lost, or is still to
@@ -239,11 +230,7 @@ impl<T: Serialize + Send + 'static> TransactionalSink<T> for Rows<T> {
 
     fn write(&mut self, epoch: &mut Epoch, record: T) -> Result {
         let (columns, table) = (&self.target.columns, &self.target.table);
-        let fields = row::Columns {
-            names: columns,
-            json: &self.json,
-            selected: self.selected,
-        };
+        let fields = row::Columns { names: columns, json: &self.json, selected: self.selected };
         // The rows are shared only after the epoch has ended.
         let rows = Arc::make_mut(&mut epoch.rows);
         let begin = rows.len();
@@ -280,9 +267,8 @@ impl<T: Serialize + Send + 'static> TransactionalSink<T> for Rows<T> {
         }
         let (earlier, others) = (self.prepared.clone(), self.begun.others.clone());
         let tried = epoch.clone();
-        self.connection.run(epoch.action(), move |session| {
-            try_rows(session, &earlier, &tried, &others)
-        })?;
+        self.connection
+            .run(epoch.action(), move |session| try_rows(session, &earlier, &tried, &others))?;
         self.prepared.push(epoch.clone());
         Ok(())
     }
@@ -301,11 +287,7 @@ impl<T: Serialize + Send + 'static> TransactionalSink<T> for Rows<T> {
             let committed = written.commit(session, cleans);
             committed.map_err(|failure| {
                 let failure = examine(session, failure, &[], &written, &others);
-                if checkpointed {
-                    failure.held()
-                } else {
-                    failure
-                }
+                if checkpointed { failure.held() } else { failure }
             })
         });
         // Without a checkpoint, a restart would write the rows again.

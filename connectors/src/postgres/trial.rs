@@ -27,11 +27,7 @@ pub(super) fn try_rows(
     others: &[String],
 ) -> Result<(), Failure> {
     let bytes: usize = earlier.iter().map(|epoch| epoch.bytes).sum();
-    let earlier = if bytes > MAX_EARLIER_BYTES {
-        &[]
-    } else {
-        earlier
-    };
+    let earlier = if bytes > MAX_EARLIER_BYTES { &[] } else { earlier };
     let tried = insert_all(session, earlier, epoch).and_then(|()| {
         // Rules that are deferred apply here.
         let end = "SET CONSTRAINTS ALL IMMEDIATE; ROLLBACK";
@@ -81,20 +77,10 @@ pub(super) fn examine(
         Failure::Database(error) if !is_transient(&error) && concerns_row(&error) => error,
         failure => return failure,
     };
-    let has_detail = error
-        .as_db_error()
-        .is_some_and(|error| error.detail().is_some());
-    let mut rejection = Rejection {
-        error,
-        row: None,
-        is_held: false,
-    };
+    let has_detail = error.as_db_error().is_some_and(|error| error.detail().is_some());
+    let mut rejection = Rejection { error, row: None, is_held: false };
     // If the connection fails now, the rejection is still right.
-    if session
-        .client()
-        .and_then(|client| Ok(client.batch_execute("ROLLBACK")?))
-        .is_err()
-    {
+    if session.client().and_then(|client| Ok(client.batch_execute("ROLLBACK")?)).is_err() {
         return Failure::Rejected(rejection);
     }
     if lacks_reference(&rejection.error) && refers_to(session, epoch, others).unwrap_or(false) {
@@ -115,10 +101,7 @@ fn refers_to(session: &mut Session, epoch: &Epoch, others: &[String]) -> Result<
     let table = quote_table(&epoch.target.table);
     let parameters: [(&(dyn ToSql + Sync), Type); 2] =
         [(&table, Type::TEXT), (&others, Type::TEXT_ARRAY)];
-    Ok(session
-        .client()?
-        .query_typed_one(REFERS, &parameters)?
-        .get(0))
+    Ok(session.client()?.query_typed_one(REFERS, &parameters)?.get(0))
 }
 
 /// Finds the first row that the table rejects, by halves, and the column with a bad value. `None` if the table takes
@@ -176,9 +159,7 @@ fn find_column(
             continue;
         };
         let parameter: [(&(dyn ToSql + Sync), Type); 1] = [(&text, Type::TEXT)];
-        let taken = session
-            .client()?
-            .query_typed_one(&takes(column), &parameter);
+        let taken = session.client()?.query_typed_one(&takes(column), &parameter);
         let is_bad = match taken {
             Ok(taken) => !taken.get::<_, bool>(0),
             Err(error) if is_transient(&error) => return Err(error.into()),

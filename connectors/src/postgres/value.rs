@@ -147,21 +147,14 @@ mod tests {
 
     #[track_caller]
     fn check(value: Value, type_name: &str, text: &str) {
-        assert_eq!(
-            value.to_text(ColumnKind::of(type_name)).as_deref(),
-            Some(text)
-        );
+        assert_eq!(value.to_text(ColumnKind::of(type_name)).as_deref(), Some(text));
     }
 
     #[test]
     fn the_text_fits_the_column() {
         assert_eq!(Value::Null.to_text(ColumnKind::Json), None);
         check(Value::Integer(-7), "bigint", "-7");
-        check(
-            Value::Integer(1000),
-            "timestamp with time zone",
-            "1970-01-01T00:00:01Z",
-        );
+        check(Value::Integer(1000), "timestamp with time zone", "1970-01-01T00:00:01Z");
         check(Value::Integer(i64::MAX), "date", "infinity");
         check(Value::Integer(i64::MIN), "date", "-infinity");
         check(Value::Text("a \"b\"".into()), "text", "a \"b\"");
@@ -182,16 +175,8 @@ mod tests {
         check(Value::Json("[0,255]".into()), "bytea", "\\x00ff");
         check(Value::Json("[0,255]".into()), "jsonb", "[0,255]");
         let list = r#"[1,null,"a\"\\",[true]]"#;
-        check(
-            Value::Json(list.into()),
-            "text[]",
-            r#"{"1",NULL,"a\"\\",{"true"}}"#,
-        );
+        check(Value::Json(list.into()), "text[]", r#"{"1",NULL,"a\"\\",{"true"}}"#);
         let texts = r#"["{\"a\":1}","a","7"]"#;
-        check(
-            Value::Json(texts.into()),
-            "jsonb[]",
-            r#"{"{\"a\":1}","\"a\"","7"}"#,
-        );
+        check(Value::Json(texts.into()), "jsonb[]", r#"{"{\"a\":1}","\"a\"","7"}"#);
     }
 }

@@ -34,12 +34,7 @@ pub(super) struct Lines {
 impl Lines {
     /// Creates the splitter of a new connection.
     pub(super) fn new(max: usize) -> Self {
-        Lines {
-            kept: Vec::new(),
-            skipped: 0,
-            max,
-            line_end: LineEnd::Unknown(None),
-        }
+        Lines { kept: Vec::new(), skipped: 0, max, line_end: LineEnd::Unknown(None) }
     }
 
     /// Returns the longest time to wait for more bytes; `None` for no limit. After it, call

@@ -49,20 +49,13 @@ impl Shared {
     pub(crate) fn stop(&self) -> bool {
         // Before the lock: `keep` either sees the flag, or leaves its connection for this call.
         self.stopped.store(true, SeqCst);
-        let connection = self
-            .connection
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
-            .take();
+        let connection = self.connection.lock().unwrap_or_else(PoisonError::into_inner).take();
         connection.is_some_and(|connection| connection.shutdown(Shutdown::Both).is_ok())
     }
 
     /// Keeps a handle to the connection for [`Shared::stop`]. Returns `false` if the thread must stop.
     fn keep(&self, stream: &TcpStream) -> io::Result<bool> {
-        let mut connection = self
-            .connection
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner);
+        let mut connection = self.connection.lock().unwrap_or_else(PoisonError::into_inner);
         *connection = Some(stream.try_clone()?);
         Ok(!self.stopped.load(SeqCst))
     }
@@ -146,11 +139,7 @@ impl Thread {
 
     /// Forgets a connection that has ended. Returns `true` if `stop` has closed it, which must not look like the end of the input.
     fn release_connection(&self) -> bool {
-        *self
-            .shared
-            .connection
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner) = None;
+        *self.shared.connection.lock().unwrap_or_else(PoisonError::into_inner) = None;
         self.shared.stopped.load(SeqCst)
     }
 
@@ -166,11 +155,7 @@ impl Thread {
                 ended => break ended.err(),
             }
         };
-        if self.release_connection() {
-            Ended::Gone
-        } else {
-            Ended::Closed(error)
-        }
+        if self.release_connection() { Ended::Gone } else { Ended::Closed(error) }
     }
 
     fn read_connection(&self, mut stream: TcpStream) -> Ended {
@@ -227,10 +212,7 @@ impl Thread {
 
 /// Returns `true` if no bytes came in time. Systems use either error.
 fn is_timeout(error: &io::Error) -> bool {
-    matches!(
-        error.kind(),
-        io::ErrorKind::WouldBlock | io::ErrorKind::TimedOut
-    )
+    matches!(error.kind(), io::ErrorKind::WouldBlock | io::ErrorKind::TimedOut)
 }
 
 /// Returns the addresses of `HOST:PORT`.
@@ -263,9 +245,7 @@ pub(crate) fn connect(address: &str) -> io::Result<TcpStream> {
 
 /// Lets the system probe a silent connection, which breaks if the server is gone.
 fn probe_when_silent(stream: &TcpStream) {
-    let keepalive = TcpKeepalive::new()
-        .with_time(KEEPALIVE_IDLE)
-        .with_interval(KEEPALIVE_INTERVAL);
+    let keepalive = TcpKeepalive::new().with_time(KEEPALIVE_IDLE).with_interval(KEEPALIVE_INTERVAL);
     if let Err(error) = SockRef::from(stream).set_tcp_keepalive(&keepalive) {
         tracing::warn!(
             "could not set the keepalive of a connection, so a lost server may go unnoticed: {error}"

@@ -39,9 +39,7 @@ impl SocketSink {
     /// # Ok::<(), Error>(())
     /// ```
     pub fn connect(address: impl Into<String>) -> Self {
-        SocketSink {
-            address: address.into(),
-        }
+        SocketSink { address: address.into() }
     }
 
     /// Sends records in a [message format](crate::format).
@@ -52,17 +50,11 @@ impl SocketSink {
     /// let points = SocketSink::connect("localhost:9000").encoder(CsvRow::<(u32, u32)>::new(["x", "y"]));
     /// ```
     pub fn encoder<E>(self, encoder: E) -> EncodedSocketSink<E> {
-        EncodedSocketSink {
-            socket: self,
-            encoder,
-        }
+        EncodedSocketSink { socket: self, encoder }
     }
 
     fn start(&self, context: &OpenContext<'_>) -> Result<WriterThread> {
-        let connection = Connection {
-            address: self.address.clone(),
-            stream: None,
-        };
+        let connection = Connection { address: self.address.clone(), stream: None };
         // A server that doesn't read blocks this thread for ever, and the job must still be able to end.
         Ok(WriterThread::start(connection, context.waker())?.detached())
     }
@@ -93,10 +85,7 @@ impl<T: 'static, E: Encoder<T>> Sink<T> for EncodedSocketSink<E> {
     fn open(&self, context: &mut OpenContext<'_>) -> Result<Self::Writer> {
         let mut encoder = self.encoder.clone();
         encoder.open(context.begun().unwrap_or_default())?;
-        Ok(BufferedWriter::new(
-            SocketFrames(encoder),
-            self.socket.start(context)?,
-        ))
+        Ok(BufferedWriter::new(SocketFrames(encoder), self.socket.start(context)?))
     }
 }
 
@@ -134,19 +123,14 @@ impl BlockingWriter for Connection {
             // On this thread, because it may take seconds to connect.
             None => connect(&self.address).map_err(|error| self.failed(&error))?,
         };
-        self.stream
-            .insert(stream)
-            .write_all(bytes)
-            .map_err(|error| self.failed(&error))
+        self.stream.insert(stream).write_all(bytes).map_err(|error| self.failed(&error))
     }
 
     fn end(&mut self) -> Result {
         let Some(stream) = self.stream.take() else {
             return Ok(());
         };
-        stream
-            .shutdown(Shutdown::Write)
-            .map_err(|error| self.failed(&error))
+        stream.shutdown(Shutdown::Write).map_err(|error| self.failed(&error))
     }
 }
 

@@ -166,10 +166,7 @@ impl<D: Decoder> Source for SocketLines<D> {
     type Reader = SocketReader<D>;
 
     fn check(&self) -> Result {
-        let port = self
-            .address
-            .rsplit_once(':')
-            .map(|(_, port)| port.parse::<u16>());
+        let port = self.address.rsplit_once(':').map(|(_, port)| port.parse::<u16>());
         if !matches!(port, Some(Ok(_))) {
             let address = &self.address;
             let why = format_args!("invalid address '{address}'; use host:port");
@@ -204,9 +201,7 @@ impl<D: Decoder> Source for SocketLines<D> {
             let spawned = thread::Builder::new().name("tidegate-socket".into());
             let spawned = spawned.spawn(move || reading.run());
             thread = Some(spawned.map_err(|error| {
-                Error::external(format_args!(
-                    "can't start a thread to read a socket: {error}"
-                ))
+                Error::external(format_args!("can't start a thread to read a socket: {error}"))
             })?);
         }
         Ok(SocketReader {
@@ -287,8 +282,7 @@ impl<D> SocketReader<D> {
     #[cold]
     fn reject(&mut self, reason: &str, raw: &[u8], length: u64) -> Result {
         let (address, line) = (&self.address, self.line);
-        self.bad
-            .add(reason, raw, length, || format!("{address}:{line}"))
+        self.bad.add(reason, raw, length, || format!("{address}:{line}"))
     }
 }
 

@@ -23,9 +23,7 @@ fn lines_are_read_until_the_server_closes() {
             stream.write_all(piece.as_bytes()).unwrap();
         }
     });
-    let source = SocketLines::connect(address)
-        .max_line_bytes(5)
-        .on_error(OnError::Skip);
+    let source = SocketLines::connect(address).max_line_bytes(5).on_error(OnError::Skip);
     let got = read_all(&source, 2);
     server.join().unwrap();
     assert_eq!(got.fault, None);
@@ -35,14 +33,10 @@ fn lines_are_read_until_the_server_closes() {
 
 #[test]
 fn carriage_returns_alone_end_lines_once_no_newline_can_come() {
-    let again = Reconnect::After {
-        pause: Duration::from_millis(1),
-        attempts: 0,
-    };
-    for (reconnect, want) in [
-        (Reconnect::Never, &["1", "", "2", "3"][..]),
-        (again, &["1", "", "2"]),
-    ] {
+    let again = Reconnect::After { pause: Duration::from_millis(1), attempts: 0 };
+    for (reconnect, want) in
+        [(Reconnect::Never, &["1", "", "2", "3"][..]), (again, &["1", "", "2"])]
+    {
         let (listener, address) = listen();
         let server = thread::spawn(move || {
             let (mut stream, _) = listener.accept().unwrap();
@@ -73,11 +67,7 @@ fn an_instrument_that_sends_carriage_returns_alone_is_read_while_it_sends() {
     let source = SocketLines::connect(address);
     let mut reading = Reading::open(&source, 0, 1).unwrap();
     reading.until(|records| records.len() > 5).unwrap();
-    let lines: Vec<_> = reading
-        .take_records()
-        .into_iter()
-        .map(|(_, line)| line)
-        .collect();
+    let lines: Vec<_> = reading.take_records().into_iter().map(|(_, line)| line).collect();
     assert_eq!(lines[..4], ["1", "2", "3", "3"]);
     drop(reading);
     assert!(server.join().unwrap() >= lines.len());
@@ -115,10 +105,7 @@ fn a_line_that_is_not_utf8_is_skipped_or_fails_the_job() {
     let (server, source) = serve();
     let got = read_all(&source, 1);
     server.join().unwrap();
-    let error = got
-        .fault
-        .expect("a line that is not UTF-8 fails the job")
-        .to_string();
+    let error = got.fault.expect("a line that is not UTF-8 fails the job").to_string();
     assert!(error.contains("it is not UTF-8 text"), "{error}");
     assert_eq!(got.values, ["one"]);
 }
@@ -147,19 +134,13 @@ fn a_source_reconnects_as_its_policy_says() {
             writeln!(stream, "{n}").unwrap();
         }
     });
-    let again = Reconnect::After {
-        pause: Duration::from_millis(1),
-        attempts: 2,
-    };
+    let again = Reconnect::After { pause: Duration::from_millis(1), attempts: 2 };
     let source = SocketLines::connect(&address).reconnect(again);
     let got = read_all(&source, 1);
     server.join().unwrap();
     assert_eq!(got.values, ["0", "1", "2"]);
     let error = got.fault.expect("the server is gone").to_string();
-    assert!(
-        error.starts_with(&format!("no lines from {address}: ")),
-        "{error}"
-    );
+    assert!(error.starts_with(&format!("no lines from {address}: ")), "{error}");
 }
 
 #[test]
@@ -171,10 +152,7 @@ fn a_line_that_is_cut_off_is_dropped_before_the_next_connection() {
             write!(stream, "{n}\nhal").unwrap();
         }
     });
-    let again = Reconnect::After {
-        pause: Duration::from_millis(1),
-        attempts: 1,
-    };
+    let again = Reconnect::After { pause: Duration::from_millis(1), attempts: 1 };
     let got = read_all(&SocketLines::connect(address).reconnect(again), 1);
     server.join().unwrap();
     assert_eq!(got.values, ["0", "1"]);
@@ -199,10 +177,7 @@ fn a_reader_that_is_dropped_ends_its_connection() {
 
 #[test]
 fn an_invalid_address_is_reported() {
-    let error = read_all(&SocketLines::connect("localhost"), 1)
-        .fault
-        .unwrap()
-        .to_string();
+    let error = read_all(&SocketLines::connect("localhost"), 1).fault.unwrap().to_string();
     assert_eq!(error, "invalid address 'localhost'; use host:port");
 }
 
@@ -211,23 +186,13 @@ fn records_are_sent_as_lines() {
     let (listener, address) = listen();
     let server = thread::spawn(move || {
         let mut text = String::new();
-        listener
-            .accept()
-            .unwrap()
-            .0
-            .read_to_string(&mut text)
-            .unwrap();
+        listener.accept().unwrap().0.read_to_string(&mut text).unwrap();
         text
     });
     write_all(&SocketSink::connect(address), 1, 0..3).unwrap();
     assert_eq!(server.join().unwrap(), "0\n1\n2\n");
     let (listener, address) = listen();
     drop(listener);
-    let error = write_all(&SocketSink::connect(&address), 1, 0..3)
-        .unwrap_err()
-        .to_string();
-    assert!(
-        error.starts_with(&format!("can't send to {address}: ")),
-        "{error}"
-    );
+    let error = write_all(&SocketSink::connect(&address), 1, 0..3).unwrap_err().to_string();
+    assert!(error.starts_with(&format!("can't send to {address}: ")), "{error}");
 }

@@ -229,10 +229,7 @@ impl<K, A: 'static, U: KeyedUpstream<K, A>> KeyedStream<K, A, U> {
         B: Record + Clone,
         V: Upstream<Out = B>,
     {
-        KeyedBroadcastConnectedStreams {
-            first: self,
-            second: other,
-        }
+        KeyedBroadcastConnectedStreams { first: self, second: other }
     }
 }
 

@@ -111,8 +111,7 @@ impl<In, Out> VertexHandle<In, Out> {
     /// # Ok::<(), Error>(())
     /// ```
     pub fn parallelism(self, parallelism: u32) -> Self {
-        self.graph
-            .edit(|g| g.vertex_mut(self.position.vertex).parallelism = Some(parallelism));
+        self.graph.edit(|g| g.vertex_mut(self.position.vertex).parallelism = Some(parallelism));
         self
     }
 
@@ -129,8 +128,7 @@ impl<In, Out> VertexHandle<In, Out> {
     /// # Ok::<(), Error>(())
     /// ```
     pub fn max_parallelism(self, max: u32) -> Self {
-        self.graph
-            .edit(|g| g.vertex_mut(self.position.vertex).max_parallelism = Some(max));
+        self.graph.edit(|g| g.vertex_mut(self.position.vertex).max_parallelism = Some(max));
         self
     }
 
@@ -148,8 +146,7 @@ impl<In, Out> VertexHandle<In, Out> {
     /// # Ok::<(), Error>(())
     /// ```
     pub fn uid(self, uid: &str) -> Self {
-        self.graph
-            .edit(|g| g.operator_mut(self.position.operator).uid = Some(uid.to_owned()));
+        self.graph.edit(|g| g.operator_mut(self.position.operator).uid = Some(uid.to_owned()));
         self
     }
 
@@ -197,9 +194,7 @@ impl<In, Out> VertexHandle<In, Out> {
     pub fn side_output<S: Clone + 'static>(&self, tag: &SideOutput<S>) -> SideHandle<S> {
         SideHandle {
             vertex: self.position.vertex,
-            branches: self
-                .sides
-                .find_or_add(&self.graph, self.position.operator, tag),
+            branches: self.sides.find_or_add(&self.graph, self.position.operator, tag),
         }
     }
 
@@ -213,8 +208,7 @@ impl<In, Out> VertexHandle<In, Out> {
             let unused = branches.is_empty();
             unused.then(|| "no edge leads on from it; add one, to a sink at the latest".to_owned())
         };
-        self.graph
-            .edit(|g| g.add_graph_check(self.position.operator, problem));
+        self.graph.edit(|g| g.add_graph_check(self.position.operator, problem));
     }
 }
 
@@ -271,11 +265,7 @@ impl ActorGraph {
         let handle = self.handle::<Nothing, S::Item>(position);
         handle.emits();
         let (branches, sides) = (handle.branches.clone(), handle.sides.clone());
-        let up = FromSource {
-            source,
-            operator: position.operator,
-            task: position.task,
-        };
+        let up = FromSource { source, operator: position.operator, task: position.task };
         up.attach(&self.graph, move |cx| {
             let down = branches.build(cx, S::Item::clone)?;
             sides.build(cx, down)
@@ -316,8 +306,7 @@ impl ActorGraph {
             // The producers choose the subtask. Here `Forward` only means that records have no keys.
             gate::<In, _, _>(cx, position.vertex, Forward, down)
         };
-        self.graph
-            .edit(|g| g.set_factory(position.task, Arc::new(factory)));
+        self.graph.edit(|g| g.set_factory(position.task, Arc::new(factory)));
         handle
     }
 
@@ -363,18 +352,13 @@ impl ActorGraph {
             // Keys don't travel with the records, so this side reads them again.
             gate::<In, _, _>(cx, position.vertex, ByKey::new(selector.clone()), down)
         };
-        self.graph
-            .edit(|g| g.set_factory(position.task, Arc::new(factory)));
-        KeyedVertexHandle {
-            vertex,
-            key_selector,
-        }
+        self.graph.edit(|g| g.set_factory(position.task, Arc::new(factory)));
+        KeyedVertexHandle { vertex, key_selector }
     }
 
     fn enter_operator(&self, name: &str, parameters: StateParameters) -> GraphPosition {
         let position = GraphPosition::enter(&self.graph, name, "operator");
-        self.graph
-            .edit(|g| g.resumption.add_parameters(position.operator, parameters));
+        self.graph.edit(|g| g.resumption.add_parameters(position.operator, parameters));
         position
     }
 
@@ -403,8 +387,7 @@ impl ActorGraph {
             let down = WithSides::new(sides, make(cx)?);
             gate::<T, _, _>(cx, position.vertex, Forward, down)
         };
-        self.graph
-            .edit(|g| g.set_factory(position.task, Arc::new(factory)));
+        self.graph.edit(|g| g.set_factory(position.task, Arc::new(factory)));
         handle
     }
 
@@ -453,11 +436,7 @@ impl ActorGraph {
         K: Hash + 'static,
         F: Fn(&O::Record) -> K + Clone + Send + Sync + 'static,
     {
-        self.connect(
-            from,
-            to.vertex.position.vertex,
-            ByKey::new(to.key_selector.clone()),
-        )
+        self.connect(from, to.vertex.position.vertex, ByKey::new(to.key_selector.clone()))
     }
 
     fn connect<O, P>(&self, from: &O, to: VertexId, partition: P) -> &Self

@@ -57,23 +57,11 @@ impl<T: 'static, U: Upstream<Out = T>> DataStream<T, U> {
     {
         let edge = self.leave(EdgeKind::Forward);
         let task = self.graph.edit(|g| g.add_task());
-        let DataStream {
-            graph,
-            up,
-            mut position,
-        } = self;
+        let DataStream { graph, up, mut position } = self;
         end_in(up, &graph, edge, Forward);
         // Not earlier: `leave` may have added a vertex, which still belongs to the old task.
         position.task = task;
-        let up = Cut {
-            edge,
-            task,
-            record: PhantomData,
-        };
-        DataStream {
-            graph,
-            up,
-            position,
-        }
+        let up = Cut { edge, task, record: PhantomData };
+        DataStream { graph, up, position }
     }
 }

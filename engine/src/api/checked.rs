@@ -19,8 +19,7 @@ impl<U: Upstream> Upstream for Checked<U> {
     where
         D: Collector<U::Out> + Stage + 'static,
     {
-        self.0
-            .attach(graph, move |cx| Ok(GrammarCheck::new(make(cx)?)));
+        self.0.attach(graph, move |cx| Ok(GrammarCheck::new(make(cx)?)));
     }
 }
 
@@ -37,16 +36,8 @@ impl<T: 'static, U: Upstream<Out = T>> DataStream<T, U> {
     /// # Ok::<(), Error>(())
     /// ```
     pub fn check_grammar(self) -> DataStream<T, impl Upstream<Out = T>> {
-        let DataStream {
-            graph,
-            up,
-            position,
-        } = self;
+        let DataStream { graph, up, position } = self;
         let up = Checked(up);
-        DataStream {
-            graph,
-            up,
-            position,
-        }
+        DataStream { graph, up, position }
     }
 }

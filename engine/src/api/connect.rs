@@ -43,10 +43,7 @@ impl<T: 'static, U: Upstream<Out = T>> DataStream<T, U> {
     where
         T: Record,
     {
-        ConnectedStreams {
-            first: self,
-            second: other,
-        }
+        ConnectedStreams { first: self, second: other }
     }
 
     /// Ends this stream in an edge. `wrap` turns each record into the one that the edge carries.
@@ -60,23 +57,14 @@ impl<T: 'static, U: Upstream<Out = T>> DataStream<T, U> {
         W: Record,
         P: StreamPartitioner<W>,
     {
-        let DataStream {
-            graph,
-            up,
-            position,
-        } = self;
+        let DataStream { graph, up, position } = self;
         let up = Chained {
             up,
             // This adds no operator, so that the plan and the uids stay as the user wrote them.
             op: Adapt::new(wrap),
             operator: position.operator,
         };
-        DataStream {
-            graph,
-            up,
-            position,
-        }
-        .send_to(to, kind, partition);
+        DataStream { graph, up, position }.send_to(to, kind, partition);
     }
 }
 
@@ -289,20 +277,10 @@ where
         let graph = self.first.graph.clone();
         // Both edges carry `Either`, so that one operator can receive them.
         let position = GraphPosition::enter(&graph, name, name);
-        self.first
-            .send_as(position, first, partition.clone(), Either::First);
-        self.second
-            .send_as(position, second, partition.clone(), Either::Second);
+        self.first.send_as(position, first, partition.clone(), Either::First);
+        self.second.send_as(position, second, partition.clone(), Either::Second);
         let up = Merged::new(position, partition);
-        DataStream {
-            graph,
-            up: Chained {
-                up,
-                op,
-                operator: position.operator,
-            },
-            position,
-        }
+        DataStream { graph, up: Chained { up, op, operator: position.operator }, position }
     }
 }
 
@@ -338,10 +316,7 @@ impl<K, A: 'static, U: KeyedUpstream<K, A>> KeyedStream<K, A, U> {
         self,
         other: KeyedStream<K, B, V>,
     ) -> KeyedConnectedStreams<K, A, B, U, V> {
-        KeyedConnectedStreams {
-            first: self,
-            second: other,
-        }
+        KeyedConnectedStreams { first: self, second: other }
     }
 }
 

@@ -50,10 +50,7 @@ pub struct JoinedStreams<M, S> {
 
 impl<M, S> JoinedStreams<M, S> {
     fn of(streams: S) -> Self {
-        JoinedStreams {
-            streams,
-            mode: PhantomData,
-        }
+        JoinedStreams { streams, mode: PhantomData }
     }
 }
 

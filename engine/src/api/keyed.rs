@@ -110,48 +110,26 @@ where
     F: KeySelector<T, K>,
 {
     pub(super) fn new(stream: DataStream<T, U>, selector: F) -> Self {
-        let DataStream {
-            graph,
-            up,
-            position,
-        } = stream;
+        let DataStream { graph, up, position } = stream;
         let up = SelectKey(up, selector);
         let key = PhantomData;
-        KeyedStream {
-            graph,
-            up,
-            position,
-            key,
-        }
+        KeyedStream { graph, up, position, key }
     }
 }
 
 impl<K, T: 'static, U: KeyedUpstream<K, T>> KeyedStream<K, T, U> {
     /// Returns the stream before the exchange, and the key selector.
     pub(super) fn into_parts(self) -> (DataStream<T, U::Upstream>, U::Selector) {
-        let KeyedStream {
-            graph,
-            up,
-            position,
-            ..
-        } = self;
+        let KeyedStream { graph, up, position, .. } = self;
         let (up, selector) = up.into_parts();
-        (
-            DataStream {
-                graph,
-                up,
-                position,
-            },
-            selector,
-        )
+        (DataStream { graph, up, position }, selector)
     }
 
     /// Adds a problem to the plan's report.
     pub(super) fn report(&self, operator: &str, problem: Option<String>) {
         if let Some(problem) = problem {
             // A chain of calls can't return errors, so validation reports the problem.
-            self.graph
-                .edit(|g| g.add_problem(format!("'{operator}': {problem}")));
+            self.graph.edit(|g| g.add_problem(format!("'{operator}': {problem}")));
         }
     }
 

@@ -4,10 +4,7 @@
 //! sees whole. You never spell it out: it is inferred, `impl Upstream` where a function takes or returns a
 //! stream, or given up with [`DataStream::boxed`].
 
-#![allow(
-    clippy::type_complexity,
-    reason = "the type of a stream spells out its chain"
-)]
+#![allow(clippy::type_complexity, reason = "the type of a stream spells out its chain")]
 
 mod async_io;
 mod broadcast;

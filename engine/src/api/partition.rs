@@ -57,21 +57,9 @@ impl<T: 'static, U: Upstream<Out = T>> DataStream<T, U> {
         P: StreamPartitioner<T>,
     {
         let edge = self.leave(P::KIND);
-        let DataStream {
-            graph,
-            up,
-            position,
-        } = self;
-        let up = Redistributed {
-            up,
-            partition,
-            edge,
-        };
-        DataStream {
-            graph,
-            up,
-            position,
-        }
+        let DataStream { graph, up, position } = self;
+        let up = Redistributed { up, partition, edge };
+        DataStream { graph, up, position }
     }
 
     /// Distributes the records round-robin to all subtasks of the next operator. Use it to spread work evenly, or to give the

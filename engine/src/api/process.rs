@@ -60,21 +60,9 @@ impl<T: 'static, U: Upstream<Out = T>> DataStream<T, U> {
         F: ProcessFunction<T>,
     {
         let operator = self.enter("process", "process");
-        let DataStream {
-            graph,
-            up,
-            position,
-        } = self;
-        let up = Processed {
-            up,
-            function,
-            operator,
-        };
-        DataStream {
-            graph,
-            up,
-            position,
-        }
+        let DataStream { graph, up, position } = self;
+        let up = Processed { up, function, operator };
+        DataStream { graph, up, position }
     }
 }
 

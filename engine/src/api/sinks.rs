@@ -34,8 +34,7 @@ pub(super) fn enter_sink<T: Send + 'static, S: Sink<T>>(
         if checked.is_region_bound() {
             g.set_region_bound(operator, RegionBound::Sink);
         }
-        g.resumption
-            .add_parameters(operator, checked.state_parameters());
+        g.resumption.add_parameters(operator, checked.state_parameters());
         g.add_check(operator, Arc::new(move || checked.check()));
         let lock =
             move |job: &JobGraph, run: &JobRun| locked.lock(&LockContext::new(job, operator, run));
@@ -48,17 +47,11 @@ pub(super) fn enter_sink<T: Send + 'static, S: Sink<T>>(
     });
     move |cx: &mut BuildContext| {
         let name = cx.name(operator);
-        let open = || {
-            sink.open(&mut cx.open(operator))
-                .map_err(|error| error.at(&name))
-        };
+        let open = || sink.open(&mut cx.open(operator)).map_err(|error| error.at(&name));
         // A task runs as many subtasks as its widest vertex, so this one may have no writer. A rehearsal has none.
         let writes = cx.has_subtask(operator) && cx.participant.rehearsal().is_none();
         let mut writer = writes.then(open).transpose()?;
-        if writer
-            .as_mut()
-            .is_some_and(|writer| writer.two_phase().is_none())
-        {
+        if writer.as_mut().is_some_and(|writer| writer.two_phase().is_none()) {
             check_nothing_waits(cx, operator).map_err(|error| error.at(&name))?;
         }
 
@@ -66,10 +59,8 @@ pub(super) fn enter_sink<T: Send + 'static, S: Sink<T>>(
         /// parameters that would show this.
         fn check_nothing_waits(cx: &BuildContext, sink: OperatorId) -> Result {
             // Without checkpoints, sinks commit restored output although their writers have no second phase.
-            let Some(restored) = cx
-                .participant
-                .restored()
-                .filter(|_| cx.job.settings.checkpoints.is_some())
+            let Some(restored) =
+                cx.participant.restored().filter(|_| cx.job.settings.checkpoints.is_some())
             else {
                 return Ok(());
             };
@@ -106,11 +97,7 @@ impl<T: Send + 'static, U: Upstream<Out = T>> DataStream<T, U> {
     /// ```
     pub fn sink<S: Sink<T>>(mut self, name: &str, sink: S) -> SinkHandle {
         let operator = self.enter(name, SINK_KIND);
-        let DataStream {
-            graph,
-            up,
-            position,
-        } = self;
+        let DataStream { graph, up, position } = self;
         let make = enter_sink(&graph, operator, sink);
         up.attach(&graph, make);
         SinkHandle { graph, position }
@@ -129,8 +116,7 @@ impl SinkHandle {
     /// # Ok::<(), Error>(())
     /// ```
     pub fn name(self, name: &str) -> Self {
-        self.graph
-            .edit(|g| name.clone_into(&mut g.operator_mut(self.position.operator).name));
+        self.graph.edit(|g| name.clone_into(&mut g.operator_mut(self.position.operator).name));
         self
     }
 
@@ -146,8 +132,7 @@ impl SinkHandle {
     /// # Ok::<(), Error>(())
     /// ```
     pub fn uid(self, uid: &str) -> Self {
-        self.graph
-            .edit(|g| g.operator_mut(self.position.operator).uid = Some(uid.to_owned()));
+        self.graph.edit(|g| g.operator_mut(self.position.operator).uid = Some(uid.to_owned()));
         self
     }
 

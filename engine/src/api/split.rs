@@ -31,10 +31,7 @@ impl<T> Default for Branches<T> {
 impl<T: 'static> Branches<T> {
     /// Adds a branch.
     pub(super) fn add(&self, branch: BranchFactory<T>) {
-        self.0
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
-            .push(branch);
+        self.0.lock().unwrap_or_else(PoisonError::into_inner).push(branch);
     }
 
     /// Returns the number of branches.
@@ -170,9 +167,7 @@ impl<T: 'static, U: Upstream<Out = T>> DataStream<T, U> {
         self.up.attach(&self.graph, move |cx| built.build(cx, copy));
         std::array::from_fn(|_| DataStream {
             graph: self.graph.clone(),
-            up: BoxedUpstream {
-                junction: junction.clone(),
-            },
+            up: BoxedUpstream { junction: junction.clone() },
             position: self.position,
         })
     }
@@ -203,10 +198,7 @@ impl<T: 'static, U: Upstream<Out = T>> DataStream<T, U> {
     pub fn side_output<S: 'static>(
         self,
         tag: &SideOutput<S>,
-    ) -> (
-        DataStream<T, impl Upstream<Out = T> + use<T, U, S>>,
-        DataStream<S>,
-    ) {
+    ) -> (DataStream<T, impl Upstream<Out = T> + use<T, U, S>>, DataStream<S>) {
         let operator = self.position.operator;
         if self.position.pending.is_some() {
             // The exchange waits for the barriers of other subtasks, and side records would overtake them.
@@ -221,28 +213,15 @@ impl<T: 'static, U: Upstream<Out = T>> DataStream<T, U> {
         }
         let junction = Branches::default();
         watch_side(&self.graph, operator, tag, &junction);
-        let up = WithSide {
-            up: self.up,
-            operator,
-            tag: tag.clone(),
-            junction: junction.clone(),
-        };
+        let up = WithSide { up: self.up, operator, tag: tag.clone(), junction: junction.clone() };
         let side = BoxedUpstream { junction };
         (
-            DataStream {
-                graph: self.graph.clone(),
-                up,
-                position: self.position,
-            },
+            DataStream { graph: self.graph.clone(), up, position: self.position },
             DataStream {
                 graph: self.graph,
                 up: side,
                 // An exchange has one consumer, which is in the main stream.
-                position: GraphPosition {
-                    pending: None,
-                    next_parallelism: None,
-                    ..self.position
-                },
+                position: GraphPosition { pending: None, next_parallelism: None, ..self.position },
             },
         )
     }

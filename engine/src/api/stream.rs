@@ -36,13 +36,7 @@ impl GraphPosition {
             let task = g.add_task();
             let vertex = g.add_vertex(task);
             let operator = g.add_operator(vertex, name, kind);
-            GraphPosition {
-                task,
-                vertex,
-                operator,
-                pending: None,
-                next_parallelism: None,
-            }
+            GraphPosition { task, vertex, operator, pending: None, next_parallelism: None }
         })
     }
 }
@@ -104,16 +98,8 @@ pub fn from_source<S: Source>(
     if !source.bounded() {
         graph.edit(|g| g.set_unbounded());
     }
-    let up = FromSource {
-        source,
-        operator: position.operator,
-        task: position.task,
-    };
-    DataStream {
-        graph: graph.clone(),
-        up,
-        position,
-    }
+    let up = FromSource { source, operator: position.operator, task: position.task };
+    DataStream { graph: graph.clone(), up, position }
 }
 
 impl<T: 'static, U: Upstream<Out = T>> DataStream<T, U> {
@@ -174,16 +160,8 @@ impl<T: 'static, U: Upstream<Out = T>> DataStream<T, U> {
     {
         // The name is also the kind, which stays when the user renames the operator.
         let operator = self.enter(name, name);
-        let up = Chained {
-            up: self.up,
-            op,
-            operator,
-        };
-        DataStream {
-            graph: self.graph,
-            up,
-            position: self.position,
-        }
+        let up = Chained { up: self.up, op, operator };
+        DataStream { graph: self.graph, up, position: self.position }
     }
 
     /// Adds an operator to the current vertex, or to a new one if an exchange has just ended that.
@@ -431,9 +409,7 @@ impl<T: 'static, U: Upstream<Out = T>> DataStream<T, U> {
         // Validation finds aligned strategies by their kind.
         if aligned {
             let operator = stream.position.operator;
-            stream
-                .graph
-                .edit(|g| ALIGNED_KIND.clone_into(&mut g.operator_mut(operator).kind));
+            stream.graph.edit(|g| ALIGNED_KIND.clone_into(&mut g.operator_mut(operator).kind));
         }
         stream
     }
@@ -450,8 +426,7 @@ impl<T: 'static, U: Upstream<Out = T>> DataStream<T, U> {
     /// # Ok::<(), Error>(())
     /// ```
     pub fn name(self, name: &str) -> Self {
-        self.graph
-            .edit(|g| name.clone_into(&mut g.operator_mut(self.position.operator).name));
+        self.graph.edit(|g| name.clone_into(&mut g.operator_mut(self.position.operator).name));
         self
     }
 
@@ -472,8 +447,7 @@ impl<T: 'static, U: Upstream<Out = T>> DataStream<T, U> {
     /// # Ok::<(), Error>(())
     /// ```
     pub fn uid(self, uid: &str) -> Self {
-        self.graph
-            .edit(|g| g.operator_mut(self.position.operator).uid = Some(uid.to_owned()));
+        self.graph.edit(|g| g.operator_mut(self.position.operator).uid = Some(uid.to_owned()));
         self
     }
 
@@ -492,8 +466,7 @@ impl<T: 'static, U: Upstream<Out = T>> DataStream<T, U> {
     /// # Ok::<(), Error>(())
     /// ```
     pub fn max_parallelism(self, max: u32) -> Self {
-        self.graph
-            .edit(|g| g.vertex_mut(self.position.vertex).max_parallelism = Some(max));
+        self.graph.edit(|g| g.vertex_mut(self.position.vertex).max_parallelism = Some(max));
         self
     }
 }

@@ -40,11 +40,7 @@ impl<T: 'static, U: Upstream<Out = T>> DataStream<T, U> {
         self.send_to(position, EdgeKind::Forward, Forward);
         other.send_to(position, EdgeKind::Forward, Forward);
         let up = Merged::new(position, Forward);
-        DataStream {
-            graph,
-            up,
-            position,
-        }
+        DataStream { graph, up, position }
     }
 
     /// Ends this stream in an edge to the vertex at `to`.
@@ -114,12 +110,7 @@ pub struct Merged<T, P> {
 impl<T, P> Merged<T, P> {
     pub(crate) fn new(position: GraphPosition, partition: P) -> Self {
         let GraphPosition { task, operator, .. } = position;
-        Merged {
-            operator,
-            task,
-            partition,
-            input: PhantomData,
-        }
+        Merged { operator, task, partition, input: PhantomData }
     }
 }
 

@@ -64,10 +64,8 @@ impl<S: Source> Upstream for FromSource<S> {
             let resumed = source.clone();
             let check_splits =
                 move |splits: &[Vec<u8>], may_drop| resumed.check_splits(splits, may_drop);
-            g.resumption
-                .add_split_check(operator, Arc::new(check_splits));
-            g.resumption
-                .add_parameters(operator, source.state_parameters());
+            g.resumption.add_split_check(operator, Arc::new(check_splits));
+            g.resumption.add_parameters(operator, source.state_parameters());
 
             let begins = source.clone();
             g.add_recovery(operator, Arc::new(move |_, _| begins.begin()));
@@ -76,11 +74,7 @@ impl<S: Source> Upstream for FromSource<S> {
                 // The end of the chain comes first, so that operators find the side outputs of later stages.
                 let down = make(cx)?;
                 let name = cx.name(operator);
-                let open = || {
-                    source
-                        .open(&mut cx.open(operator))
-                        .map_err(|error| error.at(&name))
-                };
+                let open = || source.open(&mut cx.open(operator)).map_err(|error| error.at(&name));
                 // A later vertex may have more subtasks, and those read nothing.
                 let reads = cx.has_subtask(operator) && cx.participant.reads_records();
                 let reader = reads.then(open).transpose()?;
@@ -143,9 +137,7 @@ where
     }
     let mut context = cx.open(operator);
     let opened = op.open(&mut context);
-    opened
-        .and_then(|()| context.check_states())
-        .map_err(|error| error.at(&name))?;
+    opened.and_then(|()| context.check_states()).map_err(|error| error.at(&name))?;
     let node = Node::new(op, name, down).with_origin(cx.origin.clone());
     node.participate(cx.participant.clone(), cx.identity(operator))
 }

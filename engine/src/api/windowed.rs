@@ -78,12 +78,7 @@ impl<K, T: 'static, U: KeyedUpstream<K, T>> KeyedStream<K, T, U> {
     /// # Ok::<(), Error>(())
     /// ```
     pub fn window<S: WindowAssigner<T>>(self, spec: S) -> WindowedStream<K, T, U, S> {
-        WindowedStream {
-            stream: self,
-            spec,
-            lateness: Duration::ZERO,
-            late_output: None,
-        }
+        WindowedStream { stream: self, spec, lateness: Duration::ZERO, late_output: None }
     }
 }
 
@@ -295,12 +290,7 @@ impl<T: Record> AggregatingWindows<T> for AlignedWindows {
         A: Aggregator<T>,
         A::Acc: Send,
     {
-        let AllWindowedStream {
-            stream,
-            spec,
-            lateness,
-            late_output,
-        } = windows;
+        let AllWindowedStream { stream, spec, lateness, late_output } = windows;
         if let Some(problem) = spec.problem() {
             let problem = format!("'window_all': {problem}");
             stream.graph.edit(|g| g.add_problem(problem));
@@ -345,12 +335,7 @@ impl<T: 'static, U: Upstream<Out = T>> DataStream<T, U> {
     where
         T: Record,
     {
-        AllWindowedStream {
-            stream: self,
-            spec,
-            lateness: Duration::ZERO,
-            late_output: None,
-        }
+        AllWindowedStream { stream: self, spec, lateness: Duration::ZERO, late_output: None }
     }
 }
 

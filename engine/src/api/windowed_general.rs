@@ -89,19 +89,8 @@ where
     /// # Ok::<(), Error>(())
     /// ```
     pub fn trigger<Tr: Trigger<T>>(self, trigger: Tr) -> TriggeredStream<K, T, U, As, Tr> {
-        let WindowedStream {
-            stream,
-            spec,
-            lateness,
-            late_output,
-        } = self;
-        TriggeredStream {
-            stream,
-            assigner: spec,
-            trigger,
-            lateness,
-            late_output,
-        }
+        let WindowedStream { stream, spec, lateness, late_output } = self;
+        TriggeredStream { stream, assigner: spec, trigger, lateness, late_output }
     }
 
     /// Removes records from windows before or after they are emitted.
@@ -214,18 +203,8 @@ where
 {
     /// Gives all records one key, and keeps the windows.
     pub(super) fn keyed(self) -> WindowedStream<(), T, impl KeyedUpstream<(), T>, S> {
-        let AllWindowedStream {
-            stream,
-            spec,
-            lateness,
-            late_output,
-        } = self;
-        WindowedStream {
-            stream: stream.key_by(|_| ()),
-            spec,
-            lateness,
-            late_output,
-        }
+        let AllWindowedStream { stream, spec, lateness, late_output } = self;
+        WindowedStream { stream: stream.key_by(|_| ()), spec, lateness, late_output }
     }
 
     /// Emits windows when `trigger` fires, instead of at their end.

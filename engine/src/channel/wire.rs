@@ -71,24 +71,14 @@ struct BatchWire<T>(PhantomData<fn() -> T>);
 pub struct WireBarrier(CheckpointId, BarrierKind, AlignmentType);
 
 impl From<Barrier> for WireBarrier {
-    fn from(
-        Barrier {
-            id,
-            kind,
-            alignment: passing,
-        }: Barrier,
-    ) -> Self {
+    fn from(Barrier { id, kind, alignment: passing }: Barrier) -> Self {
         WireBarrier(id, kind, passing)
     }
 }
 
 impl From<WireBarrier> for Barrier {
     fn from(WireBarrier(id, kind, passing): WireBarrier) -> Self {
-        Barrier {
-            id,
-            kind,
-            alignment: passing,
-        }
+        Barrier { id, kind, alignment: passing }
     }
 }
 
@@ -291,11 +281,7 @@ impl<T: Record> Wire for BatchWire<T> {
         let count: usize = runs.iter().map(|run| run.records as usize).sum();
         batch.records.drain(..count);
         // Signals follow the last record.
-        let signals = if count == all {
-            std::mem::take(&mut batch.signals)
-        } else {
-            Vec::new()
-        };
+        let signals = if count == all { std::mem::take(&mut batch.signals) } else { Vec::new() };
         let trailer = Trailer {
             runs,
             starved: std::mem::take(&mut batch.starved),

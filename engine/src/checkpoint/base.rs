@@ -30,10 +30,7 @@ impl BaseCheckpoint {
         let needed: HashSet<_> = with_changes.map(number).collect();
         let files = base.all_subtasks().filter(|f| needed.contains(&number(f)));
         let subtasks: Vec<SubtaskFile> = files.cloned().collect();
-        (!subtasks.is_empty()).then_some(BaseCheckpoint {
-            id: base.id,
-            subtasks,
-        })
+        (!subtasks.is_empty()).then_some(BaseCheckpoint { id: base.id, subtasks })
     }
 
     /// Returns the folder of the checkpoint [`BaseCheckpoint::id`], in the job's storage.
@@ -49,15 +46,12 @@ impl BaseCheckpoint {
 
     /// Returns the paths of the subtasks' files in the job's storage.
     pub fn paths(&self) -> impl Iterator<Item = String> {
-        self.files()
-            .map(|(folder, subtask)| join(&folder, &subtask.file.path))
+        self.files().map(|(folder, subtask)| join(&folder, &subtask.file.path))
     }
 
     /// Returns `true` if the base has only changes, too.
     pub(super) fn has_base(&self) -> bool {
-        self.subtasks
-            .iter()
-            .any(|file| file.index.barrier.id != self.id)
+        self.subtasks.iter().any(|file| file.index.barrier.id != self.id)
     }
 
     /// Adds the states whose changes are in the snapshot of a subtask, and their earlier changes. All entries stay in the

@@ -81,9 +81,6 @@ mod tests {
         let sum = Checksum(u64::MAX - 1);
         let json = serde_json::to_string(&sum).expect("serializes");
         assert_eq!(json, "\"fffffffffffffffe\"");
-        assert_eq!(
-            serde_json::from_str::<Checksum>(&json).expect("parses"),
-            sum
-        );
+        assert_eq!(serde_json::from_str::<Checksum>(&json).expect("parses"), sum);
     }
 }

@@ -99,10 +99,7 @@ impl ChunkedBuffer {
 
 impl From<Vec<u8>> for ChunkedBuffer {
     fn from(last: Vec<u8>) -> Self {
-        ChunkedBuffer {
-            last,
-            ..ChunkedBuffer::default()
-        }
+        ChunkedBuffer { last, ..ChunkedBuffer::default() }
     }
 }
 

@@ -142,9 +142,7 @@ fn encode_varint(number: u64, into: &mut Vec<u8>) {
 #[cold]
 fn encode_error<T: ?Sized>(error: &EncodeError) -> Error {
     let name = std::any::type_name::<T>();
-    Error::user(format_args!(
-        "a {name} can't be kept in a checkpoint: {error}"
-    ))
+    Error::user(format_args!("a {name} can't be kept in a checkpoint: {error}"))
 }
 
 #[cold]
@@ -179,9 +177,7 @@ fn decode_within<T: DeserializeOwned, const LIMIT: usize, const LARGE_LIMIT: usi
     }
     decoded.map_err(|error| {
         let name = std::any::type_name::<T>();
-        Error::user(format_args!(
-            "a {name} can't be read from a checkpoint: {error}"
-        ))
+        Error::user(format_args!("a {name} can't be read from a checkpoint: {error}"))
     })
 }
 
@@ -230,16 +226,7 @@ mod tests {
 
     #[test]
     fn integers_at_the_length_limits_are_encoded_as_bincode_does() {
-        for limit in [
-            0,
-            250,
-            251,
-            0xffff,
-            0x1_0000,
-            0xffff_ffff,
-            0x1_0000_0000,
-            u64::MAX,
-        ] {
+        for limit in [0, 250, 251, 0xffff, 0x1_0000, 0xffff_ffff, 0x1_0000_0000, u64::MAX] {
             assert_same_encoding(limit);
             assert_same_encoding(limit as i64);
             assert_same_encoding(limit as u32);
@@ -293,9 +280,6 @@ mod tests {
         assert_eq!(decode::<(u32, String)>(&bytes), Ok((1, "a".to_owned())));
         bytes.push(0);
         let error = decode::<(u32, String)>(&bytes).expect_err("one byte too many");
-        assert!(
-            error.to_string().contains("1 bytes are left over"),
-            "{error}"
-        );
+        assert!(error.to_string().contains("1 bytes are left over"), "{error}");
     }
 }

@@ -54,10 +54,7 @@ pub(super) fn read_trailer(
     let beyond = storage.read_range(path, length, 1)?;
     let last = storage.read_range(path, length.saturating_sub(TRAILER as u64), TRAILER as u64)?;
     if !beyond.is_empty() || last.len() != TRAILER {
-        return damaged(
-            "the whole file",
-            format!("it had {length} bytes when it was written"),
-        );
+        return damaged("the whole file", format!("it had {length} bytes when it was written"));
     }
     if last[24..] != END {
         return damaged("the end", "it is cut off, or overwritten".to_owned());
@@ -70,20 +67,11 @@ pub(super) fn read_trailer(
         return damaged("the index", reason);
     };
     let mut bytes = storage.read_range(path, sections + HEADER as u64, index_length)?;
-    check(
-        &location,
-        "the index",
-        &bytes,
-        Checksum(read_u64(&last[8..16])),
-    )?;
+    check(&location, "the index", &bytes, Checksum(read_u64(&last[8..16])))?;
     let index = codec::decode(&bytes);
     let index = index.map_err(|error| CheckpointError::damaged(&location, "the index", error))?;
     bytes.extend(&last);
-    Ok(Trailer {
-        index,
-        bytes,
-        checksum: Checksum(read_u64(&last[16..24])),
-    })
+    Ok(Trailer { index, bytes, checksum: Checksum(read_u64(&last[16..24])) })
 }
 
 /// Decodes the section of a state that is not divided into key groups.
@@ -95,12 +83,12 @@ pub(super) fn read_other(
     match data {
         // `read_large` leaves key groups in the storage and never asks for them here.
         DataIndex::Groups(_) => Ok(StateData::Groups(Vec::new())),
-        DataIndex::Elements { count, .. } => split_elements(bytes, *count)
-            .map(StateData::Elements)
-            .ok_or_else(|| {
+        DataIndex::Elements { count, .. } => {
+            split_elements(bytes, *count).map(StateData::Elements).ok_or_else(|| {
                 let reason = format!("its lengths don't add up to {count} elements");
                 CheckpointError::damaged(location, "a list of elements", reason)
-            }),
+            })
+        }
         DataIndex::Files { index, .. } => Ok(StateData::Files(IncrementalSnapshot {
             index: index.clone(),
             manifest: bytes.to_vec(),
@@ -133,10 +121,7 @@ pub fn verify(path: &str, bytes: &[u8]) -> Result<(Checksum, SubtaskIndex), Chec
         return damaged("the whole file", reason);
     }
     if bytes[..8] != MAGIC {
-        return damaged(
-            "the beginning",
-            "it is not that of a file of state".to_owned(),
-        );
+        return damaged("the beginning", "it is not that of a file of state".to_owned());
     }
     let (body, trailer) = bytes.split_at(bytes.len() - TRAILER);
     if trailer[24..] != END {
@@ -167,12 +152,7 @@ pub fn verify(path: &str, bytes: &[u8]) -> Result<(Checksum, SubtaskIndex), Chec
     // The sections are checked before the whole file, so that an error names the damaged one.
     check_sections(path, sections, &index)?;
     // All sections and the index are intact, so only the header or the trailer can be damaged.
-    check(
-        path,
-        "its beginning or end",
-        &bytes[..bytes.len() - 16],
-        stored,
-    )?;
+    check(path, "its beginning or end", &bytes[..bytes.len() - 16], stored)?;
     Ok((stored, index))
 }
 
@@ -215,12 +195,7 @@ fn check_sections(path: &str, bytes: &[u8], index: &SubtaskIndex) -> Result<(), 
             let reason = "the index puts it where it can't be";
             return Err(CheckpointError::damaged(path, &name, reason));
         };
-        check(
-            path,
-            &name,
-            &bytes[end as usize..after as usize],
-            section.checksum,
-        )?;
+        check(path, &name, &bytes[end as usize..after as usize], section.checksum)?;
         end = after;
         Ok(())
     };
@@ -229,10 +204,7 @@ fn check_sections(path: &str, bytes: &[u8], index: &SubtaskIndex) -> Result<(), 
             match &state.data {
                 DataIndex::Groups(groups) => {
                     for group in groups {
-                        next(
-                            group_name(&operator.uid, state, group.group),
-                            &group.section,
-                        )?;
+                        next(group_name(&operator.uid, state, group.group), &group.section)?;
                     }
                 }
                 DataIndex::Elements { section, .. } | DataIndex::Files { section, .. } => {
@@ -265,12 +237,12 @@ fn read_state(
             });
             Ok(StateData::Groups(images.collect()))
         }
-        DataIndex::Elements { count, section } => split_elements(slice(section), *count)
-            .map(StateData::Elements)
-            .ok_or_else(|| {
+        DataIndex::Elements { count, section } => {
+            split_elements(slice(section), *count).map(StateData::Elements).ok_or_else(|| {
                 let reason = format!("its lengths don't add up to {count} elements");
                 CheckpointError::damaged(path, &state_name(operator, state), reason)
-            }),
+            })
+        }
         DataIndex::Files { index, section } => Ok(StateData::Files(IncrementalSnapshot {
             index: index.clone(),
             manifest: slice(section).to_vec(),

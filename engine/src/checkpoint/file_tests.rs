@@ -22,11 +22,7 @@ fn data() -> impl Strategy<Value = StateData> {
     });
     let shared = ("[a-z]{1,4}", any::<u64>(), any::<u64>());
     let shared = shared.prop_map(|(name, since, length)| SharedFile {
-        file: FileRef {
-            path: format!("shared/{name}"),
-            length,
-            checksum: Checksum(since),
-        },
+        file: FileRef { path: format!("shared/{name}"), length, checksum: Checksum(since) },
         name,
         since: CheckpointId(since),
     });
@@ -114,11 +110,7 @@ proptest! {
 }
 
 fn small() -> TaskStateSnapshot {
-    let group = |group| KeyGroupSnapshot {
-        group,
-        entries: 2,
-        bytes: vec![group as u8; 9].into(),
-    };
+    let group = |group| KeyGroupSnapshot { group, entries: 2, bytes: vec![group as u8; 9].into() };
     let state = |name: &str, kind, data| StateSnapshot {
         name: name.to_owned(),
         kind,
@@ -137,16 +129,8 @@ fn small() -> TaskStateSnapshot {
             parallelism: 1,
             watermark: Timestamp(5),
             states: vec![
-                state(
-                    "counts",
-                    StateKind::Keyed,
-                    StateData::Groups(vec![group(3), group(90)]),
-                ),
-                state(
-                    "splits",
-                    StateKind::List,
-                    StateData::Elements(vec![vec![1, 2], vec![]]),
-                ),
+                state("counts", StateKind::Keyed, StateData::Groups(vec![group(3), group(90)])),
+                state("splits", StateKind::List, StateData::Elements(vec![vec![1, 2], vec![]])),
             ],
         }],
         timing: Timing::default(),
@@ -165,10 +149,7 @@ fn every_changed_byte_is_found() {
         for change in 1..=255 {
             let mut bytes = good.clone();
             bytes[offset] ^= change;
-            assert!(
-                decode("f", &bytes).is_err(),
-                "byte {offset} xor {change:#x}"
-            );
+            assert!(decode("f", &bytes).is_err(), "byte {offset} xor {change:#x}");
         }
     }
 }

@@ -176,10 +176,7 @@ mod tests {
         let pause = |base| HandoverNotice::Pause { id: nine, base };
         let at = |id: CheckpointId| Barrier::checkpoint(id.0);
         let mut since = None;
-        assert_eq!(
-            pause(Some(four)).tracking(at(nine), &mut since),
-            Tracking::Unchanged
-        );
+        assert_eq!(pause(Some(four)).tracking(at(nine), &mut since), Tracking::Unchanged);
         let track = HandoverNotice::Track(four);
         assert_eq!(track.tracking(at(three), &mut since), Tracking::Unchanged);
         assert_eq!(track.tracking(at(four), &mut since), Tracking::Restart);
@@ -190,49 +187,27 @@ mod tests {
             (Some(three), Tracking::Unchanged),
             (None, Tracking::Unchanged),
         ] {
-            assert_eq!(
-                pause(base).tracking(at(nine), &mut since),
-                expected,
-                "{base:?}"
-            );
+            assert_eq!(pause(base).tracking(at(nine), &mut since), expected, "{base:?}");
         }
-        let savepoint = Barrier {
-            kind: BarrierKind::Savepoint,
-            ..at(nine)
-        };
+        let savepoint = Barrier { kind: BarrierKind::Savepoint, ..at(nine) };
         for (base, barrier, expected) in [
             (four, at(nine), Tracking::PreferChanges),
             (four, savepoint, Tracking::Unchanged),
             (three, at(nine), Tracking::Unchanged),
         ] {
-            assert_eq!(
-                HandoverNotice::Loading(base).tracking(barrier, &mut since),
-                expected
-            );
+            assert_eq!(HandoverNotice::Loading(base).tracking(barrier, &mut since), expected);
         }
         let other = nine.next();
-        assert_eq!(
-            pause(Some(four)).tracking(at(other), &mut since),
-            Tracking::Unchanged
-        );
-        assert_eq!(
-            HandoverNotice::None.tracking(at(other), &mut since),
-            Tracking::Stop
-        );
+        assert_eq!(pause(Some(four)).tracking(at(other), &mut since), Tracking::Unchanged);
+        assert_eq!(HandoverNotice::None.tracking(at(other), &mut since), Tracking::Stop);
         assert_eq!(since, None);
     }
 
     #[test]
     fn a_savepoint_with_the_number_of_an_aborted_pause_is_whole() {
         let mut base = Some(CheckpointId(4));
-        let pause = HandoverNotice::Pause {
-            id: CheckpointId(9),
-            base,
-        };
-        let savepoint = Barrier {
-            kind: BarrierKind::Savepoint,
-            ..Barrier::checkpoint(9)
-        };
+        let pause = HandoverNotice::Pause { id: CheckpointId(9), base };
+        let savepoint = Barrier { kind: BarrierKind::Savepoint, ..Barrier::checkpoint(9) };
 
         assert_eq!(pause.tracking(savepoint, &mut base), Tracking::Unchanged);
     }

@@ -235,10 +235,7 @@ impl CheckpointHistory {
 
     /// Continues the history of an earlier attempt. Checkpoints that were in progress have failed with it.
     pub(super) fn follow(&mut self, earlier: CheckpointHistory, now: Timestamp) {
-        *self = CheckpointHistory {
-            keep: self.keep,
-            ..earlier
-        };
+        *self = CheckpointHistory { keep: self.keep, ..earlier };
         let in_progress = |f: &&mut CheckpointFigures| f.status == CheckpointStatus::InProgress;
         for figures in self.history.iter_mut().filter(in_progress) {
             self.counts.failed += 1;

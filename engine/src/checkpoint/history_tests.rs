@@ -91,10 +91,7 @@ fn a_later_attempt_continues_the_history_of_the_earlier_one() {
     assert_eq!((second.counts.completed, second.counts.failed), (1, 1));
     assert_eq!((second.counts.restored, second.counts.total), (1, 2));
     let failed = second.latest.failed.as_ref().expect("it was under way");
-    assert_eq!(
-        (failed.id, failed.failure_timestamp),
-        (CheckpointId(2), Some(30))
-    );
+    assert_eq!((failed.id, failed.failure_timestamp), (CheckpointId(2), Some(30)));
     shown.catch_up(&second);
     assert_eq!(shown, second);
     // A later attempt reuses the id of a checkpoint that was never recorded.

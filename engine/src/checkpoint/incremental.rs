@@ -247,10 +247,7 @@ fn upload_file(
         (hash, length) = (Checksum::begin(), 0);
         loop {
             chunk.clear();
-            let read = file
-                .by_ref()
-                .take(UPLOAD_CHUNK_SIZE)
-                .read_to_end(&mut chunk);
+            let read = file.by_ref().take(UPLOAD_CHUNK_SIZE).read_to_end(&mut chunk);
             if read.map_err(|error| unreadable(error.to_string()))? == 0 {
                 return Ok(());
             }
@@ -259,11 +256,7 @@ fn upload_file(
             put(&chunk)?;
         }
     })?;
-    Ok(FileRef {
-        path,
-        length,
-        checksum: Checksum::end(&hash),
-    })
+    Ok(FileRef { path, length, checksum: Checksum::end(&hash) })
 }
 
 /// The storage that holds the files of restored state.
@@ -351,11 +344,7 @@ pub fn verify_shared(
         hash.update(&chunk);
         length += chunk.len() as u64;
     }
-    compare(
-        &storage.location(path),
-        (length, Checksum::end(&hash)),
-        file,
-    )
+    compare(&storage.location(path), (length, Checksum::end(&hash)), file)
 }
 
 fn compare(location: &str, found: (u64, Checksum), file: &FileRef) -> Result<(), CheckpointError> {

@@ -31,14 +31,8 @@ impl LocalFiles for Files {
 
 fn image(id: u64, names: &[&str], stored: &UploadedFiles) -> TaskStateSnapshot {
     let names = names.iter().map(|name| (*name).to_owned()).collect();
-    let local: Arc<dyn LocalFiles> = Arc::new(Files {
-        names,
-        stored: stored.clone(),
-    });
-    let files = IncrementalSnapshot {
-        local: Local(Some(local)),
-        ..IncrementalSnapshot::default()
-    };
+    let local: Arc<dyn LocalFiles> = Arc::new(Files { names, stored: stored.clone() });
+    let files = IncrementalSnapshot { local: Local(Some(local)), ..IncrementalSnapshot::default() };
     TaskStateSnapshot {
         barrier: Barrier::checkpoint(id),
         task: 0,
@@ -73,9 +67,7 @@ fn store(storage: &MemoryStorage, id: u64, names: &[&str], stored: &UploadedFile
         panic!("it is in files");
     };
     let files = files.index.files.iter();
-    files
-        .map(|f| (f.name.clone(), f.since.0, f.file.path.clone()))
-        .collect()
+    files.map(|f| (f.name.clone(), f.since.0, f.file.path.clone())).collect()
 }
 
 fn since(files: &[(String, u64, String)]) -> Vec<(&str, u64)> {
@@ -93,15 +85,9 @@ fn only_files_that_no_complete_checkpoint_holds_are_uploaded() {
     let first = store(&storage, 1, &["a", "b"], &stored);
     assert_eq!(since(&first), [("a", 1), ("b", 1)]);
     let second = store(&storage, 2, &["a", "c"], &stored);
-    assert_eq!(
-        since(&second),
-        [("a", 2), ("c", 2)],
-        "1 is not known to be complete"
-    );
+    assert_eq!(since(&second), [("a", 2), ("c", 2)], "1 is not known to be complete");
     stored.notify_checkpoint(completed(1));
-    stored.notify_checkpoint(Notice::Aborted {
-        id: CheckpointId(2),
-    });
+    stored.notify_checkpoint(Notice::Aborted { id: CheckpointId(2) });
     let third = store(&storage, 3, &["a", "c"], &stored);
     assert_eq!(since(&third), [("a", 1), ("c", 3)]);
     assert_eq!(third[0].2, first[0].2);
@@ -123,11 +109,7 @@ fn a_failed_upload_leaves_no_files() {
 
 #[test]
 fn a_changed_byte_or_length_is_found() {
-    let file = FileRef {
-        path: "shared/1".to_owned(),
-        length: 3,
-        checksum: Checksum::of(b"abc"),
-    };
+    let file = FileRef { path: "shared/1".to_owned(), length: 3, checksum: Checksum::of(b"abc") };
     check_shared("f", b"abc", &file).expect("as it was");
     for bytes in [b"abd".as_slice(), b"ab"] {
         let error = check_shared("f", bytes, &file).expect_err("changed");

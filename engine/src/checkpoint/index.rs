@@ -23,11 +23,7 @@ pub struct Section {
 
 impl From<(u64, u64, Checksum)> for Section {
     fn from((offset, length, checksum): (u64, u64, Checksum)) -> Self {
-        Section {
-            offset,
-            length,
-            checksum,
-        }
+        Section { offset, length, checksum }
     }
 }
 
@@ -51,11 +47,7 @@ pub struct GroupIndex {
 
 impl From<(u32, u64, Section)> for GroupIndex {
     fn from((group, entries, section): (u32, u64, Section)) -> Self {
-        GroupIndex {
-            group,
-            entries,
-            section,
-        }
+        GroupIndex { group, entries, section }
     }
 }
 
@@ -185,19 +177,8 @@ mod as_stored {
 
     pub fn serialize<S: Serializer>(timing: &Timing, to: S) -> Result<S::Ok, S::Error> {
         // The file holds no field names, so another field would make old files unreadable.
-        let Timing {
-            start_delay,
-            alignment,
-            sync_micros,
-            save,
-            ..
-        } = *timing;
-        let stored = Stored {
-            start_delay,
-            alignment,
-            sync_micros,
-            save,
-        };
+        let Timing { start_delay, alignment, sync_micros, save, .. } = *timing;
+        let stored = Stored { start_delay, alignment, sync_micros, save };
         stored.serialize(to)
     }
 

@@ -98,8 +98,7 @@ impl EncodedEntries {
         let encoded = encode(&mut self.bytes);
         if encoded.is_err() {
             // The encoder may have failed in the middle of the entry.
-            self.bytes
-                .truncate(self.ends.last().map_or(0, |(_, end)| *end));
+            self.bytes.truncate(self.ends.last().map_or(0, |(_, end)| *end));
             return encoded;
         }
         self.ends.push((hash, self.bytes.len()));
@@ -116,8 +115,7 @@ impl EncodedEntries {
         let before = self.bytes.len();
         self.bytes.extend(other.bytes);
         let ends = other.ends.into_iter();
-        self.ends
-            .extend(ends.map(|(hash, end)| (hash, before + end)));
+        self.ends.extend(ends.map(|(hash, end)| (hash, before + end)));
     }
 
     /// Returns the hash and the bytes of each entry.
@@ -147,10 +145,7 @@ pub struct KeyedSection {
 impl KeyedSection {
     /// Creates an empty section of a state with `max_parallelism` key groups.
     pub fn new(max_parallelism: u32) -> Self {
-        KeyedSection {
-            max_parallelism,
-            ..KeyedSection::default()
-        }
+        KeyedSection { max_parallelism, ..KeyedSection::default() }
     }
 
     /// Sets whether [`KeyedSection::put_files`] may be called.
@@ -312,11 +307,7 @@ impl KeyedSection {
             return StateData::Streamed(streamed);
         }
         let groups = (0..).zip(self.groups).filter(|(_, group)| group.0 > 0);
-        let image = |(group, (entries, bytes))| KeyGroupSnapshot {
-            group,
-            entries,
-            bytes,
-        };
+        let image = |(group, (entries, bytes))| KeyGroupSnapshot { group, entries, bytes };
         StateData::Groups(groups.map(image).collect())
     }
 }
@@ -330,10 +321,7 @@ pub struct Entries<'a> {
 impl<'a> Entries<'a> {
     /// Reads entries that were encoded one after the other, and keeps all of them.
     pub fn new(bytes: &'a [u8]) -> Self {
-        Entries {
-            left: bytes,
-            share: KeyShare::ALL,
-        }
+        Entries { left: bytes, share: KeyShare::ALL }
     }
 
     /// Keeps only the entries whose keys are in this share.
@@ -473,12 +461,7 @@ mod tests {
                 assert_eq!(entry, Some((header, name.to_owned())));
             }
         }
-        assert!(
-            entries
-                .next_section::<i64>()
-                .expect("is at the end")
-                .is_none()
-        );
+        assert!(entries.next_section::<i64>().expect("is at the end").is_none());
         let cut = &bytes[..bytes.len() - 1];
         let mut entries = Entries::new(cut);
         entries.next_section::<i64>().expect("is whole");

@@ -102,12 +102,7 @@ fn load_with(
     let mut job = RestoredJob::new(metadata.id, operators);
     job.base = metadata.base.as_ref().map(|base| base.id);
     job.parameters.clone_from(&metadata.parameters);
-    Ok(Loaded {
-        metadata,
-        job,
-        folder,
-        other_storage: None,
-    })
+    Ok(Loaded { metadata, job, folder, other_storage: None })
 }
 
 /// The checkpoint or savepoint that a job resumes from.
@@ -147,9 +142,7 @@ fn list_checkpoints(storage: &dyn CheckpointStorage) -> Result<Vec<CheckpointId>
 /// an older one.
 pub fn latest(storage: &dyn CheckpointStorage) -> Result<Loaded, CheckpointError> {
     let Some(newest) = newest(storage)? else {
-        return Err(CheckpointError::NoCheckpoint {
-            location: storage.location(""),
-        });
+        return Err(CheckpointError::NoCheckpoint { location: storage.location("") });
     };
     // Updated on the way, so that an error names the folder that was tried last.
     let mut location = String::new();
@@ -170,9 +163,7 @@ pub fn latest(storage: &dyn CheckpointStorage) -> Result<Loaded, CheckpointError
         newest: newest.id(),
         folder: location,
         cause: Box::new(cause),
-        others: others
-            .map(|id| storage.location(&checkpoint_folder(id)))
-            .collect(),
+        others: others.map(|id| storage.location(&checkpoint_folder(id))).collect(),
     })
 }
 
@@ -286,9 +277,7 @@ mod tests {
         }
         publish(storage, &metadata).expect("publishes");
         let files = metadata.subtasks.iter();
-        files
-            .map(|s| join(&checkpoint_folder(id), &s.file.path))
-            .collect()
+        files.map(|s| join(&checkpoint_folder(id), &s.file.path)).collect()
     }
 
     #[test]
@@ -301,16 +290,9 @@ mod tests {
         write_image(&storage, id, &image(11, 0)).expect("writes, and is never published");
         let loaded = latest(&storage).expect("loads");
         assert_eq!(loaded.job.id, CheckpointId(10));
+        assert_eq!(loaded.job.all_elements("source", "splits"), [[0], [1]], "by subtask");
         assert_eq!(
-            loaded.job.all_elements("source", "splits"),
-            [[0], [1]],
-            "by subtask"
-        );
-        assert_eq!(
-            load(&storage, CheckpointSelector::Id(CheckpointId(9)))
-                .expect("loads")
-                .metadata
-                .id,
+            load(&storage, CheckpointSelector::Id(CheckpointId(9))).expect("loads").metadata.id,
             CheckpointId(9)
         );
     }
@@ -352,9 +334,7 @@ mod tests {
         let error = latest(&storage).expect_err("mixed up").to_string();
         assert!(error.contains("files were mixed up"), "{error}");
         let metadata = storage.read("chk-3/_metadata", u64::MAX).expect("reads");
-        storage
-            .publish("chk-4/_metadata", &metadata)
-            .expect("writes");
+        storage.publish("chk-4/_metadata", &metadata).expect("writes");
         let error = latest(&storage).expect_err("mixed up").to_string();
         assert!(error.contains("it is that of checkpoint 3"), "{error}");
     }
@@ -377,11 +357,7 @@ mod tests {
         let found = |storage| latest(storage).expect("loads").metadata;
         assert_eq!(found(&storage).id, CheckpointId(3));
         storage.damage("savepoint-4-ab/_metadata", |bytes| bytes.truncate(3));
-        assert_eq!(
-            found(&storage).id,
-            CheckpointId(3),
-            "other savepoints don't count"
-        );
+        assert_eq!(found(&storage).id, CheckpointId(3), "other savepoints don't count");
         savepoint(&storage, 5, BarrierKind::Stop, "mine");
         assert_eq!(found(&storage).kind, BarrierKind::Stop);
         take_checkpoint(&storage, 6);
@@ -395,11 +371,9 @@ mod tests {
         savepoint(&storage, 5, BarrierKind::Stop, "mine");
         storage.delete("mine/_metadata").expect("deletes");
         let error = latest(&storage).expect_err("gone").to_string();
-        for words in [
-            "with which the job was stopped, 5",
-            "mine/_metadata",
-            "--restore memory:chk-3",
-        ] {
+        for words in
+            ["with which the job was stopped, 5", "mine/_metadata", "--restore memory:chk-3"]
+        {
             assert!(error.contains(words), "{error}");
         }
         storage.damage("stopped-5", |bytes| bytes[30] ^= 1);

@@ -132,10 +132,7 @@ impl CheckpointMetadata {
 
     /// Iterates over the same files, each with its folder. `folder` is that of this checkpoint.
     pub fn subtasks_in(&self, folder: &str) -> impl Iterator<Item = (String, &SubtaskFile)> {
-        let files = self
-            .subtasks
-            .iter()
-            .map(move |file| (folder.to_owned(), file));
+        let files = self.subtasks.iter().map(move |file| (folder.to_owned(), file));
         files.chain(self.base.iter().flat_map(BaseCheckpoint::files))
     }
 
@@ -165,10 +162,7 @@ impl CheckpointMetadata {
     /// Returns the total size of all files, without the metadata.
     pub fn bytes(&self) -> u64 {
         let subtask_files = self.all_subtasks().map(|subtask| &subtask.file);
-        subtask_files
-            .chain(&self.shared)
-            .map(|file| file.length)
-            .sum()
+        subtask_files.chain(&self.shared).map(|file| file.length).sum()
     }
 
     /// Returns the content of the metadata file.
@@ -243,9 +237,7 @@ impl CheckpointMetadata {
                 return Err(CheckpointError::damaged(path, "the shared files", reason));
             }
         }
-        self.shared
-            .iter()
-            .try_for_each(|file| check_path(&file.path))
+        self.shared.iter().try_for_each(|file| check_path(&file.path))
     }
 }
 
@@ -276,22 +268,14 @@ fn trailer(content: &[u8]) -> String {
 
 /// Checks that a path stays below its folder, on every system and in every store.
 pub(super) fn check_path(path: &str) -> Result<(), CheckpointError> {
-    let bad = |reason| {
-        Err(CheckpointError::BadPath {
-            path: path.to_owned(),
-            reason,
-        })
-    };
+    let bad = |reason| Err(CheckpointError::BadPath { path: path.to_owned(), reason });
     if path.len() > 1024 {
         return bad("it is longer than 1024 bytes");
     }
     if path.contains(|c: char| c.is_control() || matches!(c, '\\' | ':')) {
         return bad("it has a control character, a backslash or a colon");
     }
-    if path
-        .split('/')
-        .any(|segment| matches!(segment, "" | "." | ".."))
-    {
+    if path.split('/').any(|segment| matches!(segment, "" | "." | "..")) {
         return bad("it is absolute, or has an empty part, '.' or '..'");
     }
     Ok(())
@@ -307,11 +291,7 @@ mod tests {
         metadata.graph_hash = "5f".to_owned();
         metadata.created = Timestamp(1_700_000_000_000);
         metadata.subtasks.push(SubtaskFile {
-            file: FileRef {
-                path: "a".to_owned(),
-                length: 1 << 60,
-                checksum: Checksum(u64::MAX),
-            },
+            file: FileRef { path: "a".to_owned(), length: 1 << 60, checksum: Checksum(u64::MAX) },
             index: SubtaskIndex {
                 barrier: Barrier::checkpoint(7),
                 task: 0,
@@ -341,10 +321,7 @@ mod tests {
     #[test]
     fn metadata_is_decoded_as_it_was_encoded() {
         let bytes = metadata().encode();
-        assert_eq!(
-            CheckpointMetadata::decode("f", &bytes).expect("undamaged"),
-            metadata()
-        );
+        assert_eq!(CheckpointMetadata::decode("f", &bytes).expect("undamaged"), metadata());
     }
 
     #[test]
@@ -368,10 +345,7 @@ mod tests {
     #[test]
     fn fields_of_a_later_version_are_skipped() {
         let bytes = with_body(|body| body.replacen('{', "{\"mood\":[1,{}],", 1));
-        assert_eq!(
-            CheckpointMetadata::decode("f", &bytes).expect("readable"),
-            metadata()
-        );
+        assert_eq!(CheckpointMetadata::decode("f", &bytes).expect("readable"), metadata());
     }
 
     #[test]
@@ -380,10 +354,7 @@ mod tests {
             "{\"min_reader_version\":9,\"tidegate_version\":\"3.1.0\",\"job\":{}}".to_owned()
         });
         let found = error(&bytes);
-        assert!(
-            found.contains("format 9") && found.contains("(3.1.0)"),
-            "{found}"
-        );
+        assert!(found.contains("format 9") && found.contains("(3.1.0)"), "{found}");
     }
 
     #[test]
@@ -394,16 +365,7 @@ mod tests {
 
     #[test]
     fn a_path_outside_of_the_folder_is_rejected() {
-        for path in [
-            "../b",
-            "/etc/passwd",
-            "a/../../b",
-            "",
-            "a//b",
-            "C:x",
-            "a\\\\b",
-            "a\\u0000",
-        ] {
+        for path in ["../b", "/etc/passwd", "a/../../b", "", "a//b", "C:x", "a\\\\b", "a\\u0000"] {
             let bytes = with_body(|b| b.replace("\"path\":\"a\"", &format!("\"path\":\"{path}\"")));
             assert!(error(&bytes).contains("can't be the path"), "{path}");
         }

@@ -59,9 +59,7 @@ pub(super) fn load(
             table.reserve(expected_entries(from, &groups));
             Ok(())
         })?;
-        each_group(from, name, &groups, &mut |entries| {
-            load_group(state, entries)
-        })?;
+        each_group(from, name, &groups, &mut |entries| load_group(state, entries))?;
         let all = successors(Some(name.to_owned()), |layer| Some(earlier(layer)));
         layers = all.take_while(|layer| from.has_changes(layer)).collect();
     }
@@ -74,9 +72,7 @@ pub(super) fn load(
         each_group(from, name, &removed, &mut |keys| {
             state.visit_table(&mut |table| table.remove_keys(keys))
         })?;
-        each_group(from, name, &changed, &mut |entries| {
-            load_group(state, entries)
-        })?;
+        each_group(from, name, &changed, &mut |entries| load_group(state, entries))?;
     }
     finish_table(from, name, state)
 }
@@ -92,8 +88,7 @@ fn finish_table(
     }
     if from.participant.rehearsal() == Some(Rehearsal::Preload) {
         state.visit_table(&mut |table| {
-            from.participant
-                .keep_table(from.uid(), name, table.move_out());
+            from.participant.keep_table(from.uid(), name, table.move_out());
             Ok(())
         })?;
     }

@@ -120,11 +120,7 @@ impl StateParameters {
             return vec![format!("its kind was {saved} and is {kind} now")];
         }
 
-        let describe = |Parameter {
-                            name,
-                            value,
-                            accepts,
-                        }: &Parameter| {
+        let describe = |Parameter { name, value, accepts }: &Parameter| {
             let saved = saved.get(name)?;
             let fits = saved == value || accepts(saved);
             (!fits).then(|| format!("its {name} was {saved} and is {value} now"))

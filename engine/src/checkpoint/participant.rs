@@ -91,12 +91,7 @@ struct PendingCheckpoint {
 impl Participant {
     /// Creates the participant of `subtask`, which loads its share of `restored`.
     pub fn new(subtask: u32, mode: CheckpointMode, restored: Option<Arc<RestoredJob>>) -> Self {
-        Participant(Rc::new(Shared {
-            subtask,
-            mode,
-            restored,
-            ..Shared::default()
-        }))
+        Participant(Rc::new(Shared { subtask, mode, restored, ..Shared::default() }))
     }
 
     /// Sets the backing store for large state. Must be called before any stage has a clone.
@@ -320,16 +315,10 @@ mod tests {
         participant.add_leaf();
         let barrier = Barrier::checkpoint(1);
         participant.reach_leaf(barrier);
-        assert!(
-            participant.take_snapshot(0).is_none(),
-            "the head was not told yet"
-        );
+        assert!(participant.take_snapshot(0).is_none(), "the head was not told yet");
         assert!(participant.begin(barrier));
         participant.triggered(barrier);
-        assert!(
-            participant.take_snapshot(0).is_none(),
-            "the head is still saving"
-        );
+        assert!(participant.take_snapshot(0).is_none(), "the head is still saving");
         participant.saved(barrier, None);
         assert!(participant.take_snapshot(0).is_some());
         assert!(participant.take_snapshot(0).is_none());

@@ -48,10 +48,7 @@ impl PendingCommits {
     /// Adds a committable of the epoch that ends with this barrier. An epoch may have several.
     pub fn prepared(&mut self, epoch: CheckpointId, bytes: Vec<u8>) {
         let after = |last: &Committable| last.epoch <= epoch;
-        debug_assert!(
-            self.pending.back().is_none_or(after),
-            "epochs come in order"
-        );
+        debug_assert!(self.pending.back().is_none_or(after), "epochs come in order");
         self.pending.push_back(Committable { epoch, bytes });
     }
 

@@ -55,8 +55,7 @@ impl CheckpointStorage for PrefixStorage {
     }
 
     fn resolve_publication(&self, path: &str, bytes: &[u8]) -> Result<bool, CheckpointError> {
-        self.storage
-            .resolve_publication(&self.full_path(path), bytes)
+        self.storage.resolve_publication(&self.full_path(path), bytes)
     }
 
     fn read(&self, path: &str, at_most: u64) -> Result<Vec<u8>, CheckpointError> {
@@ -64,8 +63,7 @@ impl CheckpointStorage for PrefixStorage {
     }
 
     fn read_range(&self, path: &str, offset: u64, length: u64) -> Result<Vec<u8>, CheckpointError> {
-        self.storage
-            .read_range(&self.full_path(path), offset, length)
+        self.storage.read_range(&self.full_path(path), offset, length)
     }
 
     fn list(&self, folder: &str) -> Result<Vec<Stored>, CheckpointError> {
@@ -99,14 +97,9 @@ mod tests {
     #[test]
     fn paths_are_relative_to_the_folder() {
         let all: Arc<dyn CheckpointStorage> = Arc::new(MemoryStorage::default());
-        for (folder, full) in [
-            ("savepoint-1-a", "savepoint-1-a/shared/x"),
-            ("", "shared/x"),
-        ] {
+        for (folder, full) in [("savepoint-1-a", "savepoint-1-a/shared/x"), ("", "shared/x")] {
             let prefixed = PrefixStorage::new(all.clone(), folder);
-            prefixed
-                .write("shared/x", &[b"by", b"tes"])
-                .expect("writes");
+            prefixed.write("shared/x", &[b"by", b"tes"]).expect("writes");
             assert_eq!(all.read(full, 9).expect("is there"), b"bytes");
             assert_eq!(prefixed.read("shared/x", 9).expect("reads"), b"bytes");
             let listed = prefixed.list("shared").expect("lists");

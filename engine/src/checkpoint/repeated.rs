@@ -87,16 +87,9 @@ mod tests {
     #[test]
     fn a_job_is_given_up_after_three_failures_of_one_record_or_more_of_one_cause() {
         assert_eq!(failures_until_given_up(|_| at(7)), 3);
-        assert_eq!(
-            failures_until_given_up(|n| at(n % 2)),
-            5,
-            "subtasks may fail in turn"
-        );
+        assert_eq!(failures_until_given_up(|n| at(n % 2)), 5, "subtasks may fail in turn");
         assert_eq!(failures_until_given_up(at), 8);
-        assert_eq!(
-            failures_until_given_up(|_| Error::external("no answer")),
-            12
-        );
+        assert_eq!(failures_until_given_up(|_| Error::external("no answer")), 12);
     }
 
     #[test]

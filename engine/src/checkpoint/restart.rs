@@ -91,16 +91,10 @@ impl RestartStrategy {
         };
         // The negated condition also rejects NaN.
         if !(e.multiplier >= 1.0 && e.multiplier.is_finite()) {
-            return Err(format!(
-                "restart multiplier is {}; it has to be at least 1",
-                e.multiplier
-            ));
+            return Err(format!("restart multiplier is {}; it has to be at least 1", e.multiplier));
         }
         if !(0.0..=1.0).contains(&e.jitter) {
-            return Err(format!(
-                "restart jitter is {}; it has to be from 0 to 1",
-                e.jitter
-            ));
+            return Err(format!("restart jitter is {}; it has to be from 0 to 1", e.jitter));
         }
         if e.initial > e.max {
             return Err("the first restart pause is longer than the longest".into());
@@ -177,11 +171,7 @@ impl RestartPolicy {
             }
             RestartStrategy::UntilRepeated => {
                 // It isn't the job's fault if one of its processes was killed.
-                let too_often = if error.is_kill() {
-                    None
-                } else {
-                    self.repeated.add(error)
-                };
+                let too_often = if error.is_kill() { None } else { self.repeated.add(error) };
                 match too_often {
                     Some(reason) => Decision::GiveUp(Some(reason)),
                     None => {
@@ -192,11 +182,9 @@ impl RestartPolicy {
             RestartStrategy::ExponentialDelay(backoff) => {
                 self.restart_after_backoff(&backoff, now, healthy_since)
             }
-            RestartStrategy::FailureRate {
-                max_failures,
-                interval,
-                delay,
-            } => self.restart_if_rare(now, max_failures, interval, delay),
+            RestartStrategy::FailureRate { max_failures, interval, delay } => {
+                self.restart_if_rare(now, max_failures, interval, delay)
+            }
         };
         if matches!(decision, Decision::RestartAfter(_)) {
             self.restarts = self.restarts.saturating_add(1);
@@ -222,9 +210,7 @@ impl RestartPolicy {
         if self.restarts < attempts {
             Decision::RestartAfter(delay)
         } else {
-            Decision::GiveUp(Some(format!(
-                "it was restarted {attempts} times, as often as it may"
-            )))
+            Decision::GiveUp(Some(format!("it was restarted {attempts} times, as often as it may")))
         }
     }
 
@@ -311,11 +297,8 @@ mod tests {
 
     #[test]
     fn pauses_grow_to_the_longest_and_begin_again_after_a_long_run() {
-        let backoff = ExponentialDelay {
-            jitter: 0.0,
-            max: ms(1_000),
-            ..ExponentialDelay::default()
-        };
+        let backoff =
+            ExponentialDelay { jitter: 0.0, max: ms(1_000), ..ExponentialDelay::default() };
         let mut policy = RestartPolicy::new(RestartStrategy::ExponentialDelay(backoff), 0);
         let mut pauses = Vec::new();
         for n in 0..7 {
@@ -352,11 +335,8 @@ mod tests {
 
     #[test]
     fn a_rate_gives_up_only_when_failures_come_close_together() {
-        let rate = RestartStrategy::FailureRate {
-            max_failures: 2,
-            interval: ms(1_000),
-            delay: ms(10),
-        };
+        let rate =
+            RestartStrategy::FailureRate { max_failures: 2, interval: ms(1_000), delay: ms(10) };
         let mut policy = RestartPolicy::new(rate, 0);
         for at in [0, 500, 1_000, 1_500, 2_500] {
             assert_eq!(pause(fail(&mut policy, Timestamp(at))), ms(10), "at {at}");
@@ -370,22 +350,10 @@ mod tests {
         assert_eq!(RestartStrategy::default().check(), Ok(()));
         let default = ExponentialDelay::default;
         for bad in [
-            ExponentialDelay {
-                multiplier: 0.5,
-                ..default()
-            },
-            ExponentialDelay {
-                multiplier: f64::NAN,
-                ..default()
-            },
-            ExponentialDelay {
-                jitter: -0.1,
-                ..default()
-            },
-            ExponentialDelay {
-                initial: ms(70_000),
-                ..default()
-            },
+            ExponentialDelay { multiplier: 0.5, ..default() },
+            ExponentialDelay { multiplier: f64::NAN, ..default() },
+            ExponentialDelay { jitter: -0.1, ..default() },
+            ExponentialDelay { initial: ms(70_000), ..default() },
         ] {
             assert!(RestartStrategy::ExponentialDelay(bad).check().is_err());
         }

@@ -57,11 +57,7 @@ impl RestoredJob {
         for (_, image) in all {
             operators.entry(image.uid.clone()).or_default().push(image);
         }
-        RestoredJob {
-            id,
-            operators,
-            ..RestoredJob::default()
-        }
+        RestoredJob { id, operators, ..RestoredJob::default() }
     }
 
     /// Sets if exactly this program took the checkpoint. Keys are then still in their old key
@@ -120,22 +116,17 @@ impl RestoredJob {
     pub fn all_elements(&self, uid: &str, state: &str) -> Vec<&[u8]> {
         let images = self.operators.get(uid).into_iter().flatten();
         let states = images.flat_map(|image| &image.states);
-        states
-            .filter(|s| s.name == state)
-            .flat_map(elements)
-            .collect()
+        states.filter(|s| s.name == state).flat_map(elements).collect()
     }
 
     /// Reads and verifies a file of an operator's incremental snapshot, from any subtask.
     pub fn read_file(&self, uid: &str, state: &str, file: &str) -> Result<Vec<u8>> {
         let images = self.operators.get(uid).into_iter().flatten();
         let states = images.flat_map(|image| &image.states);
-        let mut files = states
-            .filter(|s| s.name == state)
-            .flat_map(|s| match &s.data {
-                StateData::Files(files) => files.index.files.as_slice(),
-                _ => &[],
-            });
+        let mut files = states.filter(|s| s.name == state).flat_map(|s| match &s.data {
+            StateData::Files(files) => files.index.files.as_slice(),
+            _ => &[],
+        });
         match (files.find(|found| found.name == file), &self.origin) {
             (Some(found), Some(origin)) => origin.read(&found.file),
             _ => Err(Error::user(format_args!(
@@ -147,12 +138,7 @@ impl RestoredJob {
 
     /// Returns the share of an operator's subtask, or `None` if the operator has no saved state.
     pub fn share_of(&self, identity: &Identity) -> Result<Option<RestoredOperator<'_>>> {
-        let Identity {
-            uid,
-            me,
-            parallelism,
-            max_parallelism,
-        } = identity;
+        let Identity { uid, me, parallelism, max_parallelism } = identity;
         self.operator(uid, *me, *parallelism, *max_parallelism)
     }
 
@@ -181,11 +167,7 @@ impl RestoredJob {
         Ok(Some(RestoredOperator {
             uid: uid.to_owned(),
             images,
-            share: KeyShare {
-                me,
-                parallelism,
-                max_parallelism,
-            },
+            share: KeyShare { me, parallelism, max_parallelism },
             same_program: self.same_program,
             requested: Vec::new(),
             allows_non_restored: self.allows_non_restored,
@@ -263,9 +245,7 @@ impl<'a> RestoredOperator<'a> {
                     groups.extend(mine.map(RestoredGroup::Here));
                 }
                 StateData::Stored(stored) => {
-                    let mine = stored
-                        .groups()
-                        .filter(|g| self.may_have_keys_in(g.index.group));
+                    let mine = stored.groups().filter(|g| self.may_have_keys_in(g.index.group));
                     groups.extend(mine.map(RestoredGroup::Stored));
                 }
                 // `files` returns them.
@@ -310,11 +290,7 @@ impl<'a> RestoredOperator<'a> {
             occupied.is_some_and(|(from, to)| from < groups.end && to >= groups.start)
         };
         let images: Vec<_> = images.filter(mine).collect();
-        (!images.is_empty()).then_some(RestoredFiles {
-            images,
-            groups,
-            origin: self.origin,
-        })
+        (!images.is_empty()).then_some(RestoredFiles { images, groups, origin: self.origin })
     }
 
     /// Returns this subtask's elements of a state without keys.
@@ -337,9 +313,7 @@ impl<'a> RestoredOperator<'a> {
         self.warn_of_unknown_fields(name, ("", type_name));
         // Round robin: element `n` goes to subtask `n % parallelism`.
         if kind == StateKind::List {
-            let KeyShare {
-                me, parallelism, ..
-            } = self.share;
+            let KeyShare { me, parallelism, .. } = self.share;
             let (me, parallelism) = (me as usize, parallelism as usize);
             all = all.into_iter().skip(me).step_by(parallelism).collect();
         }
@@ -404,8 +378,7 @@ impl<'a> RestoredOperator<'a> {
 
     /// Accepts that the caller doesn't ask for these states.
     pub(super) fn skip(&mut self, names: &[&str]) {
-        self.requested
-            .extend(names.iter().map(|name| (*name).to_owned()));
+        self.requested.extend(names.iter().map(|name| (*name).to_owned()));
     }
 
     /// Adds the operator and the state to an error of user code.

@@ -44,11 +44,7 @@ fn saved(me: u32, parallelism: u32, max_parallelism: u32) -> OperatorSnapshot {
         parallelism,
         watermark: Timestamp(i64::from(me)),
         states: vec![
-            state(
-                "keyed",
-                StateKind::Keyed,
-                StateData::Groups(mine.iter().map(group).collect()),
-            ),
+            state("keyed", StateKind::Keyed, StateData::Groups(mine.iter().map(group).collect())),
             state("files", StateKind::Keyed, StateData::Files(files)),
             state("list", StateKind::List, StateData::Elements(elements())),
             state("union", StateKind::Union, StateData::Elements(elements())),
@@ -107,9 +103,7 @@ fn another_program_reads_all_key_groups_and_files() {
     for me in 0..2 {
         let share = job.operator("uid", me, 2, 8).expect("fits");
         let mut mine = share.expect("was saved");
-        let groups = mine
-            .groups("keyed", ("u64", "u64"))
-            .expect("of these types");
+        let groups = mine.groups("keyed", ("u64", "u64")).expect("of these types");
         assert_eq!(groups.len(), 8);
         let files = mine.files("files").expect("all of them");
         assert_eq!((files.images.len(), files.groups), (3, 0..8));
@@ -119,10 +113,7 @@ fn another_program_reads_all_key_groups_and_files() {
 #[test]
 fn the_advice_for_a_changed_type_differs_for_state_and_in_flight_records() {
     let refused = |name: &str| {
-        let image = OperatorSnapshot {
-            name: name.to_owned(),
-            ..saved(0, 1, 4)
-        };
+        let image = OperatorSnapshot { name: name.to_owned(), ..saved(0, 1, 4) };
         let job = RestoredJob::new(CheckpointId(1), [(0, image)]);
         let share = job.operator("uid", 0, 1, 4).expect("it fits");
         let mut share = share.expect("there is one");
@@ -133,10 +124,7 @@ fn the_advice_for_a_changed_type_differs_for_state_and_in_flight_records() {
     assert!(of_state.contains("declare a migration"), "{of_state}");
     let of_records = refused(IN_FLIGHT);
     assert!(!of_records.contains("migration"), "{of_records}");
-    assert!(
-        of_records.contains("a savepoint contains none"),
-        "{of_records}"
-    );
+    assert!(of_records.contains("a savepoint contains none"), "{of_records}");
 }
 
 #[test]

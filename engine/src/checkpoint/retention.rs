@@ -88,10 +88,7 @@ pub struct StorageRegistry {
 impl StorageRegistry {
     /// Creates the registry of the job whose folder `storage` is.
     pub fn new(storage: Arc<dyn CheckpointStorage>) -> Self {
-        StorageRegistry {
-            storage,
-            known: Mutex::default(),
-        }
+        StorageRegistry { storage, known: Mutex::default() }
     }
 }
 
@@ -154,10 +151,8 @@ pub fn subsumed<'a>(
     retention: &Retention,
     now: Timestamp,
 ) -> Vec<&'a Recorded> {
-    let mut ours: Vec<&Recorded> = recorded
-        .iter()
-        .filter(|r| r.kind == BarrierKind::Checkpoint)
-        .collect();
+    let mut ours: Vec<&Recorded> =
+        recorded.iter().filter(|r| r.kind == BarrierKind::Checkpoint).collect();
     ours.sort_by_key(|r| r.id);
     let retain = retention.retain.max(1);
     let Some(first_kept) = ours.len().checked_sub(retain).filter(|old| *old > 0) else {
@@ -195,9 +190,7 @@ pub fn lost_files(
     }
     let recorded = registry.recorded()?;
     let held = files_of(&recorded);
-    let lost = named
-        .into_iter()
-        .filter(|path| !held.contains(path.as_str()));
+    let lost = named.into_iter().filter(|path| !held.contains(path.as_str()));
     Ok(lost.collect())
 }
 
@@ -265,9 +258,7 @@ pub fn delete_subsumed_except(
         storage.delete(&file.path)?;
     }
     // The job never resumes from a stop savepoint that is older than all remaining checkpoints.
-    let kept = recorded
-        .iter()
-        .filter(|r| !gone(r) && r.kind == BarrierKind::Checkpoint);
+    let kept = recorded.iter().filter(|r| !gone(r) && r.kind == BarrierKind::Checkpoint);
     if let Some(oldest) = kept.map(|r| r.id).min() {
         for id in stopped::recorded(storage)? {
             if id < oldest {
@@ -309,10 +300,8 @@ pub fn delete_aborted<'a>(
 pub fn abort_incomplete(storage: &dyn CheckpointStorage) -> Result<(), CheckpointError> {
     let all = checkpoints(storage)?;
     let is_ours = |listed: &&Listed| listed.kind == BarrierKind::Checkpoint;
-    let (complete, incomplete): (Vec<_>, Vec<_>) = all
-        .iter()
-        .filter(is_ours)
-        .partition(|listed| listed.complete);
+    let (complete, incomplete): (Vec<_>, Vec<_>) =
+        all.iter().filter(is_ours).partition(|listed| listed.complete);
     let stopped = stopped::recorded(storage)?;
     let newest = complete.iter().map(|listed| listed.id).chain(stopped).max();
     let mut incomplete = incomplete.iter().filter(|l| Some(l.id) > newest);
@@ -325,9 +314,7 @@ pub fn abort_after(
     id: CheckpointId,
 ) -> Result<(), CheckpointError> {
     let all = checkpoints(storage)?;
-    let mut later = all
-        .iter()
-        .filter(|l| l.kind == BarrierKind::Checkpoint && l.id > id);
+    let mut later = all.iter().filter(|l| l.kind == BarrierKind::Checkpoint && l.id > id);
     later.try_for_each(|listed| abort(storage, &listed.folder))
 }
 
@@ -414,14 +401,9 @@ pub fn delete_orphans(
     let recorded = registry.recorded()?;
     let files = orphans(storage.list("")?, &recorded, retention, now);
     if !dry {
-        files
-            .iter()
-            .try_for_each(|file| storage.delete(&file.path))?;
+        files.iter().try_for_each(|file| storage.delete(&file.path))?;
     }
-    Ok(DeletedFiles {
-        checkpoints: Vec::new(),
-        files,
-    })
+    Ok(DeletedFiles { checkpoints: Vec::new(), files })
 }
 
 #[cfg(test)]

@@ -25,11 +25,7 @@ struct Job {
 impl Job {
     fn new() -> Self {
         let storage = Arc::new(MemoryStorage::default());
-        Job {
-            registry: StorageRegistry::new(storage.clone()),
-            storage,
-            now: 0,
-        }
+        Job { registry: StorageRegistry::new(storage.clone()), storage, now: 0 }
     }
 
     fn advance_time(&mut self, millis: i64) {
@@ -50,11 +46,7 @@ impl Job {
         };
         self.write(&join(&folder, "state"));
         let mut metadata = CheckpointMetadata::new(CheckpointId(id), kind, "job");
-        let file = |path: String| FileRef {
-            path,
-            length: 1,
-            checksum: Checksum::of(b"x"),
-        };
+        let file = |path: String| FileRef { path, length: 1, checksum: Checksum::of(b"x") };
         metadata.subtasks.push(SubtaskFile {
             file: file("state".to_owned()),
             index: SubtaskIndex {
@@ -103,11 +95,7 @@ fn subsumed_checkpoints_are_deleted_after_the_grace_period() {
     assert_eq!(job.delete_subsumed().checkpoints, [CheckpointId(1)]);
     assert!(!job.has("chk-1/state") && !job.has("chk-1/_metadata"));
     job.advance_time(1000);
-    assert_eq!(
-        job.delete_subsumed(),
-        DeletedFiles::default(),
-        "two stay for good"
-    );
+    assert_eq!(job.delete_subsumed(), DeletedFiles::default(), "two stay for good");
 }
 
 #[test]
@@ -123,10 +111,7 @@ fn a_savepoint_is_never_deleted_and_subsumes_nothing() {
         job.take_checkpoint(id, BarrierKind::Checkpoint, &[]);
     }
     job.advance_time(1000);
-    assert_eq!(
-        job.delete_subsumed().checkpoints,
-        [1, 4, 5, 6].map(CheckpointId)
-    );
+    assert_eq!(job.delete_subsumed().checkpoints, [1, 4, 5, 6].map(CheckpointId));
     assert!(job.has("savepoint-2-ab/state") && job.has("savepoint-3-ab/_metadata"));
 }
 
@@ -135,17 +120,9 @@ fn old_files_that_no_checkpoint_names_are_deleted_as_orphans() {
     let mut job = Job::new();
     job.take_checkpoint(4, BarrierKind::Checkpoint, &[1]);
     job.take_checkpoint(5, BarrierKind::Checkpoint, &[1]);
-    let orphans = [
-        "chk-3/state",
-        "chk-4/other",
-        "chk-4/state.9.tmp",
-        "shared/2",
-    ];
+    let orphans = ["chk-3/state", "chk-4/other", "chk-4/state.9.tmp", "shared/2"];
     let others = ["notes.txt", "mine/state", "savepoint-6-ab/state"];
-    orphans
-        .iter()
-        .chain(&others)
-        .for_each(|path| job.write(path));
+    orphans.iter().chain(&others).for_each(|path| job.write(path));
     job.advance_time(100);
     job.write("chk-6/state");
     assert!(job.delete_orphans(true).is_empty(), "too young");
@@ -169,8 +146,7 @@ fn nothing_is_deleted_if_any_metadata_is_unreadable() {
         job.take_checkpoint(id, BarrierKind::Checkpoint, &[id as u8]);
     }
     job.advance_time(1000);
-    job.storage
-        .damage("chk-2/_metadata", |bytes| bytes[50] ^= 1);
+    job.storage.damage("chk-2/_metadata", |bytes| bytes[50] ^= 1);
     let now = Timestamp(job.now);
     let before = job.storage.paths();
     assert!(delete_subsumed(&*job.storage, &job.registry, &QUICK, now).is_err());
@@ -186,8 +162,7 @@ fn an_unreadable_savepoint_disturbs_no_checkpoint() {
         job.take_checkpoint(id, BarrierKind::Checkpoint, &[id as u8]);
     }
     job.advance_time(1000);
-    job.storage
-        .damage("savepoint-1-ab/_metadata", |bytes| bytes.truncate(3));
+    job.storage.damage("savepoint-1-ab/_metadata", |bytes| bytes.truncate(3));
     assert_eq!(job.registry.recorded().expect("readable").len(), 3);
     assert_eq!(job.delete_subsumed().checkpoints, [CheckpointId(2)]);
     assert!(job.delete_orphans(false).is_empty());
@@ -314,24 +289,13 @@ fn shared_file(name: u8, since: u64) -> SharedFile {
     SharedFile {
         name: format!("{name}.sst"),
         since: CheckpointId(since),
-        file: FileRef {
-            path: format!("{SHARED}/{name}"),
-            length: 1,
-            checksum: Checksum::of(b"x"),
-        },
+        file: FileRef { path: format!("{SHARED}/{name}"), length: 1, checksum: Checksum::of(b"x") },
     }
 }
 
 fn index_of(files: Vec<SharedFile>) -> SubtaskIndex {
-    let index = FilesIndex {
-        files,
-        ..FilesIndex::default()
-    };
-    let section = Section {
-        offset: 12,
-        length: 0,
-        checksum: Checksum::of(b""),
-    };
+    let index = FilesIndex { files, ..FilesIndex::default() };
+    let section = Section { offset: 12, length: 0, checksum: Checksum::of(b"") };
     SubtaskIndex {
         barrier: Barrier::checkpoint(9),
         task: 0,
@@ -356,11 +320,7 @@ fn index_of(files: Vec<SharedFile>) -> SubtaskIndex {
 
 #[test]
 fn fencing_tokens_stay_and_their_temporary_files_are_orphans() {
-    let stored = |path: &str| Stored {
-        path: path.to_owned(),
-        length: 1,
-        modified: Timestamp(0),
-    };
+    let stored = |path: &str| Stored { path: path.to_owned(), length: 1, modified: Timestamp(0) };
     let all = ["claims/3", "claims/4.5af3.tmp"].map(stored);
     let now = Timestamp(i64::MAX / 2);
     let found = orphans(all.to_vec(), &[], &Retention::default(), now);
@@ -385,10 +345,7 @@ fn an_aborted_checkpoint_does_not_count_when_its_metadata_arrive_late() {
     job.advance_time(60);
     assert_eq!(job.delete_orphans(false), ["chk-2/state"]);
     job.advance_time(60);
-    assert_eq!(
-        job.delete_orphans(false),
-        ["chk-2/_metadata", "chk-2/_aborted"]
-    );
+    assert_eq!(job.delete_orphans(false), ["chk-2/_metadata", "chk-2/_aborted"]);
     assert!(job.has("chk-1/_metadata"));
 }
 

@@ -85,11 +85,7 @@ static EARLIER: Mutex<BTreeMap<String, &'static str>> = Mutex::new(BTreeMap::new
 
 /// Keeps the schema that earlier versions found for a type, if they stored its checksum.
 fn keep_earlier_schema<T: DeserializeOwned>() {
-    let long = |rules| {
-        trace::<T>(rules)
-            .schema()
-            .filter(|s| s.len() > MAX_SCHEMA_BYTES)
-    };
+    let long = |rules| trace::<T>(rules).schema().filter(|s| s.len() > MAX_SCHEMA_BYTES);
     if long(Rules::Earlier).is_some()
         && let Some(schema) = long(Rules::EarlierByName)
     {

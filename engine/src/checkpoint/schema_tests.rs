@@ -122,10 +122,7 @@ fn generic_types_inside_of_themselves_are_followed() {
     let pair = |of: &str| format!("{{a:{of},b:option({of})}}");
     let now = pair(&pair("{count:u64,sum:u64}"));
     assert_eq!(schema::<Pair<Pair<before::Total>>>(), now);
-    assert_eq!(
-        schema::<Pair<Pair<List>>>(),
-        pair(&pair("{item:u8,next:option(^),more:seq(^)}"))
-    );
+    assert_eq!(schema::<Pair<Pair<List>>>(), pair(&pair("{item:u8,next:option(^),more:seq(^)}")));
     let fits = |saved: &str| is_compatible(&format!("T ~{saved}"), &format!("T ~{now}"));
     assert!(!fits(&pair(&pair("{count:u64}"))));
     // Earlier versions saved this.
@@ -148,10 +145,7 @@ fn fields_after_an_untraceable_one_are_unknown_and_panics_are_caught() {
 #[test]
 fn changed_fields_are_incompatible_and_added_variants_are_compatible() {
     let fits = |a: &str, b: &str| {
-        is_compatible(
-            &format!("map of u8 to x::T ~{a}"),
-            &format!("map of u8 to x::T ~{b}"),
-        )
+        is_compatible(&format!("map of u8 to x::T ~{a}"), &format!("map of u8 to x::T ~{b}"))
     };
     let total = "{count:u64,sum:u64}";
     assert!(fits(total, total));
@@ -171,23 +165,11 @@ fn changed_fields_are_incompatible_and_added_variants_are_compatible() {
         assert!(!fits(other, total), "{other}");
     }
     let kinds = "{k:<A|B(u64)>,n:u8}";
-    assert!(
-        fits(kinds, "{k:<A|B(u64)|C{x:<P|Q>}|D>,n:u8}"),
-        "added at the end"
-    );
-    assert!(
-        !fits("{k:<A|B(u64)|C>,n:u8}", kinds),
-        "a saved variant was removed"
-    );
-    assert!(
-        !fits(kinds, "{k:<C|A|B(u64)>,n:u8}"),
-        "added at the beginning"
-    );
+    assert!(fits(kinds, "{k:<A|B(u64)|C{x:<P|Q>}|D>,n:u8}"), "added at the end");
+    assert!(!fits("{k:<A|B(u64)|C>,n:u8}", kinds), "a saved variant was removed");
+    assert!(!fits(kinds, "{k:<C|A|B(u64)>,n:u8}"), "added at the beginning");
     assert!(!fits(kinds, "{k:<A|B(u64)|C>,n:u16}"));
-    assert!(fits(
-        "{k:<A|B:?>,n:?}",
-        "{k:<A|B{a:u8,b:(u8,u8)}>,n:seq(u8)}"
-    ));
+    assert!(fits("{k:<A|B:?>,n:?}", "{k:<A|B{a:u8,b:(u8,u8)}>,n:seq(u8)}"));
     assert!(!fits("{k:<A|B:?>,n:?}", "{k:<A|C>,n:?}"));
 }
 
@@ -204,19 +186,10 @@ fn names_without_a_schema_are_compared_by_path() {
 fn the_name_of_the_crate_is_not_compared() {
     let old = "map of old_job::Key ~u8 to alloc::vec::Vec<old_job::model::Total> ~seq({a:u8})";
     assert!(is_compatible(old, &old.replace("old_job", "job")));
-    assert!(
-        !is_compatible(old, &old.replace("model", "other")),
-        "the module"
-    );
-    assert!(
-        !is_compatible(old, &old.replace("{a:u8}", "{a:u16}")),
-        "the fields"
-    );
+    assert!(!is_compatible(old, &old.replace("model", "other")), "the module");
+    assert!(!is_compatible(old, &old.replace("{a:u8}", "{a:u16}")), "the fields");
     assert!(!is_compatible(old, &old.replace("alloc::vec", "own::vec")));
-    assert!(!is_compatible(
-        "alloc::string::String",
-        "job::string::String"
-    ));
+    assert!(!is_compatible("alloc::string::String", "job::string::String"));
     assert!(!is_compatible("u8", "job::u8"));
 }
 
@@ -225,14 +198,8 @@ fn a_migrated_type_is_recognized_by_its_schema_under_any_path() {
     let any = of_any_path("job::before::Old<(u8, u8)> ~{b:u8}").expect("it has a schema");
     for saved in ["a::Total ~{b:u8}", "alloc::vec::Vec<(a::B, u8)> ~{b:u8}"] {
         assert!(is_compatible(saved, &any), "{saved}");
-        assert!(is_compatible(
-            &format!("list of {saved}"),
-            &format!("list of {any}")
-        ));
-        assert!(
-            !is_compatible(&format!("list of {saved}"), &any),
-            "a list is not a value"
-        );
+        assert!(is_compatible(&format!("list of {saved}"), &format!("list of {any}")));
+        assert!(!is_compatible(&format!("list of {saved}"), &any), "a list is not a value");
         assert!(!is_compatible(&saved.replace("b:u8", "b:u16"), &any));
     }
     assert!(!is_compatible("a::Total", &any), "it has no schema");
@@ -241,10 +208,7 @@ fn a_migrated_type_is_recognized_by_its_schema_under_any_path() {
 
 #[test]
 fn an_enum_with_an_added_variant_reads_old_values() {
-    assert!(
-        !is_compatible(stored_name::<before::Kind>(), stored_name::<Kind>()),
-        "the paths"
-    );
+    assert!(!is_compatible(stored_name::<before::Kind>(), stored_name::<Kind>()), "the paths");
     let bytes = crate::checkpoint::codec::encode(&(before::Kind::B(7), 9u8)).expect("encodes");
     let read = crate::checkpoint::codec::decode::<(Kind, u8)>(&bytes).expect("decodes");
     assert!(matches!(read, (Kind::B(7), 9)));

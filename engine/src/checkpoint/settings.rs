@@ -66,10 +66,7 @@ impl Default for CheckpointSettings {
 impl CheckpointSettings {
     /// Returns the default settings with a checkpoint every `interval`.
     pub fn every(interval: Duration) -> Self {
-        CheckpointSettings {
-            interval: Some(interval),
-            ..Self::default()
-        }
+        CheckpointSettings { interval: Some(interval), ..Self::default() }
     }
 
     /// Returns the minimum pause between checkpoints.
@@ -83,10 +80,8 @@ impl CheckpointSettings {
         if self.interval == Some(Duration::ZERO) {
             return Err("the checkpoint interval is 0; leave it out to take no checkpoints".into());
         }
-        for (name, count) in [
-            ("max_concurrent", self.max_concurrent),
-            ("retained", self.retained),
-        ] {
+        for (name, count) in [("max_concurrent", self.max_concurrent), ("retained", self.retained)]
+        {
             if count == 0 {
                 return Err(format!("checkpoints: {name} is 0 and has to be at least 1"));
             }
@@ -95,11 +90,9 @@ impl CheckpointSettings {
             return Err("the checkpoint timeout is 0: no checkpoint could be taken".into());
         }
         if self.unaligned && self.mode == CheckpointMode::AtLeastOnce {
-            return Err(
-                "at-least-once checkpoints have no alignment: leave out unaligned \
+            return Err("at-least-once checkpoints have no alignment: leave out unaligned \
                         or at_least_once"
-                    .into(),
-            );
+                .into());
         }
         // An unaligned barrier overtakes the barriers of older checkpoints, which could never complete then.
         if self.unaligned && self.max_concurrent > 1 {
@@ -170,28 +163,11 @@ mod tests {
         assert_eq!(good.check(), Ok(()));
         let bad = [
             CheckpointSettings::every(Duration::ZERO),
-            CheckpointSettings {
-                max_concurrent: 0,
-                ..good.clone()
-            },
-            CheckpointSettings {
-                retained: 0,
-                ..good.clone()
-            },
-            CheckpointSettings {
-                timeout: Duration::ZERO,
-                ..good.clone()
-            },
-            CheckpointSettings {
-                unaligned: true,
-                max_concurrent: 2,
-                ..good.clone()
-            },
-            CheckpointSettings {
-                unaligned: true,
-                mode: CheckpointMode::AtLeastOnce,
-                ..good
-            },
+            CheckpointSettings { max_concurrent: 0, ..good.clone() },
+            CheckpointSettings { retained: 0, ..good.clone() },
+            CheckpointSettings { timeout: Duration::ZERO, ..good.clone() },
+            CheckpointSettings { unaligned: true, max_concurrent: 2, ..good.clone() },
+            CheckpointSettings { unaligned: true, mode: CheckpointMode::AtLeastOnce, ..good },
         ];
         for settings in bad {
             assert!(settings.check().is_err(), "{settings:?}");

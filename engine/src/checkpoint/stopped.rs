@@ -50,22 +50,12 @@ impl Stopped {
         (storage, folder): (&dyn CheckpointStorage, &str),
     ) -> Self {
         // Another process reads the record, perhaps in another working folder.
-        let (job_location, location) = (
-            job_storage.permanent_location(""),
-            storage.permanent_location(folder),
-        );
+        let (job_location, location) =
+            (job_storage.permanent_location(""), storage.permanent_location(folder));
         let inside = location.strip_prefix(&job_location);
         match inside.and_then(|rest| rest.strip_prefix('/')) {
-            Some(folder) => Stopped {
-                id,
-                folder: Some(folder.to_owned()),
-                location: None,
-            },
-            None => Stopped {
-                id,
-                folder: None,
-                location: Some(location),
-            },
+            Some(folder) => Stopped { id, folder: Some(folder.to_owned()), location: None },
+            None => Stopped { id, folder: None, location: Some(location) },
         }
     }
 
@@ -127,11 +117,7 @@ impl Stopped {
             }
             (None, None) => {
                 let path = job_storage.location(&path(self.id));
-                Err(CheckpointError::damaged(
-                    &path,
-                    "the record",
-                    "it names no location",
-                ))
+                Err(CheckpointError::damaged(&path, "the record", "it names no location"))
             }
         }
     }
@@ -171,9 +157,7 @@ pub fn parse(path: &str) -> Option<CheckpointId> {
     let number = path.strip_prefix(PREFIX)?;
     // `parse` alone would also accept `+8`.
     let digits = number.bytes().all(|b| b.is_ascii_digit());
-    digits
-        .then(|| number.parse().ok().map(CheckpointId))
-        .flatten()
+    digits.then(|| number.parse().ok().map(CheckpointId)).flatten()
 }
 
 /// Returns the numbers of all records in a job's folder, smallest first.
@@ -200,10 +184,7 @@ mod tests {
         let found = stopped.savepoint(&storage).expect("here");
         assert_eq!(found.storage_and_folder().1, "savepoint-8-ab");
         let other = Stopped::new(&storage, id, (&storage, "savepoint-8-cd"));
-        assert!(matches!(
-            other.record(&storage),
-            Err(CheckpointError::Exists { .. })
-        ));
+        assert!(matches!(other.record(&storage), Err(CheckpointError::Exists { .. })));
         assert_eq!(recorded(&storage).expect("lists"), [id]);
     }
 
@@ -216,9 +197,7 @@ mod tests {
         let good = storage.read("stopped-8", MAX_RECORD_BYTES).expect("reads");
         for at in 0..good.len() {
             storage.damage("stopped-8", |bytes| bytes[at] ^= 1);
-            let error = Stopped::read(&storage, id)
-                .expect_err("damaged")
-                .to_string();
+            let error = Stopped::read(&storage, id).expect_err("damaged").to_string();
             assert!(error.contains("memory:stopped-8 is damaged"), "{error}");
             storage.damage("stopped-8", |bytes| bytes.truncate(at));
             assert!(Stopped::read(&storage, id).is_err(), "{at} bytes");
@@ -229,13 +208,7 @@ mod tests {
     #[test]
     fn names_of_other_files_are_not_parsed() {
         assert_eq!(parse("stopped-12"), Some(CheckpointId(12)));
-        for path in [
-            "stopped-",
-            "stopped-a",
-            "stopped-1.tmp",
-            "chk-1/stopped-2",
-            "stopped-1/a",
-        ] {
+        for path in ["stopped-", "stopped-a", "stopped-1.tmp", "chk-1/stopped-2", "stopped-1/a"] {
             assert_eq!(parse(path), None, "{path}");
         }
     }

@@ -70,9 +70,7 @@ pub trait CheckpointStorage: Send + Sync {
         &self,
         location: &str,
     ) -> Result<(Arc<dyn CheckpointStorage>, String), CheckpointError> {
-        Err(CheckpointError::OtherStorage {
-            location: location.to_owned(),
-        })
+        Err(CheckpointError::OtherStorage { location: location.to_owned() })
     }
 
     /// Writes a file whose chunks `make` produces. After success the file survives a power loss;
@@ -81,9 +79,7 @@ pub trait CheckpointStorage: Send + Sync {
 
     /// Writes a file from chunks in memory, like [`CheckpointStorage::write_stream`].
     fn write(&self, path: &str, chunks: &[&[u8]]) -> Result<(), CheckpointError> {
-        self.write_stream(path, &mut |put| {
-            chunks.iter().try_for_each(|chunk| put(chunk))
-        })
+        self.write_stream(path, &mut |put| chunks.iter().try_for_each(|chunk| put(chunk)))
     }
 
     /// Writes a file atomically: readers see all of it or nothing. Fails with
@@ -132,9 +128,9 @@ pub fn has_content<S: CheckpointStorage + ?Sized>(
     match storage.read(path, bytes.len() as u64) {
         Ok(found) if found == bytes => Ok(true),
         // `Damaged` means that the file is longer.
-        Ok(_) | Err(CheckpointError::Damaged { .. }) => Err(CheckpointError::Exists {
-            path: storage.location(path),
-        }),
+        Ok(_) | Err(CheckpointError::Damaged { .. }) => {
+            Err(CheckpointError::Exists { path: storage.location(path) })
+        }
         Err(CheckpointError::Missing { .. }) => Ok(false),
         Err(error) => Err(error),
     }
@@ -187,10 +183,7 @@ pub fn publish_to(
         return Err(CheckpointError::Failed {
             action: "write",
             path: storage.location(&path),
-            reason: format!(
-                "it has {} bytes and may have {LARGEST_METADATA}",
-                bytes.len()
-            ),
+            reason: format!("it has {} bytes and may have {LARGEST_METADATA}", bytes.len()),
             advice: "lower the parallelism or the number of states",
         });
     }
@@ -219,11 +212,7 @@ pub fn read_metadata(
     match parse_folder(folder) {
         Some((id, _)) if id != metadata.id => {
             let reason = format!("it is that of checkpoint {}", metadata.id);
-            Err(CheckpointError::damaged(
-                &storage.location(&path),
-                "the number",
-                reason,
-            ))
+            Err(CheckpointError::damaged(&storage.location(&path), "the number", reason))
         }
         _ => Ok(metadata),
     }
@@ -254,9 +243,7 @@ pub struct Listed {
 pub fn parse_folder(folder: &str) -> Option<(CheckpointId, BarrierKind)> {
     let number = |text: &str| {
         let digits = !text.is_empty() && text.bytes().all(|b| b.is_ascii_digit());
-        digits
-            .then(|| text.parse().ok().map(CheckpointId))
-            .flatten()
+        digits.then(|| text.parse().ok().map(CheckpointId)).flatten()
     };
     if let Some(id) = folder.strip_prefix("chk-") {
         return Some((number(id)?, BarrierKind::Checkpoint));

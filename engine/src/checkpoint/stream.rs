@@ -83,9 +83,7 @@ impl StoredGroups {
     /// several.
     pub fn groups(&self) -> impl Iterator<Item = StoredGroup<'_>> {
         let path = &self.path;
-        self.groups
-            .iter()
-            .map(move |index| StoredGroup { path, index })
+        self.groups.iter().map(move |index| StoredGroup { path, index })
     }
 
     /// Makes the path start at `folder` instead of the storage.
@@ -128,15 +126,9 @@ fn read_section(
         return Ok(bytes);
     }
     let what = format!("{} bytes from {} on", section.length, section.offset);
-    let reason = format!(
-        "their checksum is {found} and was {} when they were written",
-        section.checksum
-    );
-    Err(CheckpointError::damaged(
-        &storage.location(path),
-        &what,
-        reason,
-    ))
+    let reason =
+        format!("their checksum is {found} and was {} when they were written", section.checksum);
+    Err(CheckpointError::damaged(&storage.location(path), &what, reason))
 }
 
 /// Reads a large file of a subtask. Verifies every byte, but leaves keyed state in the storage.
@@ -148,18 +140,10 @@ pub fn read_large(
     let path = join(folder, &subtask.file.path);
     let location = storage.location(&path);
     let length = subtask.file.length;
-    let Trailer {
-        index,
-        bytes: tail,
-        checksum,
-    } = file::read_trailer(storage, &path, length)?;
+    let Trailer { index, bytes: tail, checksum } = file::read_trailer(storage, &path, length)?;
     if checksum != subtask.file.checksum || index != subtask.index {
         let reason = "it is intact and not the one that the metadata names: files were mixed up";
-        return Err(CheckpointError::damaged(
-            &location,
-            "the whole file",
-            reason,
-        ));
+        return Err(CheckpointError::damaged(&location, "the whole file", reason));
     }
     // The checksum covers the whole file, but only one section at a time is in memory.
     let mut hash = Checksum::begin();
@@ -178,11 +162,7 @@ pub fn read_large(
     hash.update(&tail[..tail.len() - file::END_BYTES]);
     if end + tail.len() as u64 != length || Checksum::end(&hash) != checksum {
         let reason = "its parts are not those that were written";
-        return Err(CheckpointError::damaged(
-            &location,
-            "the whole file",
-            reason,
-        ));
+        return Err(CheckpointError::damaged(&location, "the whole file", reason));
     }
     read_index(storage, folder, subtask)
 }
@@ -196,25 +176,21 @@ pub fn read_index(
 ) -> Result<TaskStateSnapshot, CheckpointError> {
     let path = join(folder, &subtask.file.path);
     let location = storage.location(&path);
-    subtask
-        .index
-        .clone()
-        .into_image(|_, state| match &state.data {
-            DataIndex::Groups(groups) => Ok(StateData::Stored(StoredGroups {
-                path: path.clone(),
-                groups: groups.clone(),
-            })),
-            other => {
-                let sections = other.sections();
-                let section = sections.first().copied().unwrap_or(Section {
-                    offset: 0,
-                    length: 0,
-                    checksum: Checksum::of(&[]),
-                });
-                let bytes = read_section(storage, &path, &section)?;
-                file::read_other(&location, &bytes, other)
-            }
-        })
+    subtask.index.clone().into_image(|_, state| match &state.data {
+        DataIndex::Groups(groups) => {
+            Ok(StateData::Stored(StoredGroups { path: path.clone(), groups: groups.clone() }))
+        }
+        other => {
+            let sections = other.sections();
+            let section = sections.first().copied().unwrap_or(Section {
+                offset: 0,
+                length: 0,
+                checksum: Checksum::of(&[]),
+            });
+            let bytes = read_section(storage, &path, &section)?;
+            file::read_other(&location, &bytes, other)
+        }
+    })
 }
 
 #[cfg(test)]

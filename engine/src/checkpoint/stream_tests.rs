@@ -87,10 +87,7 @@ fn a_streamed_state_is_restored_whole_and_section_by_section() {
     assert_eq!(whole.operators[0].states[0], pieces.operators[0].states[0]);
     let stored = &pieces.operators[0].states[1].data;
     assert!(matches!(stored, StateData::Stored(_)), "{stored:?}");
-    let origin = FilesOrigin {
-        storage: std::sync::Arc::new(storage),
-        is_same_job: true,
-    };
+    let origin = FilesOrigin { storage: std::sync::Arc::new(storage), is_same_job: true };
     for image in [whole, pieces] {
         for parallelism in 1..4 {
             let mut seen = 0;
@@ -139,10 +136,7 @@ fn an_intact_file_of_another_snapshot_is_rejected() {
     let other = storage.read(&join("chk-3", &other.file.path), u64::MAX);
     let other = other.expect("reads");
     let mixed = SubtaskFile {
-        file: FileRef {
-            length: other.len() as u64,
-            ..file.file.clone()
-        },
+        file: FileRef { length: other.len() as u64, ..file.file.clone() },
         ..file.clone()
     };
     storage.damage(&join("chk-3", &file.file.path), |bytes| *bytes = other);

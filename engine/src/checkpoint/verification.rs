@@ -45,12 +45,7 @@ pub struct FileVerifier<'a> {
 impl<'a> FileVerifier<'a> {
     /// Starts the comparison with the first byte.
     pub fn new(file: &'a ExpectedFile) -> Self {
-        FileVerifier {
-            file,
-            checksum: Checksum::begin(),
-            length: 0,
-            end: Vec::new(),
-        }
+        FileVerifier { file, checksum: Checksum::begin(), length: 0, end: Vec::new() }
     }
 
     /// Adds the next chunk.

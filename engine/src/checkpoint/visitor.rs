@@ -88,10 +88,7 @@ struct Captured {
 impl SnapshotBuilder {
     /// Creates a builder for an operator with `max_parallelism` key groups.
     pub fn new(max_parallelism: u32) -> Self {
-        SnapshotBuilder {
-            max_parallelism,
-            ..SnapshotBuilder::default()
-        }
+        SnapshotBuilder { max_parallelism, ..SnapshotBuilder::default() }
     }
 
     /// Sets the way in which the snapshot treats the changes of tables.
@@ -140,10 +137,7 @@ impl SnapshotBuilder {
         let images = self.states.into_iter().map(|state| {
             let data = state.section.map(KeyedSection::into_data);
             let data = data.unwrap_or(state.image.data);
-            StateSnapshot {
-                data,
-                ..state.image
-            }
+            StateSnapshot { data, ..state.image }
         });
         images.collect()
     }
@@ -156,9 +150,7 @@ impl SnapshotBuilder {
     ) -> Result<&mut Captured> {
         // A restore finds states by name, so the second one would get the content of the first.
         if self.states.iter().any(|s| s.image.name == name) {
-            return Err(Error::internal(format_args!(
-                "two states are named '{name}'"
-            )));
+            return Err(Error::internal(format_args!("two states are named '{name}'")));
         }
         let keyed = kind == StateKind::Keyed;
         self.states.push(Captured {
@@ -243,9 +235,7 @@ impl SnapshotBuilder {
     fn find(&mut self, name: &str) -> Result<&mut Captured> {
         let found = self.states.iter_mut().find(|s| s.image.name == name);
         found.ok_or_else(|| {
-            Error::internal(format_args!(
-                "the state '{name}' was not there at the barrier"
-            ))
+            Error::internal(format_args!("the state '{name}' was not there at the barrier"))
         })
     }
 }

@@ -29,12 +29,7 @@ pub fn write_snapshot_to(
     let location = storage.location(&path);
     let mut written = None;
     storage.write_stream(&path, &mut |put| {
-        let mut writer = Writer {
-            location: &location,
-            put,
-            length: 0,
-            hash: Checksum::begin(),
-        };
+        let mut writer = Writer { location: &location, put, length: 0, hash: Checksum::begin() };
         written = Some(writer.write_snapshot(image)?);
         Ok(())
     })?;
@@ -42,11 +37,7 @@ pub fn write_snapshot_to(
         return Err(defect(&location, &Error::internal("nothing was written")));
     };
     Ok(SubtaskFile {
-        file: FileRef {
-            path: name,
-            length,
-            checksum,
-        },
+        file: FileRef { path: name, length, checksum },
         index,
         positions: image.positions.clone(),
     })
@@ -115,11 +106,7 @@ impl Writer<'_, '_> {
             self.length += chunk.len() as u64;
             (self.put)(chunk)?;
         }
-        Ok(Section {
-            offset,
-            length: self.length - offset,
-            checksum: Checksum::end(&checksum),
-        })
+        Ok(Section { offset, length: self.length - offset, checksum: Checksum::end(&checksum) })
     }
 
     fn write_state(&mut self, data: &StateData) -> Result<DataIndex, CheckpointError> {
@@ -134,10 +121,9 @@ impl Writer<'_, '_> {
                 count: elements.len() as u64,
                 section: self.put(&element_bytes(elements))?,
             },
-            StateData::Files(files) => DataIndex::Files {
-                index: files.index.clone(),
-                section: self.put(&files.manifest)?,
-            },
+            StateData::Files(files) => {
+                DataIndex::Files { index: files.index.clone(), section: self.put(&files.manifest)? }
+            }
             // Only restored snapshots contain this, and they are never written.
             StateData::Stored(_) => DataIndex::Groups(Vec::new()),
         })

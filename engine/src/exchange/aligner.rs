@@ -217,11 +217,7 @@ mod tests {
         assert!(!gate.aligns());
         assert_eq!(gate.brings(0, 2), None);
         assert!(gate.blocks(0));
-        assert_eq!(
-            gate.brings(1, 3),
-            None,
-            "that producer aborted the second one"
-        );
+        assert_eq!(gate.brings(1, 3), None, "that producer aborted the second one");
         assert!(!gate.blocks(0) && gate.blocks(1));
         assert_eq!(gate.brings(0, 3), Some(b(3)));
     }
@@ -243,10 +239,7 @@ mod tests {
         assert_eq!(gate.brings(0, 1), None);
         assert!(gate.blocks(0));
         assert_eq!(gate.announced_unaligned(1), Some(b(1).to_unaligned()));
-        assert!(
-            !gate.blocks(0) && !gate.must_persist(0),
-            "it has delivered the barrier"
-        );
+        assert!(!gate.blocks(0) && !gate.must_persist(0), "it has delivered the barrier");
         assert!(gate.must_persist(1) && gate.must_persist(2));
         assert_eq!(gate.brings(1, 1), None, "it was forwarded already");
         assert!(!gate.must_persist(1) && gate.must_persist_any());

@@ -34,26 +34,14 @@ impl<T: Record, P: StreamPartitioner<T>> EdgeOut<T, P> {
     ) -> Self {
         participant.add_leaf();
         partition.setup(placement);
-        let EdgeParallelism {
-            me,
-            producers,
-            consumers,
-            ..
-        } = placement;
+        let EdgeParallelism { me, producers, consumers, .. } = placement;
         let settings = settings.shared_by(producers);
         // A subtask beyond the producers' parallelism has no channels, but still reports its barriers.
         let targets = (0..consumers).filter(|_| me < producers);
         let outputs = Outputs::new(edge, me, targets, consumers, settings).with_state_writer(
             descriptor.map(|descriptor| ChannelStateWriter::new(descriptor, SENT)),
         );
-        EdgeOut {
-            edge,
-            active: me < producers,
-            partition,
-            outputs,
-            sent,
-            participant,
-        }
+        EdgeOut { edge, active: me < producers, partition, outputs, sent, participant }
     }
 }
 
@@ -121,22 +109,13 @@ impl<T: Record, P: StreamPartitioner<T>> Stage for EdgeOut<T, P> {
         self.outputs.turn(turn, self.sent.sampling())?;
         if self.active {
             let records = self.outputs.records_sent;
-            self.sent
-                .publish(records, self.outputs.credits(), self.outputs.buffered());
+            self.sent.publish(records, self.outputs.credits(), self.outputs.buffered());
         }
         Ok(())
     }
 
     fn deliver(&mut self, edge: EdgeId, delivery: &mut Delivery<'_>) -> Result<bool> {
-        if let (
-            true,
-            Delivery::Credit {
-                from,
-                records,
-                buffers,
-            },
-        ) = (edge == self.edge, delivery)
-        {
+        if let (true, Delivery::Credit { from, records, buffers }) = (edge == self.edge, delivery) {
             self.outputs.credit(*from, *records, buffers);
             return Ok(true);
         }

@@ -23,30 +23,20 @@ pub struct ByEitherKey<F, G, K> {
 
 impl<F: Clone, G: Clone, K> Clone for ByEitherKey<F, G, K> {
     fn clone(&self) -> Self {
-        ByEitherKey {
-            first: self.first.clone(),
-            second: self.second.clone(),
-        }
+        ByEitherKey { first: self.first.clone(), second: self.second.clone() }
     }
 }
 
 impl<F, G, K> ByEitherKey<F, G, K> {
     /// Creates a partitioner from the key selectors of both streams.
     pub fn new(first: F, second: G) -> Self {
-        ByEitherKey {
-            first: ByKey::new(first),
-            second: ByKey::new(second),
-        }
+        ByEitherKey { first: ByKey::new(first), second: ByKey::new(second) }
     }
 }
 
 #[inline(always)]
 fn wrap<K, T, W>(keyed: Keyed<K, T>, wrap: impl FnOnce(T) -> W) -> Keyed<K, W> {
-    Keyed {
-        hash: keyed.hash,
-        key: keyed.key,
-        value: wrap(keyed.value),
-    }
+    Keyed { hash: keyed.hash, key: keyed.key, value: wrap(keyed.value) }
 }
 
 impl<A, B, F, G, K> StreamPartitioner<Either<A, B>> for ByEitherKey<F, G, K>
@@ -108,12 +98,8 @@ mod tests {
     #[test]
     fn equal_keys_of_both_streams_go_to_the_same_subtask() {
         let mut by_key = ByEitherKey::new(|n: &u64| *n, |text: &String| text.len() as u64);
-        let parallelism = EdgeParallelism {
-            me: 0,
-            producers: 2,
-            consumers: 7,
-            max_parallelism: 128,
-        };
+        let parallelism =
+            EdgeParallelism { me: 0, producers: 2, consumers: 7, max_parallelism: 128 };
         by_key.setup(parallelism);
         for n in 0..50 {
             let (target, hash, local) = by_key.route(Either::First(n));

@@ -73,19 +73,11 @@ impl<T: Record, P: StreamPartitioner<T>, D> Exchange<T, P, D> {
         down: D,
     ) -> Self {
         partition.setup(placement);
-        let EdgeParallelism {
-            me,
-            producers,
-            consumers,
-            ..
-        } = placement;
+        let EdgeParallelism { me, producers, consumers, .. } = placement;
         let settings = settings.shared_by(producers);
         let targets = (0..consumers).filter(|to| *to != me && me < producers);
         let gate = if me < consumers {
-            Gate::new(
-                &[(edge, producers, settings)],
-                (me < producers).then_some(me),
-            )
+            Gate::new(&[(edge, producers, settings)], (me < producers).then_some(me))
         } else {
             // Without channels, the gate forwards each barrier as soon as it is announced.
             Gate::new(&[], None)
@@ -127,13 +119,8 @@ impl<T: Record, P: StreamPartitioner<T>, D> Exchange<T, P, D> {
     ) -> Result<Self> {
         participant.add_leaf();
         self.participant = participant.clone();
-        let received = if self.consumes() {
-            vec![descriptor.clone()]
-        } else {
-            Vec::new()
-        };
-        self.receiver
-            .participate(participant, clock, received, &self.partition)?;
+        let received = if self.consumes() { vec![descriptor.clone()] } else { Vec::new() };
+        self.receiver.participate(participant, clock, received, &self.partition)?;
         // New local records must not overtake the restored ones.
         if self.receiver.channel_state.replays() {
             self.wait_for_all();
@@ -186,14 +173,7 @@ where
                     "a partitioner sends to all subtasks but can't copy records",
                 ));
             };
-            self.outputs.push(
-                to,
-                StreamRecord {
-                    at,
-                    hash,
-                    value: copy,
-                },
-            );
+            self.outputs.push(to, StreamRecord { at, hash, value: copy });
         }
         if self.consumes() {
             let local = self.partition.restore_key(hash, value);
@@ -234,10 +214,7 @@ where
             while let Some(signal) = self.receiver.gate.pop_barrier() {
                 self.forward(signal)?;
             }
-            let Receiver {
-                gate,
-                channel_state: arrivals,
-            } = &mut self.receiver;
+            let Receiver { gate, channel_state: arrivals } = &mut self.receiver;
             arrivals.finish_if_complete(gate);
             // A later stage may still hold the barrier, and waiting records must not overtake it.
             if self.receiver.channel_state.replays()
@@ -249,11 +226,7 @@ where
             }
             self.waits = false;
             // The fast path saves no records for a checkpoint.
-            self.local_target = if self.must_persist_local() {
-                NOBODY
-            } else {
-                self.placement.me
-            };
+            self.local_target = if self.must_persist_local() { NOBODY } else { self.placement.me };
             // One item at a time, because a signal may block the channel for the items after it.
             match self.waiting.pop_front() {
                 None => return Ok(()),
@@ -370,9 +343,7 @@ where
         self.outputs.turn(turn, self.sent.sampling())?;
         if self.consumes() {
             if self.produces() {
-                self.receiver
-                    .gate
-                    .check_local_records(self.placement.me, self.local)?;
+                self.receiver.gate.check_local_records(self.placement.me, self.local)?;
             }
             self.receiver.gate.turn(self.placement.me, turn);
         }
@@ -408,12 +379,7 @@ where
         if edge != self.edge {
             return self.down.deliver(edge, delivery);
         }
-        if let Delivery::Credit {
-            from,
-            records,
-            buffers,
-        } = delivery
-        {
+        if let Delivery::Credit { from, records, buffers } = delivery {
             self.outputs.credit(*from, *records, buffers);
         } else {
             self.take_delivery(edge, 0, delivery)?;

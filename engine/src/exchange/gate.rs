@@ -64,9 +64,7 @@ impl Gate {
         let mut base = 0;
         let mut list = Vec::new();
         // All edges of a job have the same mode.
-        let mode = edges
-            .first()
-            .map_or(CheckpointMode::default(), |(_, _, s)| s.mode);
+        let mode = edges.first().map_or(CheckpointMode::default(), |(_, _, s)| s.mode);
         for &(edge, producers, settings) in edges {
             let inputs = (0..producers)
                 .map(|from| {
@@ -77,12 +75,7 @@ impl Gate {
                     })
                 })
                 .collect();
-            list.push(EdgeInputs {
-                edge,
-                base,
-                inputs,
-                settings,
-            });
+            list.push(EdgeInputs { edge, base, inputs, settings });
             base += producers as usize;
         }
         Gate {
@@ -196,11 +189,7 @@ impl Gate {
 
     /// Returns the credits of a processed batch of `records` to its producer, in bulk.
     pub fn return_credits(&mut self, edge: usize, from: u32, records: u32, credits: Credits) {
-        let Credits {
-            cost,
-            starved,
-            queued,
-        } = credits;
+        let Credits { cost, starved, queued } = credits;
         self.records_received += u64::from(records);
         let entry = &mut self.edges[edge];
         // Only the number of batches is known, so each one counts as full.
@@ -260,8 +249,7 @@ impl Gate {
 
     /// Returns `true` if records of this channel precede a barrier that was already forwarded.
     pub fn must_persist(&self, edge: usize, from: u32) -> bool {
-        self.aligner
-            .must_persist(self.edges[edge].base + from as usize)
+        self.aligner.must_persist(self.edges[edge].base + from as usize)
     }
 
     /// Returns `true` if [`Gate::must_persist`] holds for any channel.
@@ -287,15 +275,13 @@ impl Gate {
     pub fn pop_barrier(&mut self) -> Option<Signal> {
         let Some(barrier) = self.aligner.pop_barrier() else {
             if self.aligner.aligns() {
-                self.aligns_since
-                    .get_or_insert_with(|| self.clock.monotonic());
+                self.aligns_since.get_or_insert_with(|| self.clock.monotonic());
             }
             return None;
         };
         // Alignment lasts until the other channels have delivered the barrier, though it is forwarded now.
         if self.aligner.must_persist_any() {
-            self.aligns_since
-                .get_or_insert_with(|| self.clock.monotonic());
+            self.aligns_since.get_or_insert_with(|| self.clock.monotonic());
             return Some(Signal::Barrier(barrier));
         }
         self.finish_alignment(barrier);
@@ -347,11 +333,7 @@ mod tests {
         assert_eq!(says(0, at(5)), [], "the other channel has no watermark");
         assert_eq!(says(1, Signal::Idle), [at(5)]);
         assert_eq!(says(0, Signal::Idle), [Signal::Idle]);
-        assert_eq!(
-            says(1, at(3)),
-            [at(5)],
-            "active again without a new watermark"
-        );
+        assert_eq!(says(1, at(3)), [at(5)], "active again without a new watermark");
     }
 
     #[test]

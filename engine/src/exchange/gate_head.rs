@@ -59,8 +59,7 @@ impl<T: Record, P: StreamPartitioner<T>, D> GateHead<T, P, D> {
         descriptors: Vec<Option<ChannelStateDescriptor<T>>>,
     ) -> Result<Self> {
         let descriptors = if self.active { descriptors } else { Vec::new() };
-        self.receiver
-            .participate(participant, clock, descriptors, &self.partition)?;
+        self.receiver.participate(participant, clock, descriptors, &self.partition)?;
         Ok(self)
     }
 }
@@ -79,10 +78,7 @@ where
 
     fn forward(&mut self, signal: Signal) -> Result {
         if let Signal::Barrier(barrier) = signal {
-            let Receiver {
-                gate,
-                channel_state: arrivals,
-            } = &mut self.receiver;
+            let Receiver { gate, channel_state: arrivals } = &mut self.receiver;
             arrivals.start_channel_state(gate, barrier);
         }
         Stage::signal(&mut self.down, signal)
@@ -92,10 +88,7 @@ where
         while let Some(signal) = self.receiver.gate.pop_barrier() {
             self.forward(signal)?;
         }
-        let Receiver {
-            gate,
-            channel_state: arrivals,
-        } = &mut self.receiver;
+        let Receiver { gate, channel_state: arrivals } = &mut self.receiver;
         arrivals.finish_if_complete(gate);
         Ok(())
     }
@@ -120,8 +113,7 @@ where
         if self.active {
             let gate = &mut self.receiver.gate;
             gate.turn(self.me, turn);
-            self.received
-                .publish(gate.records_received, gate.watermark());
+            self.received.publish(gate.records_received, gate.watermark());
         }
         self.down.turn(turn)?;
         // Restored records that are left need another turn, and nothing else asks for one.

@@ -38,10 +38,7 @@ impl Grammar {
             ended: false,
             counted: 0,
         };
-        Grammar {
-            channels: vec![silent; channels],
-            forwarded: Timestamp::MIN,
-        }
+        Grammar { channels: vec![silent; channels], forwarded: Timestamp::MIN }
     }
 
     /// Checks that `records` may come on a channel now.
@@ -67,10 +64,7 @@ impl Grammar {
     pub fn signal(&mut self, channel: usize, signal: Signal) -> Result {
         let state = &mut self.channels[channel];
         if state.ended {
-            return Err(breach(
-                channel,
-                format_args!("{signal:?} after the end of input"),
-            ));
+            return Err(breach(channel, format_args!("{signal:?} after the end of input")));
         }
         match signal {
             // An equal watermark is allowed: it tells that an idle channel is active again.
@@ -84,10 +78,7 @@ impl Grammar {
             Signal::Watermark(at) => state.watermark = at,
             Signal::Barrier(barrier) if barrier.id <= state.barrier => {
                 let (before, now) = (state.barrier, barrier.id);
-                return Err(breach(
-                    channel,
-                    format_args!("barrier {now} after barrier {before}"),
-                ));
+                return Err(breach(channel, format_args!("barrier {now} after barrier {before}")));
             }
             Signal::Barrier(barrier) => state.barrier = barrier.id,
             Signal::Idle => {}
@@ -116,9 +107,9 @@ impl Grammar {
                 self.forwarded = at;
                 Ok(())
             }
-            Signal::EndOfInput if self.forwarded != Timestamp::MAX => Err(Error::internal(
-                "all input ended before the last combined watermark",
-            )),
+            Signal::EndOfInput if self.forwarded != Timestamp::MAX => {
+                Err(Error::internal("all input ended before the last combined watermark"))
+            }
             _ => Ok(()),
         }
     }
@@ -142,10 +133,7 @@ mod tests {
         assert!(grammar.signal(0, Signal::Watermark(Timestamp(5))).is_ok());
         assert!(grammar.signal(1, Signal::Watermark(Timestamp(3))).is_ok());
         let back = message(grammar.signal(0, Signal::Watermark(Timestamp(4))));
-        assert!(
-            back.starts_with("input channel 0: the watermark went back"),
-            "{back}"
-        );
+        assert!(back.starts_with("input channel 0: the watermark went back"), "{back}");
         assert!(message(grammar.signal(1, Signal::EndOfInput)).contains("before its last"));
         assert!(grammar.check_records(0, 1).is_ok());
         assert!(grammar.signal(0, LAST).is_ok());
@@ -153,10 +141,7 @@ mod tests {
         assert!(grammar.signal(0, Signal::EndOfInput).is_ok());
         assert!(message(grammar.check_records(0, 1)).contains("after the end of input"));
         assert!(message(grammar.signal(0, Signal::Idle)).contains("Idle after the end"));
-        assert!(
-            grammar.check_records(0, 0).is_ok(),
-            "an empty batch brings signals only"
-        );
+        assert!(grammar.check_records(0, 0).is_ok(), "an empty batch brings signals only");
         assert!(grammar.check_records(1, 1).is_ok());
     }
 
@@ -173,11 +158,7 @@ mod tests {
     fn the_forwarded_watermark_never_goes_back() {
         let mut grammar = Grammar::new(1);
         assert!(message(grammar.check_output(Signal::EndOfInput)).contains("before the last"));
-        assert!(
-            grammar
-                .check_output(Signal::Watermark(Timestamp(5)))
-                .is_ok()
-        );
+        assert!(grammar.check_output(Signal::Watermark(Timestamp(5))).is_ok());
         assert!(
             message(grammar.check_output(Signal::Watermark(Timestamp(4)))).contains("went back")
         );

@@ -109,11 +109,7 @@ impl ChannelSettings {
         // Every channel begins with its initial credits, so a lower maximum would have no effect.
         let max = max.max(self.initial_credits);
         let batch = self.batch_records.min(max / 4).max(1);
-        ChannelSettings {
-            max_credits: max,
-            batch_records: batch,
-            ..self
-        }
+        ChannelSettings { max_credits: max, batch_records: batch, ..self }
     }
 }
 
@@ -130,10 +126,7 @@ mod tests {
         assert_eq!([shared(1), shared(8)], [(16_384, 1_024); 2]);
         assert_eq!(shared(64), (2_048, 512));
         assert_eq!(shared(1_000), (1_000, 250), "no less than at first");
-        let unbounded = ChannelSettings {
-            max_credits: u32::MAX,
-            ..ChannelSettings::default()
-        };
+        let unbounded = ChannelSettings { max_credits: u32::MAX, ..ChannelSettings::default() };
         assert_eq!(unbounded.shared_by(8).max_credits, u32::MAX);
     }
 }

@@ -92,10 +92,7 @@ impl<T: Record> Outputs<T> {
         } else {
             (full_batch(settings, settings.initial_credits) / cost as usize).max(1)
         };
-        let filling = || Filling {
-            records: Vec::new(),
-            full,
-        };
+        let filling = || Filling { records: Vec::new(), full };
         for to in to {
             index[to as usize] = channels.len() as u32;
             channels.push(Channel {
@@ -119,9 +116,7 @@ impl<T: Record> Outputs<T> {
             edge,
             me,
             allowance: others * settings.batch_records as usize / ALLOWANCE_DIVISOR,
-            filling: std::iter::repeat_with(filling)
-                .take(parallelism as usize)
-                .collect(),
+            filling: std::iter::repeat_with(filling).take(parallelism as usize).collect(),
             channels,
             index,
             settings,
@@ -279,11 +274,7 @@ impl<T: Record> Outputs<T> {
             if sampling.wanted() > 0 {
                 sample(&batch.records, channel.to, sampling);
             }
-            let message = Message::Batch {
-                from: self.me,
-                batch: batch as AnyBatch,
-                barrier,
-            };
+            let message = Message::Batch { from: self.me, batch: batch as AnyBatch, barrier };
             let returned = outbox.send(self.edge, channel.to, message);
             match returned.map(|batch| batch.downcast::<Batch<T>>()) {
                 Some(Ok(rest)) if !rest.is_empty() => {
@@ -300,12 +291,7 @@ impl<T: Record> Outputs<T> {
 
     /// Adds `records` of credit from consumer subtask `from`, and recycles the emptied buffers.
     pub fn credit(&mut self, from: u32, records: u32, buffers: &mut Vec<AnyBatch>) {
-        let Some(channel) = self
-            .index
-            .get(from as usize)
-            .copied()
-            .filter(|i| *i != NOWHERE)
-        else {
+        let Some(channel) = self.index.get(from as usize).copied().filter(|i| *i != NOWHERE) else {
             return;
         };
         let channel = &mut self.channels[channel as usize];
@@ -337,10 +323,7 @@ impl<T: Record> Outputs<T> {
     pub fn room(&self) -> bool {
         // A batch that costs no credit counts too: with a single channel, none may wait.
         let sealed = self.channels.iter().flat_map(|c| &c.sealed);
-        sealed
-            .map(|batch| batch.credits().max(1) as usize)
-            .sum::<usize>()
-            <= self.allowance
+        sealed.map(|batch| batch.credits().max(1) as usize).sum::<usize>() <= self.allowance
     }
 
     /// Returns the channel that has waited for credit with the most records, unless there is room.
@@ -350,10 +333,7 @@ impl<T: Record> Outputs<T> {
         }
         let waiting = |c: &&Channel<T>| c.sealed.iter().map(|b| b.records.len()).sum::<usize>();
         let fullest = self.channels.iter().max_by_key(waiting)?;
-        Some(Obstacle::Channel {
-            edge: self.edge.0,
-            to: fullest.to,
-        })
+        Some(Obstacle::Channel { edge: self.edge.0, to: fullest.to })
     }
 
     /// Returns `true` once the end of input was added.

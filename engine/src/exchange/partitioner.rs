@@ -125,12 +125,7 @@ impl<F: Clone, K> Clone for ByKey<F, K> {
 impl<F, K> ByKey<F, K> {
     /// Creates a partitioner for the key that `select` reads from a record.
     pub fn new(select: F) -> Self {
-        ByKey {
-            key_selector: select,
-            owners: Vec::new(),
-            max_parallelism: 1,
-            key: PhantomData,
-        }
+        ByKey { key_selector: select, owners: Vec::new(), max_parallelism: 1, key: PhantomData }
     }
 }
 
@@ -160,11 +155,7 @@ where
         let key = self.key_selector.key(&value);
         let hash = key_hash(&key);
         let owner = self.owners[key_group(hash, self.max_parallelism) as usize];
-        (
-            Target::One(u32::from(owner)),
-            hash,
-            Keyed { hash, key, value },
-        )
+        (Target::One(u32::from(owner)), hash, Keyed { hash, key, value })
     }
 
     fn hash_of(&self, value: &T) -> u64 {
@@ -178,11 +169,7 @@ where
 
     #[inline(always)]
     fn restore_key(&self, hash: u64, value: T) -> Keyed<K, T> {
-        Keyed {
-            hash,
-            key: self.key_selector.key(&value),
-            value,
-        }
+        Keyed { hash, key: self.key_selector.key(&value), value }
     }
 }
 
@@ -219,10 +206,7 @@ pub struct Forward {
     same: Option<u32>,
 }
 
-by_name!(Forward {
-    turns: Rebalance,
-    same: None
-});
+by_name!(Forward { turns: Rebalance, same: None });
 
 impl<T: 'static> StreamPartitioner<T> for Forward {
     plain!(Forward);
@@ -246,29 +230,19 @@ pub struct Rebalance {
     consumers: u32,
 }
 
-by_name!(Rebalance {
-    next: 0,
-    consumers: 0
-});
+by_name!(Rebalance { next: 0, consumers: 0 });
 
 impl<T: 'static> StreamPartitioner<T> for Rebalance {
     plain!(Rebalance);
     const REPARTITION: Option<Repartition> = Some(Repartition::RoundRobin);
     fn setup(&mut self, at: EdgeParallelism) {
-        *self = Rebalance {
-            next: at.me % at.consumers,
-            consumers: at.consumers,
-        };
+        *self = Rebalance { next: at.me % at.consumers, consumers: at.consumers };
     }
     #[inline(always)]
     fn route(&mut self, value: T) -> (Target, u64, T) {
         let target = self.next;
         // Cheaper than a division for each record.
-        self.next = if target + 1 == self.consumers {
-            0
-        } else {
-            target + 1
-        };
+        self.next = if target + 1 == self.consumers { 0 } else { target + 1 };
         (Target::One(target), 0, value)
     }
 }
@@ -281,11 +255,7 @@ pub struct Rescale {
     end: u32,
 }
 
-by_name!(Rescale {
-    next: 0,
-    first: 0,
-    end: 0
-});
+by_name!(Rescale { next: 0, first: 0, end: 0 });
 
 impl<T: 'static> StreamPartitioner<T> for Rescale {
     plain!(Rescale);
@@ -296,20 +266,12 @@ impl<T: 'static> StreamPartitioner<T> for Rescale {
         let first = share(at.me).min(at.consumers - 1);
         // With more producers than consumers some shares are empty, but each producer needs a target.
         let end = share(at.me + 1).max(first + 1);
-        *self = Rescale {
-            next: first,
-            first,
-            end,
-        };
+        *self = Rescale { next: first, first, end };
     }
     #[inline(always)]
     fn route(&mut self, value: T) -> (Target, u64, T) {
         let target = self.next;
-        self.next = if target + 1 == self.end {
-            self.first
-        } else {
-            target + 1
-        };
+        self.next = if target + 1 == self.end { self.first } else { target + 1 };
         (Target::One(target), 0, value)
     }
 }
@@ -321,29 +283,19 @@ pub struct Shuffle {
     consumers: u32,
 }
 
-by_name!(Shuffle {
-    state: 0,
-    consumers: 0
-});
+by_name!(Shuffle { state: 0, consumers: 0 });
 
 impl<T: 'static> StreamPartitioner<T> for Shuffle {
     plain!(Shuffle);
     const REPARTITION: Option<Repartition> = Some(Repartition::RoundRobin);
     fn setup(&mut self, at: EdgeParallelism) {
-        *self = Shuffle {
-            state: key_hash(&at.me),
-            consumers: at.consumers,
-        };
+        *self = Shuffle { state: key_hash(&at.me), consumers: at.consumers };
     }
     #[inline(always)]
     fn route(&mut self, value: T) -> (Target, u64, T) {
         // Weyl sequence through the key hash: a counter-based generator.
         self.state = self.state.wrapping_add(0x9E37_79B9_7F4A_7C15);
-        (
-            Target::One(key_group(key_hash(&self.state), self.consumers)),
-            0,
-            value,
-        )
+        (Target::One(key_group(key_hash(&self.state), self.consumers)), 0, value)
     }
 }
 
@@ -388,10 +340,7 @@ pub struct Custom<F> {
 impl<F> Custom<F> {
     /// Creates a partitioner from `choose(record, subtasks)`.
     pub fn new(choose: F) -> Self {
-        Custom {
-            choose,
-            consumers: 1,
-        }
+        Custom { choose, consumers: 1 }
     }
 }
 
@@ -404,11 +353,7 @@ impl<T: 'static, F: Fn(&T, u32) -> u32 + Clone + Send + 'static> StreamPartition
     }
     #[inline(always)]
     fn route(&mut self, value: T) -> (Target, u64, T) {
-        (
-            Target::One((self.choose)(&value, self.consumers) % self.consumers),
-            0,
-            value,
-        )
+        (Target::One((self.choose)(&value, self.consumers) % self.consumers), 0, value)
     }
 }
 
@@ -418,12 +363,7 @@ mod tests {
     use proptest::prelude::*;
 
     fn at(me: u32, producers: u32, consumers: u32) -> EdgeParallelism {
-        EdgeParallelism {
-            me,
-            producers,
-            consumers,
-            max_parallelism: 128,
-        }
+        EdgeParallelism { me, producers, consumers, max_parallelism: 128 }
     }
 
     fn targets<D: StreamPartitioner<u64>>(

@@ -19,10 +19,7 @@ pub(super) struct Receiver<T> {
 impl<T: Record> Receiver<T> {
     /// Creates a receiver for the channels of `gate`.
     pub fn new(gate: Gate) -> Self {
-        Receiver {
-            gate,
-            channel_state: InputChannelState::default(),
-        }
+        Receiver { gate, channel_state: InputChannelState::default() }
     }
 
     /// Joins the subtask's checkpoints. For each edge, `descriptors` tell how its channel state is saved. They are
@@ -142,11 +139,7 @@ pub(super) trait Receive<T: Record, P: StreamPartitioner<T>> {
                 down.collect(at, partition.restore_key(hash, value))
             })
         })?;
-        let credits = Credits {
-            cost: batch.credits(),
-            starved: batch.starved,
-            queued,
-        };
+        let credits = Credits { cost: batch.credits(), starved: batch.starved, queued };
         self.finish_batch(index, from, batch.len(), batch.signals, credits)
     }
 
@@ -170,20 +163,11 @@ pub(super) trait Receive<T: Record, P: StreamPartitioner<T>> {
     /// Handles a message from another subtask over edge `index` of the gate.
     fn take_delivery(&mut self, edge: EdgeId, index: usize, delivery: &mut Delivery<'_>) -> Result {
         match delivery {
-            Delivery::Batch {
-                from,
-                batch,
-                queued,
-            } => {
+            Delivery::Batch { from, batch, queued } => {
                 let batch = batch.take().ok_or_else(|| foreign(edge))?;
                 self.batch(index, *from, batch, *queued)?;
             }
-            Delivery::Barrier {
-                from,
-                barrier,
-                ahead_of,
-                record,
-            } => {
+            Delivery::Barrier { from, barrier, ahead_of, record } => {
                 let gate = &mut self.ends().0.gate;
                 if gate.overtakes() {
                     gate.overtaken(index, *from, *barrier);
@@ -192,11 +176,8 @@ pub(super) trait Receive<T: Record, P: StreamPartitioner<T>> {
                     }
                     // The forwarded barrier has started the channel state, and `forward_barriers` may
                     // complete it.
-                    **record = self
-                        .ends()
-                        .0
-                        .channel_state
-                        .register_overtaken(barrier.id, *ahead_of);
+                    **record =
+                        self.ends().0.channel_state.register_overtaken(barrier.id, *ahead_of);
                     self.forward_barriers()?;
                 }
             }
@@ -212,12 +193,8 @@ pub(super) trait Receive<T: Record, P: StreamPartitioner<T>> {
                 };
                 **records = batch.records.len();
                 let receiver = self.ends().0;
-                receiver
-                    .channel_state
-                    .write_overtaken(index, *id, &batch.records)?;
-                receiver
-                    .channel_state
-                    .finish_if_complete(&mut receiver.gate);
+                receiver.channel_state.write_overtaken(index, *id, &batch.records)?;
+                receiver.channel_state.finish_if_complete(&mut receiver.gate);
             }
             // Credits are for the sending end of a stage.
             Delivery::Credit { .. } => {}

@@ -76,12 +76,8 @@ mod tests {
     #[test]
     fn only_the_second_stream_goes_to_all() {
         let mut both = WithBroadcast::new(ByKey::<_, u64>::new(|n: &u64| *n));
-        let parallelism = EdgeParallelism {
-            me: 0,
-            producers: 1,
-            consumers: 5,
-            max_parallelism: 128,
-        };
+        let parallelism =
+            EdgeParallelism { me: 0, producers: 1, consumers: 5, max_parallelism: 128 };
         StreamPartitioner::<Either<u64, char>>::setup(&mut both, parallelism);
         let mut alone = ByKey::<_, u64>::new(|n: &u64| *n);
         StreamPartitioner::<u64>::setup(&mut alone, parallelism);

@@ -99,10 +99,7 @@ pub struct CreditBasedFlowController {
 impl CreditBasedFlowController {
     /// Creates a controller without channels. A channel appears with its first request or grant.
     pub fn new(settings: FlowSettings) -> Self {
-        Self {
-            settings,
-            channels: BTreeMap::new(),
-        }
+        Self { settings, channels: BTreeMap::new() }
     }
 
     /// Returns the settings of this controller.
@@ -190,10 +187,8 @@ impl CreditBasedFlowController {
         channel.rate = Some(rate);
         let drained = rate * f64::from(settings.target_drain_ms) / 1000.0;
         // The cast saturates, and the clamp bounds what it yields.
-        channel.limit = (drained as u32).clamp(
-            settings.low_water_mark.max(1),
-            settings.max_credits_per_channel,
-        );
+        channel.limit = (drained as u32)
+            .clamp(settings.low_water_mark.max(1), settings.max_credits_per_channel);
         channel.update_throttle(&settings);
         channel.limit
     }
@@ -205,10 +200,7 @@ impl CreditBasedFlowController {
 
     /// Returns the pressure of the channel with the highest one, from 0 (nothing in use) to 1 (limit reached).
     pub fn back_pressure_level(&self) -> f64 {
-        self.channels
-            .values()
-            .map(Channel::level)
-            .fold(0.0, f64::max)
+        self.channels.values().map(Channel::level).fold(0.0, f64::max)
     }
 
     /// Returns the pressure of one channel, from 0 to 1; 0 for an unknown one.
@@ -258,9 +250,7 @@ impl CreditBasedFlowController {
             };
             self.channels.insert(channel.to_owned(), fresh);
         }
-        self.channels
-            .get_mut(channel)
-            .expect("the channel is known or was inserted above")
+        self.channels.get_mut(channel).expect("the channel is known or was inserted above")
     }
 }
 
@@ -273,16 +263,8 @@ mod tests {
     fn the_six_steps_of_the_cycle() {
         let mut flow = CreditBasedFlowController::default();
         assert_eq!(flow.request_credits("c", 700), 700);
-        assert_eq!(
-            flow.request_credits("c", 99),
-            99,
-            "799 is below the high mark"
-        );
-        assert_eq!(
-            flow.request_credits("c", 500),
-            201,
-            "partial: the limit is 1000"
-        );
+        assert_eq!(flow.request_credits("c", 99), 99, "799 is below the high mark");
+        assert_eq!(flow.request_credits("c", 500), 201, "partial: the limit is 1000");
         assert_eq!(flow.request_credits("c", 1), 0, "throttled");
         flow.consume_credits("c", 1000).expect("granted");
         assert_eq!(flow.replenish("c", 799), 799);
@@ -295,16 +277,10 @@ mod tests {
     #[test]
     fn credits_cannot_be_spent_twice() {
         let mut flow = CreditBasedFlowController::default();
-        assert!(matches!(
-            flow.consume_credits("c", 1),
-            Err(FlowError::UnknownChannel(_))
-        ));
+        assert!(matches!(flow.consume_credits("c", 1), Err(FlowError::UnknownChannel(_))));
         assert_eq!(flow.request_credits("c", 5), 5);
         let refused = flow.consume_credits("c", 6).expect_err("only five");
-        assert_eq!(
-            refused.to_string(),
-            "channel `c` holds 5 credits and wanted to consume 6"
-        );
+        assert_eq!(refused.to_string(), "channel `c` holds 5 credits and wanted to consume 6");
         assert_eq!(flow.available("c"), 5);
         assert_eq!(flow.consume_credits("c", 5), Ok(()));
         assert_eq!(flow.replenish("c", 9), 5);

@@ -135,11 +135,7 @@ pub fn combine(sample: &PressureSample, weights: &PressureWeights) -> f64 {
 
 fn unit(value: f64) -> f64 {
     // `clamp` would return NaN.
-    if value.is_nan() {
-        0.0
-    } else {
-        value.clamp(0.0, 1.0)
-    }
+    if value.is_nan() { 0.0 } else { value.clamp(0.0, 1.0) }
 }
 
 #[cfg(test)]
@@ -184,11 +180,7 @@ mod tests {
         assert_eq!(combine(&sample, &only(1.0, 0.0)), 0.5);
         assert_eq!(combine(&sample, &only(0.0, 1.0)), 0.25);
         assert_eq!(combine(&sample, &only(2.0, 2.0)), 0.375);
-        assert_eq!(
-            combine(&sample, &only(0.0, 0.0)),
-            1.0,
-            "the highest measurement decides"
-        );
+        assert_eq!(combine(&sample, &only(0.0, 0.0)), 1.0, "the highest measurement decides");
         assert_eq!(queue_ratio(3, 0), 1.0);
     }
 

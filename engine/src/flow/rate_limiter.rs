@@ -36,20 +36,9 @@ pub struct RateLimiter {
 impl RateLimiter {
     /// Limits a stream to `rate` records per second (at least one) from `now` on. It has had `read` records before.
     pub fn new(rate: f64, now: Duration, read: u64) -> Self {
-        let rate = if rate.is_finite() {
-            rate.max(1.0)
-        } else {
-            f64::MAX
-        };
+        let rate = if rate.is_finite() { rate.max(1.0) } else { f64::MAX };
         let portion = (rate * REFILL_INTERVAL.as_secs_f64()).max(1.0);
-        RateLimiter {
-            rate,
-            portion,
-            most: 2.0 * portion,
-            earned: 0.0,
-            at: now,
-            read,
-        }
+        RateLimiter { rate, portion, most: 2.0 * portion, earned: 0.0, at: now, read }
     }
 
     /// Lets each record pass as soon as it is earned, for stages that must not add latency. Records that a busy
@@ -66,11 +55,7 @@ impl RateLimiter {
         let spent = read.saturating_sub(self.read) as f64;
         self.earned = (self.earned - spent + elapsed * self.rate).min(self.most);
         (self.at, self.read) = (now, read);
-        if self.earned < self.portion {
-            0
-        } else {
-            self.earned as usize
-        }
+        if self.earned < self.portion { 0 } else { self.earned as usize }
     }
 
     /// Returns the time until records may be read again, as of the last call of [`RateLimiter::allowance`].
@@ -107,10 +92,7 @@ mod tests {
             let read = read_for(&mut limiter, began, 0, 10_000, 0);
             let ideal = 10.0 * rate;
             assert!(read as f64 <= ideal, "{read} of {ideal}");
-            assert!(
-                read as f64 >= ideal - 2.0 * limiter.portion,
-                "{read} of {ideal}"
-            );
+            assert!(read as f64 >= ideal - 2.0 * limiter.portion, "{read} of {ideal}");
         }
     }
 
@@ -137,10 +119,7 @@ mod tests {
         let began = Duration::from_secs(7);
         for rate in [0.0, -5.0, f64::NAN, f64::INFINITY] {
             let mut limiter = RateLimiter::new(rate, began, 0);
-            assert!(
-                limiter.allowance(began + Duration::from_secs(2), 0) > 0,
-                "{rate}"
-            );
+            assert!(limiter.allowance(began + Duration::from_secs(2), 0) > 0, "{rate}");
         }
     }
 }

@@ -113,10 +113,7 @@ mod tests {
         let built = FlowSettings::builder().build().expect("defaults are valid");
         assert_eq!(built, FlowSettings::default());
         assert_eq!(built.max_credits_per_channel(), 1000);
-        assert_eq!(
-            (built.low_water_mark(), built.high_water_mark()),
-            (200, 800)
-        );
+        assert_eq!((built.low_water_mark(), built.high_water_mark()), (200, 800));
     }
 
     #[test]
@@ -124,24 +121,9 @@ mod tests {
         let equal = FlowSettings::builder().low_water_mark(800).build();
         let text = equal.expect_err("low must be below high").to_string();
         assert!(text.contains("low 800, high 800, max 1000"), "{text}");
-        assert!(
-            FlowSettings::builder()
-                .high_water_mark(1001)
-                .build()
-                .is_err()
-        );
-        assert!(
-            FlowSettings::builder()
-                .max_credits_per_channel(0)
-                .build()
-                .is_err()
-        );
+        assert!(FlowSettings::builder().high_water_mark(1001).build().is_err());
+        assert!(FlowSettings::builder().max_credits_per_channel(0).build().is_err());
         assert!(FlowSettings::builder().target_drain_ms(0).build().is_err());
-        assert!(
-            FlowSettings::builder()
-                .high_water_mark(1000)
-                .build()
-                .is_ok()
-        );
+        assert!(FlowSettings::builder().high_water_mark(1000).build().is_ok());
     }
 }

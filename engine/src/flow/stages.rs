@@ -270,15 +270,10 @@ impl Stages {
     fn stage(&mut self, name: &str) -> &mut Stage {
         // `BTreeMap::entry` would need an owned name for every request.
         if !self.stages.contains_key(name) {
-            let limits = StageLimits {
-                kind: None,
-                ..StageLimits::of(StageKind::Gateway)
-            };
+            let limits = StageLimits { kind: None, ..StageLimits::of(StageKind::Gateway) };
             self.stages.insert(name.to_owned(), Stage::new(limits, 1));
         }
-        self.stages
-            .get_mut(name)
-            .expect("the stage is known or was inserted above")
+        self.stages.get_mut(name).expect("the stage is known or was inserted above")
     }
 
     /// Returns the stages after `name`, whose pressure holds it back.
@@ -342,11 +337,7 @@ impl StageControl {
         let is_full = |behind: &Stage| behind.queue() >= behind.limits.trigger;
         let is_held = all.behind(stage).any(is_full);
         let requester = all.stage(stage);
-        let granted = if is_held {
-            0
-        } else {
-            requester.flow.request_credits(stage, n)
-        };
+        let granted = if is_held { 0 } else { requester.flow.request_credits(stage, n) };
         // Granted credits are spent immediately: the stage works on the records now.
         let spent = requester.flow.consume_credits(stage, granted).is_ok();
         let granted = if spent { granted } else { 0 };

@@ -131,11 +131,7 @@ mod tests {
     fn doubles_for_a_starved_sender_up_to_the_maximum() {
         let mut w = CreditWindow::new(100, 300);
         w.on_processed(50);
-        assert_eq!(
-            w.take_return(true, 1),
-            Some(50),
-            "we had work: the window is enough"
-        );
+        assert_eq!(w.take_return(true, 1), Some(50), "we had work: the window is enough");
         w.on_processed(100);
         assert_eq!(w.take_return(true, 0), Some(200));
         w.on_processed(200);
@@ -163,11 +159,7 @@ mod tests {
         }
         assert_eq!(w.window(), 800);
         w.on_processed(400);
-        assert_eq!(
-            w.take_return(true, 401),
-            None,
-            "nothing is due at half the size"
-        );
+        assert_eq!(w.take_return(true, 401), None, "nothing is due at half the size");
         assert_eq!((w.window(), w.outstanding()), (400, 400));
         w.on_processed(300);
         assert_eq!(w.take_return(false, 300), Some(100));

@@ -151,16 +151,12 @@ pub struct JobGraph {
 impl JobGraph {
     /// Returns the parallelism of a vertex.
     pub fn parallelism(&self, vertex: VertexId) -> u32 {
-        self.vertices[vertex.0 as usize]
-            .parallelism
-            .unwrap_or(self.settings.parallelism)
+        self.vertices[vertex.0 as usize].parallelism.unwrap_or(self.settings.parallelism)
     }
 
     /// Returns the number of key groups of a vertex.
     pub fn max_parallelism(&self, vertex: VertexId) -> u32 {
-        self.vertices[vertex.0 as usize]
-            .max_parallelism
-            .unwrap_or(self.settings.max_parallelism)
+        self.vertices[vertex.0 as usize].max_parallelism.unwrap_or(self.settings.max_parallelism)
     }
 
     /// Returns the stable id of an operator, by which state finds it again. Without a uid it is the operator's name,
@@ -234,19 +230,13 @@ impl JobGraph {
     /// Returns the producer and the consumer of an edge.
     pub fn ends(&self, edge: EdgeId) -> (VertexId, VertexId) {
         let edge = &self.edges[edge.0 as usize];
-        (
-            edge.from,
-            edge.to.expect("validation gave every edge a consumer"),
-        )
+        (edge.from, edge.to.expect("validation gave every edge a consumer"))
     }
 
     /// Returns the tasks at both ends of an edge.
     pub fn tasks_of(&self, edge: EdgeId) -> (TaskId, TaskId) {
         let (from, to) = self.ends(edge);
-        (
-            self.vertices[from.0 as usize].task,
-            self.vertices[to.0 as usize].task,
-        )
+        (self.vertices[from.0 as usize].task, self.vertices[to.0 as usize].task)
     }
 
     /// Returns the numbers of all tasks.
@@ -285,30 +275,20 @@ impl JobGraph {
     /// Returns the edges that end in a vertex.
     pub fn edges_into(&self, vertex: VertexId) -> impl Iterator<Item = EdgeId> + '_ {
         let into = move |(_, e): &(usize, &Edge)| e.to == Some(vertex);
-        self.edges
-            .iter()
-            .enumerate()
-            .filter(into)
-            .map(|(i, _)| EdgeId(i as u32))
+        self.edges.iter().enumerate().filter(into).map(|(i, _)| EdgeId(i as u32))
     }
 
     /// Returns the name of a vertex: the names of its operators.
     pub fn vertex_name(&self, vertex: VertexId) -> String {
         let names = self.vertices[vertex.0 as usize].operators.iter();
-        names
-            .map(|o| self.operators[o.0 as usize].name.as_str())
-            .collect::<Vec<_>>()
-            .join(" -> ")
+        names.map(|o| self.operators[o.0 as usize].name.as_str()).collect::<Vec<_>>().join(" -> ")
     }
 
     /// Returns the name of a task: the names of all operators that share its actor.
     pub fn task_name(&self, task: TaskId) -> String {
         let of_task = (0..self.vertices.len() as u32).map(VertexId);
         let of_task = of_task.filter(|v| self.vertices[v.0 as usize].task == task);
-        of_task
-            .map(|v| self.vertex_name(v))
-            .collect::<Vec<_>>()
-            .join(" -> ")
+        of_task.map(|v| self.vertex_name(v)).collect::<Vec<_>>().join(" -> ")
     }
 
     /// Returns one warning for each source that loses records when the job restarts.
@@ -356,13 +336,10 @@ mod tests {
                 g.register_edge_type::<u64, crate::exchange::ByKey<fn(&u64) -> u64, u64>>(edge);
             }
         });
-        let job = graph
-            .finish("steps", JobSettings::default())
-            .expect("a sound graph");
+        let job = graph.finish("steps", JobSettings::default()).expect("a sound graph");
         let regions = job.regions().into_iter();
-        let mut regions: Vec<Vec<u32>> = regions
-            .map(|region| region.into_iter().map(|task| task.0).collect())
-            .collect();
+        let mut regions: Vec<Vec<u32>> =
+            regions.map(|region| region.into_iter().map(|task| task.0).collect()).collect();
         regions.sort();
         assert_eq!(regions, [vec![0, 2, 3], vec![1, 4]]);
     }
@@ -379,9 +356,7 @@ mod tests {
             g.register_edge_type::<u64, crate::exchange::ByKey<fn(&u64) -> u64, u64>>(edge);
             g.set_factory(task, std::sync::Arc::new(|_| unreachable!("nothing runs")));
         });
-        let job = graph
-            .finish("sums", JobSettings::default())
-            .expect("a sound graph");
+        let job = graph.finish("sums", JobSettings::default()).expect("a sound graph");
         let bytes = encode(&**job.graph()).expect("it is encoded");
         assert_eq!(decode::<JobGraph>(&bytes).as_ref(), Ok(&**job.graph()));
     }

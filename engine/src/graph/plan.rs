@@ -71,19 +71,11 @@ impl Plan {
             let operators = vertex.operators.iter().map(|o| {
                 let info = &graph.operators[o.0 as usize];
                 let (name, kind) = (info.name.clone(), info.kind.clone());
-                PlanOperator {
-                    name,
-                    kind,
-                    uid: info.uid.clone(),
-                }
+                PlanOperator { name, kind, uid: info.uid.clone() }
             });
             let inputs = graph.edges_into(VertexId(id)).map(|e| {
                 let edge = &graph.edges[e.0 as usize];
-                PlanInput {
-                    from: edge.from.0,
-                    kind: edge.kind,
-                    unaligned: graph.overtakes(e),
-                }
+                PlanInput { from: edge.from.0, kind: edge.kind, unaligned: graph.overtakes(e) }
             });
             PlanVertex {
                 id,
@@ -95,11 +87,7 @@ impl Plan {
                 inputs: inputs.collect(),
             }
         });
-        Plan {
-            job: graph.name.clone(),
-            vertices: vertices.collect(),
-            warnings: graph.warnings(),
-        }
+        Plan { job: graph.name.clone(), vertices: vertices.collect(), warnings: graph.warnings() }
     }
 
     /// Returns the plan as indented JSON.
@@ -115,22 +103,13 @@ impl fmt::Display for Plan {
         for vertex in &self.vertices {
             for input in &vertex.inputs {
                 let unaligned = if input.unaligned { ", unaligned" } else { "" };
-                writeln!(
-                    f,
-                    "      |  {} from [{}]{unaligned}",
-                    input.kind, input.from
-                )?;
+                writeln!(f, "      |  {} from [{}]{unaligned}", input.kind, input.from)?;
             }
             if !vertex.inputs.is_empty() {
                 writeln!(f, "      v")?;
             }
             let names: Vec<&str> = vertex.operators.iter().map(|o| o.name.as_str()).collect();
-            let text = format!(
-                "[{}] {}  x{}",
-                vertex.id,
-                names.join(" -> "),
-                vertex.parallelism
-            );
+            let text = format!("[{}] {}  x{}", vertex.id, names.join(" -> "), vertex.parallelism);
             // Not bytes, because a name may have letters beyond ASCII.
             let line = "-".repeat(text.chars().count() + 2);
             writeln!(f, "  +{line}+\n  | {text} |\n  +{line}+")?;

@@ -71,12 +71,7 @@ impl GraphBuilder {
 
     /// Adds an empty vertex to a task.
     pub fn add_vertex(&mut self, task: TaskId) -> VertexId {
-        let vertex = Vertex {
-            operators: vec![],
-            task,
-            parallelism: None,
-            max_parallelism: None,
-        };
+        let vertex = Vertex { operators: vec![], task, parallelism: None, max_parallelism: None };
         self.vertices.push(vertex);
         VertexId(self.vertices.len() as u32 - 1)
     }
@@ -85,12 +80,7 @@ impl GraphBuilder {
     pub fn add_operator(&mut self, vertex: VertexId, name: &str, kind: &str) -> OperatorId {
         let id = OperatorId(self.operators.len() as u32);
         let (name, kind) = (name.to_owned(), kind.to_owned());
-        self.operators.push(OperatorInfo {
-            name,
-            uid: None,
-            kind,
-            vertex,
-        });
+        self.operators.push(OperatorInfo { name, uid: None, kind, vertex });
         self.vertices[vertex.0 as usize].operators.push(id);
         id
     }
@@ -129,8 +119,7 @@ impl GraphBuilder {
     /// Registers the encoding of an edge's records, and the rule by which restored ones find their subtask.
     pub fn register_edge_type<T: Record, P: StreamPartitioner<T>>(&mut self, edge: EdgeId) {
         self.wires.insert(edge, wire::<T>());
-        self.dealings
-            .extend(P::REPARTITION.map(|dealing| (edge, dealing)));
+        self.dealings.extend(P::REPARTITION.map(|dealing| (edge, dealing)));
     }
 
     /// Adds a check that runs before the job starts.

@@ -94,10 +94,7 @@ impl Job {
     pub fn find_conflicts(&self, restored: &RestoredJob) -> Vec<String> {
         (0..self.operators.len() as u32)
             .map(OperatorId)
-            .filter_map(|operator| {
-                self.resumption
-                    .find_conflict(&self.graph, operator, restored)
-            })
+            .filter_map(|operator| self.resumption.find_conflict(&self.graph, operator, restored))
             .collect()
     }
 
@@ -177,8 +174,7 @@ impl Job {
         for (edge, wire) in self.wires.iter() {
             let (from, _) = self.ends(*edge);
             let last = self.vertices[from.0 as usize].operators.last();
-            wire.check()
-                .map_err(|error| last.map_or(error.clone(), |last| at(error, *last)))?;
+            wire.check().map_err(|error| last.map_or(error.clone(), |last| at(error, *last)))?;
         }
         Ok(())
     }
@@ -186,9 +182,7 @@ impl Job {
 
 impl fmt::Debug for Job {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Job")
-            .field("graph", &self.graph)
-            .finish_non_exhaustive()
+        f.debug_struct("Job").field("graph", &self.graph).finish_non_exhaustive()
     }
 }
 

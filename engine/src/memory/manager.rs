@@ -142,12 +142,7 @@ impl Default for MemoryManager {
 impl MemoryManager {
     /// Creates a manager with a budget of `max_bytes`. Allocates nothing yet.
     pub fn new(max_bytes: usize) -> Self {
-        Self {
-            shared: Arc::new(Shared {
-                max: max_bytes,
-                state: Mutex::default(),
-            }),
-        }
+        Self { shared: Arc::new(Shared { max: max_bytes, state: Mutex::default() }) }
     }
 
     /// Allocates a segment of exactly `size` bytes at a page boundary, from the pool if possible. Its bytes are
@@ -233,16 +228,10 @@ impl MemoryManager {
         let class = if pages <= LARGE_CLASS_BYTES {
             pages.next_power_of_two()
         } else {
-            pages
-                .checked_next_multiple_of(LARGE_CLASS_BYTES)
-                .unwrap_or(pages)
+            pages.checked_next_multiple_of(LARGE_CLASS_BYTES).unwrap_or(pages)
         };
         // Rounding alone must not make a request exceed a small budget.
-        Ok(if class > self.shared.max {
-            pages
-        } else {
-            class
-        })
+        Ok(if class > self.shared.max { pages } else { class })
     }
 }
 
@@ -280,18 +269,11 @@ mod tests {
     #[test]
     fn pooled_blocks_are_freed_before_the_budget_refuses_a_request() {
         let memory = MemoryManager::new(256 * KIB);
-        let held: Vec<_> = (0..4)
-            .map(|_| memory.allocate(64 * KIB).expect("fits"))
-            .collect();
+        let held: Vec<_> = (0..4).map(|_| memory.allocate(64 * KIB).expect("fits")).collect();
         let refused = memory.allocate(1).expect_err("the budget is spent");
-        assert_eq!(
-            refused.to_string(),
-            "4096 bytes do not fit: 262144 of 262144 bytes are in use"
-        );
+        assert_eq!(refused.to_string(), "4096 bytes do not fit: 262144 of 262144 bytes are in use");
         drop(held);
-        let large = memory
-            .allocate(256 * KIB)
-            .expect("pooled blocks are evicted");
+        let large = memory.allocate(256 * KIB).expect("pooled blocks are evicted");
         let stats = memory.stats();
         assert_eq!((stats.pooled_bytes, stats.current_usage), (0, 256 * KIB));
         assert_eq!(stats.peak_usage, 256 * KIB);
@@ -305,15 +287,10 @@ mod tests {
         let memory = MemoryManager::new(100_000);
         assert_eq!(memory.allocate(0).err(), Some(MemoryError::InvalidSize(0)));
         assert!(memory.allocate(usize::MAX).is_err());
-        let whole = memory
-            .allocate(90_000)
-            .expect("rounded to pages, not to 128 KiB");
+        let whole = memory.allocate(90_000).expect("rounded to pages, not to 128 KiB");
         assert_eq!(whole.capacity(), 90_112);
         let none = MemoryManager::new(0);
-        assert!(matches!(
-            none.allocate(1),
-            Err(MemoryError::BudgetExceeded { .. })
-        ));
+        assert!(matches!(none.allocate(1), Err(MemoryError::BudgetExceeded { .. })));
     }
 
     #[test]

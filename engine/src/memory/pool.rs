@@ -75,21 +75,14 @@ impl NetworkBufferPool {
             return Err(MemoryError::InvalidSize(0));
         }
         // If the budget runs out on the way, the buffers so far return to it.
-        let idle = (0..min)
-            .map(|_| memory.allocate(buffer_size))
-            .collect::<Result<Vec<_>, _>>()?;
+        let idle = (0..min).map(|_| memory.allocate(buffer_size)).collect::<Result<Vec<_>, _>>()?;
         Ok(Self {
             shared: Arc::new(Shared {
                 memory: memory.clone(),
                 buffer_size,
                 min,
                 max,
-                state: Mutex::new(State {
-                    idle,
-                    in_use: 0,
-                    peak_in_use: 0,
-                    denied: 0,
-                }),
+                state: Mutex::new(State { idle, in_use: 0, peak_in_use: 0, denied: 0 }),
             }),
         })
     }
@@ -110,10 +103,7 @@ impl NetworkBufferPool {
         };
         state.in_use += 1;
         state.peak_in_use = state.peak_in_use.max(state.in_use);
-        Some(NetworkBuffer {
-            segment: Some(segment),
-            shared: Arc::clone(&self.shared),
-        })
+        Some(NetworkBuffer { segment: Some(segment), shared: Arc::clone(&self.shared) })
     }
 
     /// Returns a buffer to the pool, as dropping it does.
@@ -143,9 +133,7 @@ impl NetworkBufferPool {
 
 impl fmt::Debug for NetworkBufferPool {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_tuple("NetworkBufferPool")
-            .field(&self.stats())
-            .finish()
+        f.debug_tuple("NetworkBufferPool").field(&self.stats()).finish()
     }
 }
 
@@ -191,9 +179,7 @@ impl Drop for NetworkBuffer {
 
 impl fmt::Debug for NetworkBuffer {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("NetworkBuffer")
-            .field("len", &self.len())
-            .finish_non_exhaustive()
+        f.debug_struct("NetworkBuffer").field("len", &self.len()).finish_non_exhaustive()
     }
 }
 
@@ -208,17 +194,12 @@ mod tests {
         let memory = MemoryManager::new(10 * SIZE);
         let pool = memory.network_buffer_pool(SIZE, 2, 3).expect("fits");
         assert_eq!(memory.stats().segments_in_use, 2);
-        let mut held: Vec<_> = (0..3)
-            .map(|_| pool.try_acquire().expect("below max"))
-            .collect();
+        let mut held: Vec<_> = (0..3).map(|_| pool.try_acquire().expect("below max")).collect();
         held[0].fill(9);
         assert_eq!(held[0].len(), SIZE);
         assert!(pool.try_acquire().is_none());
         let stats = pool.stats();
-        assert_eq!(
-            (stats.in_use, stats.idle, stats.denied, stats.peak_in_use),
-            (3, 0, 1, 3)
-        );
+        assert_eq!((stats.in_use, stats.idle, stats.denied, stats.peak_in_use), (3, 0, 1, 3));
         drop(held);
         assert_eq!((pool.stats().in_use, pool.stats().idle), (0, 2));
         assert_eq!(memory.stats().segments_in_use, 2, "the third went back");
@@ -238,30 +219,17 @@ mod tests {
         let second = pool.try_acquire().expect("room again");
         drop(pool);
         drop((first, second));
-        assert_eq!(
-            memory.stats().segments_in_use,
-            0,
-            "buffers may outlive the pool"
-        );
+        assert_eq!(memory.stats().segments_in_use, 0, "buffers may outlive the pool");
     }
 
     #[test]
     fn invalid_sizes_are_errors() {
         let memory = MemoryManager::new(4 * SIZE);
         let pool = |size, min, max| NetworkBufferPool::new(&memory, size, min, max).err();
-        assert_eq!(
-            pool(SIZE, 2, 1),
-            Some(MemoryError::InvalidPool { min: 2, max: 1 })
-        );
-        assert_eq!(
-            pool(SIZE, 0, 0),
-            Some(MemoryError::InvalidPool { min: 0, max: 0 })
-        );
+        assert_eq!(pool(SIZE, 2, 1), Some(MemoryError::InvalidPool { min: 2, max: 1 }));
+        assert_eq!(pool(SIZE, 0, 0), Some(MemoryError::InvalidPool { min: 0, max: 0 }));
         assert_eq!(pool(0, 0, 1), Some(MemoryError::InvalidSize(0)));
-        assert!(matches!(
-            pool(SIZE, 5, 5),
-            Some(MemoryError::BudgetExceeded { .. })
-        ));
+        assert!(matches!(pool(SIZE, 5, 5), Some(MemoryError::BudgetExceeded { .. })));
         assert_eq!(memory.stats().segments_in_use, 0);
     }
 }

@@ -81,11 +81,7 @@ pub struct Segment {
 impl Segment {
     pub(super) fn new(block: Block, len: usize, shared: Arc<Shared>) -> Self {
         debug_assert!(len <= block.size(), "a segment lies within its block");
-        Self {
-            block: Some(block),
-            len,
-            shared,
-        }
+        Self { block: Some(block), len, shared }
     }
 
     /// Returns the bytes that this segment takes from the budget; at least its length.
@@ -146,9 +142,6 @@ mod tests {
     #[test]
     fn impossible_sizes_are_errors() {
         assert_eq!(Block::new(0).err(), Some(MemoryError::InvalidSize(0)));
-        assert_eq!(
-            Block::new(usize::MAX).err(),
-            Some(MemoryError::InvalidSize(usize::MAX))
-        );
+        assert_eq!(Block::new(usize::MAX).err(), Some(MemoryError::InvalidSize(usize::MAX)));
     }
 }

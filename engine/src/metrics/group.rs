@@ -86,11 +86,7 @@ impl MetricRegistry {
 
     /// Returns the group without scope and labels, from which all others start.
     pub fn root(&self) -> MetricGroup {
-        MetricGroup {
-            inner: Arc::clone(&self.inner),
-            scope: Vec::new(),
-            labels: BTreeMap::new(),
-        }
+        MetricGroup { inner: Arc::clone(&self.inner), scope: Vec::new(), labels: BTreeMap::new() }
     }
 
     /// Reads every metric, sorted by scope, name and labels. `now_ms` is the clock that meters
@@ -107,10 +103,9 @@ impl MetricRegistry {
                 value: match handle {
                     Handle::Counter(c) => MetricValue::Counter(c.get()),
                     Handle::Gauge(g) => MetricValue::Gauge(g.get()),
-                    Handle::Meter(m) => MetricValue::Meter {
-                        count: m.count(),
-                        rate: m.rate(now_ms),
-                    },
+                    Handle::Meter(m) => {
+                        MetricValue::Meter { count: m.count(), rate: m.rate(now_ms) }
+                    }
                     Handle::Histogram(h) => MetricValue::Histogram(h.snapshot()),
                 },
             })
@@ -198,11 +193,7 @@ impl MetricGroup {
     }
 
     fn key(&self, name: &str) -> Key {
-        Key {
-            scope: self.scope.clone(),
-            name: name.to_owned(),
-            labels: self.labels.clone(),
-        }
+        Key { scope: self.scope.clone(), name: name.to_owned(), labels: self.labels.clone() }
     }
 }
 
@@ -225,10 +216,7 @@ mod tests {
         let kafka = registry.root().add_group("kafka");
         kafka.counter("records.consumed").add(2);
         kafka.counter("records.consumed").inc();
-        kafka
-            .add_label("subtask", 1)
-            .counter("records.consumed")
-            .inc();
+        kafka.add_label("subtask", 1).counter("records.consumed").inc();
         let samples = registry.snapshot(0);
         assert_eq!(samples.len(), 2);
         assert_eq!(samples[0].scope, ["kafka"]);
@@ -244,26 +232,13 @@ mod tests {
         group.gauge("b").set(1.5);
         group.meter("c").mark(10, 2_000);
         group.histogram("d").record(7);
-        let values: Vec<_> = registry
-            .snapshot(2_000)
-            .into_iter()
-            .map(|s| s.value)
-            .collect();
+        let values: Vec<_> = registry.snapshot(2_000).into_iter().map(|s| s.value).collect();
         assert_eq!(values[0], MetricValue::Counter(1));
         assert_eq!(values[1], MetricValue::Gauge(1.5));
-        assert_eq!(
-            values[2],
-            MetricValue::Meter {
-                count: 10,
-                rate: 10.0
-            }
-        );
+        assert_eq!(values[2], MetricValue::Meter { count: 10, rate: 10.0 });
         assert!(matches!(values[3], MetricValue::Histogram(h) if h.count == 1 && h.p99 == 7));
         let json = serde_json::to_string(&registry.snapshot(0)).expect("serializable");
-        assert!(
-            json.contains(r#""name":"a","value":{"Counter":1}"#),
-            "{json}"
-        );
+        assert!(json.contains(r#""name":"a","value":{"Counter":1}"#), "{json}");
     }
 
     #[test]

@@ -11,72 +11,33 @@ const HELP: &[(&str, &str)] = &[
         "Bytes of in-flight records that became part of unaligned checkpoints.",
     ),
     ("cluster.free.slots", "Slots that no job uses."),
-    (
-        "cluster.job.answers",
-        "1 if the process that leads the job answers, otherwise 0.",
-    ),
+    ("cluster.job.answers", "1 if the process that leads the job answers, otherwise 0."),
     (
         "cluster.job.failed",
         "1 for a job that has failed, until another one with its name is submitted.",
     ),
-    (
-        "cluster.jobmanagers",
-        "JobManagers that belong to the cluster.",
-    ),
+    ("cluster.jobmanagers", "JobManagers that belong to the cluster."),
     ("cluster.jobs", "Jobs with this status."),
     ("cluster.slots", "Slots of all TaskManagers."),
-    (
-        "cluster.taskmanagers",
-        "TaskManagers that report to the leader.",
-    ),
-    (
-        "generation",
-        "Number of times that the cluster was founded anew from a survivor's record.",
-    ),
-    (
-        "http.silence.seconds",
-        "Seconds since the service answered last; 0 while it does.",
-    ),
-    (
-        "job.checkpoint.last.bytes",
-        "Bytes of state in the newest complete checkpoint.",
-    ),
+    ("cluster.taskmanagers", "TaskManagers that report to the leader."),
+    ("generation", "Number of times that the cluster was founded anew from a survivor's record."),
+    ("http.silence.seconds", "Seconds since the service answered last; 0 while it does."),
+    ("job.checkpoint.last.bytes", "Bytes of state in the newest complete checkpoint."),
     (
         "job.checkpoint.last.duration.seconds",
         "Seconds from the trigger of the newest complete checkpoint to its completion.",
     ),
-    (
-        "job.checkpoint.last.id",
-        "Number of the newest complete checkpoint.",
-    ),
+    ("job.checkpoint.last.id", "Number of the newest complete checkpoint."),
     (
         "job.checkpoint.last.pause.seconds",
         "Longest time for which a subtask stood still for the newest complete checkpoint.",
     ),
-    (
-        "job.checkpoints.completed",
-        "Checkpoints that were completed.",
-    ),
-    (
-        "job.checkpoints.failed",
-        "Checkpoints that failed or were aborted.",
-    ),
-    (
-        "job.checkpoints.in_progress",
-        "Checkpoints that are being taken now.",
-    ),
-    (
-        "job.checkpoints.restored",
-        "Times that the job began with a checkpoint or savepoint.",
-    ),
-    (
-        "job.checkpoints.triggered",
-        "Checkpoints that were started.",
-    ),
-    (
-        "job.process.resident.bytes",
-        "Bytes of memory that the process has resident.",
-    ),
+    ("job.checkpoints.completed", "Checkpoints that were completed."),
+    ("job.checkpoints.failed", "Checkpoints that failed or were aborted."),
+    ("job.checkpoints.in_progress", "Checkpoints that are being taken now."),
+    ("job.checkpoints.restored", "Times that the job began with a checkpoint or savepoint."),
+    ("job.checkpoints.triggered", "Checkpoints that were started."),
+    ("job.process.resident.bytes", "Bytes of memory that the process has resident."),
     ("job.uptime.seconds", "Seconds since the job began."),
     (
         "jobmanager.job.lastCheckpointDuration",
@@ -86,18 +47,9 @@ const HELP: &[(&str, &str)] = &[
         "jobmanager.job.lastCheckpointSize",
         "Bytes of state in the newest complete checkpoint; -1 before the first.",
     ),
-    (
-        "jobmanager.job.numRestarts",
-        "Restarts of the job after failures.",
-    ),
-    (
-        "jobmanager.job.numberOfCompletedCheckpoints",
-        "Complete checkpoints and savepoints.",
-    ),
-    (
-        "jobmanager.job.numberOfFailedCheckpoints",
-        "Failed checkpoints and savepoints.",
-    ),
+    ("jobmanager.job.numRestarts", "Restarts of the job after failures."),
+    ("jobmanager.job.numberOfCompletedCheckpoints", "Complete checkpoints and savepoints."),
+    ("jobmanager.job.numberOfFailedCheckpoints", "Failed checkpoints and savepoints."),
     (
         "jobmanager.job.numberOfInProgressCheckpoints",
         "Checkpoints and savepoints that are not complete yet.",
@@ -106,79 +58,28 @@ const HELP: &[(&str, &str)] = &[
         "jobmanager.job.totalNumberOfCheckpoints",
         "All checkpoints and savepoints that were triggered.",
     ),
-    (
-        "jobmanager.job.uptime",
-        "Milliseconds since the job started.",
-    ),
-    (
-        "jobmanager.knows.leader",
-        "1 if this JobManager knows a leader, otherwise 0.",
-    ),
-    (
-        "jobmanager.leads",
-        "1 if this JobManager leads, otherwise 0.",
-    ),
-    (
-        "jobmanager.process.cpu.seconds",
-        "Seconds of processor time of this JobManager.",
-    ),
-    (
-        "jobmanager.process.resident.bytes",
-        "Bytes of memory that this JobManager has resident.",
-    ),
-    (
-        "jobmanager.term",
-        "Term of this JobManager, which rises with each election.",
-    ),
-    (
-        "kafka.brokers.silence.seconds",
-        "Seconds since a broker answered last; 0 while one does.",
-    ),
-    (
-        "kafka.commit.latency",
-        "Milliseconds that a transaction took to commit.",
-    ),
-    (
-        "kafka.partition.lag",
-        "Records of a partition that are not read yet.",
-    ),
-    (
-        "kafka.processing.latency",
-        "Milliseconds from a record's timestamp to its reading.",
-    ),
-    (
-        "kafka.records.committed",
-        "Records in committed transactions.",
-    ),
+    ("jobmanager.job.uptime", "Milliseconds since the job started."),
+    ("jobmanager.knows.leader", "1 if this JobManager knows a leader, otherwise 0."),
+    ("jobmanager.leads", "1 if this JobManager leads, otherwise 0."),
+    ("jobmanager.process.cpu.seconds", "Seconds of processor time of this JobManager."),
+    ("jobmanager.process.resident.bytes", "Bytes of memory that this JobManager has resident."),
+    ("jobmanager.term", "Term of this JobManager, which rises with each election."),
+    ("kafka.brokers.silence.seconds", "Seconds since a broker answered last; 0 while one does."),
+    ("kafka.commit.latency", "Milliseconds that a transaction took to commit."),
+    ("kafka.partition.lag", "Records of a partition that are not read yet."),
+    ("kafka.processing.latency", "Milliseconds from a record's timestamp to its reading."),
+    ("kafka.records.committed", "Records in committed transactions."),
     ("kafka.records.consumed", "Records read from Kafka."),
-    (
-        "kafka.records.lag",
-        "Records of all partitions of a subtask that are not read yet.",
-    ),
+    ("kafka.records.lag", "Records of all partitions of a subtask that are not read yet."),
     (
         "kafka.records.lost",
         "Records that Kafka did not take, where the delivery guarantee allows that.",
     ),
-    (
-        "kafka.records.per.second",
-        "Records read from Kafka per second, over the last minute.",
-    ),
-    (
-        "kafka.transactions.committed",
-        "Transactions that were committed.",
-    ),
-    (
-        "postgres.silence.seconds",
-        "Seconds since the database answered last; 0 while it does.",
-    ),
-    (
-        "region.active",
-        "1 for the region that runs new jobs, otherwise 0.",
-    ),
-    (
-        "region.endpoint.up",
-        "1 if the region's endpoint passed its last check.",
-    ),
+    ("kafka.records.per.second", "Records read from Kafka per second, over the last minute."),
+    ("kafka.transactions.committed", "Transactions that were committed."),
+    ("postgres.silence.seconds", "Seconds since the database answered last; 0 while it does."),
+    ("region.active", "1 for the region that runs new jobs, otherwise 0."),
+    ("region.endpoint.up", "1 if the region's endpoint passed its last check."),
     ("region.free.slots", "Slots of the region that no job uses."),
     (
         "region.missing.slots",
@@ -190,23 +91,11 @@ const HELP: &[(&str, &str)] = &[
     ),
     ("region.moves", "Moves of jobs to other regions."),
     ("region.up", "1 if the region reports, otherwise 0."),
-    (
-        "replication.bytes",
-        "Bytes of checkpoints copied into the region.",
-    ),
+    ("replication.bytes", "Bytes of checkpoints copied into the region."),
     ("replication.copies", "Checkpoints copied into the region."),
-    (
-        "replication.failures",
-        "Copies into the region that failed.",
-    ),
-    (
-        "replication.interval.seconds",
-        "Seconds between two copies of a job's checkpoint.",
-    ),
-    (
-        "replication.lag.bytes",
-        "Bytes that unfinished copies into the region lack.",
-    ),
+    ("replication.failures", "Copies into the region that failed."),
+    ("replication.interval.seconds", "Seconds between two copies of a job's checkpoint."),
+    ("replication.lag.bytes", "Bytes that unfinished copies into the region lack."),
     (
         "replication.lag.seconds",
         "Seconds of work that the job would repeat if it lost its region now.",
@@ -219,162 +108,63 @@ const HELP: &[(&str, &str)] = &[
         "source.loses_records_at_restart",
         "1 if the source can't go back, so a restart loses what it read since the last checkpoint.",
     ),
-    (
-        "stage.credits",
-        "Credits that a pipeline stage can still get.",
-    ),
+    ("stage.credits", "Credits that a pipeline stage can still get."),
     ("stage.errors", "Share of a stage's records that fail."),
-    (
-        "stage.latency.seconds",
-        "Seconds that a record spends in a stage.",
-    ),
-    (
-        "stage.pressure",
-        "Pressure of a pipeline stage from 0 to 1; above 0.9 it is critical.",
-    ),
-    (
-        "stage.queue",
-        "Share of the queue of a stage's fullest subtask in use.",
-    ),
-    (
-        "stage.refused",
-        "1 while a stage waits for credit, because a later one is full.",
-    ),
-    (
-        "state.backends",
-        "RocksDB state backends of the job; each subtask has one.",
-    ),
-    (
-        "state.block_cache_hits",
-        "Blocks of RocksDB's files that were found in its cache.",
-    ),
-    (
-        "state.block_cache_misses",
-        "Blocks that RocksDB had to read from a file.",
-    ),
-    (
-        "state.bloom_filter_useful",
-        "Look-ups for which a filter spared RocksDB a file.",
-    ),
-    (
-        "state.cache_bytes",
-        "Bytes in RocksDB's block cache, write buffers included.",
-    ),
-    (
-        "state.estimated_keys",
-        "Entries of a backend, as RocksDB estimates them.",
-    ),
-    (
-        "state.index_bytes",
-        "Bytes of the indexes and filters in front of RocksDB.",
-    ),
-    (
-        "state.live_file_bytes",
-        "Bytes of the files that a backend uses.",
-    ),
+    ("stage.latency.seconds", "Seconds that a record spends in a stage."),
+    ("stage.pressure", "Pressure of a pipeline stage from 0 to 1; above 0.9 it is critical."),
+    ("stage.queue", "Share of the queue of a stage's fullest subtask in use."),
+    ("stage.refused", "1 while a stage waits for credit, because a later one is full."),
+    ("state.backends", "RocksDB state backends of the job; each subtask has one."),
+    ("state.block_cache_hits", "Blocks of RocksDB's files that were found in its cache."),
+    ("state.block_cache_misses", "Blocks that RocksDB had to read from a file."),
+    ("state.bloom_filter_useful", "Look-ups for which a filter spared RocksDB a file."),
+    ("state.cache_bytes", "Bytes in RocksDB's block cache, write buffers included."),
+    ("state.estimated_keys", "Entries of a backend, as RocksDB estimates them."),
+    ("state.index_bytes", "Bytes of the indexes and filters in front of RocksDB."),
+    ("state.live_file_bytes", "Bytes of the files that a backend uses."),
     ("state.log_bytes", "Bytes of the state logs on the disk."),
-    (
-        "state.memtable_hits",
-        "Look-ups that RocksDB answered from its write buffers.",
-    ),
-    (
-        "state.memtable_misses",
-        "Look-ups that RocksDB could not answer from its write buffers.",
-    ),
-    (
-        "state.pending_compaction_bytes",
-        "Bytes that RocksDB still has to compact.",
-    ),
+    ("state.memtable_hits", "Look-ups that RocksDB answered from its write buffers."),
+    ("state.memtable_misses", "Look-ups that RocksDB could not answer from its write buffers."),
+    ("state.pending_compaction_bytes", "Bytes that RocksDB still has to compact."),
     (
         "state.pressure",
         "Used share of the memory for state tables; above 1 while they are written back.",
     ),
-    (
-        "state.read_bytes",
-        "Bytes that look-ups in RocksDB returned.",
-    ),
-    (
-        "state.stall_micros",
-        "Microseconds for which RocksDB held writers back.",
-    ),
-    (
-        "state.table_bytes",
-        "Bytes that the state tables in front of RocksDB use.",
-    ),
-    (
-        "state.table_limit_bytes",
-        "Bytes that the state tables in front of RocksDB may use.",
-    ),
-    (
-        "state.write_buffer_bytes",
-        "Bytes in a backend's write buffers.",
-    ),
+    ("state.read_bytes", "Bytes that look-ups in RocksDB returned."),
+    ("state.stall_micros", "Microseconds for which RocksDB held writers back."),
+    ("state.table_bytes", "Bytes that the state tables in front of RocksDB use."),
+    ("state.table_limit_bytes", "Bytes that the state tables in front of RocksDB may use."),
+    ("state.write_buffer_bytes", "Bytes in a backend's write buffers."),
     ("state.written_bytes", "Bytes written to RocksDB."),
     (
         "subtask.back.pressured.seconds",
         "Seconds for which a subtask had input and no room downstream.",
     ),
-    (
-        "subtask.buffered.records",
-        "Records that wait for credit or for their batch to fill.",
-    ),
-    (
-        "subtask.busy.seconds",
-        "Seconds for which a subtask worked.",
-    ),
+    ("subtask.buffered.records", "Records that wait for credit or for their batch to fill."),
+    ("subtask.busy.seconds", "Seconds for which a subtask worked."),
     (
         "subtask.bytes.in",
         "Bytes that a subtask received, by the size of the records' type in memory.",
     ),
-    (
-        "subtask.bytes.out",
-        "Bytes that a subtask sent, by the size of the records' type in memory.",
-    ),
-    (
-        "subtask.credits",
-        "Records that a subtask may still send before it must wait.",
-    ),
+    ("subtask.bytes.out", "Bytes that a subtask sent, by the size of the records' type in memory."),
+    ("subtask.credits", "Records that a subtask may still send before it must wait."),
     (
         "subtask.dead.letters",
         "Records that could not be read and were skipped or stored as dead letters.",
     ),
-    (
-        "subtask.idle.seconds",
-        "Seconds for which a subtask had no input.",
-    ),
-    (
-        "subtask.late.records",
-        "Records that came after their window was dropped.",
-    ),
-    (
-        "subtask.queued.batches",
-        "Batches of records that wait in a subtask's mailbox.",
-    ),
-    (
-        "subtask.records.in",
-        "Records that a subtask received; for a source, records read.",
-    ),
-    (
-        "subtask.records.out",
-        "Records that a subtask sent; for a sink, records written.",
-    ),
+    ("subtask.idle.seconds", "Seconds for which a subtask had no input."),
+    ("subtask.late.records", "Records that came after their window was dropped."),
+    ("subtask.queued.batches", "Batches of records that wait in a subtask's mailbox."),
+    ("subtask.records.in", "Records that a subtask received; for a source, records read."),
+    ("subtask.records.out", "Records that a subtask sent; for a sink, records written."),
     (
         "subtask.silence.seconds",
         "Seconds since the outside system of a source or sink answered last; 0 while it does.",
     ),
     ("subtask.timers", "Timers that are set."),
-    (
-        "subtask.watermark.lag.seconds",
-        "Seconds that event time is behind the clock.",
-    ),
-    (
-        "subtask.watermark.seconds",
-        "Event time that a subtask has reached, in seconds since 1970.",
-    ),
-    (
-        "taskmanager.free.slots",
-        "Slots of a TaskManager that no job uses.",
-    ),
+    ("subtask.watermark.lag.seconds", "Seconds that event time is behind the clock."),
+    ("subtask.watermark.seconds", "Event time that a subtask has reached, in seconds since 1970."),
+    ("taskmanager.free.slots", "Slots of a TaskManager that no job uses."),
     (
         "taskmanager.job.task.backPressuredTimeMsPerSecond",
         "Milliseconds of each second in which a subtask had input, but no room downstream.",
@@ -395,10 +185,7 @@ const HELP: &[(&str, &str)] = &[
         "taskmanager.job.task.isBackPressured",
         "1 if a subtask waits for room downstream for most of the time.",
     ),
-    (
-        "taskmanager.job.task.mailboxSize",
-        "Batches that wait for a subtask.",
-    ),
+    ("taskmanager.job.task.mailboxSize", "Batches that wait for a subtask."),
     (
         "taskmanager.job.task.numBytesIn",
         "Bytes of the records that a subtask received or read, by their size in memory.",
@@ -407,86 +194,38 @@ const HELP: &[(&str, &str)] = &[
         "taskmanager.job.task.numBytesOut",
         "Bytes of the records that a subtask sent or wrote, by their size in memory.",
     ),
-    (
-        "taskmanager.job.task.numRecordsIn",
-        "Records that a subtask received or read.",
-    ),
+    ("taskmanager.job.task.numRecordsIn", "Records that a subtask received or read."),
     (
         "taskmanager.job.task.numRecordsInPerSecond",
         "Records that a subtask receives or reads per second.",
     ),
-    (
-        "taskmanager.job.task.numRecordsOut",
-        "Records that a subtask sent or wrote.",
-    ),
+    ("taskmanager.job.task.numRecordsOut", "Records that a subtask sent or wrote."),
     (
         "taskmanager.job.task.numRecordsOutPerSecond",
         "Records that a subtask sends or writes per second.",
     ),
-    (
-        "taskmanager.memory.total.bytes",
-        "Bytes of memory that a TaskManager may use.",
-    ),
-    (
-        "taskmanager.memory.used.bytes",
-        "Bytes of memory that the processes of a TaskManager use.",
-    ),
+    ("taskmanager.memory.total.bytes", "Bytes of memory that a TaskManager may use."),
+    ("taskmanager.memory.used.bytes", "Bytes of memory that the processes of a TaskManager use."),
     ("taskmanager.slots", "Slots of a TaskManager."),
-    (
-        "vertex.held",
-        "1 while the controller slows the sources down because of this vertex.",
-    ),
-    (
-        "vertex.pressure",
-        "Pressure of a vertex from 0 to 1; above 0.9 it is critical.",
-    ),
-    (
-        "vertex.pressure.cpu",
-        "Share of the processor in use by the process.",
-    ),
-    (
-        "vertex.pressure.credit",
-        "Share of a vertex's credit that is used up.",
-    ),
-    (
-        "vertex.pressure.errors",
-        "Share of a vertex's records that failed.",
-    ),
-    (
-        "vertex.pressure.latency.seconds",
-        "Seconds that a batch takes through a vertex.",
-    ),
-    (
-        "vertex.pressure.memory",
-        "Share of the memory budget in use.",
-    ),
-    (
-        "vertex.pressure.network",
-        "Share of a vertex's output that waits for credit.",
-    ),
+    ("vertex.held", "1 while the controller slows the sources down because of this vertex."),
+    ("vertex.pressure", "Pressure of a vertex from 0 to 1; above 0.9 it is critical."),
+    ("vertex.pressure.cpu", "Share of the processor in use by the process."),
+    ("vertex.pressure.credit", "Share of a vertex's credit that is used up."),
+    ("vertex.pressure.errors", "Share of a vertex's records that failed."),
+    ("vertex.pressure.latency.seconds", "Seconds that a batch takes through a vertex."),
+    ("vertex.pressure.memory", "Share of the memory budget in use."),
+    ("vertex.pressure.network", "Share of a vertex's output that waits for credit."),
     ("vertex.pressure.queue", "Share of a vertex's queue in use."),
-    (
-        "vertex.pressure.state",
-        "Share of the memory for state in use.",
-    ),
+    ("vertex.pressure.state", "Share of the memory for state in use."),
     ("worker.memory.limit.bytes", "Memory that a worker may use."),
     ("worker.memory.resident.bytes", "Memory that a worker uses."),
-    (
-        "worker.memory.state.limit.bytes",
-        "Part of a worker's memory that is for state.",
-    ),
+    ("worker.memory.state.limit.bytes", "Part of a worker's memory that is for state."),
     (
         "worker.segments.extra",
         "Segments that very large records have needed beyond a worker's network memory so far.",
     ),
-    (
-        "worker.segments.free",
-        "Free segments of a worker's network memory.",
-    ),
-    (
-        "worker.segments.used",
-        "Segments that hold records on their way between workers.",
-    ),
+    ("worker.segments.free", "Free segments of a worker's network memory."),
+    ("worker.segments.used", "Segments that hold records on their way between workers."),
 ];
 
 /// Returns the built-in metrics: each with its groups and its name, joined with dots.

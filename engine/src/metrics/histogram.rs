@@ -119,12 +119,7 @@ impl Histogram {
     /// Returns the quantiles of ascending shares. Reads the buckets once, so that the quantiles agree with each other
     /// even while values arrive.
     fn quantiles<const N: usize>(&self, shares: [f64; N]) -> [Option<u64>; N] {
-        let counts: Vec<u64> = self
-            .0
-            .buckets
-            .iter()
-            .map(|b| b.load(Ordering::Relaxed))
-            .collect();
+        let counts: Vec<u64> = self.0.buckets.iter().map(|b| b.load(Ordering::Relaxed)).collect();
         // Not `self.count()`, which may already contain values that came after the buckets were read.
         let total: u64 = counts.iter().sum();
         let (Some(min), Some(max), true) = (self.min(), self.max(), total > 0) else {

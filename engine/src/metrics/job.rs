@@ -40,21 +40,12 @@ pub fn subtask_samples(job: &str, subtask: &SubtaskSnapshot, now: Timestamp) -> 
         gauge("credits", subtask.credits),
         gauge("buffered.records", subtask.buffered),
         gauge("timers", subtask.timers),
-        sample(
-            "silence.seconds",
-            MetricValue::Gauge(subtask.silence_ms as f64 / 1000.0),
-        ),
+        sample("silence.seconds", MetricValue::Gauge(subtask.silence_ms as f64 / 1000.0)),
     ];
     if let Some(at) = subtask.watermark.filter(|at| *at != Timestamp::MAX.0) {
         let lag = now.0.saturating_sub(at);
-        samples.push(sample(
-            "watermark.seconds",
-            MetricValue::Gauge(at as f64 / 1000.0),
-        ));
-        samples.push(sample(
-            "watermark.lag.seconds",
-            MetricValue::Gauge(lag as f64 / 1000.0),
-        ));
+        samples.push(sample("watermark.seconds", MetricValue::Gauge(at as f64 / 1000.0)));
+        samples.push(sample("watermark.lag.seconds", MetricValue::Gauge(lag as f64 / 1000.0)));
     }
     samples
 }

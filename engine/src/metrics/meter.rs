@@ -86,11 +86,7 @@ impl Meter {
 
     fn count_in(&self, second: u64) -> u64 {
         let slot = self.0.slots[slot_of(second)].load(Ordering::Relaxed);
-        if slot >> 32 == stamp_of(second) {
-            slot & u64::from(u32::MAX)
-        } else {
-            0
-        }
+        if slot >> 32 == stamp_of(second) { slot & u64::from(u32::MAX) } else { 0 }
     }
 }
 
@@ -136,11 +132,7 @@ mod tests {
         meter.mark(6, 121_500);
         assert_eq!(meter.rate(121_500), 6.0 * 1000.0 / 59_500.0);
         meter.mark(100, 1_000);
-        assert_eq!(
-            meter.count(),
-            166,
-            "too late for the rate, not for the total"
-        );
+        assert_eq!(meter.count(), 166, "too late for the rate, not for the total");
         assert_eq!(meter.rate(121_500), 6.0 * 1000.0 / 59_500.0);
     }
 

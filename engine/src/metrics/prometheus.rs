@@ -91,21 +91,12 @@ fn write_family(out: &mut String, name: &str, family: &Family) {
 }
 
 fn write_summary(out: &mut String, name: &str, labels: &str, h: &HistogramSnapshot) {
-    let quantiles = [
-        ("0.5", h.p50),
-        ("0.95", h.p95),
-        ("0.99", h.p99),
-        ("1", h.max),
-    ];
+    let quantiles = [("0.5", h.p50), ("0.95", h.p95), ("0.99", h.p99), ("1", h.max)];
     let comma = if labels.is_empty() { "" } else { "," };
     for (quantile, value) in quantiles {
         let labels = format!("{labels}{comma}quantile=\"{quantile}\"");
         // Without values a quantile is not a number, not zero.
-        let value = if h.count == 0 {
-            "NaN".to_owned()
-        } else {
-            value.to_string()
-        };
+        let value = if h.count == 0 { "NaN".to_owned() } else { value.to_string() };
         write_line(out, name, &labels, &value);
     }
     write_line(out, &format!("{name}_sum"), labels, &h.sum.to_string());
@@ -150,20 +141,13 @@ fn family_name(prefix: &str, sample: &MetricSample) -> String {
 /// Returns the description of a metric. For a metric of user code that is its original name, which the family name may
 /// have changed.
 fn help_of(sample: &MetricSample) -> String {
-    let segments: Vec<&str> = sample
-        .scope
-        .iter()
-        .chain([&sample.name])
-        .map(String::as_str)
-        .collect();
+    let segments: Vec<&str> =
+        sample.scope.iter().chain([&sample.name]).map(String::as_str).collect();
     if let Some(text) = help(&segments.join(".")) {
         return text.to_owned();
     }
     // In HELP texts, only backslashes and line breaks are escaped.
-    let path = segments
-        .join(".")
-        .replace('\\', "\\\\")
-        .replace('\n', "\\n");
+    let path = segments.join(".").replace('\\', "\\\\").replace('\n', "\\n");
     let what = match sample.value {
         MetricValue::Counter(_) => "Events of",
         MetricValue::Total(_) => "Total of",
@@ -195,10 +179,7 @@ fn render_labels(labels: &[(String, String)]) -> String {
     let mut out = String::new();
     for (name, value) in unique {
         let comma = if out.is_empty() { "" } else { "," };
-        let value = value
-            .replace('\\', "\\\\")
-            .replace('"', "\\\"")
-            .replace('\n', "\\n");
+        let value = value.replace('\\', "\\\\").replace('"', "\\\"").replace('\n', "\\n");
         // Writing into a string cannot fail.
         let _ = write!(out, "{comma}{name}=\"{value}\"");
     }
@@ -215,10 +196,7 @@ mod tests {
     #[test]
     fn every_kind_has_its_format() {
         let registry = MetricRegistry::new();
-        let kafka = registry
-            .root()
-            .add_label("job", "a\"b\\c\nd")
-            .add_group("kafka");
+        let kafka = registry.root().add_label("job", "a\"b\\c\nd").add_group("kafka");
         kafka.counter("records.consumed").add(3);
         kafka.meter("records.per.second").mark(20, 0);
         kafka.gauge("lag").set(f64::INFINITY);
@@ -264,10 +242,7 @@ tidegate_processing_latency_count 1
         let text = render_prometheus(&registry.snapshot(0));
         assert_eq!(text.matches("\ntidegate_a_b_gauge ").count(), 1, "{text}");
         assert!(text.contains("# TYPE tidegate_a_b summary"), "{text}");
-        assert!(
-            text.contains(r#"{label_1st="2",label_quantile="1",quantile="0.5"} 1"#),
-            "{text}"
-        );
+        assert!(text.contains(r#"{label_1st="2",label_quantile="1",quantile="0.5"} 1"#), "{text}");
     }
 
     #[test]
@@ -276,11 +251,7 @@ tidegate_processing_latency_count 1
         registry.root().histogram("x").record(1);
         registry.root().gauge("x.sum").set(1.0);
         registry.root().gauge("y.count").set(1.0);
-        registry
-            .root()
-            .add_label("z", 1)
-            .histogram("y.count")
-            .record(1);
+        registry.root().add_label("z", 1).histogram("y.count").record(1);
         registry.root().gauge("a.sum").set(1.0);
         registry.root().add_group("b").histogram("a").record(1);
         registry.root().gauge("b_a_count").set(1.0);

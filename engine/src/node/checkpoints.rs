@@ -70,12 +70,8 @@ where
                 }
             }
         }
-        self.checkpoints = Some(NodeCheckpoints {
-            participant,
-            identity,
-            pending: None,
-            tracked_since: None,
-        });
+        self.checkpoints =
+            Some(NodeCheckpoints { participant, identity, pending: None, tracked_since: None });
         Ok(self)
     }
 
@@ -95,24 +91,16 @@ where
     /// Moves the operator's state to the backing store if memory is short. Waits while output or a snapshot is pending.
     pub(super) fn spill_if_requested(&mut self) -> Result {
         let busy = self.spilled || self.suspended || self.op.emitting();
-        let Some(checkpoints) = self
-            .checkpoints
-            .as_ref()
-            .filter(|checkpoints| !busy && checkpoints.pending.is_none())
+        let Some(checkpoints) =
+            self.checkpoints.as_ref().filter(|checkpoints| !busy && checkpoints.pending.is_none())
         else {
             return Ok(());
         };
-        if checkpoints
-            .participant
-            .spill()
-            .is_none_or(|spill| !spill.memory().must_spill())
-        {
+        if checkpoints.participant.spill().is_none_or(|spill| !spill.memory().must_spill()) {
             return Ok(());
         }
-        let (participant, identity) = (
-            checkpoints.participant.clone(),
-            checkpoints.identity.clone(),
-        );
+        let (participant, identity) =
+            (checkpoints.participant.clone(), checkpoints.identity.clone());
         let _progress = participant.report_progress();
         self.spill(&participant, &identity)
     }
@@ -166,10 +154,8 @@ where
             step = step.min(at_most - entries);
             self.save(step)?;
             entries += step;
-            let pending = self
-                .checkpoints
-                .as_mut()
-                .and_then(|checkpoints| checkpoints.pending.as_mut());
+            let pending =
+                self.checkpoints.as_mut().and_then(|checkpoints| checkpoints.pending.as_mut());
             let Some(pending) = pending else {
                 return Ok(());
             };
@@ -187,10 +173,7 @@ where
 
     /// Writes up to `budget` entries. A complete snapshot is added to that of the subtask.
     fn save(&mut self, budget: usize) -> Result {
-        let pending = self
-            .checkpoints
-            .as_mut()
-            .and_then(|checkpoints| checkpoints.pending.take());
+        let pending = self.checkpoints.as_mut().and_then(|checkpoints| checkpoints.pending.take());
         let Some(mut pending) = pending else {
             return Ok(());
         };
@@ -203,9 +186,7 @@ where
             checkpoints.pending = Some(pending);
             return Ok(());
         }
-        let PendingSnapshot {
-            barrier, watermark, ..
-        } = pending;
+        let PendingSnapshot { barrier, watermark, .. } = pending;
         let states = pending.builder.into_states();
         let image =
             (!states.is_empty()).then(|| checkpoints.identity.image(&self.name, watermark, states));

@@ -86,9 +86,7 @@ impl Sampling {
     #[cold]
     pub fn add<T: Serialize>(&self, at: i64, hash: u64, to: u32, value: &T) {
         // One atomic step, because another thread may withdraw the request at any time.
-        let counted = self
-            .wanted
-            .fetch_update(Relaxed, Relaxed, |wanted| wanted.checked_sub(1));
+        let counted = self.wanted.fetch_update(Relaxed, Relaxed, |wanted| wanted.checked_sub(1));
         if counted.is_ok() {
             self.insert([SampledRecord {
                 at: (at != i64::MIN).then_some(at),
@@ -190,10 +188,6 @@ mod tests {
         assert!(long.ends_with("é..."), "{long}");
         assert!(long.len() < LONGEST_TEXT + 4);
         let keys = BTreeMap::from([((1, 2), 3)]);
-        assert!(
-            text_of(&keys).contains("can't be shown"),
-            "{}",
-            text_of(&keys)
-        );
+        assert!(text_of(&keys).contains("can't be shown"), "{}", text_of(&keys));
     }
 }

@@ -86,10 +86,7 @@ mod tests {
         assert_eq!(cell.get(), None);
         for obstacle in [
             BlockedBy::Operator(7),
-            BlockedBy::Channel {
-                edge: 3,
-                to: u32::MAX,
-            },
+            BlockedBy::Channel { edge: 3, to: u32::MAX },
             BlockedBy::Alignment,
             BlockedBy::RateLimit,
         ] {

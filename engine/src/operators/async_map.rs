@@ -140,14 +140,7 @@ impl<T, O, F, Fut> AsyncMap<T, O, F, Fut> {
     /// Adds a record to the queue, and returns its number.
     fn push_record(&mut self, at: Timestamp, record: T, origin: KeptOrigin) -> u64 {
         let since = self.now();
-        self.push(Entry::Record(Pending {
-            at,
-            record,
-            origin,
-            since,
-            attempt: 1,
-            result: None,
-        }))
+        self.push(Entry::Record(Pending { at, record, origin, since, attempt: 1, result: None }))
     }
 }
 
@@ -257,11 +250,8 @@ where
             return Ok(());
         }
         if !self.letters.is_connected() {
-            let attempts = if attempt > 1 {
-                format!(" after {attempt} attempts")
-            } else {
-                String::new()
-            };
+            let attempts =
+                if attempt > 1 { format!(" after {attempt} attempts") } else { String::new() };
             // The source has read other records since.
             let origin = pending.origin.describe().unwrap_or_default();
             let message = format_args!("a call failed{attempts}: {reason}");
@@ -269,11 +259,8 @@ where
         }
         if let Some(Entry::Record(pending)) = self.queue.remove(&number) {
             self.accounts.failed += 1;
-            let Pending {
-                at, record, origin, ..
-            } = pending;
-            self.letters
-                .add(record, at, origin.describe(), (reason, attempt));
+            let Pending { at, record, origin, .. } = pending;
+            self.letters.add(record, at, origin.describe(), (reason, attempt));
         }
         Ok(())
     }

@@ -86,11 +86,7 @@ fn ordered_results_wait_for_earlier_ones_and_watermarks_for_their_records() {
     service.answer(3, Ok(30));
     harness.turn().expect("a turn");
     let last = harness.records();
-    assert_eq!(
-        last,
-        [(Timestamp(3), 30)],
-        "the grammar check sees no late record"
-    );
+    assert_eq!(last, [(Timestamp(3), 30)], "the grammar check sees no late record");
 }
 
 #[test]
@@ -151,9 +147,7 @@ fn failed_and_silent_calls_are_made_again_after_a_pause_and_then_given_up() {
     harness.advance(pause).expect("the second call");
     assert_eq!(service.lock().calls, [1, 1]);
     // It says nothing.
-    harness
-        .advance(Duration::from_secs(5))
-        .expect("it is too late");
+    harness.advance(Duration::from_secs(5)).expect("it is too late");
     harness.advance(pause).expect("too early");
     assert_eq!(service.lock().calls.len(), 2);
     harness.advance(pause).expect("the third call");
@@ -162,12 +156,7 @@ fn failed_and_silent_calls_are_made_again_after_a_pause_and_then_given_up() {
     harness.turn().expect("a turn");
     let letters = letters.drain();
     assert_eq!(letters.len(), 1);
-    let DeadLetter {
-        record,
-        reason,
-        attempts,
-        ..
-    } = &letters[0].1;
+    let DeadLetter { record, reason, attempts, .. } = &letters[0].1;
     assert_eq!((*record, reason.as_str(), *attempts), (1, "500", 3));
     harness.end().expect("nothing is left");
 }
@@ -179,13 +168,8 @@ fn without_dead_letters_the_last_failure_fails_the_job() {
     let mut harness = OperatorHarness::new(operator(settings, &service));
     harness.turn().expect("a turn");
     harness.push(1, 1).expect("it is called");
-    let late = harness
-        .advance(Duration::from_secs(1))
-        .expect_err("no answer");
-    assert!(
-        late.message().contains("timeout: no answer within 1s"),
-        "{late}"
-    );
+    let late = harness.advance(Duration::from_secs(1)).expect_err("no answer");
+    assert!(late.message().contains("timeout: no answer within 1s"), "{late}");
 }
 
 #[test]
@@ -222,9 +206,7 @@ fn a_call_that_wakes_itself_again_and_again_holds_up_neither_its_turn_nor_its_ti
     };
     let mut harness = OperatorHarness::new(AsyncMap::new(settings, call));
     harness.push(1, 1).expect("the turn ends");
-    let late = harness
-        .advance(Duration::from_secs(1))
-        .expect_err("no answer");
+    let late = harness.advance(Duration::from_secs(1)).expect_err("no answer");
     assert!(late.message().contains("timeout"), "{late}");
 }
 
@@ -259,10 +241,7 @@ fn records_in_flight_are_part_of_a_checkpoint_and_their_calls_are_made_again() {
     let saved = vec![(0, before.save().expect("it is saved"))];
     let service = Service::default();
     let operator = operator(AsyncSettings::ordered(), &service);
-    let mut after = Attempt::new()
-        .restored(saved)
-        .plain(operator)
-        .expect("it is restored");
+    let mut after = Attempt::new().restored(saved).plain(operator).expect("it is restored");
     after.turn().expect("a turn");
     assert_eq!(service.lock().calls, [2, 3]);
     service.answer(3, Ok(30));

@@ -56,12 +56,7 @@ impl<A, B, F: BroadcastProcessFunction<A, B>> BroadcastProcess<A, B, F> {
     /// Creates the operator with the user's function.
     pub fn new(function: F) -> Self {
         let (opened, watermark) = (None, Timestamp::MIN);
-        BroadcastProcess {
-            function,
-            opened,
-            watermark,
-            inputs: PhantomData,
-        }
+        BroadcastProcess { function, opened, watermark, inputs: PhantomData }
     }
 
     /// Returns the broadcast states that the function declared, or `None` before it is open.
@@ -84,12 +79,7 @@ where
         let state = self.function.open(&mut declared, context)?;
         let elements = context.take_operator_states();
         check_names(&[&declared.names(), &elements.names()])?;
-        self.opened = Some(Opened {
-            state,
-            clock,
-            declared,
-            elements,
-        });
+        self.opened = Some(Opened { state, clock, declared, elements });
         Ok(())
     }
 
@@ -103,16 +93,11 @@ where
         let Some(Opened { state, clock, .. }) = &mut self.opened else {
             return Err(not_open());
         };
-        let cx = RecordContext {
-            timestamp,
-            watermark: self.watermark,
-            clock,
-        };
+        let cx = RecordContext { timestamp, watermark: self.watermark, clock };
         match value {
             Either::First(value) => self.function.process(state, &cx, value, out),
             Either::Second(value) => {
-                self.function
-                    .process_broadcast(state, &BroadcastContext(cx), value, out)
+                self.function.process_broadcast(state, &BroadcastContext(cx), value, out)
             }
         }
     }
@@ -188,10 +173,7 @@ mod tests {
     fn two_states_with_the_same_name_are_an_error() {
         let mut states = BroadcastStates::new("rules");
         states.map::<u8, u8>("rule").expect("a first state");
-        let error = states
-            .map::<u8, String>("rule")
-            .err()
-            .expect("the name is taken");
+        let error = states.map::<u8, String>("rule").err().expect("the name is taken");
         assert_eq!(error.operator(), Some("rules"));
         assert!(error.message().contains("'rule'"), "{error}");
     }
@@ -204,9 +186,7 @@ mod tests {
         let saved = vec![(0, image.clone()), (1, image)];
         for me in 0..3 {
             let attempt = Attempt::new().subtask(me, 3).restored(saved.clone());
-            let mut h = attempt
-                .plain(BroadcastProcess::new(Multiply))
-                .expect("restores");
+            let mut h = attempt.plain(BroadcastProcess::new(Multiply)).expect("restores");
             h.push(0, Either::First(3)).expect("processes");
             assert_eq!(h.values(), [21]);
         }

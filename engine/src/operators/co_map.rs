@@ -73,12 +73,12 @@ where
         out: &mut C,
     ) -> Result {
         match value {
-            Either::First(value) => (self.0)(value)
-                .into_iter()
-                .try_for_each(|v| out.collect(at, v)),
-            Either::Second(value) => (self.1)(value)
-                .into_iter()
-                .try_for_each(|v| out.collect(at, v)),
+            Either::First(value) => {
+                (self.0)(value).into_iter().try_for_each(|v| out.collect(at, v))
+            }
+            Either::Second(value) => {
+                (self.1)(value).into_iter().try_for_each(|v| out.collect(at, v))
+            }
         }
     }
 

@@ -26,11 +26,7 @@ where
 
     #[inline(always)]
     fn process<C: Collector<T>>(&mut self, at: Timestamp, value: T, out: &mut C) -> Result {
-        if (self.0)(&value) {
-            out.collect(at, value)
-        } else {
-            Ok(())
-        }
+        if (self.0)(&value) { out.collect(at, value) } else { Ok(()) }
     }
 
     fn state(&mut self, _: &mut StateVisitor<'_>) -> Result {

@@ -28,11 +28,7 @@ impl<K, A: Clone, F: Clone> Clone for Fold<K, A, F> {
 impl<K, A, F> Fold<K, A, F> {
     /// Creates the operator. `initial` is the accumulator of a new key.
     pub fn new(initial: A, fold: F) -> Self {
-        Fold {
-            initial,
-            fold,
-            values: BackedTable::default(),
-        }
+        Fold { initial, fold, values: BackedTable::default() }
     }
 }
 

@@ -26,10 +26,7 @@ struct Opened<K, S> {
 impl<K, S> Default for KeyedRuntime<K, S> {
     /// Creates a runtime that is not open yet.
     fn default() -> Self {
-        KeyedRuntime {
-            opened: None,
-            timers: TimerService::default(),
-        }
+        KeyedRuntime { opened: None, timers: TimerService::default() }
     }
 }
 
@@ -53,12 +50,7 @@ impl<K: Key, S> KeyedRuntime<K, S> {
         let handles = open(&mut keyed, &mut broadcast, context)?;
         let elements = context.take_operator_states();
         check_names(&[&keyed.names(), &broadcast.names(), &elements.names()])?;
-        self.opened = Some(Opened {
-            handles,
-            keyed,
-            broadcast,
-            elements,
-        });
+        self.opened = Some(Opened { handles, keyed, broadcast, elements });
         Ok(())
     }
 
@@ -80,8 +72,7 @@ impl<K: Key, S> KeyedRuntime<K, S> {
         let Some(Opened { handles, .. }) = &mut self.opened else {
             return Err(not_open());
         };
-        self.timers
-            .fire_event(out, |cx, at, out| on_timer(handles, cx, at, out))
+        self.timers.fire_event(out, |cx, at, out| on_timer(handles, cx, at, out))
     }
 
     /// Removes expired state and fires the processing timers that are due.
@@ -99,8 +90,7 @@ impl<K: Key, S> KeyedRuntime<K, S> {
         if self.timers.next_processing().is_none_or(|at| at > now) {
             return Ok(());
         }
-        self.timers
-            .fire_processing(now, out, |cx, at, out| on_timer(handles, cx, at, out))
+        self.timers.fire_processing(now, out, |cx, at, out| on_timer(handles, cx, at, out))
     }
 
     /// Returns the time at which to call [`Self::fire_processing`].

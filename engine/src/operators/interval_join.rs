@@ -91,41 +91,24 @@ struct Sides<A, B> {
 
 impl<A, B> Sides<A, B> {
     fn new() -> Self {
-        Sides {
-            first: VecDeque::new(),
-            second: VecDeque::new(),
-        }
+        Sides { first: VecDeque::new(), second: VecDeque::new() }
     }
 
     /// Removes the records that can't find another partner.
     #[inline]
     fn prune(&mut self, interval: &Interval, watermark: Timestamp) {
-        while self
-            .first
-            .front()
-            .is_some_and(|(at, _)| interval.first_expires(*at) <= watermark)
-        {
+        while self.first.front().is_some_and(|(at, _)| interval.first_expires(*at) <= watermark) {
             self.first.pop_front();
         }
-        while self
-            .second
-            .front()
-            .is_some_and(|(at, _)| interval.second_expires(*at) <= watermark)
-        {
+        while self.second.front().is_some_and(|(at, _)| interval.second_expires(*at) <= watermark) {
             self.second.pop_front();
         }
     }
 
     /// Returns the time at which the next record expires.
     fn expires(&self, interval: &Interval) -> Option<Timestamp> {
-        let first = self
-            .first
-            .front()
-            .map(|(at, _)| interval.first_expires(*at));
-        let second = self
-            .second
-            .front()
-            .map(|(at, _)| interval.second_expires(*at));
+        let first = self.first.front().map(|(at, _)| interval.first_expires(*at));
+        let second = self.second.front().map(|(at, _)| interval.second_expires(*at));
         first.into_iter().chain(second).min()
     }
 }
@@ -184,11 +167,7 @@ impl<K> Matching<K> {
                 Either::Second(j) => (self.next, j),
             };
             let ((first_at, first), (second_at, second)) = (&sides.first[i], &sides.second[j]);
-            let pair = Pair {
-                key: &self.key,
-                first_at: *first_at,
-                second_at: *second_at,
-            };
+            let pair = Pair { key: &self.key, first_at: *first_at, second_at: *second_at };
             let at = (*first_at).max(*second_at);
             for value in function(pair, first, second) {
                 out.collect(at, value)?;
@@ -330,13 +309,7 @@ where
         if next == end {
             return Ok(true);
         }
-        let mut matching = Matching {
-            hash,
-            key,
-            position,
-            next,
-            end,
-        };
+        let mut matching = Matching { hash, key, position, next, end };
         let done = matching.emit(sides, &mut self.function, &mut self.budget, out)?;
         if !done {
             self.matching = Some(matching);
@@ -443,11 +416,7 @@ where
                 }
             }
         }
-        if rebuild {
-            self.rebuild_sweeps()
-        } else {
-            Ok(())
-        }
+        if rebuild { self.rebuild_sweeps() } else { Ok(()) }
     }
 
     fn state_parameters(&self) -> StateParameters {

@@ -49,11 +49,7 @@ pub struct KeyedBroadcastProcess<K, A, B, F: KeyedBroadcastProcessFunction<K, A,
 impl<K, A, B, F: KeyedBroadcastProcessFunction<K, A, B>> KeyedBroadcastProcess<K, A, B, F> {
     /// Creates the operator with the user's function.
     pub fn new(function: F) -> Self {
-        KeyedBroadcastProcess {
-            function,
-            runtime: KeyedRuntime::default(),
-            inputs: PhantomData,
-        }
+        KeyedBroadcastProcess { function, runtime: KeyedRuntime::default(), inputs: PhantomData }
     }
 
     /// Returns the keyed and the broadcast states that the function declared, or `None` before it
@@ -74,9 +70,8 @@ where
 
     fn open(&mut self, context: &mut OpenContext<'_>) -> Result {
         let function = &mut self.function;
-        self.runtime.open(context, |keyed, broadcast, context| {
-            function.open(keyed, broadcast, context)
-        })
+        self.runtime
+            .open(context, |keyed, broadcast, context| function.open(keyed, broadcast, context))
     }
 
     #[inline(always)]
@@ -100,18 +95,12 @@ where
     }
 
     fn watermark<C: Collector<F::Out>>(&mut self, at: Timestamp, out: &mut C) -> Result<Progress> {
-        if self.runtime.timers.advance(at) {
-            self.resume(out)
-        } else {
-            Ok(Progress::Forward)
-        }
+        if self.runtime.timers.advance(at) { self.resume(out) } else { Ok(Progress::Forward) }
     }
 
     fn resume<C: Collector<F::Out>>(&mut self, out: &mut C) -> Result<Progress> {
         let function = &mut self.function;
-        self.runtime.fire_event(out, |state, cx, at, out| {
-            function.on_timer(state, cx, at, out)
-        })
+        self.runtime.fire_event(out, |state, cx, at, out| function.on_timer(state, cx, at, out))
     }
 
     fn turn(&mut self, _now: Timestamp) -> Option<Signal> {
@@ -126,9 +115,7 @@ where
     fn timer<C: Collector<F::Out>>(&mut self, now: Timestamp, out: &mut C) -> Result {
         let function = &mut self.function;
         self.runtime
-            .fire_processing(now, out, |state, cx, at, out| {
-                function.on_timer(state, cx, at, out)
-            })
+            .fire_processing(now, out, |state, cx, at, out| function.on_timer(state, cx, at, out))
     }
 
     fn state(&mut self, state: &mut StateVisitor<'_>) -> Result {
@@ -223,11 +210,9 @@ mod tests {
     ) -> Result<OperatorHarness<Input, Lifted, Op>> {
         let op = KeyedBroadcastProcess::new(Sum { elements });
         attempt.lifted(op, |input| match input {
-            Either::First(value) => Either::First(Keyed {
-                hash: key_hash(&(value % 2)),
-                key: value % 2,
-                value,
-            }),
+            Either::First(value) => {
+                Either::First(Keyed { hash: key_hash(&(value % 2)), key: value % 2, value })
+            }
             Either::Second(factor) => Either::Second(factor),
         })
     }
@@ -250,9 +235,7 @@ mod tests {
     #[test]
     fn a_name_belongs_to_one_state_of_any_kind() {
         for name in ["sum", "factor"] {
-            let error = begin(Attempt::new(), name)
-                .err()
-                .expect("the name is taken");
+            let error = begin(Attempt::new(), name).err().expect("the name is taken");
             assert!(error.message().contains(&format!("'{name}'")), "{error}");
         }
     }

@@ -45,10 +45,7 @@ pub struct KeyedProcess<K, T, F: KeyedProcessFunction<K, T>> {
 impl<K, T, F: KeyedProcessFunction<K, T>> KeyedProcess<K, T, F> {
     /// Creates the operator with the user's function.
     pub fn new(function: F) -> Self {
-        KeyedProcess {
-            function,
-            runtime: KeyedRuntime::default(),
-        }
+        KeyedProcess { function, runtime: KeyedRuntime::default() }
     }
 
     /// Returns the states that the function declared, or `None` before it is open.
@@ -67,8 +64,7 @@ where
 
     fn open(&mut self, context: &mut OpenContext<'_>) -> Result {
         let function = &mut self.function;
-        self.runtime
-            .open(context, |keyed, _, context| function.open(keyed, context))
+        self.runtime.open(context, |keyed, _, context| function.open(keyed, context))
     }
 
     #[inline(always)]
@@ -84,18 +80,12 @@ where
     }
 
     fn watermark<C: Collector<F::Out>>(&mut self, at: Timestamp, out: &mut C) -> Result<Progress> {
-        if self.runtime.timers.advance(at) {
-            self.resume(out)
-        } else {
-            Ok(Progress::Forward)
-        }
+        if self.runtime.timers.advance(at) { self.resume(out) } else { Ok(Progress::Forward) }
     }
 
     fn resume<C: Collector<F::Out>>(&mut self, out: &mut C) -> Result<Progress> {
         let function = &mut self.function;
-        self.runtime.fire_event(out, |state, cx, at, out| {
-            function.on_timer(state, cx, at, out)
-        })
+        self.runtime.fire_event(out, |state, cx, at, out| function.on_timer(state, cx, at, out))
     }
 
     fn turn(&mut self, _now: Timestamp) -> Option<Signal> {
@@ -110,9 +100,7 @@ where
     fn timer<C: Collector<F::Out>>(&mut self, now: Timestamp, out: &mut C) -> Result {
         let function = &mut self.function;
         self.runtime
-            .fire_processing(now, out, |state, cx, at, out| {
-                function.on_timer(state, cx, at, out)
-            })
+            .fire_processing(now, out, |state, cx, at, out| function.on_timer(state, cx, at, out))
     }
 
     fn state(&mut self, state: &mut StateVisitor<'_>) -> Result {
@@ -222,12 +210,7 @@ mod tests {
     #[test]
     fn event_timers_fire_once_in_order_and_before_the_watermark() {
         use Do::{DeleteEvent, Event};
-        let mut h = harness([
-            (1, Event(30)),
-            (2, Event(10)),
-            (1, Event(30)),
-            (1, Event(20)),
-        ]);
+        let mut h = harness([(1, Event(30)), (2, Event(10)), (1, Event(30)), (1, Event(20))]);
         h.push(3, (1, DeleteEvent(20))).expect("obeys");
         assert_eq!(h.stats().timers.load(Relaxed), 2);
         h.watermark(9).expect("fires");
@@ -238,22 +221,14 @@ mod tests {
         assert_eq!(h.values(), []);
         assert_eq!(h.stats().timers.load(Relaxed), 0);
         h.push(91, (1, Event(5))).expect("obeys");
-        assert_eq!(
-            h.values(),
-            [],
-            "a timer for the past waits for the next watermark"
-        );
+        assert_eq!(h.values(), [], "a timer for the past waits for the next watermark");
         h.watermark(91).expect("fires");
         assert_eq!(h.values(), [(1, 5)]);
     }
 
     #[test]
     fn a_timer_may_set_the_next_one() {
-        let mut h = harness([
-            (1, Do::Event(100)),
-            (2, Do::Event(105)),
-            (3, Do::Event(200)),
-        ]);
+        let mut h = harness([(1, Do::Event(100)), (2, Do::Event(105)), (3, Do::Event(200))]);
         h.watermark(150).expect("fires");
         assert_eq!(h.values(), [(1, 100), (2, 105), (1, 110)]);
         h.watermark(205).expect("fires");
@@ -271,10 +246,7 @@ mod tests {
         assert_eq!(h.signals(), []);
         h.set_room(true);
         h.turn().expect("fires");
-        assert_eq!(
-            h.values(),
-            (0..1000).map(|k| (k, k as i64 * 2 + 1)).collect::<Vec<_>>()
-        );
+        assert_eq!(h.values(), (0..1000).map(|k| (k, k as i64 * 2 + 1)).collect::<Vec<_>>());
         assert_eq!(h.signals(), [Signal::Watermark(Timestamp(5000))]);
     }
 
@@ -289,11 +261,7 @@ mod tests {
     #[test]
     fn processing_timers_follow_the_clock() {
         use Do::{DeleteProcessing, Processing};
-        let mut h = harness([
-            (1, Processing(30)),
-            (2, Processing(100)),
-            (1, Processing(20)),
-        ]);
+        let mut h = harness([(1, Processing(30)), (2, Processing(100)), (1, Processing(20))]);
         h.push(3, (1, DeleteProcessing(20))).expect("obeys");
         h.watermark(1000).expect("fires nothing");
         h.advance(Duration::from_millis(30)).expect("fires");

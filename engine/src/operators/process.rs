@@ -76,11 +76,7 @@ impl<T: 'static, F: ProcessFunction<T>> Operator<T> for Process<T, F> {
         let Some((state, clock)) = &mut self.opened else {
             return Err(not_open());
         };
-        let cx = RecordContext {
-            timestamp,
-            watermark: self.watermark,
-            clock,
-        };
+        let cx = RecordContext { timestamp, watermark: self.watermark, clock };
         self.function.process(state, &cx, value, out)
     }
 
@@ -153,11 +149,8 @@ mod tests {
         fn open(&mut self, context: &mut OpenContext<'_>) -> Result<Self::State> {
             let subtask = u64::from(context.subtask());
             let states = context.operator_states();
-            let gathered = if self.union {
-                states.union("gathered")?
-            } else {
-                states.list("gathered")?
-            };
+            let gathered =
+                if self.union { states.union("gathered")? } else { states.list("gathered")? };
             gathered.add(1_000 + subtask);
             Ok(gathered)
         }
@@ -191,9 +184,7 @@ mod tests {
         let emitted = (0..parallelism).map(|me| {
             let attempt = Attempt::new().subtask(me, parallelism);
             let restored = attempt.restored(saved.clone());
-            let mut h = restored
-                .plain(Process::new(Gather { union }))
-                .expect("restores");
+            let mut h = restored.plain(Process::new(Gather { union })).expect("restores");
             h.push(0, 0).expect("emits");
             h.values().concat()
         });

@@ -27,11 +27,7 @@ impl<T, F: Clone> Clone for Quarantine<T, F> {
 impl<T, F> Quarantine<T, F> {
     /// Creates the operator with the user's function.
     pub fn new(tag: SideOutput<DeadLetter<T>>, function: F) -> Self {
-        Quarantine {
-            function,
-            tag,
-            letters: DeadLetterOutput::default(),
-        }
+        Quarantine { function, tag, letters: DeadLetterOutput::default() }
     }
 }
 
@@ -85,11 +81,7 @@ mod tests {
             harness.push(1, n).expect("the job goes on");
         }
         assert_eq!(harness.values(), [25, 20]);
-        let letters: Vec<_> = letters
-            .drain()
-            .into_iter()
-            .map(|(_, letter)| letter)
-            .collect();
+        let letters: Vec<_> = letters.drain().into_iter().map(|(_, letter)| letter).collect();
         assert_eq!((letters[0].record, letters[1].record), (0, 7));
         assert!(letters[0].reason.contains("divide by zero"), "{letters:?}");
         assert_eq!(letters[1].reason, "seven");

@@ -16,20 +16,14 @@ pub struct Reduce<K, T, F> {
 
 impl<K, T, F: Clone> Clone for Reduce<K, T, F> {
     fn clone(&self) -> Self {
-        Reduce {
-            combine: self.combine.clone(),
-            values: BackedTable::default(),
-        }
+        Reduce { combine: self.combine.clone(), values: BackedTable::default() }
     }
 }
 
 impl<K, T, F> Reduce<K, T, F> {
     /// Creates the operator with the user's function.
     pub fn new(combine: F) -> Self {
-        Reduce {
-            combine,
-            values: BackedTable::default(),
-        }
+        Reduce { combine, values: BackedTable::default() }
     }
 }
 

@@ -224,8 +224,7 @@ impl<T: Record + Clone, W: Work<T>> Operator<T> for Buffered<T, W> {
     fn room(&self) -> bool {
         // Input stops early, as a batch may bring more records than there is room for.
         let most = |limits: StageLimits| f64::from(limits.buffer) * limits.trigger;
-        self.limits
-            .is_none_or(|limits| (self.held as f64) < most(limits).max(1.0))
+        self.limits.is_none_or(|limits| (self.held as f64) < most(limits).max(1.0))
     }
 
     fn awaits(&self) -> bool {

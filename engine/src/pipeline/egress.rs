@@ -51,13 +51,8 @@ impl<T> AsyncEgress<T> {
         AsyncEgress {
             attempts: 3,
             delays: (Duration::from_millis(100), Duration::from_secs(2)),
-            calls: AsyncSettings::unordered()
-                .capacity(CALLS)
-                .timeout(Duration::from_secs(5)),
-            limits: StageLimits {
-                buffer: CALLS as u32,
-                ..StageLimits::of(StageKind::AsyncEgress)
-            },
+            calls: AsyncSettings::unordered().capacity(CALLS).timeout(Duration::from_secs(5)),
+            limits: StageLimits { buffer: CALLS as u32, ..StageLimits::of(StageKind::AsyncEgress) },
         }
     }
 

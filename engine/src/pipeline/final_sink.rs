@@ -48,10 +48,7 @@ impl FinalSink {
         FinalSink {
             acknowledged: true,
             timeout: Duration::from_secs(10),
-            limits: StageLimits {
-                buffer: 1000,
-                ..StageLimits::of(StageKind::FinalSink)
-            },
+            limits: StageLimits { buffer: 1000, ..StageLimits::of(StageKind::FinalSink) },
         }
     }
 
@@ -128,12 +125,7 @@ impl<T: 'static, S: Sink<T>> Sink<T> for Acknowledged<S> {
     fn open(&self, context: &mut OpenContext<'_>) -> Result<Self::Writer> {
         let writer = self.sink.open(context)?;
         let member = StageMember::join(context, self.settings.limits);
-        Ok(AcknowledgedWriter::new(
-            writer,
-            self.settings.clone(),
-            member,
-            context.clock(),
-        ))
+        Ok(AcknowledgedWriter::new(writer, self.settings.clone(), member, context.clock()))
     }
 
     fn state_parameters(&self) -> StateParameters {
@@ -197,12 +189,7 @@ impl<W> AcknowledgedWriter<W> {
             } else if !self.is_silent && since.until(now) > self.settings.timeout {
                 self.is_silent = true;
                 let (sink, pending) = (self.member.name(), self.pending);
-                tracing::warn!(
-                    sink,
-                    pending,
-                    "no acknowledgement for {:?}",
-                    since.until(now)
-                );
+                tracing::warn!(sink, pending, "no acknowledgement for {:?}", since.until(now));
             }
             if self.is_silent {
                 self.accounts.failed += 1;

@@ -86,11 +86,7 @@ pub(super) struct GatewayWork {
 
 impl GatewayWork {
     pub(super) fn new(settings: Gateway) -> Self {
-        GatewayWork {
-            settings,
-            limiter: None,
-            slow: None,
-        }
+        GatewayWork { settings, limiter: None, slow: None }
     }
 }
 
@@ -98,12 +94,7 @@ impl<T: 'static> Work<T> for GatewayWork {
     type Out = T;
 
     fn limits(&self, name: &str) -> Result<StageLimits> {
-        let Gateway {
-            rate,
-            at_once,
-            limits,
-            ..
-        } = &self.settings;
+        let Gateway { rate, at_once, limits, .. } = &self.settings;
         check_limit(name, "max_requests_per_second", *rate)?;
         check_limit(name, "max_concurrent_requests", *at_once as f64)?;
         check_limit(name, "max_queue_size", f64::from(limits.buffer))?;
@@ -121,12 +112,7 @@ impl<T: 'static> Work<T> for GatewayWork {
 
     fn allowance(&mut self, now: Timestamp, emitted: u64) -> (usize, Duration) {
         let rate = self.settings.rate;
-        let fresh = || {
-            (
-                now,
-                RateLimiter::new(rate, Duration::ZERO, emitted).prompt(),
-            )
-        };
+        let fresh = || (now, RateLimiter::new(rate, Duration::ZERO, emitted).prompt());
         let (start, limiter) = self.limiter.get_or_insert_with(fresh);
         let allowed = limiter.allowance(start.until(now), emitted);
         (allowed, limiter.pause())

@@ -168,8 +168,7 @@ where
         match (self.validate)(&record) {
             Ok(()) => Ok(Some((self.prepare)(record))),
             Err(reason) if self.invalid.is_connected() => {
-                self.invalid
-                    .add(record, at, None, (format!("validation: {reason}"), 1));
+                self.invalid.add(record, at, None, (format!("validation: {reason}"), 1));
                 Ok(None)
             }
             Err(reason) => Err(Error::user(format_args!(

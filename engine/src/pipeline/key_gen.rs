@@ -113,13 +113,7 @@ impl<K, F: Clone> Clone for KeyGenWork<K, F> {
 
 impl<K, F> KeyGenWork<K, F> {
     pub(super) fn new(settings: KeyGen, select: F) -> Self {
-        KeyGenWork {
-            settings,
-            select,
-            counts: Vec::new(),
-            counters: Vec::new(),
-            key: PhantomData,
-        }
+        KeyGenWork { settings, select, counts: Vec::new(), counters: Vec::new(), key: PhantomData }
     }
 
     fn partition(&mut self, hash: u64) -> usize {
@@ -128,15 +122,9 @@ impl<K, F> KeyGenWork<K, F> {
             return by_hash;
         }
         let numbered = || self.counts.iter().copied().enumerate();
-        let (least, fewest) = numbered()
-            .min_by_key(|(_, count)| *count)
-            .unwrap_or((by_hash, 0));
+        let (least, fewest) = numbered().min_by_key(|(_, count)| *count).unwrap_or((by_hash, 0));
         // Only records of a full partition go elsewhere.
-        if self.counts[by_hash] - fewest > self.settings.imbalance {
-            least
-        } else {
-            by_hash
-        }
+        if self.counts[by_hash] - fewest > self.settings.imbalance { least } else { by_hash }
     }
 }
 
@@ -169,10 +157,6 @@ where
         let partition = self.partition(key_hash(&key));
         self.counts[partition] += 1;
         self.counters[partition].add(1);
-        Ok(Some(KeyedRecord {
-            key,
-            partition: partition as u32,
-            value,
-        }))
+        Ok(Some(KeyedRecord { key, partition: partition as u32, value }))
     }
 }

@@ -74,8 +74,7 @@ pub trait PipelineStages<T: 'static>: Sized {
     where
         T: Record + Clone,
     {
-        self.stream()
-            .install("gateway", Buffered::new(GatewayWork::new(settings)))
+        self.stream().install("gateway", Buffered::new(GatewayWork::new(settings)))
     }
 
     /// Gives each record a key and a partition, and sends it to the subtask of its partition.
@@ -92,9 +91,7 @@ pub trait PipelineStages<T: 'static>: Sized {
         K: Key + Send,
         F: Fn(&T) -> K + Clone + Send + 'static,
     {
-        let keyed = self
-            .stream()
-            .install("key_gen", Buffered::new(KeyGenWork::new(settings, key)));
+        let keyed = self.stream().install("key_gen", Buffered::new(KeyGenWork::new(settings, key)));
         keyed.partition_custom(|record, _| record.partition)
     }
 
@@ -138,8 +135,7 @@ pub trait PipelineStages<T: 'static>: Sized {
                 Ok::<_, E>(EgressResult { value, attempt })
             }
         };
-        self.stream()
-            .install("async_egress", AsyncMap::new(settings.calls(), call))
+        self.stream().install("async_egress", AsyncMap::new(settings.calls(), call))
     }
 
     /// Ends the stream in a sink, with a limit of records that are not acknowledged.

@@ -26,9 +26,7 @@ fn a_gateway_lets_its_rate_pass_and_keeps_the_order() {
         let (mut sent, mut emitted) = (0, Vec::new());
         for _ in 0..10_000 {
             while harness.has_room() {
-                harness
-                    .push(sent, sent as u64)
-                    .expect("it takes the record");
+                harness.push(sent, sent as u64).expect("it takes the record");
                 sent += 1;
             }
             harness.advance(MILLISECOND).expect("time passes");
@@ -52,13 +50,8 @@ fn watermarks_wait_for_their_records_and_the_queue_is_part_of_checkpoints() {
     assert_eq!(harness.values(), [0]);
     let saved = harness.save().expect("a snapshot");
     let queue = saved.states.iter().find(|state| state.name == "queue");
-    assert!(
-        queue.is_some_and(|queue| queue.data.bytes() > 0),
-        "{saved:?}"
-    );
-    harness
-        .advance(Duration::from_secs(1))
-        .expect("two more pass");
+    assert!(queue.is_some_and(|queue| queue.data.bytes() > 0), "{saved:?}");
+    harness.advance(Duration::from_secs(1)).expect("two more pass");
     for _ in 0..10 {
         harness.advance(10 * MILLISECOND).expect("the others pass");
     }
@@ -70,22 +63,10 @@ fn watermarks_wait_for_their_records_and_the_queue_is_part_of_checkpoints() {
 #[test]
 fn limits_that_let_nothing_pass_are_refused_by_name() {
     for (settings, name) in [
-        (
-            Gateway::new().max_requests_per_second(0.0),
-            "max_requests_per_second",
-        ),
-        (
-            Gateway::new().max_requests_per_second(-5.0),
-            "max_requests_per_second",
-        ),
-        (
-            Gateway::new().max_requests_per_second(f64::NAN),
-            "max_requests_per_second",
-        ),
-        (
-            Gateway::new().max_concurrent_requests(0),
-            "max_concurrent_requests",
-        ),
+        (Gateway::new().max_requests_per_second(0.0), "max_requests_per_second"),
+        (Gateway::new().max_requests_per_second(-5.0), "max_requests_per_second"),
+        (Gateway::new().max_requests_per_second(f64::NAN), "max_requests_per_second"),
+        (Gateway::new().max_concurrent_requests(0), "max_concurrent_requests"),
         (Gateway::new().max_queue_size(0), "max_queue_size"),
     ] {
         let work = GatewayWork::new(settings);
@@ -98,13 +79,8 @@ fn limits_that_let_nothing_pass_are_refused_by_name() {
 #[test]
 fn a_hot_key_spreads_only_if_the_load_counts() {
     for (aware, least) in [(true, 900), (false, 10)] {
-        let settings = KeyGen::new()
-            .load_aware(aware)
-            .load_imbalance_threshold(100);
-        let work = KeyGenWork::new(
-            settings,
-            |n: &u64| if n.is_multiple_of(100) { *n } else { 7 },
-        );
+        let settings = KeyGen::new().load_aware(aware).load_imbalance_threshold(100);
+        let work = KeyGenWork::new(settings, |n: &u64| if n.is_multiple_of(100) { *n } else { 7 });
         let mut harness = OperatorHarness::new(Buffered::new(work));
         let mut counts = [0_u32; 10];
         for n in 0..10_000 {

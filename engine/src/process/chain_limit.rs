@@ -28,12 +28,7 @@ pub(crate) struct ChainLimit {
 
 impl Default for ChainLimit {
     fn default() -> Self {
-        ChainLimit {
-            fewest: usize::MAX,
-            fired: 0,
-            latest: Timestamp::MIN,
-            most_steps: MAX_STEPS,
-        }
+        ChainLimit { fewest: usize::MAX, fired: 0, latest: Timestamp::MIN, most_steps: MAX_STEPS }
     }
 }
 
@@ -41,18 +36,12 @@ impl ChainLimit {
     /// Creates a limit of `most_steps` for a single chain.
     #[cfg(test)]
     pub(crate) fn of_steps(most_steps: usize) -> Self {
-        ChainLimit {
-            most_steps,
-            ..ChainLimit::default()
-        }
+        ChainLimit { most_steps, ..ChainLimit::default() }
     }
 
     /// Starts the count again, because event time has moved.
     pub(crate) fn begin(&mut self) {
-        *self = ChainLimit {
-            most_steps: self.most_steps,
-            ..ChainLimit::default()
-        };
+        *self = ChainLimit { most_steps: self.most_steps, ..ChainLimit::default() };
     }
 
     /// Counts a timer for `at` that has fired, while `set` others are set. Fails if the timers are endless.
@@ -137,9 +126,6 @@ mod tests {
         }
         let mut again = (0..20).map(|_| limit.fired(Timestamp(7), now, 1));
         let error = again.find_map(Result::err).expect("it is endless");
-        assert!(
-            error.message().contains("a time that has passed"),
-            "{error}"
-        );
+        assert!(error.message().contains("a time that has passed"), "{error}");
     }
 }

@@ -94,11 +94,7 @@ impl<K: Key> TimerService<K> {
 
     /// Returns the context of a record without a key.
     pub(crate) fn record(&self, timestamp: Timestamp) -> RecordContext<'_> {
-        RecordContext {
-            timestamp,
-            watermark: self.watermark,
-            clock: &self.clock,
-        }
+        RecordContext { timestamp, watermark: self.watermark, clock: &self.clock }
     }
 
     /// Sets the watermark. Returns `true` if event timers must fire.
@@ -193,9 +189,7 @@ impl<K: Key> TimerService<K> {
         let before = std::mem::replace(&mut self.published, now);
         if now != before {
             // The sum wraps, so a negative difference lowers it.
-            self.stats
-                .timers
-                .fetch_add(now.wrapping_sub(before), Relaxed);
+            self.stats.timers.fetch_add(now.wrapping_sub(before), Relaxed);
         }
     }
 }

@@ -15,11 +15,7 @@ pub struct RecoveryContext<'a> {
 impl<'a> RecoveryContext<'a> {
     /// Creates the context for a sink of a job.
     pub fn new(job: &'a JobGraph, operator: OperatorId, from: Option<&'a RestoredJob>) -> Self {
-        RecoveryContext {
-            job,
-            operator,
-            from,
-        }
+        RecoveryContext { job, operator, from }
     }
 
     /// Returns the sink's stable id.

@@ -107,17 +107,13 @@ impl<T, W: SinkWriter<T>> SinkStage<T, W> {
         let mark = HookMark::new(&self.name);
         let result = hook(writer);
         mark.disarm();
-        result
-            .map(Some)
-            .map_err(|error| self.named(error).without_record())
+        result.map(Some).map_err(|error| self.named(error).without_record())
     }
 
     /// Returns `true` if the writer is full. It can't be while a barrier is on its way: that would wait behind the records
     /// for ever.
     fn waits_for_commit(&self) -> bool {
-        self.writer
-            .as_ref()
-            .is_some_and(SinkWriter::needs_checkpoint)
+        self.writer.as_ref().is_some_and(SinkWriter::needs_checkpoint)
             && !self.participant.expects_barrier(self.epochs.last_barrier)
     }
 
@@ -183,9 +179,7 @@ impl<T, W: SinkWriter<T>> SinkStage<T, W> {
         let Some(writer) = &mut self.writer else {
             return Ok(None);
         };
-        let Epochs {
-            commits, stored, ..
-        } = &self.epochs;
+        let Epochs { commits, stored, .. } = &self.epochs;
         let covered: Vec<&[u8]> = commits.covered(id).collect();
         let mark = PanicMark::new(&self.name);
         let files = match writer.two_phase() {
@@ -353,9 +347,7 @@ impl<T, W: SinkWriter<T>> Stage for SinkStage<T, W> {
     }
 
     fn finished(&self) -> bool {
-        self.writer
-            .as_ref()
-            .is_none_or(|writer| self.ended && writer.closed())
+        self.writer.as_ref().is_none_or(|writer| self.ended && writer.closed())
     }
 
     fn committed(&mut self) -> Result<bool> {

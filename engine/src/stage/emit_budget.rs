@@ -23,10 +23,7 @@ impl Default for EmitBudget {
 impl EmitBudget {
     /// Creates a full budget of `records`.
     pub(crate) fn new(records: u32) -> Self {
-        EmitBudget {
-            left: records,
-            full: records,
-        }
+        EmitBudget { left: records, full: records }
     }
 
     /// Returns `true` if another record may be emitted now, and counts it.

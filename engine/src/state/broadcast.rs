@@ -70,10 +70,7 @@ impl BroadcastStates {
 
     /// Declares a map of which every subtask has a full copy.
     pub fn map<K: Key, V: StateValue>(&mut self, name: &str) -> Result<BroadcastState<K, V>> {
-        let table = Rc::new(Table {
-            name: name.to_owned(),
-            entries: RefCell::default(),
-        });
+        let table = Rc::new(Table { name: name.to_owned(), entries: RefCell::default() });
         self.0.enter(table.clone())?;
         Ok(BroadcastState(table))
     }
@@ -143,10 +140,7 @@ impl<K: Hash + Eq, V> BroadcastState<K, V> {
 
     /// Stores an entry and returns the previous value.
     pub fn insert(&self, _cx: &BroadcastContext<'_>, entry: K, value: V) -> Option<V> {
-        self.0
-            .entries
-            .borrow_mut()
-            .insert(key_hash(&entry), entry, value)
+        self.0.entries.borrow_mut().insert(key_hash(&entry), entry, value)
     }
 
     /// Changes an entry and returns the result of `change`. A missing entry starts as the default. `change` must not
@@ -161,12 +155,7 @@ impl<K: Hash + Eq, V> BroadcastState<K, V> {
         V: Default,
     {
         let hash = key_hash(&entry);
-        change(
-            self.0
-                .entries
-                .borrow_mut()
-                .get_or_insert_with(hash, entry, V::default),
-        )
+        change(self.0.entries.borrow_mut().get_or_insert_with(hash, entry, V::default))
     }
 
     /// Removes an entry and returns its value.

@@ -18,10 +18,7 @@ pub struct ReducingState<K, V: StateValue, L: Lifetime = Forever> {
 
 impl<K, V: StateValue, L: Lifetime> Clone for ReducingState<K, V, L> {
     fn clone(&self) -> Self {
-        ReducingState {
-            table: self.table.clone(),
-            reduce: self.reduce,
-        }
+        ReducingState { table: self.table.clone(), reduce: self.reduce }
     }
 }
 
@@ -45,11 +42,7 @@ where
 {
     fn clone(&self) -> Self {
         let (table, aggregator) = (self.table.clone(), self.aggregator.clone());
-        AggregatingState {
-            table,
-            aggregator,
-            input: PhantomData,
-        }
+        AggregatingState { table, aggregator, input: PhantomData }
     }
 }
 
@@ -87,11 +80,7 @@ impl<K: Key> KeyedStates<K> {
         A::Acc: StateValue,
     {
         let table = self.declare("aggregating", name, Forever)?;
-        Ok(AggregatingState {
-            table,
-            aggregator,
-            input: PhantomData,
-        })
+        Ok(AggregatingState { table, aggregator, input: PhantomData })
     }
 
     /// Declares an aggregating state that expires; see [`KeyedStates::aggregating`].
@@ -107,11 +96,7 @@ impl<K: Key> KeyedStates<K> {
     {
         let life = self.expiring(ttl);
         let table = self.declare("aggregating", name, life)?;
-        Ok(AggregatingState {
-            table,
-            aggregator,
-            input: PhantomData,
-        })
+        Ok(AggregatingState { table, aggregator, input: PhantomData })
     }
 }
 
@@ -168,17 +153,12 @@ where
     #[inline(always)]
     pub fn add(&self, cx: &impl KeyScope<K>, record: T) {
         let aggregator = &self.aggregator;
-        self.table.update(
-            cx,
-            || aggregator.create(),
-            |acc| aggregator.add(acc, record),
-        );
+        self.table.update(cx, || aggregator.create(), |acc| aggregator.add(acc, record));
     }
 
     /// Returns the result of the current key's records, if there are any.
     pub fn get(&self, cx: &impl KeyScope<K>) -> Option<A::Out> {
-        self.table
-            .read_value(cx, |acc| acc.map(|acc| self.aggregator.result(acc)))
+        self.table.read_value(cx, |acc| acc.map(|acc| self.aggregator.result(acc)))
     }
 
     /// Removes the current key's accumulator and returns its result.
@@ -204,17 +184,12 @@ mod tests {
     #[test]
     fn reducing_keeps_one_value_a_key() {
         let mut states = KeyedStates::new("combining", Clock::System);
-        let highest = states
-            .reducing("highest", |a: &u32, b| b.max(*a))
-            .expect("a first state");
+        let highest = states.reducing("highest", |a: &u32, b| b.max(*a)).expect("a first state");
         let (a, b) = (At::new('a'), At::new('b'));
         for (at, value) in [(&a, 3), (&b, 1), (&a, 7), (&a, 5)] {
             highest.add(at, value);
         }
-        assert_eq!(
-            (highest.get(&a), highest.take(&b), highest.get(&b)),
-            (Some(7), Some(1), None)
-        );
+        assert_eq!((highest.get(&a), highest.take(&b), highest.get(&b)), (Some(7), Some(1), None));
         highest.clear(&a);
         assert!(states.tables().all(|t| t.is_empty()));
     }
@@ -227,10 +202,7 @@ mod tests {
         for at in [&a, &b, &a] {
             count.add(at, 'r');
         }
-        assert_eq!(
-            (count.get(&a), count.take(&b), count.get(&b)),
-            (Some(2), Some(1), None)
-        );
+        assert_eq!((count.get(&a), count.take(&b), count.get(&b)), (Some(2), Some(1), None));
         count.clear(&a);
         assert!(states.tables().all(|t| t.is_empty()));
     }

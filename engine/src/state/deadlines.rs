@@ -20,10 +20,7 @@ pub(crate) struct SpilledDeadlines<K> {
 
 impl<K> Default for SpilledDeadlines<K> {
     fn default() -> Self {
-        SpilledDeadlines {
-            queue: TimerQueue::default(),
-            restored: false,
-        }
+        SpilledDeadlines { queue: TimerQueue::default(), restored: false }
     }
 }
 

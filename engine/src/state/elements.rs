@@ -97,11 +97,8 @@ impl OperatorStates {
                 "two states without keys are named '{name}'; give each state its own name"
             )));
         }
-        let elements = Rc::new(Elements {
-            name: name.to_owned(),
-            mode,
-            elements: RefCell::default(),
-        });
+        let elements =
+            Rc::new(Elements { name: name.to_owned(), mode, elements: RefCell::default() });
         self.0.push(elements.clone());
         Ok(ElementsState(elements))
     }

@@ -15,9 +15,7 @@ use crate::time::Timestamp;
 const KEY_GROUPS: u32 = 8;
 
 fn save(tracking: Tracking, mut visit: impl FnMut(&mut StateVisitor<'_>)) -> OperatorSnapshot {
-    let mut builder = SnapshotBuilder::new(KEY_GROUPS)
-        .incremental(true)
-        .tracking(tracking);
+    let mut builder = SnapshotBuilder::new(KEY_GROUPS).incremental(true).tracking(tracking);
     visit(&mut StateVisitor::start_snapshot(&mut builder));
     while !builder.complete() {
         visit(&mut StateVisitor::save(&mut builder, 100));
@@ -47,27 +45,17 @@ fn a_nested_read_works_while_changes_are_tracked() {
 
 fn spilled_deadlines() -> SpilledDeadlines<u64> {
     let spill = MemorySpill::new(100).sharing_files(true);
-    let mut open = |_: &str| {
-        Ok((
-            KEY_GROUPS,
-            spill.open("", "", KEY_GROUPS)?,
-            spill.memory().claim(),
-        ))
-    };
+    let mut open =
+        |_: &str| Ok((KEY_GROUPS, spill.open("", "", KEY_GROUPS)?, spill.memory().claim()));
 
     let mut deadlines = SpilledDeadlines::default();
-    deadlines
-        .state(&mut StateVisitor::spill(&mut open), "due")
-        .unwrap();
+    deadlines.state(&mut StateVisitor::spill(&mut open), "due").unwrap();
     deadlines
 }
 
 #[test]
 fn deadlines_are_rebuilt_unless_every_old_subtask_has_saved_its_own() {
-    for (other, expected) in [
-        (spilled_deadlines(), false),
-        (SpilledDeadlines::default(), true),
-    ] {
+    for (other, expected) in [(spilled_deadlines(), false), (SpilledDeadlines::default(), true)] {
         let mut first = spilled_deadlines();
         first.push(5, key_hash(&1_u64), &1).unwrap();
         let images = [first, other].map(|mut deadlines| {

@@ -75,9 +75,7 @@ impl<K: Key, V: StateValue, L: Lifetime> ListState<K, V, L> {
     #[inline(always)]
     pub fn add(&self, cx: &impl KeyScope<K>, element: V) {
         let life = &self.0.life;
-        self.0.change(cx, ListEntry::default, |l| {
-            life.push(&mut l.0, element, None)
-        });
+        self.0.change(cx, ListEntry::default, |l| life.push(&mut l.0, element, None));
     }
 
     /// Replaces the current key's list.

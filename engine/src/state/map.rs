@@ -194,16 +194,10 @@ mod tests {
         let mut states = KeyedStates::new("maps", Clock::System);
         let map = states.map::<u8, u32>("map").expect("a first state");
         let (a, b) = (At::new('a'), At::new('b'));
-        assert_eq!(
-            (map.insert(&a, 1, 10), map.insert(&a, 1, 11)),
-            (None, Some(10))
-        );
+        assert_eq!((map.insert(&a, 1, 10), map.insert(&a, 1, 11)), (None, Some(10)));
         map.update(&a, 2, |n| *n += 5);
         map.update(&b, 2, |n| *n += 7);
-        assert_eq!(
-            (map.get(&a, &2), map.get(&b, &2), map.len(&a)),
-            (Some(5), Some(7), 2)
-        );
+        assert_eq!((map.get(&a, &2), map.get(&b, &2), map.len(&a)), (Some(5), Some(7), 2));
         let mut sum = 0;
         map.for_each(&a, |_, n| sum += n);
         assert_eq!(sum, 16);

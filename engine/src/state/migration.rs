@@ -125,11 +125,7 @@ impl<V: StateValue> StateFormat<V> {
 
     /// Reads the next element, and the time at which its life began if that was saved.
     pub fn element(&self, entries: &mut Entries<'_>) -> Result<(Option<Timestamp>, V)> {
-        let since = if self.stamped {
-            Some(entries.read::<Timestamp>()?)
-        } else {
-            None
-        };
+        let since = if self.stamped { Some(entries.read::<Timestamp>()?) } else { None };
         let convert = self.migration.as_ref().map(|m| m.convert.downcast_ref());
         let value = match convert {
             Some(Some(Convert(convert))) => convert(entries)?,
@@ -143,9 +139,5 @@ impl<V: StateValue> StateFormat<V> {
 
 /// Returns the name under which an element is saved.
 pub(super) fn element_name(element: &str, expires: bool) -> String {
-    if expires {
-        format!("expiring {element}")
-    } else {
-        element.to_owned()
-    }
+    if expires { format!("expiring {element}") } else { element.to_owned() }
 }

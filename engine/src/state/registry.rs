@@ -65,11 +65,7 @@ pub(super) struct Declared {
 impl Declared {
     /// Creates an empty registry for the operator of this name.
     pub(super) fn new(operator: String) -> Self {
-        Declared {
-            operator,
-            tables: Vec::new(),
-            migrations: Migrations::default(),
-        }
+        Declared { operator, tables: Vec::new(), migrations: Migrations::default() }
     }
 
     /// Adds a state. A second state of the same name is an error.
@@ -188,10 +184,7 @@ impl<K: Key> KeyedStates<K> {
     /// Returns the time at which to call [`KeyedStates::sweep`], if anything can expire.
     #[inline]
     pub fn next_sweep(&self) -> Option<Timestamp> {
-        let due = self
-            .expiring
-            .iter()
-            .filter_map(|table| table.next_expiry_scan());
+        let due = self.expiring.iter().filter_map(|table| table.next_expiry_scan());
         due.min()
     }
 
@@ -238,17 +231,8 @@ mod tests {
         let error = states.value::<u8>("sum").err().expect("the name is taken");
         assert_eq!(error.operator(), Some("totals"));
         assert!(error.message().contains("'sum'"), "{error}");
-        let known: Vec<_> = states
-            .tables()
-            .map(|t| (t.name(), t.kind(), t.type_name()))
-            .collect();
-        assert_eq!(
-            known,
-            [
-                ("sum", "value", "i64"),
-                ("last", "value", "alloc::string::String")
-            ]
-        );
+        let known: Vec<_> = states.tables().map(|t| (t.name(), t.kind(), t.type_name())).collect();
+        assert_eq!(known, [("sum", "value", "i64"), ("last", "value", "alloc::string::String")]);
         assert!(states.tables().all(StateTable::is_empty));
     }
 }

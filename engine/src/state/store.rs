@@ -85,16 +85,12 @@ impl<K: Key, C: StateEntry> Table<K, C> {
 
     #[inline(always)]
     fn entries(&self) -> Ref<'_, BackedTable<K, C>> {
-        self.entries
-            .try_borrow()
-            .unwrap_or_else(|_| nested_access(&self.name))
+        self.entries.try_borrow().unwrap_or_else(|_| nested_access(&self.name))
     }
 
     #[inline(always)]
     fn entries_mut(&self) -> RefMut<'_, BackedTable<K, C>> {
-        self.entries
-            .try_borrow_mut()
-            .unwrap_or_else(|_| nested_access(&self.name))
+        self.entries.try_borrow_mut().unwrap_or_else(|_| nested_access(&self.name))
     }
 
     /// Calls `look` with the current key's entry.
@@ -123,11 +119,7 @@ impl<K: Key, C: StateEntry> Table<K, C> {
         if let Some(entry) = unwrap_or_unwind(entries.get_mut(hash, key)) {
             return change(entry);
         }
-        change(unwrap_or_unwind(entries.insert_new(
-            hash,
-            key.clone(),
-            make(),
-        )))
+        change(unwrap_or_unwind(entries.insert_new(hash, key.clone(), make())))
     }
 
     /// Adds a value to the current key's entry, or creates the entry from it.
@@ -207,9 +199,7 @@ impl<K: Key, V: StateValue, L: Lifetime> Table<K, ValueEntry<V, L>> {
     pub fn read_value<R>(&self, scope: &impl KeyScope<K>, look: impl FnOnce(Option<&V>) -> R) -> R {
         let life = &self.life;
         if !self.renews_on_read() {
-            return self.read(scope, |entry| {
-                look(entry.and_then(|entry| life.live(&entry.0)))
-            });
+            return self.read(scope, |entry| look(entry.and_then(|entry| life.live(&entry.0))));
         }
         // Otherwise `renew` would bring an expired value back to life.
         self.prune(scope);
@@ -235,11 +225,7 @@ impl<K: Key, V: StateValue, L: Lifetime> Table<K, ValueEntry<V, L>> {
 impl<K: Key, C: StateEntry> Table<K, C> {
     /// Takes one step of the expiry scan in memory.
     fn scan_memory(&self, from: ExpiryScan) -> ExpiryScan {
-        let ExpiryScan {
-            mut bucket,
-            mut slot,
-            ..
-        } = from;
+        let ExpiryScan { mut bucket, mut slot, .. } = from;
         let mut left = SWEPT_AT_ONCE;
         while left > 0 {
             let entries = self.entries.borrow();
@@ -262,20 +248,13 @@ impl<K: Key, C: StateEntry> Table<K, C> {
             };
             // An entry costs at least one visit, even if it has shrunk and no slots are left to check.
             left -= looked_at.len().clamp(1, left);
-            (bucket, slot) = if looked_at.end >= slots {
-                (bucket + 1, 0)
-            } else {
-                (bucket, looked_at.end)
-            };
+            (bucket, slot) =
+                if looked_at.end >= slots { (bucket + 1, 0) } else { (bucket, looked_at.end) };
             if let Some(key) = expired {
                 self.clean(key_hash(&key), &key, looked_at);
             }
         }
-        ExpiryScan {
-            bucket,
-            slot,
-            ..from
-        }
+        ExpiryScan { bucket, slot, ..from }
     }
 }
 
@@ -284,11 +263,7 @@ impl<K: Key, C: StateEntry> Table<K, C> {
     /// scan would slow down while it removes entries.
     fn spilled_in_this_pass(&self) -> u64 {
         let now = self.entries.borrow_mut().estimate();
-        if self.swept.borrow().is_empty() {
-            now
-        } else {
-            now.max(self.sweep.get().spilled)
-        }
+        if self.swept.borrow().is_empty() { now } else { now.max(self.sweep.get().spilled) }
     }
 
     /// Takes one step of the expiry scan among spilled entries.
@@ -356,11 +331,8 @@ impl<K: Key, C: StateEntry> StateTable for Table<K, C> {
 
     fn remove_expired(&self, now: Timestamp) {
         if self.next_expiry_scan().is_some_and(|at| at <= now) {
-            let from = ExpiryScan {
-                last: now,
-                spilled: self.spilled_in_this_pass(),
-                ..self.sweep.get()
-            };
+            let from =
+                ExpiryScan { last: now, spilled: self.spilled_in_this_pass(), ..self.sweep.get() };
             self.sweep.set(self.scan_memory(from));
             if self.entries.borrow().has_spilled() {
                 unwrap_or_unwind(self.scan_spilled());

@@ -28,20 +28,14 @@ pub struct KeyTable<K, V> {
 
 impl<K, V> Default for KeyTable<K, V> {
     fn default() -> Self {
-        KeyTable {
-            entries: Table::new_in(HugePages),
-            frozen: None,
-        }
+        KeyTable { entries: Table::new_in(HugePages), frozen: None }
     }
 }
 
 impl<K: Clone, V: Clone> Clone for KeyTable<K, V> {
     /// Copies the entries, but not the snapshot in progress.
     fn clone(&self) -> Self {
-        KeyTable {
-            entries: self.entries.clone(),
-            frozen: None,
-        }
+        KeyTable { entries: self.entries.clone(), frozen: None }
     }
 }
 
@@ -55,10 +49,7 @@ impl<K: fmt::Debug, V: fmt::Debug> fmt::Debug for KeyTable<K, V> {
 impl<K: Hash + Eq, V> KeyTable<K, V> {
     /// Creates an empty table with room for `capacity` keys.
     pub fn with_capacity(capacity: usize) -> Self {
-        KeyTable {
-            entries: Table::with_capacity_in(capacity, HugePages),
-            frozen: None,
-        }
+        KeyTable { entries: Table::with_capacity_in(capacity, HugePages), frozen: None }
     }
 
     /// Returns the value of a key.
@@ -73,9 +64,7 @@ impl<K: Hash + Eq, V> KeyTable<K, V> {
         if self.frozen.is_some() {
             return self.get_mut_frozen(hash, key);
         }
-        self.entries
-            .find_mut(hash, |(k, _)| k == key)
-            .map(|(_, v)| v)
+        self.entries.find_mut(hash, |(k, _)| k == key).map(|(_, v)| v)
     }
 
     /// Returns the value of a key. A missing value is created with `make`.
@@ -84,9 +73,7 @@ impl<K: Hash + Eq, V> KeyTable<K, V> {
         if self.frozen.is_some() {
             return self.get_or_insert_frozen(hash, key, make).0;
         }
-        let slot = self
-            .entries
-            .entry(hash, |(k, _)| *k == key, |(k, _)| key_hash(k));
+        let slot = self.entries.entry(hash, |(k, _)| *k == key, |(k, _)| key_hash(k));
         match slot {
             Entry::Occupied(entry) => &mut entry.into_mut().1,
             Entry::Vacant(entry) => &mut entry.insert((key, make())).into_mut().1,
@@ -120,10 +107,7 @@ impl<K: Hash + Eq, V> KeyTable<K, V> {
             }
             return;
         }
-        match self
-            .entries
-            .entry(hash, |(k, _)| k == key, |(k, _)| key_hash(k))
-        {
+        match self.entries.entry(hash, |(k, _)| k == key, |(k, _)| key_hash(k)) {
             Entry::Occupied(mut entry) => change(&mut entry.get_mut().1),
             Entry::Vacant(entry) => {
                 entry.insert((key.clone(), make()));
@@ -151,10 +135,7 @@ impl<K: Hash + Eq, V> KeyTable<K, V> {
             }
             return;
         }
-        match self
-            .entries
-            .entry(hash, |(k, _)| *k == key, |(k, _)| key_hash(k))
-        {
+        match self.entries.entry(hash, |(k, _)| *k == key, |(k, _)| key_hash(k)) {
             Entry::Occupied(entry) => change(&mut entry.into_mut().1, input),
             Entry::Vacant(entry) => {
                 entry.insert((key, make(input)));
@@ -165,16 +146,11 @@ impl<K: Hash + Eq, V> KeyTable<K, V> {
     /// Adds the value of a key that has none. The caller has just looked it up.
     #[inline]
     pub fn insert_new(&mut self, hash: u64, key: K, value: V) -> &mut V {
-        debug_assert!(
-            self.get(hash, &key).is_none(),
-            "the caller found no value of this key"
-        );
+        debug_assert!(self.get(hash, &key).is_none(), "the caller found no value of this key");
         if self.frozen.is_some() {
             return self.insert_frozen(hash, key, value);
         }
-        let entry = self
-            .entries
-            .insert_unique(hash, (key, value), |(k, _)| key_hash(k));
+        let entry = self.entries.insert_unique(hash, (key, value), |(k, _)| key_hash(k));
         &mut entry.into_mut().1
     }
 
@@ -299,9 +275,7 @@ impl<K: Hash + Eq, V> KeyTable<K, V> {
     #[inline(never)]
     fn insert_frozen(&mut self, hash: u64, key: K, value: V) -> &mut V {
         self.make_room(1);
-        let entry = self
-            .entries
-            .insert_unique(hash, (key, value), |(k, _)| key_hash(k));
+        let entry = self.entries.insert_unique(hash, (key, value), |(k, _)| key_hash(k));
         if let Some(frozen) = &mut self.frozen {
             frozen.filled(entry.bucket_index());
         }
@@ -341,11 +315,7 @@ impl<K: Key, V: StateValue> KeyTable<K, V> {
     /// Starts the snapshot of a table that shares a section with others. Each saved entry is `(prefix, key, value)`.
     pub fn start_snapshot_with_prefix(&mut self, prefix: &impl Serialize) -> Result {
         let prefix = codec::encode(prefix)?;
-        self.frozen = Some(Box::new(TableSnapshot::new(
-            &self.entries,
-            encode_entry,
-            prefix,
-        )));
+        self.frozen = Some(Box::new(TableSnapshot::new(&self.entries, encode_entry, prefix)));
         Ok(())
     }
 

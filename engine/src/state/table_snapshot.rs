@@ -211,9 +211,7 @@ impl Marks {
 
     fn full(buckets: usize) -> Self {
         let mut chunks = Vec::new();
-        chunks.resize_with(buckets.div_ceil(CHUNK), || {
-            Some(Box::new([u64::MAX; CHUNK / 64]))
-        });
+        chunks.resize_with(buckets.div_ceil(CHUNK), || Some(Box::new([u64::MAX; CHUNK / 64])));
         Marks { chunks }
     }
 

@@ -190,10 +190,7 @@ fn a_saved_table_can_be_loaded() {
         let mut entries = Entries::new(&bytes);
         loaded.load(&mut entries).expect("loads");
     }
-    assert_eq!(
-        loaded.into_iter().collect::<Model>(),
-        table.into_iter().collect::<Model>()
-    );
+    assert_eq!(loaded.into_iter().collect::<Model>(), table.into_iter().collect::<Model>());
 }
 
 #[test]
@@ -214,10 +211,7 @@ fn a_step_saves_fewer_entries_if_they_are_large() {
     };
     for (length, expected) in [(1, 4..=7), (100, 9..=14), (4000, 250..=500)] {
         let steps = steps(length);
-        assert!(
-            expected.contains(&steps),
-            "{steps} steps of 50 for 500 of {length}"
-        );
+        assert!(expected.contains(&steps), "{steps} steps of 50 for 500 of {length}");
     }
 }
 

@@ -117,15 +117,8 @@ impl<K: Hash + Eq> Timers<K> {
         };
         let slot = self.free.pop().unwrap_or(slots.len() as u32);
         vacant.insert(slot);
-        let timer = Timer {
-            at,
-            hash,
-            key: key.clone(),
-        };
-        let filled = Some(Slot {
-            timer,
-            registration,
-        });
+        let timer = Timer { at, hash, key: key.clone() };
+        let filled = Some(Slot { timer, registration });
         match slots.get_mut(slot as usize) {
             Some(free) => *free = filled,
             None => slots.push(filled),
@@ -173,10 +166,7 @@ impl<K: Hash + Eq> Timers<K> {
         let timer = self.vacate(slot)?;
         self.free.push(slot);
         // The slot is empty by now, so only its number identifies the timer.
-        if let Ok(entry) = self
-            .live
-            .find_entry(timer_hash(timer.hash, at), |s| *s == slot)
-        {
+        if let Ok(entry) = self.live.find_entry(timer_hash(timer.hash, at), |s| *s == slot) {
             entry.remove();
         }
         self.skip_deleted();
@@ -249,11 +239,7 @@ impl<K: Key> CheckpointedState for Timers<K> {
     }
 
     fn start_snapshot(&mut self) -> Result {
-        self.snapshot = Some(TimerSnapshot {
-            cursor: 0,
-            limit: self.registered,
-            left: Vec::new(),
-        });
+        self.snapshot = Some(TimerSnapshot { cursor: 0, limit: self.registered, left: Vec::new() });
         Ok(())
     }
 
@@ -264,11 +250,7 @@ impl<K: Key> CheckpointedState for Timers<K> {
         let end = snapshot.cursor.saturating_add(budget).min(self.slots.len());
         let reached = self.slots[snapshot.cursor..end].iter().flatten();
         let before_barrier = reached.filter(|slot| slot.registration < snapshot.limit);
-        for Slot {
-            timer,
-            registration,
-        } in before_barrier.chain(&snapshot.left)
-        {
+        for Slot { timer, registration } in before_barrier.chain(&snapshot.left) {
             into.put(timer.hash, &(timer.at, registration, &timer.key))?;
         }
         snapshot.left.clear();
@@ -308,10 +290,7 @@ mod tests {
             timers.register(Timestamp(5), key_hash(&key), &key);
         }
         let order: Vec<_> = std::iter::from_fn(|| timers.pop_due(Timestamp(5))).collect();
-        assert_eq!(
-            order.iter().map(|t| t.key).collect::<Vec<_>>(),
-            ["b", "a", "c"]
-        );
+        assert_eq!(order.iter().map(|t| t.key).collect::<Vec<_>>(), ["b", "a", "c"]);
     }
 
     #[test]

@@ -44,12 +44,7 @@ pub(super) struct Tracked<K, V> {
 
 impl<K: Key, V: StateValue> Tracked<K, V> {
     pub fn new(table: BackedTable<K, V>) -> Self {
-        Tracked {
-            table,
-            changed: Some(Keys::default()),
-            snapshot: None,
-            has_saved_changes: false,
-        }
+        Tracked { table, changed: Some(Keys::default()), snapshot: None, has_saved_changes: false }
     }
 
     /// Remembers a key, and returns the table in which it is about to change.
@@ -59,9 +54,9 @@ impl<K: Key, V: StateValue> Tracked<K, V> {
         {
             unsaved.remove();
             match self.table.get(hash, key)? {
-                Some(value) => snapshot
-                    .changed
-                    .put(hash, |into| encode_into(&(key, value), into))?,
+                Some(value) => {
+                    snapshot.changed.put(hash, |into| encode_into(&(key, value), into))?
+                }
                 None => snapshot.removed.put(hash, |into| encode_into(key, into))?,
             }
         }
@@ -118,13 +113,11 @@ impl<K: Key, V: StateValue> Tracked<K, V> {
 
     /// Returns `true` if the changes are much cheaper to save than the table.
     pub fn has_few_changes(&self) -> bool {
-        self.changed
-            .as_ref()
-            .is_some_and(|keys| match self.table.spills() {
-                // Its files are as cheap, until it has to upload all of them again.
-                true => self.has_saved_changes,
-                false => keys.len() * MIN_ENTRIES_PER_CHANGE < self.table.len(),
-            })
+        self.changed.as_ref().is_some_and(|keys| match self.table.spills() {
+            // Its files are as cheap, until it has to upload all of them again.
+            true => self.has_saved_changes,
+            false => keys.len() * MIN_ENTRIES_PER_CHANGE < self.table.len(),
+        })
     }
 
     /// Starts a snapshot of the changes. Returns `false` after too many of them.
@@ -133,11 +126,7 @@ impl<K: Key, V: StateValue> Tracked<K, V> {
             return false;
         };
         self.snapshot = Some(ChangeSnapshot {
-            keys: if restarts {
-                std::mem::take(changed)
-            } else {
-                changed.clone()
-            },
+            keys: if restarts { std::mem::take(changed) } else { changed.clone() },
             next_bucket: 0,
             changed: EncodedEntries::default(),
             removed: EncodedEntries::default(),

@@ -55,9 +55,7 @@ impl Pending {
     /// Checks the complete snapshot against `base`, which it replaces if it has restarted the tracking.
     fn finish(self, base: &mut Model) {
         let ([changed, removed], mut copy) = (self.sections, base.clone());
-        decoded::<u8>(removed)
-            .iter()
-            .for_each(|key| _ = copy.remove(key));
+        decoded::<u8>(removed).iter().for_each(|key| _ = copy.remove(key));
         copy.extend(decoded::<(u8, u32)>(changed));
         assert_eq!(copy, self.at_barrier);
         if self.restarts {

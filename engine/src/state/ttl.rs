@@ -52,11 +52,7 @@ impl StateTtl {
 
     /// Adds the clock that tells the age of state.
     pub(super) fn with(self, clock: Clock) -> Expiring {
-        Expiring {
-            ttl: self,
-            clock,
-            oldest: Arc::new(AtomicI64::new(i64::MIN)),
-        }
+        Expiring { ttl: self, clock, oldest: Arc::new(AtomicI64::new(i64::MIN)) }
     }
 }
 
@@ -211,10 +207,7 @@ pub struct StampedList<V> {
 
 impl<V> Default for StampedList<V> {
     fn default() -> Self {
-        StampedList {
-            elements: Vec::new(),
-            stamps: Vec::new(),
-        }
+        StampedList { elements: Vec::new(), stamps: Vec::new() }
     }
 }
 

@@ -122,15 +122,9 @@ mod tests {
         let mut states = KeyedStates::new("values", Clock::System);
         let value = states.value::<u32>("value").expect("a first state");
         let (a, b) = (At::new(1u64), At::new(2u64));
-        assert_eq!(
-            (value.set(&a, 5), value.set(&a, 6), value.get(&b)),
-            (None, Some(5), None)
-        );
+        assert_eq!((value.set(&a, 5), value.set(&a, 6), value.get(&b)), (None, Some(5), None));
         assert_eq!(value.update_or(&b, || 10, |n| std::mem::replace(n, 11)), 10);
-        assert_eq!(
-            (value.update(&a, |n| *n + 1), value.with(&b, |n| n.copied())),
-            (7, Some(11))
-        );
+        assert_eq!((value.update(&a, |n| *n + 1), value.with(&b, |n| n.copied())), (7, Some(11)));
         assert_eq!(value.take(&a), Some(6));
         value.clear(&b);
         assert!(!value.is_set(&a) && states.tables().all(|t| t.is_empty()));

@@ -117,14 +117,9 @@ impl Subtask {
     /// Handles a message of an edge. Credit counts immediately; a batch waits for a step.
     pub fn receive(&mut self, edge: EdgeId, message: Message) -> Result {
         match message {
-            Message::Batch {
-                from,
-                batch,
-                barrier,
-            } => {
+            Message::Batch { from, batch, barrier } => {
                 // The batch is queued first: its records precede the barrier and may have to be saved.
-                self.queues
-                    .push(edge, QueuedBatch::new(from, batch, barrier));
+                self.queues.push(edge, QueuedBatch::new(from, batch, barrier));
                 if let Some(barrier) = barrier {
                     self.arrived_in_order(edge, from, barrier)?;
                 }
@@ -133,20 +128,9 @@ impl Subtask {
                 self.overtake(barrier)?;
                 self.arrived_ahead(edge, from, barrier)?;
             }
-            Message::Credit {
-                from,
-                records,
-                mut buffers,
-            } => {
+            Message::Credit { from, records, mut buffers } => {
                 let buffers = &mut buffers;
-                self.head.deliver(
-                    edge,
-                    &mut Delivery::Credit {
-                        from,
-                        records,
-                        buffers,
-                    },
-                )?;
+                self.head.deliver(edge, &mut Delivery::Credit { from, records, buffers })?;
             }
         }
         Ok(())
@@ -221,11 +205,7 @@ impl Subtask {
         let Turn { again, wake_at, .. } = turn;
         if self.queues.is_empty() && !self.reading && self.head.finished() {
             // A wait for others lasts at least a moment, so that steps don't spin.
-            let until = if again {
-                now
-            } else {
-                wake_at.max(now + MIN_WAIT)
-            };
+            let until = if again { now } else { wake_at.max(now + MIN_WAIT) };
             return Ok(Next::Done { until });
         }
         // The turn may have made room for a waiting batch.
@@ -233,15 +213,9 @@ impl Subtask {
             return Ok(Next::Again);
         }
         let reading = self.reading && !held && self.head.room();
-        let until = if reading {
-            wake_at.min(self.not_before.rebased(monotonic, now))
-        } else {
-            wake_at
-        };
-        Ok(Next::Wait {
-            until,
-            blocked: !reading && (self.reading || !self.queues.is_empty()),
-        })
+        let until =
+            if reading { wake_at.min(self.not_before.rebased(monotonic, now)) } else { wake_at };
+        Ok(Next::Wait { until, blocked: !reading && (self.reading || !self.queues.is_empty()) })
     }
 
     /// Reads one slice of the source. Returns `true` if another step must follow immediately.
@@ -269,18 +243,10 @@ impl Subtask {
             return Ok(false);
         };
         // Without pressure, a queue only waits for its turn and must not shrink the credit window.
-        let behind = if std::mem::take(&mut self.pressed) {
-            self.queues.waiting(edge)
-        } else {
-            0
-        };
+        let behind = if std::mem::take(&mut self.pressed) { self.queues.waiting(edge) } else { 0 };
         self.record(edge, &queued)?;
         let mut batch = Some(queued.batch);
-        let mut delivery = Delivery::Batch {
-            from: queued.from,
-            batch: &mut batch,
-            queued: behind,
-        };
+        let mut delivery = Delivery::Batch { from: queued.from, batch: &mut batch, queued: behind };
         self.head.deliver(edge, &mut delivery)?;
         Ok(true)
     }

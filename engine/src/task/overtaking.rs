@@ -45,12 +45,7 @@ impl Subtask {
     pub(super) fn arrived_ahead(&mut self, edge: EdgeId, from: u32, barrier: Barrier) -> Result {
         let ahead_of = self.queues.before(edge, from, barrier.id);
         let mut record = false;
-        let mut delivery = Delivery::Barrier {
-            from,
-            barrier,
-            ahead_of,
-            record: &mut record,
-        };
+        let mut delivery = Delivery::Barrier { from, barrier, ahead_of, record: &mut record };
         self.head.deliver(edge, &mut delivery)?;
         if record {
             self.queues.mark_overtaken(edge, from, barrier.id, ahead_of);

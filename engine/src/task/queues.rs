@@ -18,12 +18,7 @@ pub(super) struct QueuedBatch {
 
 impl QueuedBatch {
     pub fn new(from: u32, batch: AnyBatch, barrier: Option<Barrier>) -> Self {
-        QueuedBatch {
-            from,
-            batch,
-            barrier,
-            overtaken_by: None,
-        }
+        QueuedBatch { from, batch, barrier, overtaken_by: None }
     }
 
     fn brings(&self, id: CheckpointId) -> bool {
@@ -116,9 +111,7 @@ impl InputQueues {
         };
         let mut of_channel = queue.iter().filter(|queued| queued.from == from);
         let all = of_channel.clone().count();
-        of_channel
-            .position(|queued| queued.brings(id))
-            .map_or(all, |index| index + 1)
+        of_channel.position(|queued| queued.brings(id)).map_or(all, |index| index + 1)
     }
 
     /// Marks the first `batches` of a channel as overtaken by a checkpoint's barrier.

@@ -118,8 +118,7 @@ impl Attempt {
     pub fn side<S: 'static>(&mut self, tag: &SideOutput<S>) -> SideBuffer<S> {
         let buffer = SideBuffer::connected();
         let (id, registered) = (tag.id(), buffer.clone());
-        self.sides
-            .push(Box::new(move |c| c.register_side(id, registered)));
+        self.sides.push(Box::new(move |c| c.register_side(id, registered)));
         buffer
     }
 

@@ -21,10 +21,7 @@ impl<T> Collected<T> {
     /// Creates the end of a subtask's chain.
     pub fn leaf(participant: Participant) -> Self {
         participant.add_leaf();
-        Collected {
-            participant,
-            ..Collected::default()
-        }
+        Collected { participant, ..Collected::default() }
     }
 }
 

@@ -135,11 +135,7 @@ where
         cuts: &[(usize, u32)],
         kept: Kept,
     ) -> Outcome<Op::Out, S> {
-        let mut outcome = Outcome {
-            emitted: Vec::new(),
-            late_records: Vec::new(),
-            late: 0,
-        };
+        let mut outcome = Outcome { emitted: Vec::new(), late_records: Vec::new(), late: 0 };
         let (mut now, mut cuts, hashes) = (0, cuts.iter().peekable(), OtherHashes);
         let mut all = vec![self.begin(Attempt::new(), (0, 1), now, kept)];
         for (position, step) in script.iter().enumerate() {

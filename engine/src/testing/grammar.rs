@@ -15,11 +15,7 @@ pub struct GrammarCheck<D> {
 impl<D> GrammarCheck<D> {
     /// Creates a check in front of `down`.
     pub fn new(down: D) -> Self {
-        GrammarCheck {
-            watermark: Timestamp::MIN,
-            ended: false,
-            down,
-        }
+        GrammarCheck { watermark: Timestamp::MIN, ended: false, down }
     }
 }
 
@@ -55,9 +51,7 @@ impl<D: Stage> Stage for GrammarCheck<D> {
     fn signal(&mut self, signal: Signal) -> Result {
         // After the end of input, a barrier only collects the remaining state.
         if self.ended && !matches!(signal, Signal::Barrier(_)) {
-            return Err(Error::internal(format_args!(
-                "{signal:?} after the end of input"
-            )));
+            return Err(Error::internal(format_args!("{signal:?} after the end of input")));
         }
         match signal {
             Signal::Watermark(at) if at < self.watermark => {

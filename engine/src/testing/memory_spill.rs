@@ -23,10 +23,7 @@ pub struct MemorySpill {
 impl MemorySpill {
     /// Creates a factory whose tables may use `limit` bytes of memory.
     pub fn new(limit: u64) -> Self {
-        MemorySpill {
-            memory: StateMemory::new(limit),
-            shares_files: false,
-        }
+        MemorySpill { memory: StateMemory::new(limit), shares_files: false }
     }
 
     /// Sets whether checkpoints get the entries as exported files.
@@ -38,9 +35,7 @@ impl MemorySpill {
 
 impl BackingStoreFactory for MemorySpill {
     fn open(&self, _uid: &str, _state: &str, _: u32) -> Result<Box<dyn BackingStore>> {
-        Ok(Box::new(
-            MapBacking::default().sharing_files(self.shares_files),
-        ))
+        Ok(Box::new(MapBacking::default().sharing_files(self.shares_files)))
     }
 
     fn memory(&self) -> &StateMemory {

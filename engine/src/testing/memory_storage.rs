@@ -72,9 +72,7 @@ impl CheckpointStorage for MemoryStorage {
     fn publish(&self, path: &str, bytes: &[u8]) -> Result<(), CheckpointError> {
         let mut disk = self.disk();
         if disk.files.contains_key(path) {
-            return Err(CheckpointError::Exists {
-                path: self.location(path),
-            });
+            return Err(CheckpointError::Exists { path: self.location(path) });
         }
         let left = disk.room.map(|room| room.checked_sub(bytes.len() as u64));
         if left == Some(None) {
@@ -94,9 +92,7 @@ impl CheckpointStorage for MemoryStorage {
     fn read(&self, path: &str, at_most: u64) -> Result<Vec<u8>, CheckpointError> {
         let disk = self.disk();
         match disk.files.get(path) {
-            None => Err(CheckpointError::Missing {
-                path: self.location(path),
-            }),
+            None => Err(CheckpointError::Missing { path: self.location(path) }),
             Some((bytes, _)) if bytes.len() as u64 > at_most => Err(CheckpointError::Damaged {
                 path: self.location(path),
                 section: "the whole file".to_owned(),

@@ -167,9 +167,9 @@ impl<T, G: WatermarkGenerator<T>, A> AssignWatermarks<T, G, A> {
             let back = std::mem::take(&mut self.idle) | std::mem::take(&mut self.unannounced);
             let periodic = self.strategy.generator.periodic();
             return match periodic {
-                Some(at) => self
-                    .newer(at)
-                    .or_else(|| back.then_some(Signal::Watermark(self.emitted))),
+                Some(at) => {
+                    self.newer(at).or_else(|| back.then_some(Signal::Watermark(self.emitted)))
+                }
                 None => back.then_some(Signal::Watermark(self.emitted)),
             };
         }
@@ -336,11 +336,7 @@ where
 /// are.
 fn behind(one: (bool, Timestamp), other: (bool, Timestamp)) -> (bool, Timestamp) {
     // `false` is less than `true`, so an active subtask comes before an idle one.
-    if one.0 && other.0 {
-        one.max(other)
-    } else {
-        one.min(other)
-    }
+    if one.0 && other.0 { one.max(other) } else { one.min(other) }
 }
 
 #[cfg(test)]

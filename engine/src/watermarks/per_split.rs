@@ -204,9 +204,7 @@ impl<T, G: WatermarkGenerator<T>> PerSplit<T, G> {
 
     /// Restarts the idle timeout of all splits.
     pub(super) fn held_back(&mut self, now: Timestamp) {
-        self.splits
-            .iter_mut()
-            .for_each(|split| split.active_since = now);
+        self.splits.iter_mut().for_each(|split| split.active_since = now);
     }
 
     /// Returns the time at which the next split may be idle.
@@ -241,29 +239,17 @@ mod tests {
         let idle = Some(Duration::from_millis(100));
         let advance =
             |splits: &mut PerSplit<i64, Bounded>, now| splits.advance(&fresh, Timestamp(now), idle);
-        assert_eq!(
-            advance(&mut splits, 0),
-            Combined::Waiting,
-            "none is known yet"
-        );
+        assert_eq!(advance(&mut splits, 0), Combined::Waiting, "none is known yet");
         let (a, b) = (track.add("a"), track.add("b"));
         track.complete();
         assert_eq!(advance(&mut splits, 0), Combined::Waiting);
         read(&mut splits, &fresh, a, 5000);
-        assert_eq!(
-            advance(&mut splits, 10),
-            Combined::Waiting,
-            "b may bring older ones"
-        );
+        assert_eq!(advance(&mut splits, 10), Combined::Waiting, "b may bring older ones");
         read(&mut splits, &fresh, b, 3000);
         assert_eq!(advance(&mut splits, 20), Combined::At(Timestamp(2999)));
         read(&mut splits, &fresh, a, 6000);
         assert_eq!(advance(&mut splits, 100), Combined::At(Timestamp(2999)));
-        assert_eq!(
-            advance(&mut splits, 120),
-            Combined::At(Timestamp(5999)),
-            "b is idle"
-        );
+        assert_eq!(advance(&mut splits, 120), Combined::At(Timestamp(5999)), "b is idle");
         track.end(a);
         let greatest = Combined::Idle(Timestamp(5999));
         assert_eq!(advance(&mut splits, 121), greatest);

@@ -108,9 +108,7 @@ fn idle_splits_advance_event_time_to_the_greatest_watermark() {
     let mut out = Collected::default();
     for at in [250, 120] {
         track.enter(track.add("a"));
-        operator
-            .process(Timestamp::MIN, at, &mut out)
-            .expect("reads it");
+        operator.process(Timestamp::MIN, at, &mut out).expect("reads it");
     }
     track.complete();
     let turn = |operator: &mut _, now| Operator::<i64>::turn(operator, Timestamp(now));
@@ -127,9 +125,7 @@ fn idle_splits_advance_event_time_to_the_greatest_watermark() {
 fn the_last_real_watermark_is_emitted_before_the_end() {
     let mut operator = AssignWatermarks::new(strategy());
     let mut out = Collected::default();
-    operator
-        .process(Timestamp::MIN, 250, &mut out)
-        .expect("reads it");
+    operator.process(Timestamp::MIN, 250, &mut out).expect("reads it");
     let ended = operator.watermark(Timestamp::MAX, &mut out);
     assert_eq!(ended, Ok(Progress::Forward));
     assert_eq!(out.signals.take(), [Signal::Watermark(Timestamp(249))]);
@@ -149,19 +145,13 @@ fn again<G: WatermarkGenerator<i64>>(
 }
 
 fn said<Op: Operator<i64>>(harness: &mut OperatorHarness<i64, i64, Op>) -> Option<Signal> {
-    harness
-        .signals()
-        .into_iter()
-        .rfind(|s| !matches!(s, Signal::Barrier(_)))
+    harness.signals().into_iter().rfind(|s| !matches!(s, Signal::Barrier(_)))
 }
 
 #[test]
 fn a_restored_source_first_emits_the_slowest_watermark() {
-    let (mut fast, mut slow, mut idle) = (
-        harness(strategy()),
-        harness(strategy()),
-        harness(strategy().idle_after(ms(50))),
-    );
+    let (mut fast, mut slow, mut idle) =
+        (harness(strategy()), harness(strategy()), harness(strategy().idle_after(ms(50))));
     fast.push(0, 1000).expect("takes it");
     slow.push(0, 500).expect("takes it");
     idle.push(0, 3).expect("takes it");
@@ -193,27 +183,16 @@ fn a_restored_source_first_emits_the_slowest_watermark() {
 #[test]
 fn a_restored_source_emits_nothing_first_without_a_watermark_or_after_the_end() {
     let mut silent = harness(strategy());
-    let mut next = again(
-        strategy(),
-        &vec![(0, silent.save().expect("saves"))],
-        (0, 1),
-    );
+    let mut next = again(strategy(), &vec![(0, silent.save().expect("saves"))], (0, 1));
     next.turn().expect("turns");
     assert_eq!(next.signals(), []);
     silent.push(0, 5).expect("takes it");
     silent.end().expect("ends");
-    let mut next = again(
-        strategy(),
-        &vec![(0, silent.save().expect("saves"))],
-        (0, 1),
-    );
+    let mut next = again(strategy(), &vec![(0, silent.save().expect("saves"))], (0, 1));
     next.turn().expect("turns");
     assert_eq!(next.signals(), [], "its source says it again");
     next.end().expect("ends");
-    assert_eq!(
-        next.signals(),
-        [Signal::Watermark(Timestamp::MAX), Signal::EndOfInput]
-    );
+    assert_eq!(next.signals(), [Signal::Watermark(Timestamp::MAX), Signal::EndOfInput]);
 }
 
 #[test]

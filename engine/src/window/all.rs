@@ -120,9 +120,7 @@ impl<T: 'static, A: Aggregator<T>> PartialAggregation<T, A> {
             return Err(super::no_event_time());
         }
         let number = self.layout.slice_of(at);
-        if self
-            .layout
-            .cleanup_time(self.layout.last_window(number), self.lateness)
+        if self.layout.cleanup_time(self.layout.last_window(number), self.lateness)
             <= self.watermark
         {
             self.stats.late.fetch_add(1, Relaxed);
@@ -209,10 +207,7 @@ impl<T: 'static, A: Aggregator<T>> Operator<T> for PartialAggregation<T, A> {
     }
 
     fn state_parameters(&self) -> StateParameters {
-        self.spec
-            .parameters()
-            .and(self.aggregator.state_parameters())
-            .auxiliary()
+        self.spec.parameters().and(self.aggregator.state_parameters()).auxiliary()
     }
 }
 
@@ -251,10 +246,7 @@ pub struct MergeAccumulators<T, A> {
 
 impl<T, A: Clone> Clone for MergeAccumulators<T, A> {
     fn clone(&self) -> Self {
-        MergeAccumulators {
-            inner: self.inner.clone(),
-            record: PhantomData,
-        }
+        MergeAccumulators { inner: self.inner.clone(), record: PhantomData }
     }
 }
 
@@ -297,11 +289,7 @@ where
 impl<T: 'static, A: Aggregator<T>> Clone for FinalAggregation<T, A> {
     fn clone(&self) -> Self {
         let (windows, late_output) = (self.windows.clone(), self.late_output.clone());
-        FinalAggregation {
-            windows,
-            late_output,
-            late: SideBuffer::default(),
-        }
+        FinalAggregation { windows, late_output, late: SideBuffer::default() }
     }
 }
 
@@ -313,17 +301,10 @@ impl<T: 'static, A: Aggregator<T>> FinalAggregation<T, A> {
         lateness: Duration,
         late_output: Option<SideOutput<T>>,
     ) -> Self {
-        let merging = MergeAccumulators {
-            inner: aggregator,
-            record: PhantomData,
-        };
+        let merging = MergeAccumulators { inner: aggregator, record: PhantomData };
         // Slices don't show single records, so only `PartialAggregation` can find late ones.
         let windows = SlicedWindows::new(spec, merging).allowed_lateness(lateness);
-        FinalAggregation {
-            windows,
-            late_output,
-            late: SideBuffer::default(),
-        }
+        FinalAggregation { windows, late_output, late: SideBuffer::default() }
     }
 }
 
@@ -344,15 +325,9 @@ impl<T: 'static, A: Aggregator<T>> Operator<PartialResult<T, A::Acc>> for FinalA
         out: &mut C,
     ) -> Result {
         match partial {
-            PartialResult::Slice(value) => self.windows.process(
-                at,
-                Keyed {
-                    hash: key_hash(&()),
-                    key: (),
-                    value,
-                },
-                out,
-            ),
+            PartialResult::Slice(value) => {
+                self.windows.process(at, Keyed { hash: key_hash(&()), key: (), value }, out)
+            }
             PartialResult::Late(value) => {
                 // `PartialAggregation` has already counted this record as late.
                 self.late.collect(at, value);

@@ -93,14 +93,7 @@ fn processing_time_windows_follow_the_clock_of_the_merging_subtask() {
     }
     merge.advance(Duration::from_millis(10)).expect("fires");
     let window = super::super::TimeWindow::new(0, 10);
-    assert_eq!(
-        merge.values(),
-        [Windowed {
-            key: (),
-            window,
-            value: 2
-        }]
-    );
+    assert_eq!(merge.values(), [Windowed { key: (), window, value: 2 }]);
 }
 
 proptest! {

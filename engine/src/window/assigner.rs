@@ -60,10 +60,7 @@ impl<T: 'static> WindowAssigner<T> for AlignedWindows {
         let mut start = at.0.saturating_sub(into_slide as i64);
         while at.0.saturating_sub(start) < size {
             let end = Timestamp(start.saturating_add(size));
-            windows.push(TimeWindow {
-                start: Timestamp(start),
-                end,
-            });
+            windows.push(TimeWindow { start: Timestamp(start), end });
             // No window begins before the first timestamp.
             let Some(before) = start.checked_sub(slide) else {
                 break;
@@ -103,10 +100,7 @@ impl<T: 'static, G: SessionGap<T>> WindowAssigner<T> for Session<G> {
         if gap < 1 {
             return Err(short_gap());
         }
-        windows.push(TimeWindow {
-            start: at,
-            end: Timestamp(at.0.saturating_add(gap)),
-        });
+        windows.push(TimeWindow { start: at, end: Timestamp(at.0.saturating_add(gap)) });
         Ok(())
     }
 
@@ -152,10 +146,7 @@ pub struct GlobalWindows;
 
 impl GlobalWindows {
     /// The only window: it covers all time.
-    pub const WINDOW: TimeWindow = TimeWindow {
-        start: Timestamp::MIN,
-        end: Timestamp::MAX,
-    };
+    pub const WINDOW: TimeWindow = TimeWindow { start: Timestamp::MIN, end: Timestamp::MAX };
 }
 
 impl<T: 'static> WindowAssigner<T> for GlobalWindows {
@@ -192,8 +183,7 @@ mod tests {
 
     fn windows(spec: AlignedWindows, at: i64) -> Vec<(i64, i64)> {
         let mut windows = Vec::new();
-        spec.assign(&(), Timestamp(at), &mut windows)
-            .expect("assigns");
+        spec.assign(&(), Timestamp(at), &mut windows).expect("assigns");
         windows.iter().map(|w| (w.start.0, w.end.0)).collect()
     }
 
@@ -202,10 +192,7 @@ mod tests {
         let ms = Duration::from_millis;
         assert_eq!(windows(Tumbling::event_time(ms(10)), 10), [(10, 20)]);
         assert_eq!(windows(Tumbling::event_time(ms(10)), -1), [(-10, 0)]);
-        assert_eq!(
-            windows(Tumbling::event_time(ms(10)).offset(ms(3)), 12),
-            [(3, 13)]
-        );
+        assert_eq!(windows(Tumbling::event_time(ms(10)).offset(ms(3)), 12), [(3, 13)]);
         let sliding = Sliding::event_time(ms(10), ms(4));
         assert_eq!(windows(sliding, 9), [(8, 18), (4, 14), (0, 10)]);
         assert_eq!(windows(sliding, 11), [(8, 18), (4, 14)]);

@@ -34,10 +34,7 @@ struct JoinBuffer<A, B> {
 
 impl<A, B> JoinBuffer<A, B> {
     fn new() -> Self {
-        JoinBuffer {
-            first: Vec::new(),
-            second: Vec::new(),
-        }
+        JoinBuffer { first: Vec::new(), second: Vec::new() }
     }
 
     #[inline(always)]
@@ -60,12 +57,7 @@ impl<A, B> JoinBuffer<A, B> {
 
     fn into_group<K>(self, key: K, window: TimeWindow) -> Group<K, A, B> {
         let JoinBuffer { first, second } = self;
-        Group {
-            key,
-            window,
-            first,
-            second,
-        }
+        Group { key, window, first, second }
     }
 }
 
@@ -156,9 +148,7 @@ where
         // `process` only finds the current slice if it is in memory.
         if let Some(index) = self.slices.current_spilled(at) {
             let Keyed { hash, key, value } = record;
-            self.slices
-                .entry(index, hash, key, JoinBuffer::new)?
-                .add(value);
+            self.slices.entry(index, hash, key, JoinBuffer::new)?.add(value);
             return Ok(true);
         }
         if at == Timestamp::MIN {
@@ -193,9 +183,7 @@ where
             // A group can have many results, so `emit` sends them while there is room.
             self.refined.extend(again);
         }
-        self.slices
-            .entry(index, hash, key, JoinBuffer::new)?
-            .add(value);
+        self.slices.entry(index, hash, key, JoinBuffer::new)?.add(value);
         // Only a new slice can bring the next firing forward.
         if new {
             self.schedule.update(&self.slices);
@@ -256,9 +244,7 @@ where
         // There is no current slice while suspended: `emit` has put its table back into the ring.
         if let Some(table) = self.slices.current(at) {
             let Keyed { hash, key, value } = record;
-            table
-                .get_or_insert_with(hash, key, JoinBuffer::new)
-                .add(value);
+            table.get_or_insert_with(hash, key, JoinBuffer::new).add(value);
             return Ok(());
         }
         if self.suspended {
@@ -313,8 +299,6 @@ where
     }
 
     fn state_parameters(&self) -> StateParameters {
-        self.spec
-            .parameters()
-            .allowed_lateness(self.schedule.lateness)
+        self.spec.parameters().allowed_lateness(self.schedule.lateness)
     }
 }

@@ -26,10 +26,7 @@ fn ms(n: i64) -> Duration {
 type Join<F> = CoGroupWindows<u8, Side, Side, Pairs<F>>;
 
 fn join(spec: AlignedWindows) -> Join<impl FnMut(&Side, &Side) -> (u8, u32, u32) + Clone + Send> {
-    CoGroupWindows::new(
-        spec,
-        Pairs::new(|a: &(u8, u32), b: &(u8, u32)| (a.0, a.1, b.1)),
-    )
+    CoGroupWindows::new(spec, Pairs::new(|a: &(u8, u32), b: &(u8, u32)| (a.0, a.1, b.1)))
 }
 
 #[test]
@@ -72,22 +69,15 @@ fn a_co_group_function_sees_groups_with_an_empty_side() {
     harness.end().expect("ends");
     let mut got = harness.values();
     got.sort_unstable();
-    let want = [
-        (1, -5, 1, 0),
-        (1, 0, 1, 1),
-        (1, 5, 0, 1),
-        (2, 0, 0, 1),
-        (2, 5, 0, 1),
-    ];
+    let want = [(1, -5, 1, 0), (1, 0, 1, 1), (1, 5, 0, 1), (2, 0, 0, 1), (2, 5, 0, 1)];
     assert_eq!(got, want);
 }
 
 #[test]
 fn a_record_within_the_lateness_emits_its_group_again_and_a_later_one_goes_to_the_side_output() {
     let tag = SideOutput::new("late");
-    let windows = join(Tumbling::event_time(ms(10)))
-        .allowed_lateness(ms(5))
-        .late_output(Some(tag.clone()));
+    let windows =
+        join(Tumbling::event_time(ms(10))).allowed_lateness(ms(5)).late_output(Some(tag.clone()));
     let (mut harness, side) = OperatorHarness::keyed_with_side(windows, key, &tag);
     harness.push(1, Either::First((1, 10))).expect("is kept");
     harness.watermark(13).expect("fires");
@@ -107,10 +97,7 @@ fn a_record_within_the_lateness_emits_its_group_again_and_a_later_one_goes_to_th
 
 #[test]
 fn joined_pairs_wait_for_room_and_the_watermark_follows_them() {
-    for spec in [
-        Tumbling::event_time(ms(10)),
-        Sliding::event_time(ms(10), ms(5)),
-    ] {
+    for spec in [Tumbling::event_time(ms(10)), Sliding::event_time(ms(10), ms(5))] {
         let mut harness = OperatorHarness::keyed(join(spec), key);
         for n in 0..100 {
             harness.push(5, Either::First((1, n))).expect("is kept");
@@ -162,18 +149,13 @@ type Joined = (Timestamp, (u8, u32, u32));
 fn naive(input: &[(bool, u8, i64)], size: i64, slide: i64) -> (Vec<Joined>, u64) {
     let windows = |at: i64| {
         let last = at - at.rem_euclid(slide);
-        (0..)
-            .map(move |n| last - n * slide)
-            .take_while(move |start| start + size > at)
+        (0..).map(move |n| last - n * slide).take_while(move |start| start + size > at)
     };
     let (mut kept, mut late, mut watermark) = (Vec::new(), 0, i64::MIN);
     for (n, (first, key, at)) in input.iter().enumerate() {
         let open: Vec<i64> = windows(*at).filter(|s| s + size - 1 > watermark).collect();
         late += u64::from(open.is_empty());
-        kept.extend(
-            open.into_iter()
-                .map(|start| (*first, *key, start, n as u32)),
-        );
+        kept.extend(open.into_iter().map(|start| (*first, *key, start, n as u32)));
         watermark = watermark.max(at - 20);
     }
     let mut joined = Vec::new();

@@ -117,13 +117,7 @@ impl<K, T, A: Aggregator<T>> CountWindows<K, T, A> {
     pub fn new(spec: CountWindow, aggregator: A) -> Self {
         let slice = gcd(spec.size, spec.slide).max(1);
         let counted = BackedTable::default();
-        CountWindows {
-            aggregator,
-            spec,
-            slice,
-            counted,
-            records: PhantomData,
-        }
+        CountWindows { aggregator, spec, slice, counted, records: PhantomData }
     }
 }
 
@@ -201,14 +195,7 @@ fn emit<K, T, A: Aggregator<T>, C: Collector<Windowed<K, A::Out>>>(
     out: &mut C,
 ) -> Result {
     let value = aggregator.result(acc);
-    out.collect(
-        at,
-        Windowed {
-            key,
-            window: GlobalWindows::WINDOW,
-            value,
-        },
-    )
+    out.collect(at, Windowed { key, window: GlobalWindows::WINDOW, value })
 }
 
 #[cfg(test)]
@@ -221,25 +208,16 @@ mod tests {
     fn sums(spec: CountWindow, records: &[(u32, i64)]) -> Vec<(u32, i64)> {
         let windows = CountWindows::new(spec, sum(|r: &(u32, i64)| r.1));
         let mut harness = OperatorHarness::keyed(windows, |r: &(u32, i64)| r.0);
-        records
-            .iter()
-            .for_each(|r| harness.push(0, *r).expect("takes it"));
+        records.iter().for_each(|r| harness.push(0, *r).expect("takes it"));
         harness.end().expect("ends");
-        harness
-            .values()
-            .into_iter()
-            .map(|w| (w.key, w.value))
-            .collect()
+        harness.values().into_iter().map(|w| (w.key, w.value)).collect()
     }
 
     #[test]
     fn every_n_records_of_a_key_are_a_window() {
         let records = [(1, 1), (1, 2), (2, 9), (1, 3), (1, 4), (1, 5)];
         assert_eq!(sums(CountWindow::tumbling(2), &records), [(1, 3), (1, 7)]);
-        assert_eq!(
-            sums(CountWindow::tumbling(1), &records[..2]),
-            [(1, 1), (1, 2)]
-        );
+        assert_eq!(sums(CountWindow::tumbling(1), &records[..2]), [(1, 1), (1, 2)]);
     }
 
     #[test]

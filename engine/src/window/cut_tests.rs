@@ -69,11 +69,7 @@ where
     Op::Out: Ord + Debug,
 {
     let tag = SideOutput::new("late");
-    let case = Case {
-        make: &|| make(tag.clone()),
-        key: |record: &Numbered| record.0,
-        tag: &tag,
-    };
+    let case = Case { make: &|| make(tag.clone()), key: |record: &Numbered| record.0, tag: &tag };
     case.holds(script, cuts)
 }
 
@@ -298,9 +294,7 @@ fn no_window_fires_again_after_two_restores_with_one_subtask_ahead() {
         all[ahead].watermark(reached).expect("fires");
         ends.extend(all[ahead].values().iter().map(|w| w.window.end.0));
         let saved = all.iter_mut().zip(0..);
-        snapshots = saved
-            .map(|(harness, me)| (me, harness.save().expect("saves")))
-            .collect();
+        snapshots = saved.map(|(harness, me)| (me, harness.save().expect("saves"))).collect();
     }
     assert_eq!(ends, [40, 50, 60, 70]);
 }
@@ -314,11 +308,7 @@ fn a_clock_that_goes_back_does_not_reopen_a_fired_window() {
     before.advance(ms(12)).expect("fires");
     assert_eq!(before.values().len(), 1);
     let saved = vec![(0, before.save().expect("saves"))];
-    let mut after = Attempt::new()
-        .at(3)
-        .restored(saved)
-        .keyed(make(), key)
-        .expect("loads");
+    let mut after = Attempt::new().at(3).restored(saved).keyed(make(), key).expect("loads");
     after.push(0, (1, 2)).expect("takes it");
     after.end().expect("ends");
     let windows: Vec<_> = after.values().iter().map(|w| w.window.start.0).collect();
@@ -364,21 +354,14 @@ fn a_timer_in_the_past_fires_at_the_next_watermark_not_at_the_restore() {
     before.push(7, (1, 1)).expect("takes it");
     assert_eq!(before.values().len(), 0);
     let saved = vec![(0, before.save().expect("saves"))];
-    let mut after = Attempt::new()
-        .restored(saved)
-        .keyed(make(), key)
-        .expect("loads");
+    let mut after = Attempt::new().restored(saved).keyed(make(), key).expect("loads");
     assert_eq!(after.values().len(), 0);
     after.watermark(6).expect("fires");
     assert_eq!(after.values().len(), 1);
 }
 
 fn either(record: Numbered) -> Met {
-    if record.1.is_multiple_of(2) {
-        Either::First(record)
-    } else {
-        Either::Second(record)
-    }
+    if record.1.is_multiple_of(2) { Either::First(record) } else { Either::Second(record) }
 }
 
 type Local = PartialAggregation<Numbered, RecordNumbers>;
@@ -400,45 +383,27 @@ fn run_all(
     let local = || PartialAggregation::new(spec, RecordNumbers, ms(lateness), true);
     let merge = || -> All { FinalAggregation::new(spec, RecordNumbers, ms(lateness), None) };
     let begin = |me, parallelism| Attempt::new().subtask(me, parallelism);
-    let mut locals: Vec<_> = (0..parallelism)
-        .map(|me| begin(me, parallelism).plain(local()).expect("begins"))
-        .collect();
+    let mut locals: Vec<_> =
+        (0..parallelism).map(|me| begin(me, parallelism).plain(local()).expect("begins")).collect();
     let mut merged = begin(0, 1).plain(merge()).expect("begins");
     let (mut now, mut results, mut late) = (0, Vec::new(), 0);
-    for (index, step) in script
-        .iter()
-        .chain([&Step::Watermark(i64::MAX)])
-        .enumerate()
-    {
+    for (index, step) in script.iter().chain([&Step::Watermark(i64::MAX)]).enumerate() {
         if let Some((_, parallelism)) = cut.filter(|(at, _)| *at == index) {
-            let saved = locals
-                .iter_mut()
-                .zip(0..)
-                .map(|(h, me)| (me, h.save().expect("saves")));
-            let (saved, last) = (
-                saved.collect::<Vec<_>>(),
-                vec![(0, merged.save().expect("saves"))],
-            );
+            let saved = locals.iter_mut().zip(0..).map(|(h, me)| (me, h.save().expect("saves")));
+            let (saved, last) =
+                (saved.collect::<Vec<_>>(), vec![(0, merged.save().expect("saves"))]);
             late += count_late(&locals);
             results.extend(merged.values());
             let again = |me| begin(me, parallelism).at(now).restored(saved.clone());
-            locals = (0..parallelism)
-                .map(|me| again(me).plain(local()).expect("begins"))
-                .collect();
-            merged = begin(0, 1)
-                .at(now)
-                .restored(last)
-                .plain(merge())
-                .expect("begins");
+            locals = (0..parallelism).map(|me| again(me).plain(local()).expect("begins")).collect();
+            merged = begin(0, 1).at(now).restored(last).plain(merge()).expect("begins");
         }
         match step {
             Step::Record(at, record) => {
                 let subtask = record.1 as usize % locals.len();
                 locals[subtask].push(*at, *record).expect("takes it");
             }
-            Step::Watermark(at) => locals
-                .iter_mut()
-                .for_each(|h| h.watermark(*at).expect("ships")),
+            Step::Watermark(at) => locals.iter_mut().for_each(|h| h.watermark(*at).expect("ships")),
             Step::Advance(by) => {
                 now += *by as i64;
                 merged.advance(Duration::from_millis(*by)).expect("fires");

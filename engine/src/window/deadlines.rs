@@ -51,10 +51,7 @@ pub(super) struct DeadlineQueue<K> {
 
 impl<K> Default for DeadlineQueue<K> {
     fn default() -> Self {
-        DeadlineQueue {
-            heap: BinaryHeap::new(),
-            spilled: SpilledDeadlines::default(),
-        }
+        DeadlineQueue { heap: BinaryHeap::new(), spilled: SpilledDeadlines::default() }
     }
 }
 
@@ -88,11 +85,7 @@ impl<K: Key> DeadlineQueue<K> {
     /// Removes and returns the first entry in the backing store if its time is at most `now`.
     pub fn pop_spilled(&mut self, now: i64) -> Result<Option<Deadline<K>>> {
         let first = self.spilled.pop(now)?;
-        Ok(first.map(|Timer { at, hash, key }| Deadline {
-            at: at.0,
-            hash,
-            key,
-        }))
+        Ok(first.map(|Timer { at, hash, key }| Deadline { at: at.0, hash, key }))
     }
 
     /// Returns the number of entries in memory.
@@ -111,11 +104,7 @@ impl<K: Key> DeadlineQueue<K> {
 
     /// Enforces the memory limit.
     pub fn enforce_memory_limit(&mut self) -> Result {
-        if self.spills() {
-            self.spilled.enforce_memory_limit()
-        } else {
-            Ok(())
-        }
+        if self.spills() { self.spilled.enforce_memory_limit() } else { Ok(()) }
     }
 
     /// Saves or loads the queue. Returns `true` if the caller must rebuild it from the state.

@@ -53,19 +53,13 @@ impl CountEvictor {
     /// Creates an evictor that keeps the last `n` records and removes the others before the window
     /// function sees them.
     pub fn new(n: usize) -> Self {
-        CountEvictor {
-            before: n,
-            after: usize::MAX,
-        }
+        CountEvictor { before: n, after: usize::MAX }
     }
 
     /// Creates an evictor that keeps the last `n` records and removes the others after the window
     /// function has seen them.
     pub fn after(n: usize) -> Self {
-        CountEvictor {
-            before: usize::MAX,
-            after: n,
-        }
+        CountEvictor { before: usize::MAX, after: n }
     }
 
     /// Also keeps only the last `n` records after the window function has seen them.
@@ -150,20 +144,12 @@ impl<F> DeltaEvictor<F> {
     /// Creates an evictor that runs before the window function. It keeps the newest record and
     /// those for which `delta(record, newest)` is less than `threshold`.
     pub fn new(threshold: f64, delta: F) -> Self {
-        DeltaEvictor {
-            threshold,
-            delta,
-            after: false,
-        }
+        DeltaEvictor { threshold, delta, after: false }
     }
 
     /// Creates an evictor like [`Self::new`] that runs after the window function.
     pub fn after(threshold: f64, delta: F) -> Self {
-        DeltaEvictor {
-            threshold,
-            delta,
-            after: true,
-        }
+        DeltaEvictor { threshold, delta, after: true }
     }
 
     fn evict<T>(&self, elements: &mut Elements<T>)
@@ -210,47 +196,23 @@ mod tests {
     #[test]
     fn a_count_evictor_keeps_the_last_records() {
         assert_eq!(kept(|e, w| CountEvictor::new(2).evict_before(e, w)), [5, 7]);
-        assert_eq!(
-            kept(|e, w| CountEvictor::new(2).evict_after(e, w)),
-            [3, 9, 5, 7]
-        );
-        assert_eq!(
-            kept(|e, w| CountEvictor::new(9).and_after(1).evict_after(e, w)),
-            [7]
-        );
-        assert_eq!(
-            kept(|e, w| CountEvictor::after(0).evict_after(e, w)),
-            [0; 0]
-        );
+        assert_eq!(kept(|e, w| CountEvictor::new(2).evict_after(e, w)), [3, 9, 5, 7]);
+        assert_eq!(kept(|e, w| CountEvictor::new(9).and_after(1).evict_after(e, w)), [7]);
+        assert_eq!(kept(|e, w| CountEvictor::after(0).evict_after(e, w)), [0; 0]);
     }
 
     #[test]
     fn a_time_evictor_keeps_records_close_to_the_latest_timestamp() {
         let keep = Duration::from_millis(4);
-        assert_eq!(
-            kept(|e, w| TimeEvictor::new(keep).evict_before(e, w)),
-            [9, 7]
-        );
-        assert_eq!(
-            kept(|e, w| TimeEvictor::new(keep).evict_after(e, w)),
-            [3, 9, 5, 7]
-        );
-        assert_eq!(
-            kept(|e, w| TimeEvictor::after(keep).evict_after(e, w)),
-            [9, 7]
-        );
+        assert_eq!(kept(|e, w| TimeEvictor::new(keep).evict_before(e, w)), [9, 7]);
+        assert_eq!(kept(|e, w| TimeEvictor::new(keep).evict_after(e, w)), [3, 9, 5, 7]);
+        assert_eq!(kept(|e, w| TimeEvictor::after(keep).evict_after(e, w)), [9, 7]);
     }
 
     #[test]
     fn a_delta_evictor_keeps_records_close_to_the_newest() {
         let delta = |a: &i64, b: &i64| (a - b).abs() as f64;
-        assert_eq!(
-            kept(|e, w| DeltaEvictor::new(3.0, delta).evict_before(e, w)),
-            [9, 5, 7]
-        );
-        assert_eq!(
-            kept(|e, w| DeltaEvictor::after(2.0, delta).evict_after(e, w)),
-            [7]
-        );
+        assert_eq!(kept(|e, w| DeltaEvictor::new(3.0, delta).evict_before(e, w)), [9, 5, 7]);
+        assert_eq!(kept(|e, w| DeltaEvictor::after(2.0, delta).evict_after(e, w)), [7]);
     }
 }

@@ -123,10 +123,7 @@ where
 
     /// Merges all windows that `window` touches and returns the pane of the result.
     fn merged_pane(&mut self, hash: u64, key: &K, window: TimeWindow) -> Result<PaneId> {
-        let (by_event, watermark) = (
-            self.assigner.time() == Some(TimeKind::Event),
-            self.watermark,
-        );
+        let (by_event, watermark) = (self.assigner.time() == Some(TimeKind::Event), self.watermark);
         // While firing waits for room, windows stay open after their cleanup time.
         let gone = |w: TimeWindow| by_event && self.cleanup_time(w) <= watermark;
         let touched = self.panes.touching(hash, key, window, gone);
@@ -135,10 +132,7 @@ where
         };
         let before = self.panes.get(*first).window;
         let mut cover = before;
-        for w in [window]
-            .into_iter()
-            .chain(others.iter().map(|id| self.panes.get(*id).window))
-        {
+        for w in [window].into_iter().chain(others.iter().map(|id| self.panes.get(*id).window)) {
             cover.start = cover.start.min(w.start);
             cover.end = cover.end.max(w.end);
         }
@@ -173,11 +167,7 @@ where
     ) -> TriggerResult {
         let watermark = self.watermark;
         // The trigger borrows its state from `panes`, so its timers can only be set afterwards.
-        let mut context = TriggerContext {
-            watermark,
-            now,
-            requests: &mut self.requests,
-        };
+        let mut context = TriggerContext { watermark, now, requests: &mut self.requests };
         let state = &mut self.panes.get(pane).state;
         let result = call(&mut self.trigger, state, &mut context);
         if !self.requests.is_empty() {
@@ -219,19 +209,11 @@ where
         if result.fires() && pane.filled {
             let window = pane.window;
             // A global window never ends, so its end says nothing about the time of the result.
-            let at = if window == GlobalWindows::WINDOW {
-                pane.newest
-            } else {
-                window.max_timestamp()
-            };
+            let at =
+                if window == GlobalWindows::WINDOW { pane.newest } else { window.max_timestamp() };
             let watermark = self.watermark;
-            let context = PaneContext {
-                key: &pane.key,
-                window,
-                at,
-                watermark,
-                processing_time: now,
-            };
+            let context =
+                PaneContext { key: &pane.key, window, at, watermark, processing_time: now };
             self.function.fire(&context, &mut pane.contents, out)?;
         }
         // As in Flink, the trigger keeps its state and its timers.
@@ -283,11 +265,7 @@ where
         if kind == Some(TimeKind::Event) && at == Timestamp::MIN {
             return Err(super::no_event_time());
         }
-        let time = if kind == Some(TimeKind::Processing) {
-            self.now()
-        } else {
-            at
-        };
+        let time = if kind == Some(TimeKind::Processing) { self.now() } else { at };
         let mut windows = std::mem::take(&mut self.windows);
         windows.clear();
         self.assigner.assign(&value, time, &mut windows)?;

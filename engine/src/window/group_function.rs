@@ -50,10 +50,7 @@ pub struct Pairs<F> {
 impl<F> Pairs<F> {
     /// Creates an inner join with the user's function.
     pub fn new(function: F) -> Self {
-        Pairs {
-            function,
-            next: (0, 0),
-        }
+        Pairs { function, next: (0, 0) }
     }
 }
 
@@ -108,11 +105,7 @@ pub struct Groups<F, V> {
 impl<F, V> Groups<F, V> {
     /// Creates a co-group with the user's function, which adds its results to a vector.
     pub fn new(function: F) -> Self {
-        Groups {
-            function,
-            results: None,
-            spare: Vec::new(),
-        }
+        Groups { function, results: None, spare: Vec::new() }
     }
 }
 
@@ -141,12 +134,7 @@ where
     {
         let mut results = self.results.take().unwrap_or_else(|| {
             let mut results = std::mem::take(&mut self.spare);
-            let Group {
-                key,
-                window,
-                first,
-                second,
-            } = group;
+            let Group { key, window, first, second } = group;
             (self.function)(key, *window, first, second, &mut results);
             // `pop` takes the last result, so the first one must be there.
             results.reverse();

@@ -23,11 +23,7 @@ impl<T> Clone for LateRecords<T> {
 impl<T> LateRecords<T> {
     /// Sends late records to `output` once the operator is open.
     pub(crate) fn new(output: Option<SideOutput<T>>) -> Self {
-        LateRecords {
-            output,
-            buffer: SideBuffer::default(),
-            stats: Arc::default(),
-        }
+        LateRecords { output, buffer: SideBuffer::default(), stats: Arc::default() }
     }
 
     /// Connects the side output and the counter of the subtask.

@@ -84,10 +84,7 @@ impl TimeWindow {
 
     /// Creates the window from `start` (included) to `end` (excluded).
     pub fn new(start: impl Into<Timestamp>, end: impl Into<Timestamp>) -> Self {
-        TimeWindow {
-            start: start.into(),
-            end: end.into(),
-        }
+        TimeWindow { start: start.into(), end: end.into() }
     }
 
     /// Returns the last timestamp inside the window. The window is complete when the watermark
@@ -198,21 +195,13 @@ impl Sliding {
     /// than `size`.
     pub fn event_time(size: Duration, slide: Duration) -> AlignedWindows {
         let (size, slide) = (millis(size), millis(slide));
-        AlignedWindows {
-            time: TimeKind::Event,
-            size,
-            slide,
-            offset: 0,
-        }
+        AlignedWindows { time: TimeKind::Event, size, slide, offset: 0 }
     }
 
     /// Creates processing-time windows of length `size`, one every `slide`. `slide` must not be
     /// longer than `size`.
     pub fn processing_time(size: Duration, slide: Duration) -> AlignedWindows {
-        AlignedWindows {
-            time: TimeKind::Processing,
-            ..Sliding::event_time(size, slide)
-        }
+        AlignedWindows { time: TimeKind::Processing, ..Sliding::event_time(size, slide) }
     }
 }
 

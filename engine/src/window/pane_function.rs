@@ -90,14 +90,7 @@ where
         out: &mut C,
     ) -> Result {
         let (key, window) = (context.key.clone(), context.window);
-        out.collect(
-            context.at,
-            Windowed {
-                key,
-                window,
-                value: self.0.result(pane),
-            },
-        )
+        out.collect(context.at, Windowed { key, window, value: self.0.result(pane) })
     }
 
     fn state_parameters(&self) -> StateParameters {
@@ -153,10 +146,7 @@ impl<F: Clone, V> Clone for ProcessFn<F, V> {
 impl<F, V> ProcessFn<F, V> {
     /// Creates a window function from the user's closure.
     pub fn new(function: F) -> Self {
-        ProcessFn {
-            function,
-            result: PhantomData,
-        }
+        ProcessFn { function, result: PhantomData }
     }
 }
 
@@ -188,15 +178,8 @@ pub struct Buffered<E, P, V> {
 impl<E, P, V> Buffered<E, P, V> {
     /// Creates the pane function. `function` sees the records that `evictor` keeps.
     pub fn new(evictor: E, function: P) -> Self {
-        let output = WindowOutput {
-            at: Timestamp::MIN,
-            results: Vec::new(),
-        };
-        Buffered {
-            evictor,
-            function,
-            output,
-        }
+        let output = WindowOutput { at: Timestamp::MIN, results: Vec::new() };
+        Buffered { evictor, function, output }
     }
 }
 
@@ -281,11 +264,7 @@ where
             self.0.add(&mut acc, value.clone());
         }
         let (key, window) = (context.key.clone(), context.window);
-        out.emit(Windowed {
-            key,
-            window,
-            value: self.0.result(&acc),
-        });
+        out.emit(Windowed { key, window, value: self.0.result(&acc) });
         Ok(())
     }
 }

@@ -85,16 +85,12 @@ impl<K, C, S> Default for Panes<K, C, S> {
 
 impl<K: Hash + Eq + Clone, C, S: Default> Panes<K, C, S> {
     pub fn get(&mut self, id: PaneId) -> &mut Pane<K, C, S> {
-        self.slots[id]
-            .as_mut()
-            .expect("a timer or list names only open windows")
+        self.slots[id].as_mut().expect("a timer or list names only open windows")
     }
 
     pub fn find(&self, hash: u64, key: &K, window: TimeWindow) -> Option<PaneId> {
         let list = self.by_key.get(hash, key)?;
-        let at = list
-            .binary_search_by_key(&window, |(window, _)| *window)
-            .ok()?;
+        let at = list.binary_search_by_key(&window, |(window, _)| *window).ok()?;
         Some(list[at].1)
     }
 
@@ -107,16 +103,9 @@ impl<K: Hash + Eq + Clone, C, S: Default> Panes<K, C, S> {
         window: TimeWindow,
         gone: impl Fn(TimeWindow) -> bool,
     ) -> Vec<PaneId> {
-        let list = self
-            .by_key
-            .get(hash, key)
-            .map(Vec::as_slice)
-            .unwrap_or_default();
+        let list = self.by_key.get(hash, key).map(Vec::as_slice).unwrap_or_default();
         let touches = |w: TimeWindow| w.start <= window.end && window.start <= w.end;
-        list.iter()
-            .filter(|(w, _)| touches(*w) && !gone(*w))
-            .map(|(_, id)| *id)
-            .collect()
+        list.iter().filter(|(w, _)| touches(*w) && !gone(*w)).map(|(_, id)| *id).collect()
     }
 
     pub fn create(&mut self, hash: u64, key: &K, window: TimeWindow, contents: C) -> PaneId {
@@ -145,9 +134,7 @@ impl<K: Hash + Eq + Clone, C, S: Default> Panes<K, C, S> {
         self.clear_timers(id);
         self.unlist(id);
         self.free.push(id);
-        self.slots[id]
-            .take()
-            .expect("only open windows are removed")
+        self.slots[id].take().expect("only open windows are removed")
     }
 
     /// Changes the start and end of a window.
@@ -158,20 +145,14 @@ impl<K: Hash + Eq + Clone, C, S: Default> Panes<K, C, S> {
     }
 
     fn list(&mut self, id: PaneId) {
-        let pane = self.slots[id]
-            .as_ref()
-            .expect("only open windows are listed");
+        let pane = self.slots[id].as_ref().expect("only open windows are listed");
         let entry = (pane.window, id);
-        let list = self
-            .by_key
-            .get_or_insert_with(pane.hash, pane.key.clone(), Vec::new);
+        let list = self.by_key.get_or_insert_with(pane.hash, pane.key.clone(), Vec::new);
         list.insert(list.partition_point(|other| *other < entry), entry);
     }
 
     fn unlist(&mut self, id: PaneId) {
-        let pane = self.slots[id]
-            .as_ref()
-            .expect("only open windows are listed");
+        let pane = self.slots[id].as_ref().expect("only open windows are listed");
         let Some(list) = self.by_key.get_mut(pane.hash, &pane.key) else {
             return;
         };
@@ -197,9 +178,7 @@ impl<K: Hash + Eq + Clone, C, S: Default> Panes<K, C, S> {
 
     pub fn delete_timer(&mut self, kind: TimeKind, timer: Timer) {
         if self.timers(kind).remove(&timer) {
-            self.get(timer.pane)
-                .timers
-                .retain(|set| *set != (kind, timer));
+            self.get(timer.pane).timers.retain(|set| *set != (kind, timer));
         }
     }
 
@@ -224,11 +203,7 @@ impl<K: Hash + Eq + Clone, C, S: Default> Panes<K, C, S> {
     #[cfg(test)]
     pub fn sizes(&self) -> (usize, usize, usize) {
         let timers = self.event.len() + self.processing.len();
-        (
-            timers,
-            self.slots.len() - self.free.len(),
-            self.by_key.len(),
-        )
+        (timers, self.slots.len() - self.free.len(), self.by_key.len())
     }
 }
 

@@ -121,9 +121,7 @@ where
         let (gone, aggregator) = (self.gone, &self.aggregator);
         // `KeySessions::insert` consumes the list, so it leaves the table meanwhile.
         let known = self.sessions.remove(hash, &key)?;
-        let alone = known
-            .as_ref()
-            .is_none_or(|known| known.stands_alone(window, gone));
+        let alone = known.as_ref().is_none_or(|known| known.stands_alone(window, gone));
         if alone && window.end.0 <= gone {
             if let Some(known) = known {
                 self.sessions.set(hash, key, known)?;
@@ -132,10 +130,7 @@ where
             return Ok(());
         }
         let (known, index) = match known {
-            None => (
-                KeySessions::new(LiveSession::new(window, aggregator.create())),
-                0,
-            ),
+            None => (KeySessions::new(LiveSession::new(window, aggregator.create())), 0),
             Some(known) => {
                 let merge = |into: &mut A::Acc, other: &A::Acc| aggregator.merge(into, other);
                 let make = || aggregator.create();
@@ -154,14 +149,7 @@ where
             let known = self.sessions.insert_new(hash, key.clone(), known)?;
             let session = known.at(index);
             aggregator.add(&mut session.acc, value);
-            apply_action(
-                session,
-                self.fired_until,
-                aggregator,
-                hash,
-                key,
-                &mut self.due,
-            )?
+            apply_action(session, self.fired_until, aggregator, hash, key, &mut self.due)?
         };
         self.bound_due()?;
         match emitted {
@@ -192,11 +180,7 @@ where
         let mut entries = Vec::new();
         self.sessions.each(|key, sessions| {
             let hash = key_hash(key);
-            entries.extend(sessions.iter().map(|s| Deadline {
-                at: s.due,
-                hash,
-                key: key.clone(),
-            }));
+            entries.extend(sessions.iter().map(|s| Deadline { at: s.due, hash, key: key.clone() }));
             Ok(())
         })?;
         self.due.rebuild(entries.into_iter());
@@ -343,10 +327,7 @@ where
             TimeKind::Event => at,
             TimeKind::Processing => *self.now.get_or_insert_with(|| self.clock.now()),
         };
-        let window = TimeWindow {
-            start,
-            end: Timestamp(start.0.saturating_add(gap)),
-        };
+        let window = TimeWindow { start, end: Timestamp(start.0.saturating_add(gap)) };
         if gap <= 0 || start == Timestamp::MIN {
             return Err(invalid_window(window));
         }
@@ -361,14 +342,7 @@ where
             return Ok(());
         }
         let Keyed { hash, key, .. } = record;
-        match apply_action(
-            session,
-            self.fired_until,
-            &self.aggregator,
-            hash,
-            key,
-            &mut self.due,
-        )? {
+        match apply_action(session, self.fired_until, &self.aggregator, hash, key, &mut self.due)? {
             Some(result) => out.collect(result.window.max_timestamp(), result),
             None => Ok(()),
         }

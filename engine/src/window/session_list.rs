@@ -38,13 +38,7 @@ impl<A> LiveSession<A> {
     /// Creates a session that is due when it ends.
     pub fn new(window: TimeWindow, acc: A) -> Self {
         let (start, end) = (window.start.0, window.end.0);
-        LiveSession {
-            start,
-            end,
-            due: end - 1,
-            fired: false,
-            acc,
-        }
+        LiveSession { start, end, due: end - 1, fired: false, acc }
     }
 
     /// Merges the next session into this one.
@@ -57,18 +51,11 @@ impl<A> LiveSession<A> {
     }
 
     pub fn window(&self) -> TimeWindow {
-        TimeWindow {
-            start: Timestamp(self.start),
-            end: Timestamp(self.end),
-        }
+        TimeWindow { start: Timestamp(self.start), end: Timestamp(self.end) }
     }
 
     pub fn windowed<K, V>(&self, key: K, value: V) -> Windowed<K, V> {
-        Windowed {
-            key,
-            window: self.window(),
-            value,
-        }
+        Windowed { key, window: self.window(), value }
     }
 
     #[inline(always)]
@@ -84,11 +71,7 @@ impl<A> LiveSession<A> {
         let last = self.end - 1;
         let fires = !self.fired && last <= now;
         self.fired |= fires;
-        let next = if self.fired {
-            last.saturating_add(lateness)
-        } else {
-            last
-        };
+        let next = if self.fired { last.saturating_add(lateness) } else { last };
         if next > now {
             self.due = next;
         }
@@ -123,10 +106,7 @@ pub(super) struct KeySessions<A> {
 
 impl<A> KeySessions<A> {
     pub fn new(session: LiveSession<A>) -> Self {
-        KeySessions {
-            last: session,
-            earlier: VecDeque::new(),
-        }
+        KeySessions { last: session, earlier: VecDeque::new() }
     }
 
     /// Returns the newest session if `window` touches it and no other.
@@ -155,10 +135,7 @@ impl<A> KeySessions<A> {
             // Removed sessions may still be in the list, so the end decides.
             let at = list.partition_point(|session| session.end <= window.end.0);
             list.insert(at, LiveSession::new(window, make()));
-            Inserted {
-                at,
-                swallowed: None,
-            }
+            Inserted { at, swallowed: None }
         } else {
             let (at, first) = (touched.start, &mut list[touched.start]);
             first.extend(window);
@@ -166,19 +143,10 @@ impl<A> KeySessions<A> {
                 let next = list.remove(at + 1).expect("what is touched is in the list");
                 list[at].merge(&next, &merge);
             }
-            Inserted {
-                at,
-                swallowed: Some(touched.len() - 1),
-            }
+            Inserted { at, swallowed: Some(touched.len() - 1) }
         };
         let last = list.pop_back().expect("one was inserted");
-        (
-            KeySessions {
-                last,
-                earlier: list,
-            },
-            inserted,
-        )
+        (KeySessions { last, earlier: list }, inserted)
     }
 
     /// Returns `true` if the window touches no session, so that it would be a new one.
@@ -231,10 +199,7 @@ pub(super) struct Inserted {
 /// Returns the indexes of the sessions that the window touches, without removed ones.
 fn touching<A>(list: &VecDeque<LiveSession<A>>, window: TimeWindow, gone: i64) -> Range<usize> {
     let first = list.partition_point(|s| s.end < window.start.0 || s.end <= gone);
-    let touched = list
-        .range(first..)
-        .take_while(|s| s.start <= window.end.0)
-        .count();
+    let touched = list.range(first..).take_while(|s| s.start <= window.end.0).count();
     first..first + touched
 }
 
@@ -258,20 +223,10 @@ mod tests {
 
     #[test]
     fn touching_sessions_merge_and_others_stay_in_order() {
-        assert_eq!(
-            list(&[(50, 60), (10, 20), (30, 40)], 0),
-            [(10, 20), (30, 40), (50, 60)]
-        );
-        assert_eq!(
-            list(&[(10, 20), (20, 30)], 0),
-            [(10, 30)],
-            "touching at the end"
-        );
+        assert_eq!(list(&[(50, 60), (10, 20), (30, 40)], 0), [(10, 20), (30, 40), (50, 60)]);
+        assert_eq!(list(&[(10, 20), (20, 30)], 0), [(10, 30)], "touching at the end");
         assert_eq!(list(&[(10, 20), (21, 30)], 0), [(10, 20), (21, 30)]);
-        assert_eq!(
-            list(&[(10, 20), (30, 40), (50, 60), (15, 55)], 0),
-            [(10, 60)]
-        );
+        assert_eq!(list(&[(10, 20), (30, 40), (50, 60), (15, 55)], 0), [(10, 60)]);
     }
 
     #[test]

@@ -51,18 +51,12 @@ pub struct Session<G = FixedGap> {
 impl Session<FixedGap> {
     /// Creates event-time sessions, which end after `gap` without a record.
     pub fn event_time(gap: Duration) -> Self {
-        Session {
-            time: TimeKind::Event,
-            gap: FixedGap(millis(gap)),
-        }
+        Session { time: TimeKind::Event, gap: FixedGap(millis(gap)) }
     }
 
     /// Creates processing-time sessions, which end after `gap` without a record.
     pub fn processing_time(gap: Duration) -> Self {
-        Session {
-            time: TimeKind::Processing,
-            gap: FixedGap(millis(gap)),
-        }
+        Session { time: TimeKind::Processing, gap: FixedGap(millis(gap)) }
     }
 }
 
@@ -72,17 +66,11 @@ impl<F> Session<DynamicGap<F>> {
     where
         F: Fn(&T) -> Duration + Clone + Send + 'static,
     {
-        Session {
-            time: TimeKind::Event,
-            gap: DynamicGap(gap),
-        }
+        Session { time: TimeKind::Event, gap: DynamicGap(gap) }
     }
 
     /// Changes the sessions to processing time.
     pub fn in_processing_time(self) -> Self {
-        Session {
-            time: TimeKind::Processing,
-            ..self
-        }
+        Session { time: TimeKind::Processing, ..self }
     }
 }

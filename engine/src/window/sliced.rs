@@ -127,9 +127,7 @@ where
         // `process` only finds the current slice if it is in memory.
         if let Some(index) = self.slices.current_spilled(at) {
             let (aggregator, Keyed { hash, key, value }) = (&self.aggregator, record);
-            let acc = self
-                .slices
-                .entry(index, hash, key, || aggregator.create())?;
+            let acc = self.slices.entry(index, hash, key, || aggregator.create())?;
             aggregator.add(acc, value);
             return Ok(());
         }
@@ -162,14 +160,7 @@ where
         let refines =
             self.schedule.lateness > 0 && (first < self.schedule.next_window || !no_key_ahead);
         let key = refines.then(|| (record.hash, record.key.clone()));
-        let (
-            aggregator,
-            Keyed {
-                hash,
-                key: k,
-                value,
-            },
-        ) = (&self.aggregator, record);
+        let (aggregator, Keyed { hash, key: k, value }) = (&self.aggregator, record);
         let acc = self.slices.entry(index, hash, k, || aggregator.create())?;
         aggregator.add(acc, value);
         // Only a new slice can bring the next firing forward.
@@ -217,11 +208,7 @@ where
         record: Keyed<K, T>,
         out: &mut C,
     ) -> Result {
-        let at = if self.in_processing_time {
-            self.stamp()
-        } else {
-            at
-        };
+        let at = if self.in_processing_time { self.stamp() } else { at };
         if let Some(table) = self.slices.current(at) {
             let (aggregator, Keyed { hash, key, value }) = (&self.aggregator, record);
             let first = |value| {
@@ -253,9 +240,7 @@ where
     }
 
     fn resume<C: Collector<Self::Out>>(&mut self, out: &mut C) -> Result<Progress> {
-        Ok(Progress::of_output(
-            !self.suspended || self.resume_firing(out)?,
-        ))
+        Ok(Progress::of_output(!self.suspended || self.resume_firing(out)?))
     }
 
     fn turn(&mut self, _now: Timestamp) -> Option<crate::channel::Signal> {
@@ -294,18 +279,10 @@ where
             // Fired windows must stay closed, even if the clock of this machine is behind.
             state.value("clock", &mut self.schedule.watermark, Timestamp::max)?;
         }
-        let by_clock = self
-            .in_processing_time
-            .then(|| self.schedule.next_to_fire(&self.slices));
+        let by_clock = self.in_processing_time.then(|| self.schedule.next_to_fire(&self.slices));
         let reached = self.schedule.layout.first_open(self.schedule.watermark);
         let (slices, values) = (&mut self.slices, stored_name::<A::Acc>());
-        slices.state(
-            state,
-            &mut self.schedule.next_window,
-            reached,
-            by_clock,
-            values,
-        )?;
+        slices.state(state, &mut self.schedule.next_window, reached, by_clock, values)?;
 
         if let Some(to) = state.rewound_event_time()
             && !self.in_processing_time

@@ -74,10 +74,7 @@ fn sliding_windows_share_their_slices() {
     harness.push(9, 1).expect("counts");
     harness.push(4, 1).expect("counts");
     harness.end().expect("fires");
-    assert_eq!(
-        results(&mut harness),
-        [(-4, 6, 1, 1), (0, 10, 1, 2), (4, 14, 1, 2), (8, 18, 1, 1)]
-    );
+    assert_eq!(results(&mut harness), [(-4, 6, 1, 1), (0, 10, 1, 2), (4, 14, 1, 2), (8, 18, 1, 1)]);
 }
 
 #[test]
@@ -87,10 +84,7 @@ fn an_offset_shifts_windows_forward_or_back() {
         harness.push(start, 1).expect("counts");
         harness.push(start - 1, 1).expect("counts");
         harness.end().expect("fires");
-        assert_eq!(
-            results(&mut harness),
-            [(start - 10, start, 1, 1), (start, start + 10, 1, 1)]
-        );
+        assert_eq!(results(&mut harness), [(start - 10, start, 1, 1), (start, start + 10, 1, 1)]);
     }
 }
 
@@ -227,30 +221,19 @@ fn the_error_for_a_record_without_event_time_says_what_to_do() {
     let mut harness = counting(Tumbling::event_time(ms(10)), 0);
     let error = harness.push(i64::MIN, 1).expect_err("it has no time");
     assert_eq!(error.kind(), ErrorKind::User);
-    assert!(
-        error
-            .message()
-            .contains("assign timestamps with .watermarks(...)"),
-        "{error}"
-    );
+    assert!(error.message().contains("assign timestamps with .watermarks(...)"), "{error}");
 }
 
 #[test]
 fn the_first_and_last_timestamps_belong_to_windows() {
-    for spec in [
-        Tumbling::event_time(ms(1)),
-        Sliding::event_time(Duration::MAX, ms(1 << 62)),
-    ] {
+    for spec in [Tumbling::event_time(ms(1)), Sliding::event_time(Duration::MAX, ms(1 << 62))] {
         let mut harness = counting(spec.offset_ms(-1), 0);
         for at in [i64::MIN + 1, 0, i64::MAX] {
             harness.push(at, 1).expect("counts");
         }
         harness.end().expect("fires");
         let records = results(&mut harness);
-        assert!(
-            records.iter().map(|(.., count)| count).sum::<u64>() >= 3,
-            "{records:?}"
-        );
+        assert!(records.iter().map(|(.., count)| count).sum::<u64>() >= 3, "{records:?}");
     }
 }
 
@@ -355,11 +338,7 @@ impl Model {
                         if start + size - 1 > watermark {
                             late = false;
                             let window = TimeWindow::new(start, start + size);
-                            model
-                                .open
-                                .entry((window, key))
-                                .or_default()
-                                .push(index as u64);
+                            model.open.entry((window, key)).or_default().push(index as u64);
                         }
                     }
                     model.late += u64::from(late);
@@ -378,8 +357,7 @@ impl Model {
             }
             let mut records = first.remove();
             records.sort_unstable();
-            self.fired
-                .push((window.start.0, window.end.0, key, records));
+            self.fired.push((window.start.0, window.end.0, key, records));
         }
     }
 }
@@ -407,32 +385,20 @@ fn run(spec: AlignedWindows, lateness: u64, steps: &[Step], full: bool) -> (Mode
             }
             Step::Record(at, key) => {
                 records_without_room += 1;
-                harness
-                    .push(at, (key, vec![index as u64]))
-                    .expect("takes it");
+                harness.push(at, (key, vec![index as u64])).expect("takes it");
             }
         }
     }
     harness.set_room(true);
     harness.turn().expect("continues");
     harness.end().expect("ends");
-    let mut model = Model {
-        late: harness.stats().late.load(Relaxed),
-        ..Model::default()
-    };
+    let mut model = Model { late: harness.stats().late.load(Relaxed), ..Model::default() };
     let (mut ends_first, mut end) = (true, i64::MIN);
-    for Windowed {
-        key,
-        window,
-        value: (_, mut records),
-    } in harness.values()
-    {
+    for Windowed { key, window, value: (_, mut records) } in harness.values() {
         ends_first &= end <= window.end.0;
         end = window.end.0;
         records.sort_unstable();
-        model
-            .fired
-            .push((window.start.0, window.end.0, key, records));
+        model.fired.push((window.start.0, window.end.0, key, records));
     }
     model.fired.sort_unstable();
     (model, ends_first)

@@ -42,38 +42,24 @@ impl SliceLayout {
     /// `offset`. `size` and `slide` must be greater than 0.
     pub(super) fn new(size: i64, slide: i64, offset: i64) -> Self {
         let (step, offset) = (gcd(size, slide), offset.rem_euclid(slide));
-        SliceLayout {
-            size,
-            slide,
-            offset,
-            step,
-            per_window: size / step,
-            per_slide: slide / step,
-        }
+        SliceLayout { size, slide, offset, step, per_window: size / step, per_slide: slide / step }
     }
 
     /// Returns the slice that contains a timestamp.
     pub fn slice_of(&self, at: Timestamp) -> i64 {
         // The last number is never used, so that each slice has a next one.
-        at.0.saturating_sub(self.offset)
-            .div_euclid(self.step)
-            .min(i64::MAX - 1)
+        at.0.saturating_sub(self.offset).div_euclid(self.step).min(i64::MAX - 1)
     }
 
     /// Returns the first and the last timestamp of a slice.
     pub fn span(&self, slice: i64) -> (Timestamp, Timestamp) {
         let first = i128::from(slice) * i128::from(self.step) + i128::from(self.offset);
-        (
-            Timestamp(clamped(first)),
-            Timestamp(clamped(first + i128::from(self.step) - 1)),
-        )
+        (Timestamp(clamped(first)), Timestamp(clamped(first + i128::from(self.step) - 1)))
     }
 
     /// Returns the first window that contains a slice.
     pub fn first_window(&self, slice: i64) -> i64 {
-        let before = slice
-            .saturating_sub(self.per_window)
-            .div_euclid(self.per_slide);
+        let before = slice.saturating_sub(self.per_window).div_euclid(self.per_slide);
         // Near the start of time the subtraction saturates, and the result would be too large.
         (before + 1).min(self.last_window(slice))
     }
@@ -219,9 +205,7 @@ impl<K: Hash + Eq, V> Slices<K, V> {
             None => Err(0),
             // A new slice is usually the newest, which needs no search.
             Some(last) if last.number < number => Err(self.ring.len()),
-            Some(_) => self
-                .ring
-                .binary_search_by_key(&number, |slice| slice.number),
+            Some(_) => self.ring.binary_search_by_key(&number, |slice| slice.number),
         }
     }
 
@@ -229,9 +213,7 @@ impl<K: Hash + Eq, V> Slices<K, V> {
     pub fn tables(&self, range: Range<i64>) -> impl Iterator<Item = &KeyTable<K, V>> {
         let from = self.find_slice(range.start).unwrap_or_else(|index| index);
         let slices = self.ring.range(from..);
-        slices
-            .take_while(move |slice| slice.number < range.end)
-            .map(|slice| &slice.table)
+        slices.take_while(move |slice| slice.number < range.end).map(|slice| &slice.table)
     }
 
     /// Takes back an emptied table, which held `keys` keys, so that its memory is used again.
@@ -300,9 +282,7 @@ impl<K: Key, V: StateValue> Slices<K, V> {
         match &mut self.spilled {
             None => {
                 let tables = self.tables(range);
-                tables
-                    .filter_map(|table| table.get(hash, key))
-                    .for_each(visit);
+                tables.filter_map(|table| table.get(hash, key)).for_each(visit);
                 Ok(())
             }
             Some(spilled) => spilled.each_of_key(range, hash, key, visit),
@@ -316,9 +296,7 @@ impl<K: Key, V: StateValue> Slices<K, V> {
         V: Clone,
     {
         let spilled = self.spilled.as_mut();
-        spilled
-            .map(|spilled| spilled.fire(range, needed))
-            .transpose()
+        spilled.map(|spilled| spilled.fire(range, needed)).transpose()
     }
 
     /// Adds the next keys of a firing window to `into`, with their values. Returns `true` once
@@ -355,11 +333,7 @@ impl<K: Key, V: StateValue> Slices<K, V> {
         if let Some(spilled) = &mut self.spilled {
             return spilled.drop_before(until);
         }
-        while self
-            .ring
-            .front()
-            .is_some_and(|oldest| oldest.number < until)
-        {
+        while self.ring.front().is_some_and(|oldest| oldest.number < until) {
             if let Some(table) = self.take_oldest()? {
                 let keys = table.len();
                 self.recycle(table, keys);
@@ -391,22 +365,15 @@ mod tests {
         let windows: Vec<_> = layout.windows_of(Timestamp(9)).collect();
         assert_eq!(
             windows,
-            [
-                TimeWindow::new(0, 10),
-                TimeWindow::new(4, 14),
-                TimeWindow::new(8, 18)
-            ]
+            [TimeWindow::new(0, 10), TimeWindow::new(4, 14), TimeWindow::new(8, 18)]
         );
     }
 
     #[test]
     fn the_first_and_last_timestamps_have_slices_and_windows() {
-        for (size, slide, offset) in [
-            (1, 1, 0),
-            (10, 3, -7),
-            (i64::MAX, 1, 5),
-            (i64::MAX, i64::MAX, 9),
-        ] {
+        for (size, slide, offset) in
+            [(1, 1, 0), (10, 3, -7), (i64::MAX, 1, 5), (i64::MAX, i64::MAX, 9)]
+        {
             let layout = SliceLayout::new(size, slide, offset);
             for at in [i64::MIN, i64::MIN + 1, -1, 0, i64::MAX - 1, i64::MAX].map(Timestamp) {
                 let slice = layout.slice_of(at);

@@ -80,10 +80,8 @@ impl<K> FiredWindows<K> {
     /// Forgets which keys were ahead, if any has fired `first_open`.
     pub fn rewind(&mut self, first_open: i64) {
         if self.until > first_open {
-            *self = FiredWindows {
-                max_parallelism: self.max_parallelism,
-                ..FiredWindows::default()
-            };
+            *self =
+                FiredWindows { max_parallelism: self.max_parallelism, ..FiredWindows::default() };
         }
     }
 }
@@ -214,11 +212,8 @@ impl<K: Key, V: StateValue> CheckpointedState for CheckpointedSlices<'_, K, V> {
             slice.table.start_snapshot()?;
         }
         let left = self.slices.ring.iter().map(|slice| slice.number).collect();
-        self.slices.saving = Some(PendingSliceSnapshot {
-            left,
-            unfired: self.unfired,
-            rescued: None,
-        });
+        self.slices.saving =
+            Some(PendingSliceSnapshot { left, unfired: self.unfired, rescued: None });
         Ok(())
     }
 
@@ -240,9 +235,7 @@ impl<K: Key, V: StateValue> CheckpointedState for CheckpointedSlices<'_, K, V> {
             let mut whole = true;
             if let Ok(index) = self.slices.find_slice(*number) {
                 let mut section = into.fresh();
-                whole = self.slices.ring[index]
-                    .table
-                    .write_snapshot(&mut section, budget)?;
+                whole = self.slices.ring[index].table.write_snapshot(&mut section, budget)?;
                 budget = budget.saturating_sub(section.entries() as usize);
                 into.append_section(&(*number, saving.unfired), section)?;
             }

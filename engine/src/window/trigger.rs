@@ -93,20 +93,12 @@ impl TriggerContext<'_> {
 
     /// Sets a timer in the given time domain.
     pub fn register(&mut self, kind: TimeKind, at: Timestamp) {
-        self.requests.push(TimerRequest {
-            kind,
-            at,
-            set: true,
-        });
+        self.requests.push(TimerRequest { kind, at, set: true });
     }
 
     /// Deletes the timer at `at` in the given time domain, if there is one.
     pub fn delete(&mut self, kind: TimeKind, at: Timestamp) {
-        self.requests.push(TimerRequest {
-            kind,
-            at,
-            set: false,
-        });
+        self.requests.push(TimerRequest { kind, at, set: false });
     }
 }
 

@@ -99,11 +99,7 @@ impl<T> Trigger<T> for TimeTrigger {
 }
 
 fn fire_if(condition: bool) -> TriggerResult {
-    if condition {
-        TriggerResult::Fire
-    } else {
-        TriggerResult::Continue
-    }
+    if condition { TriggerResult::Fire } else { TriggerResult::Continue }
 }
 
 /// Never fires. It is the default trigger of global windows.
@@ -188,11 +184,7 @@ impl<Tr> PurgingTrigger<Tr> {
 }
 
 fn purging(result: TriggerResult) -> TriggerResult {
-    if result.fires() {
-        TriggerResult::FireAndPurge
-    } else {
-        result
-    }
+    if result.fires() { TriggerResult::FireAndPurge } else { result }
 }
 
 impl<T, Tr: Trigger<T>> Trigger<T> for PurgingTrigger<Tr> {
@@ -251,9 +243,7 @@ impl<T, Tr: Trigger<T>> Trigger<T> for PurgingTrigger<Tr> {
     }
 
     fn state_parameters(&self) -> StateParameters {
-        self.0
-            .state_parameters()
-            .map_value("trigger", |inner| format!("{inner}, purging"))
+        self.0.state_parameters().map_value("trigger", |inner| format!("{inner}, purging"))
     }
 }
 
@@ -321,10 +311,7 @@ impl ContinuousEventTimeTrigger {
     /// Creates a trigger that fires at multiples of `interval` and at the end of the window. It
     /// fires only once if the watermark passes several multiples together.
     pub fn of(interval: Duration) -> ContinuousTrigger {
-        ContinuousTrigger {
-            kind: TimeKind::Event,
-            interval: millis(interval).max(1),
-        }
+        ContinuousTrigger { kind: TimeKind::Event, interval: millis(interval).max(1) }
     }
 }
 
@@ -336,19 +323,13 @@ impl ContinuousProcessingTimeTrigger {
     /// Creates a trigger that fires at multiples of `interval` on the clock, and when the clock
     /// reaches the end of the window.
     pub fn of(interval: Duration) -> ContinuousTrigger {
-        ContinuousTrigger {
-            kind: TimeKind::Processing,
-            interval: millis(interval).max(1),
-        }
+        ContinuousTrigger { kind: TimeKind::Processing, interval: millis(interval).max(1) }
     }
 }
 
 impl ContinuousTrigger {
     fn next(&self, after: Timestamp) -> Timestamp {
-        let before = after
-            .0
-            .div_euclid(self.interval)
-            .saturating_mul(self.interval);
+        let before = after.0.div_euclid(self.interval).saturating_mul(self.interval);
         Timestamp(before.saturating_add(self.interval))
     }
 
@@ -396,11 +377,7 @@ impl<T> Trigger<T> for ContinuousTrigger {
         }
         // Before the first watermark, event time is still `MIN`. The next multiple of the interval
         // would be far in the past.
-        let from = if self.kind == TimeKind::Event {
-            at.max(time)
-        } else {
-            time
-        };
+        let from = if self.kind == TimeKind::Event { at.max(time) } else { time };
         if next.is_none() {
             self.set(self.next(from), next, context);
         }

@@ -93,17 +93,12 @@ impl SourceReader for NumbersReader {
             return Ok(Poll::End);
         }
         if self.dice.roll(4) == 0 {
-            return Ok(Poll::Wait(Duration::from_millis(
-                1 + self.dice.roll(60) as u64,
-            )));
+            return Ok(Poll::Wait(Duration::from_millis(1 + self.dice.roll(60) as u64)));
         }
         let count = (1 + self.dice.roll(budget) as u64).min(left);
         for _ in 0..count {
             let (source, me, n) = self.id;
-            let item = Item {
-                id: self.id,
-                hop: (1000 + source, me, n),
-            };
+            let item = Item { id: self.id, hop: (1000 + source, me, n) };
             self.id.2 += 1;
             out.collect(Timestamp(n as i64 * self.pace), item)?;
         }
@@ -145,10 +140,7 @@ impl Hop {
 
     /// Holds records until their time has come.
     fn holding(step: u32, plan: &Plan) -> Self {
-        Hop {
-            held: Some(BTreeMap::new()),
-            ..Hop::new(step, plan)
-        }
+        Hop { held: Some(BTreeMap::new()), ..Hop::new(step, plan) }
     }
 
     fn check(&mut self, at: Timestamp, item: &Item) -> Result {
@@ -313,12 +305,7 @@ fn source(
     number: u32,
     pace: i64,
 ) -> DataStream<Item, impl Upstream<Out = Item> + use<>> {
-    let source = Numbers {
-        source: number,
-        records: plan.records,
-        pace,
-        seed: plan.seed,
-    };
+    let source = Numbers { source: number, records: plan.records, pace, seed: plan.seed };
     let mut strategy = WatermarkStrategy::monotonous();
     if let Some(drift) = plan.drift {
         strategy = strategy.align("all", Duration::from_millis(drift));
@@ -379,10 +366,7 @@ fn define(graph: &GraphRef, plan: &Plan, sink: Arrivals) -> (u32, u32) {
         }
         Shape::Diamond => {
             let (left, right) = slow.fork();
-            let left = left
-                .rebalance()
-                .operate("left", Hop::holding(1, plan))
-                .parallelism(second);
+            let left = left.rebalance().operate("left", Hop::holding(1, plan)).parallelism(second);
             let right = right.rebalance().operate("right", hop(2));
             let right = right.parallelism(third);
             left.union(right)
@@ -446,9 +430,5 @@ pub fn run(plan: &Plan) {
         }
     }
     let expected = u64::from(sources * plan.width[0]) * plan.records;
-    assert_eq!(
-        arrivals.len() as u64,
-        expected,
-        "records that were never sent"
-    );
+    assert_eq!(arrivals.len() as u64, expected, "records that were never sent");
 }

@@ -45,22 +45,18 @@ fn plans() -> impl Strategy<Value = Plan> {
     let width = prop::array::uniform3(1u32..5);
     let drift = prop::option::of(0u64..200);
     let idle = prop::option::of(1u64..30);
-    (
-        (shapes(), width, channels(), 1usize..64),
-        (0u64..150, drift, idle, any::<u64>()),
+    ((shapes(), width, channels(), 1usize..64), (0u64..150, drift, idle, any::<u64>())).prop_map(
+        |((shape, width, channels, slice), (records, drift, idle, seed))| Plan {
+            shape,
+            width,
+            channels,
+            slice,
+            records,
+            drift,
+            idle,
+            seed,
+        },
     )
-        .prop_map(
-            |((shape, width, channels, slice), (records, drift, idle, seed))| Plan {
-                shape,
-                width,
-                channels,
-                slice,
-                records,
-                drift,
-                idle,
-                seed,
-            },
-        )
 }
 
 proptest! {

@@ -43,10 +43,7 @@ impl Doors {
     /// A door of one sink's writer, open at first.
     pub fn add(&self, waker: Waker) -> Arc<AtomicBool> {
         let door = Arc::new(AtomicBool::new(true));
-        self.0
-            .lock()
-            .expect("no panic inside")
-            .push((door.clone(), waker));
+        self.0.lock().expect("no panic inside").push((door.clone(), waker));
         door
     }
 
@@ -344,10 +341,7 @@ impl Network {
     fn step(&mut self, task: usize, me: usize) {
         let now = self.clock.now();
         let limit = (self.dice.roll(4) == 0).then(|| 1 + self.dice.roll(5));
-        let who = SubtaskRef {
-            task: task as u32,
-            subtask: me as u32,
-        };
+        let who = SubtaskRef { task: task as u32, subtask: me as u32 };
         let actor = &mut self.actors[task][me];
         if actor.woken.swap(false, Relaxed) {
             actor.subtask.wake();
@@ -428,10 +422,7 @@ impl Network {
         if actor.done {
             // Credits may come to a producer that has nothing to send any more. Batches may not, but for what
             // comes behind the last barrier of a job that was stopped.
-            assert!(
-                credit || actor.released,
-                "a batch for a subtask that has ended"
-            );
+            assert!(credit || actor.released, "a batch for a subtask that has ended");
             return;
         }
         actor.until = Timestamp::MIN;
@@ -441,14 +432,12 @@ impl Network {
 
     fn account(&mut self, edge: u32, from: u32, to: u32) -> &mut Account {
         let initial = u64::from(self.job.settings.channels.initial_credits);
-        self.accounts
-            .entry((edge, from, to))
-            .or_insert_with(|| Account {
-                granted: initial,
-                issued: initial,
-                sent: 0,
-                arrived: 0,
-            })
+        self.accounts.entry((edge, from, to)).or_insert_with(|| Account {
+            granted: initial,
+            issued: initial,
+            sent: 0,
+            arrived: 0,
+        })
     }
 
     /// Describes the network for a person who asks why nothing moves.

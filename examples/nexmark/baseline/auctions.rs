@@ -27,12 +27,7 @@ pub struct Winners<S> {
 impl<S: WinnerSink> Winners<S> {
     /// No auction yet.
     pub fn new(then: S) -> Self {
-        Winners {
-            open: FxMap::default(),
-            expiring: VecDeque::new(),
-            next_firing: u64::MAX,
-            then,
-        }
+        Winners { open: FxMap::default(), expiring: VecDeque::new(), next_firing: u64::MAX, then }
     }
 
     /// Closes the auctions that expired before `watermark`. A bid at the time of expiry is still valid.
@@ -110,10 +105,7 @@ impl WinnerSink for CategoryPrices {
     }
     fn end(&mut self, sink: &mut RowSink) {
         for (category, (sum, number)) in self.0.drain() {
-            sink.emit(&CategoryAverage {
-                category,
-                average: sum / number,
-            });
+            sink.emit(&CategoryAverage { category, average: sum / number });
         }
     }
 }
@@ -130,11 +122,7 @@ impl WinnerSink for SellerPrices {
         }
         prices.push_back(bid.price);
         let average = prices.iter().sum::<u64>() / prices.len() as u64;
-        sink.emit(&SellerAverage {
-            seller: auction.seller,
-            auction: auction.id,
-            average,
-        });
+        sink.emit(&SellerAverage { seller: auction.seller, auction: auction.id, average });
     }
 }
 
@@ -165,10 +153,7 @@ mod tests {
 
     #[test]
     fn q4_and_q6_average_the_winners() {
-        assert_eq!(
-            answer(Winners::new(CategoryPrices::default()), &events()),
-            ["10,65"]
-        );
+        assert_eq!(answer(Winners::new(CategoryPrices::default()), &events()), ["10,65"]);
         assert_eq!(
             answer(Winners::new(SellerPrices::default()), &events()),
             ["1,50,100", "1,51,65"]

@@ -18,10 +18,7 @@ pub struct LocalSellers<P> {
 
 impl<P> Default for LocalSellers<P> {
     fn default() -> Self {
-        LocalSellers {
-            persons: FxMap::default(),
-            waiting: FxMap::default(),
-        }
+        LocalSellers { persons: FxMap::default(), waiting: FxMap::default() }
     }
 }
 
@@ -32,18 +29,12 @@ impl<P: Value> LocalSellers<P> {
         match side {
             JoinSide::Person { id, profile, .. } => {
                 for auction in self.waiting.remove(&id).unwrap_or_default() {
-                    sink.emit(&LocalAuction {
-                        profile: profile.clone(),
-                        auction,
-                    });
+                    sink.emit(&LocalAuction { profile: profile.clone(), auction });
                 }
                 self.persons.insert(id, profile);
             }
             JoinSide::Auction { seller, id, .. } => match self.persons.get(&seller) {
-                Some(profile) => sink.emit(&LocalAuction {
-                    profile: profile.clone(),
-                    auction: id,
-                }),
+                Some(profile) => sink.emit(&LocalAuction { profile: profile.clone(), auction: id }),
                 None => self.waiting.entry(seller).or_default().push(id),
             },
         }
@@ -69,10 +60,7 @@ struct Newcomers<T> {
 
 impl<T> Default for Newcomers<T> {
     fn default() -> Self {
-        Newcomers {
-            persons: FxMap::default(),
-            sellers: HashSet::default(),
-        }
+        Newcomers { persons: FxMap::default(), sellers: HashSet::default() }
     }
 }
 
@@ -83,9 +71,7 @@ pub struct NewSellers<T> {
 
 impl<T> Default for NewSellers<T> {
     fn default() -> Self {
-        NewSellers {
-            panes: Panes::default(),
-        }
+        NewSellers { panes: Panes::default() }
     }
 }
 
@@ -97,15 +83,9 @@ impl<T: Value> NewSellers<T> {
         let window_start = time / WINDOW * WINDOW;
         let window = self.panes.at(time);
         match side {
-            JoinSide::Person {
-                id, profile: name, ..
-            } => {
+            JoinSide::Person { id, profile: name, .. } => {
                 if window.sellers.contains(&id) {
-                    sink.emit(&NewSeller {
-                        id,
-                        name,
-                        window_start,
-                    });
+                    sink.emit(&NewSeller { id, name, window_start });
                 } else {
                     window.persons.insert(id, Some(name));
                 }
@@ -113,11 +93,7 @@ impl<T: Value> NewSellers<T> {
             JoinSide::Auction { seller: id, .. } => match window.persons.get_mut(&id) {
                 Some(name) => {
                     if let Some(name) = name.take() {
-                        sink.emit(&NewSeller {
-                            id,
-                            name,
-                            window_start,
-                        });
+                        sink.emit(&NewSeller { id, name, window_start });
                     }
                 }
                 None => {
@@ -220,15 +196,8 @@ mod tests {
 
     #[test]
     fn q20_joins_one_category() {
-        let events = [
-            auction(50, 2, 10, 5),
-            auction(51, 2, 11, 5),
-            bid(50, 1, 9, 6),
-            bid(51, 1, 9, 6),
-        ];
-        assert_eq!(
-            answer(BidsWithAuctions::default(), &events),
-            ["50,1,9,2,6,2,10,1,10005"]
-        );
+        let events =
+            [auction(50, 2, 10, 5), auction(51, 2, 11, 5), bid(50, 1, 9, 6), bid(51, 1, 9, 6)];
+        assert_eq!(answer(BidsWithAuctions::default(), &events), ["50,1,9,2,6,2,10,1,10005"]);
     }
 }

@@ -102,11 +102,7 @@ fn drive<E: Event>(
 
 /// Runs a query over the first events of the generator, on this thread.
 pub fn run<E: Event>(query: Query, options: &Options, sink: &mut RowSink) {
-    let Options {
-        generator: source,
-        events,
-        ..
-    } = *options;
+    let Options { generator: source, events, .. } = *options;
     match query {
         Query::Q0 => stateless::q0::<E>(source, events, sink),
         Query::Q1 => stateless::q1::<E>(source, events, sink),
@@ -127,12 +123,7 @@ pub fn run<E: Event>(query: Query, options: &Options, sink: &mut RowSink) {
         ),
         Query::Q7 => drive::<E>(source, events, windows::HighestBids::default(), sink),
         Query::Q8 => drive::<E>(source, events, joins::NewSellers::default(), sink),
-        Query::Q9 => drive::<E>(
-            source,
-            events,
-            auctions::Winners::new(auctions::EachWinner),
-            sink,
-        ),
+        Query::Q9 => drive::<E>(source, events, auctions::Winners::new(auctions::EachWinner), sink),
         Query::Q11 => drive::<E>(source, events, sessions::BidderSessions::default(), sink),
         Query::Q12 => drive::<E>(source, events, windows::BidderWindows::default(), sink),
         Query::Q14 => stateless::q14::<E>(source, events, sink),
@@ -188,42 +179,21 @@ mod testing {
     }
 
     pub fn person(id: u64, city: u64, state: u64, date_time: u64) -> LeanEvent {
-        LeanEvent::Person(Person {
-            id,
-            city,
-            state,
-            date_time,
-        })
+        LeanEvent::Person(Person { id, city, state, date_time })
     }
 
     pub fn auction(id: u64, seller: u64, category: u64, date_time: u64) -> LeanEvent {
         let expires = date_time + crate::rules::AUCTION_DURATION;
-        LeanEvent::Auction(Auction {
-            id,
-            seller,
-            category,
-            reserve: 1,
-            date_time,
-            expires,
-        })
+        LeanEvent::Auction(Auction { id, seller, category, reserve: 1, date_time, expires })
     }
 
     pub fn bid(auction: u64, bidder: u64, price: u64, date_time: u64) -> LeanEvent {
-        LeanEvent::Bid(Bid {
-            auction,
-            bidder,
-            price,
-            date_time,
-        })
+        LeanEvent::Bid(Bid { auction, bidder, price, date_time })
     }
 
     #[test]
     fn every_query_answers_in_both_sizes_and_the_same_twice() {
-        let options = Options {
-            events: 30_000,
-            parallelism: 1,
-            generator: Generator::new(1),
-        };
+        let options = Options { events: 30_000, parallelism: 1, generator: Generator::new(1) };
         for query in Query::ALL {
             let outcome = |full: bool| {
                 let mut sink = RowSink::default();
@@ -237,10 +207,7 @@ mod testing {
             assert_eq!(outcome(true), outcome(true), "{query:?}");
             let results = [outcome(true), outcome(false)].map(|outcome| outcome.results);
             assert!(results[0] > 0, "{query:?}");
-            assert!(
-                results[0] == results[1] || *query == Query::Q16,
-                "{query:?} {results:?}"
-            );
+            assert!(results[0] == results[1] || *query == Query::Q16, "{query:?} {results:?}");
         }
     }
 }

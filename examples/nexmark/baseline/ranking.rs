@@ -23,12 +23,7 @@ impl<E: Event> BareQuery<E> for LastBids {
     }
     fn end(&mut self, sink: &mut RowSink) {
         for ((bidder, auction), (date_time, price)) in self.0.drain() {
-            sink.emit(&LastBid {
-                bidder,
-                auction,
-                price,
-                date_time,
-            });
+            sink.emit(&LastBid { bidder, auction, price, date_time });
         }
     }
 }
@@ -46,23 +41,8 @@ impl<E: Event> BareQuery<E> for TopBids {
     }
     fn end(&mut self, sink: &mut RowSink) {
         for (auction, top) in self.0.drain() {
-            for (
-                place,
-                Bid {
-                    bidder,
-                    price,
-                    date_time,
-                    ..
-                },
-            ) in (1..).zip(top)
-            {
-                sink.emit(&TopBid {
-                    auction,
-                    place,
-                    bidder,
-                    price,
-                    date_time,
-                });
+            for (place, Bid { bidder, price, date_time, .. }) in (1..).zip(top) {
+                sink.emit(&TopBid { auction, place, bidder, price, date_time });
             }
         }
     }
@@ -72,10 +52,7 @@ impl<E: Event> BareQuery<E> for TopBids {
 #[inline(always)]
 fn insert(top: &mut Vec<Bid>, bid: Bid) {
     if top.len() == Q19_BIDS {
-        if top
-            .last()
-            .is_some_and(|last| rules::q19_order(last) <= rules::q19_order(&bid))
-        {
+        if top.last().is_some_and(|last| rules::q19_order(last) <= rules::q19_order(&bid)) {
             return;
         }
         top.pop();
@@ -91,13 +68,8 @@ mod tests {
 
     #[test]
     fn q18_keeps_the_last_and_of_equal_times_the_higher() {
-        let events = [
-            bid(4, 7, 9, 1),
-            bid(4, 7, 3, 2),
-            bid(4, 7, 5, 2),
-            bid(4, 7, 4, 2),
-            bid(4, 8, 1, 1),
-        ];
+        let events =
+            [bid(4, 7, 9, 1), bid(4, 7, 3, 2), bid(4, 7, 5, 2), bid(4, 7, 4, 2), bid(4, 8, 1, 1)];
         assert_eq!(answer(LastBids::default(), &events), ["7,4,5,2", "8,4,1,1"]);
     }
 

@@ -43,19 +43,11 @@ impl<E: Event> BareQuery<E> for BidderSessions {
         let mut opened = false;
         let session = self.open.entry(bid.bidder).or_insert_with(|| {
             opened = true;
-            Session {
-                start: time,
-                last: time,
-                bids: 0,
-            }
+            Session { start: time, last: time, bids: 0 }
         });
         if time > session.last + SESSION_GAP {
             session.emit(bid.bidder, sink);
-            *session = Session {
-                start: time,
-                last: time,
-                bids: 0,
-            };
+            *session = Session { start: time, last: time, bids: 0 };
         }
         session.last = time;
         session.bids += 1;

@@ -31,10 +31,7 @@ pub fn q2<E: Event>(source: impl Source<E>, events: u64, sink: &mut RowSink) {
             continue;
         };
         if rules::q2_wants(bid.auction) {
-            sink.emit(&AuctionPrice {
-                auction: bid.auction,
-                price: bid.price,
-            });
+            sink.emit(&AuctionPrice { auction: bid.auction, price: bid.price });
         }
     }
 }

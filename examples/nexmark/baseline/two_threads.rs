@@ -66,10 +66,8 @@ pub fn run(query: Query, options: &Options) -> Option<Outcome> {
 fn halves<H: Half>(options: &Options) -> Outcome {
     let (to_second, from_first) = bounded(CHANNEL);
     let (to_first, from_second) = bounded(CHANNEL);
-    let workers = [
-        Worker::<H>::new(0, to_second, from_second),
-        Worker::<H>::new(1, to_first, from_first),
-    ];
+    let workers =
+        [Worker::<H>::new(0, to_second, from_second), Worker::<H>::new(1, to_first, from_first)];
     let [first, second] = thread::scope(|scope| {
         workers
             .map(|worker| scope.spawn(|| worker.run(options.generator, options.events)))
@@ -161,14 +159,9 @@ impl<H: Half> Worker<H> {
     /// Sends the collected items. While the other thread has no room, receives its items to avoid a deadlock.
     #[inline(never)]
     fn ship(&mut self) {
-        let next = self
-            .spare
-            .pop()
-            .unwrap_or_else(|| Vec::with_capacity(BATCH));
-        let mut parcel = Parcel {
-            items: std::mem::replace(&mut self.filling, next),
-            watermark: self.mine,
-        };
+        let next = self.spare.pop().unwrap_or_else(|| Vec::with_capacity(BATCH));
+        let mut parcel =
+            Parcel { items: std::mem::replace(&mut self.filling, next), watermark: self.mine };
         while let Err(TrySendError::Full(back)) = self.to.try_send(parcel) {
             parcel = back;
             match self.from.try_recv() {
@@ -200,11 +193,7 @@ mod tests {
     #[test]
     fn two_threads_answer_as_one() {
         // More than one window, and a last stripe that is not whole.
-        let options = Options {
-            events: 12_500_321,
-            parallelism: 2,
-            generator: Generator::new(4),
-        };
+        let options = Options { events: 12_500_321, parallelism: 2, generator: Generator::new(4) };
         for query in Query::ALL {
             let Some(both) = run(*query, &options) else {
                 continue;
@@ -217,11 +206,7 @@ mod tests {
 
     #[test]
     fn nothing_to_do_ends() {
-        let options = Options {
-            events: 0,
-            parallelism: 2,
-            generator: Generator::new(4),
-        };
+        let options = Options { events: 0, parallelism: 2, generator: Generator::new(4) };
         let outcome = run(Query::Count, &options).expect("it is written for two");
         assert_eq!(outcome, Outcome::default());
     }

@@ -59,18 +59,9 @@ impl HotAuctions {
             *self.totals.entry(*auction).or_insert(0) += bids;
         }
         let items = self.totals.drain();
-        let hottest = items.reduce(|best, item| {
-            if rules::q5_is_hotter(item, best) {
-                item
-            } else {
-                best
-            }
-        });
-        hottest.map(|(auction, bids)| HotAuction {
-            window_end,
-            auction,
-            bids,
-        })
+        let hottest =
+            items.reduce(|best, item| if rules::q5_is_hotter(item, best) { item } else { best });
+        hottest.map(|(auction, bids)| HotAuction { window_end, auction, bids })
     }
 }
 
@@ -138,19 +129,8 @@ impl HighestBids {
 
     /// The row of a window's highest bid.
     pub fn row(window_end: u64, bid: Bid) -> HighestBid {
-        let Bid {
-            auction,
-            bidder,
-            price,
-            date_time,
-        } = bid;
-        HighestBid {
-            window_end,
-            auction,
-            bidder,
-            price,
-            date_time,
-        }
+        let Bid { auction, bidder, price, date_time } = bid;
+        HighestBid { window_end, auction, bidder, price, date_time }
     }
 }
 
@@ -190,11 +170,7 @@ impl BidderWindows {
         let window_start = self.panes.start();
         let mut counts = self.panes.pop();
         for (bidder, bids) in counts.drain() {
-            sink.emit(&BidderWindow {
-                bidder,
-                bids,
-                window_start,
-            });
+            sink.emit(&BidderWindow { bidder, bids, window_start });
         }
         self.panes.recycle(counts);
     }
@@ -230,12 +206,8 @@ mod tests {
 
     #[test]
     fn q5_slides_and_prefers_the_smaller_of_equals() {
-        let events = [
-            bid(7, 1, 1, 0),
-            bid(5, 1, 1, 1_999),
-            bid(5, 1, 1, 4_000),
-            bid(7, 1, 1, 11_000),
-        ];
+        let events =
+            [bid(7, 1, 1, 0), bid(5, 1, 1, 1_999), bid(5, 1, 1, 4_000), bid(7, 1, 1, 11_000)];
         // Pane 0 has left the window that ends at 12000: of its two bids, on 5 and on 7, the smaller auction counts.
         let expected = [
             "10000,5,2",
@@ -269,15 +241,8 @@ mod tests {
 
     #[test]
     fn q12_counts_each_window_by_itself() {
-        let events = [
-            bid(1, 1, 1, 0),
-            bid(2, 1, 1, 9_999),
-            bid(1, 2, 1, 9_999),
-            bid(1, 1, 1, 10_000),
-        ];
-        assert_eq!(
-            answer(BidderWindows::default(), &events),
-            ["1,1,10000", "1,2,0", "2,1,0"]
-        );
+        let events =
+            [bid(1, 1, 1, 0), bid(2, 1, 1, 9_999), bid(1, 2, 1, 9_999), bid(1, 1, 1, 10_000)];
+        assert_eq!(answer(BidderWindows::default(), &events), ["1,1,10000", "1,2,0", "2,1,0"]);
     }
 }

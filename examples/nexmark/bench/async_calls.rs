@@ -19,37 +19,21 @@ const PAIRS: usize = 5;
 pub fn run(score: &mut Score) {
     let table = Table::begin(
         "Asynchronous calls, records per second in one subtask; medians of alternating runs.",
-        [
-            "job                           ",
-            "figure        ",
-            "target",
-            "mark",
-        ],
+        ["job                           ", "figure        ", "target", "mark"],
     );
     let target = Target::AtLeast(475.0);
-    let name = format!(
-        "{CONCURRENT_CALLS} calls of {} ms at once",
-        SLOW_CALL_DURATION.as_millis()
-    );
+    let name = format!("{CONCURRENT_CALLS} calls of {} ms at once", SLOW_CALL_DURATION.as_millis());
     match slow() {
-        Ok(rate) => table.row([
-            name,
-            format!("{rate:.0}/s"),
-            target.to_string(),
-            score.judge(rate, target),
-        ]),
+        Ok(rate) => {
+            table.row([name, format!("{rate:.0}/s"), target.to_string(), score.judge(rate, target)])
+        }
         Err(error) => table.failed(&name, &error, score),
     }
     let (name, target) = ("a count, calls over none", Target::AtLeast(0.5));
     match immediate() {
         Ok((with, without)) => table.row([
             name.to_owned(),
-            format!(
-                "{} {}/{}",
-                ratio(with / without),
-                millions(with),
-                millions(without)
-            ),
+            format!("{} {}/{}", ratio(with / without), millions(with), millions(without)),
             target.to_string(),
             score.judge(with / without, target),
         ]),

@@ -20,22 +20,11 @@ pub fn run(score: &mut Score) {
     let table = Table::begin(
         "A checkpoint each second over none, events per second by the clock; state in memory, files on the local disk.\n\
          cpu x is CPU time per event over the other side's.",
-        [
-            "query          ",
-            "with M/s",
-            "without",
-            "ratio",
-            "cpu x",
-            "target",
-            "mark",
-        ],
+        ["query          ", "with M/s", "without", "ratio", "cpu x", "target", "mark"],
     );
-    for (query, parallelism) in [
-        (Query::Count, 1),
-        (Query::Q5, 1),
-        (Query::Count, 2),
-        (Query::Q5, 2),
-    ] {
+    for (query, parallelism) in
+        [(Query::Count, 1), (Query::Q5, 1), (Query::Count, 2), (Query::Q5, 2)]
+    {
         let mode = Mode::Lean;
         row(&table, Case { query, mode }, parallelism, score);
     }
@@ -43,10 +32,7 @@ pub fn run(score: &mut Score) {
 
 fn row(table: &Table<7>, case: Case, parallelism: usize, score: &mut Score) {
     let name = format!("{} at {parallelism}", case.name());
-    let (ours, theirs) = (
-        Runner::Checkpointed(parallelism),
-        Runner::Engine(parallelism),
-    );
+    let (ours, theirs) = (Runner::Checkpointed(parallelism), Runner::Engine(parallelism));
     let measured: Result<Comparison> = case
         .events_for(Runner::Engine(1), SECONDS)
         .and_then(|events| case.compare_in(PAIRS, ours, theirs, events));

@@ -20,25 +20,14 @@ pub fn run(score: &mut Score) {
     let table = Table::begin(
         "The back-pressure controller, and figures that an open dashboard gets each second, over neither. cpu x is CPU time of all \
          threads per event.",
-        [
-            "query          ",
-            "with M/s",
-            "without",
-            "cpu x",
-            "target",
-            "mark",
-        ],
+        ["query          ", "with M/s", "without", "cpu x", "target", "mark"],
     );
-    let case = Case {
-        query: Query::Count,
-        mode: Mode::Lean,
-    };
+    let case = Case { query: Query::Count, mode: Mode::Lean };
     for parallelism in [1, 2] {
         let name = format!("{} at {parallelism}", case.name());
         let watched = |watch| Runner::Watched(parallelism, watch);
-        let measured: Result<Comparison> = case
-            .events_for(Runner::Engine(1), RUN_SECONDS)
-            .and_then(|events| {
+        let measured: Result<Comparison> =
+            case.events_for(Runner::Engine(1), RUN_SECONDS).and_then(|events| {
                 let sides = (watched(Watch::Dashboard), watched(Watch::Never));
                 case.compare_in(PAIRS, sides.0, sides.1, events)
             });

@@ -40,15 +40,7 @@ pub struct Measured {
 pub fn run(score: &mut Score) {
     let table = Table::begin(
         "State larger than its memory of 64 MB, with a checkpoint every 5 s. Events per second of CPU time, one run each.",
-        [
-            "job                  ",
-            "M/cpu s",
-            "in memory",
-            "ratio",
-            "peak MiB",
-            "target",
-            "mark",
-        ],
+        ["job                  ", "M/cpu s", "in memory", "ratio", "peak MiB", "target", "mark"],
     );
     let rates = Q18_EVENTS.map(|size| {
         let job = format!("--query q18 --mode lean --json --events {size}000000");

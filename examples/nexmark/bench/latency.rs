@@ -32,15 +32,8 @@ pub fn run(time: Duration, score: &mut Score) {
          medians of {RUNS} runs\nof {:.1} s.",
         time.as_secs_f64()
     );
-    let headings = [
-        "flush interval   ",
-        "p50",
-        "p99",
-        "p99.9",
-        "max",
-        "target               ",
-        "mark       ",
-    ];
+    let headings =
+        ["flush interval   ", "p50", "p99", "p99.9", "max", "target               ", "mark       "];
     let table = Table::begin(&about, headings);
     if let Some(floor) = bare(time) {
         table.row([
@@ -58,11 +51,7 @@ pub fn run(time: Duration, score: &mut Score) {
     let default = [None, Some(Target::Below(12.0))];
     for (name, setup, targets) in [
         ("0 ms", Setup::at(Some(0)), immediate),
-        (
-            "0 ms, checkpoints",
-            Setup::at(Some(0)).checkpointed(),
-            checkpointed,
-        ),
+        ("0 ms, checkpoints", Setup::at(Some(0)).checkpointed(), checkpointed),
         ("default", Setup::at(None), default),
     ] {
         let runs: Result<Vec<Quantiles>> = (0..RUNS).map(|_| measure(setup, time)).collect();
@@ -117,17 +106,11 @@ struct Setup {
 
 impl Setup {
     fn at(flush_interval: Option<u64>) -> Self {
-        Setup {
-            flush_interval,
-            checkpoints: false,
-        }
+        Setup { flush_interval, checkpoints: false }
     }
 
     fn checkpointed(self) -> Self {
-        Setup {
-            checkpoints: true,
-            ..self
-        }
+        Setup { checkpoints: true, ..self }
     }
 }
 
@@ -151,13 +134,7 @@ fn measure(setup: Setup, time: Duration) -> Result<Quantiles> {
     env.source("ticks", Ticks { count })
         .parallelism(1)
         .partition_custom(|_, subtasks| subtasks - 1)
-        .sink(
-            "latencies",
-            Latencies {
-                count,
-                all: latencies.clone(),
-            },
-        );
+        .sink("latencies", Latencies { count, all: latencies.clone() });
     env.execute("latency")?;
     let mut latencies = latencies.lock().unwrap_or_else(PoisonError::into_inner);
     let latencies = std::mem::take(&mut *latencies);
@@ -233,11 +210,7 @@ impl Source for Ticks {
     type Reader = TickReader;
 
     fn open(&self, _context: &mut OpenContext<'_>) -> tidegate::Result<TickReader> {
-        Ok(TickReader {
-            count: self.count,
-            next: 0,
-            began: None,
-        })
+        Ok(TickReader { count: self.count, next: 0, began: None })
     }
 }
 
@@ -290,11 +263,7 @@ impl Sink<Tick> for Latencies {
 
     fn open(&self, context: &mut OpenContext<'_>) -> tidegate::Result<LatencyWriter> {
         let is_on_other_core = context.subtask() == 1;
-        let room = if is_on_other_core {
-            self.count as usize
-        } else {
-            0
-        };
+        let room = if is_on_other_core { self.count as usize } else { 0 };
         Ok(LatencyWriter {
             is_on_other_core,
             latencies: Vec::with_capacity(room),
@@ -336,10 +305,7 @@ mod tests {
         for interval in [Some(0), None] {
             let quantiles =
                 measure(Setup::at(interval), Duration::from_millis(100)).expect("it runs");
-            assert!(
-                quantiles.p50 > 0.0 && quantiles.p50 <= quantiles.max,
-                "{quantiles:?}"
-            );
+            assert!(quantiles.p50 > 0.0 && quantiles.p50 <= quantiles.max, "{quantiles:?}");
         }
     }
 }

@@ -89,11 +89,7 @@ pub fn run_again<T: for<'a> Deserialize<'a>>(arguments: &[&str]) -> Result<T> {
         .args(arguments)
         .output()
         .context("could not start a separate process")?;
-    ensure!(
-        output.status.success(),
-        "{}",
-        String::from_utf8_lossy(&output.stderr).trim()
-    );
+    ensure!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr).trim());
     serde_json::from_slice(&output.stdout).context("could not read its result")
 }
 
@@ -110,23 +106,14 @@ pub struct Blocked {
 
 /// Blocks the sink of an endless stream of full events for `time`, then opens it.
 pub fn blocked(time: Duration) -> Result<Blocked> {
-    let env = StreamEnv::new(EnvArgs {
-        parallelism: Some(2),
-        cores: Some(2),
-        ..EnvArgs::default()
-    });
+    let env =
+        StreamEnv::new(EnvArgs { parallelism: Some(2), cores: Some(2), ..EnvArgs::default() });
     let (gate, generator) = (GatedSink::default(), Generator::new(0));
     let events = tidegate::connectors::Generator::unbounded(move |n| generator.full(n));
-    env.source("events", events)
-        .rebalance()
-        .sink("gate", gate.clone());
+    env.source("events", events).rebalance().sink("gate", gate.clone());
     let job = env.start("blocked")?;
     let began = Instant::now();
-    let mut blocked = Blocked {
-        filled: 0,
-        highest: 0,
-        peak: 0,
-    };
+    let mut blocked = Blocked { filled: 0, highest: 0, peak: 0 };
     let samples = crossbeam_channel::tick(SAMPLE_INTERVAL);
     while began.elapsed() < time && !job.ended() && samples.recv().is_ok() {
         let now = rss_bytes();
@@ -182,11 +169,7 @@ impl<T> SinkWriter<T> for GatedSink {
     }
 
     fn turn(&mut self, now: Timestamp) -> tidegate::Result<Timestamp> {
-        Ok(if self.open.load(Relaxed) {
-            Timestamp::MAX
-        } else {
-            now + SAMPLE_INTERVAL
-        })
+        Ok(if self.open.load(Relaxed) { Timestamp::MAX } else { now + SAMPLE_INTERVAL })
     }
 }
 
@@ -219,11 +202,7 @@ pub fn keys(keys: u64) -> Result<Keys> {
     env.execute("keys")?;
     let mut sample = sample.lock().unwrap_or_else(PoisonError::into_inner);
     sample.peak = peak_rss_bytes();
-    ensure!(
-        sample.keys == keys,
-        "{} of {keys} keys were counted",
-        sample.keys
-    );
+    ensure!(sample.keys == keys, "{} of {keys} keys were counted", sample.keys);
     Ok(std::mem::take(&mut *sample))
 }
 
@@ -274,18 +253,12 @@ mod tests {
     #[test]
     fn a_sink_that_refuses_lets_nothing_through_and_then_all() {
         let blocked = blocked(Duration::from_millis(500)).expect("it runs");
-        assert!(
-            blocked.filled > 0 && blocked.highest >= blocked.filled,
-            "{blocked:?}"
-        );
+        assert!(blocked.filled > 0 && blocked.highest >= blocked.filled, "{blocked:?}");
     }
 
     #[test]
     fn every_key_is_counted_while_it_is_held() {
         let keys = keys(100_000).expect("it runs");
-        assert!(
-            keys.keys == 100_000 && keys.before > 0 && keys.after > 0,
-            "{keys:?}"
-        );
+        assert!(keys.keys == 100_000 && keys.before > 0 && keys.after > 0, "{keys:?}");
     }
 }

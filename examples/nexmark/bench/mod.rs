@@ -77,10 +77,7 @@ pub fn run(arguments: &Arguments) {
 /// Warns if other processes keep the machine busy, because they distort everything that is measured by the clock.
 fn warn_of_load() {
     let load = std::fs::read_to_string("/proc/loadavg").unwrap_or_default();
-    let load = load
-        .split_whitespace()
-        .next()
-        .and_then(|load| load.parse::<f64>().ok());
+    let load = load.split_whitespace().next().and_then(|load| load.parse::<f64>().ok());
     if let Some(load) = load.filter(|load| *load > 0.5) {
         println!(
             "Other processes use this machine (load {load} before the first run): latencies, and ratios by the clock above \

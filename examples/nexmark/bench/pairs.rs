@@ -65,28 +65,18 @@ impl Case {
             | Runner::Watched(parallelism, _) => parallelism,
             Runner::Loop | Runner::TwoLoops => 1,
         };
-        let options = Options {
-            events,
-            parallelism,
-            generator: Generator::new(0),
-        };
+        let options = Options { events, parallelism, generator: Generator::new(0) };
         // Made before, and deleted after, what is measured.
         let folder = match runner {
             Runner::Checkpointed(_) | Runner::RocksDb(_) => Some(tempfile::tempdir()?),
             _ => None,
         };
         timed(|| match runner {
-            Runner::Engine(_) => queries::run::<E>(
-                self.query,
-                &options,
-                RowSink::default(),
-                queries::Run::default(),
-            ),
+            Runner::Engine(_) => {
+                queries::run::<E>(self.query, &options, RowSink::default(), queries::Run::default())
+            }
             Runner::Watched(_, watch) => {
-                let run = queries::Run {
-                    watch,
-                    ..queries::Run::default()
-                };
+                let run = queries::Run { watch, ..queries::Run::default() };
                 queries::run::<E>(self.query, &options, RowSink::default(), run)
             }
             Runner::Checkpointed(_) | Runner::RocksDb(_) => {
@@ -158,9 +148,7 @@ impl Case {
         theirs: Runner,
         events: u64,
     ) -> Result<Comparison> {
-        alternate(pairs, ours, theirs, events, |runner| {
-            self.run(runner, events)
-        })
+        alternate(pairs, ours, theirs, events, |runner| self.run(runner, events))
     }
 }
 
@@ -243,30 +231,15 @@ pub struct Comparison {
 /// The queries of the tables: first those that treat each event by itself.
 pub const STATELESS: [Query; 3] = [Query::Q0, Query::Q1, Query::Q2];
 /// Queries with keys, windows or state.
-pub const KEYED: [Query; 6] = [
-    Query::Q3,
-    Query::Q5,
-    Query::Q7,
-    Query::Q8,
-    Query::Q12,
-    Query::Count,
-];
+pub const KEYED: [Query; 6] =
+    [Query::Q3, Query::Q5, Query::Q7, Query::Q8, Query::Q12, Query::Count];
 
 /// Parallelism 1 against a bare loop.
 pub fn run(seconds: f64, score: &mut Score) {
     let table = Table::begin(
         "Parallelism 1 over a bare loop. x is time per event over the loop's, in CPU time of all threads (which the \
          target asks of,\nsince others on the machine do not count into it) and by the clock; M/s are events by the clock.",
-        [
-            "query     ",
-            "events",
-            "engine M/s",
-            "loop M/s",
-            "x (cpu)",
-            "x (wall)",
-            "target",
-            "mark",
-        ],
+        ["query     ", "events", "engine M/s", "loop M/s", "x (cpu)", "x (wall)", "target", "mark"],
     );
     for mode in [Mode::Lean, Mode::Full] {
         for query in STATELESS.into_iter().chain(KEYED) {
@@ -276,10 +249,7 @@ pub fn run(seconds: f64, score: &mut Score) {
             };
             let (case, target) = (Case { query, mode }, Target::AtMost(limit));
             let compared = case.events_for(Runner::Loop, seconds).and_then(|events| {
-                Ok((
-                    events,
-                    case.compare(Runner::Engine(1), Runner::Loop, events)?,
-                ))
+                Ok((events, case.compare(Runner::Engine(1), Runner::Loop, events)?))
             });
             match compared {
                 Ok((events, compared)) => table.row([
@@ -306,9 +276,8 @@ mod tests {
     #[test]
     fn all_sides_answer_alike_and_are_measured() {
         for runner in [Runner::Engine(2), Runner::TwoLoops] {
-            let compared = alternate(3, runner, Runner::Loop, 20_000, |runner| {
-                count(runner, 20_000)
-            });
+            let compared =
+                alternate(3, runner, Runner::Loop, 20_000, |runner| count(runner, 20_000));
             let compared = compared.expect("they agree");
             assert!(compared.our_rate > 0.0 && compared.wall > 0.0 && compared.cpu > 0.0);
         }
@@ -318,11 +287,7 @@ mod tests {
 
     /// Does the part of `Case::run` that this query needs: compiling all of them takes minutes.
     fn count(runner: Runner, events: u64) -> Result<Run> {
-        let mut options = Options {
-            events,
-            parallelism: 1,
-            generator: Generator::new(0),
-        };
+        let mut options = Options { events, parallelism: 1, generator: Generator::new(0) };
         let (query, mut sink) = (Query::Count, RowSink::default());
         timed(|| match runner {
             Runner::Engine(parallelism)

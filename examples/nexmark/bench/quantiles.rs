@@ -23,12 +23,7 @@ impl Quantiles {
             let rank = (latencies.len() as f64 * share).ceil() as usize;
             latencies[rank.saturating_sub(1).min(last)] as f64 / 1e6
         };
-        Some(Quantiles {
-            p50: at(0.5),
-            p99: at(0.99),
-            p999: at(0.999),
-            max: at(1.0),
-        })
+        Some(Quantiles { p50: at(0.5), p99: at(0.99), p999: at(0.999), max: at(1.0) })
     }
 }
 

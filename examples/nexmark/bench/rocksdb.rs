@@ -28,10 +28,7 @@ pub fn run(score: &mut Score) {
             "mark",
         ],
     );
-    let case = |query| Case {
-        query,
-        mode: Mode::Lean,
-    };
+    let case = |query| Case { query, mode: Mode::Lean };
     let count = case(Query::Count);
     row(&table, count, 10, score);
     let few = row(&table, count, FEW_KEYS_EVENTS, score);

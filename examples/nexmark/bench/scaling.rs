@@ -22,16 +22,7 @@ fn second_core(seconds: f64, score: &mut Score) {
         "Parallelism 2 over parallelism 1, events per second by the clock. A lean keyed query is compared with two bare \
          threads\ninstead (below): there the exchange is the work. two loops: how much faster two independent bare loops \
          are than one here\nand now, which is the most that the second core has to give.",
-        [
-            "query     ",
-            "p 2 M/s",
-            "p 1 M/s",
-            "ratio",
-            "cpu x",
-            "two loops",
-            "target",
-            "mark",
-        ],
+        ["query     ", "p 2 M/s", "p 1 M/s", "ratio", "cpu x", "two loops", "target", "mark"],
     );
     for mode in [Mode::Lean, Mode::Full] {
         for query in STATELESS.into_iter().chain(KEYED) {
@@ -44,9 +35,7 @@ fn second_core(seconds: f64, score: &mut Score) {
             let case = Case { query, mode };
             match measure(case, sides, seconds) {
                 Ok((compared, events)) => {
-                    let loops = case
-                        .second_core(events)
-                        .map_or_else(|_| "-".to_owned(), ratio);
+                    let loops = case.second_core(events).map_or_else(|_| "-".to_owned(), ratio);
                     let [name, ours, theirs, gain, cpu, target, mark] =
                         cells(case, compared, target, score);
                     table.row([name, ours, theirs, gain, cpu, loops, target, mark]);
@@ -61,53 +50,25 @@ fn bare_pair(seconds: f64, score: &mut Score) {
     let table = begin(
         "Parallelism 2 over two bare threads that ship keys to each other, events per second by the clock. They ship rare \
          records\nfaster than the two threads of the peers, with which .ci/bench/peers compares.",
-        [
-            "query     ",
-            "p 2 M/s",
-            "bare M/s",
-            "ratio",
-            "cpu x",
-            "target",
-            "mark",
-        ],
+        ["query     ", "p 2 M/s", "bare M/s", "ratio", "cpu x", "target", "mark"],
     );
     for query in KEYED {
         let (mode, target) = (Mode::Lean, Some(Target::AtLeast(0.8)));
         let sides = (Runner::Engine(2), Runner::TwoLoops);
-        row(
-            &table,
-            Case { query, mode },
-            sides,
-            (seconds, target),
-            score,
-        );
+        row(&table, Case { query, mode }, sides, (seconds, target), score);
     }
 }
 
 fn many_subtasks(seconds: f64, score: &mut Score) {
     let table = begin(
         "Parallelism 64 over parallelism 2, events per second by the clock.",
-        [
-            "query     ",
-            "p 64 M/s",
-            "p 2 M/s",
-            "ratio",
-            "cpu x",
-            "target",
-            "mark",
-        ],
+        ["query     ", "p 64 M/s", "p 2 M/s", "ratio", "cpu x", "target", "mark"],
     );
     for mode in [Mode::Lean, Mode::Full] {
         for query in [Query::Q0, Query::Count] {
             let sides = (Runner::Engine(64), Runner::Engine(2));
             let target = Some(Target::AtLeast(0.7));
-            row(
-                &table,
-                Case { query, mode },
-                sides,
-                (seconds, target),
-                score,
-            );
+            row(&table, Case { query, mode }, sides, (seconds, target), score);
         }
     }
 }
@@ -154,8 +115,6 @@ fn cells(
         ratio(gain),
         ratio(compared.cpu),
         target.map(|target| target.to_string()).unwrap_or_default(),
-        target
-            .map(|target| score.judge(gain, target))
-            .unwrap_or_default(),
+        target.map(|target| score.judge(gain, target)).unwrap_or_default(),
     ]
 }

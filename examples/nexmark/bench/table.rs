@@ -76,10 +76,7 @@ impl<const N: usize> Table<N> {
         let widths = headings.map(|heading| heading.chars().count().max(MIN_WIDTH));
         let table = Table { widths };
         println!("\n{about}\n");
-        println!(
-            "{}",
-            table.line(&headings.map(|heading| heading.trim_end().to_owned()))
-        );
+        println!("{}", table.line(&headings.map(|heading| heading.trim_end().to_owned())));
         let rules = widths.map(|width| "-".repeat(width));
         println!("{}", table.line(&rules));
         table

@@ -32,14 +32,7 @@ const DIFFERENT_EVENTS: u64 = 2_048;
 pub fn run(score: &mut Score) {
     let table = Table::begin(
         "Two workers over one process with two subtasks, lean events per second by the clock; medians of alternating runs.",
-        [
-            "query",
-            "workers M/s",
-            "process M/s",
-            "ratio",
-            "target",
-            "mark",
-        ],
+        ["query", "workers M/s", "process M/s", "ratio", "target", "mark"],
     );
     let target = Target::AtLeast(OF_ONE_PROCESS);
     for (query, millions_of) in [("q0", 80), ("q5", 40), ("count", 80)] {
@@ -118,9 +111,7 @@ pub struct Transfer {
 /// Returns the events that are sent over the connection again and again.
 fn events() -> Vec<LeanEvent> {
     let generator = Generator::new(0);
-    (0..DIFFERENT_EVENTS)
-        .map(|n| LeanEvent::generate(&generator, n))
-        .collect()
+    (0..DIFFERENT_EVENTS).map(|n| LeanEvent::generate(&generator, n)).collect()
 }
 
 /// Returns the mean size of an encoded event.
@@ -132,11 +123,8 @@ fn bytes_per_event() -> f64 {
 
 /// Sends lean events from a subtask in one worker to a subtask in the other.
 pub fn transfer_events() -> Result<Transfer> {
-    let env = StreamEnv::new(EnvArgs {
-        parallelism: Some(2),
-        workers: Some(2),
-        ..EnvArgs::default()
-    });
+    let env =
+        StreamEnv::new(EnvArgs { parallelism: Some(2), workers: Some(2), ..EnvArgs::default() });
     let events = events();
     env.source(
         "events",

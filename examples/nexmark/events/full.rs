@@ -82,67 +82,35 @@ impl Event for FullEvent {
         else {
             return None;
         };
-        Some(Auction {
-            id,
-            seller,
-            category,
-            reserve,
-            date_time,
-            expires,
-        })
+        Some(Auction { id, seller, category, reserve, date_time, expires })
     }
     #[inline(always)]
     fn q3_side(self) -> Option<JoinSide<Profile>> {
         match self {
-            FullEvent::Person(FullPerson {
-                id,
-                name,
-                city,
-                state,
-                date_time,
-                ..
-            }) if matches!(state.as_str(), "OR" | "ID" | "CA") => Some(JoinSide::Person {
-                id,
-                profile: Profile { name, city, state },
-                date_time,
-            }),
+            FullEvent::Person(FullPerson { id, name, city, state, date_time, .. })
+                if matches!(state.as_str(), "OR" | "ID" | "CA") =>
+            {
+                Some(JoinSide::Person { id, profile: Profile { name, city, state }, date_time })
+            }
             FullEvent::Auction(FullAuction {
                 id,
                 seller,
                 category: Q3_CATEGORY,
                 date_time,
                 ..
-            }) => Some(JoinSide::Auction {
-                seller,
-                id,
-                date_time,
-            }),
+            }) => Some(JoinSide::Auction { seller, id, date_time }),
             _ => None,
         }
     }
     #[inline(always)]
     fn q8_side(self) -> Option<JoinSide<String>> {
         match self {
-            FullEvent::Person(FullPerson {
-                id,
-                name,
-                date_time,
-                ..
-            }) => Some(JoinSide::Person {
-                id,
-                profile: name,
-                date_time,
-            }),
-            FullEvent::Auction(FullAuction {
-                id,
-                seller,
-                date_time,
-                ..
-            }) => Some(JoinSide::Auction {
-                seller,
-                id,
-                date_time,
-            }),
+            FullEvent::Person(FullPerson { id, name, date_time, .. }) => {
+                Some(JoinSide::Person { id, profile: name, date_time })
+            }
+            FullEvent::Auction(FullAuction { id, seller, date_time, .. }) => {
+                Some(JoinSide::Auction { seller, id, date_time })
+            }
             FullEvent::Bid(_) => None,
         }
     }
@@ -169,10 +137,7 @@ impl WholeBid for FullBid {
     }
     fn channel_id(&self) -> Option<String> {
         let known = ["apple", "google", "facebook", "baidu"];
-        if let Some(id) = known
-            .iter()
-            .position(|name| self.channel.eq_ignore_ascii_case(name))
-        {
+        if let Some(id) = known.iter().position(|name| self.channel.eq_ignore_ascii_case(name)) {
             return Some(id.to_string());
         }
         let (_, id) = self.url.split_once("channel_id=")?;

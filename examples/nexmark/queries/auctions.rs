@@ -39,10 +39,7 @@ pub struct Lot<A: StateValue, B: StateValue> {
 impl<A: StateValue, B: WholeBid> Lot<A, B> {
     /// Declares the states.
     pub fn declare(states: &mut KeyedStates<u64>) -> Result<Self> {
-        Ok(Lot {
-            known: states.value("known")?,
-            awaiting: states.value("awaiting")?,
-        })
+        Ok(Lot { known: states.value("known")?, awaiting: states.value("awaiting")? })
     }
 
     /// Lets a bid wait for its auction. An auction opens before its bids are made, so once event time has
@@ -64,9 +61,7 @@ pub struct Open {
 impl Open {
     #[inline(always)]
     fn bid(&mut self, bid: Bid) {
-        let Auction {
-            date_time, expires, ..
-        } = self.auction;
+        let Auction { date_time, expires, .. } = self.auction;
         let in_time = date_time <= bid.date_time && bid.date_time <= expires;
         if in_time && self.best.is_none_or(|best| rules::q9_wins(&bid, &best)) {
             self.best = Some(bid);
@@ -100,10 +95,7 @@ impl KeyedProcessFunction<u64, LotEvent<Bid>> for Winners {
     ) -> Result {
         match event {
             LotEvent::Auction(auction) => {
-                let mut open = Open {
-                    auction,
-                    best: None,
-                };
+                let mut open = Open { auction, best: None };
                 for bid in lot.awaiting.take(cx).unwrap_or_default() {
                     open.bid(bid);
                 }
@@ -131,11 +123,7 @@ impl KeyedProcessFunction<u64, LotEvent<Bid>> for Winners {
         if !lot.known.with(cx, due) {
             return Ok(());
         }
-        let Some(Open {
-            auction,
-            best: Some(bid),
-        }) = lot.known.take(cx)
-        else {
+        let Some(Open { auction, best: Some(bid) }) = lot.known.take(cx) else {
             return Ok(());
         };
         let winner = WinningBid {
@@ -207,13 +195,7 @@ impl KeyedProcessFunction<u64, WinningBid> for CategoryPrices {
         out: &mut C,
     ) -> Result {
         let (sum, number) = prices.take(cx).unwrap_or((0, 1));
-        out.collect(
-            at,
-            CategoryAverage {
-                category: *cx.key(),
-                average: sum / number,
-            },
-        )
+        out.collect(at, CategoryAverage { category: *cx.key(), average: sum / number })
     }
 }
 
@@ -279,14 +261,7 @@ impl KeyedProcessFunction<u64, WinningBid> for SellerPrices {
                 }
                 sales.prices.push_back(price);
                 let average = sales.prices.iter().sum::<u64>() / sales.prices.len() as u64;
-                out.collect(
-                    at,
-                    SellerAverage {
-                        seller,
-                        auction,
-                        average,
-                    },
-                )?;
+                out.collect(at, SellerAverage { seller, auction, average })?;
             }
             Ok(())
         })

@@ -65,9 +65,7 @@ impl<P: StateValue + Clone> KeyedProcessFunction<u64, JoinSide<P>> for LocalSell
             JoinSide::Auction { id: auction, .. } => match sellers.persons.get(cx) {
                 Some(profile) => out.collect(cx.timestamp(), LocalAuction { profile, auction }),
                 None => {
-                    sellers
-                        .waiting
-                        .update(cx, |auctions| auctions.push(auction));
+                    sellers.waiting.update(cx, |auctions| auctions.push(auction));
                     Ok(())
                 }
             },

@@ -96,11 +96,8 @@ pub fn run_as<E: Event>(
     };
     let mut env = StreamEnv::new(args);
     run.watch.prepare(env.run_settings_mut());
-    let job = Job::<E> {
-        env,
-        events: Events::new(options),
-        rows: RowsOut::new(unused, run.output),
-    };
+    let job =
+        Job::<E> { env, events: Events::new(options), rows: RowsOut::new(unused, run.output) };
     build(&job);
     let running = job.env.start(query.name())?;
     if let Some(address) = running.metrics_address() {

@@ -65,15 +65,7 @@ impl KeyedProcessFunction<(u64, u64), Bid> for LastBids {
             return Ok(());
         };
         let (bidder, auction) = *cx.key();
-        out.collect(
-            at,
-            LastBid {
-                bidder,
-                auction,
-                price,
-                date_time,
-            },
-        )
+        out.collect(at, LastBid { bidder, auction, price, date_time })
     }
 }
 
@@ -126,22 +118,8 @@ impl KeyedProcessFunction<u64, Bid> for TopBids {
         out: &mut C,
     ) -> Result {
         for (place, bid) in (1..).zip(top.take(cx).unwrap_or_default()) {
-            let Bid {
-                auction,
-                bidder,
-                price,
-                date_time,
-            } = bid;
-            out.collect(
-                at,
-                TopBid {
-                    auction,
-                    place,
-                    bidder,
-                    price,
-                    date_time,
-                },
-            )?;
+            let Bid { auction, bidder, price, date_time } = bid;
+            out.collect(at, TopBid { auction, place, bidder, price, date_time })?;
         }
         Ok(())
     }
@@ -151,10 +129,7 @@ impl KeyedProcessFunction<u64, Bid> for TopBids {
 fn insert(top: &mut Vec<Bid>, bid: Bid) {
     let order = rules::q19_order(&bid);
     if top.len() == Q19_BIDS {
-        if top
-            .last()
-            .is_some_and(|last| rules::q19_order(last) <= order)
-        {
+        if top.last().is_some_and(|last| rules::q19_order(last) <= order) {
             return;
         }
         top.pop();

@@ -17,10 +17,7 @@ const DIGEST: &str = "nexmark.digest";
 
 /// Returns the rows that came in, once the job has ended.
 pub fn outcome(result: &JobResult) -> Outcome {
-    Outcome {
-        results: result.counter(RESULTS),
-        digest: result.counter(DIGEST),
-    }
+    Outcome { results: result.counter(RESULTS), digest: result.counter(DIGEST) }
 }
 
 /// The rows of a job.
@@ -68,9 +65,7 @@ impl<R: Row + 'static> Sink<R> for RowsOut {
         committables: Option<Vec<Vec<u8>>>,
     ) -> Result<Vec<u8>> {
         let files = self.files::<R>();
-        files.map_or(Ok(Vec::new()), |files| {
-            files.recover_in(context, committables)
-        })
+        files.map_or(Ok(Vec::new()), |files| files.recover_in(context, committables))
     }
 
     fn open(&self, context: &mut OpenContext<'_>) -> Result<RowWriter<R>> {

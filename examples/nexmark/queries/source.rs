@@ -21,21 +21,14 @@ pub struct Events<E> {
 
 impl<E> Clone for Events<E> {
     fn clone(&self) -> Self {
-        Events {
-            event: PhantomData,
-            ..*self
-        }
+        Events { event: PhantomData, ..*self }
     }
 }
 
 impl<E> Events<E> {
     /// The events that the options ask for.
     pub fn new(options: &Options) -> Self {
-        Events {
-            generator: options.generator,
-            count: options.events,
-            event: PhantomData,
-        }
+        Events { generator: options.generator, count: options.events, event: PhantomData }
     }
 }
 
@@ -48,19 +41,12 @@ impl<E: Event> Source for Events<E> {
     }
 
     fn open(&self, context: &mut OpenContext<'_>) -> Result<EventReader<E>> {
-        let (me, of) = (
-            u64::from(context.subtask()),
-            u64::from(context.parallelism()),
-        );
+        let (me, of) = (u64::from(context.subtask()), u64::from(context.parallelism()));
         let shares = match context.restored_splits()? {
-            None => vec![Share {
-                next: me * STRIPE,
-                jump: (of - 1) * STRIPE,
-            }],
-            Some(splits) => splits
-                .iter()
-                .map(|split| codec::decode(split))
-                .collect::<Result<_>>()?,
+            None => vec![Share { next: me * STRIPE, jump: (of - 1) * STRIPE }],
+            Some(splits) => {
+                splits.iter().map(|split| codec::decode(split)).collect::<Result<_>>()?
+            }
         };
         let mut reader = EventReader {
             generator: self.generator,

@@ -17,10 +17,7 @@ pub fn count<E: Event>(job: &Job<E>) {
         .key_by(|bidder| *bidder)
         .fold(0u64, |bids, bidder, _| {
             *bids += 1;
-            RunningCount {
-                bidder: *bidder,
-                bids: *bids,
-            }
+            RunningCount { bidder: *bidder, bids: *bids }
         })
         .sink("rows", job.rows.clone());
 }
@@ -128,10 +125,7 @@ impl Aggregator<Bid> for DayOfBids {
 }
 
 fn day_of<K>(windowed: &Windowed<K, DayTotals>) -> DayTotals {
-    DayTotals {
-        day: windowed.window.start.0 as u64 / DAY,
-        ..windowed.value
-    }
+    DayTotals { day: windowed.window.start.0 as u64 / DAY, ..windowed.value }
 }
 
 pub fn q15<E: Event>(job: &Job<E>) {
@@ -203,12 +197,7 @@ impl Aggregator<(u64, u64)> for PricesOfDay {
     type Out = Prices;
 
     fn create(&self) -> Prices {
-        Prices {
-            bids: [0; 3],
-            min: u64::MAX,
-            max: 0,
-            sum: 0,
-        }
+        Prices { bids: [0; 3], min: u64::MAX, max: 0, sum: 0 }
     }
 
     #[inline(always)]

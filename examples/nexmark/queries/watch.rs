@@ -29,10 +29,8 @@ impl Watch {
             settings.pressure.interval = DISABLED_INTERVAL;
         }
         if self == Watch::Dashboard {
-            settings.http = Some(HttpSettings {
-                address: Some("0".to_owned()),
-                ..HttpSettings::default()
-            });
+            settings.http =
+                Some(HttpSettings { address: Some("0".to_owned()), ..HttpSettings::default() });
         }
     }
 

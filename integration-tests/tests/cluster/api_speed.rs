@@ -87,10 +87,7 @@ fn rest_answers_are_quick_with_a_thousand_jobs() {
     assert_eq!(listed, Some(JOBS));
     let (running, ended) = (&job.id, format!("{:032x}", 1));
     let history = cluster.get(&format!("/jobs/{ended}/checkpoints"));
-    assert_eq!(
-        history["history"].as_array().map(Vec::len),
-        Some(CHECKPOINTS)
-    );
+    assert_eq!(history["history"].as_array().map(Vec::len), Some(CHECKPOINTS));
     let limit = Duration::from_millis(number("TIDEGATE_REST_P99_MS").unwrap_or(500));
     let mut slowest = (Duration::ZERO, String::new());
     for path in [
@@ -103,10 +100,7 @@ fn rest_answers_are_quick_with_a_thousand_jobs() {
         format!("/jobs/{running}/checkpoints"),
         format!("/jobs/{ended}"),
         format!("/jobs/{ended}/checkpoints"),
-        format!(
-            "/jobs/{ended}/checkpoints/details/{}",
-            history["history"][0]["id"]
-        ),
+        format!("/jobs/{ended}/checkpoints/details/{}", history["history"][0]["id"]),
         "/tidegate/v1/jobs".to_owned(),
         "/tidegate/v1/members".to_owned(),
         "/tidegate/v1/taskmanagers".to_owned(),
@@ -124,9 +118,6 @@ fn rest_answers_are_quick_with_a_thousand_jobs() {
         slowest.0.as_secs_f64() * 1000.0,
         slowest.1,
     );
-    assert!(
-        slowest.0 < limit,
-        "{slowest:?} is over the limit of {limit:?}"
-    );
+    assert!(slowest.0 < limit, "{slowest:?} is over the limit of {limit:?}");
     cluster.run(["cancel", &job.id]).well();
 }

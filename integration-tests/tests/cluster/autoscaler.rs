@@ -16,24 +16,13 @@ fn start_cluster(variables: &[(&str, &str)], jobmanagers: &str) -> Cluster {
     let variables = [variables, &[("TASKMANAGER_DEPLOYMENT_TYPE", "Process")]].concat();
     Cluster::start_with(
         &variables,
-        [
-            "--taskmanagers",
-            "0",
-            "--slots",
-            "1",
-            "--jobmanagers",
-            jobmanagers,
-        ],
+        ["--taskmanagers", "0", "--slots", "1", "--jobmanagers", jobmanagers],
     )
 }
 
 /// Waits for a decision about a job that contains this text, and prints it.
 fn decides(cluster: &Cluster, job: &str, text: &str) {
-    let find = || {
-        decisions(cluster, job)
-            .into_iter()
-            .find(|decision| decision.contains(text))
-    };
+    let find = || decisions(cluster, job).into_iter().find(|decision| decision.contains(text));
     until(&format!("a decision says '{text}'"), || find().is_some());
     println!("{}", find().unwrap_or_default());
 }
@@ -52,9 +41,7 @@ fn shows(cluster: &Cluster, job: &str, text: &str) {
 fn count_changes(cluster: &Cluster, job: &str) -> usize {
     let scaling = scaling_of(cluster, job);
     let decisions = scaling["decisions"].as_array().into_iter().flatten();
-    decisions
-        .filter(|one| one["action"] != "advise" && one["from"] != one["to"])
-        .count()
+    decisions.filter(|one| one["action"] != "advise" && one["from"] != one["to"]).count()
 }
 
 #[test]
@@ -66,16 +53,10 @@ fn a_job_grows_with_its_load_and_returns_its_taskmanagers_under_another_leader()
         ("TIDEGATE__JOB__AUTOSCALER__UTILIZATION__MIN", "0.08"),
     ];
     let cluster = start_cluster(HASTY, "3");
-    let job = rush::submit(
-        &cluster,
-        "--rate 50 --peak 2000 --rise 0 --plateau 25",
-        &limits,
-    );
+    let job = rush::submit(&cluster, "--rate 50 --peak 2000 --rise 0 --plateau 25", &limits);
     decides(&cluster, &job, "orders: 1 -> 2 slots.");
     decides(&cluster, &job, "Adding 2 TaskManagers.");
-    until("the next run has taken over", || {
-        cluster.job(&job)["slots"] == 2
-    });
+    until("the next run has taken over", || cluster.job(&job)["slots"] == 2);
     signal(cluster.leader(), Signal::KILL);
     cluster.mend();
     decides(&cluster, &job, "orders: 2 -> 1 slot.");
@@ -87,15 +68,10 @@ fn a_job_grows_with_its_load_and_returns_its_taskmanagers_under_another_leader()
     assert!(printed.contains("TaskManagers: 1 -> 3.") && printed.contains("1 -> 2 slots"));
     until("the job's events have the decision", || {
         let events = cluster.get(&format!("/tidegate/v1/jobs/{job}/events"));
-        events
-            .to_string()
-            .contains("autoscaler: orders: 2 -> 1 slot.")
+        events.to_string().contains("autoscaler: orders: 2 -> 1 slot.")
     });
     let unknown = cluster.run(["scaling", "nonsense"]);
-    assert!(
-        unknown.code == Some(1) && unknown.stderr.contains("not found"),
-        "{unknown:?}"
-    );
+    assert!(unknown.code == Some(1) && unknown.stderr.contains("not found"), "{unknown:?}");
 }
 
 #[test]
@@ -105,16 +81,8 @@ fn a_dry_run_and_problems_that_more_slots_do_not_solve_change_nothing() {
     for (more, variables, text) in [
         ("--parallelism 1", &dry_run[..], "but this is a dry run"),
         ("--parallelism 2 --problem skew", &[], ", and the others "),
-        (
-            "--parallelism 1 --problem database",
-            &[],
-            "'database' holds the job back",
-        ),
-        (
-            "--parallelism 1 --problem blocking",
-            &[],
-            "blocks its thread",
-        ),
+        ("--parallelism 1 --problem database", &[], "'database' holds the job back"),
+        ("--parallelism 1 --problem blocking", &[], "blocks its thread"),
     ] {
         let job = rush::submit(
             &cluster,
@@ -125,12 +93,7 @@ fn a_dry_run_and_problems_that_more_slots_do_not_solve_change_nothing() {
         if more.contains("--problem") {
             shows(&cluster, &job, text);
         }
-        assert_eq!(
-            count_changes(&cluster, &job),
-            0,
-            "{:?}",
-            decisions(&cluster, &job)
-        );
+        assert_eq!(count_changes(&cluster, &job), 0, "{:?}", decisions(&cluster, &job));
         cluster.run(["cancel", &job]).well();
     }
 }
@@ -138,11 +101,7 @@ fn a_dry_run_and_problems_that_more_slots_do_not_solve_change_nothing() {
 #[test]
 fn an_operator_keeps_its_own_parallelism_even_if_the_job_has_the_same() {
     let cluster = Cluster::start(["--jobmanagers", "1", "--taskmanagers", "1", "--slots", "3"]);
-    let job = rush::submit(
-        &cluster,
-        "--rate 100 --peak 100 --rise 1 --parallelism 1",
-        &[],
-    );
+    let job = rush::submit(&cluster, "--rate 100 --peak 100 --rise 1 --parallelism 1", &[]);
     cluster.until(&job, "RUNNING");
     cluster.run(["rescale", "--in-place", &job, "2"]).well();
     until("only the keyed operator has two subtasks", || {
@@ -166,20 +125,12 @@ fn follow_a_load() {
     while began.elapsed().as_secs() < 60 * number("TIDEGATE_MINUTES").unwrap_or(60) {
         let scaling = scaling_of(&cluster, &job);
         let [arriving, processed, backlog] = ["arriving", "processed", "backlog"].map(|name| {
-            scaling["load"][name]
-                .as_f64()
-                .map_or(String::new(), |value| format!("{value:.0}"))
+            scaling["load"][name].as_f64().map_or(String::new(), |value| format!("{value:.0}"))
         });
         let (seconds, machines) = (began.elapsed().as_secs(), taskmanagers(&cluster).len());
-        println!(
-            "{seconds},{arriving},{processed},{backlog},{},{machines}",
-            scaling["slots"]
-        );
+        println!("{seconds},{arriving},{processed},{backlog},{},{machines}", scaling["slots"]);
         pause(Duration::from_secs(5));
     }
     println!("{}", cluster.run(["scaling"]).well());
-    assert!(
-        count_changes(&cluster, &job) <= 6,
-        "the size changes too often"
-    );
+    assert!(count_changes(&cluster, &job) <= 6, "the size changes too often");
 }

@@ -23,12 +23,7 @@ fn write_backlog(servers: &str, rows: i32) -> Topic {
     }
     let padding = " ".repeat(990);
     for n in 0..rows {
-        input.append(
-            n % PARTITIONS,
-            None,
-            Some(format!("{n:10}{padding}").as_bytes()),
-            1,
-        );
+        input.append(n % PARTITIONS, None, Some(format!("{n:10}{padding}").as_bytes()), 1);
     }
     input.flush();
     input
@@ -48,9 +43,7 @@ fn sources_and_sinks_stay_within_the_memory_of_a_small_taskmanager() {
     let table = output.name.replace('-', "_");
     let mut database = Client::connect(&url, NoTls).unwrap();
     // PostgreSQL cuts the padding off, which saves the disk.
-    database
-        .batch_execute(&format!("CREATE TABLE {table} (text varchar(10))"))
-        .unwrap();
+    database.batch_execute(&format!("CREATE TABLE {table} (text varchar(10))")).unwrap();
 
     let memory = TASKMANAGER_BYTES.to_string();
     let cluster = Cluster::start_with(
@@ -58,9 +51,7 @@ fn sources_and_sinks_stay_within_the_memory_of_a_small_taskmanager() {
         ["--jobmanagers=1", "--taskmanagers=1", "--slots=1"],
     );
     let mut command = Command::new(example("backlog"));
-    command
-        .args([servers, &input.name, &output.name, &url, &table])
-        .current_dir(cluster.folder());
+    command.args([servers, &input.name, &output.name, &url, &table]).current_dir(cluster.folder());
     command.args([
         "--parallelism=1",
         "--checkpoint-interval=600000",
@@ -72,10 +63,7 @@ fn sources_and_sinks_stay_within_the_memory_of_a_small_taskmanager() {
     let id = cluster.submit(&mut command);
     let mut job = cluster.job(&id);
     while job["ended"].is_null() && job["attempt"].as_u64() <= Some(1) {
-        assert!(
-            began.elapsed().as_secs() < 180 + megabytes,
-            "the job is stuck: {job}"
-        );
+        assert!(began.elapsed().as_secs() < 180 + megabytes, "the job is stuck: {job}");
         crate::wait(Duration::from_millis(200));
         job = cluster.job(&id);
     }
@@ -87,9 +75,7 @@ fn sources_and_sinks_stay_within_the_memory_of_a_small_taskmanager() {
             &[],
         )
         .unwrap();
-    database
-        .batch_execute(&format!("DROP TABLE {table}"))
-        .unwrap();
+    database.batch_execute(&format!("DROP TABLE {table}")).unwrap();
     assert!(
         job["status"] == "FINISHED" && job["attempt"] == 1,
         "{job}: {}",

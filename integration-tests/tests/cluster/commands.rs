@@ -27,9 +27,7 @@ fn without_a_leader_members_names_the_jobmanagers_that_do_not_answer() {
     for process in &jobmanagers[1..] {
         signal(*process, Signal::KILL);
     }
-    until("the last one follows nobody", || {
-        cluster.ask(1, "/tidegate/v1/members").is_err()
-    });
+    until("the last one follows nobody", || cluster.ask(1, "/tidegate/v1/members").is_err());
     let ended = cluster.run(["members"]);
     assert_eq!(ended.code, Some(1), "{ended:#?}");
     for line in [
@@ -64,12 +62,8 @@ fn a_job_can_get_another_name_than_its_program_has() {
 #[test]
 fn a_start_that_fails_names_its_own_error_and_none_of_an_earlier_one() {
     let cluster = Cluster::start(["--jobmanagers=1", "--taskmanagers=0"]);
-    run_command(
-        cluster
-            .tidegate(["cluster", "stop", "--directory"])
-            .arg(cluster.directory()),
-    )
-    .well();
+    run_command(cluster.tidegate(["cluster", "stop", "--directory"]).arg(cluster.directory()))
+        .well();
 
     for role in ["first", "second"] {
         let mut start = cluster.tidegate(["cluster", "start", "--directory"]);

@@ -123,14 +123,7 @@ fn a_taskmanager_that_has_to_stop_leaves_its_jobs_to_others() {
     let folder = cluster.folder().join("contained");
     let directory = folder.to_string_lossy();
     let url = cluster.url(1);
-    let arguments = [
-        "--jobmanager",
-        &url,
-        "--slots",
-        "4",
-        "--directory",
-        &directory,
-    ];
+    let arguments = ["--jobmanager", &url, "--slots", "4", "--directory", &directory];
     let mut contained = TaskManager::contain(&arguments, &token(&cluster));
     until("it reports", || super::taskmanagers(&cluster).len() == 2);
     // The emptiest TaskManager gets the job.
@@ -142,16 +135,11 @@ fn a_taskmanager_that_has_to_stop_leaves_its_jobs_to_others() {
     });
     let worker = u64::from(*worker.expect("it runs the job's worker"));
     signal(worker, Signal::KILL);
-    until(
-        "the end of the worker is known, and another one runs",
-        || {
-            let now = cluster.job(&job.id);
-            now["attempt"] == 2 && now["status"] == "RUNNING"
-        },
-    );
-    until("it has collected the processes of others", || {
-        zombies(contained.pid()) == 0
+    until("the end of the worker is known, and another one runs", || {
+        let now = cluster.job(&job.id);
+        now["attempt"] == 2 && now["status"] == "RUNNING"
     });
+    until("it has collected the processes of others", || zombies(contained.pid()) == 0);
     assert_private(&folder.join("logs"));
     let began = Instant::now();
     let (status, took) = contained.stop(Signal::TERM);
@@ -174,14 +162,7 @@ fn an_idle_taskmanager_stops_at_once_although_its_jobmanager_hangs() {
         let url = format!("http://{}", hangs.local_addr().expect("it has one"));
         let folder = tempfile::tempdir().expect("there is room");
         let directory = folder.path().to_string_lossy();
-        let arguments = [
-            "--jobmanager",
-            &url,
-            "--slots",
-            "1",
-            "--directory",
-            &directory,
-        ];
+        let arguments = ["--jobmanager", &url, "--slots", "1", "--directory", &directory];
         let mut idle = TaskManager::contain(&arguments, "a token of tests");
         hangs.accept().expect("it asks for orders");
         let (status, took) = idle.stop(by);
@@ -194,18 +175,13 @@ fn an_idle_taskmanager_stops_at_once_although_its_jobmanager_hangs() {
 fn a_worker_moves_when_its_taskmanager_has_to_stop() {
     let cluster = Cluster::start(["--jobmanagers", "1", "--taskmanagers", "3", "--slots", "2"]);
     let job = Flights::submit(&cluster, &["--parallelism", "4"]).flows();
-    let (master, workers) = (
-        job.processes("TIDEGATE_MASTER="),
-        job.processes("TIDEGATE_WORKER="),
-    );
+    let (master, workers) = (job.processes("TIDEGATE_MASTER="), job.processes("TIDEGATE_WORKER="));
     let runs = |taskmanager: &u64, processes: &[u64]| {
         let own = children(*taskmanager as u32);
         own.iter().any(|pid| processes.contains(&u64::from(*pid)))
     };
     let all = super::taskmanagers(&cluster);
-    let mut others = all
-        .iter()
-        .filter(|one| !runs(one, &master) && runs(one, &workers));
+    let mut others = all.iter().filter(|one| !runs(one, &master) && runs(one, &workers));
     let began = Instant::now();
     signal(*others.next().expect("two share the job"), Signal::TERM);
     until("another attempt runs", || {
@@ -222,14 +198,7 @@ fn a_job_that_takes_all_memory_restarts_and_its_neighbour_notices_nothing() {
     let folder = cluster.folder().join("limited");
     let directory = folder.to_string_lossy();
     let url = cluster.url(1);
-    let arguments = [
-        "--jobmanager",
-        &url,
-        "--slots",
-        "4",
-        "--directory",
-        &directory,
-    ];
+    let arguments = ["--jobmanager", &url, "--slots", "4", "--directory", &directory];
     let mut start = Command::new(command());
     start.env("TIDEGATE_MEMORY", (600 << 20).to_string());
     let _limited = TaskManager::start(&mut start, &arguments, &token(&cluster), false);
@@ -243,26 +212,16 @@ fn a_job_that_takes_all_memory_restarts_and_its_neighbour_notices_nothing() {
     command.args(["--checkpoint-interval", "100", "--checkpoint-dir"]);
     command.arg(cluster.folder().join("checkpoints"));
     let id = cluster.submit(&mut command);
-    until("the greedy job ends", || {
-        !cluster.job(&id)["ended"].is_null()
-    });
+    until("the greedy job ends", || !cluster.job(&id)["ended"].is_null());
     let (job, logs) = (cluster.job(&id), cluster.run(["logs", &id]).stdout);
     assert_eq!(job["status"], "FINISHED", "{job}: {logs}");
-    assert_eq!(
-        (&job["run"], &job["attempt"]),
-        (&1.into(), &2.into()),
-        "{logs}"
-    );
+    assert_eq!((&job["run"], &job["attempt"]), (&1.into(), &2.into()), "{logs}");
     let mut expected: Vec<String> = (0..3_000).map(|number| number.to_string()).collect();
     expected.sort();
     assert_eq!(rows(&output), expected);
-    let events = cluster
-        .get(&format!("/tidegate/v1/jobs/{id}/events"))
-        .to_string();
+    let events = cluster.get(&format!("/tidegate/v1/jobs/{id}/events")).to_string();
     for told in [&logs, &events] {
-        let (_, reason) = told
-            .split_once("could not keep worker 0 running: ")
-            .expect(told);
+        let (_, reason) = told.split_once("could not keep worker 0 running: ").expect(told);
         let words = ["of 600 MiB", "with a share of 150 MiB", "--parallelism"];
         assert!(words.iter().all(|word| reason.contains(word)), "{reason}");
     }
@@ -288,11 +247,7 @@ fn slots_and_fractions_give_workers_their_memory_and_flinks_routes_show_it() {
     let mut fullest = serde_json::Value::Null;
     until("a TaskManager reports frames", || {
         let all = cluster.get("/taskmanagers")["taskmanagers"].take();
-        let ids = all
-            .as_array()
-            .into_iter()
-            .flatten()
-            .filter_map(|one| one["id"].as_str());
+        let ids = all.as_array().into_iter().flatten().filter_map(|one| one["id"].as_str());
         let all = ids.map(|id| cluster.get(&format!("/taskmanagers/{id}")));
         let used =
             |one: &serde_json::Value| one["metrics"]["nettyShuffleMemorySegmentsUsed"].as_u64();
@@ -301,26 +256,17 @@ fn slots_and_fractions_give_workers_their_memory_and_flinks_routes_show_it() {
     });
     let segments = |name| fullest["metrics"][format!("nettyShuffleMemorySegments{name}")].as_u64();
     assert_eq!(segments("Total"), Some(1600));
-    assert_eq!(
-        segments("Available"),
-        segments("Used").map(|used| 1600 - used)
-    );
+    assert_eq!(segments("Available"), segments("Used").map(|used| 1600 - used));
     let parts = ["managedMemory", "networkMemory", "taskHeap"];
     let parts = parts.map(|name| fullest["memoryConfiguration"][name].as_u64());
-    assert_eq!(
-        parts,
-        [200, 100, 700].map(|megabytes| Some(megabytes << 20))
-    );
+    assert_eq!(parts, [200, 100, 700].map(|megabytes| Some(megabytes << 20)));
     let id = fullest["id"].as_str().expect("it has an id");
     let metric = format!("/taskmanagers/{id}/metrics?get=Status.Shuffle.Netty.TotalMemory");
     assert_eq!(cluster.get(&metric)[0]["value"], (100 << 20).to_string());
-    until(
-        "the workers log the budgets of two slots and of one",
-        || {
-            let logs = cluster.run(["logs", &job]).stdout;
-            logs.contains("1000 MiB: 200 for state") && logs.contains("500 MiB: 100 for state")
-        },
-    );
+    until("the workers log the budgets of two slots and of one", || {
+        let logs = cluster.run(["logs", &job]).stdout;
+        logs.contains("1000 MiB: 200 for state") && logs.contains("500 MiB: 100 for state")
+    });
     drop(limited);
 }
 
@@ -329,22 +275,12 @@ fn the_processes_of_jobs_listen_within_their_range_of_ports() {
     let first = ports::lease();
     let last = first + ports::LEASED_PORTS - 1;
     let cluster = Cluster::start_with(
-        &[(
-            "TIDEGATE__TASKMANAGER__DATA__BIND_PORT",
-            &format!("{first}-{last}"),
-        )],
+        &[("TIDEGATE__TASKMANAGER__DATA__BIND_PORT", &format!("{first}-{last}"))],
         ["--jobmanagers=1", "--slots=1"],
     );
     let job = Flights::submit(&cluster, &[]).flows();
 
-    let open: Vec<u16> = job
-        .processes("TIDEGATE_")
-        .into_iter()
-        .flat_map(listening_ports)
-        .collect();
-    assert!(
-        !open.is_empty() && open.iter().all(|port| (first..=last).contains(port)),
-        "{open:?}"
-    );
+    let open: Vec<u16> = job.processes("TIDEGATE_").into_iter().flat_map(listening_ports).collect();
+    assert!(!open.is_empty() && open.iter().all(|port| (first..=last).contains(port)), "{open:?}");
     assert_eq!(job.ends_well(), (1, 1));
 }

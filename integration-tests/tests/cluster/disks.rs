@@ -63,11 +63,7 @@ fn a_jobmanager_whose_disk_is_full_ends_and_nothing_confirmed_is_lost() {
             }
             own("/tidegate/v1/members/self").is_err()
         });
-        let log = fs::read_to_string(
-            cluster
-                .directory()
-                .join(format!("jobmanager-{machine}.log")),
-        );
+        let log = fs::read_to_string(cluster.directory().join(format!("jobmanager-{machine}.log")));
         let log = log.expect("it has a log");
         assert!(log.contains("check the disk and its free space"), "{log}");
         println!("disks: it gave up after {} changes", confirmed.len());
@@ -76,9 +72,7 @@ fn a_jobmanager_whose_disk_is_full_ends_and_nothing_confirmed_is_lost() {
         cluster.mend();
         assert_ne!(cluster.process(machine), full);
         let tokens = cluster.get("/tidegate/v1/tokens").to_string();
-        let lost = confirmed
-            .iter()
-            .find(|name| !tokens.contains(&format!("\"{name}\"")));
+        let lost = confirmed.iter().find(|name| !tokens.contains(&format!("\"{name}\"")));
         assert_eq!(lost, None, "it was confirmed");
         assert_eq!(job.ends_well(), (1, 1), "the job has noticed something");
     });
@@ -88,9 +82,7 @@ fn a_jobmanager_whose_disk_is_full_ends_and_nothing_confirmed_is_lost() {
 fn a_jobmanager_with_a_damaged_record_refuses_to_start_and_joins_anew() {
     let cluster = Cluster::start([""; 0]);
     let job = Flights::submit(&cluster, &[]).flows();
-    let own = cluster
-        .ask(2, "/tidegate/v1/members/self")
-        .expect("it answers");
+    let own = cluster.ask(2, "/tidegate/v1/members/self").expect("it answers");
     signal(own["pid"].as_u64().expect("it has one"), Signal::KILL);
     let folder = cluster.directory().join("jobmanager-2");
     let files = fs::read_dir(folder.join("record")).expect("it has a record");
@@ -104,10 +96,7 @@ fn a_jobmanager_with_a_damaged_record_refuses_to_start_and_joins_anew() {
     let mut start = cluster.tidegate(["cluster", "start"]);
     let refused = run_command(start.arg("--directory").arg(cluster.directory()));
     let why = "let this JobManager join again";
-    assert!(
-        refused.code == Some(1) && refused.stderr.contains(why),
-        "{refused:#?}"
-    );
+    assert!(refused.code == Some(1) && refused.stderr.contains(why), "{refused:#?}");
     fs::remove_dir_all(folder).expect("it is there");
     cluster.mend();
     until("all vote", || {
@@ -132,9 +121,7 @@ fn a_jobmanager_that_was_removed_while_it_was_cut_off_ends_when_it_is_back() {
         until("two are left", || cluster.members().len() == 2);
         wait(Duration::from_secs(1));
         network.heal_all();
-        let log = cluster
-            .directory()
-            .join(format!("jobmanager-{machine}.log"));
+        let log = cluster.directory().join(format!("jobmanager-{machine}.log"));
         until("it ends, and says why", || {
             let log = fs::read_to_string(&log).expect("it has a log");
             log.contains("was removed from its cluster") && has_ended(cluster.process(machine))

@@ -17,12 +17,7 @@ use std::time::Instant;
 fn start_cluster(dns: &FaultyDns) -> Cluster {
     let cluster = Cluster::start(["--taskmanagers=1", "--slots=2"]);
     let directory = cluster.directory();
-    run_command(
-        cluster
-            .tidegate(["cluster", "stop", "--directory"])
-            .arg(&directory),
-    )
-    .well();
+    run_command(cluster.tidegate(["cluster", "stop", "--directory"]).arg(&directory)).well();
 
     let record = directory.join("cluster.json");
     let mut plan: serde_json::Value =
@@ -32,10 +27,7 @@ fn start_cluster(dns: &FaultyDns) -> Cluster {
         let url = cluster.url(n);
         let address = url.trim_start_matches("http://");
         processes = processes
-            .replace(
-                &format!("\"{address}\""),
-                &format!("\"{address}\",\"--url={url}\""),
-            )
+            .replace(&format!("\"{address}\""), &format!("\"{address}\",\"--url={url}\""))
             .replace(&url, &url.replace("127.0.0.1", "localhost"));
         fs::remove_dir_all(directory.join(format!("jobmanager-{n}"))).expect("it exists");
     }
@@ -43,10 +35,7 @@ fn start_cluster(dns: &FaultyDns) -> Cluster {
     fs::write(record, plan.to_string()).expect("there is room");
 
     run_command(
-        cluster
-            .tidegate(["cluster", "start", "--directory"])
-            .arg(directory)
-            .envs(dns.variables()),
+        cluster.tidegate(["cluster", "start", "--directory"]).arg(directory).envs(dns.variables()),
     )
     .well();
     cluster
@@ -66,10 +55,7 @@ fn keeps_writing(
         until("each sink commits", || {
             let now = cluster.job(job);
             assert!(now["status"] == "RUNNING" && now["attempt"] == 1, "{now}");
-            outputs()
-                .iter()
-                .zip(before)
-                .all(|(now, before)| *now > before)
+            outputs().iter().zip(before).all(|(now, before)| *now > before)
         });
         commits += 1;
     }
@@ -104,9 +90,7 @@ fn a_cluster_runs_elects_and_starts_jobs_without_dns() {
 
     let mut counter = Client::connect(&url, NoTls).unwrap();
     let mut outputs = || {
-        let rows = counter
-            .query_one(&format!("SELECT count(*) FROM {table}"), &[])
-            .unwrap();
+        let rows = counter.query_one(&format!("SELECT count(*) FROM {table}"), &[]).unwrap();
         [rows.get(0), topic.end(0)]
     };
     keeps_writing(&cluster, &job, 6, &mut outputs);
@@ -115,12 +99,7 @@ fn a_cluster_runs_elects_and_starts_jobs_without_dns() {
     let disconnect =
         "SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE application_name = $1";
     assert!(database.execute(disconnect, &[&table]).unwrap() > 0);
-    keeps_writing(
-        &cluster,
-        &job,
-        number("TIDEGATE_OUTAGE_SECONDS").unwrap_or(4),
-        &mut outputs,
-    );
+    keeps_writing(&cluster, &job, number("TIDEGATE_OUTAGE_SECONDS").unwrap_or(4), &mut outputs);
     signal(cluster.leader(), Signal::KILL);
     cluster.leader();
     cluster.until(
@@ -132,9 +111,7 @@ fn a_cluster_runs_elects_and_starts_jobs_without_dns() {
     keeps_writing(&cluster, &job, 6, &mut outputs);
 
     drop(cluster);
-    database
-        .batch_execute(&format!("DROP TABLE {table}"))
-        .unwrap();
+    database.batch_execute(&format!("DROP TABLE {table}")).unwrap();
 }
 
 /// Returns a job that reaches its database and its checkpoints by name, and not by address.
@@ -143,18 +120,10 @@ fn job_with_named_hosts(topic: &str, url: &str, table: &str, store: &MockS3) -> 
     let mut command = visits();
     command
         .arg(format!("--to=kafka={topic}"))
-        .arg(named(format!(
-            "--to=postgres={url}?application_name={table}/{table}"
-        )))
-        .args([
-            &format!("--checkpoint-dir=s3://{BUCKET}"),
-            "--checkpoint-interval=300",
-        ])
+        .arg(named(format!("--to=postgres={url}?application_name={table}/{table}")))
+        .args([&format!("--checkpoint-dir=s3://{BUCKET}"), "--checkpoint-interval=300"])
         .args(
-            store
-                .environment()
-                .iter()
-                .map(|(name, value)| named(format!("--env={name}={value}"))),
+            store.environment().iter().map(|(name, value)| named(format!("--env={name}={value}"))),
         )
         .envs(store.environment());
     command
@@ -162,12 +131,7 @@ fn job_with_named_hosts(topic: &str, url: &str, table: &str, store: &MockS3) -> 
 
 fn visits() -> Command {
     let mut command = Command::new(example("visits"));
-    command.args([
-        "--from=generator",
-        "--rate=100",
-        "--parallelism=1",
-        "--state-backend=memory",
-    ]);
+    command.args(["--from=generator", "--rate=100", "--parallelism=1", "--state-backend=memory"]);
     command
 }
 
@@ -180,22 +144,13 @@ fn a_changed_address_is_followed_although_dns_is_slow() {
     let folder = cluster.folder().join("taskmanager");
     let url = cluster.url(1).replace("127.0.0.1", "localhost");
     let mut command = cluster.tidegate(["taskmanager", "--jobmanager", &url, "--directory"]);
-    command
-        .arg(&folder)
-        .arg("--token-file")
-        .arg(cluster.directory().join("token"));
+    command.arg(&folder).arg("--token-file").arg(cluster.directory().join("token"));
     let log = cluster.folder().join("log");
     let _taskmanager = Running(
-        command
-            .envs(dns.variables())
-            .stderr(fs::File::create(&log).unwrap())
-            .spawn()
-            .unwrap(),
+        command.envs(dns.variables()).stderr(fs::File::create(&log).unwrap()).spawn().unwrap(),
     );
     until("nothing listens at the old address", || {
-        fs::read_to_string(&log)
-            .unwrap()
-            .contains("no JobManager answers")
+        fs::read_to_string(&log).unwrap().contains("no JobManager answers")
     });
     assert!(!folder.join("ready").exists());
 

@@ -25,11 +25,8 @@ fn containers() -> Vec<String> {
 #[ignore = "needs `make platforms`"]
 fn a_job_has_the_right_answer_while_containers_come_and_go() {
     platforms();
-    let volumes = format!(
-        "{},{}",
-        std::env::temp_dir().display(),
-        root().join("examples/data").display()
-    );
+    let volumes =
+        format!("{},{}", std::env::temp_dir().display(), root().join("examples/data").display());
     let cluster = Cluster::start_with(
         &[DOCKER, ("TIDEGATE__DOCKER__VOLUMES", &volumes)],
         ["--taskmanagers", "0"],
@@ -49,27 +46,17 @@ fn a_job_has_the_right_answer_while_containers_come_and_go() {
     docker(&format!("kill {first}"));
     runs(2);
     let began = Instant::now();
-    assert_eq!(
-        cluster.run(["scale", "10"]).well(),
-        "10 TaskManagers, 10 slots\n"
-    );
+    assert_eq!(cluster.run(["scale", "10"]).well(), "10 TaskManagers, 10 slots\n");
     cluster.run(["rescale", &job.id, "10"]).well();
     runs(3);
-    println!(
-        "docker: from 1 to 10 TaskManagers that run the job in {:.1?}",
-        began.elapsed()
-    );
+    println!("docker: from 1 to 10 TaskManagers that run the job in {:.1?}", began.elapsed());
     assert_eq!(containers().len(), 10);
     let savepoints = cluster.folder().join("savepoints");
-    let stopped = cluster
-        .run(["stop", &job.id, "-p", &savepoints.to_string_lossy()])
-        .well();
+    let stopped = cluster.run(["stop", &job.id, "-p", &savepoints.to_string_lossy()]).well();
     let savepoint = stopped.trim().trim_start_matches("savepoint: ");
     Flights::submit(&cluster, &["--restore", savepoint]).ends_well();
     cluster.run(["scale", "1"]).well();
-    until("one is left", || {
-        containers().len() == 1 && taskmanagers(&cluster).len() == 1
-    });
+    until("one is left", || containers().len() == 1 && taskmanagers(&cluster).len() == 1);
     drop(cluster);
     assert_eq!(containers(), [""; 0], "they stop with their cluster");
 }
@@ -80,10 +67,5 @@ fn a_missing_image_is_named() {
     platforms();
     let variables = [DOCKER, ("TIDEGATE__DOCKER__IMAGE", "missing:1")];
     let cluster = Cluster::start_with(&variables, ["--jobmanagers", "1", "--taskmanagers", "0"]);
-    println!(
-        "docker: {}",
-        cluster
-            .run(["scale", "2"])
-            .in_one_line(&["No such image: missing:1"])
-    );
+    println!("docker: {}", cluster.run(["scale", "2"]).in_one_line(&["No such image: missing:1"]));
 }

@@ -34,9 +34,7 @@ fn another_jobmanager_leads_within_a_second_and_records_flow_meanwhile() {
     job.args(["--server", &server, "--parallelism", "2"]);
     let id = cluster.submit(&mut job);
     cluster.until(&id, "RUNNING");
-    until("records arrive", || {
-        gaps.take() < Duration::from_millis(100)
-    });
+    until("records arrive", || gaps.take() < Duration::from_millis(100));
     // The machine makes gaps of its own, with nobody killed.
     let mut quiet = Vec::new();
     let mut gaps_with_kills = Vec::new();
@@ -58,19 +56,9 @@ fn another_jobmanager_leads_within_a_second_and_records_flow_meanwhile() {
         cluster.mend();
     }
     let now = cluster.job(&id);
-    assert_eq!(
-        (&now["run"], &now["attempt"]),
-        (&1.into(), &1.into()),
-        "{now}"
-    );
-    let (usual, longest) = (
-        quantile(&mut quiet, 1.0),
-        quantile(&mut gaps_with_kills, 1.0),
-    );
-    let (half, most) = (
-        quantile(&mut elections, 0.5),
-        quantile(&mut elections, 0.99),
-    );
+    assert_eq!((&now["run"], &now["attempt"]), (&1.into(), &1.into()), "{now}");
+    let (usual, longest) = (quantile(&mut quiet, 1.0), quantile(&mut gaps_with_kills, 1.0));
+    let (half, most) = (quantile(&mut elections, 0.5), quantile(&mut elections, 0.99));
     println!(
         "failover: {kills} leaders killed; the next acts after {half:.0?} (p99 {most:.0?}); the longest gap in the output is \
          {longest:.0?}, and {usual:.0?} without kills; no attempt began"
@@ -78,10 +66,7 @@ fn another_jobmanager_leads_within_a_second_and_records_flow_meanwhile() {
     // A busy machine takes longer. `make failover` sets the limits of a quiet one.
     let limit = |name: &str, ms| Duration::from_millis(number(name).unwrap_or(ms));
     assert!(most < limit("TIDEGATE_LEADS_MS", 5_000), "{elections:?}");
-    assert!(
-        longest < usual + limit("TIDEGATE_GAP_MS", 1_000),
-        "{gaps_with_kills:?}"
-    );
+    assert!(longest < usual + limit("TIDEGATE_GAP_MS", 1_000), "{gaps_with_kills:?}");
 }
 
 #[test]
@@ -95,10 +80,7 @@ fn a_leader_that_wakes_up_does_not_answer_with_what_it_knew() {
     // Who asks the others alone loses no time: a server refuses requests that seem to have waited for five seconds.
     let others = (1..=3).filter(|other| *other != number);
     let secret = fs::read_to_string(cluster.directory().join("token"));
-    let others = JobManagers::new(
-        others.map(|other| cluster.url(other)).collect(),
-        secret.ok(),
-    );
+    let others = JobManagers::new(others.map(|other| cluster.url(other)).collect(), secret.ok());
     let token = serde_json::json!({ "name": "newer", "role": "read" });
     let made = others.post("/tidegate/v1/tokens", &token);
     let _: String = made.expect("another one leads");
@@ -146,9 +128,7 @@ fn cut(dice: &mut Dice, network: &Network) {
 fn recovers(cluster: &Cluster, job: &Flights<'_>) -> Duration {
     let began = Instant::now();
     let newest = || {
-        let checkpoints = cluster
-            .managers()
-            .get(&format!("/jobs/{}/checkpoints", job.id));
+        let checkpoints = cluster.managers().get(&format!("/jobs/{}/checkpoints", job.id));
         let checkpoints: serde_json::Value = checkpoints.unwrap_or_default();
         checkpoints["latest"]["completed"]["id"].as_u64()
     };

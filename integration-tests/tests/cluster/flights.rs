@@ -56,11 +56,7 @@ impl<'a> Flights<'a> {
 
         let id = cluster.submit(&mut command);
         assert_eq!(id.len(), 32, "{id}");
-        Flights {
-            cluster,
-            id,
-            output: output.to_owned(),
-        }
+        Flights { cluster, id, output: output.to_owned() }
     }
 
     fn has_checkpoint(&self) -> bool {
@@ -86,9 +82,7 @@ impl<'a> Flights<'a> {
     pub fn ends_well(&self) -> (u64, u64) {
         wait(AFTERMATH);
         self.release();
-        until("the job ends", || {
-            !self.cluster.job(&self.id)["ended"].is_null()
-        });
+        until("the job ends", || !self.cluster.job(&self.id)["ended"].is_null());
 
         let job = self.cluster.job(&self.id);
         let logs = || self.cluster.run(["logs", &self.id]).stdout;
@@ -99,19 +93,14 @@ impl<'a> Flights<'a> {
             "the answer differs: {}",
             logs()
         );
-        (
-            job["attempt"].as_u64().unwrap_or(0),
-            job["run"].as_u64().unwrap_or(0),
-        )
+        (job["attempt"].as_u64().unwrap_or(0), job["run"].as_u64().unwrap_or(0))
     }
 
     /// Returns the processes of the job with a variable in their environment.
     pub fn processes(&self, variable: &str) -> Vec<u64> {
         let of_taskmanagers = taskmanagers(self.cluster);
         let all = of_taskmanagers.iter().flat_map(|pid| children(*pid as u32));
-        all.filter(|pid| has_variable(*pid, variable))
-            .map(u64::from)
-            .collect()
+        all.filter(|pid| has_variable(*pid, variable)).map(u64::from).collect()
     }
 }
 

@@ -57,10 +57,7 @@ fn answers_are_what_the_description_of_the_api_says() {
             true => &taskmanager,
             false => &job.id,
         };
-        let asked = path
-            .replace("{id}", id)
-            .replace("{job}", &job.id)
-            .replace("{vertex}", &vertex);
+        let asked = path.replace("{id}", id).replace("{job}", &job.id).replace("{vertex}", &vertex);
         let asked = ["{subtask}", "{attempt}", "{edge}"]
             .iter()
             .fold(asked, |path, number| path.replace(number, "0"));
@@ -130,15 +127,10 @@ fn a_stored_program_runs_as_flinks_jars_do() {
         let mut curl = Command::new("curl");
         curl.args(["-sf", "-H", &format!("Authorization: Bearer {token}"), "-F"]);
         curl.arg(format!("jarfile=@{}", example("flights").display()));
-        let answer = curl
-            .arg(format!("{}/jars/upload", cluster.url(port)))
-            .output();
+        let answer = curl.arg(format!("{}/jars/upload", cluster.url(port))).output();
         let answer = answer.expect("curl runs").stdout;
         let answer: Value = serde_json::from_slice(&answer).expect("it answers with JSON");
-        answer["filename"]
-            .as_str()
-            .expect("it is stored")
-            .to_owned()
+        answer["filename"].as_str().expect("it is stored").to_owned()
     };
     let id = uploaded(3);
     let listed = cluster.get("/jars");
@@ -155,13 +147,9 @@ fn a_stored_program_runs_as_flinks_jars_do() {
     let request = json!({ "programArgsList": arguments, "parallelism": 2 });
     let managers = cluster.managers();
     let refused = managers.post::<_, Value>(&format!("/jars/{id}/run"), &json!({}));
-    let refused = refused
-        .expect_err("the program needs arguments")
-        .to_string();
+    let refused = refused.expect_err("the program needs arguments").to_string();
     assert!(refused.contains("--input"), "{refused}");
-    let started: Value = managers
-        .post(&format!("/jars/{id}/run"), &request)
-        .expect("it starts");
+    let started: Value = managers.post(&format!("/jars/{id}/run"), &request).expect("it starts");
     let job = Flights {
         cluster: &cluster,
         id: started["jobid"].as_str().expect("it has an id").to_owned(),
@@ -169,10 +157,7 @@ fn a_stored_program_runs_as_flinks_jars_do() {
     };
     assert_eq!(job.ends_well(), (1, 1));
     let read = &cluster.get(&format!("/jobs/{}", job.id))["vertices"][1]["metrics"];
-    assert!(
-        read["read-bytes"].as_u64() > read["read-records"].as_u64(),
-        "{read}"
-    );
+    assert!(read["read-bytes"].as_u64() > read["read-records"].as_u64(), "{read}");
     let late = managers.get_text(&format!("/jobs/{}/yarn-cancel", job.id));
     let late = late.expect_err("it has ended").to_string();
     assert!(late.contains("FINISHED"), "{late}");
@@ -181,9 +166,7 @@ fn a_stored_program_runs_as_flinks_jars_do() {
     let log = managers.get_text(&format!("/taskmanagers/{taskmanager}/log"));
     let log = log.expect("it answers");
     assert!(log.contains("started a process"), "{log}");
-    managers
-        .delete(&format!("/jars/{id}"))
-        .expect("it is there");
+    managers.delete(&format!("/jars/{id}")).expect("it is there");
     assert_eq!(cluster.get("/jars")["files"], json!([]));
 }
 
@@ -192,8 +175,7 @@ fn curl(cluster: &Cluster, jobmanager: u16, path: &str, more: &[&str]) -> String
     let token = std::fs::read_to_string(cluster.directory().join("token")).expect("it is there");
     let mut curl = Command::new("curl");
     curl.args(["-si", "-H", &format!("Authorization: Bearer {token}")]);
-    curl.args(more)
-        .arg(format!("{}{path}", cluster.url(jobmanager)));
+    curl.args(more).arg(format!("{}{path}", cluster.url(jobmanager)));
     let answer = curl.output().expect("curl runs").stdout;
     String::from_utf8_lossy(&answer).into_owned()
 }
@@ -231,10 +213,8 @@ fn assert_repeated_orders_count_once(cluster: &Cluster, job: &str, savepoints: &
         let order = order.repeat(32);
         let request = json!({ "triggerId": order, "target-directory": savepoints });
         for _ in 0..3 {
-            let taken: Value = cluster
-                .managers()
-                .post(&format!("/jobs/{job}/{kind}"), &request)
-                .expect("it runs");
+            let taken: Value =
+                cluster.managers().post(&format!("/jobs/{job}/{kind}"), &request).expect("it runs");
             assert_eq!(taken["request-id"], order.as_str(), "{taken}");
             until("it is complete", || {
                 cluster.get(&format!("/jobs/{job}/{kind}/{order}"))["status"]["id"] == "COMPLETED"
@@ -271,36 +251,21 @@ fn a_client_that_repeats_its_requests_gets_one_job_and_one_savepoint() {
     let mut request = submission(chosen, &folder);
     let run = format!("/jars/{program}/run");
     let start = |port: u16, request: &Value| {
-        let json = [
-            "-H",
-            "Content-Type: application/json",
-            "-d",
-            &request.to_string(),
-        ];
+        let json = ["-H", "Content-Type: application/json", "-d", &request.to_string()];
         post(port, &run, &json)
     };
     let started = start(3, &request);
     let id = chosen.to_lowercase();
-    assert!(
-        started.contains(&format!("\"jobid\":\"{id}\"")),
-        "{started}"
-    );
+    assert!(started.contains(&format!("\"jobid\":\"{id}\"")), "{started}");
     let ignored = "x-tidegate-ignored-settings: kubernetes.cluster-id";
     assert!(started.contains(ignored), "{started}");
     let refusal = "DuplicateJobSubmissionException";
     for port in 1..=3 {
         let refused = start(port, &request);
-        assert!(
-            refused.contains("400 Bad Request") && refused.contains(refusal),
-            "{refused}"
-        );
+        assert!(refused.contains("400 Bad Request") && refused.contains(refusal), "{refused}");
     }
     assert_eq!(cluster.jobs().len(), 1, "{:?}", cluster.jobs());
-    let job = Flights {
-        cluster: &cluster,
-        id: id.clone(),
-        output: "out".to_owned(),
-    };
+    let job = Flights { cluster: &cluster, id: id.clone(), output: "out".to_owned() };
     let job = job.flows();
     assert_settings_apply(&cluster, &id);
     assert_repeated_orders_count_once(&cluster, &id, &format!("{folder}/savepoints"));
@@ -311,10 +276,7 @@ fn a_client_that_repeats_its_requests_gets_one_job_and_one_savepoint() {
     assert!(refused.contains("state.backend.type"), "{refused}");
     request["jobId"] = json!("7");
     let refused = start(2, &request);
-    assert!(
-        refused.contains("expected 32 hexadecimal digits"),
-        "{refused}"
-    );
+    assert!(refused.contains("expected 32 hexadecimal digits"), "{refused}");
     assert_id_is_taken(&cluster, &id);
     std::fs::write(&release, "").expect("there is room");
     assert_eq!(job.ends_well(), (1, 1));
@@ -327,9 +289,8 @@ fn a_client_that_repeats_its_requests_gets_one_job_and_one_savepoint() {
 fn settings_that_apply_to_a_job_have_the_names_of_the_configuration() {
     let names = tidegate_cluster::jobmanager::job_settings();
     let known = tidegate::config::KEYS;
-    let unknown: Vec<&str> = names
-        .filter(|name| known.iter().all(|key| key.name != *name))
-        .collect();
+    let unknown: Vec<&str> =
+        names.filter(|name| known.iter().all(|key| key.name != *name)).collect();
     assert!(unknown.is_empty(), "{unknown:?}");
 }
 
@@ -345,10 +306,7 @@ fn a_running_job_gets_another_parallelism() {
     };
     until("it runs with four subtasks", || parallelism() == 4);
     let wide = cluster.run(["rescale", &job.id, "40"]);
-    assert!(
-        wide.stderr.contains("start another TaskManager first"),
-        "{wide:#?}"
-    );
+    assert!(wide.stderr.contains("start another TaskManager first"), "{wide:#?}");
     cluster.run(["rescale", &job.id, "1"]).well();
     assert_eq!(job.ends_well(), (3, 3));
     assert_eq!(taskmanagers(&cluster).len(), 2);
@@ -358,9 +316,7 @@ fn a_running_job_gets_another_parallelism() {
 fn tokens_allow_what_their_role_says_and_nothing_once_they_are_removed() {
     let cluster = Cluster::start(["--jobmanagers", "1", "--taskmanagers", "1", "--slots", "2"]);
     let create = |name: &str| {
-        let secret = cluster
-            .run(["token", "create", name, "--role", name])
-            .well();
+        let secret = cluster.run(["token", "create", name, "--role", name]).well();
         secret.trim().to_owned()
     };
     let (reader, submitter) = (create("read"), create("submit"));
@@ -371,16 +327,10 @@ fn tokens_allow_what_their_role_says_and_nothing_once_they_are_removed() {
     let job = Flights::submit(&cluster, &[]).flows();
     run(&reader, &["list"]).well();
     let refused = run(&reader, &["cancel", &job.id]);
-    assert!(
-        refused.stderr.contains("it takes the role submit"),
-        "{refused:#?}"
-    );
+    assert!(refused.stderr.contains("it takes the role submit"), "{refused:#?}");
     run(&submitter, &["cancel", &job.id]).well();
     let refused = run(&submitter, &["token", "list"]);
-    assert!(
-        refused.stderr.contains("it takes the role admin"),
-        "{refused:#?}"
-    );
+    assert!(refused.stderr.contains("it takes the role admin"), "{refused:#?}");
     cluster.run(["token", "remove", "read"]).well();
     let refused = run(&reader, &["list"]);
     assert!(refused.stderr.contains("was removed"), "{refused:#?}");
@@ -395,8 +345,5 @@ fn tokens_allow_what_their_role_says_and_nothing_once_they_are_removed() {
                 && did.ends_with(&format!("{}/orders", job.id))
         })
     };
-    assert!(
-        cancelled("token submit", 200) && cancelled("token read", 403),
-        "{log}"
-    );
+    assert!(cancelled("token submit", 200) && cancelled("token read", 403), "{log}");
 }

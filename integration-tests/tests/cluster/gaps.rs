@@ -69,10 +69,6 @@ impl Gaps {
 
     /// Returns the number of machines that have connected after this time, and have sent records.
     pub fn senders_since(&self, time: Instant) -> usize {
-        self.lock()
-            .senders
-            .values()
-            .filter(|connected| **connected > time)
-            .count()
+        self.lock().senders.values().filter(|connected| **connected > time).count()
     }
 }

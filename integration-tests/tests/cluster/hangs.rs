@@ -56,18 +56,8 @@ fn a_master_without_checkpoints_may_wake_up() {
     let once = cluster.folder().join("once");
     File::create(&once).expect("there is room for files");
     let mut command = Command::new(example("misbehaves"));
-    command.args([
-        "panic",
-        "--parallelism",
-        "1",
-        "--source-rate",
-        "400",
-        "--once",
-    ]);
-    command
-        .arg(&once)
-        .arg("--output")
-        .arg(cluster.folder().join("out"));
+    command.args(["panic", "--parallelism", "1", "--source-rate", "400", "--once"]);
+    command.arg(&once).arg("--output").arg(cluster.folder().join("out"));
     let id = cluster.submit(&mut command);
     cluster.until(&id, "RUNNING");
     let taskmanager = taskmanagers(&cluster)[0];
@@ -77,11 +67,7 @@ fn a_master_without_checkpoints_may_wake_up() {
     signal(master, Signal::CONT);
     until("it ends", || !cluster.job(&id)["ended"].is_null());
     let job = cluster.job(&id);
-    assert_eq!(
-        (&job["status"], &job["run"]),
-        (&"FINISHED".into(), &1.into()),
-        "{job}"
-    );
+    assert_eq!((&job["status"], &job["run"]), (&"FINISHED".into(), &1.into()), "{job}");
 }
 
 #[test]
@@ -89,11 +75,9 @@ fn a_taskmanager_that_hangs_alone_costs_its_jobs_nothing() {
     let cluster = Cluster::start(["--jobmanagers", "1", "--slots", "2"]);
     let job = Flights::submit(&cluster, &[]).flows();
     let all = taskmanagers(&cluster);
-    all.iter()
-        .for_each(|process| signal(*process, Signal::STOP));
+    all.iter().for_each(|process| signal(*process, Signal::STOP));
     wait(SILENCE);
-    all.iter()
-        .for_each(|process| signal(*process, Signal::CONT));
+    all.iter().for_each(|process| signal(*process, Signal::CONT));
     assert_eq!(job.ends_well(), (1, 1));
 }
 
@@ -106,16 +90,10 @@ fn a_job_whose_master_crashes_again_and_again_ends_with_the_signal_and_advice() 
         runs_again(&job, run);
         signal(job.processes("TIDEGATE_MASTER=")[0], Signal::ABORT);
     }
-    until("it is given up", || {
-        !cluster.job(&job.id)["ended"].is_null()
-    });
+    until("it is given up", || !cluster.job(&job.id)["ended"].is_null());
     let ended = cluster.job(&job.id);
     let error = ended["error"].as_str().unwrap_or_default();
-    for text in [
-        "crashed 3 times",
-        "signal: 6 (SIGABRT)",
-        "submit the job again",
-    ] {
+    for text in ["crashed 3 times", "signal: 6 (SIGABRT)", "submit the job again"] {
         assert!(error.contains(text), "no {text:?} in {ended}");
     }
 }
@@ -127,13 +105,10 @@ fn a_worker_is_replaced_before_its_timeout_if_its_taskmanager_is_silent_too() {
     let mut machines = super::taskmanagers(&cluster)
         .into_iter()
         .map(|one| (one, integration_tests::processes::children(one as u32)));
-    let (taskmanager, worker) = machines
-        .find(|(_, processes)| processes.len() == 1)
-        .expect("one has only a worker");
+    let (taskmanager, worker) =
+        machines.find(|(_, processes)| processes.len() == 1).expect("one has only a worker");
     let frozen = [taskmanager, worker[0].into()];
-    frozen
-        .iter()
-        .for_each(|process| signal(*process, Signal::STOP));
+    frozen.iter().for_each(|process| signal(*process, Signal::STOP));
     assert_eq!(job.ends_well(), (2, 1));
     signal(taskmanager, Signal::CONT);
     super::assert_names(&job, "it is unreachable, and so is its TaskManager");

@@ -14,18 +14,14 @@ const JOBMANAGERS: &str = "statefulset/tidegate-jobmanager";
 
 /// Returns the folder of `.ci/platforms`. Without it, the tests would use the developer's own Docker or Kubernetes.
 pub(super) fn platforms() -> PathBuf {
-    std::env::var_os("TIDEGATE_PLATFORMS")
-        .expect("run `make platforms`")
-        .into()
+    std::env::var_os("TIDEGATE_PLATFORMS").expect("run `make platforms`").into()
 }
 
 fn try_kubectl(words: &str) -> Ended {
     let mut command = Command::new("kubectl");
     command.env("KUBECONFIG", platforms().join("kubeconfig"));
     run_command(
-        command
-            .current_dir(root().join("integration-tests/kubernetes"))
-            .args(words.split(' ')),
+        command.current_dir(root().join("integration-tests/kubernetes")).args(words.split(' ')),
     )
 }
 
@@ -49,9 +45,8 @@ fn until(what: &str, mut holds: impl FnMut() -> bool) {
 
 /// Returns a field of the pods of all TaskManagers.
 fn pods(field: &str) -> Vec<String> {
-    let listed = kubectl(&format!(
-        "get pods -l app=tidegate-taskmanager -o jsonpath={{.items[*].{field}}}"
-    ));
+    let listed =
+        kubectl(&format!("get pods -l app=tidegate-taskmanager -o jsonpath={{.items[*].{field}}}"));
     listed.split_whitespace().map(str::to_owned).collect()
 }
 
@@ -95,9 +90,7 @@ impl Installation {
             std::fs::write(folder.join(file), content).expect("there is room");
         }
         let config = Config::of_file(&folder.join("config.yaml")).expect("it is valid");
-        let managers = config
-            .jobmanagers("https://tidegate:8081")
-            .expect("its files are valid");
+        let managers = config.jobmanagers("https://tidegate:8081").expect("its files are valid");
         managers.update_urls(
             (0..3)
                 .map(|n| format!("https://tidegate-jobmanager-{n}.tidegate-members:8081"))
@@ -110,15 +103,11 @@ impl Installation {
     }
 
     fn list(&self, what: &str) -> Vec<Value> {
-        self.managers
-            .get(&format!("/tidegate/v1/{what}"))
-            .expect(what)
+        self.managers.get(&format!("/tidegate/v1/{what}")).expect(what)
     }
 
     fn attempts(&self) -> u64 {
-        self.list("jobs")[0]["attempt"]
-            .as_u64()
-            .expect("it has started")
+        self.list("jobs")[0]["attempt"].as_u64().expect("it has started")
     }
 
     /// Waits until this many TaskManagers send records of an attempt that started after `began`. Returns the time since then.
@@ -127,9 +116,7 @@ impl Installation {
             self.output.senders_since(began) >= taskmanagers
         });
         let took = began.elapsed();
-        until("the job runs", || {
-            self.list("jobs")[0]["status"] == "RUNNING"
-        });
+        until("the job runs", || self.list("jobs")[0]["status"] == "RUNNING");
         took
     }
 
@@ -157,10 +144,7 @@ impl Installation {
         let attempts = self.attempts();
         self.output.take();
         happen();
-        println!(
-            "kubernetes: {what}: the longest gap in the output is {:.0?}",
-            self.output.take()
-        );
+        println!("kubernetes: {what}: the longest gap in the output is {:.0?}", self.output.take());
         assert_eq!(self.attempts(), attempts, "{what}");
     }
 
@@ -169,10 +153,7 @@ impl Installation {
         until("the quota applies", || {
             kubectl("get quota few -o jsonpath={.status.used}").contains("pods")
         });
-        println!(
-            "kubernetes: {}",
-            tidegate("scale 3").badly(1, &["exceeded quota: few"])
-        );
+        println!("kubernetes: {}", tidegate("scale 3").badly(1, &["exceeded quota: few"]));
         tidegate("scale 1").well();
         kubectl("delete quota few");
     }
@@ -182,9 +163,7 @@ impl Installation {
         let (began, attempts) = (Instant::now(), self.attempts());
         self.output.take();
 
-        kubectl(&format!(
-            "drain {node} --ignore-daemonsets --delete-emptydir-data"
-        ));
+        kubectl(&format!("drain {node} --ignore-daemonsets --delete-emptydir-data"));
         self.flows_from(1, began);
         println!(
             "kubernetes: a drained node: the longest gap in the output is {:.0?}",
@@ -202,30 +181,19 @@ impl Installation {
         let file = platforms().join(format!(
             "{node}/lib/kubelet/pods/{pod}/volumes/kubernetes.io~empty-dir/tmp/large"
         ));
-        run_command(
-            Command::new("fallocate")
-                .args(["--length", "600M"])
-                .arg(file),
-        )
-        .well();
+        run_command(Command::new("fallocate").args(["--length", "600M"]).arg(file)).well();
 
         self.flows_from(1, began);
         until("the restart has the reason of the eviction", || {
-            self.list("jobs")[0]["loss"]
-                .to_string()
-                .contains("ephemeral local storage")
+            self.list("jobs")[0]["loss"].to_string().contains("ephemeral local storage")
         });
         print!("{}", tidegate("list").well());
-        until("the evicted pod is gone", || {
-            pods("metadata.name").len() == 1
-        });
+        until("the evicted pod is gone", || pods("metadata.name").len() == 1);
     }
 
     fn renew_certificates(&self) {
         let read = |file| {
-            kubectl(&format!(
-                "get secret tidegate-taskmanager -o jsonpath={{.data.{file}\\.pem}}"
-            ))
+            kubectl(&format!("get secret tidegate-taskmanager -o jsonpath={{.data.{file}\\.pem}}"))
         };
         let (authority, certificate) = (read("ca"), read("keystore"));
         kubectl("create job renew --from=cronjob/tidegate-renewal");
@@ -238,9 +206,7 @@ impl Installation {
         kubectl("delete pod tidegate-jobmanager-1");
         until("it has joined as a new member", || {
             let members = self.list("members");
-            let all_vote = members
-                .iter()
-                .all(|one| one["votes"] == true && one["alive"] == true);
+            let all_vote = members.iter().all(|one| one["votes"] == true && one["alive"] == true);
             members.len() == 3 && all_vote && members[2]["id"].as_u64() > Some(3)
         });
         wait_for_jobmanagers();
@@ -252,9 +218,7 @@ impl Installation {
         ));
         wait_for_jobmanagers();
         until("the leader pauses", || {
-            self.list("taskmanagers/problems")
-                .iter()
-                .any(|one| one["is_lasting"] == true)
+            self.list("taskmanagers/problems").iter().any(|one| one["is_lasting"] == true)
         });
         let members = tidegate("members").well();
         assert!(
@@ -282,9 +246,7 @@ impl Installation {
         println!(
             "kubernetes: {node} is lost with a JobManager, no slot is free, and the job runs again after {took:.1?}"
         );
-        kubectl(&format!(
-            "delete pods --field-selector spec.nodeName={node} --force"
-        ));
+        kubectl(&format!("delete pods --field-selector spec.nodeName={node} --force"));
         kubectl(&format!("delete node {node}"));
     }
 }
@@ -296,35 +258,22 @@ fn check_other_manifests() {
         let list: Value = serde_json::from_str(&output).expect("it is JSON");
         list["items"].as_array().cloned().expect("it is a list")
     };
-    until("the Job for certificates is gone", || {
-        kubectl("get jobs -o name").is_empty()
-    });
+    until("the Job for certificates is gone", || kubectl("get jobs -o name").is_empty());
 
     let regions = ["us-east-1", "us-west-2", "eu-west-1"];
-    let objects = regions
-        .map(|name| objects_of(&format!("../../cluster/kubernetes/region/{name}")))
-        .concat();
-    let balancers = objects
-        .iter()
-        .filter(|one| one["spec"]["type"] == "LoadBalancer");
-    let are_private: Vec<bool> = balancers
-        .map(|one| one["spec"]["loadBalancerSourceRanges"].is_array())
-        .collect();
+    let objects =
+        regions.map(|name| objects_of(&format!("../../cluster/kubernetes/region/{name}"))).concat();
+    let balancers = objects.iter().filter(|one| one["spec"]["type"] == "LoadBalancer");
+    let are_private: Vec<bool> =
+        balancers.map(|one| one["spec"]["loadBalancerSourceRanges"].is_array()).collect();
     assert_eq!(are_private, [true; 8]);
 
-    let of_jobmanagers = objects
-        .iter()
-        .filter(|one| one["metadata"]["name"] == "tidegate-jobmanager");
-    let away: u64 = of_jobmanagers
-        .filter_map(|one| one["spec"]["maxUnavailable"].as_u64())
-        .sum();
+    let of_jobmanagers =
+        objects.iter().filter(|one| one["metadata"]["name"] == "tidegate-jobmanager");
+    let away: u64 = of_jobmanagers.filter_map(|one| one["spec"]["maxUnavailable"].as_u64()).sum();
     assert_eq!(away, 2, "three of five are the majority");
 
-    assert!(
-        !Value::from(objects_of("openshift"))
-            .to_string()
-            .contains("runAsUser")
-    );
+    assert!(!Value::from(objects_of("openshift")).to_string().contains("runAsUser"));
 }
 
 #[test]
@@ -343,9 +292,7 @@ fn a_cluster_is_installed_scaled_updated_and_removed_while_its_job_runs() {
     assert_eq!(tidegate("scale 3").well(), "3 TaskManagers, 3 slots\n");
 
     kubectl(&format!("delete {JOBMANAGERS}"));
-    until("TaskManagers are deleted with their owner", || {
-        pods("metadata.name").is_empty()
-    });
+    until("TaskManagers are deleted with their owner", || pods("metadata.name").is_empty());
     kubectl("delete -k base --ignore-not-found");
 
     let cluster = Installation::start();

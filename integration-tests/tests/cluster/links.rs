@@ -63,9 +63,7 @@ fn wait_for_copies_of_the_program(cluster: &Cluster) {
         let folder = format!("programs-{machine}");
         let found = fs::read_dir(cluster.directory().join(folder)).expect("it is there");
         let found = found.map(|entry| entry.expect("it can be read").path());
-        found
-            .filter(|path| path.extension().is_none())
-            .collect::<Vec<_>>()
+        found.filter(|path| path.extension().is_none()).collect::<Vec<_>>()
     };
     let copied = || (1..=3).all(|machine| programs(machine).len() == 1);
     until("each JobManager has the program", copied);
@@ -112,21 +110,12 @@ fn a_leader_that_is_cut_off_steps_down_and_the_majority_goes_on() {
             let known = cluster.ask(second.into(), "/tidegate/v1/taskmanagers");
             known.is_ok_and(|known| known.as_array().is_some_and(|all| all.len() == 2))
         });
-        println!(
-            "links: the next one knew all {:.1?} after the cut",
-            cut.elapsed()
-        );
-        assert!(
-            cut.elapsed() < Duration::from_secs(4),
-            "{:?}",
-            cut.elapsed()
-        );
+        println!("links: the next one knew all {:.1?} after the cut", cut.elapsed());
+        assert!(cut.elapsed() < Duration::from_secs(4), "{:?}", cut.elapsed());
         // Only the majority can make a change, and nobody may answer without it.
         let token = json!({ "name": "new", "role": "read" });
-        let made: Value = cluster
-            .managers()
-            .post("/tidegate/v1/tokens", &token)
-            .expect("a majority is there");
+        let made: Value =
+            cluster.managers().post("/tidegate/v1/tokens", &token).expect("a majority is there");
         assert!(made.is_string(), "{made}");
         assert_answers_nothing(&cluster, old, &job.id);
         links(&cluster).heal_all();
@@ -216,26 +205,15 @@ fn taskmanagers_that_lose_each_other_end_the_attempt_and_the_job_goes_on() {
         assert_eq!(apart.len(), 2, "the third has the master");
         links(&cluster).cut_both(apart[0], apart[1]);
         let cut = Instant::now();
-        until("the attempt ends", || {
-            cluster.job(&job.id)["status"] != "RUNNING"
-        });
-        println!(
-            "links: the attempt ended {:.0?} after the cut",
-            cut.elapsed()
-        );
+        until("the attempt ends", || cluster.job(&job.id)["status"] != "RUNNING");
+        println!("links: the attempt ended {:.0?} after the cut", cut.elapsed());
         assert!(cut.elapsed() < Duration::from_secs(30));
         links(&cluster).heal_all();
         let healed = Instant::now();
         cluster.until(&job.id, "RUNNING");
-        println!(
-            "links: the job went on {:.0?} after it healed",
-            healed.elapsed()
-        );
+        println!("links: the job went on {:.0?} after it healed", healed.elapsed());
         assert!(healed.elapsed() < Duration::from_secs(30));
         let (attempts, runs) = job.ends_well();
-        assert!(
-            attempts > 1 && runs == 1,
-            "attempt {attempts} of run {runs}"
-        );
+        assert!(attempts > 1 && runs == 1, "attempt {attempts} of run {runs}");
     });
 }

@@ -64,10 +64,7 @@ fn taskmanagers(cluster: &Cluster) -> Vec<u64> {
 fn pids(cluster: &Cluster, what: &str) -> Vec<u64> {
     let listed = cluster.get(&format!("/tidegate/v1/{what}"));
     let listed = listed.as_array().cloned().unwrap_or_default();
-    listed
-        .iter()
-        .filter_map(|one| one["pid"].as_u64())
-        .collect()
+    listed.iter().filter_map(|one| one["pid"].as_u64()).collect()
 }
 
 #[test]
@@ -103,14 +100,10 @@ fn a_jobmanager_that_has_lost_its_disk_joins_as_another_one() {
     let leader = cluster.leader();
     signal(leader, Signal::KILL);
     let members = cluster.json(["members"]);
-    let lost = members
-        .as_array()
-        .and_then(|m| m.iter().find(|m| m["alive"] == false));
+    let lost = members.as_array().and_then(|m| m.iter().find(|m| m["alive"] == false));
     let lost = lost.cloned().expect("one does not answer");
     let url = lost["url"].as_str().expect("it has an address");
-    let number = (1..=3)
-        .find(|n| cluster.url(*n) == url)
-        .expect("it is one of three");
+    let number = (1..=3).find(|n| cluster.url(*n) == url).expect("it is one of three");
     let folder = cluster.directory().join(format!("jobmanager-{number}"));
     fs::remove_dir_all(folder).expect("it had a folder");
     cluster.mend();
@@ -152,9 +145,7 @@ fn a_job_goes_on_elsewhere_when_its_taskmanager_dies() {
     let job = Flights::submit(&cluster, &[]).flows();
     let master = job.processes("TIDEGATE_MASTER=")[0];
     let all = taskmanagers(&cluster);
-    let home = all
-        .iter()
-        .find(|pid| children(**pid as u32).contains(&(master as u32)));
+    let home = all.iter().find(|pid| children(**pid as u32).contains(&(master as u32)));
     signal(*home.expect("a TaskManager runs the master"), Signal::KILL);
     until("another master leads", || cluster.job(&job.id)["run"] == 2);
     assert_eq!(job.ends_well(), (2, 2));
@@ -167,20 +158,14 @@ fn a_taskmanager_that_hangs_with_its_job_changes_nothing_when_it_wakes_up() {
     let job = Flights::submit(&cluster, &[]).flows();
     let mut frozen = job.processes("TIDEGATE_");
     let all = taskmanagers(&cluster);
-    let home = all
-        .iter()
-        .find(|pid| children(**pid as u32).contains(&(frozen[0] as u32)));
+    let home = all.iter().find(|pid| children(**pid as u32).contains(&(frozen[0] as u32)));
     frozen.insert(0, *home.expect("a TaskManager runs the job"));
-    frozen
-        .iter()
-        .for_each(|process| signal(*process, Signal::STOP));
+    frozen.iter().for_each(|process| signal(*process, Signal::STOP));
     until("it runs elsewhere", || {
         let now = cluster.job(&job.id);
         now["run"] == 2 && now["status"] == "RUNNING"
     });
-    frozen
-        .iter()
-        .for_each(|process| signal(*process, Signal::CONT));
+    frozen.iter().for_each(|process| signal(*process, Signal::CONT));
     assert_eq!(job.ends_well(), (2, 2));
 }
 
@@ -207,18 +192,10 @@ fn savepoints_and_checkpoints_are_taken_by_command_and_a_job_goes_on_from_one() 
     let savepoints = cluster.folder().join("savepoints");
     let savepoints = savepoints.to_string_lossy();
     let taken = cluster.run(["savepoint", &first.id, &savepoints]).well();
-    let kept = taken
-        .trim()
-        .strip_prefix("savepoint: ")
-        .expect("it has a path");
+    let kept = taken.trim().strip_prefix("savepoint: ").expect("it has a path");
     assert!(fs::metadata(format!("{kept}/_metadata")).is_ok(), "{kept}");
-    let taken = cluster
-        .run(["stop", &first.id[..8], "-p", &savepoints])
-        .well();
-    let stopped = taken
-        .trim()
-        .strip_prefix("savepoint: ")
-        .expect("it has a path");
+    let taken = cluster.run(["stop", &first.id[..8], "-p", &savepoints]).well();
+    let stopped = taken.trim().strip_prefix("savepoint: ").expect("it has a path");
     cluster.until(&first.id, "FINISHED");
     let second = Flights::submit(&cluster, &["--restore", stopped]);
     assert_eq!(second.ends_well(), (1, 1));
@@ -268,16 +245,10 @@ fn commands_say_what_is_wrong() {
         (&["logs", "abcdef"], "job abcdef not found"),
         (&["run", "./nothing"], "could not start ./nothing"),
         // The token must not leave in plain text.
-        (
-            &["list", "--jobmanager", &encrypted],
-            "no JobManager answers at https:",
-        ),
+        (&["list", "--jobmanager", &encrypted], "no JobManager answers at https:"),
         (&latest, "could not restore 'latest'"),
     ] {
         let ended = cluster.run(words);
-        assert!(
-            ended.code != Some(0) && ended.stderr.contains(why),
-            "{words:?}: {ended:#?}"
-        );
+        assert!(ended.code != Some(0) && ended.stderr.contains(why), "{words:?}: {ended:#?}");
     }
 }

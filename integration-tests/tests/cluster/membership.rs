@@ -64,10 +64,8 @@ fn one_of_two_jobmanagers_leaves() {
     let (id, process) = own(&cluster, 2);
     cluster.run(["members", "--remove", &id]).well();
     until("it ends", || has_ended(process));
-    let token: Result<String, _> = cluster.managers().post(
-        "/tidegate/v1/tokens",
-        &json!({ "name": "new", "role": "read" }),
-    );
+    let token: Result<String, _> =
+        cluster.managers().post("/tidegate/v1/tokens", &json!({ "name": "new", "role": "read" }));
     token.expect("the last one leads, and makes changes");
     let restart = |verb| {
         let mut command = cluster.tidegate(["cluster", verb, "--directory"]);
@@ -86,9 +84,7 @@ fn commands_of(section: &str) -> Vec<String> {
     let text = &guide[begin + section.len()..];
     let text = &text[..text.find("\n## ").unwrap_or(text.len())];
     let blocks = text.split("```sh\n").skip(1);
-    blocks
-        .filter_map(|block| Some(block.split_once("```")?.0.to_owned()))
-        .collect()
+    blocks.filter_map(|block| Some(block.split_once("```")?.0.to_owned())).collect()
 }
 
 #[test]
@@ -101,51 +97,30 @@ fn the_guide_founds_a_new_cluster_when_most_jobmanagers_are_lost() {
         let path = command().with_file_name("").into_os_string();
         let path = [path, std::env::var_os("PATH").unwrap_or_default()].join(":".as_ref());
         let mut shell = Command::new("sh");
-        cluster.prepare(
-            shell
-                .args(["-e", "-c", commands])
-                .env("DIR", folder(number)),
-        );
+        cluster.prepare(shell.args(["-e", "-c", commands]).env("DIR", folder(number)));
         run_command(shell.env("PATH", path))
     };
     let [look, found, join] = &commands_of("### Most JobManagers are lost for good")[..] else {
         panic!("the guide has three steps");
     };
     let refused = follow(1, found);
-    assert!(
-        refused.stderr.contains("stop its JobManager first"),
-        "{refused:#?}"
-    );
+    assert!(refused.stderr.contains("stop its JobManager first"), "{refused:#?}");
     signal(processes[0], Signal::KILL);
     until("another one leads", || cluster.leader() != processes[0]);
     let refused = follow(1, found);
-    assert!(
-        refused.stderr.contains("the old one has a leader"),
-        "{refused:#?}"
-    );
-    processes[1..]
-        .iter()
-        .for_each(|process| signal(*process, Signal::KILL));
+    assert!(refused.stderr.contains("the old one has a leader"), "{refused:#?}");
+    processes[1..].iter().for_each(|process| signal(*process, Signal::KILL));
     // The second machine has burnt down.
     fs::remove_dir_all(folder(2)).expect("it is there");
     let changes = [1, 3].map(|number| {
         let seen = follow(number, look).well();
-        let change = seen
-            .split_once("latest change ")
-            .expect("it names the latest one")
-            .1;
-        let mut numbers = change
-            .split(|c: char| !c.is_ascii_digit())
-            .filter(|n| !n.is_empty());
+        let change = seen.split_once("latest change ").expect("it names the latest one").1;
+        let mut numbers = change.split(|c: char| !c.is_ascii_digit()).filter(|n| !n.is_empty());
         let mut next = || numbers.next().and_then(|n| n.parse::<u64>().ok());
         let index = next();
         (next(), index)
     });
-    let (newest, other) = if changes[0] > changes[1] {
-        (1, 3)
-    } else {
-        (3, 1)
-    };
+    let (newest, other) = if changes[0] > changes[1] { (1, 3) } else { (3, 1) };
     follow(newest, found).well();
     follow(other, join).well();
     cluster.mend();
@@ -173,10 +148,7 @@ fn a_jobmanager_with_an_older_copy_of_its_record_ends_and_says_so() {
     copy_to(&folder, &copy);
     for name in 0..30 {
         let token = json!({ "name": format!("token-{name}"), "role": "read" });
-        let _: String = cluster
-            .managers()
-            .post("/tidegate/v1/tokens", &token)
-            .expect("one leads");
+        let _: String = cluster.managers().post("/tidegate/v1/tokens", &token).expect("one leads");
     }
     cluster.mend();
     let is_ready = || {
@@ -197,9 +169,7 @@ fn a_jobmanager_with_an_older_copy_of_its_record_ends_and_says_so() {
         let mut start = cluster.tidegate(["cluster", "start"]);
         // It may end before this command has seen all of them.
         let _: Ended = run_command(start.arg("--directory").arg(cluster.directory()));
-        until("it says why it ends, or catches up", || {
-            has_failed() || is_ready()
-        });
+        until("it says why it ends, or catches up", || has_failed() || is_ready());
         has_failed()
     });
     let own = || cluster.ask(number, "/tidegate/v1/members/self");
@@ -239,13 +209,7 @@ impl Alone {
     /// Starts it as process 1 of its own process namespace.
     fn contained(folder: &TempDir, port: u16, members: &[u16]) -> Self {
         let mut unshare = Command::new("unshare");
-        let options = [
-            "--map-root-user",
-            "--pid",
-            "--fork",
-            "--kill-child",
-            "--mount-proc",
-        ];
+        let options = ["--map-root-user", "--pid", "--fork", "--kill-child", "--mount-proc"];
         unshare.args(options).arg(command());
         fs::write(folder.path().join("token"), TOKEN).expect("there is room");
         let log = folder.path().join("log");
@@ -264,9 +228,7 @@ impl Alone {
         let process = children(self.child.0.id());
         let began = Instant::now();
         signal(process[0].into(), Signal::TERM);
-        until("it ends", || {
-            self.child.0.try_wait().expect("it is a child").is_some()
-        });
+        until("it ends", || self.child.0.try_wait().expect("it is a child").is_some());
         began.elapsed()
     }
 
@@ -346,11 +308,7 @@ fn a_removed_jobmanager_stays_in_its_container_and_says_why_it_is_not_ready() {
     other.until("/ready", 503, "was removed from its cluster");
     wait(Duration::from_millis(200));
     let log = fs::read_to_string(&other.log).expect("it has a log");
-    assert_eq!(
-        log.matches("was removed from its cluster").count(),
-        1,
-        "{log}"
-    );
+    assert_eq!(log.matches("was removed from its cluster").count(), 1, "{log}");
     other.stop();
     one.until("/health", 200, "running");
     one.stop();
@@ -372,14 +330,8 @@ fn a_jobmanager_whose_url_is_not_among_its_members_does_not_start() {
     let mut everywhere = Command::new(command());
     let listen = format!("0.0.0.0:{}", members[0]);
     everywhere.args(["jobmanager", "--listen", &listen, "--members"]);
-    everywhere.arg(
-        members
-            .map(|port| format!("http://127.0.0.1:{port}"))
-            .join(","),
-    );
-    everywhere
-        .arg("--directory")
-        .arg(folder.path().join("everywhere"));
+    everywhere.arg(members.map(|port| format!("http://127.0.0.1:{port}")).join(","));
+    everywhere.arg("--directory").arg(folder.path().join("everywhere"));
     everywhere.env("XDG_STATE_HOME", folder.path().join("state"));
     everywhere.env("TIDEGATE__SECURITY__SSL__REQUIRED", "false");
     let refused = run_command(&mut everywhere);
@@ -395,19 +347,11 @@ fn a_jobmanager_joins_a_cluster_by_any_of_its_members() {
     let port = port.split_off(port.rfind(':').expect("it has a port") + 1);
     let members = [port.parse().expect("a number")];
     let mut join = Alone::command(Command::new(command()), &folder, ports::lease(), &members);
-    fs::copy(
-        cluster.directory().join("token"),
-        folder.path().join("token"),
-    )
-    .expect("it is there");
+    fs::copy(cluster.directory().join("token"), folder.path().join("token")).expect("it is there");
     let mut joined = join.spawn().expect("it starts");
     until("two vote", || {
         let members = cluster.members();
-        members
-            .iter()
-            .filter(|member| member["votes"] == true)
-            .count()
-            == 2
+        members.iter().filter(|member| member["votes"] == true).count() == 2
     });
     let _ = joined.kill();
     let _ = joined.wait();

@@ -42,9 +42,7 @@ fn only_the_leader_has_the_series_of_the_cluster_and_its_jobs() {
         texts.map(|text| text.expect("it answers")).collect()
     };
     let records = format!("tidegate_subtask_records_in_total{{job_id=\"{}\",", job.id);
-    until("the job has counted records", || {
-        sum(&all(), &records) > 0.0
-    });
+    until("the job has counted records", || sum(&all(), &records) > 0.0);
     let texts = all();
     assert_eq!(sum(&texts, "tidegate_jobmanager_leads{"), 1.0, "{texts:#?}");
     assert_eq!(sum(&texts, "tidegate_cluster_jobmanagers "), 3.0);
@@ -80,12 +78,7 @@ fn a_failed_job_has_a_series_until_another_one_takes_its_place() {
     let cluster = Cluster::start(["--jobmanagers=1", "--taskmanagers=1"]);
     let submit = |option| {
         let mut command = Command::new(example("visits"));
-        command.args([
-            "--from=generator",
-            "--to=files=out",
-            "--parallelism=1",
-            option,
-        ]);
+        command.args(["--from=generator", "--to=files=out", "--parallelism=1", option]);
         cluster.submit(command.current_dir(cluster.folder()))
     };
     let failed = || {

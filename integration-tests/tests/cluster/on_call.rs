@@ -14,10 +14,8 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime};
 
 /// The settings of a cluster that deletes everything soon.
-const SOON: [(&str, &str); 2] = [
-    ("TIDEGATE__JOBSTORE__EXPIRATION_TIME", "1 s"),
-    ("TIDEGATE__LOG__RETENTION", "1 s"),
-];
+const SOON: [(&str, &str); 2] =
+    [("TIDEGATE__JOBSTORE__EXPIRATION_TIME", "1 s"), ("TIDEGATE__LOG__RETENTION", "1 s")];
 
 /// Waits until all JobManagers have stored a log with this text. Processes send new lines only twice a second.
 fn wait_until_stored(cluster: &Cluster, name: &str, text: &str) {
@@ -37,9 +35,7 @@ fn causes_and_logs_outlive_the_job_and_its_machines() {
     let worker = "at 127.0.0.1 ended: signal: 9 (SIGKILL)";
     let restarts =
         || cluster.get(&format!("/tidegate/v1/jobs/{}/info", job.id))["restarts"].clone();
-    until("the record has the cause", || {
-        restarts().to_string().contains(worker)
-    });
+    until("the record has the cause", || restarts().to_string().contains(worker));
     cluster.until(&job.id, "RUNNING");
     signal(job.processes("TIDEGATE_MASTER=")[0], Signal::KILL);
     until("another master leads", || cluster.job(&job.id)["run"] == 2);
@@ -61,17 +57,11 @@ fn causes_and_logs_outlive_the_job_and_its_machines() {
     for taskmanager in taskmanagers(&cluster) {
         signal(taskmanager, Signal::KILL);
     }
-    until("all machines are lost", || {
-        taskmanagers(&cluster).is_empty()
-    });
+    until("all machines are lost", || taskmanagers(&cluster).is_empty());
     signal(cluster.leader(), Signal::KILL);
     let left = cluster.run(["logs", &job.id]).well();
-    for text in [
-        "==> 1/worker-0-1 <==",
-        "==> 1/master <==",
-        "==> 2/master <==",
-        "dashboard: http",
-    ] {
+    for text in ["==> 1/worker-0-1 <==", "==> 1/master <==", "==> 2/master <==", "dashboard: http"]
+    {
         assert!(left.contains(text), "{text}: {left}");
     }
 }
@@ -80,30 +70,21 @@ fn causes_and_logs_outlive_the_job_and_its_machines() {
 fn lost_taskmanagers_and_leaders_are_listed() {
     let cluster = Cluster::start([""; 0]);
     let members = || cluster.run(["members"]).well();
-    until("the record lists both TaskManagers", || {
-        members().matches("reports").count() == 2
-    });
+    until("the record lists both TaskManagers", || members().matches("reports").count() == 2);
     let lost = &cluster.get("/tidegate/v1/taskmanagers")[0];
     let id = lost["id"].as_str().expect("it has an id");
     wait_until_stored(&cluster, id, "reporting to");
     wait_until_stored(&cluster, "jobmanager-1", "leads");
     signal(lost["pid"].as_u64().expect("it runs"), Signal::KILL);
-    until("it is lost", || {
-        members().contains("ago: it has not reported for 2 s")
-    });
+    until("it is lost", || members().contains("ago: it has not reported for 2 s"));
     signal(cluster.leader(), Signal::KILL);
-    until("another JobManager leads", || {
-        members().contains("has led for")
-    });
+    until("another JobManager leads", || members().contains("has led for"));
     assert!(members().contains("was lost"), "{}", members());
     let history = cluster.get("/tidegate/v1/history");
     assert_eq!(history["lost"][0]["id"], id, "{history}");
     let log = cluster.run(["logs", id]).well();
     assert!(log.contains("reporting to"), "{log}");
-    assert!(
-        cluster.run(["logs", "1"]).well().contains("leads"),
-        "the log of a JobManager"
-    );
+    assert!(cluster.run(["logs", "1"]).well().contains("leads"), "the log of a JobManager");
     cluster.mend();
     until("it has returned", || !members().contains("was lost"));
 }
@@ -122,22 +103,14 @@ fn a_cancelled_job_resumes_where_it_was() {
     let job = Flights::submit(&cluster, &[]).flows();
     cluster.run(["cancel", &job.id]).well();
     let kept = checkpoints(&cluster, &job.id);
-    assert!(
-        (1..=4).contains(&kept),
-        "{kept} checkpoints are left, and 3 are retained"
-    );
+    assert!((1..=4).contains(&kept), "{kept} checkpoints are left, and 3 are retained");
     let resumed = cluster.json(["resume", &job.id]);
     let id = resumed["resumed"].as_str().expect("a new job").to_owned();
     let resumed = Flights { id, ..job };
     resumed.ends_well();
-    until("its checkpoints are deleted", || {
-        checkpoints(&cluster, &resumed.id) == 0
-    });
+    until("its checkpoints are deleted", || checkpoints(&cluster, &resumed.id) == 0);
     let refused = cluster.run(["resume", &resumed.id]);
-    assert!(
-        refused.stderr.contains("has processed all of its input"),
-        "{refused:#?}"
-    );
+    assert!(refused.stderr.contains("has processed all of its input"), "{refused:#?}");
 }
 
 fn programs(cluster: &Cluster) -> Vec<PathBuf> {
@@ -152,17 +125,12 @@ fn jobs_logs_and_programs_are_deleted_when_nothing_needs_them() {
     let cluster = Cluster::start_with(&SOON, options);
     let job = Flights::submit(&cluster, &[]);
     job.release();
-    until("the job has ended and is forgotten", || {
-        cluster.jobs().is_empty()
-    });
+    until("the job has ended and is forgotten", || cluster.jobs().is_empty());
     let output = rows(&cluster.folder().join("out"));
     assert!(!output.is_empty(), "it has run");
     // A program stays for a minute, as a client may be about to submit a job with it.
     for program in programs(&cluster) {
-        let file = File::options()
-            .append(true)
-            .open(program)
-            .expect("it is there");
+        let file = File::options().append(true).open(program).expect("it is there");
         let earlier = SystemTime::now() - Duration::from_secs(120);
         file.set_modified(earlier).expect("it is ours");
     }
@@ -222,29 +190,14 @@ fn a_stopped_cluster_can_be_moved() {
     let job = Flights::submit(&cluster, &[]);
     job.ends_well();
     let (old, new) = (cluster.directory(), cluster.folder().join("moved"));
-    run_command(
-        cluster
-            .tidegate(["cluster", "stop", "--directory"])
-            .arg(&old),
-    )
-    .well();
+    run_command(cluster.tidegate(["cluster", "stop", "--directory"]).arg(&old)).well();
     fs::rename(&old, &new).expect("it is one disk");
-    run_command(
-        cluster
-            .tidegate(["cluster", "start", "--directory"])
-            .arg(&new),
-    )
-    .well();
+    run_command(cluster.tidegate(["cluster", "start", "--directory"]).arg(&new)).well();
     let listed = cluster.json(["list", "--all"]);
     assert_eq!(listed[0]["id"], job.id);
     assert_eq!(listed[0]["status"], "FINISHED");
     assert!(!old.exists(), "nothing appears in the old place");
-    run_command(
-        cluster
-            .tidegate(["cluster", "stop", "--directory"])
-            .arg(&new),
-    )
-    .well();
+    run_command(cluster.tidegate(["cluster", "stop", "--directory"]).arg(&new)).well();
 }
 
 #[test]
@@ -256,9 +209,8 @@ fn containers_get_the_log_as_json() {
     // `cluster start` writes stdout and stderr to the same file.
     until("the output of the job is there", || {
         let log = log().unwrap_or_default();
-        let mut lines = log
-            .lines()
-            .filter_map(|line| serde_json::from_str::<serde_json::Value>(line).ok());
+        let mut lines =
+            log.lines().filter_map(|line| serde_json::from_str::<serde_json::Value>(line).ok());
         lines.any(|line| line["process"] == "1/master" && line["job"].is_string())
     });
     // People read text.
@@ -292,20 +244,13 @@ fn a_machine_that_is_cut_off_is_named() {
         let machine = [4, 5].into_iter().find(runs_it).expect("one runs it");
         let links = cluster.network().expect("it has one");
         links.isolate(machine);
-        let lost = format!(
-            "at {}, which ran the job's master, is unreachable",
-            address(machine)
-        );
-        until("the list names it", || {
-            cluster.run(["list"]).stdout.contains(&lost)
-        });
+        let lost = format!("at {}, which ran the job's master, is unreachable", address(machine));
+        until("the list names it", || cluster.run(["list"]).stdout.contains(&lost));
         let members = cluster.run(["members"]).well();
         println!("on call: {}{members}", cluster.run(["list"]).well());
         assert!(members.contains("it has not reported for 2 s"), "{members}");
         links.heal_all();
-        until("it has returned", || {
-            !cluster.run(["members"]).stdout.contains("was lost")
-        });
+        until("it has returned", || !cluster.run(["members"]).stdout.contains("was lost"));
         job.ends_well();
     });
 }

@@ -38,18 +38,12 @@ fn each_wrong_setting_is_one_line() {
         ("job.autoscaler.utilization.min: 0.8", "expected less than"),
         ("taskmanager.memory.process.size: 255m", "at least 256 MB"),
         ("taskmanager.memory.process.size: 2048", "with a unit"),
-        (
-            "taskmanager.orchestrator: kubernets",
-            "did you mean 'Kubernetes'?",
-        ),
+        ("taskmanager.orchestrator: kubernets", "did you mean 'Kubernetes'?"),
         (
             "taskmanager.orchestrator: Container\ndocker.socket: /no/socket",
             "not found at /no/socket",
         ),
-        (
-            "taskmanager.orchestrator: Kubernetes",
-            "service account of Kubernetes not found",
-        ),
+        ("taskmanager.orchestrator: Kubernetes", "service account of Kubernetes not found"),
         (
             "taskmanager.orchestrator: Process\njobmanager.members: http://a:1,http://b:1",
             "have several",
@@ -67,10 +61,7 @@ fn each_wrong_setting_is_one_line() {
         "taskmanager.orchestrator: Kubernetes\nkubernetes.pod-template-file.taskmanager: pod.yaml";
     for (template, expected) in [
         ("kind: Deployment", "expected `kind: Pod`"),
-        (
-            "kind: Pod\nspec: {restartPolicy: Always}",
-            "remove restartPolicy",
-        ),
+        ("kind: Pod\nspec: {restartPolicy: Always}", "remove restartPolicy"),
         (
             "kind: Pod\nspec: {containers: [name: taskmanager, name: taskmanager]}",
             "at most one container",
@@ -97,10 +88,7 @@ fn jobs_and_elections_do_not_wait_for_a_silent_orchestrator() {
     assert_eq!(job.ends_well(), (1, 1));
     until("the silence is reported", || {
         super::wait(std::time::Duration::from_millis(200));
-        cluster
-            .run(["members"])
-            .stdout
-            .contains("docker.sock does not answer")
+        cluster.run(["members"]).stdout.contains("docker.sock does not answer")
     });
 }
 
@@ -112,13 +100,8 @@ fn a_taskmanager_exits_after_sigterm_when_its_job_has_moved_to_its_replacement()
     );
     let job = Flights::submit(&cluster, &["--parallelism", "1"]).flows();
     let first = cluster.get("/tidegate/v1/taskmanagers")[0].clone();
-    assert_eq!(
-        (&first["slots"], &first["memory_total"]),
-        (&1.into(), &(2_u64 << 30).into())
-    );
-    cluster
-        .run(["scale", "0"])
-        .in_one_line(&["taskmanager.instances.min is 1"]);
+    assert_eq!((&first["slots"], &first["memory_total"]), (&1.into(), &(2_u64 << 30).into()));
+    cluster.run(["scale", "0"]).in_one_line(&["taskmanager.instances.min is 1"]);
     let process = taskmanagers(&cluster)[0];
     signal(process, Signal::TERM);
     until("it has exited", || has_ended(process));
@@ -145,12 +128,7 @@ fn a_leader_hands_over_before_it_exits_and_a_standby_returns_the_leadership() {
     let cluster = Cluster::start_with(&variables, ["--taskmanagers", "0"]);
     let is_logged = |text: &str| until(text, || logs(&cluster).contains(text));
     is_logged("cross-region.enabled has no effect");
-    until("all are ready", || {
-        cluster
-            .members()
-            .iter()
-            .all(|one| one["obstacle"].is_null())
-    });
+    until("all are ready", || cluster.members().iter().all(|one| one["obstacle"].is_null()));
     let first = cluster.leader();
     signal(first, Signal::TERM);
     is_logged("has taken over the leadership");
@@ -159,10 +137,7 @@ fn a_leader_hands_over_before_it_exits_and_a_standby_returns_the_leadership() {
     // Without the variables, it is a primary.
     cluster.mend();
     until("the primary leads", || {
-        cluster
-            .members()
-            .iter()
-            .any(|one| one["leader"] == true && one["standby"] == false)
+        cluster.members().iter().any(|one| one["leader"] == true && one["standby"] == false)
     });
     let mut members = cluster.members();
     members.sort_by_key(|one| one["standby"] == true);
@@ -183,13 +158,8 @@ fn a_taskmanager_finds_its_own_address() {
         &cluster.url(1),
         "--directory",
     ]);
-    let mut process = start
-        .arg(cluster.folder().join("auto"))
-        .spawn()
-        .expect("it starts");
-    until("it reports", || {
-        cluster.get("/tidegate/v1/taskmanagers")[0]["host"] == "127.0.0.1"
-    });
+    let mut process = start.arg(cluster.folder().join("auto")).spawn().expect("it starts");
+    until("it reports", || cluster.get("/tidegate/v1/taskmanagers")[0]["host"] == "127.0.0.1");
     process.kill().expect("it runs");
     process.wait().expect("it is a child");
 }

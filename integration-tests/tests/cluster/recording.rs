@@ -18,10 +18,7 @@ fn an_attempt_begins_with_a_checkpoint_that_was_recorded_late() {
         let stored = |id| folder.join(format!("chk-{id}/_metadata")).is_file();
         until("checkpoint 1 is stored", || stored(1));
         let worker = job.processes("TIDEGATE_WORKER=")[0];
-        assert!(
-            !job.processes(&hangs).is_empty(),
-            "the job has the failpoint"
-        );
+        assert!(!job.processes(&hangs).is_empty(), "the job has the failpoint");
         let jobmanagers = pids(&cluster, "members");
         until("checkpoint 6 is stored", || stored(6));
         for jobmanager in &jobmanagers {

@@ -39,9 +39,7 @@ fn send(cluster: &Cluster, method: &str, path: &str, length: usize, content: &[u
     let _ = stream.write_all(content);
     let mut answer = [0; 12];
     match stream.read_exact(&mut answer) {
-        Ok(()) => String::from_utf8_lossy(&answer[9..])
-            .parse()
-            .expect("a status"),
+        Ok(()) => String::from_utf8_lossy(&answer[9..]).parse().expect("a status"),
         Err(error) => panic!("{method} {path:.80} is not answered: {error}"),
     }
 }
@@ -107,26 +105,14 @@ fn malformed_requests_are_refused_and_cost_nothing() {
     let mut memory = Vec::new();
     for _ in 0..count {
         let (method, path) = routes[pick(routes.len())];
-        let segments = path
-            .split('/')
-            .map(|segment| match segment.starts_with('{') {
-                true => &*names[pick(names.len())],
-                false => segment,
-            });
+        let segments = path.split('/').map(|segment| match segment.starts_with('{') {
+            true => &*names[pick(names.len())],
+            false => segment,
+        });
         let path = segments.collect::<Vec<&str>>().join("/");
         let content = contents[pick(contents.len())].as_bytes();
-        let status = send(
-            &cluster,
-            &method.to_uppercase(),
-            &path,
-            content.len(),
-            content,
-        );
-        assert!(
-            status < 500,
-            "{status}: {method} {path:.100} {:.40?}",
-            content
-        );
+        let status = send(&cluster, &method.to_uppercase(), &path, content.len(), content);
+        assert!(status < 500, "{status}: {method} {path:.100} {:.40?}", content);
         refused += u64::from(status >= 400);
         memory.push(usage_of(process as u32).map_or(0, |(memory, _)| memory));
     }
@@ -151,11 +137,7 @@ fn uploads_that_are_too_large_or_break_off_leave_nothing() {
         assert!(began.elapsed() < Duration::from_secs(5), "it reads nothing");
     }
     assert_eq!(send(&cluster, "HEAD", "/overview", 0, b""), 200);
-    assert_eq!(
-        send(&cluster, "PUT", &stored, 1, b"x"),
-        400,
-        "another content"
-    );
+    assert_eq!(send(&cluster, "PUT", &stored, 1, b"x"), 400, "another content");
     let mut broken = connect(&cluster);
     let head = format!(
         "PUT {stored} HTTP/1.1\r\nHost: localhost\r\nAuthorization: Bearer {}\r\nContent-Length: 100000\r\n\r\nbegin",
@@ -253,8 +235,5 @@ fn two_thousand_slow_clients_hold_up_nobody() {
         "requests: 99 of 100 are answered within {alone:.1?}, and {beside:.1?} beside 2,000 slow clients"
     );
     // A busy machine adds some milliseconds now and then.
-    assert!(
-        beside < 2 * alone + Duration::from_millis(50),
-        "{alone:?}, then {beside:?}"
-    );
+    assert!(beside < 2 * alone + Duration::from_millis(50), "{alone:?}, then {beside:?}");
 }

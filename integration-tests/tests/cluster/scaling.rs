@@ -31,10 +31,7 @@ fn instances(cluster: &Cluster) -> BTreeSet<String> {
     let listed = cluster.get("/tidegate/v1/taskmanagers");
     let listed = listed.as_array().cloned().unwrap_or_default().into_iter();
     let name = |one: Value| one["instance"].as_str().map(str::to_owned);
-    listed
-        .filter_map(name)
-        .filter(|name| !name.is_empty())
-        .collect()
+    listed.filter_map(name).filter(|name| !name.is_empty()).collect()
 }
 
 #[test]
@@ -46,9 +43,7 @@ fn a_job_moves_when_its_taskmanager_is_removed() {
     let is_free = |one: &&Value| one["free"] == 1;
     let free = used.as_array().into_iter().flatten().find(is_free).cloned();
     // With the free one gone, a job has to move if another one is removed.
-    let free = free.expect("one has no work")["pid"]
-        .as_u64()
-        .expect("it runs");
+    let free = free.expect("one has no work")["pid"].as_u64().expect("it runs");
     signal(free, Signal::KILL);
     until("it is replaced, or was started by hand", || {
         // While the cluster still counts it, one TaskManager too many would be removed.
@@ -94,10 +89,7 @@ fn exactly_as_many_taskmanagers_run_as_wanted_while_leaders_die() {
         settles(&cluster, wanted);
         names.extend(instances(&cluster));
     }
-    println!(
-        "scaling: {kills} leaders died, and {} TaskManagers came and went",
-        names.len()
-    );
+    println!("scaling: {kills} leaders died, and {} TaskManagers came and went", names.len());
     assert_eq!(job.ends_well(), (1, 1), "the job has noticed something");
 }
 
@@ -122,10 +114,7 @@ fn taskmanagers_that_crash_are_replaced_and_all_stop_with_the_cluster() {
     cluster.mend();
     until("all have returned", || taskmanagers(&cluster).len() == 3);
     let refused = cluster.run(["scale", "100"]);
-    assert!(
-        refused.stderr.contains("taskmanager.instances.max"),
-        "{refused:#?}"
-    );
+    assert!(refused.stderr.contains("taskmanager.instances.max"), "{refused:#?}");
 }
 
 #[test]
@@ -133,16 +122,12 @@ fn a_frozen_leader_changes_no_taskmanager_when_it_wakes_up() {
     let cluster = Cluster::start(["--taskmanagers", "0", "--slots", "1"]);
     scale(&cluster, 3);
     let frozen = cluster.leader();
-    let requested = cluster
-        .managers()
-        .post::<_, Value>("/tidegate/v1/taskmanagers/count", &1);
+    let requested = cluster.managers().post::<_, Value>("/tidegate/v1/taskmanagers/count", &1);
     requested.expect("it leads");
     signal(frozen, Signal::STOP);
     scale(&cluster, 4);
     until("the new ones report", || {
-        instances(&cluster)
-            .iter()
-            .eq(["tm-1", "tm-4", "tm-5", "tm-6"])
+        instances(&cluster).iter().eq(["tm-1", "tm-4", "tm-5", "tm-6"])
     });
     let before = taskmanagers(&cluster);
     signal(frozen, Signal::CONT);

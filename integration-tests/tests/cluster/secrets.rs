@@ -14,14 +14,8 @@ use std::process::Command;
 const OTHERS: u32 = 0o077;
 
 /// Variables that name a proxy. Programs differ in those that they read.
-const PROXIES: [&str; 6] = [
-    "HTTP_PROXY",
-    "HTTPS_PROXY",
-    "ALL_PROXY",
-    "http_proxy",
-    "https_proxy",
-    "all_proxy",
-];
+const PROXIES: [&str; 6] =
+    ["HTTP_PROXY", "HTTPS_PROXY", "ALL_PROXY", "http_proxy", "https_proxy", "all_proxy"];
 
 fn mode(path: &Path) -> Option<u32> {
     let found = fs::metadata(path).ok()?;

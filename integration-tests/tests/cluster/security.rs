@@ -25,15 +25,8 @@ use tidegate_cluster::jobmanager::routes;
 const ROUTES: &str = include_str!("routes.txt");
 
 /// Callers of routes, each with the permissions of all before it.
-const CALLERS: [&str; 7] = [
-    "anybody",
-    "read",
-    "manage",
-    "submit",
-    "admin",
-    "taskmanager",
-    "jobmanager",
-];
+const CALLERS: [&str; 7] =
+    ["anybody", "read", "manage", "submit", "admin", "taskmanager", "jobmanager"];
 
 /// The longest that a port may take to turn a stranger away.
 const REFUSAL: Duration = Duration::from_secs(2);
@@ -50,13 +43,7 @@ pub(super) fn strangers(cluster: &Cluster) -> Vec<(&'static str, TlsFiles)> {
         fs::write(&path, text).expect("there is room for files");
         let truststore = cluster.certificates("client").truststore;
         let keystore = Some(path);
-        (
-            name,
-            TlsFiles {
-                keystore,
-                truststore,
-            },
-        )
+        (name, TlsFiles { keystore, truststore })
     };
     let other = CertificateAuthority::open(&folder.join("authority")).expect("makes a CA");
     let other = other.issue(role, &[]).expect("signs");
@@ -77,11 +64,7 @@ pub(super) fn strangers(cluster: &Cluster) -> Vec<(&'static str, TlsFiles)> {
     parameters.not_after = date_time_ymd(2021, 1, 1);
     let expired = parameters.signed_by(&key, &Issuer::new(issuer, authority));
     let expired = format!("{}{}", expired.expect("signs").pem(), key.serialize_pem());
-    vec![
-        keystore("another CA", other),
-        keystore("self-signed", own),
-        keystore("expired", expired),
-    ]
+    vec![keystore("another CA", other), keystore("self-signed", own), keystore("expired", expired)]
 }
 
 fn connect(port: u16) -> TcpStream {
@@ -135,10 +118,7 @@ fn knock(cluster: &Cluster, port: u16, lets_in: Option<CertificateRole>) {
     for (name, files) in strangers(cluster) {
         assert!(is_refused(port, server, &files, REFUSAL), "{port}: {name}");
     }
-    let nobody = TlsFiles {
-        keystore: None,
-        ..cluster.certificates("client")
-    };
+    let nobody = TlsFiles { keystore: None, ..cluster.certificates("client") };
     let mut known = vec![("none", None, nobody)];
     for (name, role) in [
         ("jobmanager", CertificateRole::JobManager),
@@ -190,9 +170,7 @@ fn a_cluster_with_certificates_runs_jobs_and_turns_strangers_away_at_each_port()
     };
     knock(&cluster, at_master, Some(CertificateRole::JobManager));
     let workers = job.processes("TIDEGATE_WORKER=");
-    let [lost, left] = workers[..] else {
-        panic!("there are two workers: {workers:?}")
-    };
+    let [lost, left] = workers[..] else { panic!("there are two workers: {workers:?}") };
     let [at_worker] = listening_ports(left)[..] else {
         panic!("a worker has a port for other workers, and no other")
     };
@@ -207,9 +185,7 @@ fn a_cluster_with_certificates_runs_jobs_and_turns_strangers_away_at_each_port()
     all.iter().for_each(|pid| signal(*pid, Signal::STOP));
     signal(lost, Signal::KILL);
     let is_new = |port: &u16| *port != at_master;
-    until("the master waits for a worker", || {
-        listening_ports(master).iter().any(is_new)
-    });
+    until("the master waits for a worker", || listening_ports(master).iter().any(is_new));
     let for_workers = listening_ports(master).into_iter().find(is_new);
     disturbed.extend(for_workers.map(disturb));
     for_workers
@@ -239,9 +215,7 @@ fn example_of(path: &str) -> String {
 
 /// Returns the rank of the callers with the fewest rights that may call a route.
 fn lowest_caller(method: &str, path: &str) -> usize {
-    let mut lines = ROUTES
-        .lines()
-        .map(|line| line.split_whitespace().collect::<Vec<_>>());
+    let mut lines = ROUTES.lines().map(|line| line.split_whitespace().collect::<Vec<_>>());
     let found = lines.find(|line| line[1..] == [method, path]);
     let found =
         found.unwrap_or_else(|| panic!("routes.txt doesn't say who may call {method} {path}"));
@@ -273,9 +247,7 @@ fn each_route_answers_those_who_may_call_it() {
         ("taskmanager", certificate("taskmanager"), own()),
         ("jobmanager", certificate("jobmanager"), own()),
     ];
-    let runtime = tokio::runtime::Builder::new_current_thread()
-        .enable_all()
-        .build();
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
     let runtime = runtime.expect("starts");
     let mut calls = 0;
     for (name, certificate, token) in callers {
@@ -285,9 +257,7 @@ fn each_route_answers_those_who_may_call_it() {
             ..cluster.certificates("client")
         };
         let tls = files.client(None).expect("the files are there");
-        let client = reqwest::Client::builder()
-            .tls_backend_preconfigured(tls)
-            .build();
+        let client = reqwest::Client::builder().tls_backend_preconfigured(tls).build();
         let client = client.expect("starts");
         for (method, path) in routes() {
             let may = rank >= Some(lowest_caller(&method, path));
@@ -322,26 +292,11 @@ fn failure(cluster_folder: &Path, words: &[&str]) -> String {
 fn nothing_runs_in_plain_text_where_other_machines_reach_it() {
     let folder = tempfile::tempdir().expect("there is room for files");
     let directory = folder.path().join("x").to_string_lossy().into_owned();
-    let told = failure(
-        folder.path(),
-        &[
-            "jobmanager",
-            "--listen",
-            "0.0.0.0:0",
-            "--directory",
-            &directory,
-        ],
-    );
+    let told =
+        failure(folder.path(), &["jobmanager", "--listen", "0.0.0.0:0", "--directory", &directory]);
     assert!(told.contains("`tidegate cluster init`"), "{told}");
     let token = folder.path().join("token").to_string_lossy().into_owned();
-    let options = [
-        "--host",
-        "192.0.2.1",
-        "--token-file",
-        &token,
-        "--directory",
-        &directory,
-    ];
+    let options = ["--host", "192.0.2.1", "--token-file", &token, "--directory", &directory];
     let told = failure(folder.path(), &[&["taskmanager"], &options[..]].concat());
     assert!(told.contains("`tidegate cluster init`"), "{told}");
 }
@@ -351,24 +306,15 @@ fn a_check_of_the_configuration_names_certificates_that_can_not_be_used() {
     let folder = tempfile::tempdir().expect("there is room for files");
     let directory = folder.path().to_string_lossy().into_owned();
     let made = std::process::Command::new(integration_tests::processes::command())
-        .args([
-            "cluster",
-            "init",
-            "--host",
-            "node1",
-            "--directory",
-            &directory,
-        ])
+        .args(["cluster", "init", "--host", "node1", "--directory", &directory])
         .env("XDG_STATE_HOME", folder.path())
         .output()
         .expect("it starts");
     let made = String::from_utf8_lossy(&made.stdout).into_owned();
     assert!(made.contains("jobmanager-node1"), "{made}");
     let of = |role: &str| folder.path().join("security").join(role);
-    let (config, keystore) = (
-        of("jobmanager-node1/config.yaml"),
-        of("jobmanager-node1/keystore.pem"),
-    );
+    let (config, keystore) =
+        (of("jobmanager-node1/config.yaml"), of("jobmanager-node1/keystore.pem"));
     let config = config.to_string_lossy().into_owned();
     let read = |path: &Path| fs::read_to_string(path).expect("it is there");
     let (own, other) = (read(&keystore), read(&of("client/keystore.pem")));

@@ -27,9 +27,7 @@ fn replace(cluster: &Cluster, jobmanager: u16, version: &str) -> Ended {
 /// Returns the versions of the records of all JobManagers.
 fn versions(cluster: &Cluster) -> Vec<u64> {
     let members = cluster.members();
-    let versions = members
-        .iter()
-        .filter_map(|member| member["version"].as_u64());
+    let versions = members.iter().filter_map(|member| member["version"].as_u64());
     versions.collect()
 }
 
@@ -37,24 +35,17 @@ fn versions(cluster: &Cluster) -> Vec<u64> {
 fn jobmanagers_are_upgraded_one_by_one_and_go_back_until_the_last_one_is() {
     let cluster = Cluster::start([""; 0]);
     let job = Flights::submit(&cluster, &[]).flows();
-    until("they know each other's version", || {
-        versions(&cluster) == [5, 5, 5]
-    });
+    until("they know each other's version", || versions(&cluster) == [5, 5, 5]);
     for (jobmanager, version) in [(1, NEWER), (2, NEWER), (1, PRESENT), (1, NEWER)] {
         let started = replace(&cluster, jobmanager, version);
         assert_eq!(started.code, Some(0), "{started:#?}");
         assert_eq!(versions(&cluster), [5, 5, 5], "one is older");
     }
     assert_eq!(replace(&cluster, 3, NEWER).code, Some(0));
-    until("the record has the new version", || {
-        versions(&cluster) == [6, 6, 6]
-    });
+    until("the record has the new version", || versions(&cluster) == [6, 6, 6]);
     let refused = replace(&cluster, 2, PRESENT);
     let why = "the cluster was upgraded; start its JobManagers with the newer program";
-    assert!(
-        refused.code == Some(1) && refused.stderr.contains(why),
-        "{refused:#?}"
-    );
+    assert!(refused.code == Some(1) && refused.stderr.contains(why), "{refused:#?}");
     assert_eq!(replace(&cluster, 2, NEWER).code, Some(0));
     assert_eq!(job.ends_well(), (1, 1), "the job has noticed something");
 }

@@ -17,11 +17,9 @@ fn submit(cluster: &Cluster, deed: &str, more: &[&str]) -> String {
     let mut command = Command::new(example("misbehaves"));
     command.arg(deed).arg("--output");
     command.arg(cluster.folder().join(deed)).args(more);
-    for (option, value) in [
-        ("--parallelism", "1"),
-        ("--source-rate", "1000"),
-        ("--checkpoint-interval", "100"),
-    ] {
+    for (option, value) in
+        [("--parallelism", "1"), ("--source-rate", "1000"), ("--checkpoint-interval", "100")]
+    {
         if !more.contains(&option) {
             command.args([option, value]);
         }
@@ -44,17 +42,11 @@ fn whatever_user_code_does_costs_its_own_job_an_attempt() {
     let mut expected: Vec<String> = (0..3_000).map(|number| number.to_string()).collect();
     expected.sort();
     for (deed, id) in deeds.iter().zip(&jobs) {
-        until(&format!("{deed} ends"), || {
-            !cluster.job(id)["ended"].is_null()
-        });
+        until(&format!("{deed} ends"), || !cluster.job(id)["ended"].is_null());
         let job = cluster.job(id);
         let logs = cluster.run(["logs", id]).stdout;
         assert_eq!(job["status"], "FINISHED", "{job}: {logs}");
-        assert_eq!(
-            (&job["run"], &job["attempt"]),
-            (&1.into(), &2.into()),
-            "{deed}"
-        );
+        assert_eq!((&job["run"], &job["attempt"]), (&1.into(), &2.into()), "{deed}");
         assert_eq!(rows(&cluster.folder().join(deed)), expected, "{deed}");
     }
     assert_eq!(neighbour.ends_well(), (1, 1), "it has noticed something");
@@ -99,9 +91,7 @@ fn a_job_that_fails_again_and_again_is_restarted_ever_more_seldom() {
         used.map(|(_, cpu)| cpu).sum()
     };
     let id = submit(&cluster, "panic", &["--restart", "exponential"]);
-    until("it fails", || {
-        cluster.job(&id)["attempt"].as_u64() > Some(1)
-    });
+    until("it fails", || cluster.job(&id)["attempt"].as_u64() > Some(1));
     let (began, before) = (Instant::now(), cpu());
     wait(Duration::from_secs(8));
     let share = (cpu() - before).as_secs_f64() / began.elapsed().as_secs_f64();
@@ -114,9 +104,7 @@ fn a_job_that_fails_again_and_again_is_restarted_ever_more_seldom() {
     fs::remove_dir_all(cluster.folder().join("panic")).expect("it has written");
     // Each attempt follows at once.
     let id = submit(&cluster, "panic", &["--restart", "fixed:1000000:0"]);
-    until("there were many", || {
-        cluster.job(&id)["attempt"].as_u64() > Some(20)
-    });
+    until("there were many", || cluster.job(&id)["attempt"].as_u64() > Some(20));
     let events = cluster.get(&format!("/tidegate/v1/jobs/{id}/events"));
     assert!(events.as_array().is_some_and(|all| all.len() <= 1000));
     cluster.run(["cancel", &id]).well();
@@ -133,17 +121,10 @@ fn a_job_goes_on_from_a_savepoint_that_was_moved_when_it_fails_before_its_next_c
     let moved = cluster.folder().join("moved");
     fs::rename(made.expect("it has a path"), &moved).expect("it can be moved");
     cluster.until(&first.id, "FINISHED");
-    let restored = [
-        "--restore",
-        &moved.to_string_lossy(),
-        "--checkpoint-interval",
-        "600000",
-    ];
+    let restored = ["--restore", &moved.to_string_lossy(), "--checkpoint-interval", "600000"];
     let second = Flights::submit(&cluster, &restored);
     let read = |id: &str| {
-        let figures = cluster
-            .managers()
-            .get(&format!("/tidegate/v1/jobs/{id}/observe"));
+        let figures = cluster.managers().get(&format!("/tidegate/v1/jobs/{id}/observe"));
         let figures: serde_json::Value = figures.unwrap_or_default();
         figures.to_string().contains("\"records_in\":") && cluster.job(id)["status"] == "RUNNING"
     };

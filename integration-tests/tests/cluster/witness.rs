@@ -73,10 +73,7 @@ impl Witness {
             let goes_on = now.0 >= before.0 && now.1 >= before.1;
             assert!(goes_on, "job {id} goes back from {before:?} to {now:?}");
             let had_ended = ["FINISHED", "CANCELED", "FAILED"].contains(&before.2.as_str());
-            assert!(
-                !had_ended || now == before,
-                "job {id}: {before:?}, then {now:?}"
-            );
+            assert!(!had_ended || now == before, "job {id}: {before:?}, then {now:?}");
             if job["ended"].is_null() {
                 self.look_at_checkpoints(cluster, id);
             }
@@ -92,10 +89,7 @@ impl Witness {
         let (complete, restored) = (id("completed"), id("restored"));
         let (newest, begun_with) = self.checkpoints.entry(job.to_owned()).or_default();
         if restored != *begun_with && restored > 0 {
-            assert!(
-                restored >= *newest,
-                "job {job} went back from {newest} to {restored}"
-            );
+            assert!(restored >= *newest, "job {job} went back from {newest} to {restored}");
             *begun_with = restored;
         }
         // A new run has not completed any at first.

@@ -28,57 +28,33 @@ fn fence_kill_and_resume(url: &str, variables: &[(String, String)]) {
     let output = folder.path().join("out");
     let isolated = |program: &Path| {
         let mut command = Command::new(program);
-        command
-            .env_clear()
-            .envs(variables.iter().cloned())
-            .current_dir(&folder);
+        command.env_clear().envs(variables.iter().cloned()).current_dir(&folder);
         command
     };
     let job = |options: &str| {
         let mut job = isolated(&example("flights"));
         count_sessions(&mut job, &output);
-        job.args([
-            "--checkpoint-dir",
-            url,
-            "--checkpoint-interval=200",
-            "--state-dir=state",
-        ])
-        .args(options.split(' '));
+        job.args(["--checkpoint-dir", url, "--checkpoint-interval=200", "--state-dir=state"])
+            .args(options.split(' '));
         job
     };
     let look = |verb| {
         run_command(isolated(&command()).args(["checkpoint", verb, &format!("{url}/flights")]))
     };
 
-    let mut first = Running(
-        job("--parallelism=2 --source-rate=100")
-            .spawn()
-            .expect("it starts"),
-    );
+    let mut first = Running(job("--parallelism=2 --source-rate=100").spawn().expect("it starts"));
     until("a checkpoint is complete", || {
-        assert!(
-            first.0.try_wait().expect("a child").is_none(),
-            "the job has ended"
-        );
+        assert!(first.0.try_wait().expect("a child").is_none(), "the job has ended");
         look("list").stdout.contains(" yes ")
     });
 
-    let second = Running(
-        job("--parallelism=3 --source-rate=100")
-            .spawn()
-            .expect("it starts"),
-    );
-    until("the first run is fenced", || {
-        first.0.try_wait().expect("a child").is_some()
-    });
+    let second = Running(job("--parallelism=3 --source-rate=100").spawn().expect("it starts"));
+    until("the first run is fenced", || first.0.try_wait().expect("a child").is_some());
     assert!(!first.0.wait().expect("a child").success());
     drop(second);
 
     let third = run_command(&mut job("--parallelism=1"));
-    assert!(
-        third.code == Some(0) && !third.stderr.contains("WARN"),
-        "{third:#?}"
-    );
+    assert!(third.code == Some(0) && !third.stderr.contains("WARN"), "{third:#?}");
     assert_eq!(
         rows(&output),
         rows(&root().join("examples/data/expected/tailnum-sessions-24h.csv"))
@@ -117,10 +93,7 @@ fn azure_has_the_checkpoints_of_a_job_with_a_key() {
     run_command(Command::new("python3").args(["-c", CREATE_CONTAINER, &address, AZURE_KEY])).well();
 
     let mut variables = MockS3::start().environment();
-    variables.push((
-        "AZURE_STORAGE_ENDPOINT".into(),
-        format!("http://{address}/shop"),
-    ));
+    variables.push(("AZURE_STORAGE_ENDPOINT".into(), format!("http://{address}/shop")));
     variables.push(("AZURE_STORAGE_ACCOUNT_KEY".into(), AZURE_KEY.into()));
     fence_kill_and_resume("abfss://state@shop.dfs.core.windows.net/jobs", &variables);
 }

@@ -23,11 +23,7 @@ struct Row {
 fn rows(n: u64) -> String {
     let mut text = String::from("name,ignored,id\n");
     for id in 0..n {
-        let name = if id % 100 == 7 {
-            format!("\"row, {id}\"")
-        } else {
-            format!("row {id}")
-        };
+        let name = if id % 100 == 7 { format!("\"row, {id}\"") } else { format!("row {id}") };
         text.push_str(&format!("{name},x,{id}\n"));
     }
     text
@@ -36,9 +32,7 @@ fn rows(n: u64) -> String {
 fn gzip(path: &Path, text: &str) {
     let file = fs::File::create(path).expect("a test writes its folder");
     let mut encoder = GzEncoder::new(file, Compression::fast());
-    encoder
-        .write_all(text.as_bytes())
-        .expect("a test writes its folder");
+    encoder.write_all(text.as_bytes()).expect("a test writes its folder");
     encoder.finish().expect("a test writes its folder");
 }
 
@@ -102,8 +96,7 @@ fn lines_that_end_with_carriage_returns_are_read_at_every_parallelism() {
         assert!(rows.iter().zip(0..).all(|(row, n)| row.id == n / 4));
         let output = tidegate::testing::run(parallelism, |env| {
             let lines = FileSource::lines(&input).range_bytes(1_000);
-            env.source("lines", lines)
-                .filter(|line| line == "row 5,x,5")
+            env.source("lines", lines).filter(|line| line == "row 5,x,5")
         });
         assert_eq!(output.expect("the job runs").len(), 4);
     }
@@ -169,17 +162,13 @@ fn a_bad_record_ends_the_job_with_its_place() {
     let input = folder.path().join("rows.csv");
     fs::write(&input, rows(1000) + "name,x,NA\n").unwrap();
     let env = StreamEnv::with_parallelism(2);
-    env.source("rows", FileSource::csv::<Row>(&input))
-        .sink("out", BlackHole);
+    env.source("rows", FileSource::csv::<Row>(&input)).sink("out", BlackHole);
     let error = env.execute("fails").expect_err("the job fails").to_string();
     assert!(
         error.contains("operator 'rows': a record can't be read: column 'id': 'NA'"),
         "{error}"
     );
-    assert!(
-        error.contains(&format!("(on {}:1002)", input.display())),
-        "{error}"
-    );
+    assert!(error.contains(&format!("(on {}:1002)", input.display())), "{error}");
 }
 
 #[test]
@@ -194,17 +183,11 @@ fn a_followed_file_is_read_as_it_grows() {
         // Each line that is seen makes the next one; the fifth ends the job.
         let n: u32 = line.parse().expect("a number");
         assert!(n < 5, "five lines were seen");
-        let mut file = fs::File::options()
-            .append(true)
-            .open(&append)
-            .expect("it is there");
+        let mut file = fs::File::options().append(true).open(&append).expect("it is there");
         writeln!(file, "{}", n + 1).expect("it can be appended to");
     });
     lines.sink("out", BlackHole);
-    let error = env
-        .execute("follow")
-        .expect_err("the job ends itself")
-        .to_string();
+    let error = env.execute("follow").expect_err("the job ends itself").to_string();
     assert!(error.contains("five lines were seen"), "{error}");
     assert!(error.contains("growing:6"), "{error}");
 }
@@ -219,11 +202,7 @@ fn functions_and_futures_are_sources() {
             left -= 1;
             ctx.collect_with_timestamp(left, 1000 - left);
             ctx.emit_watermark(1000 - left);
-            Ok(if left == 0 {
-                SourceStatus::Done
-            } else {
-                SourceStatus::More
-            })
+            Ok(if left == 0 { SourceStatus::Done } else { SourceStatus::More })
         }),
     );
     let awaited = env.source(
@@ -236,11 +215,7 @@ fn functions_and_futures_are_sources() {
         }),
     );
     let out = Collect::new();
-    pulled
-        .union(awaited)
-        .key_by(|n| *n)
-        .reduce(|a, _| *a)
-        .sink("out", out.clone());
+    pulled.union(awaited).key_by(|n| *n).reduce(|a, _| *a).sink("out", out.clone());
     env.execute("functions").expect("the job runs");
     let mut got = out.values();
     got.sort_unstable();

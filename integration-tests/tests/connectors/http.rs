@@ -83,11 +83,7 @@ fn kill_while_delivering(stage: &str) {
             }
         }
         let seed = dice.seed;
-        assert!(
-            keys.keys().copied().eq(0..RECORDS),
-            "seed {seed}: {} records",
-            keys.len()
-        );
+        assert!(keys.keys().copied().eq(0..RECORDS), "seed {seed}: {} records", keys.len());
         let changed = keys.iter().find(|(_, keys)| keys.len() > 1);
         assert_eq!(changed, None, "seed {seed}");
         let more = requests.len() as u64 - RECORDS;
@@ -100,10 +96,7 @@ fn kill_while_delivering(stage: &str) {
 
 /// Returns the number of the newest complete checkpoint.
 fn newest(checkpoints: &Path) -> u64 {
-    let folders = std::fs::read_dir(checkpoints)
-        .into_iter()
-        .flatten()
-        .flatten();
+    let folders = std::fs::read_dir(checkpoints).into_iter().flatten().flatten();
     let whole = folders.filter(|folder| folder.path().join("_metadata").is_file());
     let number = |name: &str| name.strip_prefix("chk-")?.parse().ok();
     let numbers = whole.filter_map(|folder| number(folder.file_name().to_str()?));
@@ -133,13 +126,8 @@ fn a_job_resumes_without_a_record_that_the_service_rejects() {
             .sink("callback", sink.on_error(policy));
         env.execute("rejected").map(drop)
     };
-    let error = run(OnError::Fail)
-        .expect_err("a record is rejected")
-        .to_string();
-    assert!(
-        error.contains("422") && error.contains(".on_error(OnError::Skip)"),
-        "{error}"
-    );
+    let error = run(OnError::Fail).expect_err("a record is rejected").to_string();
+    assert!(error.contains("422") && error.contains(".on_error(OnError::Skip)"), "{error}");
     let before = server.requests();
     run(OnError::Skip).expect("the others are delivered");
     let all = server.requests();
@@ -147,11 +135,7 @@ fn a_job_resumes_without_a_record_that_the_service_rejects() {
         let mut keys = requests.iter().filter(|request| request.body == "5");
         keys.next().map(|request| request.key().to_owned())
     };
-    assert_eq!(
-        key(&all[before.len()..]),
-        key(&before),
-        "the checkpoint held it"
-    );
+    assert_eq!(key(&all[before.len()..]), key(&before), "the checkpoint held it");
     let delivered: BTreeSet<u64> = all.iter().filter_map(|r| r.body.parse().ok()).collect();
     assert!(delivered.into_iter().eq(0..400));
 }

@@ -17,9 +17,8 @@ use tidegate::prelude::*;
 
 fn names(folder: &Path) -> Vec<String> {
     let entries = fs::read_dir(folder).expect("a folder").flatten();
-    let mut names: Vec<String> = entries
-        .map(|entry| entry.file_name().to_string_lossy().into_owned())
-        .collect();
+    let mut names: Vec<String> =
+        entries.map(|entry| entry.file_name().to_string_lossy().into_owned()).collect();
     names.sort();
     names
 }
@@ -35,10 +34,7 @@ fn read(output: &Path) -> Vec<u64> {
     };
     let text = |file: &PathBuf| fs::read_to_string(file).expect("text");
     let lines: String = files.iter().map(text).collect();
-    let mut numbers: Vec<u64> = lines
-        .lines()
-        .map(|n| n.parse().expect("a number"))
-        .collect();
+    let mut numbers: Vec<u64> = lines.lines().map(|n| n.parse().expect("a number")).collect();
     numbers.sort_unstable();
     numbers
 }
@@ -74,19 +70,11 @@ fn two_sinks_of_one_job_are_refused_before_they_change_anything() {
             StreamEnv::with_parallelism(1)
         };
         let spelled_otherwise = out.join("../out");
-        env.source("small", Values::new(0..10))
-            .sink("first", sink(&out, false));
-        env.source("large", Values::new(10..20))
-            .sink("second", sink(&spelled_otherwise, false));
+        env.source("small", Values::new(0..10)).sink("first", sink(&out, false));
+        env.source("large", Values::new(10..20)).sink("second", sink(&spelled_otherwise, false));
         let error = env.execute("both").expect_err("it is refused").to_string();
-        assert!(
-            error.contains("operator 'second': could not write to"),
-            "{error}"
-        );
-        assert!(
-            error.contains("the sink 'first' of this job writes there too"),
-            "{error}"
-        );
+        assert!(error.contains("operator 'second': could not write to"), "{error}");
+        assert!(error.contains("the sink 'first' of this job writes there too"), "{error}");
         assert_eq!(names(&out), ["part-0-0"]);
         assert_eq!(read(&out), [7]);
     }
@@ -128,8 +116,7 @@ fn held(output: &Path, single: bool, end: &Arc<AtomicBool>) -> RunningJob {
             SourceStatus::Idle(Duration::from_millis(1))
         })
     });
-    env.source("numbers", numbers)
-        .sink("out", sink(output, single));
+    env.source("numbers", numbers).sink("out", sink(output, single));
     env.start("hourly").expect("it starts")
 }
 
@@ -140,9 +127,7 @@ fn a_second_run_is_refused_until_the_first_has_ended() {
         let out = folder.path().join("out");
         let end = Arc::new(AtomicBool::new(false));
         let first = held(&out, single, &end);
-        until("the first has read", || {
-            first.stats().snapshot()[0].records_out >= 10
-        });
+        until("the first has read", || first.stats().snapshot()[0].records_out >= 10);
         let second = held(&out, single, &end);
         let error = second.wait().expect_err("it is refused").to_string();
         let owner = format!(
@@ -167,8 +152,7 @@ fn a_run_that_was_killed_leaves_no_lock() {
         r#"{"run":1,"checkpoints":null,"job":"killed","sink":"out","uid":"out","process":1}"#;
     fs::write(folder.path().join(".tidegate.lock"), owner).expect("what it left");
     let env = StreamEnv::with_parallelism(2);
-    env.source("numbers", Values::new(0..10))
-        .sink("out", sink(folder.path(), false));
+    env.source("numbers", Values::new(0..10)).sink("out", sink(folder.path(), false));
     env.execute("next").expect("the lock is free");
     assert_eq!(read(folder.path()), (0..10).collect::<Vec<_>>());
 }
@@ -181,8 +165,7 @@ const FAST: f64 = 10_000.0;
 /// Starts a job that writes 0 to 999 at this rate.
 fn paced(env: &StreamEnv, output: &Path, single: bool, per_second: f64) -> RunningJob {
     let numbers = Generator::new(1_000, |n| n).per_second(per_second);
-    env.source("numbers", numbers)
-        .sink("out", sink(output, single));
+    env.source("numbers", numbers).sink("out", sink(output, single));
     env.start("paced").expect("it starts")
 }
 
@@ -202,13 +185,8 @@ fn a_checkpoint_that_a_replaced_run_completes_later_does_not_count() {
             .sink("out", BlackHole);
         env.start("paced").expect("it starts")
     };
-    let old = start(
-        &checkpointed(checkpoints, Restore::Nothing),
-        Box::new(|| Ok(())),
-    );
-    until("checkpoints", || {
-        old.telemetry().checkpoints.latest().counts.completed > 2
-    });
+    let old = start(&checkpointed(checkpoints, Restore::Nothing), Box::new(|| Ok(())));
+    until("checkpoints", || old.telemetry().checkpoints.latest().counts.completed > 2);
     old.cancel();
     old.wait().expect_err("it was cancelled");
     let metadata = |number: &u64| checkpoints.join(format!("chk-{number}/_metadata"));
@@ -239,32 +217,13 @@ fn a_newer_run_of_the_same_job_takes_over() {
     for single in [false, true] {
         let folder = tempfile::tempdir().expect("a folder");
         let (out, checkpoints) = (folder.path().join("out"), folder.path().join("checkpoints"));
-        let old = paced(
-            &checkpointed(&checkpoints, Restore::Latest),
-            &out,
-            single,
-            SLOW,
-        );
-        until("a checkpoint", || {
-            old.telemetry().checkpoints.latest().counts.completed > 0
-        });
-        let new = paced(
-            &checkpointed(&checkpoints, Restore::Latest),
-            &out,
-            single,
-            FAST,
-        );
+        let old = paced(&checkpointed(&checkpoints, Restore::Latest), &out, single, SLOW);
+        until("a checkpoint", || old.telemetry().checkpoints.latest().counts.completed > 0);
+        let new = paced(&checkpointed(&checkpoints, Restore::Latest), &out, single, FAST);
         let error = old.wait().expect_err("it is taken over").to_string();
-        assert!(
-            error.contains("another run of this job has begun"),
-            "{error}"
-        );
+        assert!(error.contains("another run of this job has begun"), "{error}");
         new.wait().expect("the newer run ends well");
-        assert_eq!(
-            read(&out),
-            (0..1_000).collect::<Vec<_>>(),
-            "single: {single}"
-        );
+        assert_eq!(read(&out), (0..1_000).collect::<Vec<_>>(), "single: {single}");
     }
 }
 
@@ -272,29 +231,13 @@ fn a_newer_run_of_the_same_job_takes_over() {
 fn a_job_goes_on_from_a_savepoint_while_the_stopped_run_still_ends() {
     let folder = tempfile::tempdir().expect("a folder");
     let path = |name: &str| folder.path().join(name);
-    let old = paced(
-        &checkpointed(&path("old"), Restore::Nothing),
-        &path("out"),
-        false,
-        SLOW,
-    );
-    until("it runs", || {
-        old.telemetry().checkpoints.latest().counts.completed > 0
-    });
-    let savepoint = old
-        .savepoint(SavepointKind::Stop, None)
-        .expect("a savepoint");
+    let old = paced(&checkpointed(&path("old"), Restore::Nothing), &path("out"), false, SLOW);
+    until("it runs", || old.telemetry().checkpoints.latest().counts.completed > 0);
+    let savepoint = old.savepoint(SavepointKind::Stop, None).expect("a savepoint");
     let (storage, savepoint) = LocalStorage::of_checkpoint(savepoint.as_ref());
-    let restore = Restore::From(CheckpointLocation {
-        storage: Arc::new(storage),
-        folder: savepoint,
-    });
-    let new = paced(
-        &checkpointed(&path("new"), restore),
-        &path("out"),
-        false,
-        FAST,
-    );
+    let restore =
+        Restore::From(CheckpointLocation { storage: Arc::new(storage), folder: savepoint });
+    let new = paced(&checkpointed(&path("new"), restore), &path("out"), false, FAST);
     old.wait().expect("it was stopped");
     new.wait().expect("it ends well");
     assert_eq!(read(&path("out")), (0..1_000).collect::<Vec<_>>());

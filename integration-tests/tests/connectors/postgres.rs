@@ -35,10 +35,7 @@ impl Schema {
     /// Returns `None`, and says so, if there is no server.
     fn new(name: &str) -> Option<Schema> {
         let url = servers::postgres()?;
-        let schema = Schema {
-            url,
-            name: format!("{name}_{}", std::process::id()),
-        };
+        let schema = Schema { url, name: format!("{name}_{}", std::process::id()) };
         schema.execute(&format!("CREATE SCHEMA {}", schema.name));
         Some(schema)
     }
@@ -85,9 +82,7 @@ impl Schema {
 
 /// Runs a command of `.ci/postgres`, and returns what it printed.
 fn control(command: &str) -> String {
-    let output = Command::new(root().join(".ci/postgres"))
-        .arg(command)
-        .output();
+    let output = Command::new(root().join(".ci/postgres")).arg(command).output();
     let output = output.expect("it runs");
     String::from_utf8_lossy(&output.stdout).trim().to_owned()
 }
@@ -151,10 +146,7 @@ fn values_of_all_types_arrive() {
         some: Some(4),
         bytes: vec![0, 255],
         tags: vec!["a,b".into(), "\"".into()],
-        place: Place {
-            city: "Köln".into(),
-            floor: -1,
-        },
+        place: Place { city: "Köln".into(), floor: -1 },
         payment: Payment::Cash,
         at: Timestamp(1_000_000_000_123),
         amount: "12.5".into(),
@@ -186,36 +178,21 @@ fn an_upsert_replaces_the_row_of_a_window() {
     schema.execute(&format!(
         "INSERT INTO {table} VALUES (to_timestamp(0), now(), 'even', -1), (to_timestamp(7), now(), 'even', -1)"
     ));
-    let sink = PostgresSink::table(&table)
-        .url(&schema.url)
-        .upsert_on(["window_start", "key"]);
+    let sink = PostgresSink::table(&table).url(&schema.url).upsert_on(["window_start", "key"]);
     let env = StreamEnv::with_parallelism(2);
     env.source("numbers", Generator::new(10_000, |n| n))
         .watermarks(WatermarkStrategy::monotonous().timestamps(|n: &u64| Timestamp(*n as i64)))
-        .key_by(|n| {
-            if n % 2 == 0 {
-                "even".to_owned()
-            } else {
-                "odd".to_owned()
-            }
-        })
+        .key_by(|n| if n % 2 == 0 { "even".to_owned() } else { "odd".to_owned() })
         .window(Tumbling::event_time(Duration::from_secs(5)))
         .count()
         .sink("counts", sink);
     env.execute("upsert").expect("the table takes them");
     let sql = "SELECT extract(epoch FROM window_start)::bigint, key, value FROM";
     let rows = schema.rows(&format!("{sql} {table} ORDER BY 1, 2"));
-    let rows: Vec<(i64, String, i64)> = rows
-        .iter()
-        .map(|row| (row.get(0), row.get(1), row.get(2)))
-        .collect();
-    let expected = [
-        (0, "even", 2500),
-        (0, "odd", 2500),
-        (5, "even", 2500),
-        (5, "odd", 2500),
-        (7, "even", -1),
-    ];
+    let rows: Vec<(i64, String, i64)> =
+        rows.iter().map(|row| (row.get(0), row.get(1), row.get(2))).collect();
+    let expected =
+        [(0, "even", 2500), (0, "odd", 2500), (5, "even", 2500), (5, "odd", 2500), (7, "even", -1)];
     assert_eq!(rows, expected.map(|(at, key, n)| (at, key.to_owned(), n)));
 }
 
@@ -231,28 +208,13 @@ fn running_totals_of_one_epoch_leave_the_last_one() {
         total: u64,
     }
     let env = StreamEnv::with_parallelism(2);
-    env.source(
-        "numbers",
-        Generator::new(5_000, |n| Total {
-            key: n % 10,
-            total: 1,
-        }),
-    )
-    .key_by(|t| t.key)
-    .reduce(|a, b| Total {
-        key: a.key,
-        total: a.total + b.total,
-    })
-    .sink(
-        "totals",
-        PostgresSink::table(&table)
-            .url(&schema.url)
-            .upsert_on(["key"]),
-    );
+    env.source("numbers", Generator::new(5_000, |n| Total { key: n % 10, total: 1 }))
+        .key_by(|t| t.key)
+        .reduce(|a, b| Total { key: a.key, total: a.total + b.total })
+        .sink("totals", PostgresSink::table(&table).url(&schema.url).upsert_on(["key"]));
     env.execute("totals").expect("the table takes them");
-    let found = schema.text(&format!(
-        "SELECT count(*) || ' of ' || min(total) FROM {table} WHERE total = 500"
-    ));
+    let found = schema
+        .text(&format!("SELECT count(*) || ' of ' || min(total) FROM {table} WHERE total = 500"));
     assert_eq!(found, "10 of 500.0");
 }
 
@@ -279,34 +241,23 @@ fn numbers(
         ..CheckpointSettings::every(Duration::from_millis(20))
     });
     let mut checkpointing = Checkpointing::new(Arc::new(LocalStorage::new(folder.path())));
-    checkpointing.restart = RestartStrategy::FixedDelay {
-        attempts: 100,
-        delay: Duration::from_millis(1),
-    };
+    checkpointing.restart =
+        RestartStrategy::FixedDelay { attempts: 100, delay: Duration::from_millis(1) };
     env.run_settings_mut().checkpointing = Some(checkpointing);
     let random = std::time::SystemTime::now().duration_since(std::time::UNIX_EPOCH);
     let every = 5_000 + u64::from(random.expect("a time").subsec_micros()) % 5_000;
     eprintln!("panics after each {every} records");
-    let (seen, left) = (
-        Arc::new(AtomicU64::new(0)),
-        Arc::new(AtomicU32::new(panics)),
-    );
-    let make = |n| Number {
-        n,
-        text: format!("number {n}"),
-    };
-    env.source(
-        "numbers",
-        Generator::new(COUNT, make).per_second(per_second),
-    )
-    .map(move |number| {
-        if seen.fetch_add(1, SeqCst) % every == every - 1 {
-            let more = left.fetch_update(SeqCst, SeqCst, |n| n.checked_sub(1));
-            assert!(more.is_err(), "as planned");
-        }
-        number
-    })
-    .sink("table", table);
+    let (seen, left) = (Arc::new(AtomicU64::new(0)), Arc::new(AtomicU32::new(panics)));
+    let make = |n| Number { n, text: format!("number {n}") };
+    env.source("numbers", Generator::new(COUNT, make).per_second(per_second))
+        .map(move |number| {
+            if seen.fetch_add(1, SeqCst) % every == every - 1 {
+                let more = left.fetch_update(SeqCst, SeqCst, |n| n.checked_sub(1));
+                assert!(more.is_err(), "as planned");
+            }
+            number
+        })
+        .sink("table", table);
     (env, folder)
 }
 
@@ -319,11 +270,7 @@ fn assert_each_once(schema: &Schema, table: &str) {
         assert_eq!(row.get::<_, String>(1), format!("number {n}"));
         *times.entry(n).or_default() += 1;
     }
-    let wrong: Vec<_> = times
-        .iter()
-        .filter(|(_, times)| **times != 1)
-        .take(5)
-        .collect();
+    let wrong: Vec<_> = times.iter().filter(|(_, times)| **times != 1).take(5).collect();
     assert_eq!((times.len() as u64, wrong), (COUNT, vec![]));
 }
 
@@ -336,11 +283,8 @@ fn each_row_is_there_once_after_failures() {
     let table = schema.table("numbers", "n bigint, text text");
     let scenario = fail::FailScenario::setup();
     // The commit arrives, and its answer does not.
-    fail::cfg(
-        "postgres_sink::committed",
-        "2*off->1*return->3*off->1*return->off",
-    )
-    .expect("it exists");
+    fail::cfg("postgres_sink::committed", "2*off->1*return->3*off->1*return->off")
+        .expect("it exists");
     let (env, _folder) = numbers(schema.sink(&table), 40_000.0, 3);
     let job = env.start("failures").expect("starts");
     until("the job ends", || job.ended());
@@ -367,9 +311,7 @@ fn a_job_goes_on_when_the_server_restarts() {
     let (env, _folder) = numbers(schema.sink(&table), 8_000.0, 0);
     let job = env.start("restart").expect("starts");
     let count = format!("SELECT count(*) FROM {table}");
-    until("rows arrive", || {
-        schema.rows(&count)[0].get::<_, i64>(0) > 0
-    });
+    until("rows arrive", || schema.rows(&count)[0].get::<_, i64>(0) > 0);
     assert_eq!(control("restart"), schema.url);
     assert!(!job.ended(), "the job was to run longer");
     until("the job ends", || job.ended());
@@ -387,10 +329,7 @@ fn without_checkpoints_all_rows_appear_at_the_end_or_none() {
     let table = schema.table("numbers", "n bigint, text text");
     // More than the sink keeps in memory.
     let run = |fails: bool| {
-        let make = |n| Number {
-            n,
-            text: format!("number {n}"),
-        };
+        let make = |n| Number { n, text: format!("number {n}") };
         let env = StreamEnv::with_parallelism(1);
         env.source("numbers", Generator::new(100_000, make))
             .inspect(move |number| assert!(!fails || number.n < 99_000, "as planned"))
@@ -412,10 +351,7 @@ fn a_row_that_does_not_fit_fails_before_a_checkpoint_holds_it() {
     let (mut env, _folder) = numbers(schema.sink(&table), 200_000.0, 0);
     let checkpointing = env.run_settings_mut().checkpointing.as_mut();
     checkpointing.expect("it was set").restart = RestartStrategy::None;
-    let error = env
-        .execute("misfit")
-        .expect_err("40000 is too large")
-        .to_string();
+    let error = env.execute("misfit").expect_err("40000 is too large").to_string();
     assert!(error.contains("out of range"), "{error}");
     let rows = schema.rows(&format!("SELECT n FROM {table} WHERE n > 32767"));
     assert_eq!(rows.len(), 0);
@@ -431,18 +367,12 @@ fn a_check_before_the_start_says_what_to_do() {
         error.to_string()
     };
     let error = check(PostgresSink::table("checks.missing"));
-    assert!(
-        error.contains("create it with the columns \"n\", \"text\""),
-        "{error}"
-    );
+    assert!(error.contains("create it with the columns \"n\", \"text\""), "{error}");
     let table = schema.table("narrow", "n bigint");
     let error = check(PostgresSink::table(&table));
     assert!(error.contains("could not find column 'text'"), "{error}");
     assert_eq!(
-        PostgresSink::<Number>::table(&table)
-            .columns(["n"])
-            .url(&schema.url)
-            .check(),
+        PostgresSink::<Number>::table(&table).columns(["n"]).url(&schema.url).check(),
         Ok(())
     );
     let table = schema.table("wide", "n bigint, text text, more int NOT NULL");
@@ -453,8 +383,5 @@ fn a_check_before_the_start_says_what_to_do() {
     assert!(error.contains("CREATE UNIQUE INDEX ON"), "{error}");
     let nobody = PostgresSink::<Number>::table(&table).url("postgres://x:secret@127.0.0.1:1/x");
     let error = nobody.check().expect_err("nobody answers").to_string();
-    assert!(
-        error.contains("127.0.0.1:1") && !error.contains("secret"),
-        "{error}"
-    );
+    assert!(error.contains("127.0.0.1:1") && !error.contains("secret"), "{error}");
 }

@@ -36,10 +36,7 @@ impl Server {
             .stderr(Stdio::null())
             .spawn()
             .expect("the server can be started");
-        let server = Server {
-            _process: Running(process),
-            port,
-        };
+        let server = Server { _process: Running(process), port };
         let began = Instant::now();
         while TcpStream::connect(("127.0.0.1", port)).is_err() {
             assert!(began.elapsed() < PATIENCE, "the server does not listen");
@@ -68,10 +65,7 @@ impl Server {
         let mut command = Command::new(program.as_ref());
         command
             .env("AWS_ENDPOINT", format!("http://127.0.0.1:{}", self.port))
-            .env(
-                "AWS_METADATA_ENDPOINT",
-                format!("http://127.0.0.1:{}", self.port),
-            )
+            .env("AWS_METADATA_ENDPOINT", format!("http://127.0.0.1:{}", self.port))
             .env("AWS_ACCESS_KEY_ID", "test")
             .env("AWS_SECRET_ACCESS_KEY", "not a secret")
             .env("AWS_REGION", "us-east-1");
@@ -204,22 +198,13 @@ fn a_job_goes_on_although_its_checkpoints_are_published_late() {
     let metadata = "state/flights/chk-3/_metadata";
     let late = Reaction::Late(Duration::from_secs(4));
     server.react("PUT", metadata, 1, late);
-    run_until("checkpoint 3 is being published", "100", &|| {
-        server.count("PUT", metadata) == 1
-    });
+    run_until("checkpoint 3 is being published", "100", &|| server.count("PUT", metadata) == 1);
     // The next run begins with checkpoint 2, and takes none before the store has published the one that it knows
     // nothing of.
     assert!(server.object(metadata).is_none(), "it is late");
-    run_until("the store publishes checkpoint 3", "600000", &|| {
-        server.object(metadata).is_some()
-    });
+    run_until("the store publishes checkpoint 3", "600000", &|| server.object(metadata).is_some());
     // Within a run, a checkpoint without an answer is published again.
-    server.react(
-        "PUT",
-        "_metadata",
-        1,
-        Reaction::Late(Duration::from_secs(2)),
-    );
+    server.react("PUT", "_metadata", 1, Reaction::Late(Duration::from_secs(2)));
     let mut last = job(&["--parallelism", "1", "--checkpoint-interval", "100"]);
     let ended = run_command(last.env("AWS_READ_TIMEOUT", "500ms"));
     assert_eq!(ended.code, Some(0), "{ended:#?}");

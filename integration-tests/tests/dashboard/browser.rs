@@ -147,14 +147,8 @@ impl Page {
 
     /// Clicks once. Returns `false` if the click has missed the element.
     async fn try_click(&self, selector: &str) -> bool {
-        let found = self
-            .0
-            .wait()
-            .at_most(PATIENCE)
-            .for_element(Locator::Css(selector));
-        let found = found
-            .await
-            .unwrap_or_else(|error| panic!("{selector}: {error}"));
+        let found = self.0.wait().at_most(PATIENCE).for_element(Locator::Css(selector));
+        let found = found.await.unwrap_or_else(|error| panic!("{selector}: {error}"));
         let watches = self.0.execute(WATCH_CLICK, vec![selector.into()]).await;
         watches.expect("the page runs scripts");
         // A box of the graph is a group, whose middle WebDriver may take for covered.

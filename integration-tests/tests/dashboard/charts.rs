@@ -52,10 +52,7 @@ fn charts_continue_through_a_rescale_an_upgrade_and_a_restart() {
         until(&format!("the timeline continues after '{change}'"), || {
             let timeline = cluster.get(&format!("/tidegate/v1/jobs/{job}/timeline"));
             let points = timeline.as_array().unwrap().iter();
-            points
-                .skip_while(|point| !point.to_string().contains(change))
-                .count()
-                > 3
+            points.skip_while(|point| !point.to_string().contains(change)).count() > 3
                 && cluster.job(&job)["handover"].is_null()
         });
     };
@@ -65,17 +62,8 @@ fn charts_continue_through_a_rescale_an_upgrade_and_a_restart() {
     has_run_since("rescale");
     release(&cluster, "2");
     has_run_since("upgrade");
-    let taskmanager = cluster.get("/tidegate/v1/taskmanagers")[0]["pid"]
-        .as_u64()
-        .unwrap();
-    signal(
-        children(taskmanager as u32)
-            .into_iter()
-            .max()
-            .unwrap()
-            .into(),
-        Signal::KILL,
-    );
+    let taskmanager = cluster.get("/tidegate/v1/taskmanagers")[0]["pid"].as_u64().unwrap();
+    signal(children(taskmanager as u32).into_iter().max().unwrap().into(), Signal::KILL);
     has_run_since("restart");
 
     let address = super::cluster::address(&cluster.url(1));
@@ -90,9 +78,7 @@ fn charts_continue_through_a_rescale_an_upgrade_and_a_restart() {
         assert!(charts.len() >= 4, "{charts:?}");
         for (description, texts) in charts {
             assert!(
-                ["rescale", "upgrade", "restart"]
-                    .iter()
-                    .all(|change| description.contains(change)),
+                ["rescale", "upgrade", "restart"].iter().all(|change| description.contains(change)),
                 "{description}"
             );
             assert!(

@@ -21,11 +21,7 @@ pub(super) fn address(url: &str) -> SocketAddr {
 /// Submits a job that waits forever, as it needs more slots than there are. Returns its id.
 fn submit_waiting(cluster: &Cluster, number: u32, name: &str) -> String {
     let id = format!("{number:032x}");
-    let spec = JobSpec {
-        name: name.to_owned(),
-        slots: 1000,
-        ..JobSpec::default()
-    };
+    let spec = JobSpec { name: name.to_owned(), slots: 1000, ..JobSpec::default() };
     let path = format!("/tidegate/v1/jobs/{id}/submit");
     let submitted = cluster.managers().post::<_, Value>(&path, &spec);
     submitted.expect("the cluster accepts it");
@@ -166,9 +162,7 @@ fn lost_machines_stay_visible_with_the_reason() {
     let job = cluster.submit(program.args(["none", "--parallelism", "2"]));
     cluster.until(&job, "RUNNING");
     let members = || cluster.run(["members"]).well();
-    until("the record lists both TaskManagers", || {
-        members().matches("reports").count() == 2
-    });
+    until("the record lists both TaskManagers", || members().matches("reports").count() == 2);
     let follower = cluster.members().into_iter().find(|m| m["leader"] == false);
     let follower = follower.expect("two follow");
     let address = address(follower["url"].as_str().expect("a URL"));
@@ -199,11 +193,7 @@ fn lost_machines_stay_visible_with_the_reason() {
 #[test]
 fn the_load_of_a_job_and_the_decisions_about_it_are_shown() {
     let cluster = Cluster::start_with(rush::HASTY, ["--jobmanagers", "1", "--taskmanagers", "1"]);
-    let job = rush::submit(
-        &cluster,
-        "--rate 5000 --peak 5000 --rise 1 --problem database",
-        &[],
-    );
+    let job = rush::submit(&cluster, "--rate 5000 --peak 5000 --rise 1 --problem database", &[]);
     let address = address(&cluster.url(1));
     browser::run(|page| async move {
         let decision = "orders: stays at 1 slot. 'database' holds the job back";

@@ -53,10 +53,7 @@ async fn is_fluid(page: &Page, what: &str) {
     };
     times.sort_by(f64::total_cmp);
     let median = times[times.len() / 2];
-    println!(
-        "{what}: from a snapshot to the drawn page {median} ms, at worst {:?}",
-        times.last()
-    );
+    println!("{what}: from a snapshot to the drawn page {median} ms, at worst {:?}", times.last());
     assert!(median < DRAWN, "{what}: {times:?}");
 }
 

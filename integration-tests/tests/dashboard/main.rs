@@ -62,11 +62,8 @@ fn a_slow_sink_is_named_and_every_view_shows_its_part() {
         checkpoint_interval: Some(300),
         ..Default::default()
     };
-    let mut env = StreamEnv::new(EnvArgs {
-        parallelism: Some(2),
-        checkpoints,
-        ..EnvArgs::default()
-    });
+    let mut env =
+        StreamEnv::new(EnvArgs { parallelism: Some(2), checkpoints, ..EnvArgs::default() });
     served(&mut env, "0", None);
     let strategy = WatermarkStrategy::monotonous().timestamps(|n: &u64| *n as i64);
     let line = |n: u64| format!("{n} {}", "x".repeat(2000));
@@ -97,10 +94,7 @@ fn a_slow_sink_is_named_and_every_view_shows_its_part() {
         let back = "const s = document.getElementById('when'); s.value = 0; \
                     s.dispatchEvent(new Event('input', {bubbles: true})); return location.hash";
         let hash = page.run(back).await;
-        assert!(
-            hash.as_str().is_some_and(|hash| hash.contains("at=")),
-            "{hash}"
-        );
+        assert!(hash.as_str().is_some_and(|hash| hash.contains("at=")), "{hash}");
         page.click("footer button").await;
         page.shows("now").await;
         for width in [400, 800] {
@@ -172,8 +166,7 @@ fn a_lost_connection_is_told_and_comes_back() {
 fn the_page_asks_for_a_missing_token() {
     let mut env = StreamEnv::with_parallelism(1);
     served(&mut env, "0", Some("secret"));
-    env.source("numbers", Generator::unbounded(|n| n).per_second(1_000.0))
-        .sink("out", BlackHole);
+    env.source("numbers", Generator::unbounded(|n| n).per_second(1_000.0)).sink("out", BlackHole);
     let (job, address) = start(&env, "guarded");
     browser::run(|page| async move {
         page.open(address, "").await;
@@ -199,21 +192,15 @@ fn markup_in_names_and_records_is_text() {
     let mut env = StreamEnv::with_parallelism(2);
     served(&mut env, "0", None);
     let numbers = Generator::unbounded(|n| format!("{MARKUP}{n}")).per_second(5_000.0);
-    env.source(MARKUP, numbers)
-        .key_by(|text| text.len())
-        .reduce(|_, b| b)
-        .sink("out", BlackHole);
+    env.source(MARKUP, numbers).key_by(|text| text.len()).reduce(|_, b| b).sink("out", BlackHole);
     let (job, address) = start(&env, MARKUP);
     browser::run(|page| async move {
         page.open(address, "#/current/graph?edge=0").await;
         page.shows("Look at records").await;
-        page.click("section button:not([disabled]) ~ button, .panel > button")
-            .await;
+        page.click("section button:not([disabled]) ~ button, .panel > button").await;
         let text = page.shows("Most frequent keys").await;
         assert!(text.contains("onerror"), "{text}");
-        let found = page
-            .run("return document.querySelectorAll('img').length")
-            .await;
+        let found = page.run("return document.querySelectorAll('img').length").await;
         assert_eq!(found, 0);
         let title = page.run("return document.title").await;
         assert_ne!(title, "broken");

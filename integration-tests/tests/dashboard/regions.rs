@@ -24,17 +24,14 @@ impl Views<'_> {
         let token = fs::read_to_string(self.regions.cluster.directory().join("token"));
         self.open("jobs").await;
         self.page.click("main input").await;
-        self.page
-            .type_into("main input", &(token.expect("it has one") + "\n"))
-            .await;
+        self.page.type_into("main input", &(token.expect("it has one") + "\n")).await;
     }
 
     /// Checks the texts of the regions' view and of the job's. Saves pictures of both in `TIDEGATE_SCREENSHOTS`.
     async fn check(&self, moment: &str, of_cluster: &[&str], of_job: &[&str]) {
-        for (name, view, texts) in [
-            ("cluster", "jobs/regions", of_cluster),
-            ("job", self.job, of_job),
-        ] {
+        for (name, view, texts) in
+            [("cluster", "jobs/regions", of_cluster), ("job", self.job, of_job)]
+        {
             self.open(view).await;
             for text in texts {
                 self.page.shows(text).await;
@@ -42,9 +39,7 @@ impl Views<'_> {
             for width in [420, 1300] {
                 self.page.resize(width).await;
                 self.page.fits(view).await;
-                self.page
-                    .save_picture(&format!("{moment}-{name}-{width}"))
-                    .await;
+                self.page.save_picture(&format!("{moment}-{name}-{width}")).await;
             }
         }
         println!("{}", self.regions.cluster.run(["region", "status"]).well());
@@ -58,11 +53,7 @@ fn regions_are_explained_before_during_and_after_a_loss() {
         let regions = &Regions::start(wan, &[("cross-region.auto-failover", "false")]);
         let job = &Tally::submit(regions, &[]);
         browser::run(|page| async move {
-            let views = Views {
-                page,
-                regions,
-                job: &job.id,
-            };
+            let views = Views { page, regions, job: &job.id };
             views.log_in().await;
             let before = [
                 "us-west-2 can take over 1 of 1 jobs.",
@@ -73,10 +64,7 @@ fn regions_are_explained_before_during_and_after_a_loss() {
                 .check(
                     "before",
                     &before,
-                    &[
-                        "In us-east-1: a loss would repeat",
-                        "us-west-2 has a copy of checkpoint",
-                    ],
+                    &["In us-east-1: a loss would repeat", "us-west-2 has a copy of checkpoint"],
                 )
                 .await;
 
@@ -95,18 +83,9 @@ fn regions_are_explained_before_during_and_after_a_loss() {
             job.check_failover(East, West, 0);
             regions.restore(East);
             let event = "region us-east-1 was lost; the job resumes in us-west-2 from checkpoint";
-            let after = [
-                "us-east-1 can take over 1 of 1 jobs.",
-                "us-west-2, instead of us-east-1",
-                event,
-            ];
-            views
-                .check(
-                    "after",
-                    &after,
-                    &["In us-west-2: a loss would repeat", event],
-                )
-                .await;
+            let after =
+                ["us-east-1 can take over 1 of 1 jobs.", "us-west-2, instead of us-east-1", event];
+            views.check("after", &after, &["In us-west-2: a loss would repeat", event]).await;
         });
     });
 }

@@ -10,22 +10,17 @@ use tidegate::prelude::*;
 /// Works for some microseconds.
 #[inline(never)]
 fn appraise(order: u64) -> u64 {
-    (0..2_000).fold(order, |sum, n| {
-        std::hint::black_box(sum.wrapping_mul(31) ^ n)
-    })
+    (0..2_000).fold(order, |sum, n| std::hint::black_box(sum.wrapping_mul(31) ^ n))
 }
 
 #[test]
 fn a_flame_graph_names_the_function_that_works() {
     let mut env = StreamEnv::with_parallelism(2);
     served(&mut env, "0", None);
-    env.source("orders", Generator::unbounded(|n| n))
-        .map(appraise)
-        .sink("out", BlackHole);
+    env.source("orders", Generator::unbounded(|n| n)).map(appraise).sink("out", BlackHole);
     let (job, address) = start(&env, "appraisals");
     browser::run(|page| async move {
-        page.open(address, "#/current/graph?vertex=0&subtask=1")
-            .await;
+        page.open(address, "#/current/graph?vertex=0&subtask=1").await;
         page.shows("Take a flame graph").await;
         page.click(".flames > button").await;
         let text = page.shows("samples of thread").await;
@@ -70,10 +65,7 @@ fn a_saved_page_shows_the_job_without_a_server() {
         let url = format!("file://{}#/current/graph?vertex=1", path.display());
         page.0.goto(&url).await.expect("it opens");
         let text = page.shows("These figures were saved").await;
-        assert!(
-            text.contains("subtask 2") && text.contains(MARKUP),
-            "{text}"
-        );
+        assert!(text.contains("subtask 2") && text.contains(MARKUP), "{text}");
         let found = page.run("return document.getElementById('broken')").await;
         assert!(found.is_null(), "{found}");
         page.click("nav a:nth-of-type(2)").await;

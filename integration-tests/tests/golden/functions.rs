@@ -80,10 +80,8 @@ impl KeyedProcessFunction<u64, Event> for Kept {
         let (count, sum) = (numbers.len(), numbers.iter().sum::<u64>());
         let counts: Vec<_> = (0..5).map(|n| state.counts.get(cx, &n)).collect();
         let timer = cx.delete_processing_timer(SOME_DAY);
-        let line = format!(
-            "kept {} {greatest:?} {total:?} {count} {sum} {counts:?} {timer}",
-            cx.key()
-        );
+        let line =
+            format!("kept {} {greatest:?} {total:?} {count} {sum} {counts:?} {timer}", cx.key());
         out.collect(at, line)
     }
 }
@@ -229,10 +227,7 @@ impl KeyedBroadcastProcessFunction<u64, Event, (u64, u64)> for Ruled {
         broadcast: &mut BroadcastStates,
         _: &mut OpenContext<'_>,
     ) -> Result<Ruling> {
-        Ok(Ruling {
-            count: keyed.value("count")?,
-            rules: broadcast.map("rules")?,
-        })
+        Ok(Ruling { count: keyed.value("count")?, rules: broadcast.map("rules")? })
     }
 
     fn process<C: Collector<String>>(
@@ -308,15 +303,10 @@ impl ProcessFunction<u64> for Waiting {
         out: &mut C,
     ) -> Result {
         if let Some((subtask, parallelism)) = held.share.take() {
-            held.odd
-                .update(|all| all.retain(|n| n / 2 % parallelism == subtask));
+            held.odd.update(|all| all.retain(|n| n / 2 % parallelism == subtask));
         }
         if n < self.end {
-            let state = if n.is_multiple_of(2) {
-                &held.even
-            } else {
-                &held.odd
-            };
+            let state = if n.is_multiple_of(2) { &held.even } else { &held.odd };
             state.add(n);
             return Ok(());
         }

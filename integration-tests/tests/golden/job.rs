@@ -34,19 +34,13 @@ pub fn env(run: &Run, folder: &Path) -> StreamEnv {
 
 /// Starts a run; its files go into `out`.
 pub fn start(run: &Run, folder: &Path, out: &Path, ledger: &Ledger) -> RunningJob {
-    define(run, folder, out, ledger)
-        .start("golden")
-        .expect("it starts")
+    define(run, folder, out, ledger).start("golden").expect("it starts")
 }
 
 /// Returns the environment with the whole job.
 pub fn define(run: &Run, folder: &Path, out: &Path, ledger: &Ledger) -> StreamEnv {
     let env = env(run, folder);
-    let whole = Run {
-        pace: None,
-        with_totals: true,
-        ..run.clone()
-    };
+    let whole = Run { pace: None, with_totals: true, ..run.clone() };
     savepoint_job::define(&env, &whole, ledger);
     windows(&env, ledger);
     functions(&env, ledger);
@@ -115,12 +109,7 @@ fn windows(env: &StreamEnv, ledger: &Ledger) {
         .co_group(timed(env, "for groups").key_by(class))
         .window(Tumbling::event_time(second * 2))
         .process(|key, window, left, right, out| {
-            out.push(format!(
-                "grouped {key} {} {} {}",
-                window.start.0,
-                left.len(),
-                right.len()
-            ));
+            out.push(format!("grouped {key} {} {} {}", window.start.0, left.len(), right.len()));
         })
         .uid("grouped")
         .sink("grouped out", ledger.page("grouped"));
@@ -129,23 +118,14 @@ fn windows(env: &StreamEnv, ledger: &Ledger) {
 /// State of functions: that which expires, broadcast state, elements without keys, timers.
 fn functions(env: &StreamEnv, ledger: &Ledger) {
     let [kept, means, met, ruled] = timed(env, "for functions").fork_n();
-    kept.key_by(class)
-        .process(Kept)
-        .uid("kept")
-        .sink("kept out", ledger.page("kept"));
-    means
-        .key_by(class)
-        .process(Mean)
-        .uid("means")
-        .sink("means out", ledger.page("means"));
+    kept.key_by(class).process(Kept).uid("kept").sink("kept out", ledger.page("kept"));
+    means.key_by(class).process(Mean).uid("means").sink("means out", ledger.page("means"));
     met.connect(timed(env, "for meetings"))
         .key_by(class, class)
         .process(Meeting)
         .uid("meeting")
         .sink("meeting out", ledger.page("meeting"));
-    let rules = env
-        .source("rules", Generator::new(EVENTS, |n| (n % 9, n)))
-        .uid("rules");
+    let rules = env.source("rules", Generator::new(EVENTS, |n| (n % 9, n))).uid("rules");
     ruled
         .key_by(class)
         .connect_broadcast(rules)
@@ -162,16 +142,10 @@ fn functions(env: &StreamEnv, ledger: &Ledger) {
 
 /// A source of files, and sinks into parts and into one file.
 fn files(env: &StreamEnv, out: &Path) {
-    let (parts, one) = env
-        .source("words", FileSource::lines(WORDS))
-        .uid("words")
-        .fork();
+    let (parts, one) = env.source("words", FileSource::lines(WORDS)).uid("words").fork();
     parts
         .map(|line: String| format!("part {line}"))
-        .sink(
-            "parts",
-            FileSink::lines(out.join("parts")).roll_records(100),
-        )
+        .sink("parts", FileSink::lines(out.join("parts")).roll_records(100))
         .uid("parts");
     one.map(|line: String| format!("one {line}"))
         .rebalance()

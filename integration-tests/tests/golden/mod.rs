@@ -36,11 +36,7 @@ const INCREMENTAL: &str = "incremental";
 const EXPECTED: &str = "expected.txt";
 
 fn run(parallelism: u32) -> Run {
-    Run {
-        events: EVENTS,
-        parallelism,
-        ..Run::default()
-    }
+    Run { events: EVENTS, parallelism, ..Run::default() }
 }
 
 fn copy(from: &Path, to: &Path) {
@@ -107,19 +103,12 @@ fn carry_on(golden: &Path, savepoint: &Path, parallelism: u32) -> Result<Vec<Str
     let folder = tempfile::tempdir().expect("a folder");
     let (out, ledger) = (folder.path().join("out"), Ledger::default());
     copy(&golden.join(OUT), &out);
-    let run = Run {
-        parallelism,
-        ..Run::from(savepoint)
-    };
+    let run = Run { parallelism, ..Run::from(savepoint) };
     let state = match golden.join(CHECKPOINTS).is_dir() {
         true => rocksdb(folder.path()),
         false => StateBackend::Memory,
     };
-    let run = Run {
-        events: EVENTS,
-        state,
-        ..run
-    };
+    let run = Run { events: EVENTS, state, ..run };
     let job = start(&run, &folder.path().join("checkpoints"), &out, &ledger);
     job.wait().map_err(|error| error.to_string())?;
     Ok(output(&ledger, &out))
@@ -129,12 +118,7 @@ fn carry_on(golden: &Path, savepoint: &Path, parallelism: u32) -> Result<Vec<Str
 fn assert_same(got: &[String], want: &[String], what: &str) {
     let lacking = |these: &[String], those: &[String]| {
         let lacks = |line: &&String| those.binary_search(line).is_err();
-        these
-            .iter()
-            .filter(lacks)
-            .take(5)
-            .cloned()
-            .collect::<Vec<_>>()
+        these.iter().filter(lacks).take(5).cloned().collect::<Vec<_>>()
     };
     assert!(
         got == want,
@@ -177,18 +161,9 @@ fn golden_savepoints_hold_every_kind_of_state_on_its_way() {
             .flat_map(|o| o.states.iter().map(move |s| (&o.uid, s)))
             .filter(|(_, state)| state.data.entries() > 0)
             .collect();
-        for kind in [
-            StateKind::Keyed,
-            StateKind::List,
-            StateKind::Union,
-            StateKind::Broadcast,
-        ] {
+        for kind in [StateKind::Keyed, StateKind::List, StateKind::Union, StateKind::Broadcast] {
             let found = |(_, state): &(&String, &StateIndex)| state.kind == kind;
-            assert!(
-                states.iter().any(found),
-                "{}: no {kind:?}",
-                golden.display()
-            );
+            assert!(states.iter().any(found), "{}: no {kind:?}", golden.display());
         }
         for uid in [
             "windows", "sessions", "running", "seconds", "sliding", "counted", "early", "newest",
@@ -198,9 +173,7 @@ fn golden_savepoints_hold_every_kind_of_state_on_its_way() {
             let held = states.iter().any(|(operator, _)| *operator == uid);
             assert!(held, "{}: no state of '{uid}'", golden.display());
         }
-        let hidden = fs::read_dir(golden.join(OUT).join("parts"))
-            .expect("parts")
-            .flatten();
+        let hidden = fs::read_dir(golden.join(OUT).join("parts")).expect("parts").flatten();
         let hidden = hidden.filter(|e| e.file_name().as_encoded_bytes().starts_with(b"."));
         let open = hidden.count() > 1 || golden.join(CHECKPOINTS).is_dir();
         assert!(open, "{}: no open parts", golden.display());
@@ -215,19 +188,10 @@ fn the_check_of_an_upgrade_accepts_each_golden_program_and_names_what_another_wo
         let env = job::define(&Run { state, ..run(3) }, folder.path(), &out, &ledger);
         env.graph("golden").expect("it is valid")
     };
-    let (in_memory, spilling) = (
-        program(StateBackend::Memory),
-        program(rocksdb(folder.path())),
-    );
+    let (in_memory, spilling) = (program(StateBackend::Memory), program(rocksdb(folder.path())));
     let other = job::env(&run(3), folder.path());
-    let numbers = other
-        .source("numbers", Generator::new(1, |n| n))
-        .uid("numbers");
-    numbers
-        .key_by(|n| n % 7)
-        .reduce(|sum, n| sum + n)
-        .uid("running")
-        .sink("nothing", BlackHole);
+    let numbers = other.source("numbers", Generator::new(1, |n| n)).uid("numbers");
+    numbers.key_by(|n| n % 7).reduce(|sum, n| sum + n).uid("running").sink("nothing", BlackHole);
     let other = other.graph("golden").expect("it is valid");
     for golden in golden() {
         // The output that waits for its commit has moved with its path.
@@ -241,11 +205,7 @@ fn the_check_of_an_upgrade_accepts_each_golden_program_and_names_what_another_wo
         for text in ["'sessions' (", "'meeting' (", "'parts' (", "running"] {
             assert!(losses.contains(text), "{}: {losses}", golden.display());
         }
-        assert_eq!(
-            file_names(&out),
-            file_names(&golden.join(OUT)),
-            "no sink was opened"
-        );
+        assert_eq!(file_names(&out), file_names(&golden.join(OUT)), "no sink was opened");
         fs::remove_dir_all(&out).expect("it was copied");
     }
 }
@@ -275,12 +235,8 @@ fn a_format_of_a_later_version_is_refused_with_its_number() {
         body.replacen("\"min_reader_version\":1", "\"min_reader_version\":77", 1)
     });
     let error = carry_on(golden, &savepoint, 2).expect_err("refused");
-    for words in [
-        "format 77",
-        "reads formats up to",
-        "use the version that wrote it",
-        "_metadata",
-    ] {
+    for words in ["format 77", "reads formats up to", "use the version that wrote it", "_metadata"]
+    {
         assert!(error.contains(words), "{error}");
     }
 }
@@ -307,10 +263,7 @@ fn golden_savepoints_are_of_every_format() {
         shaped += u32::from(has_shape);
         first += u32::from(!has_shape);
     }
-    assert!(
-        shared > 0 && shaped > 0 && first > 0,
-        "{shared} {shaped} {first}"
-    );
+    assert!(shared > 0 && shaped > 0 && first > 0, "{shared} {shaped} {first}");
 }
 
 /// Makes a golden savepoint with the name in `TIDEGATE_GOLDEN`: `make golden NAME=... KIND=...`.
@@ -321,10 +274,7 @@ fn make_golden() {
     let golden = Path::new(GOLDEN).join(name);
     fs::create_dir_all(&golden).expect("a new folder");
     let golden = golden.canonicalize().expect("it is there");
-    assert!(
-        !saved(&golden).exists(),
-        "a golden savepoint is never overwritten"
-    );
+    assert!(!saved(&golden).exists(), "a golden savepoint is never overwritten");
     let kind = std::env::var("TIDEGATE_GOLDEN_KIND").unwrap_or_default();
     let folder = tempfile::tempdir().expect("a folder");
     let (out, ledger) = (folder.path().join("out"), Ledger::default());
@@ -349,10 +299,7 @@ fn make_golden() {
         job.wait().expect_err("cancelled");
         assert!(!checkpoints.join("chk-2").exists(), "there is one");
         let shares = checkpoints.join("shared").is_dir();
-        assert!(
-            shares,
-            "nothing had been read yet: remove what was made, and try again"
-        );
+        assert!(shares, "nothing had been read yet: remove what was made, and try again");
         for part in [CHECKPOINT, "shared"] {
             let to = golden.join(CHECKPOINTS).join(part);
             copy(&checkpoints.join(part), &to);
@@ -361,8 +308,7 @@ fn make_golden() {
     } else {
         has_read(&job, EVENTS / 2);
         let target = savepoint_job::target(&golden.join(SAVEPOINT));
-        job.savepoint(SavepointKind::Savepoint, Some(target))
-            .expect("a savepoint");
+        job.savepoint(SavepointKind::Savepoint, Some(target)).expect("a savepoint");
         // Nothing is committed because of a savepoint: its parts are still hidden, and more are open.
         copy(&out, &golden.join(OUT));
         job.cancel();

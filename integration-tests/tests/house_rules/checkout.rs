@@ -23,9 +23,7 @@ impl Checkout {
         let paths = tracked_files(&top).unwrap_or_else(|| walk(&top));
         // A file that is deleted but not yet committed is still tracked, and no longer there.
         let there = paths.into_iter().filter(|path| top.join(path).is_file());
-        Self {
-            files: there.map(|path| File::read(&top, path)).collect(),
-        }
+        Self { files: there.map(|path| File::read(&top, path)).collect() }
     }
 
     pub fn sources(&self) -> impl Iterator<Item = &File> {
@@ -110,34 +108,18 @@ impl Lengths {
 
 impl fmt::Display for Lengths {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self {
-            files,
-            median,
-            p95,
-            largest,
-            largest_path,
-        } = self;
-        write!(
-            f,
-            "{files} source files: median {median} lines of code, 95th percentile {p95}, "
-        )?;
+        let Self { files, median, p95, largest, largest_path } = self;
+        write!(f, "{files} source files: median {median} lines of code, 95th percentile {p95}, ")?;
         write!(f, "largest {largest} ({largest_path})")
     }
 }
 
 /// Returns the files that git tracks, or `None` if there is no git or no repository.
 fn tracked_files(top: &Path) -> Option<Vec<String>> {
-    let output = Command::new("git")
-        .args(["ls-files", "-z"])
-        .current_dir(top)
-        .output()
-        .ok()?;
+    let output = Command::new("git").args(["ls-files", "-z"]).current_dir(top).output().ok()?;
     let listing = String::from_utf8(output.stdout).ok()?;
-    let paths: Vec<String> = listing
-        .split('\0')
-        .filter(|path| !path.is_empty())
-        .map(str::to_owned)
-        .collect();
+    let paths: Vec<String> =
+        listing.split('\0').filter(|path| !path.is_empty()).map(str::to_owned).collect();
     (output.status.success() && !paths.is_empty()).then_some(paths)
 }
 

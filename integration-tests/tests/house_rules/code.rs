@@ -7,9 +7,7 @@ pub fn count_lines(code: &str) -> usize {
 }
 
 pub fn numbered(text: &str) -> impl Iterator<Item = (usize, &str)> {
-    text.lines()
-        .enumerate()
-        .map(|(index, line)| (index + 1, line))
+    text.lines().enumerate().map(|(index, line)| (index + 1, line))
 }
 
 fn is_word_part(c: char) -> bool {
@@ -29,16 +27,9 @@ pub fn contains_word(line: &str, word: &str) -> bool {
 /// The packages of ours that a line of code names: `tidegate_actors`, or `tidegate` before a `::`.
 pub fn our_crates_named_in(line: &str) -> Vec<String> {
     let names = line.split(|c| !is_word_part(c));
-    let crates = [
-        "tidegate_engine",
-        "tidegate_actors",
-        "tidegate_connectors",
-        "tidegate_cluster",
-    ];
-    let mut found: Vec<String> = names
-        .filter(|name| crates.contains(name))
-        .map(|name| name.replace('_', "-"))
-        .collect();
+    let crates = ["tidegate_engine", "tidegate_actors", "tidegate_connectors", "tidegate_cluster"];
+    let mut found: Vec<String> =
+        names.filter(|name| crates.contains(name)).map(|name| name.replace('_', "-")).collect();
     if contains_word(line, "tidegate::") {
         found.push("tidegate".to_owned());
     }
@@ -52,10 +43,7 @@ pub fn our_dependencies(manifest: &str) -> Vec<String> {
     let is_shipped = |part: &str| part == "dependencies" || part == "build-dependencies";
     let mut found = Vec::new();
     let mut in_shipped_table = false;
-    for line in manifest
-        .lines()
-        .map(|line| line.split('#').next().unwrap_or_default().trim())
-    {
+    for line in manifest.lines().map(|line| line.split('#').next().unwrap_or_default().trim()) {
         let is_header = line.starts_with('[');
         if is_header {
             in_shipped_table = line.trim_matches(['[', ']']).split('.').any(is_shipped);
@@ -117,11 +105,7 @@ fn comment_at(text: &str) -> Option<usize> {
             return Some(text.len());
         };
         let nested = inside[..close].find("/*");
-        depth = if nested.is_some() {
-            depth + 1
-        } else {
-            depth - 1
-        };
+        depth = if nested.is_some() { depth + 1 } else { depth - 1 };
         inside = &inside[nested.unwrap_or(close) + 2..];
     }
     Some(text.len() - inside.len())
@@ -165,11 +149,7 @@ fn raw_string_at(literal: &str) -> Option<usize> {
     let inside = quoted.strip_prefix('"')?;
     let close = format!("\"{}", "#".repeat(after_r.len() - quoted.len()));
     let before = literal.len() - inside.len();
-    Some(
-        inside
-            .find(&close)
-            .map_or(literal.len(), |end| before + end + close.len()),
-    )
+    Some(inside.find(&close).map_or(literal.len(), |end| before + end + close.len()))
 }
 
 #[test]

@@ -71,9 +71,7 @@ fn wrong_defaults(path: &str, text: &str) -> Vec<String> {
             }
         }
         for stated in stated_ports(line).iter().filter(|stated| **stated != port) {
-            complaints.push(format!(
-                "{path}:{number}: the default port is {port}, not {stated}"
-            ));
+            complaints.push(format!("{path}:{number}: the default port is {port}, not {stated}"));
         }
     }
     complaints
@@ -82,9 +80,7 @@ fn wrong_defaults(path: &str, text: &str) -> Vec<String> {
 #[test]
 fn documents_state_the_defaults_of_the_code() {
     let documents = documents();
-    let complaints = documents
-        .iter()
-        .map(|(path, text)| wrong_defaults(path, text));
+    let complaints = documents.iter().map(|(path, text)| wrong_defaults(path, text));
     let complaints: Vec<String> = complaints.flatten().collect();
     assert!(complaints.is_empty(), "{}", complaints.join("\n"));
     let lines = documents.iter().flat_map(|(_, text)| text.lines());
@@ -111,9 +107,7 @@ fn undocumented_imports(path: &str, text: &str) -> Vec<String> {
     let hidden = ["tidegate::engine", "tidegate::actors"];
     let lines = text.lines().zip(1..);
     let found = lines.filter(|(line, _)| hidden.iter().any(|module| line.contains(module)));
-    found
-        .map(|(line, number)| format!("{path}:{number}: {}", line.trim()))
-        .collect()
+    found.map(|(line, number)| format!("{path}:{number}: {}", line.trim())).collect()
 }
 
 #[test]

@@ -5,9 +5,8 @@ use super::code::numbered;
 use std::collections::BTreeSet;
 
 /// The crates of a program whose author followed the README, and the roots that every program has.
-const KNOWN: &[&str] = &[
-    "tidegate", "serde", "jiff", "std", "core", "alloc", "crate", "self", "super",
-];
+const KNOWN: &[&str] =
+    &["tidegate", "serde", "jiff", "std", "core", "alloc", "crate", "self", "super"];
 
 /// Complains about crates that users don't have, unless the comment tells how to add them.
 pub fn examples_use_the_crates_of_users(checkout: &Checkout) -> Vec<String> {
@@ -33,9 +32,7 @@ pub fn examples_use_the_crates_of_users(checkout: &Checkout) -> Vec<String> {
 
 /// Returns `true` for the sources of the library. The cluster is a program.
 fn has_users(file: &File) -> bool {
-    ["src", "engine", "actors", "connectors"]
-        .iter()
-        .any(|folder| file.is_in(folder))
+    ["src", "engine", "actors", "connectors"].iter().any(|folder| file.is_in(folder))
 }
 
 /// Returns `true` if a comment contains the command that adds the crate.
@@ -47,8 +44,7 @@ fn is_introduced(text: &str, name: &str) -> bool {
 
 fn doc_of(line: &str) -> Option<&str> {
     let line = line.trim();
-    line.strip_prefix("///")
-        .or_else(|| line.strip_prefix("//!"))
+    line.strip_prefix("///").or_else(|| line.strip_prefix("//!"))
 }
 
 /// Returns the lines of Rust in the examples of a file, also the hidden ones.
@@ -77,9 +73,7 @@ fn first_segments(line: &str) -> Vec<&str> {
         let before = &line[..end - name.len()];
         (!before.ends_with([':', '.'])).then_some(name)
     });
-    begins
-        .filter(|name| name.starts_with(|c: char| c.is_lowercase()))
-        .collect()
+    begins.filter(|name| name.starts_with(|c: char| c.is_lowercase())).collect()
 }
 
 /// Returns the names of all dependencies in the manifests, as code writes them.
@@ -102,16 +96,11 @@ fn dependencies(checkout: &Checkout) -> BTreeSet<String> {
 #[test]
 fn crates_are_found_in_imports_and_paths_of_examples() {
     let check = |comment: &str| {
-        let file = |path: &str, text: String| File {
-            path: path.into(),
-            text,
-        };
+        let file = |path: &str, text: String| File { path: path.into(), text };
         let text = format!("//! Time.\n\n{comment}\nfn f() {{ tempfile::tempdir() }}\n");
         let manifest = "[dev-dependencies]\ntempfile.workspace = true\nregex-lite = \"1\"\n";
-        let files = vec![
-            file("engine/src/time.rs", text),
-            file("engine/Cargo.toml", manifest.to_owned()),
-        ];
+        let files =
+            vec![file("engine/src/time.rs", text), file("engine/Cargo.toml", manifest.to_owned())];
         examples_use_the_crates_of_users(&Checkout { files }).len()
     };
     for wrong in [

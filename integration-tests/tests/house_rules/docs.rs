@@ -16,9 +16,7 @@ pub fn docs_open_plainly(checkout: &Checkout) -> Vec<String> {
         let mut opened = false;
         for (number, line) in file.text.lines().enumerate() {
             let line = line.trim();
-            let doc = line
-                .strip_prefix("///")
-                .or_else(|| line.strip_prefix("//!"));
+            let doc = line.strip_prefix("///").or_else(|| line.strip_prefix("//!"));
             let Some(doc) = doc.map(str::trim) else {
                 opened = false;
                 continue;

@@ -18,10 +18,7 @@ const HARMLESS: &[(&str, &str)] = &[
         "futures-util",
         "async-await async-await-macro futures-io futures-macro futures-sink io memchr sink std",
     ),
-    (
-        "hashbrown",
-        "allocator-api2 default-hasher equivalent inline-more raw-entry",
-    ),
+    ("hashbrown", "allocator-api2 default-hasher equivalent inline-more raw-entry"),
     ("libc", "extra_traits"),
     ("num-traits", "i128"),
     ("rustix", "mount"),
@@ -47,27 +44,16 @@ fn features(build: &str) -> BTreeMap<String, BTreeSet<String>> {
         .current_dir(root())
         .output()
         .expect("cargo runs");
-    assert!(
-        output.status.success(),
-        "{}",
-        String::from_utf8_lossy(&output.stderr)
-    );
+    assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
 
     let parse = |line: &str| {
         let mut parts = line.split('|');
         Some((
             parts.next()?.to_owned(),
-            parts
-                .next()?
-                .split_terminator(',')
-                .map(str::to_owned)
-                .collect(),
+            parts.next()?.split_terminator(',').map(str::to_owned).collect(),
         ))
     };
-    String::from_utf8_lossy(&output.stdout)
-        .lines()
-        .filter_map(parse)
-        .collect()
+    String::from_utf8_lossy(&output.stdout).lines().filter_map(parse).collect()
 }
 
 fn is_harmless(package: &str, feature: &str) -> bool {
@@ -84,9 +70,7 @@ fn tests_enable_no_feature_that_changes_behaviour() {
     let mut complaints = Vec::new();
 
     for choice in ["default", "full"] {
-        let built = features(&format!(
-            "--edges normal --package tidegate --features {choice}"
-        ));
+        let built = features(&format!("--edges normal --package tidegate --features {choice}"));
         assert!(built.len() > 50, "{built:?}");
 
         for (package, features) in built {

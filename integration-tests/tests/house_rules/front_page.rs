@@ -36,15 +36,7 @@ fn the_default_features_compile_no_other_foreign_code_than_the_allocator() {
         .output()
         .expect("cargo runs");
     let listed = String::from_utf8_lossy(&tree.stdout);
-    let users: Vec<&str> = listed
-        .lines()
-        .skip(1)
-        .filter_map(|line| line.split(' ').next())
-        .collect();
-    assert_eq!(
-        users,
-        ["libmimalloc-sys"],
-        "{}",
-        String::from_utf8_lossy(&tree.stderr)
-    );
+    let users: Vec<&str> =
+        listed.lines().skip(1).filter_map(|line| line.split(' ').next()).collect();
+    assert_eq!(users, ["libmimalloc-sys"], "{}", String::from_utf8_lossy(&tree.stderr));
 }

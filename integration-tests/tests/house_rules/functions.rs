@@ -22,9 +22,7 @@ fn functions(code: &str) -> impl Iterator<Item = Function<'_>> {
     });
     names.filter_map(|(at, keyword)| {
         let declared = &code[at + keyword.len()..];
-        let name = declared
-            .split(|c: char| !c.is_alphanumeric() && c != '_')
-            .next()?;
+        let name = declared.split(|c: char| !c.is_alphanumeric() && c != '_').next()?;
         let length = body_end(declared)?;
         (!name.is_empty()).then(|| Function {
             name,

@@ -129,9 +129,7 @@ impl Layers {
 
     /// Returns the complaints about a file in this folder.
     fn check(&self, file: &File, path_in_folder: &str) -> Vec<String> {
-        let (module, rest) = path_in_folder
-            .split_once('/')
-            .unwrap_or((path_in_folder, ""));
+        let (module, rest) = path_in_folder.split_once('/').unwrap_or((path_in_folder, ""));
         let module = module.trim_end_matches(".rs");
         // Tests may build on everything.
         if ["lib", "mod"].contains(&module) || path_in_folder.ends_with("tests.rs") {
@@ -211,39 +209,24 @@ pub fn layers_point_down(checkout: &Checkout) -> Vec<String> {
 #[test]
 fn the_jobmanager_imports_one_way() {
     let check = |path: &str, text: &str| {
-        let file = File {
-            path: format!("cluster/src/jobmanager/{path}"),
-            text: text.to_owned(),
-        };
+        let file = File { path: format!("cluster/src/jobmanager/{path}"), text: text.to_owned() };
         layers_point_down(&Checkout { files: vec![file] })
     };
     for (path, text) in [
         ("settings.rs", "use super::manager::Manager;\n"),
         ("manager.rs", "use super::{failure::Failure, routes};\n"),
-        (
-            "manager.rs",
-            "use super::{\n    failure::{Answer, Failure},\n    routes,\n};\n",
-        ),
-        (
-            "scheduler/masters.rs",
-            "use crate::jobmanager::jobs::find;\n",
-        ),
+        ("manager.rs", "use super::{\n    failure::{Answer, Failure},\n    routes,\n};\n"),
+        ("scheduler/masters.rs", "use crate::jobmanager::jobs::find;\n"),
         ("flink/mod.rs", "fn f() { super::routes::configure() }\n"),
         ("unlisted.rs", "fn f() {}\n"),
     ] {
         assert_eq!(check(path, text).len(), 1, "{path}: {text}");
     }
     for (path, text) in [
-        (
-            "manager.rs",
-            "use super::settings::{JobManagerSettings, routes};\n",
-        ),
+        ("manager.rs", "use super::settings::{JobManagerSettings, routes};\n"),
         ("manager.rs", "use super::super::routes;\n"),
         ("scheduler/masters.rs", "use super::orders::master_key;\n"),
-        (
-            "jobs.rs",
-            "#[cfg(test)]\nmod tests {\n    use super::routes;\n}\n",
-        ),
+        ("jobs.rs", "#[cfg(test)]\nmod tests {\n    use super::routes;\n}\n"),
     ] {
         assert_eq!(check(path, text), Vec::<String>::new(), "{path}: {text}");
     }

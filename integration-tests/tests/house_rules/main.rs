@@ -29,26 +29,17 @@ const RULES: &[Rule] = &[
     Rule {
         name: "every file opens with its problem",
         check: opens_with_purpose,
-        broken_by: (
-            "engine/src/window.rs",
-            "use std::fmt;\n\n// A window.\nstruct Window;\n",
-        ),
+        broken_by: ("engine/src/window.rs", "use std::fmt;\n\n// A window.\nstruct Window;\n"),
     },
     Rule {
         name: "crates depend one way",
         check: manifests_point_down,
-        broken_by: (
-            "engine/Cargo.toml",
-            "[dependencies]\ntidegate-actors.workspace = true\n",
-        ),
+        broken_by: ("engine/Cargo.toml", "[dependencies]\ntidegate-actors.workspace = true\n"),
     },
     Rule {
         name: "sources import one way",
         check: sources_point_down,
-        broken_by: (
-            "connectors/src/file.rs",
-            "//! Files.\nuse tidegate_actors::Mailbox;\n",
-        ),
+        broken_by: ("connectors/src/file.rs", "//! Files.\nuse tidegate_actors::Mailbox;\n"),
     },
     Rule {
         name: "layers of the engine import one way",
@@ -77,34 +68,22 @@ const RULES: &[Rule] = &[
     Rule {
         name: "banned calls",
         check: banned_calls,
-        broken_by: (
-            "cluster/src/job.rs",
-            "//! Jobs.\nfn f() { std::thread::sleep(LONG) }\n",
-        ),
+        broken_by: ("cluster/src/job.rs", "//! Jobs.\nfn f() { std::thread::sleep(LONG) }\n"),
     },
     Rule {
         name: "prints bear a closed pipe",
         check: prints_bear_closed_pipes,
-        broken_by: (
-            "examples/count.rs",
-            "//! Counts.\nfn main() { println!(\"4\") }\n",
-        ),
+        broken_by: ("examples/count.rs", "//! Counts.\nfn main() { println!(\"4\") }\n"),
     },
     Rule {
         name: "unsafe code lives in one place",
         check: unsafe_in_its_place,
-        broken_by: (
-            "actors/src/ring.rs",
-            "//! A ring.\n// SAFETY: trust me\nunsafe { f() }\n",
-        ),
+        broken_by: ("actors/src/ring.rs", "//! A ring.\n// SAFETY: trust me\nunsafe { f() }\n"),
     },
     Rule {
         name: "unsafe code says why it is sound",
         check: unsafe_is_explained,
-        broken_by: (
-            "engine/src/memory/pool.rs",
-            "//! A pool.\nunsafe impl Send for Pool {}\n",
-        ),
+        broken_by: ("engine/src/memory/pool.rs", "//! A pool.\nunsafe impl Send for Pool {}\n"),
     },
     Rule {
         name: "files stay small",
@@ -250,18 +229,9 @@ impl Within {
 }
 
 fn opens_with_purpose(checkout: &Checkout) -> Vec<String> {
-    let silent = |file: &&File| {
-        !file
-            .text
-            .lines()
-            .take(3)
-            .any(|line| line.starts_with("//!"))
-    };
+    let silent = |file: &&File| !file.text.lines().take(3).any(|line| line.starts_with("//!"));
     let complain = |file: &File| {
-        format!(
-            "{}: open with `//!` and say which problem the file solves",
-            file.path
-        )
+        format!("{}: open with `//!` and say which problem the file solves", file.path)
     };
     checkout.sources().filter(silent).map(complain).collect()
 }
@@ -306,11 +276,7 @@ fn sources_point_down(checkout: &Checkout) -> Vec<String> {
 }
 
 fn allowance(may_use: &[&str]) -> String {
-    let crates = if may_use.is_empty() {
-        "none".to_owned()
-    } else {
-        may_use.join(" and ")
-    };
+    let crates = if may_use.is_empty() { "none".to_owned() } else { may_use.join(" and ") };
     format!("of our crates it may use {crates} (the arrow runs one way)")
 }
 
@@ -342,10 +308,8 @@ fn banned_calls(checkout: &Checkout) -> Vec<String> {
             let in_tests = number >= tests_from;
             for ban in BANS.iter().filter(|ban| ban.within.covers(file, in_tests)) {
                 if contains_word(line, ban.call) {
-                    complaints.push(format!(
-                        "{}:{number}: `{}`: {}",
-                        file.path, ban.call, ban.because
-                    ));
+                    complaints
+                        .push(format!("{}:{number}: `{}`: {}", file.path, ban.call, ban.because));
                 }
             }
         }
@@ -355,10 +319,7 @@ fn banned_calls(checkout: &Checkout) -> Vec<String> {
 
 fn unsafe_in_its_place(checkout: &Checkout) -> Vec<String> {
     let mut complaints = Vec::new();
-    for file in checkout
-        .sources()
-        .filter(|file| !file.path.starts_with(UNSAFE_HOME))
-    {
+    for file in checkout.sources().filter(|file| !file.path.starts_with(UNSAFE_HOME)) {
         for (number, line) in numbered(&code_of(&file.text)) {
             if contains_word(line, "unsafe") {
                 complaints.push(format!(
@@ -397,11 +358,8 @@ fn files_stay_small(checkout: &Checkout) -> Vec<String> {
 }
 
 fn top_level_is_tidy(checkout: &Checkout) -> Vec<String> {
-    let mut entries: Vec<&str> = checkout
-        .files
-        .iter()
-        .filter_map(|file| file.path.split('/').next())
-        .collect();
+    let mut entries: Vec<&str> =
+        checkout.files.iter().filter_map(|file| file.path.split('/').next()).collect();
     entries.sort_unstable();
     entries.dedup();
     entries.retain(|entry| !entry.starts_with('.') && !TOP_LEVEL.contains(entry));
@@ -428,13 +386,8 @@ fn the_house_keeps_its_rules() {
 }
 
 fn checkout_of(files: &[(&str, &str)]) -> Checkout {
-    let file = |(path, text): &(&str, &str)| File {
-        path: (*path).into(),
-        text: (*text).into(),
-    };
-    Checkout {
-        files: files.iter().map(file).collect(),
-    }
+    let file = |(path, text): &(&str, &str)| File { path: (*path).into(), text: (*text).into() };
+    Checkout { files: files.iter().map(file).collect() }
 }
 
 fn complaints_about(rule: fn(&Checkout) -> Vec<String>, path: &str, text: &str) -> Vec<String> {
@@ -448,11 +401,7 @@ fn every_rule_can_fail() {
         let text = text.replace(MANY_LINES, &"x;\n".repeat(MAX_LINES + 1));
         let complaints = complaints_about(rule.check, path, &text);
         assert_eq!(complaints.len(), 1, "{}: {complaints:?}", rule.name);
-        assert!(
-            complaints[0].contains(path),
-            "{} does not name {path}",
-            complaints[0]
-        );
+        assert!(complaints[0].contains(path), "{} does not name {path}", complaints[0]);
     }
 }
 
@@ -461,24 +410,15 @@ fn every_ban_can_fail() {
     for ban in BANS {
         let text = format!("//! A file.\n\n{}\n", ban.broken_by);
         let expected = format!("engine/src/x.rs:3: `{}`: {}", ban.call, ban.because);
-        assert_eq!(
-            complaints_about(banned_calls, "engine/src/x.rs", &text),
-            [expected]
-        );
+        assert_eq!(complaints_about(banned_calls, "engine/src/x.rs", &text), [expected]);
 
-        let in_test = format!(
-            "//! A file.\n\n#[cfg(test)]\nmod tests {{\n{}\n}}\n",
-            ban.broken_by
-        );
+        let in_test = format!("//! A file.\n\n#[cfg(test)]\nmod tests {{\n{}\n}}\n", ban.broken_by);
         let held_in_tests = usize::from(ban.within == Within::ProductAndTests);
         for (path, text) in [("engine/src/x.rs", &in_test), ("engine/tests/x.rs", &text)] {
             let complaints = complaints_about(banned_calls, path, text);
             assert_eq!(complaints.len(), held_in_tests, "{path}: {complaints:?}");
         }
-        assert_eq!(
-            complaints_about(banned_calls, "examples/x.rs", &text),
-            [""; 0]
-        );
+        assert_eq!(complaints_about(banned_calls, "examples/x.rs", &text), [""; 0]);
     }
 }
 
@@ -509,26 +449,11 @@ fn arrows_are_read_from_every_kind_of_dependency() {
         assert_eq!(check("engine/Cargo.toml", manifest), 1, "{manifest}");
     }
     let right = [
-        (
-            "actors/Cargo.toml",
-            "[dependencies]\ntidegate-engine.workspace = true\n",
-        ),
-        (
-            "cluster/Cargo.toml",
-            "[dependencies]\ntidegate-actors.workspace = true # not upward\n",
-        ),
-        (
-            "engine/Cargo.toml",
-            "[package]\nname = \"tidegate-engine\"\n",
-        ),
-        (
-            "engine/Cargo.toml",
-            "[dependencies]\nserde = \"1\" # not tidegate-actors\n",
-        ),
-        (
-            "engine/Cargo.toml",
-            "[dev-dependencies]\ntidegate-actors.workspace = true\n",
-        ),
+        ("actors/Cargo.toml", "[dependencies]\ntidegate-engine.workspace = true\n"),
+        ("cluster/Cargo.toml", "[dependencies]\ntidegate-actors.workspace = true # not upward\n"),
+        ("engine/Cargo.toml", "[package]\nname = \"tidegate-engine\"\n"),
+        ("engine/Cargo.toml", "[dependencies]\nserde = \"1\" # not tidegate-actors\n"),
+        ("engine/Cargo.toml", "[dev-dependencies]\ntidegate-actors.workspace = true\n"),
     ];
     for (path, manifest) in right {
         assert_eq!(check(path, manifest), 0, "{manifest}");
@@ -540,14 +465,8 @@ fn imports_are_seen_in_paths_and_not_in_prose() {
     let check = |text| complaints_about(sources_point_down, "actors/src/x.rs", text).len();
     assert_eq!(check("fn f() -> tidegate_cluster::Job {}"), 1);
     assert_eq!(check("use tidegate::prelude::*;"), 1);
-    assert_eq!(
-        check("use tidegate_engine::Record;\nuse tidegate_actors::Credit;"),
-        0
-    );
-    assert_eq!(
-        check("//! `tidegate_cluster` starts these.\nlet name = \"tidegate::x\";"),
-        0
-    );
+    assert_eq!(check("use tidegate_engine::Record;\nuse tidegate_actors::Credit;"), 0);
+    assert_eq!(check("//! `tidegate_cluster` starts these.\nlet name = \"tidegate::x\";"), 0);
 }
 
 #[test]
@@ -559,10 +478,7 @@ fn unsafe_is_found_in_code_and_explained_above_its_statement() {
     assert_eq!((check(explained), check(stale)), (0, 1));
 
     let named = "#![deny(unsafe_code)]\n// unsafe\nlet s = \"unsafe\";\n";
-    assert_eq!(
-        complaints_about(unsafe_in_its_place, "actors/src/x.rs", named),
-        [""; 0]
-    );
+    assert_eq!(complaints_about(unsafe_in_its_place, "actors/src/x.rs", named), [""; 0]);
 }
 
 #[test]

@@ -59,30 +59,20 @@ fn a_fast_source_is_never_further_ahead_than_the_drift_and_a_slice() {
     let bound = MAX_DRIFT + SLICE as i64 * 1000;
     assert!(most <= bound, "the fast one was {most} ms ahead");
     // Without alignment it is at its end, 400,000 ms before the slow one is far.
-    assert!(
-        most > MAX_DRIFT,
-        "it was {most} ms ahead, so nothing was held"
-    );
+    assert!(most > MAX_DRIFT, "it was {most} ms ahead, so nothing was held");
 }
 
 #[test]
 fn idle_members_and_members_that_end_hold_nobody() {
     let env = StreamEnv::with_parallelism(3);
     let out = Collect::new();
-    let aligned = || {
-        by_time()
-            .idle_after(Duration::from_millis(20))
-            .align("all", Duration::ZERO)
-    };
+    let aligned = || by_time().idle_after(Duration::from_millis(20)).align("all", Duration::ZERO);
     // Two of the three subtasks of `short` have nothing to read and end at once.
-    let short = env
-        .source("short", Generator::new(10, |n| ('s', n as i64)))
-        .watermarks(aligned());
+    let short = env.source("short", Generator::new(10, |n| ('s', n as i64))).watermarks(aligned());
     let paced = Generator::new(8, |n| ('p', n as i64 * 1_000)).per_second(20.0);
     let paced = env.source("paced", paced).watermarks(aligned());
-    let long = env
-        .source("long", Generator::new(20_000, |n| ('l', n as i64 * 10)))
-        .watermarks(aligned());
+    let long =
+        env.source("long", Generator::new(20_000, |n| ('l', n as i64 * 10))).watermarks(aligned());
     short.union(paced).union(long).sink("out", out.clone());
     env.execute("idle").expect("the job ends");
     assert_eq!(out.values().len(), 20_018);

@@ -35,11 +35,7 @@ struct Gated {
 
 impl Gated {
     fn new(room_for: u64) -> Self {
-        Gated {
-            room_for,
-            taken: Arc::default(),
-            open: Arc::default(),
-        }
+        Gated { room_for, taken: Arc::default(), open: Arc::default() }
     }
 }
 
@@ -60,11 +56,7 @@ impl SinkWriter<u64> for GatedWriter {
     }
 
     fn has_room(&self) -> bool {
-        let Gated {
-            room_for,
-            taken,
-            open,
-        } = &self.0;
+        let Gated { room_for, taken, open } = &self.0;
         !self.1 || open.load(SeqCst) || taken.load(SeqCst) < *room_for
     }
 
@@ -99,9 +91,7 @@ fn a_blocked_sink_lets_an_exact_number_through() {
     const BATCH: u64 = CREDITS / 2;
     for (slice, room_for) in [(256, 0), (256, 1), (4096, 0), (4096, 1), (100, 1)] {
         let sink = Gated::new(room_for);
-        let job = blocked(u64::MAX, slice, &sink)
-            .start("blocked")
-            .expect("it starts");
+        let job = blocked(u64::MAX, slice, &sink).start("blocked").expect("it starts");
         // The sink refuses between batches, not within one: it takes the whole batch that fills it,
         // and with that returns as many credits, which is half of the window.
         let taken = if room_for > 0 { BATCH } else { 0 };
@@ -113,31 +103,16 @@ fn a_blocked_sink_lets_an_exact_number_through() {
         let of = |job: &RunningJob| {
             let subtasks = job.stats().snapshot();
             let source = &subtasks[0];
-            (
-                source.records_in,
-                source.records_out,
-                sink.taken.load(SeqCst),
-            )
+            (source.records_in, source.records_out, sink.taken.load(SeqCst))
         };
-        until("the source stands still", || {
-            of(&job) == (read, sent, taken)
-        });
+        until("the source stands still", || of(&job) == (read, sent, taken));
         let resident = resident_bytes().expect("Linux says it");
         wait_a_while();
-        assert_eq!(
-            of(&job),
-            (read, sent, taken),
-            "slice {slice}, room for {room_for}"
-        );
-        let grown = resident_bytes()
-            .expect("Linux says it")
-            .saturating_sub(resident);
+        assert_eq!(of(&job), (read, sent, taken), "slice {slice}, room for {room_for}");
+        let grown = resident_bytes().expect("Linux says it").saturating_sub(resident);
         assert!(grown < 16 << 20, "{grown} bytes more while nothing moved");
         let stuck = job.pressure();
-        assert!(
-            stuck.iter().any(|r| r.level >= PressureLevel::High),
-            "{stuck:?}"
-        );
+        assert!(stuck.iter().any(|r| r.level >= PressureLevel::High), "{stuck:?}");
         assert!(stuck.iter().all(|r| !r.held), "credits suffice");
         job.cancel();
         job.wait().expect_err("it was cancelled");
@@ -147,9 +122,7 @@ fn a_blocked_sink_lets_an_exact_number_through() {
 #[test]
 fn a_sink_that_opens_again_gets_every_record() {
     let sink = Gated::new(1);
-    let job = blocked(200_000, 4096, &sink)
-        .start("opens again")
-        .expect("it starts");
+    let job = blocked(200_000, 4096, &sink).start("opens again").expect("it starts");
     until("it is full", || sink.taken.load(SeqCst) > 0);
     wait_a_while();
     sink.open.store(true, SeqCst);
@@ -254,10 +227,7 @@ fn a_held_source_keeps_its_rate_until_memory_is_free_again() {
         tries.push(kept_and_free());
         good = tries.iter().filter(|tried| as_wanted(tried)).count();
     }
-    assert!(
-        good == 2,
-        "held, and then free, in parts of the rate before: {tries:?}"
-    );
+    assert!(good == 2, "held, and then free, in parts of the rate before: {tries:?}");
     job.cancel();
     job.wait().expect_err("it was cancelled");
 }

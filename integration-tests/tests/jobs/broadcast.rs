@@ -28,10 +28,7 @@ impl KeyedBroadcastProcessFunction<u64, u64, Rule> for ByRule {
         broadcast: &mut BroadcastStates,
         _: &mut OpenContext<'_>,
     ) -> Result<Ruled> {
-        Ok(Ruled {
-            count: keyed.value("count")?,
-            rules: broadcast.map("rules")?,
-        })
+        Ok(Ruled { count: keyed.value("count")?, rules: broadcast.map("rules")? })
     }
 
     fn process<C: Collector<Self::Out>>(
@@ -75,9 +72,7 @@ fn every_subtask_sees_the_whole_broadcast_state() {
     for n in 0..5_000u64 {
         *rules.entry(n % 9).or_default() += n;
     }
-    let want: Vec<_> = (0..500)
-        .map(|key| (key, 40, rules.get(&(key % 10)).copied()))
-        .collect();
+    let want: Vec<_> = (0..500).map(|key| (key, 40, rules.get(&(key % 10)).copied())).collect();
     let cases = Cases::of_this_test();
     for parallelism in [1, 2, 3] {
         cases.run(|way| {
@@ -155,10 +150,7 @@ fn a_plain_stream_goes_to_one_subtask_and_the_broadcast_one_to_all() {
                 out.values().into_iter().partition(Result::is_ok);
             let mut records: Vec<u64> = records.into_iter().flatten().collect();
             records.sort_unstable();
-            assert!(
-                records.into_iter().eq(0..3_000),
-                "parallelism {parallelism}"
-            );
+            assert!(records.into_iter().eq(0..3_000), "parallelism {parallelism}");
             let mut counts: Vec<u64> = counts.into_iter().filter_map(Result::err).collect();
             counts.sort_unstable();
             let each = (1..=100u64).flat_map(|n| std::iter::repeat_n(n, parallelism as usize));
@@ -211,24 +203,9 @@ fn process_puts_to_the_side_and_connected_streams_map_each_their_way() {
             |text| text.parse::<u64>().ok().map(Either::Second),
         );
         let (first, second) = twice.fork();
-        let first = first.filter_map(|n| {
-            if let Either::First(n) = n {
-                Some(n)
-            } else {
-                None
-            }
-        });
-        let second = second.filter_map(|n| {
-            if let Either::Second(n) = n {
-                Some(n)
-            } else {
-                None
-            }
-        });
-        first
-            .connect(second)
-            .map(|n| n, |n| n)
-            .sink("out", out.clone());
+        let first = first.filter_map(|n| if let Either::First(n) = n { Some(n) } else { None });
+        let second = second.filter_map(|n| if let Either::Second(n) = n { Some(n) } else { None });
+        first.connect(second).map(|n| n, |n| n).sink("out", out.clone());
         env.execute("sides").expect("the job runs");
         let mut got = out.values();
         got.sort_unstable();
@@ -266,8 +243,5 @@ fn a_side_output_that_two_streams_take_from_one_operator_is_refused() {
     again.sink("again", Collect::new());
     even.sink("even", Collect::new());
     let error = env.execute("twice").expect_err("refused").to_string();
-    assert!(
-        error.contains("two streams take its side output 'odd'"),
-        "{error}"
-    );
+    assert!(error.contains("two streams take its side output 'odd'"), "{error}");
 }

@@ -17,12 +17,8 @@ fn a_graph_written_by_hand_runs() {
     let env = StreamEnv::with_parallelism(2);
     let out = Collect::new();
     let graph = env.actors();
-    let numbers = graph
-        .source("numbers", Generator::new(1000, |n| n))
-        .parallelism(2);
-    let tens = graph
-        .vertex("tens", Map::new(|n: u64| n % 10))
-        .parallelism(3);
+    let numbers = graph.source("numbers", Generator::new(1000, |n| n)).parallelism(2);
+    let tens = graph.vertex("tens", Map::new(|n: u64| n % 10)).parallelism(3);
     let count = Fold::new(0u64, |count: &mut u64, key: &u64, _: u64| {
         *count += 1;
         (*key, *count)
@@ -86,10 +82,8 @@ fn a_file_sink_written_by_hand_shows_records_once_through_a_failure() {
     });
     let storage = LocalStorage::new(folder.path().join("checkpoints"));
     let mut checkpointing = Checkpointing::new(Arc::new(storage));
-    checkpointing.restart = RestartStrategy::FixedDelay {
-        attempts: 1,
-        delay: Duration::from_millis(1),
-    };
+    checkpointing.restart =
+        RestartStrategy::FixedDelay { attempts: 1, delay: Duration::from_millis(1) };
     env.run_settings_mut().checkpointing = Some(checkpointing);
 
     let (shown, failed) = (out.clone(), Arc::new(AtomicBool::new(false)));
@@ -118,9 +112,7 @@ fn a_file_sink_written_by_hand_shows_records_once_through_a_failure() {
     }
     assert_eq!(job.attempt(), 2, "it failed once");
     job.wait().expect("comes to a good end");
-    let mut want: Vec<String> = (0..COUNT)
-        .map(|n| format!("{} {}", n % 97, n / 97 + 1))
-        .collect();
+    let mut want: Vec<String> = (0..COUNT).map(|n| format!("{} {}", n % 97, n / 97 + 1)).collect();
     want.sort();
     assert!(lines(&out) == want, "{} lines", lines(&out).len());
 }

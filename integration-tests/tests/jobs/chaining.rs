@@ -16,11 +16,10 @@ fn plan(env: &StreamEnv) -> Vec<String> {
 
 fn edges(env: &StreamEnv) -> Vec<String> {
     let plan = env.graph("plan").expect("a sound graph").plan();
-    let inputs = plan.vertices.iter().flat_map(|v| {
-        v.inputs
-            .iter()
-            .map(move |i| format!("{} {} {}", i.from, i.kind, v.id))
-    });
+    let inputs = plan
+        .vertices
+        .iter()
+        .flat_map(|v| v.inputs.iter().map(move |i| format!("{} {} {}", i.from, i.kind, v.id)));
     inputs.collect()
 }
 
@@ -62,10 +61,7 @@ fn an_operator_between_two_new_chains_is_alone_in_its_actor() {
     assert_eq!(plan(&env), want);
     assert_eq!(edges(&env), ["0 forward 1", "1 forward 2"]);
     env.execute("alone").expect("the job runs");
-    assert_eq!(
-        out.values().iter().sum::<u64>(),
-        (1..=1_000).sum::<u64>() * 2
-    );
+    assert_eq!(out.values().iter().sum::<u64>(), (1..=1_000).sum::<u64>() * 2);
 }
 
 #[test]
@@ -81,18 +77,10 @@ fn keyed_operators_and_those_behind_exchanges_begin_chains_too() {
         .start_new_chain()
         .map(|n| n)
         .sink("out", out.clone());
-    let want = [
-        "numbers x2 @0",
-        "pass x2 @1",
-        "reduce x3 @1",
-        "pass x2 @1",
-        "map out x2 @2",
-    ];
+    let want = ["numbers x2 @0", "pass x2 @1", "reduce x3 @1", "pass x2 @1", "map out x2 @2"];
     assert_eq!(plan(&env), want);
     env.execute("keyed").expect("the job runs");
-    let sums: u64 = (0..10u64)
-        .map(|k| (0..100).map(|n| n * 10 + k).sum::<u64>())
-        .sum();
+    let sums: u64 = (0..10u64).map(|k| (0..100).map(|n| n * 10 + k).sum::<u64>()).sum();
     let mut got = out.values();
     assert_eq!(got.len(), 1_000);
     got.sort_unstable();
@@ -123,21 +111,14 @@ fn windows_joins_unions_and_streams_with_a_side_have_a_parallelism() {
     let env = StreamEnv::with_parallelism(2);
     let late = SideOutput::new("late");
     let by_time = || WatermarkStrategy::monotonous().timestamps(|n: &u64| *n as i64);
-    let numbers = |name| {
-        env.source(name, Generator::new(100, |n| n))
-            .watermarks(by_time())
-    };
+    let numbers = |name| env.source(name, Generator::new(100, |n| n)).watermarks(by_time());
     let (counts, side) = numbers("a")
         .key_by(|n| n % 3)
         .window(Tumbling::event_time(Duration::from_millis(10)))
         .late_output(&late)
         .count()
         .side_output(&late);
-    counts
-        .parallelism(3)
-        .name("counts")
-        .uid("counts")
-        .sink("c", BlackHole);
+    counts.parallelism(3).name("counts").uid("counts").sink("c", BlackHole);
     side.sink("l", BlackHole);
     let pairs = numbers("b")
         .key_by(|n| *n)
@@ -149,16 +130,9 @@ fn windows_joins_unions_and_streams_with_a_side_have_a_parallelism() {
     let out = Collect::new();
     both.sink("out", out.clone());
     let plan = plan(&env);
-    assert!(
-        plan.iter()
-            .any(|v| v.starts_with("counts ") && v.contains(" x3 ")),
-        "{plan:?}"
-    );
+    assert!(plan.iter().any(|v| v.starts_with("counts ") && v.contains(" x3 ")), "{plan:?}");
     assert!(plan.iter().any(|v| v.starts_with("pairs x1 ")), "{plan:?}");
-    assert!(
-        plan.iter().any(|v| v.starts_with("both out x4 ")),
-        "{plan:?}"
-    );
+    assert!(plan.iter().any(|v| v.starts_with("both out x4 ")), "{plan:?}");
     env.execute("all kinds").expect("the job runs");
     let doubled: u64 = (0..100u64).map(|n| n * 2 + n).sum();
     assert_eq!(out.values().iter().sum::<u64>(), doubled);
@@ -189,12 +163,7 @@ fn clean(
 }
 
 fn boxed(numbers: DataStream<u64>) -> DataStream<u64> {
-    clean(numbers)
-        .rebalance()
-        .map(|n| n + 1)
-        .parallelism(3)
-        .start_new_chain()
-        .boxed()
+    clean(numbers).rebalance().map(|n| n + 1).parallelism(3).start_new_chain().boxed()
 }
 
 fn sums(numbers: KeyedStream<u64, u64>) -> DataStream<u64> {
@@ -208,11 +177,7 @@ fn functions_take_and_return_streams() {
     let numbers = env
         .source("numbers", Generator::new(100, |n| n))
         .watermarks(WatermarkStrategy::monotonous());
-    let numbers = clean(numbers)
-        .rebalance()
-        .map(|n| n)
-        .parallelism(1)
-        .start_new_chain();
+    let numbers = clean(numbers).rebalance().map(|n| n).parallelism(1).start_new_chain();
     let keyed = boxed(numbers.boxed()).key_by(|_| 0).boxed();
     sums(keyed).sink("out", out.clone());
     env.execute("functions").expect("the job runs");
@@ -250,9 +215,6 @@ fn a_breach_of_the_grammar_fails_the_job_where_it_is_looked_for() {
         .rebalance()
         .map(|n| n)
         .sink("out", BlackHole);
-    let error = env
-        .execute("channels")
-        .expect_err("it is found")
-        .to_string();
+    let error = env.execute("channels").expect_err("it is found").to_string();
     assert!(error.contains("the watermark went back"), "{error}");
 }

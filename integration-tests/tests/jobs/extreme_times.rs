@@ -55,10 +55,7 @@ const DELAYS: [u64; 3] = [0, 1000, u64::MAX];
 
 #[test]
 fn tumbling_windows() {
-    for (ms, size) in DELAYS
-        .into_iter()
-        .flat_map(|d| [(d, 1), (d, 1000), (d, i64::MAX as u64)])
-    {
+    for (ms, size) in DELAYS.into_iter().flat_map(|d| [(d, 1), (d, 1000), (d, i64::MAX as u64)]) {
         let env = StreamEnv::with_parallelism(2);
         let out = Collect::new();
         env.source("numbers", Generator::new(RECORDS, |n| n))

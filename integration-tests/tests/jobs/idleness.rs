@@ -47,11 +47,7 @@ fn silent(
             ctx.mark_idle();
             seen.idle.fetch_add(1, SeqCst);
         }
-        Ok(if seen.has(2, began) {
-            SourceStatus::Done
-        } else {
-            PAUSE
-        })
+        Ok(if seen.has(2, began) { SourceStatus::Done } else { PAUSE })
     })
 }
 
@@ -62,12 +58,8 @@ fn windows_fire_up_to_the_greatest_watermark_whoever_falls_silent_first() {
             let env = StreamEnv::with_parallelism(parallelism);
             let seen = Seen::default();
             let fired = seen.count.clone();
-            let a = env
-                .source("a", silent(200, of_a, seen.clone()))
-                .parallelism(1);
-            let b = env
-                .source("b", silent(100, of_b, seen.clone()))
-                .parallelism(1);
+            let a = env.source("a", silent(200, of_a, seen.clone())).parallelism(1);
+            let b = env.source("b", silent(100, of_b, seen.clone())).parallelism(1);
             a.union(b)
                 .key_by(|at| *at)
                 .window(Tumbling::event_time(Duration::from_millis(50)))
@@ -132,11 +124,7 @@ fn records_of_a_source_that_was_idle_are_not_late() {
         .count()
         .sink("out", out.clone());
     env.execute("quiet").expect("the job runs");
-    let mut counts: Vec<_> = out
-        .take()
-        .into_iter()
-        .map(|(at, w)| (at.0, w.value))
-        .collect();
+    let mut counts: Vec<_> = out.take().into_iter().map(|(at, w)| (at.0, w.value)).collect();
     counts.sort_unstable();
     assert_eq!(counts, [(999, 1), (1999, 2), (5999, 2)]);
     assert!(!seen.in_vain.load(SeqCst));

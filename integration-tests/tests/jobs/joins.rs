@@ -185,11 +185,8 @@ fn flights_meet_the_weather_around_them() {
             })
             .sink("out", out.clone());
         env.execute("nearness").expect("the job runs");
-        let mut got: Vec<_> = out
-            .take()
-            .into_iter()
-            .map(|(at, (f, w, origin))| (at.0, f, w, origin))
-            .collect();
+        let mut got: Vec<_> =
+            out.take().into_iter().map(|(at, (f, w, origin))| (at.0, f, w, origin)).collect();
         got.sort_unstable();
         assert_eq!(got, want, "parallelism {parallelism}");
     }
@@ -232,19 +229,12 @@ fn a_record_is_either_joined_or_comes_to_the_side() {
         if late.binary_search(&(f.departed_at, f.origin)).is_ok() {
             continue;
         }
-        let near = (0..OBSERVATIONS)
-            .map(weather)
-            .filter(|w| w.origin == f.origin);
+        let near = (0..OBSERVATIONS).map(weather).filter(|w| w.origin == f.origin);
         let near = near.filter(|w| (0..=HOUR_MS).contains(&(w.observed_at - f.departed_at)));
         want.extend(near.map(|w| (f.departed_at, f.origin, w.observed_at)));
     }
     want.sort_unstable();
-    assert_eq!(
-        sorted(out.values()),
-        want,
-        "{} flights were late",
-        late.len()
-    );
+    assert_eq!(sorted(out.values()), want, "{} flights were late", late.len());
 }
 
 #[test]
@@ -265,12 +255,7 @@ fn what_cannot_be_joined_is_reported_before_the_job_runs() {
         .map(|f, _| f.delay)
         .sink("joined", BlackHole);
     let error = env.execute("bad").expect_err("it does not run").to_string();
-    for part in [
-        "'interval_join'",
-        "lower bound",
-        "'join'",
-        "event time only",
-    ] {
+    for part in ["'interval_join'", "lower bound", "'join'", "event time only"] {
         assert!(error.contains(part), "{part} is missing in: {error}");
     }
 }

@@ -21,15 +21,9 @@ fn job_threads() -> Vec<String> {
     let tasks = std::fs::read_dir("/proc/self/task").expect("Linux lists threads");
     let names =
         tasks.filter_map(|task| std::fs::read_to_string(task.ok()?.path().join("comm")).ok());
-    let ours = |name: &String| {
-        ["tidegate", "arbiter", "actix"]
-            .iter()
-            .any(|part| name.contains(part))
-    };
-    names
-        .map(|name| name.trim().to_owned())
-        .filter(ours)
-        .collect()
+    let ours =
+        |name: &String| ["tidegate", "arbiter", "actix"].iter().any(|part| name.contains(part));
+    names.map(|name| name.trim().to_owned()).filter(ours).collect()
 }
 
 fn impatient(parallelism: u32, turn_ms: u64) -> StreamEnv {
@@ -63,10 +57,7 @@ fn a_loop_without_end_is_named_in_time() {
     let took = began.elapsed();
     release.store(true, SeqCst);
     let text = error.to_string();
-    assert!(
-        text.contains("spins") && text.contains("has not returned for 0."),
-        "{text}"
-    );
+    assert!(text.contains("spins") && text.contains("has not returned for 0."), "{text}");
     assert!(text.contains("did not stop: numbers [0]"), "{text}");
     assert!(took < Duration::from_secs(3), "{took:?}");
     until("the thread is free again", || job_threads().is_empty());
@@ -95,18 +86,10 @@ fn a_loop_while_opening_is_seen_too() {
     let release = Arc::new(AtomicBool::new(false));
     let env = impatient(1, 300);
     let stream = env.source("numbers", Generator::new(10, |n| n));
-    stream
-        .operate("opens", OpensForEver(release.clone()))
-        .sink("out", BlackHole);
-    let text = env
-        .execute("opens")
-        .expect_err("the job is given up")
-        .to_string();
+    stream.operate("opens", OpensForEver(release.clone())).sink("out", BlackHole);
+    let text = env.execute("opens").expect_err("the job is given up").to_string();
     release.store(true, SeqCst);
-    assert!(
-        text.contains("opens") && text.contains("has not returned"),
-        "{text}"
-    );
+    assert!(text.contains("opens") && text.contains("has not returned"), "{text}");
     until("the thread is free again", || job_threads().is_empty());
 }
 
@@ -136,8 +119,7 @@ fn a_loop_at_a_barrier_is_seen_too() {
     let storage = Arc::new(LocalStorage::new(folder.path()));
     env.run_settings_mut().checkpointing = Some(Checkpointing::new(storage));
     env.settings_mut().checkpoints = Some(CheckpointSettings::every(Duration::from_millis(20)));
-    env.source("numbers", endless())
-        .sink("flushes", FlushesForEver(release.clone()));
+    env.source("numbers", endless()).sink("flushes", FlushesForEver(release.clone()));
     let job = env.start("flushes").expect("it starts");
     until("the job is given up", || job.ended());
     let text = job.wait().expect_err("the job is given up").to_string();
@@ -170,8 +152,7 @@ fn a_job_whose_thread_panics_has_ended() {
         }
     }
     let env = impatient(1, 60_000);
-    env.source("numbers", Generator::new(10, |n| n))
-        .sink("locks", Locks);
+    env.source("numbers", Generator::new(10, |n| n)).sink("locks", Locks);
     let job = env.start("locks").expect("it starts");
     until("it has ended", || job.ended());
     let text = job.wait().expect_err("its thread panicked").to_string();
@@ -189,28 +170,17 @@ fn a_panic_leaves_no_thread_behind() {
             *count
         })
         .sink("out", BlackHole);
-    let text = env
-        .execute("panics")
-        .expect_err("the job fails")
-        .to_string();
-    assert!(
-        text.contains("too many") && text.contains("'fold'"),
-        "{text}"
-    );
+    let text = env.execute("panics").expect_err("the job fails").to_string();
+    assert!(text.contains("too many") && text.contains("'fold'"), "{text}");
     until("no thread is left", || job_threads().is_empty());
 }
 
 #[test]
 fn cancelling_ends_a_job_without_end() {
     let env = impatient(2, 60_000);
-    env.source("numbers", endless())
-        .rebalance()
-        .map(|n| n)
-        .sink("out", BlackHole);
+    env.source("numbers", endless()).rebalance().map(|n| n).sink("out", BlackHole);
     let job = env.start("endless").expect("it starts");
-    until("it reads", || {
-        job.stats().snapshot().iter().any(|s| s.records_in > 0)
-    });
+    until("it reads", || job.stats().snapshot().iter().any(|s| s.records_in > 0));
     assert!(!job.ended());
     let began = Instant::now();
     job.cancel();
@@ -223,10 +193,7 @@ fn cancelling_ends_a_job_without_end() {
 
 #[test]
 fn cancelling_a_job_that_is_stuck_says_where_and_returns() {
-    let (inside, release) = (
-        Arc::new(AtomicBool::new(false)),
-        Arc::new(AtomicBool::new(false)),
-    );
+    let (inside, release) = (Arc::new(AtomicBool::new(false)), Arc::new(AtomicBool::new(false)));
     let (entered, released) = (inside.clone(), release.clone());
     let env = impatient(1, 60_000);
     let spin = move |n| {
@@ -236,18 +203,13 @@ fn cancelling_a_job_that_is_stuck_says_where_and_returns() {
         }
         n
     };
-    env.source("numbers", endless())
-        .map(spin)
-        .sink("out", BlackHole);
+    env.source("numbers", endless()).map(spin).sink("out", BlackHole);
     let job = env.start("stuck").expect("it starts");
     until("it spins", || inside.load(SeqCst));
     job.cancel();
     let text = job.wait().expect_err("it was cancelled").to_string();
     release.store(true, SeqCst);
-    assert_eq!(
-        text,
-        "job 'stuck' was cancelled; these subtasks did not stop: numbers [0]"
-    );
+    assert_eq!(text, "job 'stuck' was cancelled; these subtasks did not stop: numbers [0]");
     until("the thread is free again", || job_threads().is_empty());
 }
 
@@ -257,16 +219,10 @@ fn two_failures_have_one_root_cause() {
     let count = failed.clone();
     let env = impatient(2, 60_000);
     let fail = move |n| -> u64 { panic!("failure {} on {n}", count.fetch_add(1, SeqCst)) };
-    env.source("numbers", endless())
-        .map(fail)
-        .name("fails")
-        .sink("out", BlackHole);
+    env.source("numbers", endless()).map(fail).name("fails").sink("out", BlackHole);
     let text = env.execute("two").expect_err("the job fails").to_string();
     assert_eq!(text.matches("failure ").count(), 1, "{text}");
-    assert!(
-        text.starts_with("job 'two' failed: operator 'fails': panicked at "),
-        "{text}"
-    );
+    assert!(text.starts_with("job 'two' failed: operator 'fails': panicked at "), "{text}");
     assert!(failed.load(SeqCst) <= 2);
 }
 
@@ -289,11 +245,7 @@ impl Operator<u64> for PanicsWhenDropped {
         Ok(())
     }
     fn process<C: Collector<u64>>(&mut self, at: Timestamp, n: u64, out: &mut C) -> Result {
-        if self.fails {
-            Err(Error::user("the first cause"))
-        } else {
-            out.collect(at, n)
-        }
+        if self.fails { Err(Error::user("the first cause")) } else { out.collect(at, n) }
     }
 
     fn state(&mut self, _: &mut StateVisitor<'_>) -> Result {
@@ -306,10 +258,7 @@ fn a_panic_in_drop_fails_the_job_and_hides_no_earlier_cause() {
     for (fails, wanted) in [(false, "dropped badly"), (true, "the first cause")] {
         let env = impatient(2, 60_000);
         let numbers = env.source("numbers", Generator::new(10_000, |n| n));
-        let operator = PanicsWhenDropped {
-            opened: false,
-            fails,
-        };
+        let operator = PanicsWhenDropped { opened: false, fails };
         numbers.operate("drops", operator).sink("out", BlackHole);
         let text = env.execute("drops").expect_err("the job fails").to_string();
         assert!(text.contains(wanted) && text.contains("drops"), "{text}");
@@ -337,20 +286,15 @@ fn a_key_that_panics_while_it_is_hashed_fails_its_job_alone() {
             *count
         })
         .sink("out", BlackHole);
-    let text = env
-        .execute("hashes")
-        .expect_err("the job fails")
-        .to_string();
+    let text = env.execute("hashes").expect_err("the job fails").to_string();
     assert!(text.contains("this key can't be hashed"), "{text}");
     assert!(text.contains("generated record 7777"), "{text}");
     until("no thread is left", || job_threads().is_empty());
 
     let env = impatient(2, 60_000);
     let out = Collect::new();
-    env.source("numbers", Generator::new(100, |n| n))
-        .sink("out", out.clone());
-    env.execute("after it")
-        .expect("another job is none the worse");
+    env.source("numbers", Generator::new(100, |n| n)).sink("out", out.clone());
+    env.execute("after it").expect("another job is none the worse");
     assert_eq!(out.values().len(), 100);
 }
 
@@ -367,8 +311,6 @@ fn a_job_runs_inside_of_a_runtime_that_is_there() {
         out.values().len()
     };
     assert_eq!(actix::System::new().block_on(async { run() }), 1_000);
-    let runtime = tokio::runtime::Builder::new_current_thread()
-        .build()
-        .expect("a runtime");
+    let runtime = tokio::runtime::Builder::new_current_thread().build().expect("a runtime");
     assert_eq!(runtime.block_on(async { run() }), 1_000);
 }

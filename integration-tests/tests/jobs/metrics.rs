@@ -27,10 +27,7 @@ impl Operator<u64> for Counts {
     type Out = u64;
 
     fn open(&mut self, context: &mut OpenContext<'_>) -> Result {
-        self.0 = context
-            .metrics()
-            .add_group("kafka")
-            .counter("records.consumed");
+        self.0 = context.metrics().add_group("kafka").counter("records.consumed");
         Ok(())
     }
 
@@ -71,17 +68,10 @@ fn start(token: Option<&str>) -> (RunningJob, SocketAddr) {
 fn ask(address: SocketAddr, request: &str, headers: &str) -> std::io::Result<(u16, String)> {
     let mut stream = TcpStream::connect(address)?;
     stream.set_read_timeout(Some(Duration::from_secs(10)))?;
-    write!(
-        stream,
-        "{request} HTTP/1.1\r\nHost: localhost\r\n{headers}Connection: close\r\n\r\n"
-    )?;
+    write!(stream, "{request} HTTP/1.1\r\nHost: localhost\r\n{headers}Connection: close\r\n\r\n")?;
     let mut text = String::new();
     stream.read_to_string(&mut text)?;
-    let status = text
-        .split(' ')
-        .nth(1)
-        .and_then(|code| code.parse().ok())
-        .unwrap_or(0);
+    let status = text.split(' ').nth(1).and_then(|code| code.parse().ok()).unwrap_or(0);
     let body = text.split_once("\r\n\r\n").map(|(_, body)| body.to_owned());
     Ok((status, body.unwrap_or_default()))
 }
@@ -100,11 +90,7 @@ fn get(address: SocketAddr, path: &str) -> String {
 /// The sum of a family's series.
 fn total(text: &str, family: &str) -> f64 {
     let of_family = |line: &&str| line.starts_with(&format!("{family}{{"));
-    let value = |line: &str| {
-        line.rsplit(' ')
-            .next()
-            .and_then(|value| value.parse::<f64>().ok())
-    };
+    let value = |line: &str| line.rsplit(' ').next().and_then(|value| value.parse::<f64>().ok());
     text.lines().filter(of_family).filter_map(value).sum()
 }
 
@@ -119,19 +105,13 @@ fn in_vertex(text: &str, family: &str, vertex: &str) -> f64 {
 fn bytes_are_records_by_their_size_and_edges_of_a_vertex_add_up() {
     let env = StreamEnv::with_parallelism(1);
     let graph = env.actors();
-    let numbers = graph.source(
-        "numbers",
-        Generator::new(100, |n| (n, n)).per_second(1_000.0),
-    );
+    let numbers = graph.source("numbers", Generator::new(100, |n| (n, n)).per_second(1_000.0));
     let [left, right] = ["left", "right"].map(|name| graph.sink(name, BlackHole));
-    graph
-        .edge(&numbers, &left, Forward)
-        .edge(&numbers, &right, Forward);
+    graph.edge(&numbers, &left, Forward).edge(&numbers, &right, Forward);
     let result = env.execute("two edges").expect("the job runs");
     let of = |vertex: &str| {
         let mut all = result.subtasks.iter();
-        all.find(|subtask| subtask.vertex == vertex)
-            .expect("it ran")
+        all.find(|subtask| subtask.vertex == vertex).expect("it ran")
     };
     let source = of("numbers");
     assert_eq!((source.records_in, source.bytes_in), (100, 1_600));
@@ -192,18 +172,13 @@ fn a_job_shows_its_numbers_while_it_runs() {
     let series = r#"tidegate_kafka_records_consumed_total{job="served",job_name="served",operator="counts",subtask="1",vertex="numbers -> watermarks -> counts",vertex_id="0"} "#;
     assert!(text.contains(series), "{text}");
     for &family in FAMILIES {
-        assert!(
-            text.contains(&format!("\n{family}{{")),
-            "{family} is not in\n{text}"
-        );
+        assert!(text.contains(&format!("\n{family}{{")), "{family} is not in\n{text}");
     }
     // The source made records of 8 bytes, and the exchange behind it carried them.
     for vertex in ["0", "1"] {
         let of = |family: &str| in_vertex(&text, family, vertex);
-        let (records, bytes) = (
-            of("tidegate_subtask_records_in_total"),
-            of("tidegate_subtask_bytes_in_total"),
-        );
+        let (records, bytes) =
+            (of("tidegate_subtask_records_in_total"), of("tidegate_subtask_bytes_in_total"));
         assert!(records > 0.0 && bytes > 0.0 && bytes % 8.0 == 0.0, "{text}");
     }
     for &(family, least, most) in RANGES {
@@ -218,18 +193,10 @@ fn a_job_shows_its_numbers_while_it_runs() {
     assert_eq!(seen["pressure"].as_array().map(Vec::len), Some(2));
     assert_eq!(get(address, "/health"), r#"{"status":"running"}"#);
     assert_eq!(ask(address, "GET /nothing", "").expect("it answers").0, 404);
-    assert_eq!(
-        ask(address, "POST /metrics", "Content-Length: 0\r\n")
-            .expect("it answers")
-            .0,
-        405
-    );
+    assert_eq!(ask(address, "POST /metrics", "Content-Length: 0\r\n").expect("it answers").0, 405);
     job.cancel();
     job.wait().expect_err("it was cancelled");
-    assert!(
-        TcpStream::connect(address).is_err(),
-        "the server ends with its job"
-    );
+    assert!(TcpStream::connect(address).is_err(), "the server ends with its job");
 }
 
 /// Starts a job that takes checkpoints, and fails once when `fails` is set.
@@ -241,10 +208,8 @@ fn start_with_checkpoints(folder: &Path, fails: Arc<AtomicBool>) -> (RunningJob,
         ..CheckpointSettings::every(Duration::from_millis(20))
     });
     let mut checkpointing = Checkpointing::new(Arc::new(LocalStorage::new(folder)));
-    checkpointing.restart = RestartStrategy::FixedDelay {
-        attempts: 1,
-        delay: Duration::from_millis(1),
-    };
+    checkpointing.restart =
+        RestartStrategy::FixedDelay { attempts: 1, delay: Duration::from_millis(1) };
     env.run_settings_mut().checkpointing = Some(checkpointing);
     env.run_settings_mut().http = Some(any_port(None));
     env.source("numbers", Generator::unbounded(|n| n).per_second(20_000.0))
@@ -286,13 +251,8 @@ fn checkpoints_are_shown_across_a_restart_and_counted() {
     assert!(completed(&again) >= 2, "{again}");
     let restored = again["latest"]["restored"].as_u64().expect("its number");
     let before = again["history"].as_array().expect("a list");
-    let kept = before
-        .iter()
-        .any(|figures| figures["id"].as_u64() == Some(restored));
-    assert!(
-        kept,
-        "what was taken before the failure is still shown: {again}"
-    );
+    let kept = before.iter().any(|figures| figures["id"].as_u64() == Some(restored));
+    assert!(kept, "what was taken before the failure is still shown: {again}");
     let further = completed(&again) + 1;
     until("more complete", &|seen| completed(seen) >= further);
     let text = get(address, "/metrics");
@@ -311,15 +271,9 @@ fn checkpoints_are_shown_across_a_restart_and_counted() {
         "tidegate_job_checkpoint_last_duration_seconds",
         "tidegate_job_checkpoint_last_pause_seconds",
     ] {
-        assert!(
-            text.contains(&format!("\n{family}{{")),
-            "{family} in\n{text}"
-        );
+        assert!(text.contains(&format!("\n{family}{{")), "{family} in\n{text}");
     }
-    assert!(
-        total(&text, "tidegate_checkpoint_barrier_turn_micros_count") >= 4.0,
-        "{text}"
-    );
+    assert!(total(&text, "tidegate_checkpoint_barrier_turn_micros_count") >= 4.0, "{text}");
     job.cancel();
     job.wait().expect_err("it was cancelled");
 }
@@ -327,28 +281,17 @@ fn checkpoints_are_shown_across_a_restart_and_counted() {
 #[test]
 fn with_a_token_nobody_reads_without_it() {
     let (job, address) = start(Some("secret"));
-    for path in [
-        "/metrics",
-        "/tidegate/v1/jobs",
-        "/tidegate/v1/jobs/current/live",
-        "/health",
-        "/nothing",
-    ] {
+    for path in
+        ["/metrics", "/tidegate/v1/jobs", "/tidegate/v1/jobs/current/live", "/health", "/nothing"]
+    {
         let request = format!("GET {path}");
-        for headers in [
-            "",
-            "Authorization: Bearer wrong\r\n",
-            "Authorization: secret\r\n",
-        ] {
+        for headers in ["", "Authorization: Bearer wrong\r\n", "Authorization: secret\r\n"] {
             let (status, _) = ask(address, &request, headers).expect("it answers");
             assert_eq!(status, 401, "{path} {headers}");
         }
     }
     let header = "Authorization: Bearer secret\r\n";
-    assert_eq!(
-        ask(address, "GET /metrics", header).expect("it answers").0,
-        200
-    );
+    assert_eq!(ask(address, "GET /metrics", header).expect("it answers").0, 200);
     job.cancel();
     job.wait().expect_err("it was cancelled");
 }
@@ -357,17 +300,11 @@ fn with_a_token_nobody_reads_without_it() {
 fn a_taken_port_is_one_line_before_anything_runs() {
     let (job, address) = start(None);
     let mut env = StreamEnv::with_parallelism(1);
-    env.run_settings_mut().http = Some(HttpSettings {
-        address: Some(address.to_string()),
-        ..HttpSettings::default()
-    });
+    env.run_settings_mut().http =
+        Some(HttpSettings { address: Some(address.to_string()), ..HttpSettings::default() });
     let out = Collect::new();
-    env.source("numbers", Generator::new(10, |n| n))
-        .sink("out", out.clone());
-    let text = env
-        .execute("second")
-        .expect_err("the port is taken")
-        .to_string();
+    env.source("numbers", Generator::new(10, |n| n)).sink("out", out.clone());
+    let text = env.execute("second").expect_err("the port is taken").to_string();
     assert!(text.starts_with("could not serve at '127.0.0.1:"), "{text}");
     assert!(!text.contains('\n') && out.values().is_empty());
     job.cancel();
@@ -377,9 +314,8 @@ fn a_taken_port_is_one_line_before_anything_runs() {
 /// A name that no program has leaves a panel empty, or an alert silent for ever.
 #[test]
 fn the_dashboard_for_grafana_and_the_alerts_name_existing_metrics() {
-    let known: Vec<String> = built_in_metrics()
-        .map(|path| format!("tidegate_{}", path.replace('.', "_")))
-        .collect();
+    let known: Vec<String> =
+        built_in_metrics().map(|path| format!("tidegate_{}", path.replace('.', "_"))).collect();
     let is_part = |c: char| c.is_ascii_lowercase() || c.is_ascii_digit() || c == '_';
     for file in ["dashboard.json", "alerts.yaml"] {
         let path = root().join("actors/grafana").join(file);

@@ -30,9 +30,7 @@ fn measured_seconds() -> Option<u64> {
 /// Returns the lines of all files in a folder by the number of their payment.
 fn payments(folder: &Path) -> BTreeMap<u64, Value> {
     let mut found = BTreeMap::new();
-    let files = fs::read_dir(folder)
-        .expect("the program wrote it")
-        .flatten();
+    let files = fs::read_dir(folder).expect("the program wrote it").flatten();
     let visible = |name: &std::ffi::OsStr| !name.as_encoded_bytes().starts_with(b".");
     for file in files.filter(|file| visible(&file.file_name())) {
         let text = fs::read_to_string(file.path()).expect("text");
@@ -65,19 +63,13 @@ fn three_ways_to_charge_payments_end_alike() {
     let running = PROGRAMS.map(|program| thread::spawn(charge(program)));
     let [stages, standard, manual] = running.map(|program| program.join().expect("it ends well"));
     let ids = |outputs: &[BTreeMap<u64, Value>; 3]| {
-        outputs
-            .each_ref()
-            .map(|output| output.keys().copied().collect::<Vec<_>>())
+        outputs.each_ref().map(|output| output.keys().copied().collect::<Vec<_>>())
     };
     let [charged, invalid, given_up] = ids(&stages);
     assert_eq!(ids(&standard), ids(&stages));
     assert_eq!(ids(&manual), ids(&stages));
     assert!((0..RECORDS).filter(|id| id % 40 == 9).eq(invalid));
-    assert!(
-        (0..RECORDS)
-            .filter(|id| id % 100 == 13 || id % 400 == 77)
-            .eq(given_up)
-    );
+    assert!((0..RECORDS).filter(|id| id % 100 == 13 || id % 400 == 77).eq(given_up));
     assert!(charged.len() > 800, "{}", charged.len());
     // The receipts have the numbers of the customers, too.
     assert_eq!(standard[0], stages[0]);
@@ -91,19 +83,11 @@ fn the_guide_counts_the_lines_of_the_three_programs() {
     let guide = read("examples/PIPELINE.md");
     for program in PROGRAMS {
         let is_code = |line: &&str| !line.trim().is_empty() && !line.trim().starts_with("//");
-        let lines = read(&format!("examples/{program}.rs"))
-            .lines()
-            .filter(is_code)
-            .count();
-        let row = guide
-            .lines()
-            .find(|row| row.contains(&format!("[`{program}.rs`]")));
+        let lines = read(&format!("examples/{program}.rs")).lines().filter(is_code).count();
+        let row = guide.lines().find(|row| row.contains(&format!("[`{program}.rs`]")));
         let row = row.unwrap_or_else(|| panic!("the guide has no row for {program}.rs"));
         let says = format!("| {lines} |");
-        assert!(
-            row.contains(&says),
-            "{program}.rs has {lines} lines, and the guide says: {row}"
-        );
+        assert!(row.contains(&says), "{program}.rs has {lines} lines, and the guide says: {row}");
     }
 }
 
@@ -186,11 +170,7 @@ fn start(
         .ingress(Ingress::new(), |_| Ok::<_, String>(()), |keyed| keyed.value)
         .async_egress(AsyncEgress::new(), |n| async move { Ok::<_, String>(n) })
         .map(|answer| answer.value)
-        .final_sink(
-            "steady",
-            FinalSink::new().max_pending_acknowledgments(5_000),
-            sink.clone(),
-        );
+        .final_sink("steady", FinalSink::new().max_pending_acknowledgments(5_000), sink.clone());
     env.start(name).expect("it starts")
 }
 
@@ -226,10 +206,7 @@ fn a_slow_sink_gets_all_that_it_can_take_and_nothing_piles_up() {
         "{seconds} s: {share:.4} of the sink's rate, at most {most_waiting} records on their way and {} KiB more",
         most_bytes / 1024
     );
-    assert_eq!(
-        (sink.written(), sink.sum.load(SeqCst)),
-        (records, records * (records - 1) / 2)
-    );
+    assert_eq!((sink.written(), sink.sum.load(SeqCst)), (records, records * (records - 1) / 2));
     assert!(share >= 0.98, "{share} of what the sink can take");
     assert!(most_waiting < 30_000, "{most_waiting} records on their way");
     assert!(most_bytes < 16 << 20, "{most_bytes} bytes more");
@@ -246,13 +223,8 @@ fn a_sink_that_recovers_soon_has_its_full_rate_again() {
         let before = sink.written();
         until("it writes", || sink.written() > before + 1_000);
         sink.is_open.store(false, SeqCst);
-        let refuses = || {
-            job.back_pressure()
-                .pipeline_status()
-                .stages
-                .iter()
-                .any(|stage| stage.refused)
-        };
+        let refuses =
+            || job.back_pressure().pipeline_status().stages.iter().any(|stage| stage.refused);
         until("the pressure has arrived", refuses);
         let closed = Instant::now();
         until("it lasts", || closed.elapsed() > 4 * WINDOW);
@@ -299,11 +271,7 @@ fn a_source_stops_within_milliseconds_after_the_first_refused_credit() {
     };
     job.telemetry().stages.on_refusal(note);
     let mut reactions = Vec::new();
-    for _ in 0..if measured_seconds().is_some() {
-        200
-    } else {
-        50
-    } {
+    for _ in 0..if measured_seconds().is_some() { 200 } else { 50 } {
         // The source catches up on the time in which it stood still. Until then, stages are refused credit now and then.
         let mut calm = 0;
         until("it has caught up", || {
@@ -315,9 +283,7 @@ fn a_source_stops_within_milliseconds_after_the_first_refused_credit() {
         refused.store(0, SeqCst);
         sink.is_open.store(false, SeqCst);
         until("a credit is refused", || refused.load(SeqCst) > 0);
-        until("the source stands still", || {
-            nanos().saturating_sub(last.load(SeqCst)) > 20_000_000
-        });
+        until("the source stands still", || nanos().saturating_sub(last.load(SeqCst)) > 20_000_000);
         let reaction = last.load(SeqCst).saturating_sub(refused.load(SeqCst));
         reactions.push(Duration::from_nanos(reaction));
         sink.is_open.store(true, SeqCst);
@@ -325,27 +291,17 @@ fn a_source_stops_within_milliseconds_after_the_first_refused_credit() {
     job.cancel();
     reactions.sort_unstable();
     let at = |share: usize| reactions[reactions.len() * share / 100];
-    println!(
-        "from a refused credit to the last record: median {:?}, p99 {:?}",
-        at(50),
-        at(99)
-    );
+    println!("from a refused credit to the last record: median {:?}, p99 {:?}", at(50), at(99));
     // Tests of other programs run beside this one, unless somebody measures.
-    let held = if measured_seconds().is_some() {
-        at(99)
-    } else {
-        at(50)
-    };
+    let held = if measured_seconds().is_some() { at(99) } else { at(50) };
     assert!(held < LIMIT, "{held:?}: {reactions:?}");
 }
 
 #[test]
 fn stages_keep_their_latencies_at_the_rates_that_they_are_made_for() {
-    for (rate, stage, most_ms) in [
-        (1_000.0, "gateway", 10.0),
-        (2_000.0, "key_gen", 5.0),
-        (1_500.0, "ingress", 20.0),
-    ] {
+    for (rate, stage, most_ms) in
+        [(1_000.0, "gateway", 10.0), (2_000.0, "key_gen", 5.0), (1_500.0, "ingress", 20.0)]
+    {
         let sink = Steady::new(1e9);
         let job = start(stage, Generator::unbounded(|n| n).per_second(rate), &sink);
         until("it writes for a second", || sink.written() as f64 > rate);
@@ -375,10 +331,7 @@ fn a_key_function_that_panics_fails_the_job_and_names_the_stage() {
         .key_gen(KeyGen::new(), |n| 100 / (500 - n.min(&500)))
         .name("by share")
         .sink("kept", Collect::new());
-    let error = env
-        .execute("keys")
-        .expect_err("a number has no key")
-        .to_string();
+    let error = env.execute("keys").expect_err("a number has no key").to_string();
     for part in ["'keys'", "'by share'", "divide by zero"] {
         assert!(error.contains(part), "no {part} in {error}");
     }
@@ -390,25 +343,16 @@ fn a_service_that_always_fails_turns_every_record_into_a_dead_letter() {
     let env = StreamEnv::with_parallelism(2);
     let (refused, answers, letters) = (SideOutput::new("refused"), Collect::new(), Collect::new());
     let pause = Duration::from_millis(1);
-    let egress = AsyncEgress::new()
-        .retry_delays(pause, 4 * pause)
-        .dead_letters(&refused);
+    let egress = AsyncEgress::new().retry_delays(pause, 4 * pause).dead_letters(&refused);
     let (answered, refused) = env
         .source("numbers", Generator::new(RECORDS, |n| n))
         .gateway(Gateway::new().max_requests_per_second(1e6))
-        .async_egress(egress, |_| async {
-            Err::<u64, _>("503 Service Unavailable")
-        })
+        .async_egress(egress, |_| async { Err::<u64, _>("503 Service Unavailable") })
         .side_output(&refused);
-    answered
-        .map(|answer| answer.value)
-        .final_sink("answers", FinalSink::new(), answers.clone());
+    answered.map(|answer| answer.value).final_sink("answers", FinalSink::new(), answers.clone());
     refused.sink("refused", letters.clone());
     let result = env.execute("refused").expect("the job goes on");
-    assert_eq!(
-        (answers.values().len(), result.dead_letters()),
-        (0, RECORDS)
-    );
+    assert_eq!((answers.values().len(), result.dead_letters()), (0, RECORDS));
     let mut letters = letters.values();
     letters.sort_unstable_by_key(|letter| letter.record);
     assert!(letters.iter().map(|letter| letter.record).eq(0..RECORDS));

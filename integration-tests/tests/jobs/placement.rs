@@ -96,10 +96,7 @@ fn a_stream_has_the_key_groups_that_it_is_given() {
     assert_eq!(ways(&out), want);
     let (result, _) = job(8);
     let error = result.expect_err("it is one too many").to_string();
-    assert!(
-        error.contains("'few': parallelism 8 is above its max_parallelism 7"),
-        "{error}"
-    );
+    assert!(error.contains("'few': parallelism 8 is above its max_parallelism 7"), "{error}");
 }
 
 #[test]
@@ -114,10 +111,7 @@ fn without_a_flush_interval_no_record_waits_for_company() {
     let (answers, began, mut sent) = (seen.clone(), Instant::now(), 0);
     // It sends a number when the one before has come through.
     let ping = FunctionSource::new(move |ctx: &mut SourceContext<u64>| {
-        assert!(
-            began.elapsed() < Duration::from_secs(20),
-            "{sent} did not come"
-        );
+        assert!(began.elapsed() < Duration::from_secs(20), "{sent} did not come");
         if answers.load(SeqCst) < sent {
             return Ok(SourceStatus::Idle(Duration::from_micros(50)));
         }

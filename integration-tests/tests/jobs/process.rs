@@ -77,10 +77,7 @@ fn bursts_of(n: u64) -> Vec<(u64, i64, u64)> {
         }
         *burst = (at, burst.1 + 1);
     }
-    done.extend(
-        open.into_iter()
-            .map(|(key, (at, count))| (key, at + PAUSE, count)),
-    );
+    done.extend(open.into_iter().map(|(key, (at, count))| (key, at + PAUSE, count)));
     done.sort_unstable();
     done
 }
@@ -124,11 +121,7 @@ impl CoProcessFunction<u64, Order, Price> for PriceOf {
 
     fn open(&mut self, states: &mut KeyedStates<u64>, _: &mut OpenContext<'_>) -> Result<Prices> {
         let (orders, prices) = (states.map("orders")?, states.map("prices")?);
-        Ok(Prices {
-            orders,
-            prices,
-            current: states.value("current")?,
-        })
+        Ok(Prices { orders, prices, current: states.value("current")? })
     }
 
     fn process1<C: Collector<Self::Out>>(
@@ -191,12 +184,7 @@ fn prices_of(orders: u64, changes: u64) -> Vec<(u64, i64, u64, u64)> {
     for ((at, product), (orders, price)) in at_time {
         current.extend(price.map(|price| (product, price)));
         if orders > 0 {
-            answers.push((
-                product,
-                at,
-                orders,
-                current.get(&product).copied().unwrap_or_default(),
-            ));
+            answers.push((product, at, orders, current.get(&product).copied().unwrap_or_default()));
         }
     }
     answers.sort_unstable();

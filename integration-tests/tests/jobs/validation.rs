@@ -10,26 +10,13 @@ use tidegate::window::DeltaTrigger;
 #[test]
 fn a_bad_graph_lists_all_its_problems() {
     let env = StreamEnv::with_parallelism(1);
-    let _unused = env
-        .source("lonely", Generator::new(1, |n| n))
-        .map(|n| n)
-        .name("last");
-    env.source("one", Generator::new(1, |n| n))
-        .uid("x")
-        .parallelism(0)
-        .sink("a", BlackHole);
-    env.source("two", Generator::new(1, |n| n))
-        .uid("x")
-        .parallelism(200)
-        .sink("b", BlackHole);
+    let _unused = env.source("lonely", Generator::new(1, |n| n)).map(|n| n).name("last");
+    env.source("one", Generator::new(1, |n| n)).uid("x").parallelism(0).sink("a", BlackHole);
+    env.source("two", Generator::new(1, |n| n)).uid("x").parallelism(200).sink("b", BlackHole);
     let error = env.execute("bad").expect_err("it does not run").to_string();
-    for part in [
-        "'last'",
-        "without a sink",
-        "parallelism 0",
-        "above its max_parallelism",
-        "uid 'x'",
-    ] {
+    for part in
+        ["'last'", "without a sink", "parallelism 0", "above its max_parallelism", "uid 'x'"]
+    {
         assert!(error.contains(part), "{part} is missing in: {error}");
     }
 }
@@ -49,15 +36,10 @@ fn vertices_without_an_input_or_an_output_are_told_of() {
     let graph = env.actors();
     let _unheard = graph.source("unheard", Generator::new(1, |n: u64| n));
     let numbers = graph.source("numbers", Generator::new(1, |n: u64| n));
-    let (unfed, dead_end) = (
-        graph.vertex("unfed", same()),
-        graph.vertex("dead end", same()),
-    );
+    let (unfed, dead_end) = (graph.vertex("unfed", same()), graph.vertex("dead end", same()));
     let sink = graph.sink("sink", BlackHole);
     let _dry = graph.sink::<u64, _>("dry", BlackHole);
-    graph
-        .edge(&unfed, &sink, Forward)
-        .edge(&numbers, &dead_end, Forward);
+    graph.edge(&unfed, &sink, Forward).edge(&numbers, &dead_end, Forward);
     let onwards = "no edge leads on from it; add one, to a sink at the latest";
     let no_input = "no edge leads to it; add one, or take it out";
     assert_eq!(
@@ -89,10 +71,7 @@ fn each_circle_of_edges_is_told_of() {
     let why = "the edges go in a circle, in which the input would never end; take one of them out";
     assert_eq!(
         problems(&env),
-        [
-            format!("'a' -> 'b' -> 'c' -> 'a': {why}"),
-            format!("'own' -> 'own': {why}"),
-        ]
+        [format!("'a' -> 'b' -> 'c' -> 'a': {why}"), format!("'own' -> 'own': {why}"),]
     );
 }
 
@@ -104,9 +83,7 @@ fn branches_that_nobody_takes_are_told_of() {
     used.sink("out", BlackHole);
     let _boxed = env.source("boxed", Generator::new(1, |n: u64| n)).boxed();
     let tag = SideOutput::<u64>::new("late");
-    let (main, _late) = env
-        .source("sides", Generator::new(1, |n: u64| n))
-        .side_output(&tag);
+    let (main, _late) = env.source("sides", Generator::new(1, |n: u64| n)).side_output(&tag);
     main.sink("main", BlackHole);
     let graph = env.actors();
     let numbers = graph.source("by hand", Generator::new(1, |n: u64| n));
@@ -143,18 +120,14 @@ fn a_uid_that_is_the_name_of_an_operator_without_one_is_told_of() {
 fn a_side_output_after_an_exchange_is_told_of() {
     let env = StreamEnv::with_parallelism(2);
     let tag = SideOutput::<u64>::new("late");
-    let (main, late) = env
-        .source("numbers", Generator::new(1, |n: u64| n))
-        .rebalance()
-        .side_output(&tag);
+    let (main, late) =
+        env.source("numbers", Generator::new(1, |n: u64| n)).rebalance().side_output(&tag);
     main.sink("main", BlackHole);
     late.sink("late", BlackHole);
     let advice = "call .side_output() before the exchange";
     assert_eq!(
         problems(&env),
-        [format!(
-            "'numbers': its side output 'late' is taken after an exchange; {advice}"
-        )]
+        [format!("'numbers': its side output 'late' is taken after an exchange; {advice}")]
     );
 }
 

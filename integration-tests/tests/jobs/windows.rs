@@ -22,10 +22,7 @@ fn windows_of(at: i64) -> impl Iterator<Item = i64> {
 }
 
 fn spec() -> tidegate::engine::window::AlignedWindows {
-    Sliding::event_time(
-        Duration::from_millis(SIZE as u64),
-        Duration::from_millis(SLIDE as u64),
-    )
+    Sliding::event_time(Duration::from_millis(SIZE as u64), Duration::from_millis(SLIDE as u64))
 }
 
 fn ordered() -> WatermarkStrategy<
@@ -63,10 +60,8 @@ fn a_keyed_sliding_count_is_that_of_the_model() {
                 want.len(),
                 "parallelism {parallelism}: one result per window"
             );
-            let got: BTreeMap<_, _> = values
-                .into_iter()
-                .map(|w| ((w.window.start.0, w.key), w.value))
-                .collect();
+            let got: BTreeMap<_, _> =
+                values.into_iter().map(|w| ((w.window.start.0, w.key), w.value)).collect();
             assert_eq!(got, want, "parallelism {parallelism}");
         });
     }
@@ -98,10 +93,8 @@ fn windows_over_all_records_are_those_of_the_model() {
                 want.len(),
                 "parallelism {parallelism}: one result per window"
             );
-            let got: BTreeMap<_, _> = values
-                .into_iter()
-                .map(|w| (w.window.start.0, w.value))
-                .collect();
+            let got: BTreeMap<_, _> =
+                values.into_iter().map(|w| (w.window.start.0, w.value)).collect();
             assert_eq!(got, want, "parallelism {parallelism}");
         });
     }
@@ -133,11 +126,7 @@ fn late_records_of_windows_over_all_come_to_the_side_output_from_every_subtask()
     let counted: u64 = out.values().iter().map(|w| w.value).sum();
     let late = late.values();
     assert_eq!(counted + late.len() as u64, 3_000);
-    assert!(
-        late.len() > 1_400 && late.iter().all(|n| n % 2 == 1),
-        "{}",
-        late.len()
-    );
+    assert!(late.len() > 1_400 && late.iter().all(|n| n % 2 == 1), "{}", late.len());
     assert_eq!(late_counter.load(Relaxed), late.len() as u64);
 }
 
@@ -182,10 +171,7 @@ fn a_generator_of_the_users_own_says_when_windows_are_complete() {
 #[test]
 fn without_watermarks_windows_are_complete_at_the_end_and_nothing_is_late() {
     let backwards = |n: &u64| 999 - *n as i64;
-    assert_eq!(
-        counted(WatermarkStrategy::none(), backwards),
-        (vec![100; 10], 0)
-    );
+    assert_eq!(counted(WatermarkStrategy::none(), backwards), (vec![100; 10], 0));
 }
 
 #[test]
@@ -193,18 +179,9 @@ fn a_senseless_window_is_reported_before_the_job_starts() {
     let env = StreamEnv::with_parallelism(1);
     env.source("numbers", Generator::new(1, |n| n))
         .key_by(|n| *n)
-        .window(Sliding::event_time(
-            Duration::from_millis(1),
-            Duration::from_millis(2),
-        ))
+        .window(Sliding::event_time(Duration::from_millis(1), Duration::from_millis(2)))
         .count()
         .sink("out", BlackHole);
-    let error = env
-        .execute("gaps")
-        .expect_err("the plan is unsound")
-        .to_string();
-    assert!(
-        error.contains("'window': a slide of 2 ms is longer"),
-        "{error}"
-    );
+    let error = env.execute("gaps").expect_err("the plan is unsound").to_string();
+    assert!(error.contains("'window': a slide of 2 ms is longer"), "{error}");
 }

@@ -66,11 +66,7 @@ fn progresses(worker: &mut Worker, since: u64) {
     let began = Instant::now();
     while worker.checkpoint() < since + 2 {
         alive(worker, Duration::from_millis(50));
-        assert!(
-            began.elapsed() < PATIENCE,
-            "no progress: {}",
-            worker.complaint()
-        );
+        assert!(began.elapsed() < PATIENCE, "no progress: {}", worker.complaint());
     }
 }
 
@@ -128,11 +124,7 @@ fn loads_while_a_job_takes_over(broker: &Own) {
     let orders = broker.orders(10_000);
     let folder = tempfile::tempdir().expect("there is room for files");
     let mut worker = Worker::start_dying(&orders, folder.path(), 2, "before_commit", 3);
-    assert!(
-        matches!(worker.live(PATIENCE), Life::Ended(None, _)),
-        "{}",
-        worker.complaint()
-    );
+    assert!(matches!(worker.live(PATIENCE), Life::Ended(None, _)), "{}", worker.complaint());
     broker.does("kill");
     let mut worker = Worker::start(&orders, folder.path(), 3, false);
     alive(&mut worker, Duration::from_millis(100));
@@ -175,10 +167,7 @@ fn jobs(folder: &Path, topic: &str, bears: Duration) -> Vec<(&'static str, Runni
         .build()
         .expect("it is sound");
     let sink = || {
-        KafkaSink::<String>::string()
-            .bootstrap_servers(&address)
-            .topic(topic)
-            .broker_timeout(bears)
+        KafkaSink::<String>::string().bootstrap_servers(&address).topic(topic).broker_timeout(bears)
     };
     let env = StreamEnv::with_parallelism(1);
     env.source("records", source).sink("nothing", BlackHole);
@@ -199,17 +188,9 @@ fn jobs(folder: &Path, topic: &str, bears: Duration) -> Vec<(&'static str, Runni
     let mut checkpointing = Checkpointing::new(Arc::new(LocalStorage::new(folder)));
     checkpointing.restart = RestartStrategy::None;
     env.run_settings_mut().checkpointing = Some(checkpointing);
-    endless(
-        &env,
-        sink().exactly_once(topic).build().expect("it is sound"),
-    );
+    endless(&env, sink().exactly_once(topic).build().expect("it is sound"));
     let commits = env.start("commits").expect("it starts");
-    vec![
-        ("reads", reads),
-        ("writes", writes),
-        ("loses", loses),
-        ("commits", commits),
-    ]
+    vec![("reads", reads), ("writes", writes), ("loses", loses), ("commits", commits)]
 }
 
 /// Returns for how long a job has had no answer, in milliseconds.
@@ -247,10 +228,7 @@ fn gone(broker: &Own) {
         until(what, || job.ended());
         let error = job.wait().expect_err("it fails").to_string();
         println!("{what}, after {:?}: {error}", began.elapsed());
-        assert!(
-            error.contains("refused") && !error.contains('\n'),
-            "{what}: {error}"
-        );
+        assert!(error.contains("refused") && !error.contains('\n'), "{what}: {error}");
         // A record may time out before the broker does.
         let words: &[&str] = match what {
             "reads" | "loses" => &["has answered for"],
@@ -259,9 +237,5 @@ fn gone(broker: &Own) {
         };
         assert!(words.iter().any(|w| error.contains(w)), "{what}: {error}");
     }
-    assert!(
-        began.elapsed() < Duration::from_secs(30),
-        "{:?}",
-        began.elapsed()
-    );
+    assert!(began.elapsed() < Duration::from_secs(30), "{:?}", began.elapsed());
 }

@@ -52,8 +52,7 @@ fn write<T: Clone + Send + Sync + Serialize + DeserializeOwned + 'static>(
     sink: impl Sink<T>,
 ) -> Result {
     let env = StreamEnv::with_parallelism(1);
-    env.source("records", Values::new(records.to_vec()))
-        .sink("output", sink);
+    env.source("records", Values::new(records.to_vec())).sink("output", sink);
     env.execute("write").map(drop)
 }
 
@@ -78,11 +77,7 @@ fn message(topic: &Topic, fields: &[Value], record: Value) -> Vec<u8> {
         .register(schema(fields))
         .subject(Subject::Named(format!("{}-value", topic.name)));
     format
-        .open(
-            &format
-                .begin(&FormatContext::default())
-                .expect("it is registered"),
-        )
+        .open(&format.begin(&FormatContext::default()).expect("it is registered"))
         .expect("it is valid");
     let mut bytes = Vec::new();
     format.encode(&record, &mut bytes).expect("it fits");
@@ -91,10 +86,8 @@ fn message(topic: &Topic, fields: &[Value], record: Value) -> Vec<u8> {
 
 /// Sends orders whose schema gains, loses and renames a field, then three damaged records, and the first one again.
 fn send_changes(topic: &Topic, first: &[u8]) {
-    let (town, amount) = (
-        json!({ "name": "town", "type": "string" }),
-        json!({ "name": "amount", "type": "long" }),
-    );
+    let (town, amount) =
+        (json!({ "name": "town", "type": "string" }), json!({ "name": "amount", "type": "long" }));
     let alias = json!({ "name": "amount", "type": "long", "aliases": ["cents"] });
     let send = |bytes: &[u8]| topic.append(0, None, Some(bytes), 1);
     send(&message(
@@ -104,17 +97,8 @@ fn send_changes(topic: &Topic, first: &[u8]) {
     ));
     send(&message(topic, &[cents()], json!({ "id": 3, "cents": 30 })));
     send(&message(topic, &[alias], json!({ "id": 4, "amount": 40 })));
-    send(&message(
-        topic,
-        &[amount, coupon()],
-        json!({ "id": 5, "amount": 50 }),
-    ));
-    for bytes in [
-        &first[..first.len() - 1],
-        &[0, 0, 1, 0, 0, 0xff],
-        b"{}",
-        first,
-    ] {
+    send(&message(topic, &[amount, coupon()], json!({ "id": 5, "amount": 50 })));
+    for bytes in [&first[..first.len() - 1], &[0, 0, 1, 0, 0, 0xff], b"{}", first] {
         send(bytes);
     }
 }
@@ -124,27 +108,18 @@ fn a_running_job_follows_the_changes_of_its_schema() {
     let Some((broker, url)) = servers() else {
         return;
     };
-    let (topic, folder) = (
-        Topic::new(broker, "orders", 1),
-        tempfile::tempdir().unwrap(),
-    );
+    let (topic, folder) = (Topic::new(broker, "orders", 1), tempfile::tempdir().unwrap());
     let (output, letters) = (Collect::new(), folder.path().join("letters.jsonl"));
     let registry = SchemaRegistry::new(url).unknown_id_timeout(Duration::from_secs(1));
     let env = StreamEnv::with_parallelism(1);
     env.source(
         "orders",
-        source(
-            KafkaSource::avro::<Order>(&registry).on_error(DeadLetters::file(&letters)),
-            &topic,
-        ),
+        source(KafkaSource::avro::<Order>(&registry).on_error(DeadLetters::file(&letters)), &topic),
     )
     .sink("output", output.clone());
     let job = env.start("orders").unwrap();
-    let first = message(
-        &topic,
-        &[cents(), coupon()],
-        json!({ "id": 1, "cents": 10, "coupon": "A" }),
-    );
+    let first =
+        message(&topic, &[cents(), coupon()], json!({ "id": 1, "cents": 10, "coupon": "A" }));
     topic.append(0, None, Some(&first), 1);
     let mut orders = Vec::new();
     let mut wait_for = |count| {
@@ -157,25 +132,11 @@ fn a_running_job_follows_the_changes_of_its_schema() {
     send_changes(&topic, &first);
     wait_for(5);
     let read_letters = || std::fs::read_to_string(&letters).unwrap_or_default();
-    until("the dead letters are written", || {
-        read_letters().matches('\n').count() == 4
-    });
+    until("the dead letters are written", || read_letters().matches('\n').count() == 4);
     job.cancel();
     println!("{orders:?}\n{}", read_letters());
-    let found: Vec<_> = orders
-        .iter()
-        .map(|order| (order.cents, order.coupon.as_deref()))
-        .collect();
-    assert_eq!(
-        found,
-        [
-            (10, Some("A")),
-            (20, Some("B")),
-            (30, None),
-            (40, None),
-            (10, Some("A"))
-        ]
-    );
+    let found: Vec<_> = orders.iter().map(|order| (order.cents, order.coupon.as_deref())).collect();
+    assert_eq!(found, [(10, Some("A")), (20, Some("B")), (30, None), (40, None), (10, Some("A"))]);
     check_dead_letters(&read_letters());
 }
 
@@ -186,12 +147,7 @@ fn check_dead_letters(letters: &str) {
         "schema 65536 not found",
         "does not start with",
     ];
-    assert!(
-        letters
-            .lines()
-            .zip(reasons)
-            .all(|(letter, reason)| letter.contains(reason))
-    );
+    assert!(letters.lines().zip(reasons).all(|(letter, reason)| letter.contains(reason)));
     assert!(letters.contains("AAABAAD/"), "the bytes can be sent again");
 }
 
@@ -202,21 +158,14 @@ fn only_partitions_with_an_unknown_id_wait_for_the_registry() {
         return;
     };
     let seconds = integration_tests::dice::number("TIDEGATE_OUTAGE_SECONDS").unwrap_or(2);
-    let (topic, gate, output) = (
-        Topic::new(broker, "outage", 2),
-        Gate::to(url),
-        Collect::new(),
-    );
+    let (topic, gate, output) = (Topic::new(broker, "outage", 2), Gate::to(url), Collect::new());
     let registry =
         SchemaRegistry::new(&gate.url).timeout(Duration::from_secs((2 * seconds).max(20)));
     let order =
         |id: i64, fields: &[Value]| message(&topic, fields, json!({ "id": id, "cents": 1 }));
     let env = StreamEnv::with_parallelism(1);
-    env.source(
-        "orders",
-        source(KafkaSource::avro::<Order>(&registry), &topic),
-    )
-    .sink("output", output.clone());
+    env.source("orders", source(KafkaSource::avro::<Order>(&registry), &topic))
+        .sink("output", output.clone());
     let job = env.start("orders").unwrap();
     let mut ids = Vec::new();
     let mut expect = |expected: &[i64]| {
@@ -241,9 +190,8 @@ fn only_partitions_with_an_unknown_id_wait_for_the_registry() {
     gate.set_open(false);
     topic.append(0, None, Some(&order(5, &[coupon(), cents()])), 1);
     let late = job.wait().unwrap_err().to_string();
-    let early = read(source(KafkaSource::avro::<Order>(&registry), &topic))
-        .unwrap_err()
-        .to_string();
+    let early =
+        read(source(KafkaSource::avro::<Order>(&registry), &topic)).unwrap_err().to_string();
     println!("{late}\n{early}");
     assert!(late.contains(&format!("no schema registry at {} has answered", gate.url)));
     assert!(early.contains(&format!("{} does not answer", gate.url)));
@@ -256,41 +204,23 @@ fn a_sink_starts_only_with_a_schema_that_fits() {
     };
     let (topic, registry) = (Topic::new(broker, "fit", 1), SchemaRegistry::new(url));
     let fails = |format: Avro<Order>, expected: &str| {
-        let error = write(&[], sink(KafkaSink::encoder(format), &topic))
-            .unwrap_err()
-            .to_string();
+        let error = write(&[], sink(KafkaSink::encoder(format), &topic)).unwrap_err().to_string();
         println!("{error}");
         assert!(error.contains(expected) && !error.contains('\n'));
     };
     fails(Avro::new(&registry), "has no such subject");
     message(&topic, &[cents()], json!({ "id": 1, "cents": 1 }));
-    fails(
-        Avro::new(&registry),
-        "has no field 'coupon', which Order needs",
-    );
+    fails(Avro::new(&registry), "has no field 'coupon', which Order needs");
     message(&topic, &[cents(), coupon()], json!({ "id": 1, "cents": 1 }));
-    let orders = [0, 1].map(|id| Order {
-        id,
-        cents: 7,
-        coupon: None,
-    });
-    let keyed = KafkaSink::avro(&registry).encoded_key(
-        Avro::new(&registry).register(r#""long""#),
-        |order: &Order| order.id,
-    );
-    write(
-        &orders,
-        sink(keyed.tombstone_if(|order| order.id == 0), &topic),
-    )
-    .unwrap();
+    let orders = [0, 1].map(|id| Order { id, cents: 7, coupon: None });
+    let keyed = KafkaSink::avro(&registry)
+        .encoded_key(Avro::new(&registry).register(r#""long""#), |order: &Order| order.id);
+    write(&orders, sink(keyed.tombstone_if(|order| order.id == 0), &topic)).unwrap();
     let pairs = KafkaSource::key_value(Avro::<i64>::new(&registry), Avro::<Order>::new(&registry));
     assert_eq!(
         read(source(pairs.bounded(true), &topic)).unwrap(),
         [(0, None), (1, Some(orders[1].clone()))]
     );
     let as_json = read(source(KafkaSource::json::<Order>().nullable(), &topic)).unwrap_err();
-    assert!(
-        as_json.to_string().contains("KafkaSource::avro"),
-        "{as_json}"
-    );
+    assert!(as_json.to_string().contains("KafkaSource::avro"), "{as_json}");
 }

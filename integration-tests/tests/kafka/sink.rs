@@ -60,11 +60,7 @@ fn killed_at_random_moments() {
                 _ => 1000 + dice.below(2500),
             };
             let mut worker = Worker::start(&orders, folder.path(), parallelism, !last);
-            let until = if last {
-                PATIENCE
-            } else {
-                Duration::from_millis(until)
-            };
+            let until = if last { PATIENCE } else { Duration::from_millis(until) };
             match worker.live(until) {
                 Life::Ended(code, complaint) => {
                     assert_eq!(code, Some(0), "life {life}: {complaint}");
@@ -139,11 +135,7 @@ fn a_recovery_that_comes_later_than_the_transaction_timeout_loses_nothing() {
     let orders = Orders::produce(20_000);
     let folder = tempfile::tempdir().expect("there is room for files");
     let mut worker = Worker::start_dying(&orders, folder.path(), 2, "before_commit", 3);
-    assert!(
-        matches!(worker.live(PATIENCE), Life::Ended(None, _)),
-        "{}",
-        worker.complaint()
-    );
+    assert!(matches!(worker.live(PATIENCE), Life::Ended(None, _)), "{}", worker.complaint());
     let died = Instant::now();
     // On a busy machine, the transaction expires before Kafka's tool has started. So it may never be seen open.
     until("the broker aborts the transaction", || {
@@ -153,11 +145,7 @@ fn a_recovery_that_comes_later_than_the_transaction_timeout_loses_nothing() {
             && all.iter().all(|line| topics::has_ended(line))
     });
     let mut worker = Worker::start(&orders, folder.path(), 3, false);
-    assert!(
-        matches!(worker.live(PATIENCE), Life::Ended(Some(0), _)),
-        "{}",
-        worker.complaint()
-    );
+    assert!(matches!(worker.live(PATIENCE), Life::Ended(Some(0), _)), "{}", worker.complaint());
     verify(&orders);
 }
 
@@ -217,11 +205,7 @@ fn killed_at_each_step() {
         }
     }
     let mut worker = Worker::start(&orders, folder.path(), 2, false);
-    assert!(
-        matches!(worker.live(PATIENCE), Life::Ended(Some(0), _)),
-        "{}",
-        worker.complaint()
-    );
+    assert!(matches!(worker.live(PATIENCE), Life::Ended(Some(0), _)), "{}", worker.complaint());
     verify(&orders);
 }
 
@@ -232,11 +216,7 @@ fn an_epoch_that_is_much_larger_than_memory_is_sent_once() {
     let orders = Orders::produce(0);
     let folder = tempfile::tempdir().expect("there is room for files");
     let mut dies = Worker::start_large(&orders, folder.path(), Some("after_part"));
-    assert!(
-        matches!(dies.live(PATIENCE), Life::Ended(None, _)),
-        "{}",
-        dies.complaint()
-    );
+    assert!(matches!(dies.live(PATIENCE), Life::Ended(None, _)), "{}", dies.complaint());
     let mut ends = Worker::start_large(&orders, folder.path(), None);
     match ends.live(PATIENCE) {
         Life::Ended(code, complaint) => assert_eq!(code, Some(0), "{complaint}"),
@@ -252,11 +232,7 @@ fn an_epoch_that_is_much_larger_than_memory_is_sent_once() {
     let orders = Orders::produce(0);
     let other_folder = tempfile::tempdir().expect("there is room for files");
     let mut writes = Worker::start_large(&orders, other_folder.path(), None);
-    assert!(
-        matches!(writes.live(PATIENCE), Life::Ended(Some(0), _)),
-        "{}",
-        writes.complaint()
-    );
+    assert!(matches!(writes.live(PATIENCE), Life::Ended(Some(0), _)), "{}", writes.complaint());
     whole(&orders);
     let megabytes = size as u64 * count / 1_000_000;
     let writes = writes.most_memory();
@@ -299,9 +275,7 @@ fn an_older_checkpoint_is_refused_unless_its_output_may_come_twice() {
             let json: serde_json::Value = serde_json::from_str(value).ok()?;
             json["checkpoint"].as_u64()
         };
-        let all = markers
-            .iter()
-            .filter_map(|m| checkpoint(m.value.as_deref()?));
+        let all = markers.iter().filter_map(|m| checkpoint(m.value.as_deref()?));
         all.max().unwrap_or(0)
     };
     // On a slow machine, the job may end before the topic is read.
@@ -330,16 +304,10 @@ fn an_older_checkpoint_is_refused_unless_its_output_may_come_twice() {
         let all = got.len();
         got.sort_unstable();
         got.dedup();
-        assert!(
-            got.into_iter().eq(1..=want),
-            "nothing of key {key} is missing"
-        );
+        assert!(got.into_iter().eq(1..=want), "nothing of key {key} is missing");
         twice += all as u64 - want;
     }
-    assert!(
-        twice > 0,
-        "the output in between is there twice, as allowed"
-    );
+    assert!(twice > 0, "the output in between is there twice, as allowed");
 }
 
 /// Lets a process run for a moment. Fails if it exits.

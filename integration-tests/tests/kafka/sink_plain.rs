@@ -30,13 +30,9 @@ fn strings(topic: &str) -> Option<KafkaSinkBuilder<String>> {
 /// Returns the error of a job that writes one record.
 fn fault(sink: KafkaSink<String>, checkpoints: bool) -> String {
     let folder = tempfile::tempdir().expect("a folder");
-    let env = if checkpoints {
-        checkpointed(folder.path())
-    } else {
-        StreamEnv::with_parallelism(1)
-    };
-    env.source("words", Values::new(["word".to_owned()]))
-        .sink("out", sink);
+    let env =
+        if checkpoints { checkpointed(folder.path()) } else { StreamEnv::with_parallelism(1) };
+    env.source("words", Values::new(["word".to_owned()])).sink("out", sink);
     env.execute("one word").expect_err("it fails").to_string()
 }
 
@@ -54,28 +50,18 @@ fn every_part_of_a_message_arrives() {
         .expect("it is sound");
     let env = StreamEnv::with_parallelism(1);
     let words = ["a", "gone", "seven77"].map(|word| (1000i64 + word.len() as i64, word.to_owned()));
-    env.source("words", Values::timestamped(words))
-        .sink("out", sink);
+    env.source("words", Values::timestamped(words)).sink("out", sink);
     env.execute("parts").expect("it ends well");
     let mut messages = read_all(&topic);
     messages.sort_by_key(|message| message.timestamp);
     let [a, gone, seven] = messages.as_slice() else {
         panic!("{messages:?}");
     };
-    assert_eq!(
-        (a.key.as_deref(), a.value.as_deref()),
-        (Some("A"), Some("a"))
-    );
-    assert_eq!(
-        (gone.key.as_deref(), gone.value.as_deref()),
-        (Some("GONE"), None)
-    );
+    assert_eq!((a.key.as_deref(), a.value.as_deref()), (Some("A"), Some("a")));
+    assert_eq!((gone.key.as_deref(), gone.value.as_deref()), (Some("GONE"), None));
     assert_eq!((a.partition, gone.partition, seven.partition), (1, 4, 7));
     assert_eq!((a.timestamp, seven.timestamp), (1001, 1007));
-    let headers = [
-        ("length".to_owned(), Some("7".to_owned())),
-        ("null".to_owned(), None),
-    ];
+    let headers = [("length".to_owned(), Some("7".to_owned())), ("null".to_owned(), None)];
     assert_eq!(seven.headers, headers);
 }
 
@@ -92,8 +78,7 @@ fn topics_and_numbers_as_each_record_says() {
         .build()
         .expect("it is sound");
     let env = StreamEnv::with_parallelism(2);
-    env.source("numbers", Generator::new(1000, |n| n as i64))
-        .sink("out", sink);
+    env.source("numbers", Generator::new(1000, |n| n as i64)).sink("out", sink);
     env.execute("numbers").expect("it ends well");
     for (topic, rest) in topics.iter().zip(0..) {
         let mut numbers: Vec<_> = read_all(topic).iter().map(|m| m.number()).collect();
@@ -106,62 +91,43 @@ fn topics_and_numbers_as_each_record_says() {
 fn at_least_once_loses_nothing_when_the_job_fails() {
     let topic = fresh_topic("at-least-once");
     let Some(sink) = strings(&topic) else { return };
-    let sink = sink
-        .at_least_once()
-        .max_unacknowledged(500)
-        .build()
-        .expect("it is sound");
+    let sink = sink.at_least_once().max_unacknowledged(500).build().expect("it is sound");
     let folder = tempfile::tempdir().expect("a folder");
     let mut env = StreamEnv::with_parallelism(2);
     let every = CheckpointSettings::every(Duration::from_millis(50));
     env.settings_mut().checkpoints = Some(every);
     let mut checkpointing = Checkpointing::new(Arc::new(LocalStorage::new(folder.path())));
-    checkpointing.restart = RestartStrategy::FixedDelay {
-        attempts: 10,
-        delay: Duration::from_millis(1),
-    };
+    checkpointing.restart =
+        RestartStrategy::FixedDelay { attempts: 10, delay: Duration::from_millis(1) };
     env.run_settings_mut().checkpointing = Some(checkpointing);
     let seen = Arc::new(AtomicU64::new(0));
-    env.source(
-        "numbers",
-        Generator::new(60_000, |n| n).per_second(40_000.0),
-    )
-    .map(move |n: u64| {
-        let seen = seen.fetch_add(1, SeqCst);
-        assert!(seen % 25_000 != 24_999 || seen > 80_000, "as planned");
-        n.to_string()
-    })
-    .sink("out", sink);
+    env.source("numbers", Generator::new(60_000, |n| n).per_second(40_000.0))
+        .map(move |n: u64| {
+            let seen = seen.fetch_add(1, SeqCst);
+            assert!(seen % 25_000 != 24_999 || seen > 80_000, "as planned");
+            n.to_string()
+        })
+        .sink("out", sink);
     env.execute("at least once").expect("it ends well");
     let mut times = BTreeMap::<u64, u32>::new();
     for message in read_all(&topic) {
         let number = message.value.expect("a value").parse().expect("a number");
         *times.entry(number).or_default() += 1;
     }
-    assert!(
-        times.keys().copied().eq(0..60_000),
-        "{} are there",
-        times.len()
-    );
+    assert!(times.keys().copied().eq(0..60_000), "{} are there", times.len());
 }
 
 #[test]
 fn a_wrong_broker_topic_or_message_size_is_one_clear_error() {
     let Some(address) = broker() else { return };
-    let absent = KafkaSink::string()
-        .bootstrap_servers("localhost:1")
-        .topic("t")
-        .build();
+    let absent = KafkaSink::string().bootstrap_servers("localhost:1").topic("t").build();
     let said = fault(absent.expect("it is sound"), false);
     assert!(
         said.contains("Kafka at localhost:1 doesn't answer") && said.contains("refused"),
         "{said}"
     );
 
-    let sink = strings("no topic!")
-        .expect("a broker")
-        .build()
-        .expect("it is sound");
+    let sink = strings("no topic!").expect("a broker").build().expect("it is sound");
     let said = fault(sink, false);
     assert!(said.contains("not a valid topic name"), "{said}");
 
@@ -173,19 +139,13 @@ fn a_wrong_broker_topic_or_message_size_is_one_clear_error() {
         sink.bootstrap_servers(&address).topic(topic)
     };
     let topic = fresh_topic("limit");
-    let sink = long(&topic)
-        .property("message.max.bytes", "100000")
-        .build()
-        .expect("it is sound");
+    let sink = long(&topic).property("message.max.bytes", "100000").build().expect("it is sound");
     let said = fault(sink, false);
     assert!(said.contains("message.max.bytes leaves room for"), "{said}");
 
     topics::limit_messages(&topic, 10_000);
     let said = fault(long(&topic).build().expect("it is sound"), false);
-    assert!(
-        said.contains(&topic) && said.contains("max.message.bytes"),
-        "{said}"
-    );
+    assert!(said.contains(&topic) && said.contains("max.message.bytes"), "{said}");
 }
 
 #[test]
@@ -194,19 +154,12 @@ fn a_wrong_setting_for_exactly_once_is_one_clear_error() {
     let Some(sink) = strings(&topic) else { return };
     let sink = sink.exactly_once("t");
     let said = fault(sink.build().expect("it is sound"), false);
-    assert!(
-        said.contains("exactly-once into Kafka needs checkpoints"),
-        "{said}"
-    );
+    assert!(said.contains("exactly-once into Kafka needs checkpoints"), "{said}");
 
     let poisoned = fresh_topic("poisoned");
     topics::put(&poisoned, &format!("{poisoned}-out-0"), "poison");
-    let sink = || {
-        strings(&topic)
-            .expect("a broker")
-            .exactly_once(&poisoned)
-            .progress_topic(&poisoned)
-    };
+    let sink =
+        || strings(&topic).expect("a broker").exactly_once(&poisoned).progress_topic(&poisoned);
     let said = fault(sink().build().expect("it is sound"), true);
     assert!(said.contains("cleanup.policy"), "{said}");
     topics::compact(&poisoned);
@@ -219,10 +172,7 @@ fn a_wrong_setting_for_exactly_once_is_one_clear_error() {
         .exactly_once("t")
         .transaction_timeout(Duration::from_secs(3600));
     let said = fault(sink.build().expect("it is sound"), true);
-    assert!(
-        said.contains("transaction.max.timeout.ms is less"),
-        "{said}"
-    );
+    assert!(said.contains("transaction.max.timeout.ms is less"), "{said}");
 }
 
 /// A job with a checkpoint every tenth of a second, which the first failure ends.
@@ -239,57 +189,30 @@ fn checkpointed(folder: &Path) -> StreamEnv {
 fn fault_of_out(sink: KafkaSink<String>) -> String {
     let folder = tempfile::tempdir().expect("a folder");
     let env = checkpointed(folder.path());
-    env.source("words", Values::new(["word".to_owned()]))
-        .sink("out", sink)
-        .uid("out");
+    env.source("words", Values::new(["word".to_owned()])).sink("out", sink).uid("out");
     env.execute("one word").expect_err("it fails").to_string()
 }
 
 #[test]
 fn settings_that_do_not_fit_are_refused_when_the_sink_is_built() {
-    let sink = || {
-        KafkaSink::<String>::string()
-            .bootstrap_servers("localhost:9092")
-            .topic("t")
-    };
+    let sink = || KafkaSink::<String>::string().bootstrap_servers("localhost:9092").topic("t");
     let refusal =
         |sink: KafkaSinkBuilder<String>| sink.build().err().expect("it is refused").to_string();
     for (sink, words) in [
         (KafkaSink::string().topic("t"), "no broker was named"),
-        (
-            KafkaSink::string().bootstrap_servers("localhost:9092"),
-            "no topic was named",
-        ),
+        (KafkaSink::string().bootstrap_servers("localhost:9092"), "no topic was named"),
         (sink().property("acks", "0"), "without acknowledgements"),
         (sink().exactly_once(""), "needs a transactional id prefix"),
-        (
-            sink().exactly_once("t").property("acks", "1"),
-            "exactly-once needs 'all'",
-        ),
-        (
-            sink()
-                .exactly_once("t")
-                .property("enable.idempotence", "false"),
-            "enable.idempotence",
-        ),
-        (
-            sink()
-                .exactly_once("t")
-                .transaction_timeout(Duration::from_millis(10)),
-            "between 1 s",
-        ),
+        (sink().exactly_once("t").property("acks", "1"), "exactly-once needs 'all'"),
+        (sink().exactly_once("t").property("enable.idempotence", "false"), "enable.idempotence"),
+        (sink().exactly_once("t").transaction_timeout(Duration::from_millis(10)), "between 1 s"),
         (sink().exactly_once("t").max_epoch_memory(1000), "16 KiB"),
         (sink().max_unacknowledged(0), "lets nothing be sent"),
         (sink().broker_timeout(Duration::ZERO), "broker_timeout"),
         (sink().property("linger.ms", "soon"), "linger.ms"),
+        (sink().property("statistics.interval.ms", "0"), "whether brokers answer"),
         (
-            sink().property("statistics.interval.ms", "0"),
-            "whether brokers answer",
-        ),
-        (
-            sink()
-                .exactly_once("t")
-                .property("transaction.timeout.ms", "5000"),
+            sink().exactly_once("t").property("transaction.timeout.ms", "5000"),
             "set it with .transaction_timeout(..)",
         ),
         (sink().property("retries", "0"), "retries"),
@@ -297,10 +220,7 @@ fn settings_that_do_not_fit_are_refused_when_the_sink_is_built() {
         let said = refusal(sink);
         assert!(said.contains(words), "{words}: {said}");
     }
-    assert!(
-        sink().property("acks", "1").build().is_ok(),
-        "a weaker promise of the user's own"
-    );
+    assert!(sink().property("acks", "1").build().is_ok(), "a weaker promise of the user's own");
     for preset in [
         KafkaSinkBuilder::balanced,
         KafkaSinkBuilder::high_throughput,
@@ -330,11 +250,8 @@ fn securely(
     let sink = sink.build().expect("it is sound");
     let folder = tempfile::tempdir().expect("a folder");
     let env = checkpointed(folder.path());
-    env.source("words", Values::new(["secret".to_owned()]))
-        .sink("out", sink);
-    env.execute("secret")
-        .map(drop)
-        .map_err(|error| error.to_string())
+    env.source("words", Values::new(["secret".to_owned()])).sink("out", sink);
+    env.execute("secret").map(drop).map_err(|error| error.to_string())
 }
 
 #[test]
@@ -356,14 +273,8 @@ fn tls_and_sasl_admit_only_clients_that_may_write() {
     let topic = fresh_topic("secret");
     let refused = |tls, sasl, port, words: &str| {
         let said = securely(&at(port), &topic, tls, sasl).expect_err("it may not");
-        assert!(
-            said.to_lowercase().contains(words) && !said.contains('\n'),
-            "{said}"
-        );
-        assert!(
-            !said.contains("guessed") && !said.contains(password),
-            "{said}"
-        );
+        assert!(said.to_lowercase().contains(words) && !said.contains('\n'), "{said}");
+        assert!(!said.contains("guessed") && !said.contains(password), "{said}");
     };
     // Rejected clients retry for a while, so all of them run at the same time.
     std::thread::scope(|scope| {
@@ -410,8 +321,7 @@ fn a_topic_that_is_deleted_while_it_is_written_is_one_clear_error() {
         let folder = tempfile::tempdir().expect("a folder");
         let env = checkpointed(folder.path());
         let words = Generator::new(u64::MAX, |n| n.to_string()).per_second(1000.0);
-        env.source("words", words)
-            .sink("out", sink.build().expect("it is sound"));
+        env.source("words", words).sink("out", sink.build().expect("it is sound"));
         let job = env.start("deleted").expect("it starts");
         let started = std::time::Instant::now();
         let mut removed = false;
@@ -424,10 +334,7 @@ fn a_topic_that_is_deleted_while_it_is_written_is_one_clear_error() {
             std::thread::park_timeout(Duration::from_millis(20));
         }
         let said = job.wait().expect_err("it fails").to_string();
-        println!(
-            "exactly once: {exactly_once}, after {:?}: {said}",
-            started.elapsed()
-        );
+        println!("exactly once: {exactly_once}, after {:?}: {said}", started.elapsed());
         let gone = format!("the topic '{}' is gone", topic.name);
         assert!(said.contains(&gone) && !said.contains('\n'), "{said}");
     }
@@ -455,33 +362,18 @@ fn nulls_arrive_exactly_once_too_and_a_message_that_is_too_large_is_one_clear_er
         env.execute("nulls").map_err(|error| error.to_string())
     };
     run(sink, words.to_vec()).expect("it ends well");
-    let mut messages: Vec<_> = read_all(&topic)
-        .into_iter()
-        .map(|message| (message.key, message.value))
-        .collect();
+    let mut messages: Vec<_> =
+        read_all(&topic).into_iter().map(|message| (message.key, message.value)).collect();
     messages.sort();
     let text = |text: &str| Some(text.to_owned());
-    assert_eq!(
-        messages,
-        [
-            (None, None),
-            (text("gone too"), None),
-            (text("kept"), text("kept"))
-        ]
-    );
+    assert_eq!(messages, [(None, None), (text("gone too"), None), (text("kept"), text("kept"))]);
     topics::limit_messages(&topic, 10_000);
     let sink = || strings(&topic).expect("a broker").exactly_once(&topic);
     let long = "x".repeat(100_000);
     let said = run(sink().build().expect("it is sound"), vec![long.clone()]);
     let said = said.expect_err("it begins from scratch over what is there");
-    assert!(
-        said.contains("is in Kafka already") && said.contains("Restore"),
-        "{said}"
-    );
+    assert!(said.contains("is in Kafka already") && said.contains("Restore"), "{said}");
     let sink = sink().allow_reemit(true);
     let said = run(sink.build().expect("it is sound"), vec![long]).expect_err("it is too long");
-    assert!(
-        said.contains(&topic) && said.contains("max.message.bytes"),
-        "{said}"
-    );
+    assert!(said.contains(&topic) && said.contains("max.message.bytes"), "{said}");
 }

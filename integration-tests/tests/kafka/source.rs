@@ -25,10 +25,7 @@ use tidegate::prelude::*;
 fn source_of<D: Deserializer>(builder: KafkaSourceBuilder<D>, topic: &Topic) -> KafkaSource<D> {
     let broker = broker().expect("a topic has a broker");
     let builder = builder.bootstrap_servers(broker).topic(&topic.name);
-    builder
-        .bounded(true)
-        .build()
-        .expect("these settings are sound")
+    builder.bounded(true).build().expect("these settings are sound")
 }
 
 /// Writes numbers to all partitions. The timestamp of number n is n + 1 seconds.
@@ -55,11 +52,7 @@ fn every_record_is_read_once_at_any_parallelism() {
             env.source("numbers", source_of(KafkaSource::string(), &topic))
         });
         let output = output.unwrap();
-        assert!(
-            output
-                .iter()
-                .all(|(at, n)| at.0 == (n.parse::<i64>().unwrap() + 1) * 1000)
-        );
+        assert!(output.iter().all(|(at, n)| at.0 == (n.parse::<i64>().unwrap() + 1) * 1000));
         let mut values: Vec<i64> = output.values().iter().map(|n| n.parse().unwrap()).collect();
         values.sort_unstable();
         assert_eq!(values, (0..5000).collect::<Vec<_>>());
@@ -116,32 +109,18 @@ fn starting_offsets_are_kept() {
                 .group_id(format!("{}-g", topic.name));
             env.source("numbers", source_of(builder, &topic))
         });
-        let mut values: Vec<i64> = output
-            .unwrap()
-            .values()
-            .iter()
-            .map(|n| n.parse().unwrap())
-            .collect();
+        let mut values: Vec<i64> =
+            output.unwrap().values().iter().map(|n| n.parse().unwrap()).collect();
         values.sort_unstable();
         values
     };
     assert_eq!(from(StartingOffsets::Earliest), (0..10).collect::<Vec<_>>());
     assert_eq!(from(StartingOffsets::Latest), [0i64; 0]);
     assert_eq!(from(StartingOffsets::Timestamp(Timestamp(8000))), [7, 8, 9]);
-    assert_eq!(
-        from(StartingOffsets::Timestamp(Timestamp(99_000))),
-        [0i64; 0]
-    );
+    assert_eq!(from(StartingOffsets::Timestamp(Timestamp(99_000))), [0i64; 0]);
     let explicit = BTreeMap::from([((topic.name.clone(), 1), 4)]);
-    assert_eq!(
-        from(StartingOffsets::Explicit(explicit)),
-        [0, 2, 4, 6, 8, 9]
-    );
-    assert_eq!(
-        from(StartingOffsets::Group),
-        (0..10).collect::<Vec<_>>(),
-        "nothing is committed"
-    );
+    assert_eq!(from(StartingOffsets::Explicit(explicit)), [0, 2, 4, 6, 8, 9]);
+    assert_eq!(from(StartingOffsets::Group), (0..10).collect::<Vec<_>>(), "nothing is committed");
 }
 
 #[test]
@@ -158,43 +137,22 @@ fn bad_records_are_put_aside_with_their_place() {
     let output = tidegate::testing::run(1, |env| {
         let builder =
             KafkaSource::json::<BTreeMap<String, i64>>().on_error(DeadLetters::file(&letters));
-        env.source("events", source_of(builder, &topic))
-            .map(|event| event["n"])
+        env.source("events", source_of(builder, &topic)).map(|event| event["n"])
     });
     assert_eq!(output.unwrap().sorted(), [1, 4]);
     let letters = std::fs::read_to_string(&letters).unwrap();
-    assert!(
-        letters.contains(&format!("\"{}[0]@1\"", topic.name)),
-        "{letters}"
-    );
-    assert!(
-        letters.contains("{oops") && letters.contains("the value is null"),
-        "{letters}"
-    );
+    assert!(letters.contains(&format!("\"{}[0]@1\"", topic.name)), "{letters}");
+    assert!(letters.contains("{oops") && letters.contains("the value is null"), "{letters}");
     let failed = tidegate::testing::run(1, |env| {
-        env.source(
-            "events",
-            source_of(KafkaSource::json::<BTreeMap<String, i64>>(), &topic),
-        )
+        env.source("events", source_of(KafkaSource::json::<BTreeMap<String, i64>>(), &topic))
     });
     let error = failed.err().unwrap().to_string();
     assert!(error.contains("[0]@1") && error.contains("JSON"), "{error}");
     // Nulls may be what is meant.
     let output = tidegate::testing::run(1, |env| {
-        env.source(
-            "events",
-            source_of(KafkaSource::string().nullable(), &topic),
-        )
+        env.source("events", source_of(KafkaSource::string().nullable(), &topic))
     });
-    assert_eq!(
-        output
-            .unwrap()
-            .values()
-            .iter()
-            .filter(|v| v.is_none())
-            .count(),
-        1
-    );
+    assert_eq!(output.unwrap().values().iter().filter(|v| v.is_none()).count(), 1);
 }
 
 #[test]
@@ -204,15 +162,8 @@ fn event_time_can_be_in_a_header() {
     let Some(broker) = broker() else { return };
     let topic = Topic::new(broker, "header", 1);
     for (value, at) in [("a", "5000"), ("b", "never")] {
-        let headers = OwnedHeaders::new().insert(Header {
-            key: "event-time",
-            value: Some(at),
-        });
-        topic.send(
-            BaseRecord::to(&topic.name)
-                .payload(value.as_bytes())
-                .headers(headers),
-        );
+        let headers = OwnedHeaders::new().insert(Header { key: "event-time", value: Some(at) });
+        topic.send(BaseRecord::to(&topic.name).payload(value.as_bytes()).headers(headers));
     }
     topic.flush();
     let output = tidegate::testing::run(1, |env| {
@@ -234,32 +185,27 @@ fn counted(
     let mut env = StreamEnv::with_parallelism(parallelism);
     env.settings_mut().checkpoints = Some(CheckpointSettings::every(Duration::from_millis(20)));
     let mut checkpointing = Checkpointing::new(Arc::new(LocalStorage::new(store)));
-    checkpointing.restart = RestartStrategy::FixedDelay {
-        attempts: 20,
-        delay: Duration::from_millis(1),
-    };
+    checkpointing.restart =
+        RestartStrategy::FixedDelay { attempts: 20, delay: Duration::from_millis(1) };
     checkpointing.restore = restore;
     env.run_settings_mut().checkpointing = Some(checkpointing);
     let (failed, seen) = (Arc::new(AtomicU32::new(0)), Arc::new(AtomicU64::new(0)));
     let collect = Collect::new();
     let group = format!("{}-group", topic.name);
-    env.source(
-        "numbers",
-        source_of(KafkaSource::string().group_id(&group), topic),
-    )
-    .map(move |n| {
-        let seen = seen.fetch_add(1, SeqCst);
-        if seen % 7000 == 6999 && failed.fetch_add(1, SeqCst) < failures {
-            panic!("as planned");
-        }
-        n.parse::<i64>().unwrap_or(-1)
-    })
-    .watermarks(WatermarkStrategy::monotonous())
-    .key_by(|n| n % 10)
-    .window(Tumbling::event_time(Duration::from_secs(1_000_000)))
-    .count()
-    .map(|w| (w.key, w.value))
-    .sink("counts", collect.clone());
+    env.source("numbers", source_of(KafkaSource::string().group_id(&group), topic))
+        .map(move |n| {
+            let seen = seen.fetch_add(1, SeqCst);
+            if seen % 7000 == 6999 && failed.fetch_add(1, SeqCst) < failures {
+                panic!("as planned");
+            }
+            n.parse::<i64>().unwrap_or(-1)
+        })
+        .watermarks(WatermarkStrategy::monotonous())
+        .key_by(|n| n % 10)
+        .window(Tumbling::event_time(Duration::from_secs(1_000_000)))
+        .count()
+        .map(|w| (w.key, w.value))
+        .sink("counts", collect.clone());
     env.execute("counted").expect("it runs");
     collect.take().into_iter().map(|(_, count)| count).collect()
 }
@@ -274,10 +220,7 @@ fn after_failures_nothing_is_missing_and_nothing_is_doubled() {
         let folder = store.path().join(parallelism.to_string());
         let counts = counted(&topic, parallelism, 4, &folder, Restore::Nothing);
         assert_eq!(counts.len(), 10);
-        assert_eq!(
-            counts.into_values().collect::<BTreeSet<_>>(),
-            BTreeSet::from([4000])
-        );
+        assert_eq!(counts.into_values().collect::<BTreeSet<_>>(), BTreeSet::from([4000]));
     }
     let told = topic.committed(&format!("{}-group", topic.name), 0);
     assert_eq!(told, Some(5000), "the group has the offset of the job");

@@ -27,9 +27,7 @@ pub fn broker() -> Option<String> {
 
 fn config(address: &str) -> ClientConfig {
     let mut config = ClientConfig::new();
-    config
-        .set("bootstrap.servers", address)
-        .set("group.id", "tidegate-tests");
+    config.set("bootstrap.servers", address).set("group.id", "tidegate-tests");
     config
 }
 
@@ -53,9 +51,7 @@ impl Orders {
 
     /// Writes them to another broker than the shared one.
     pub fn produce_at(address: &str, count: u64) -> Self {
-        let now = SystemTime::UNIX_EPOCH
-            .elapsed()
-            .map_or(0, |now| now.as_nanos());
+        let now = SystemTime::UNIX_EPOCH.elapsed().map_or(0, |now| now.as_nanos());
         let orders = Orders {
             address: address.to_owned(),
             count,
@@ -89,9 +85,7 @@ impl Orders {
     /// Returns each key with its number of orders.
     pub fn counts(&self) -> impl Iterator<Item = (u64, u64)> + use<> {
         let count = self.count;
-        (0..KEYS)
-            .map(move |key| (key, (count + KEYS - 1 - key) / KEYS))
-            .filter(|(_, n)| *n > 0)
+        (0..KEYS).map(move |key| (key, (count + KEYS - 1 - key) / KEYS)).filter(|(_, n)| *n > 0)
     }
 }
 
@@ -107,11 +101,7 @@ pub fn verify(orders: &Orders) {
             got.len()
         );
     }
-    assert_eq!(
-        counts.len(),
-        orders.counts().count(),
-        "keys without an order"
-    );
+    assert_eq!(counts.len(), orders.counts().count(), "keys without an order");
     let open = open_transactions(&orders.address, &orders.output);
     assert_eq!(open, Vec::<String>::new(), "transactions are left open");
 }
@@ -120,16 +110,12 @@ pub fn verify(orders: &Orders) {
 pub fn read_committed(address: &str, topic: &str) -> BTreeMap<u64, Vec<u64>> {
     let mut config = config(address);
     let mut counts = BTreeMap::<u64, Vec<u64>>::new();
-    read_each(
-        config.set("isolation.level", "read_committed"),
-        topic,
-        |message| {
-            let text = std::str::from_utf8(message.payload().expect("a value")).expect("text");
-            let (key, count) = text.split_once(' ').expect("two numbers");
-            let numbers = (key.parse().expect("a key"), count.parse().expect("a count"));
-            counts.entry(numbers.0).or_default().push(numbers.1);
-        },
-    );
+    read_each(config.set("isolation.level", "read_committed"), topic, |message| {
+        let text = std::str::from_utf8(message.payload().expect("a value")).expect("text");
+        let (key, count) = text.split_once(' ').expect("two numbers");
+        let numbers = (key.parse().expect("a key"), count.parse().expect("a count"));
+        counts.entry(numbers.0).or_default().push(numbers.1);
+    });
     counts
 }
 
@@ -137,11 +123,9 @@ pub fn read_committed(address: &str, topic: &str) -> BTreeMap<u64, Vec<u64>> {
 pub fn committed_values(address: &str, topic: &str) -> Vec<Vec<u8>> {
     let mut all = Vec::new();
     let mut config = config(address);
-    read_each(
-        config.set("isolation.level", "read_committed"),
-        topic,
-        |message| all.push(message.payload().unwrap_or_default().to_vec()),
-    );
+    read_each(config.set("isolation.level", "read_committed"), topic, |message| {
+        all.push(message.payload().unwrap_or_default().to_vec())
+    });
     all
 }
 
@@ -159,9 +143,7 @@ pub fn numbers(address: &str, topic: &str) -> Vec<u64> {
 
 /// Calls a function with all messages that a topic has now. Reconnects if the connection breaks.
 fn read_each(config: &mut ClientConfig, topic: &str, mut show: impl FnMut(&BorrowedMessage<'_>)) {
-    let config = config
-        .set("enable.partition.eof", "true")
-        .set("enable.auto.commit", "false");
+    let config = config.set("enable.partition.eof", "true").set("enable.auto.commit", "false");
     let consumer: BaseConsumer = config.create().expect("a consumer");
     let partitions = assign(&consumer, topic);
     let mut ended = 0;
@@ -184,14 +166,11 @@ fn read_each(config: &mut ClientConfig, topic: &str, mut show: impl FnMut(&Borro
 }
 
 fn assign(consumer: &BaseConsumer, topic: &str) -> i32 {
-    let metadata = consumer
-        .fetch_metadata(Some(topic), SOME_TIME)
-        .expect("the broker answers");
+    let metadata = consumer.fetch_metadata(Some(topic), SOME_TIME).expect("the broker answers");
     let partitions = metadata.topics()[0].partitions().len() as i32;
     let mut all = TopicPartitionList::new();
     for partition in 0..partitions {
-        all.add_partition_offset(topic, partition, Offset::Beginning)
-            .expect("an offset");
+        all.add_partition_offset(topic, partition, Offset::Beginning).expect("an offset");
     }
     consumer.assign(&all).expect("it is assigned");
     partitions
@@ -217,25 +196,16 @@ pub fn transactions(address: &str, prefix: &str) -> Vec<String> {
         .output()
         .expect("Kafka's own tools can be started");
     let text = String::from_utf8_lossy(&listed.stdout).into_owned();
-    assert!(
-        listed.status.success(),
-        "{text}{}",
-        String::from_utf8_lossy(&listed.stderr)
-    );
+    assert!(listed.status.success(), "{text}{}", String::from_utf8_lossy(&listed.stderr));
     let ours = text.lines().filter(|line| line.contains(prefix));
     let ours: Vec<_> = ours.map(str::to_owned).collect();
-    assert!(
-        !ours.is_empty(),
-        "the broker knows no transaction of {prefix}: {text}"
-    );
+    assert!(!ours.is_empty(), "the broker knows no transaction of {prefix}: {text}");
     ours
 }
 
 /// Returns an unused topic name.
 pub fn fresh_topic(what: &str) -> String {
-    let now = SystemTime::UNIX_EPOCH
-        .elapsed()
-        .map_or(0, |now| now.as_nanos());
+    let now = SystemTime::UNIX_EPOCH.elapsed().map_or(0, |now| now.as_nanos());
     format!("test-{what}-{now}")
 }
 
@@ -274,9 +244,7 @@ pub fn read_all_at(address: &str, topic: &str) -> Vec<Read> {
             key: m.key().map(text),
             value: m.payload().map(text),
             bytes: m.payload().unwrap_or_default().to_vec(),
-            headers: headers
-                .map(|h| (h.key.to_owned(), h.value.map(text)))
-                .collect(),
+            headers: headers.map(|h| (h.key.to_owned(), h.value.map(text))).collect(),
         });
     });
     all
@@ -313,10 +281,7 @@ pub fn compact(topic: &str) {
 pub fn put(topic: &str, key: &str, value: &str) {
     let producer: BaseProducer = config(&address()).create().expect("a producer");
     let record = BaseRecord::to(topic).key(key).payload(value).partition(0);
-    producer
-        .send(record)
-        .map_err(|(error, _)| error)
-        .expect("it is sent");
+    producer.send(record).map_err(|(error, _)| error).expect("it is sent");
     producer.flush(SOME_TIME).expect("it arrives");
 }
 

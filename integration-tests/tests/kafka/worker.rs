@@ -62,11 +62,8 @@ impl Worker {
         step: &str,
         hit: u32,
     ) -> Self {
-        let step = if step.contains("::") {
-            step.to_owned()
-        } else {
-            format!("kafka_sink::{step}")
-        };
+        let step =
+            if step.contains("::") { step.to_owned() } else { format!("kafka_sink::{step}") };
         let dies = ("WORKER_DIES", format!("{step} {hit}"));
         Worker::spawn(orders, folder, parallelism, true, &[dies])
     }
@@ -122,10 +119,7 @@ impl Worker {
         reemit: bool,
     ) -> Self {
         let from = ("WORKER_FROM", checkpoint_folder.display().to_string());
-        let reemit = (
-            "WORKER_REEMITS",
-            if reemit { "yes" } else { "no" }.to_owned(),
-        );
+        let reemit = ("WORKER_REEMITS", if reemit { "yes" } else { "no" }.to_owned());
         Worker::spawn(orders, folder, 2, false, &[from, reemit])
     }
 
@@ -153,19 +147,12 @@ impl Worker {
             .stderr(log);
         // Every second process has too little memory for an epoch, and so have those that die at a step.
         let little = lives.is_multiple_of(2) || !more.is_empty();
-        command.env(
-            "WORKER_MEMORY",
-            (if little { 32 << 10 } else { 32 << 20 }).to_string(),
-        );
+        command.env("WORKER_MEMORY", (if little { 32 << 10 } else { 32 << 20 }).to_string());
         command.env("TIDEGATE_KAFKA", &orders.address);
         command.env("WORKER_SIGNS", folder);
         command.envs(more.iter().map(|(name, value)| (name, value)));
         let child = command.spawn().expect("this program can be started");
-        Worker {
-            child: Running(child),
-            folder: folder.to_owned(),
-            stderr,
-        }
+        Worker { child: Running(child), folder: folder.to_owned(), stderr }
     }
 
     /// Lets the process run for this time, and then kills it. If the job has workers, one of them is killed halfway.
@@ -200,9 +187,8 @@ impl Worker {
 
     /// Sends the process a signal.
     pub fn signal(&self, name: &str) {
-        let sent = Command::new("kill")
-            .args([format!("-{name}"), self.child.0.id().to_string()])
-            .status();
+        let sent =
+            Command::new("kill").args([format!("-{name}"), self.child.0.id().to_string()]).status();
         assert!(sent.expect("kill is there").success());
     }
 
@@ -229,12 +215,9 @@ impl Worker {
 
     /// Returns the number of the newest complete checkpoint.
     pub fn checkpoint(&self) -> u64 {
-        let entries = fs::read_dir(self.folder.join("checkpoints"))
-            .into_iter()
-            .flatten();
-        let complete = entries
-            .filter_map(|e| Some(e.ok()?.path()))
-            .filter(|f| f.join("_metadata").is_file());
+        let entries = fs::read_dir(self.folder.join("checkpoints")).into_iter().flatten();
+        let complete =
+            entries.filter_map(|e| Some(e.ok()?.path())).filter(|f| f.join("_metadata").is_file());
         let number = |f: PathBuf| f.file_name()?.to_str()?.strip_prefix("chk-")?.parse().ok();
         complete.filter_map(number).max().unwrap_or(0)
     }
@@ -299,10 +282,8 @@ fn checkpointing(reemits: bool) -> Checkpointing {
     };
     if reemits {
         // The process that this one takes over from may commit meanwhile, which fails an attempt.
-        checkpointing.restart = RestartStrategy::FixedDelay {
-            attempts: 10,
-            delay: Duration::from_millis(10),
-        };
+        checkpointing.restart =
+            RestartStrategy::FixedDelay { attempts: 10, delay: Duration::from_millis(10) };
     }
     if let Ok(step) = std::env::var("WORKER_FAILS") {
         std::mem::forget(fail::FailScenario::setup());
@@ -318,10 +299,7 @@ fn counts_sink(reemits: bool) -> KafkaSink<String> {
     KafkaSink::<String>::string()
         .bootstrap_servers(told("TIDEGATE_KAFKA"))
         .topic(&output)
-        .key(|text| {
-            text.split_once(' ')
-                .map_or(String::new(), |(key, _)| key.to_owned())
-        })
+        .key(|text| text.split_once(' ').map_or(String::new(), |(key, _)| key.to_owned()))
         .exactly_once(&output)
         .transaction_timeout(TRANSACTION_TIMEOUT)
         .max_epoch_memory(told("WORKER_MEMORY").parse().expect("a number"))
@@ -357,9 +335,7 @@ fn work_large() {
         .property("queue.buffering.max.kbytes", "16384")
         .build()
         .expect("the sink is sound");
-    env.source("numbers", Generator::new(LARGE.1, |n| n))
-        .sink("out", sink)
-        .uid("out");
+    env.source("numbers", Generator::new(LARGE.1, |n| n)).sink("out", sink).uid("out");
     let (reached, reaches) = mpsc::channel();
     let cancels = std::env::var("WORKER_CANCELS").ok();
     if let Some(step) = &cancels {
@@ -416,9 +392,7 @@ fn die_at() {
         return;
     };
     at(&dies, || {
-        let _ = Command::new("kill")
-            .args(["-KILL", &std::process::id().to_string()])
-            .status();
+        let _ = Command::new("kill").args(["-KILL", &std::process::id().to_string()]).status();
     });
 }
 

@@ -76,10 +76,7 @@ fn text(path: &Path) -> &str {
 fn good(n: u64) -> String {
     let row = |n: u64| {
         let (hour, minute) = (n / 60 % 24, n % 60);
-        format!(
-            "2013-01-01T{hour:02}:{minute:02}:00Z,AA,N{n},JFK,{},100\n",
-            n % 7
-        )
+        format!("2013-01-01T{hour:02}:{minute:02}:00Z,AA,N{n},JFK,{},100\n", n % 7)
     };
     (0..n).map(row).collect()
 }
@@ -208,10 +205,7 @@ fn a_line_of_a_hundred_megabytes_takes_no_memory() {
     let place = Place::new();
     let (plain, gzipped) = (place.path("long.csv"), place.path("long.csv.gz"));
     let zip = GzEncoder::new(create(&gzipped), Compression::fast());
-    for out in [
-        &mut create(&plain) as &mut dyn Write,
-        &mut BufWriter::new(zip),
-    ] {
+    for out in [&mut create(&plain) as &mut dyn Write, &mut BufWriter::new(zip)] {
         let piece = vec![b'x'; 1_000_000];
         let mut write = |bytes: &[u8]| out.write_all(bytes).expect("there is room for files");
         write((HEADER.to_owned() + &good(1000)).as_bytes());
@@ -223,11 +217,7 @@ fn a_line_of_a_hundred_megabytes_takes_no_memory() {
         let ended = place.carrier_day(&input, &[]);
         let peak = ended.peak_bytes;
         assert_eq!(summary(&ended.well()), (2000, 0, 1));
-        assert!(
-            peak > 0 && peak < 64 << 20,
-            "{peak} bytes for {}",
-            input.display()
-        );
+        assert!(peak > 0 && peak < 64 << 20, "{peak} bytes for {}", input.display());
         let letters = place.letters();
         assert_eq!(letters[0]["length"], 100_000_000);
         let reason = letters[0]["reason"].as_str().unwrap_or_default();
@@ -251,22 +241,14 @@ fn timestamps_at_the_ends_of_time() {
     let (records, late, dead) = summary(&printed);
     assert_eq!((records, dead), (40_002, 2));
     let answered = counted(&rows(&place.path("out")));
-    assert_eq!(
-        answered + late,
-        records,
-        "each is answered or counted as late"
-    );
+    assert_eq!(answered + late, records, "each is answered or counted as late");
     let printed = place.query("tailnum-sessions", &input, &[]).well();
     let (records, late, dead) = summary(&printed);
     assert_eq!((records, dead), (40_002, 2));
     let legs = |row: &String| row.split(',').nth(3).and_then(|n| n.parse::<u64>().ok());
     let sessions = rows(&place.path("out"));
     let answered: u64 = sessions.iter().map(|row| legs(row).expect("a count")).sum();
-    assert_eq!(
-        answered + late,
-        records,
-        "each is answered or counted as late"
-    );
+    assert_eq!(answered + late, records, "each is answered or counted as late");
 }
 
 #[test]
@@ -274,35 +256,16 @@ fn wrong_usage_ends_with_code_2() {
     let place = Place::new();
     let january = root().join("examples/data/flights-2013-01.csv");
     let cases: [(&str, &[&str], &[&str]); 6] = [
-        (
-            "nonsense",
-            &[],
-            &["'nonsense'", "carrier-day, tailnum-sessions"],
-        ),
-        (
-            "carrier-day",
-            &["--parallelism", "0"],
-            &["'0'", "--parallelism"],
-        ),
-        (
-            "carrier-day",
-            &["--parallelism", "many"],
-            &["'many'", "--parallelism"],
-        ),
-        (
-            "carrier-day",
-            &["--max-parallelism", "99999"],
-            &["99999", "--max-parallelism"],
-        ),
+        ("nonsense", &[], &["'nonsense'", "carrier-day, tailnum-sessions"]),
+        ("carrier-day", &["--parallelism", "0"], &["'0'", "--parallelism"]),
+        ("carrier-day", &["--parallelism", "many"], &["'many'", "--parallelism"]),
+        ("carrier-day", &["--max-parallelism", "99999"], &["99999", "--max-parallelism"]),
         ("carrier-day", &["--nonsense"], &["'--nonsense'"]),
         ("weather-join", &[], &["--weather <FILE>"]),
     ];
     for (query, more, words) in cases {
         place.query(query, &january, more).badly(2, words);
-        assert!(
-            !place.path("out").exists(),
-            "it has begun: {query} {more:?}"
-        );
+        assert!(!place.path("out").exists(), "it has begun: {query} {more:?}");
     }
     run("nexmark", ["--query", "q10"]).badly(2, &["\"q10\"", "q22, count"]);
     run("nexmark", ["--query", "q0", "--parallelism", "0"]).badly(2, &["parallelism"]);
@@ -327,16 +290,9 @@ fn an_output_that_is_in_use_stays_as_it_is() {
     fs::create_dir(place.path("out")).expect("a test writes its folder");
     let notes = place.put("out/notes.txt", "mine");
     let ended = place.carrier_day(&january, &[]);
-    ended.in_one_line(&[
-        "'carrier-day'",
-        "contains 'notes.txt'",
-        "name another folder",
-    ]);
+    ended.in_one_line(&["'carrier-day'", "contains 'notes.txt'", "name another folder"]);
     assert_eq!(fs::read_to_string(notes).ok().as_deref(), Some("mine"));
-    assert_eq!(
-        fs::read_dir(place.path("out")).map(Iterator::count).ok(),
-        Some(1)
-    );
+    assert_eq!(fs::read_dir(place.path("out")).map(Iterator::count).ok(), Some(1));
     let file = place.put("file", "mine");
     let ended = place.query_into("carrier-day", &january, &file, &[]);
     ended.in_one_line(&[text(&file), "is a file and the sink writes a folder"]);
@@ -411,10 +367,7 @@ fn a_job_that_can_never_succeed_says_why_and_ends() {
             line.starts_with(reason) && line.contains("column 'departed_at' not found"),
             "{line}"
         );
-        assert!(
-            line.contains("; not restarted: this failure came 3 times"),
-            "{line}"
-        );
+        assert!(line.contains("; not restarted: this failure came 3 times"), "{line}");
     }
 }
 
@@ -440,19 +393,14 @@ fn the_log_is_chosen_by_rust_log() {
         command.arg("--input").arg(&input);
         // No run may delete the output of another one.
         command.arg("--output").arg(place.path(chosen));
-        command
-            .arg("--checkpoint-dir")
-            .arg(place.path("checkpoints"));
+        command.arg("--checkpoint-dir").arg(place.path("checkpoints"));
         let ended = run_command(command.env("RUST_LOG", chosen));
         assert_eq!(ended.code, Some(0), "{ended:#?}");
         ended.stderr
     };
     assert_eq!(run("warn"), "");
     let said = run("tidegate=loud");
-    assert!(
-        said.starts_with("warning: could not read RUST_LOG 'tidegate=loud'"),
-        "{said}"
-    );
+    assert!(said.starts_with("warning: could not read RUST_LOG 'tidegate=loud'"), "{said}");
     assert_eq!(said.lines().count(), 1, "{said}");
     assert!(run("trace").lines().count() > 1);
 }

@@ -15,10 +15,7 @@ const CASES: &str = "integration-tests/tests/programs/compile_errors";
 /// The folder of compiled dependencies, beside this program's.
 fn target() -> PathBuf {
     let test = std::env::current_exe().expect("Linux knows it");
-    let folder = test
-        .ancestors()
-        .nth(3)
-        .expect("tests are in target/PROFILE/deps");
+    let folder = test.ancestors().nth(3).expect("tests are in target/PROFILE/deps");
     folder.join("compile-errors")
 }
 
@@ -46,9 +43,7 @@ fn first_errors(output: &str) -> BTreeMap<String, String> {
         if message["message"]["level"] == "error" {
             let text = |value: &Value| value.as_str().unwrap_or_default().to_owned();
             let program = text(&message["target"]["name"]);
-            errors
-                .entry(program)
-                .or_insert_with(|| text(&message["message"]["message"]));
+            errors.entry(program).or_insert_with(|| text(&message["message"]["message"]));
         }
     }
     errors
@@ -59,9 +54,8 @@ fn the_first_line_says_what_to_do() {
     let root = root();
     let folder = tempfile::tempdir().expect("a folder");
     let files = fs::read_dir(root.join(CASES)).expect("the cases").flatten();
-    let mut cases: Vec<String> = files
-        .filter_map(|file| Some(file.path().file_stem()?.to_str()?.to_owned()))
-        .collect();
+    let mut cases: Vec<String> =
+        files.filter_map(|file| Some(file.path().file_stem()?.to_str()?.to_owned())).collect();
     cases.sort();
     let manifest = manifest(root.to_str().expect("a path that is text"), &cases);
     fs::write(folder.path().join("Cargo.toml"), manifest).expect("there is room");

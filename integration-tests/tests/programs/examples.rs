@@ -54,11 +54,8 @@ fn wordcount_counts_as_a_plain_loop_does() {
     let mut most: Vec<(u64, &str)> = counts.iter().map(|(w, n)| (*n, w.as_str())).collect();
     most.sort_by(|a, b| b.0.cmp(&a.0).then(a.1.cmp(b.1)));
     let total: u64 = counts.values().sum();
-    let summary = format!(
-        "{total} words, {} different, in {} lines, ",
-        counts.len(),
-        text.lines().count()
-    );
+    let summary =
+        format!("{total} words, {} different, in {} lines, ", counts.len(), text.lines().count());
     for parallelism in ["1", "2"] {
         let printed = printed("wordcount", parallelism, &["--top", "5"]);
         let lines: Vec<&str> = printed.lines().collect();
@@ -121,11 +118,7 @@ fn tides_turn_about_every_six_hours_and_gulls_are_put_aside() {
     for harbour in ["Dover", "Brest", "Cuxhaven"] {
         for kind in ["high water", "low water"] {
             let of = |line: &&str| line.contains(harbour) && line.contains(kind);
-            assert_eq!(
-                one.lines().filter(of).count(),
-                2,
-                "{harbour}, {kind}:\n{one}"
-            );
+            assert_eq!(one.lines().filter(of).count(), 2, "{harbour}, {kind}:\n{one}");
         }
     }
     assert_eq!(one.matches("A gull?").count(), 4, "{one}");
@@ -144,10 +137,7 @@ fn plans_are_a_picture_or_json_alone_and_nothing_runs() {
             let operators = vertices.iter().filter_map(|v| v["operators"].as_array());
             for operator in operators.flatten() {
                 let shown = operator["name"].as_str().expect("a name");
-                assert!(
-                    picture.contains(shown),
-                    "{name}: {shown} is not in {picture}"
-                );
+                assert!(picture.contains(shown), "{name}: {shown} is not in {picture}");
             }
             let widest = vertices.iter().filter_map(|v| v["parallelism"].as_u64());
             assert_eq!(widest.max(), Some(parallelism), "{name}: {plan}");
@@ -183,11 +173,7 @@ fn a_reader_that_has_gone_ends_no_program_with_a_panic() {
 fn a_panic_of_user_code_is_one_line_and_exit_code_1() {
     for parallelism in ["1", "2"] {
         let ended = run("panics", ["--parallelism", parallelism]);
-        assert_eq!(
-            (ended.code, ended.stdout.as_str()),
-            (Some(1), ""),
-            "{ended:#?}"
-        );
+        assert_eq!((ended.code, ended.stdout.as_str()), (Some(1), ""), "{ended:#?}");
         assert_eq!(ended.stderr.lines().count(), 1, "{ended:#?}");
         for part in [
             "Error: job 'panics' failed: operator 'picky': ",

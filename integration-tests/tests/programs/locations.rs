@@ -8,17 +8,10 @@ use std::process::Command;
 /// Runs a short job in a folder. Its input is the file `numbers`, unless the options name another.
 fn run_in(folder: &Path, options: &str) -> Ended {
     fs::write(folder.join("numbers"), "0\n1\n").expect("there is room for files");
-    let defaults = [
-        ("--from", "file=numbers"),
-        ("--to", "files=out"),
-        ("--state-dir", "state"),
-    ];
+    let defaults = [("--from", "file=numbers"), ("--to", "files=out"), ("--state-dir", "state")];
 
     let mut command = Command::new(example("visits"));
-    for (option, value) in defaults
-        .into_iter()
-        .filter(|(option, _)| !options.contains(option))
-    {
+    for (option, value) in defaults.into_iter().filter(|(option, _)| !options.contains(option)) {
         command.args([option, value]);
     }
     run_command(command.args(options.split(' ')).current_dir(folder))
@@ -26,10 +19,7 @@ fn run_in(folder: &Path, options: &str) -> Ended {
 
 fn assert_no_folder_of_a_scheme(folder: &Path) {
     for entry in fs::read_dir(folder).expect("it exists").flatten() {
-        assert!(
-            !entry.file_name().to_string_lossy().ends_with(':'),
-            "{entry:?}"
-        );
+        assert!(!entry.file_name().to_string_lossy().ends_with(':'), "{entry:?}");
     }
 }
 
@@ -72,28 +62,18 @@ fn a_file_url_is_its_path() {
 #[test]
 fn checkpoints_that_an_earlier_version_has_put_into_the_folder_of_a_url_are_named() {
     let folder = tempfile::tempdir().unwrap();
-    for url in [
-        "hdfs://bucket".to_owned(),
-        format!("file://{}/saved", folder.path().display()),
-    ] {
+    for url in ["hdfs://bucket".to_owned(), format!("file://{}/saved", folder.path().display())] {
         let _ = fs::remove_dir_all(folder.path().join("out"));
         let earlier = run_in(folder.path(), &format!("--checkpoint-dir ./{url}"));
         assert_eq!(earlier.code, Some(0), "{earlier:#?}");
 
-        let refused = run_in(
-            folder.path(),
-            &format!("--checkpoint-dir {url} --restore latest"),
-        );
-        let (_, advice) = refused
-            .stderr
-            .split_once("resume with --restore ")
-            .expect(&refused.stderr);
+        let refused = run_in(folder.path(), &format!("--checkpoint-dir {url} --restore latest"));
+        let (_, advice) =
+            refused.stderr.split_once("resume with --restore ").expect(&refused.stderr);
         let (path, _) = advice.split_once(',').unwrap();
 
-        let resumed = run_in(
-            folder.path(),
-            &format!("--checkpoint-dir {} --restore {path}", &url[..4]),
-        );
+        let resumed =
+            run_in(folder.path(), &format!("--checkpoint-dir {} --restore {path}", &url[..4]));
         assert_eq!(resumed.code, Some(0), "{resumed:#?}");
     }
 }

@@ -17,9 +17,7 @@ fn queries() -> Vec<String> {
 
 /// The number of results and their digest.
 fn digest(query: &str, mode: &str, more: &[&str]) -> (u64, String) {
-    let arguments = [
-        "--query", query, "--mode", mode, "--events", EVENTS, "--json",
-    ];
+    let arguments = ["--query", query, "--mode", mode, "--events", EVENTS, "--json"];
     let printed = run("nexmark", arguments.iter().chain(more)).well();
     let report: Value = serde_json::from_str(&printed).expect("a line of JSON");
     assert_eq!(report["events"], 60_000, "{report}");
@@ -52,17 +50,8 @@ fn lean_events_are_answered_as_by_bare_loops() {
 
 #[test]
 fn a_line_of_json_holds_all_that_was_measured() {
-    let arguments = [
-        "--query",
-        "q5",
-        "--mode",
-        "full",
-        "--events",
-        EVENTS,
-        "--parallelism",
-        "2",
-        "--json",
-    ];
+    let arguments =
+        ["--query", "q5", "--mode", "full", "--events", EVENTS, "--parallelism", "2", "--json"];
     let printed = run("nexmark", arguments).well();
     assert_eq!(printed.lines().count(), 1, "{printed}");
     let report: Value = serde_json::from_str(&printed).expect("a line of JSON");
@@ -93,27 +82,20 @@ fn rows(folder: &Path, name: &str, header: &str) -> Vec<String> {
 fn events_and_answers_are_written_as_csv() {
     let folder = tempfile::tempdir().expect("a folder");
     let path = folder.path().to_string_lossy().into_owned();
-    let arguments = [
-        "--query", "q1", "--mode", "lean", "--events", "5_000", "--json", "--csv", &path,
-    ];
+    let arguments =
+        ["--query", "q1", "--mode", "lean", "--events", "5_000", "--json", "--csv", &path];
     let printed = run("nexmark", arguments).well();
     let report: Value = serde_json::from_str(&printed).expect("a line of JSON");
     let bid = "auction,bidder,price,date_time";
     let auction = "id,seller,category,reserve,date_time,expires";
     // Of 50 events one is a person, three are auctions, and 46 bids.
-    assert_eq!(
-        rows(folder.path(), "persons.csv", "id,city,state,date_time").len(),
-        100
-    );
+    assert_eq!(rows(folder.path(), "persons.csv", "id,city,state,date_time").len(), 100);
     assert_eq!(rows(folder.path(), "auctions.csv", auction).len(), 300);
     let bids = rows(folder.path(), "bids.csv", bid);
     assert_eq!(bids.len(), 4_600);
     // q1 answers with each bid.
     let results = rows(folder.path(), "results.csv", bid);
-    assert_eq!(
-        (results.len(), report["results"].as_u64()),
-        (4_600, Some(4_600))
-    );
+    assert_eq!((results.len(), report["results"].as_u64()), (4_600, Some(4_600)));
     // With its price in another currency: 0.908 of it.
     let mut priced: Vec<String> = bids.iter().map(|bid| in_euros(bid)).collect();
     let mut got = results;
@@ -124,10 +106,7 @@ fn events_and_answers_are_written_as_csv() {
 
 /// A row of a bid with its price times 0.908, in whole units.
 fn in_euros(bid: &str) -> String {
-    let cells: Vec<u64> = bid
-        .split(',')
-        .map(|cell| cell.parse().expect("a number"))
-        .collect();
+    let cells: Vec<u64> = bid.split(',').map(|cell| cell.parse().expect("a number")).collect();
     let [auction, bidder, price, at] = cells[..] else {
         panic!("{bid} has other columns");
     };

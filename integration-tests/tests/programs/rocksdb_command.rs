@@ -30,11 +30,9 @@ fn create(folder: &Path, features: &str) {
         root.display()
     );
     fs::create_dir_all(folder.join("src")).expect("there is room");
-    for (file, text) in [
-        ("Cargo.toml", manifest.as_str()),
-        ("build.rs", BUILD),
-        ("src/main.rs", MAIN),
-    ] {
+    for (file, text) in
+        [("Cargo.toml", manifest.as_str()), ("build.rs", BUILD), ("src/main.rs", MAIN)]
+    {
         fs::write(folder.join(file), text).expect("there is room");
     }
     // The versions that the checkout was built with, which are there already.

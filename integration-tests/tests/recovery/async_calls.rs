@@ -66,9 +66,8 @@ fn run(folder: &Path) {
     let env = environment(folder);
     let refused = SideOutput::new("refused");
     let numbers = env.source("numbers", Generator::new(RECORDS, |n| n));
-    let (answers, refused) = numbers
-        .async_map_with(settings().dead_letters(&refused), ask)
-        .side_output(&refused);
+    let (answers, refused) =
+        numbers.async_map_with(settings().dead_letters(&refused), ask).side_output(&refused);
     let answers = answers.map(|n| n.to_string());
     answers.sink("answers", FileSink::lines(folder.join("answers")));
     refused
@@ -86,9 +85,8 @@ fn start_with_letters(folder: &Path) -> RunningJob {
         async move { if mended { Ok(n) } else { ask(n).await } }
     };
     let numbers = env.source("numbers", Generator::new(RECORDS, |n| n));
-    let answers = DeadLetterFolder::new(folder.join("letters")).wrap(numbers, |numbers, dead| {
-        numbers.async_map_with(settings().dead_letters(dead), ask)
-    });
+    let answers = DeadLetterFolder::new(folder.join("letters"))
+        .wrap(numbers, |numbers, dead| numbers.async_map_with(settings().dead_letters(dead), ask));
     let answers = answers.map(|n| n.to_string());
     answers.sink("answers", FileSink::lines(folder.join("answers")));
     env.start("asking").expect("it starts")
@@ -125,10 +123,8 @@ fn lines(folder: &Path) -> Vec<(u64, String)> {
     let text = files.map(|file| fs::read_to_string(file.path()).expect("text"));
     let text = text.collect::<Vec<_>>().concat();
     let number = |line: &str| line.split(' ').next().and_then(|n| n.parse().ok());
-    let mut lines: Vec<_> = text
-        .lines()
-        .map(|line| (number(line).expect("a number"), line.to_owned()))
-        .collect();
+    let mut lines: Vec<_> =
+        text.lines().map(|line| (number(line).expect("a number"), line.to_owned())).collect();
     lines.sort_unstable();
     lines
 }
@@ -145,11 +141,7 @@ fn each_record_has_one_answer_or_one_dead_letter_through_kills() {
         let refused = lines(&folder.path().join("refused"));
         let answers = lines(&folder.path().join("answers"));
         let of = |refused: bool| (0..RECORDS).filter(move |n| (n % 100 == 13) == refused);
-        assert!(
-            answers.iter().map(|(n, _)| *n).eq(of(false)),
-            "seed {}: answers",
-            dice.seed
-        );
+        assert!(answers.iter().map(|(n, _)| *n).eq(of(false)), "seed {}: answers", dice.seed);
         let letters = of(true).map(|n| format!("{n} 2"));
         assert!(
             refused.iter().map(|(_, line)| line.clone()).eq(letters),
@@ -181,10 +173,7 @@ fn marked_letters_get_their_answer_once_through_kills() {
 
     // The service refuses them once more, and each becomes a new letter.
     let marked = dead_letters("retry", folder, &["--all"]);
-    assert!(
-        marked.starts_with(&format!("marked {refused} ")),
-        "{marked}"
-    );
+    assert!(marked.starts_with(&format!("marked {refused} ")), "{marked}");
     run_to_the_end(victim, folder, 3, &mut dice);
     let waits = dead_letters("list", folder, &["--last", "0"]);
     assert_eq!(waits.matches(" waits ").count(), refused, "{waits}");
@@ -219,9 +208,7 @@ fn marked_letters_come_back_while_the_job_runs() {
     };
     let numbers = Generator::unbounded(|n| n);
     DeadLetterFolder::new(folder.join("letters"))
-        .wrap(env.source("numbers", numbers), |numbers, dead| {
-            numbers.map_or_dead_letter(dead, ask)
-        })
+        .wrap(env.source("numbers", numbers), |numbers, dead| numbers.map_or_dead_letter(dead, ask))
         .filter(|n| *n == 7)
         .sink("answers", answers.clone());
     let job = env.start("asking").expect("it starts");
@@ -250,9 +237,7 @@ fn binary_records_come_back_unchanged() {
     };
     let records = env.source("records", Generator::unbounded(record));
     DeadLetterFolder::new(folder.join("letters"))
-        .wrap(records, |records, dead| {
-            records.map_or_dead_letter(dead, ask)
-        })
+        .wrap(records, |records, dead| records.map_or_dead_letter(dead, ask))
         .filter(move |bytes| *bytes == record(7))
         .sink("answers", answers.clone());
     let job = env.start("asking").expect("it starts");
@@ -269,17 +254,10 @@ fn binary_records_come_back_unchanged() {
 fn letters_of_kafka_records_have_all_their_bytes() {
     let cluster = MockCluster::new(1).expect("librdkafka has one");
     let servers = cluster.bootstrap_servers();
-    cluster
-        .create_topic("binary", 1, 1)
-        .expect("the name is free");
+    cluster.create_topic("binary", 1, 1).expect("the name is free");
     let topic = Topic::existing(&servers, "binary");
-    let headers = OwnedHeaders::new().insert(Header {
-        key: "trace",
-        value: Some(&b"\x80"[..]),
-    });
-    let record = BaseRecord::to("binary")
-        .partition(0)
-        .payload(&b"\0\0\xff"[..]);
+    let headers = OwnedHeaders::new().insert(Header { key: "trace", value: Some(&b"\x80"[..]) });
+    let record = BaseRecord::to("binary").partition(0).payload(&b"\0\0\xff"[..]);
     topic.send(record.key("ann").headers(headers));
     topic.flush();
     let folder = tempfile::tempdir().expect("a folder");
@@ -292,10 +270,7 @@ fn letters_of_kafka_records_have_all_their_bytes() {
     assert_eq!(output.expect("it runs").result.dead_letters(), 1);
     let listed = dead_letters("list", folder.path(), &["--json"]);
     let letter: serde_json::Value = serde_json::from_str(&listed).expect("JSON");
-    assert_eq!(
-        (&letter["raw_base64"], &letter["key"]),
-        (&json!("AAD/"), &json!("ann"))
-    );
+    assert_eq!((&letter["raw_base64"], &letter["key"]), (&json!("AAD/"), &json!("ann")));
     assert_eq!(letter["headers"][0]["value_base64"], "gA==");
     let id = letter["id"].as_str().expect("an id");
     let shown = dead_letters("show", folder.path(), &[id]);

@@ -72,10 +72,8 @@ fn run(job: &str, regions: &[(&'static str, Option<u64>)], log: &Log) -> Vec<Str
     let interval = Duration::from_millis(20);
     env.settings_mut().checkpoints = Some(CheckpointSettings::every(interval));
     let mut checkpointing = Checkpointing::new(Arc::new(LocalStorage::new(folder.path())));
-    checkpointing.restart = RestartStrategy::FixedDelay {
-        attempts: 1,
-        delay: Duration::from_millis(1),
-    };
+    checkpointing.restart =
+        RestartStrategy::FixedDelay { attempts: 1, delay: Duration::from_millis(1) };
     env.run_settings_mut().checkpointing = Some(checkpointing);
     for (name, fails_at) in regions {
         add_region(&env, name, *fails_at);
@@ -88,18 +86,14 @@ fn run(job: &str, regions: &[(&'static str, Option<u64>)], log: &Log) -> Vec<Str
         .into_iter()
         .partition(|message| message.field("message").starts_with("checkpoint "));
     for change in ["checkpoint triggered", "checkpoint completed"] {
-        let mut of_this_change = about_checkpoints
-            .iter()
-            .filter(|message| message.field("message") == change);
+        let mut of_this_change =
+            about_checkpoints.iter().filter(|message| message.field("message") == change);
         let first = of_this_change.next().expect(change);
         assert_eq!(first.field("checkpoint"), "1", "{first:?}");
     }
     let text = |message: &Message| {
-        let restored = if message.field("checkpoint").is_empty() {
-            ""
-        } else {
-            " from a checkpoint"
-        };
+        let restored =
+            if message.field("checkpoint").is_empty() { "" } else { " from a checkpoint" };
         let (text, attempt) = (message.field("message"), message.field("attempt"));
         let text = text.split(':').next().unwrap_or_default();
         format!("{attempt}: {text}{restored}")

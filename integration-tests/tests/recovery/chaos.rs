@@ -35,11 +35,7 @@ struct Victim {
 }
 
 /// The ways in which barriers pass records in flight: each life may have another.
-const PASSING: [&[&str]; 3] = [
-    &[],
-    &["--unaligned"],
-    &["--unaligned", "--aligned-timeout", "5"],
-];
+const PASSING: [&[&str]; 3] = [&[], &["--unaligned"], &["--unaligned", "--aligned-timeout", "5"]];
 
 /// One life of a process.
 struct Life {
@@ -86,9 +82,7 @@ fn rows(folder: &Path) -> Vec<String> {
     for file in files(folder) {
         assert!(!hidden(&file), "{} is left over", file.display());
         let text = fs::read_to_string(&file).expect("a part is text");
-        let lines = text
-            .lines()
-            .filter(|line| !line.starts_with("session_start,"));
+        let lines = text.lines().filter(|line| !line.starts_with("session_start,"));
         rows.extend(lines.map(str::to_owned));
     }
     rows.sort_unstable();
@@ -107,9 +101,7 @@ fn hidden(path: &Path) -> bool {
 
 /// The newest complete checkpoint of a job, for the log.
 fn newest_checkpoint(folder: &Path) -> u64 {
-    let complete = files(folder)
-        .into_iter()
-        .filter(|f| f.join("_metadata").is_file());
+    let complete = files(folder).into_iter().filter(|f| f.join("_metadata").is_file());
     let number = |f: PathBuf| f.file_name()?.to_str()?.strip_prefix("chk-")?.parse().ok();
     complete.filter_map(number).max().unwrap_or(0)
 }
@@ -122,13 +114,8 @@ impl Victim {
         let answer = answer.expect("the answer is bundled");
         let mut expected: Vec<_> = answer.lines().skip(1).map(str::to_owned).collect();
         expected.sort_unstable();
-        let words = [
-            "--query",
-            "tailnum-sessions",
-            "--input",
-            &input.to_string_lossy(),
-        ]
-        .map(str::to_owned);
+        let words =
+            ["--query", "tailnum-sessions", "--input", &input.to_string_lossy()].map(str::to_owned);
         Victim {
             name: "flights sessions",
             program: "flights",
@@ -171,12 +158,7 @@ impl Victim {
         let mut command = Command::new(example(self.program));
         command
             .args(&self.arguments)
-            .args([
-                "--output",
-                &path("out"),
-                "--checkpoint-dir",
-                &path("checkpoints"),
-            ])
+            .args(["--output", &path("out"), "--checkpoint-dir", &path("checkpoints")])
             .args(["--checkpoint-interval", "100", "--restore", "latest"])
             .args(["--parallelism", &parallelism.to_string()])
             // With so little memory, all state is in RocksDB.
@@ -186,12 +168,7 @@ impl Victim {
             .env("TIDEGATE_CHECK_GRAMMAR", "1");
         if let Some(workers) = workers() {
             // Workers that die at a failpoint do so again in the next attempt.
-            command.args([
-                "--workers",
-                &workers.to_string(),
-                "--restart",
-                "fixed:1000:10",
-            ]);
+            command.args(["--workers", &workers.to_string(), "--restart", "fixed:1000:10"]);
         }
         if let Some(point) = &life.point {
             command.env("FAILPOINTS", point);
@@ -200,11 +177,7 @@ impl Victim {
             command.args(["--source-rate", &self.rate.to_string()]);
         }
         let log = File::create(folder.join("stderr")).expect("the log can be written");
-        let spawned = command
-            .stdin(Stdio::null())
-            .stdout(Stdio::null())
-            .stderr(log)
-            .spawn();
+        let spawned = command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(log).spawn();
         spawned.expect("the example can be started")
     }
 
@@ -246,10 +219,7 @@ impl Victim {
             assert!(!last, "{name}: it does not come to its end");
             killed += 1;
             let itself = lived < next.until;
-            assert!(
-                !itself || next.point.is_some(),
-                "{name}, life {life}: it died by itself"
-            );
+            assert!(!itself || next.point.is_some(), "{name}, life {life}: it died by itself");
             let place = match &next.point {
                 Some(point) if itself => format!(" at {point}"),
                 _ => String::new(),
@@ -268,10 +238,7 @@ impl Victim {
 
     fn check(&self, output: &Path) {
         let got = rows(output);
-        let differs = got
-            .iter()
-            .zip(&self.expected)
-            .find(|(got, want)| got != want);
+        let differs = got.iter().zip(&self.expected).find(|(got, want)| got != want);
         assert!(
             got == self.expected,
             "{}: {} rows, and {} without kills; the first pair that differs: {differs:?}",
@@ -324,8 +291,7 @@ fn the_output_is_that_of_a_run_without_kills() {
         for (place, victim) in victims.iter().enumerate() {
             let left = kills.saturating_sub(killed);
             let share =
-                left.min((kills / 5).max(2))
-                    .min(if place == 0 { left.div_ceil(2) } else { left });
+                left.min((kills / 5).max(2)).min(if place == 0 { left.div_ceil(2) } else { left });
             killed += victim.round(share, &mut dice, &mut |line| println!("{line}"));
             rounds += 1;
         }

@@ -27,9 +27,7 @@ fn complete(folder: &Path) -> Vec<u64> {
     let entries = std::fs::read_dir(folder).into_iter().flatten().flatten();
     let whole = entries.filter(|entry| entry.path().join("_metadata").is_file());
     let number = |name: &str| name.strip_prefix("chk-")?.parse().ok();
-    let mut all: Vec<u64> = whole
-        .filter_map(|entry| number(entry.file_name().to_str()?))
-        .collect();
+    let mut all: Vec<u64> = whole.filter_map(|entry| number(entry.file_name().to_str()?)).collect();
     all.sort_unstable();
     all
 }
@@ -37,10 +35,7 @@ fn complete(folder: &Path) -> Vec<u64> {
 fn is_told(job: RunningJob) {
     until("the older one stops", || job.ended());
     let error = job.wait().expect_err("it stops").to_string();
-    assert!(
-        error.contains("another run of this job has begun"),
-        "{error}"
-    );
+    assert!(error.contains("another run of this job has begun"), "{error}");
 }
 
 #[test]
@@ -52,10 +47,7 @@ fn the_older_run_stops_and_what_it_still_publishes_is_older_than_all_of_the_newe
     let new = start(folder);
     is_told(old);
     // Now one that hangs between its last look and the publication.
-    let (held, release) = (
-        Arc::new(AtomicU32::new(0)),
-        Arc::new(AtomicBool::new(false)),
-    );
+    let (held, release) = (Arc::new(AtomicU32::new(0)), Arc::new(AtomicBool::new(false)));
     let scenario = fail::FailScenario::setup();
     let (first, go) = (held.clone(), release.clone());
     let hold = move || {
@@ -69,9 +61,7 @@ fn the_older_run_stops_and_what_it_still_publishes_is_older_than_all_of_the_newe
     until("it hangs", || held.load(SeqCst) > 0);
     let before = complete(folder);
     let newest = start(folder);
-    until("the newest goes on", || {
-        complete(folder).last() > before.last()
-    });
+    until("the newest goes on", || complete(folder).last() > before.last());
     let own = complete(folder).last().copied();
     release.store(true, SeqCst);
     is_told(new);
@@ -82,9 +72,7 @@ fn the_older_run_stops_and_what_it_still_publishes_is_older_than_all_of_the_newe
         "what hung came late and is older: {late:?}, {own:?}"
     );
     let more = all.last().copied();
-    until("the newest is alone", || {
-        complete(folder).last().copied() > more
-    });
+    until("the newest is alone", || complete(folder).last().copied() > more);
     newest.cancel();
     let _ = newest.wait();
     scenario.teardown();

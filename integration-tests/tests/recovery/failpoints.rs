@@ -92,10 +92,7 @@ fn run(folder: &Path, parallelism: u32, stops: bool, spills: bool) {
         .window(Tumbling::event_time(Duration::from_millis(100)))
         .count()
         .map(|w| format!("{} {} {}", w.key, w.window.start.0, w.value))
-        .sink(
-            "parts",
-            FileSink::lines(folder.join("parts")).roll_records(30),
-        );
+        .sink("parts", FileSink::lines(folder.join("parts")).roll_records(30));
     // Each total depends on all records of its key, in any order.
     all.key_by(|n| n % TOTALS)
         .fold((0u64, 0u64), |(count, sum), _, n| {
@@ -108,8 +105,7 @@ fn run(folder: &Path, parallelism: u32, stops: bool, spills: bool) {
         .parallelism(1);
     let lines = FileSource::json_lines::<u64>(folder.join("lines"));
     let lines = lines.on_error(DeadLetters::file(folder.join("letters")));
-    env.source("lines", Rationed(lines, 2 * RATION))
-        .sink("nothing", BlackHole);
+    env.source("lines", Rationed(lines, 2 * RATION)).sink("nothing", BlackHole);
     let job = env.start("victim").expect("it starts");
     if stops {
         while !job.ended() && job.savepoint(SavepointKind::Stop, None).is_err() {
@@ -168,11 +164,7 @@ fn output(folder: &Path, what: &str) -> Vec<String> {
     let mut files: Vec<PathBuf> = parts.map(|entry| entry.path()).collect();
     files.push(folder.join("one.txt"));
     let beside = fs::read_dir(folder).expect("a folder").flatten();
-    for path in files
-        .iter()
-        .cloned()
-        .chain(beside.map(|entry| entry.path()))
-    {
+    for path in files.iter().cloned().chain(beside.map(|entry| entry.path())) {
         let name = path.file_name().unwrap_or_default().to_string_lossy();
         assert!(!name.starts_with('.'), "{what}: {name} is left over");
     }
@@ -197,10 +189,7 @@ fn assert_letters(folder: &Path, what: &str) {
 fn assert_clean(folder: &Path, what: &str) {
     let storage = storage(folder);
     let registry = StorageRegistry::new(Arc::new(storage.clone()));
-    let retention = Retention {
-        orphan_age: Duration::ZERO,
-        ..Retention::default()
-    };
+    let retention = Retention { orphan_age: Duration::ZERO, ..Retention::default() };
     let later = Clock::System.now() + Duration::from_secs(1);
     delete_orphans(&storage, &registry, &retention, later, false).expect("sweeps");
     let left = storage.list("").expect("lists");
@@ -282,9 +271,7 @@ fn a_process_that_dies_at_any_point_changes_nothing() {
     let local = failpoints::local().into_iter();
     let local = local.filter(|point| !point.ends_with("_enter"));
     let memory = local.map(|point| (point, false));
-    let spilling = failpoints::spilling()
-        .into_iter()
-        .map(|point| (point, true));
+    let spilling = failpoints::spilling().into_iter().map(|point| (point, true));
     let points: Vec<_> = memory.chain(spilling).collect();
     assert!(points.len() > 60, "there are failpoints: {}", points.len());
     let of_rocksdb = points.iter().filter(|(_, spills)| *spills).count();

@@ -44,9 +44,7 @@ fn nowhere(records: DataStream<Record>) {
 
 fn tumbling(records: DataStream<Record>, other: DataStream<Record>) -> DataStream<String> {
     nowhere(other);
-    let windows = records
-        .key_by(|r| r.0)
-        .window(Tumbling::event_time(ms(30_000)));
+    let windows = records.key_by(|r| r.0).window(Tumbling::event_time(ms(30_000)));
     windows.count().map(|w| format!("{w:?}")).boxed()
 }
 
@@ -54,32 +52,22 @@ fn sliding(records: DataStream<Record>, other: DataStream<Record>) -> DataStream
     nowhere(other);
     let spec = Sliding::event_time(ms(24_000), ms(8_000));
     let windows = records.key_by(|r| r.0).window(spec);
-    let summed = windows
-        .allowed_lateness(ms(5))
-        .aggregate(sum(|r: &Record| r.1 as i64));
+    let summed = windows.allowed_lateness(ms(5)).aggregate(sum(|r: &Record| r.1 as i64));
     summed.map(|w| format!("{w:?}")).boxed()
 }
 
 fn sessions(records: DataStream<Record>, other: DataStream<Record>) -> DataStream<String> {
     nowhere(other);
-    let windows = records
-        .key_by(|r| r.0)
-        .window(Session::event_time(ms(9_000)));
+    let windows = records.key_by(|r| r.0).window(Session::event_time(ms(9_000)));
     windows.count().map(|w| format!("{w:?}")).boxed()
 }
 
 fn triggered(records: DataStream<Record>, other: DataStream<Record>) -> DataStream<String> {
     nowhere(other);
-    let windows = records
-        .key_by(|r| r.0)
-        .window(Tumbling::event_time(ms(30_000)));
+    let windows = records.key_by(|r| r.0).window(Tumbling::event_time(ms(30_000)));
     // How much a window holds on the way depends on when the watermark came.
     let at_end = EventTimeTrigger::new();
-    windows
-        .trigger(at_end)
-        .count()
-        .map(|w| format!("{w:?}"))
-        .boxed()
+    windows.trigger(at_end).count().map(|w| format!("{w:?}")).boxed()
 }
 
 fn joined(first: DataStream<Record>, second: DataStream<Record>) -> DataStream<String> {
@@ -91,8 +79,7 @@ fn joined(first: DataStream<Record>, second: DataStream<Record>) -> DataStream<S
 fn near(first: DataStream<Record>, second: DataStream<Record>) -> DataStream<String> {
     let met = first.key_by(|r| r.0).interval_join(second.key_by(|r| r.0));
     let near = met.between(ms(0), ms(9_000));
-    near.map(|a: &Record, b: &Record| format!("{a:?} {b:?}"))
-        .boxed()
+    near.map(|a: &Record, b: &Record| format!("{a:?} {b:?}")).boxed()
 }
 
 /// Counts a key's records in state, and reports some time after each record.
@@ -157,17 +144,11 @@ fn run(kind: Kind, state: StateBackend, parallelism: u32, panics: u32) -> (BTree
         ..CheckpointSettings::every(ms(20))
     });
     let mut checkpointing = Checkpointing::new(Arc::new(LocalStorage::new(folder.path())));
-    checkpointing.restart = RestartStrategy::FixedDelay {
-        attempts: 100,
-        delay: ms(1),
-    };
+    checkpointing.restart = RestartStrategy::FixedDelay { attempts: 100, delay: ms(1) };
     env.run_settings_mut().checkpointing = Some(checkpointing);
     // Long enough for a process that grows to be looked at.
     let slowly = matches!(env.settings_mut().state, StateBackend::Auto(_));
-    let (seen, left) = (
-        Arc::new(AtomicU64::new(0)),
-        Arc::new(AtomicU32::new(panics)),
-    );
+    let (seen, left) = (Arc::new(AtomicU64::new(0)), Arc::new(AtomicU32::new(panics)));
     let source = |name: &str| {
         let strategy = WatermarkStrategy::bounded_out_of_orderness(ms(10));
         let strategy = strategy.timestamps(|r: &Record| (r.1 ^ 5) as i64);
@@ -215,18 +196,11 @@ fn check(kind: Kind) {
         let backend = match moves {
             false => StateBackend::RocksDb(rocksdb),
             // The first look is at a process that is too large.
-            true => StateBackend::Auto(AutoState {
-                moves_at: Some(1),
-                required: true,
-                rocksdb,
-            }),
+            true => StateBackend::Auto(AutoState { moves_at: Some(1), required: true, rocksdb }),
         };
         let (got, most) = run(kind, backend, parallelism, 2);
         let times = most * ENTRY_BYTES / TABLE_MEMORY;
-        assert!(
-            times >= 10,
-            "moves: {moves}, {most} entries are {times} times the memory"
-        );
+        assert!(times >= 10, "moves: {moves}, {most} entries are {times} times the memory");
         let missing: Vec<_> = expected.difference(&got).take(3).collect();
         let wrong: Vec<_> = got.difference(&expected).take(3).collect();
         assert!(

@@ -28,10 +28,8 @@ fn env(way: &Way) -> StreamEnv {
     });
     let storage = Arc::new(LocalStorage::new(way.path("checkpoints")));
     let mut checkpointing = Checkpointing::new(storage);
-    checkpointing.restart = RestartStrategy::FixedDelay {
-        attempts: 100,
-        delay: Duration::from_millis(1),
-    };
+    checkpointing.restart =
+        RestartStrategy::FixedDelay { attempts: 100, delay: Duration::from_millis(1) };
     env.run_settings_mut().checkpointing = Some(checkpointing);
     env
 }
@@ -96,11 +94,7 @@ fn a_part_that_fails_restarts_while_the_other_goes_on() {
         job.wait().expect("it ends well");
         assert_counts(&orders);
         assert_counts(&payments);
-        assert_eq!(
-            read(way, "payments"),
-            RECORDS as usize,
-            "it never restarted"
-        );
+        assert_eq!(read(way, "payments"), RECORDS as usize, "it never restarted");
         assert!(read(way, "orders") > RECORDS as usize, "it read some again");
         let events = telemetry.journal.events(0);
         let events: Vec<&str> = events.iter().map(|event| &*event.text).collect();

@@ -35,20 +35,13 @@ impl Source for Numbers {
 
     fn open(&self, context: &mut OpenContext<'_>) -> Result<NumbersReader> {
         let shares = match context.restored_splits()? {
-            None => vec![(
-                u64::from(context.subtask()),
-                u64::from(context.parallelism()),
-            )],
+            None => vec![(u64::from(context.subtask()), u64::from(context.parallelism()))],
             Some(splits) => splits
                 .iter()
                 .map(|s| tidegate::engine::checkpoint::codec::decode(s))
                 .collect::<Result<_>>()?,
         };
-        Ok(NumbersReader {
-            shares,
-            count: self.count,
-            last: 0,
-        })
+        Ok(NumbersReader { shares, count: self.count, last: 0 })
     }
 }
 
@@ -69,11 +62,7 @@ impl SourceReader for NumbersReader {
             }
         }
         self.shares.retain(|(next, _)| *next < self.count);
-        Ok(if self.shares.is_empty() {
-            Poll::End
-        } else {
-            Poll::Read(read)
-        })
+        Ok(if self.shares.is_empty() { Poll::End } else { Poll::Read(read) })
     }
 
     fn position(&self) -> String {
@@ -82,9 +71,7 @@ impl SourceReader for NumbersReader {
 
     fn splits(&mut self) -> Result<Vec<Vec<u8>>> {
         let shares = self.shares.iter();
-        shares
-            .map(tidegate::engine::checkpoint::codec::encode)
-            .collect()
+        shares.map(tidegate::engine::checkpoint::codec::encode).collect()
     }
 }
 
@@ -156,8 +143,7 @@ impl TwoPhaseCommit for OutsideWriter {
     fn prepare_commit(&mut self, checkpoint: CheckpointId) -> Result {
         let name = format!("{}-{checkpoint}", self.name).into_bytes();
         let epoch = std::mem::take(&mut self.epoch);
-        self.outside
-            .edit(|all| all.insert(name.clone(), (false, epoch)));
+        self.outside.edit(|all| all.insert(name.clone(), (false, epoch)));
         self.prepared.push_back(name);
         Ok(())
     }
@@ -207,15 +193,10 @@ fn sums_in(
     });
     let storage = Arc::new(LocalStorage::new(folder.path()));
     let mut checkpointing = Checkpointing::new(storage);
-    checkpointing.restart = RestartStrategy::FixedDelay {
-        attempts: 100,
-        delay: Duration::from_millis(1),
-    };
+    checkpointing.restart =
+        RestartStrategy::FixedDelay { attempts: 100, delay: Duration::from_millis(1) };
     env.run_settings_mut().checkpointing = Some(checkpointing);
-    let (seen, left) = (
-        Arc::new(AtomicU64::new(0)),
-        Arc::new(AtomicU32::new(panics)),
-    );
+    let (seen, left) = (Arc::new(AtomicU64::new(0)), Arc::new(AtomicU32::new(panics)));
     let outside = Outside::default();
     env.source("numbers", Numbers { count: COUNT })
         .map(move |n: u64| {

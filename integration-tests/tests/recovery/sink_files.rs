@@ -100,10 +100,7 @@ impl TwoPhaseCommit for FiledWriter {
     ) -> Result<Option<Arc<dyn LocalFiles>>> {
         let files = self.files.iter();
         let files = files.filter(|(name, _)| committables.contains(&name.as_bytes()));
-        Ok(Some(Arc::new(Kept(
-            files.cloned().collect(),
-            stored.clone(),
-        ))))
+        Ok(Some(Arc::new(Kept(files.cloned().collect(), stored.clone()))))
     }
 }
 
@@ -180,11 +177,7 @@ fn numbers(files: &[String]) -> usize {
     let words = files.iter().flat_map(|file| file.split_whitespace());
     let mut all: Vec<u64> = words.map(|word| word.parse().expect("a number")).collect();
     all.sort_unstable();
-    assert!(
-        all.iter().copied().eq(0..all.len() as u64),
-        "{} numbers",
-        all.len()
-    );
+    assert!(all.iter().copied().eq(0..all.len() as u64), "{} numbers", all.len());
     all.len()
 }
 
@@ -208,9 +201,7 @@ fn a_savepoint_holds_them_itself_wherever_it_is_moved() {
     let sink = Filed::default();
     let job = start(&sink, folder.path(), Restore::Nothing);
     checkpoints(folder.path(), 2);
-    let savepoint = job
-        .savepoint(SavepointKind::Savepoint, None)
-        .expect("a savepoint");
+    let savepoint = job.savepoint(SavepointKind::Savepoint, None).expect("a savepoint");
     job.cancel();
     let _ = job.wait();
     let other_folder = tempfile::tempdir().expect("a folder");
@@ -218,10 +209,7 @@ fn a_savepoint_holds_them_itself_wherever_it_is_moved() {
     std::fs::rename(&savepoint, &moved).expect("it is moved");
     drop(folder);
     let (storage, name) = LocalStorage::of_checkpoint(&moved);
-    let target = CheckpointLocation {
-        storage: Arc::new(storage),
-        folder: name,
-    };
+    let target = CheckpointLocation { storage: Arc::new(storage), folder: name };
     let fresh = tempfile::tempdir().expect("a folder");
     let seen = recovered(&sink, fresh.path(), Restore::From(target));
     assert!(numbers(&seen) > 0);

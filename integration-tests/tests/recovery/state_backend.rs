@@ -70,18 +70,15 @@ fn a_folder_that_can_t_be_used_is_told() {
         env
     };
     let out = Collect::new();
-    env.source("numbers", Generator::new(3, |n| n))
-        .sink("out", out.clone());
+    env.source("numbers", Generator::new(3, |n| n)).sink("out", out.clone());
     let error = env.execute("nowhere").expect_err("no such folder");
     assert!(error.to_string().contains("/proc/nowhere"), "{error}");
 }
 
 #[test]
 fn state_that_spills_is_seen_in_metrics_and_observations_and_checkpoints_share_its_files() {
-    let (folder, storage) = (
-        tempfile::tempdir().expect("a folder"),
-        tempfile::tempdir().expect("a folder"),
-    );
+    let (folder, storage) =
+        (tempfile::tempdir().expect("a folder"), tempfile::tempdir().expect("a folder"));
     let mut env = StreamEnv::with_parallelism(2);
     env.settings_mut().state = StateBackend::RocksDb(RocksDbSettings {
         state_dir: folder.path().to_owned(),
@@ -114,10 +111,7 @@ fn state_that_spills_is_seen_in_metrics_and_observations_and_checkpoints_share_i
         }
         std::thread::park_timeout(Duration::from_millis(1));
     };
-    assert!(
-        newest.bytes < 30_011 * 8,
-        "{newest:?}: the entries are in shared files"
-    );
+    assert!(newest.bytes < 30_011 * 8, "{newest:?}: the entries are in shared files");
     let text = telemetry.prometheus();
     for name in [
         "tidegate_state_live_file_bytes{",
@@ -172,9 +166,7 @@ fn containers_share_a_folder_for_state_and_delete_only_what_a_killed_process_lef
         let job = meters(Command::new(&program), "100").spawn();
         let mut new = None;
         until("the job has a database", || {
-            new = databases(state_dir)
-                .into_iter()
-                .find(|d| !others.contains(d));
+            new = databases(state_dir).into_iter().find(|d| !others.contains(d));
             new.is_some()
         });
         (job.expect("starts"), new.expect("it was found"))
@@ -190,11 +182,7 @@ fn containers_share_a_folder_for_state_and_delete_only_what_a_killed_process_lef
 
     let (first, left) = start(&[]);
     kill(first);
-    assert_eq!(
-        databases(state_dir),
-        std::slice::from_ref(&left),
-        "it is left behind"
-    );
+    assert_eq!(databases(state_dir), std::slice::from_ref(&left), "it is left behind");
     let (running, used) = start(&[left]);
     // A folder of version 0.1.0, whose process isn't visible here. RocksDB has locked its database.
     let earlier = state_dir.join("tidegate-4294967295-0000000000000000");

@@ -46,30 +46,20 @@ impl Sink<(u64, u64)> for Shut {
     type Writer = ShutWriter;
 
     fn open(&self, context: &mut OpenContext<'_>) -> Result<ShutWriter> {
-        Ok(ShutWriter {
-            sink: self.clone(),
-            waker: context.waker(),
-            room: ROOM,
-        })
+        Ok(ShutWriter { sink: self.clone(), waker: context.waker(), room: ROOM })
     }
 }
 
 impl SinkWriter<(u64, u64)> for ShutWriter {
     fn write(&mut self, _: Timestamp, (key, count): (u64, u64)) -> Result {
         self.room = self.room.saturating_sub(1);
-        let mut counts = self
-            .sink
-            .counts
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner);
+        let mut counts = self.sink.counts.lock().unwrap_or_else(PoisonError::into_inner);
         let now = self.sink.lives.load(SeqCst);
         let (before, life) = counts.insert(key, (count, now)).unwrap_or((0, now));
         if before + 1 == count || life < now && count <= before {
             return Ok(());
         }
-        Err(Error::user(format_args!(
-            "key {key}: {count} after {before}"
-        )))
+        Err(Error::user(format_args!("key {key}: {count} after {before}")))
     }
 
     fn has_room(&self) -> bool {
@@ -129,11 +119,7 @@ fn until(job: &RunningJob, what: &str, holds: impl Fn(&CheckpointHistory) -> boo
 }
 
 fn unaligned(after: Duration) -> CheckpointSettings {
-    CheckpointSettings {
-        unaligned: true,
-        aligned_timeout: after,
-        ..CheckpointSettings::default()
-    }
+    CheckpointSettings { unaligned: true, aligned_timeout: after, ..CheckpointSettings::default() }
 }
 
 /// Opens the sink and waits for the end: then all of each key have come.
@@ -193,9 +179,7 @@ fn one_that_takes_too_long_in_order_overtakes_then() {
         history.history.iter().find(done).cloned()
     };
     let turned = CheckpointType::UnalignedCheckpoint;
-    until(&job, "one overtakes", |history| {
-        completed(turned, history).is_some()
-    });
+    until(&job, "one overtakes", |history| completed(turned, history).is_some());
     let figures = completed(turned, &history(&job)).expect("it was there");
     assert!(figures.end_to_end_duration >= 200, "{figures:?}");
     sink.open.store(true, SeqCst);

@@ -30,9 +30,8 @@ fn is_alive(process: u32) -> bool {
 
 /// Runs a NEXMark query and returns its answer: the number of rows and their digest.
 fn nexmark(query: &str, workers: &str) -> String {
-    let mut words: Vec<&str> = "--mode lean --events 200000 --parallelism 4 --json --query"
-        .split(' ')
-        .collect();
+    let mut words: Vec<&str> =
+        "--mode lean --events 200000 --parallelism 4 --json --query".split(' ').collect();
     words.push(query);
     words.extend(workers.split_whitespace());
     let printed = run("nexmark", words).well();
@@ -42,9 +41,7 @@ fn nexmark(query: &str, workers: &str) -> String {
 
 #[test]
 fn nexmark_gives_the_same_digests_with_workers() {
-    for query in [
-        "q0", "q3", "q4", "q5", "q8", "q9", "q11", "q18", "q20", "count",
-    ] {
+    for query in ["q0", "q3", "q4", "q5", "q8", "q9", "q11", "q18", "q20", "count"] {
         let expected = nexmark(query, "");
         for workers in ["--workers 1", "--workers 2", "--workers 4"] {
             assert_eq!(nexmark(query, workers), expected, "{query} {workers}");
@@ -145,10 +142,7 @@ fn a_killed_worker_is_replaced_and_the_output_is_that_of_a_run_without_kills() {
         let now = running.workers();
         now.len() == 2 && !now.contains(&workers[1])
     });
-    assert!(
-        running.workers().contains(&workers[0]),
-        "the other lives on"
-    );
+    assert!(running.workers().contains(&workers[0]), "the other lives on");
     let log = running.ends_well();
     let named = format!("(process {}) ended: signal: 9", workers[1]);
     assert!(log.contains(&named), "{log}");
@@ -208,24 +202,14 @@ fn a_job_whose_workers_crash_again_and_again_ends_with_the_signal_and_advice() {
     let folder = tempfile::tempdir().expect("there is room for files");
     let path = |name: &str| folder.path().join(name).to_string_lossy().into_owned();
     let (output, checkpoints) = (path("out"), path("checkpoints"));
-    let common = [
-        "stack",
-        "--output",
-        &output,
-        "--checkpoint-dir",
-        &checkpoints,
-    ];
+    let common = ["stack", "--output", &output, "--checkpoint-dir", &checkpoints];
     let more = "--parallelism 2 --workers 2 --source-rate 1000 --checkpoint-interval 600000";
     let ended = run("misbehaves", common.into_iter().chain(more.split(' ')));
     assert_eq!(ended.code, Some(1), "{ended:#?}");
     let error = ended.stderr.lines().last().unwrap_or_default();
-    for part in [
-        "worker ",
-        "signal: 6 (SIGABRT)",
-        "its last output",
-        "crashed 3 times",
-        "--restart",
-    ] {
+    for part in
+        ["worker ", "signal: 6 (SIGABRT)", "its last output", "crashed 3 times", "--restart"]
+    {
         assert!(error.contains(part), "no {part:?} in {error}");
     }
     let crashes = ended.stderr.matches("has overflowed its stack").count();
@@ -238,9 +222,7 @@ fn no_worker_outlives_its_master() {
     let workers = running.workers();
     running.process.kill().expect("it is alive");
     running.process.wait().expect("it has ended");
-    until("all workers are gone", || {
-        workers.iter().all(|worker| !is_alive(*worker))
-    });
+    until("all workers are gone", || workers.iter().all(|worker| !is_alive(*worker)));
 }
 
 #[test]
@@ -259,15 +241,9 @@ fn without_checkpoints_a_killed_worker_ends_the_job_with_one_line_that_names_it(
     kill_process(pid(workers[0]), Signal::KILL).expect("it is alive");
     let ended = process.wait_with_output().expect("it ends");
     let complaint = String::from_utf8_lossy(&ended.stderr);
-    let errors: Vec<_> = complaint
-        .lines()
-        .filter(|line| line.starts_with("error: "))
-        .collect();
+    let errors: Vec<_> = complaint.lines().filter(|line| line.starts_with("error: ")).collect();
     assert_eq!(ended.status.code(), Some(1), "{complaint}");
-    assert!(
-        errors.len() == 1 && errors[0].contains("signal: 9"),
-        "{complaint}"
-    );
+    assert!(errors.len() == 1 && errors[0].contains("signal: 9"), "{complaint}");
 }
 
 #[test]
@@ -316,11 +292,7 @@ fn only_the_run_s_own_workers_are_let_in() {
     let ports: Vec<u16> = ports.collect();
     assert_eq!(ports.len(), 2, "one for each worker");
     for port in &ports {
-        for garbage in [
-            &[0xff; 64][..],
-            b"GET / HTTP/1.1\r\n\r\n",
-            &[4, 0, 0, 0, 1, 2, 3, 4],
-        ] {
+        for garbage in [&[0xff; 64][..], b"GET / HTTP/1.1\r\n\r\n", &[4, 0, 0, 0, 1, 2, 3, 4]] {
             let mut stream = TcpStream::connect(("127.0.0.1", *port)).expect("it listens");
             stream.set_read_timeout(Some(PATIENCE)).expect("a timeout");
             stream.write_all(garbage).expect("it reads");
@@ -392,18 +364,9 @@ fn a_sink_that_stops_leaves_the_memory_of_workers_flat() {
             most = most.max(resident);
             std::thread::park_timeout(Duration::from_millis(50));
         }
-        assert!(
-            settled > 0 && most < settled + (8 << 20),
-            "{settled}, then {most} bytes"
-        );
+        assert!(settled > 0 && most < settled + (8 << 20), "{settled}, then {most} bytes");
         fs::write(way.path("open"), "").expect("the folder is there");
-        let written = || {
-            job.stats()
-                .snapshot()
-                .iter()
-                .map(|s| s.records_out)
-                .sum::<u64>()
-        };
+        let written = || job.stats().snapshot().iter().map(|s| s.records_out).sum::<u64>();
         let before = written();
         until("records flow again", || written() > before + 100_000);
         job.cancel();
@@ -419,10 +382,8 @@ fn records_flow_again_soon_after_a_worker_was_killed() {
         let mut env = way.env(2);
         let storage = Arc::new(LocalStorage::new(way.path("checkpoints")));
         let mut checkpointing = Checkpointing::new(storage);
-        checkpointing.restart = RestartStrategy::FixedDelay {
-            attempts: u32::MAX,
-            delay: Duration::from_millis(50),
-        };
+        checkpointing.restart =
+            RestartStrategy::FixedDelay { attempts: u32::MAX, delay: Duration::from_millis(50) };
         env.run_settings_mut().checkpointing = Some(checkpointing);
         env.settings_mut().checkpoints =
             Some(CheckpointSettings::every(Duration::from_millis(200)));
@@ -466,10 +427,7 @@ fn records_flow_again_soon_after_a_worker_was_killed() {
 /// Returns the TCP ports on which a process listens.
 fn listening(process: u32) -> Vec<u16> {
     let folder = PathBuf::from(format!("/proc/{process}"));
-    let files = fs::read_dir(folder.join("fd"))
-        .into_iter()
-        .flatten()
-        .flatten();
+    let files = fs::read_dir(folder.join("fd")).into_iter().flatten().flatten();
     let links = files.filter_map(|file| fs::read_link(file.path()).ok());
     let sockets: Vec<String> = links
         .filter_map(|link| {

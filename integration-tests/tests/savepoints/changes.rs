@@ -26,10 +26,7 @@ fn refused(run: &Run, ledger: &Ledger) -> String {
 fn an_added_operator_begins_empty() {
     let (folder, ledger) = (folder(), Ledger::default());
     let place = stopped(2, folder.path(), &ledger, None);
-    let run = Run {
-        with_totals: true,
-        ..Run::from(&place)
-    };
+    let run = Run { with_totals: true, ..Run::from(&place) };
     finish(&run, folder.path(), &ledger);
     assert_whole(&ledger, "with totals");
 }
@@ -38,10 +35,7 @@ fn an_added_operator_begins_empty() {
 fn a_removed_operator_is_named_and_left_behind_only_when_told_to() {
     let (folder, ledger) = (folder(), Ledger::default());
     let place = stopped(2, folder.path(), &ledger, None);
-    let mut run = Run {
-        with_sessions: false,
-        ..Run::from(&place)
-    };
+    let mut run = Run { with_sessions: false, ..Run::from(&place) };
     let error = refused(&run, &ledger);
     for words in ["'sessions'", "--allow-non-restored-state", "'all kinds'"] {
         assert!(error.contains(words), "{error}");
@@ -56,10 +50,7 @@ fn a_removed_operator_is_named_and_left_behind_only_when_told_to() {
 fn another_number_of_key_groups_is_an_error() {
     let (folder, ledger) = (folder(), Ledger::default());
     let place = stopped(2, folder.path(), &ledger, None);
-    let run = Run {
-        max_parallelism: 64,
-        ..Run::from(&place)
-    };
+    let run = Run { max_parallelism: 64, ..Run::from(&place) };
     let error = refused(&run, &ledger);
     for words in ["max_parallelism 128", "64", "operator '"] {
         assert!(error.contains(words), "{error}");
@@ -120,11 +111,7 @@ where
 }
 
 pub(super) fn counts<V, Old>(state: &'static str, migrate: bool) -> Counts<V, Old> {
-    Counts {
-        migrate,
-        state,
-        value: PhantomData,
-    }
+    Counts { migrate, state, value: PhantomData }
 }
 
 /// Starts a job that counts with this function.
@@ -151,15 +138,10 @@ pub(super) fn stopped_at<F>(folder: &Path, ledger: &Ledger, function: F) -> Path
 where
     F: KeyedProcessFunction<u64, u64, Out = String>,
 {
-    let run = Run {
-        pace: Some(Pace::of(RATE)),
-        ..Run::default()
-    };
+    let run = Run { pace: Some(Pace::of(RATE)), ..Run::default() };
     let job = count(&run, folder, ledger, function);
     has_read(&job, EVENTS / 3);
-    let place = job
-        .savepoint(SavepointKind::Stop, None)
-        .expect("a savepoint");
+    let place = job.savepoint(SavepointKind::Stop, None).expect("a savepoint");
     job.wait().expect("ends well");
     PathBuf::from(place)
 }
@@ -168,26 +150,13 @@ where
 fn another_type_is_an_error_that_names_both_and_a_migration_leads_over() {
     let (folder, ledger) = (folder(), Ledger::default());
     let run = Run::from(&stopped_counts(folder.path(), &ledger));
-    let job = count(
-        &run,
-        self::folder().path(),
-        &ledger,
-        counts::<i64, i32>("count", false),
-    );
+    let job = count(&run, self::folder().path(), &ledger, counts::<i64, i32>("count", false));
     let error = job.wait().expect_err("refused").to_string();
     for words in ["'counts'", "'count'", "i32", "i64", "migration"] {
         assert!(error.contains(words), "{error}");
     }
-    let run = Run {
-        parallelism: 3,
-        ..run
-    };
-    let job = count(
-        &run,
-        folder.path(),
-        &ledger,
-        counts::<i64, i32>("count", true),
-    );
+    let run = Run { parallelism: 3, ..run };
+    let job = count(&run, folder.path(), &ledger, counts::<i64, i32>("count", true));
     job.wait().expect("goes on");
     assert_eq!(ledger.lines(), all_counts());
 }
@@ -252,17 +221,11 @@ fn a_type_whose_fields_have_changed_is_another_type() {
         number!(Total { seen, count });
         refused_to_count(&run, counts::<Total, i32>("count", false))
     };
-    for (error, now) in [
-        (added, "{count:i32,seen:i32,lost:i32}"),
-        (swapped, "{seen:i32,count:i32}"),
-    ] {
-        for words in [
-            "'counts'",
-            "'count'",
-            "::Total ~{count:i32,seen:i32} and",
-            now,
-            "migration",
-        ] {
+    for (error, now) in
+        [(added, "{count:i32,seen:i32,lost:i32}"), (swapped, "{seen:i32,count:i32}")]
+    {
+        for words in ["'counts'", "'count'", "::Total ~{count:i32,seen:i32} and", now, "migration"]
+        {
             assert!(error.contains(words), "{error}");
         }
     }
@@ -366,23 +329,13 @@ fn an_operator_that_has_no_state_any_more_does_not_lose_it_without_a_word() {
 fn a_state_that_the_operator_has_no_more_is_named() {
     let (folder, ledger) = (folder(), Ledger::default());
     let mut run = Run::from(&stopped_counts(folder.path(), &ledger));
-    let job = count(
-        &run,
-        self::folder().path(),
-        &ledger,
-        counts::<i32, i32>("other", false),
-    );
+    let job = count(&run, self::folder().path(), &ledger, counts::<i32, i32>("other", false));
     let error = job.wait().expect_err("refused").to_string();
     for words in ["'counts'", "'count'", "--allow-non-restored-state"] {
         assert!(error.contains(words), "{error}");
     }
     run.allow_non_restored_state = true;
-    let job = count(
-        &run,
-        folder.path(),
-        &ledger,
-        counts::<i32, i32>("other", false),
-    );
+    let job = count(&run, folder.path(), &ledger, counts::<i32, i32>("other", false));
     job.wait().expect("begins its counts anew");
 }
 
@@ -398,10 +351,7 @@ fn a_hopeless_restore_is_not_tried_again_and_again() {
         .process(counts::<u64ish::Wide, i32>("count", false))
         .uid("counts")
         .sink("out", ledger.page("out"));
-    let error = env
-        .execute("counts")
-        .expect_err("refused at once")
-        .to_string();
+    let error = env.execute("counts").expect_err("refused at once").to_string();
     assert!(error.contains("Wide"), "{error}");
 }
 
@@ -448,8 +398,5 @@ fn what_was_saved_says_of_which_graph_it_is() {
     assert_eq!(first.len(), 16, "{first}");
     let other = super::folder();
     let same = load_path(&stopped(3, other.path(), &Ledger::default(), None)).expect("loads");
-    assert_eq!(
-        same.metadata.graph_hash, first,
-        "parallelism is no part of it"
-    );
+    assert_eq!(same.metadata.graph_hash, first, "parallelism is no part of it");
 }

@@ -62,10 +62,7 @@ fn whatever_file_is_damaged_the_job_refuses_and_names_it() {
 #[test]
 fn a_damaged_latest_is_refused_and_an_older_one_taken_only_by_name() {
     let (folder, ledger) = (folder(), Ledger::default());
-    let run = Run {
-        interval: Some(Duration::from_millis(40)),
-        ..Run::default()
-    };
+    let run = Run { interval: Some(Duration::from_millis(40)), ..Run::default() };
     let job = under_way(run, EVENTS / 2, folder.path(), &ledger);
     let of_it = || -> Vec<_> {
         let mut complete: Vec<_> = files(folder.path());
@@ -81,18 +78,12 @@ fn a_damaged_latest_is_refused_and_an_older_one_taken_only_by_name() {
     };
     let mut complete = of_it();
     complete.sort_by_key(number);
-    let (newest, older) = (
-        complete.pop().expect("one"),
-        complete.pop().expect("another"),
-    );
+    let (newest, older) = (complete.pop().expect("one"), complete.pop().expect("another"));
     let file = &files(&newest)[1];
     let mut bytes = fs::read(file).expect("reads");
     bytes[20] ^= 1;
     fs::write(file, bytes).expect("writes");
-    let latest = Run {
-        restore: Restore::Latest,
-        ..Run::default()
-    };
+    let latest = Run { restore: Restore::Latest, ..Run::default() };
     let error = refused(&latest, folder.path());
     let name = |path: &Path| path.display().to_string();
     for words in [name(file), name(&older), "--restore".to_owned()] {
@@ -169,10 +160,8 @@ fn start_on(disk: &Arc<Disk>, run: &Run, ledger: &Ledger) -> RunningJob {
 #[test]
 fn a_full_disk_declines_checkpoints_and_at_last_the_job() {
     let folder = folder();
-    let disk = Arc::new(Disk {
-        folder: LocalStorage::new(folder.path()),
-        full: AtomicBool::new(true),
-    });
+    let disk =
+        Arc::new(Disk { folder: LocalStorage::new(folder.path()), full: AtomicBool::new(true) });
     let ledger = Ledger::default();
     let often = Run {
         pace: Some(Pace::of(RATE / 2.0)),
@@ -181,35 +170,23 @@ fn a_full_disk_declines_checkpoints_and_at_last_the_job() {
     };
     let job = start_on(&disk, &often, &ledger);
     let error = job.wait().expect_err("too many failures").to_string();
-    for words in [
-        "4 checkpoints failed in a row and 3 are tolerated",
-        "chk-",
-        "no space left on device",
-    ] {
+    for words in
+        ["4 checkpoints failed in a row and 3 are tolerated", "chk-", "no space left on device"]
+    {
         assert!(error.contains(words), "{error}");
     }
     let left = files(folder.path());
     assert_eq!(left, [folder.path().join("claims")], "nothing half is left");
     // A savepoint that fails is no reason to end: it says why, and the next one succeeds.
-    let run = Run {
-        pace: Some(Pace::of(RATE)),
-        ..Run::default()
-    };
+    let run = Run { pace: Some(Pace::of(RATE)), ..Run::default() };
     let ledger = Ledger::default();
     let job = start_on(&disk, &run, &ledger);
     has_read(&job, EVENTS / 4);
-    let reason = job
-        .savepoint(SavepointKind::Stop, None)
-        .expect_err("no room");
-    assert!(
-        reason.contains("no space left") && reason.contains("savepoint-1-"),
-        "{reason}"
-    );
+    let reason = job.savepoint(SavepointKind::Stop, None).expect_err("no room");
+    assert!(reason.contains("no space left") && reason.contains("savepoint-1-"), "{reason}");
     has_read(&job, EVENTS / 2);
     disk.full.store(false, SeqCst);
-    let place = job
-        .savepoint(SavepointKind::Stop, None)
-        .expect("there is room again");
+    let place = job.savepoint(SavepointKind::Stop, None).expect("there is room again");
     job.wait().expect("ends well");
     finish(&Run::from(Path::new(&place)), folder.path(), &ledger);
     assert_whole(&ledger, "after all");
@@ -252,10 +229,7 @@ impl SinkWriter<u64> for Stalling {
 #[test]
 fn a_stalled_sink_costs_checkpoints_and_not_the_coordinator() {
     let folder = folder();
-    let sink = Stalling {
-        stalled: Arc::new(AtomicBool::new(false)),
-        written: Arc::default(),
-    };
+    let sink = Stalling { stalled: Arc::new(AtomicBool::new(false)), written: Arc::default() };
     let mut env = env(&Run::default(), folder.path());
     env.settings_mut().checkpoints = Some(CheckpointSettings {
         min_pause: Some(Duration::ZERO),
@@ -272,9 +246,7 @@ fn a_stalled_sink_costs_checkpoints_and_not_the_coordinator() {
     sink.stalled.store(true, SeqCst);
     // Asked three times in a row, the coordinator answers each time.
     for _ in 0..3 {
-        let reason = job
-            .savepoint(SavepointKind::Savepoint, None)
-            .expect_err("stalled");
+        let reason = job.savepoint(SavepointKind::Savepoint, None).expect_err("stalled");
         assert!(reason.contains("not complete after 100ms"), "{reason}");
     }
     assert!(!job.ended(), "the job goes on");

@@ -34,19 +34,11 @@ pub fn event(n: u64) -> Event {
     let mixed = n.wrapping_mul(0x9E37_79B9_7F4A_7C15);
     // Every tenth second is silent, so that sessions end.
     let at = n * 5 + mixed % 300;
-    Event {
-        key: (mixed >> 40) % KEYS,
-        at: (at + at / 9_000 * 1_000) as i64,
-        n,
-    }
+    Event { key: (mixed >> 40) % KEYS, at: (at + at / 9_000 * 1_000) as i64, n }
 }
 
 fn quote(n: u64) -> Event {
-    Event {
-        key: n % KEYS,
-        at: (n * 20) as i64,
-        n,
-    }
+    Event { key: n % KEYS, at: (n * 20) as i64, n }
 }
 
 /// Tells of each key's seconds what came in them.
@@ -149,10 +141,7 @@ impl Default for Run {
 impl Run {
     /// One that goes on from the folder of a savepoint.
     pub fn from(folder: &Path) -> Self {
-        Run {
-            restore: Restore::From(target(folder)),
-            ..Run::default()
-        }
+        Run { restore: Restore::From(target(folder)), ..Run::default() }
     }
 }
 
@@ -300,10 +289,6 @@ pub fn answers(ledger: &Ledger) -> Vec<String> {
             None => answers.push(line),
         }
     }
-    answers.extend(
-        running
-            .iter()
-            .map(|(key, end)| format!("running {key} {end:?}")),
-    );
+    answers.extend(running.iter().map(|(key, end)| format!("running {key} {end:?}")));
     answers
 }

@@ -17,13 +17,7 @@ fn restore<V: StateValue + Clone + Default + Send>(
     let folder = folder();
     let known = Collect::new();
     let define = |run, ration| {
-        let env = env(
-            &Run {
-                parallelism: 1,
-                ..run
-            },
-            folder.path(),
-        );
+        let env = env(&Run { parallelism: 1, ..run }, folder.path());
         env.source("events", Rationed(Generator::new(2 * keys, |n| n), ration))
             .key_by(move |n| n % keys)
             .fold(None, |value, _, _| value.replace(V::default()).is_some())
@@ -32,13 +26,9 @@ fn restore<V: StateValue + Clone + Default + Send>(
         env
     };
 
-    let job = define(Run::default(), keys as usize)
-        .start("large")
-        .expect("it starts");
+    let job = define(Run::default(), keys as usize).start("large").expect("it starts");
     has_read(&job, keys);
-    let savepoint = job
-        .savepoint(SavepointKind::Stop, None)
-        .expect("a savepoint");
+    let savepoint = job.savepoint(SavepointKind::Stop, None).expect("a savepoint");
     job.wait().expect("it stops");
 
     let mut resumed = define(Run::from(savepoint.as_ref()), usize::MAX);
@@ -61,9 +51,8 @@ impl From<u8> for Slow {
 
 #[test]
 fn a_load_that_advances_may_take_longer_than_a_turn() {
-    let known = restore::<Slow>(1200, |env| {
-        env.run_settings_mut().patience.turn = Duration::from_secs(3)
-    });
+    let known =
+        restore::<Slow>(1200, |env| env.run_settings_mut().patience.turn = Duration::from_secs(3));
 
     assert_eq!(known, 1200);
 }

@@ -36,10 +36,7 @@ impl Ledger {
 
     /// The part of it that one sink of a job writes.
     pub fn page(&self, name: &str) -> Page {
-        Page {
-            ledger: self.clone(),
-            name: name.to_owned(),
-        }
+        Page { ledger: self.clone(), name: name.to_owned() }
     }
 
     fn commit(&self, committable: &[u8]) -> Result {

@@ -38,9 +38,7 @@ fn uninterrupted() -> &'static Vec<String> {
         let (folder, ledger) = (folder(), Ledger::default());
         finish(&Run::default(), folder.path(), &ledger);
         let answers = answers(&ledger);
-        for kind in [
-            "window", "session", "second", "key", "joined", "near", "running",
-        ] {
+        for kind in ["window", "session", "second", "key", "joined", "near", "running"] {
             let of_kind = answers.iter().filter(|a| a.starts_with(kind)).count();
             assert!(of_kind >= 41, "{of_kind} lines of {kind}");
         }
@@ -55,20 +53,10 @@ fn folder() -> TempDir {
 fn assert_whole(ledger: &Ledger, what: &str) {
     let (got, want) = (answers(ledger), uninterrupted());
     if got != *want {
-        let missing: Vec<_> = want
-            .iter()
-            .filter(|w| got.binary_search(w).is_err())
-            .collect();
-        let extra: Vec<_> = got
-            .iter()
-            .filter(|g| want.binary_search(g).is_err())
-            .collect();
+        let missing: Vec<_> = want.iter().filter(|w| got.binary_search(w).is_err()).collect();
+        let extra: Vec<_> = got.iter().filter(|g| want.binary_search(g).is_err()).collect();
         let few = |all: &[&String]| {
-            format!(
-                "{}: {:?}",
-                all.len(),
-                all.iter().take(5).collect::<Vec<_>>()
-            )
+            format!("{}: {:?}", all.len(), all.iter().take(5).collect::<Vec<_>>())
         };
         panic!(
             "{what}: {} lines for {}; missing {}; too many {}",
@@ -82,10 +70,7 @@ fn assert_whole(ledger: &Ledger, what: &str) {
 
 /// A job that has read so many events, too slow to come to its end meanwhile.
 fn under_way(run: Run, events: u64, folder: &Path, ledger: &Ledger) -> RunningJob {
-    let run = Run {
-        pace: Some(run.pace.unwrap_or_else(|| Pace::of(RATE))),
-        ..run
-    };
+    let run = Run { pace: Some(run.pace.unwrap_or_else(|| Pace::of(RATE))), ..run };
     let job = start(&run, folder, ledger).expect("starts");
     has_read(&job, events);
     job
@@ -93,10 +78,7 @@ fn under_way(run: Run, events: u64, folder: &Path, ledger: &Ledger) -> RunningJo
 
 /// Runs the job to its middle and ends it there.
 fn stopped(parallelism: u32, folder: &Path, ledger: &Ledger, into: Option<&Path>) -> PathBuf {
-    let run = Run {
-        parallelism,
-        ..Run::default()
-    };
+    let run = Run { parallelism, ..Run::default() };
     let job = under_way(run, EVENTS / 2, folder, ledger);
     let place = job.savepoint(SavepointKind::Stop, into.map(target));
     job.wait().expect("it ends well");
@@ -105,23 +87,11 @@ fn stopped(parallelism: u32, folder: &Path, ledger: &Ledger, into: Option<&Path>
 
 #[test]
 fn a_stopped_job_is_carried_on_at_half_and_double_parallelism() {
-    for (before, after) in [
-        (1, 2),
-        (2, 4),
-        (4, 2),
-        (2, 1),
-        (3, 3),
-        (4, 3),
-        (1, 4),
-        (7, 2),
-    ] {
+    for (before, after) in [(1, 2), (2, 4), (4, 2), (2, 1), (3, 3), (4, 3), (1, 4), (7, 2)] {
         let (folder, ledger) = (folder(), Ledger::default());
         let place = stopped(before, folder.path(), &ledger, None);
         assert!(!ledger.lines().is_empty(), "what it covers is committed");
-        let run = Run {
-            parallelism: after,
-            ..Run::from(&place)
-        };
+        let run = Run { parallelism: after, ..Run::from(&place) };
         finish(&run, folder.path(), &ledger);
         assert_whole(&ledger, &format!("{before} -> {after}"));
     }
@@ -131,19 +101,12 @@ fn a_stopped_job_is_carried_on_at_half_and_double_parallelism() {
 fn as_many_subtasks_as_key_groups_are_carried_on_by_fewer_and_the_other_way_round() {
     for (before, after) in [(8, 3), (3, 8)] {
         let (folder, ledger) = (folder(), Ledger::default());
-        let run = |parallelism| Run {
-            parallelism,
-            max_parallelism: 8,
-            ..Run::default()
-        };
+        let run = |parallelism| Run { parallelism, max_parallelism: 8, ..Run::default() };
         let job = under_way(run(before), EVENTS / 2, folder.path(), &ledger);
         let place = job.savepoint(SavepointKind::Stop, None);
         job.wait().expect("it ends well");
         let place = PathBuf::from(place.expect("a savepoint"));
-        let after = Run {
-            restore: Run::from(&place).restore,
-            ..run(after)
-        };
+        let after = Run { restore: Run::from(&place).restore, ..run(after) };
         finish(&after, folder.path(), &ledger);
         assert_whole(&ledger, &format!("{before} -> {} of 8", after.parallelism));
     }
@@ -163,10 +126,7 @@ fn state_in_rocksdb_is_carried_on_there_and_in_memory() {
         (rocksdb.clone(), rocksdb.clone()),
     ] {
         let (folder, ledger) = (folder(), Ledger::default());
-        let run = Run {
-            state: before,
-            ..Run::default()
-        };
+        let run = Run { state: before, ..Run::default() };
         let job = under_way(run, EVENTS / 2, folder.path(), &ledger);
         let place = job.savepoint(SavepointKind::Stop, None);
         job.wait().expect("it ends well");
@@ -217,10 +177,7 @@ fn a_stopped_job_whose_process_died_before_the_end_only_ends() {
     let (folder, ledger) = (folder(), Ledger::default());
     stopped(2, folder.path(), &ledger, None);
     let committed = ledger.lines();
-    let run = Run {
-        restore: tidegate::actors::checkpointing::Restore::Latest,
-        ..Run::default()
-    };
+    let run = Run { restore: tidegate::actors::checkpointing::Restore::Latest, ..Run::default() };
     let mut env = job::env(&run, folder.path());
     env.run_settings_mut().has_stopped = true;
     job::define(&env, &run, &ledger);
@@ -233,10 +190,7 @@ fn a_stopped_job_whose_process_died_before_the_end_only_ends() {
 fn a_stopped_job_whose_last_commit_fails_commits_again_and_reads_nothing_more() {
     let (folder, ledger) = (folder(), Ledger::default());
     let pace = Pace::of(RATE);
-    let run = Run {
-        pace: Some(pace.clone()),
-        ..Run::default()
-    };
+    let run = Run { pace: Some(pace.clone()), ..Run::default() };
     let mut env = job::env(&run, folder.path());
     let checkpointing = env.run_settings_mut().checkpointing.as_mut().expect("set");
     checkpointing.restart = tidegate::engine::checkpoint::RestartStrategy::FixedDelay {
@@ -247,9 +201,7 @@ fn a_stopped_job_whose_last_commit_fails_commits_again_and_reads_nothing_more() 
     let job = env.start("all kinds").expect("starts");
     has_read(&job, EVENTS / 2);
     ledger.fail_last_commit();
-    let place = job
-        .savepoint(SavepointKind::Stop, None)
-        .expect("a savepoint");
+    let place = job.savepoint(SavepointKind::Stop, None).expect("a savepoint");
     // An attempt that read on would come to the end of its input.
     pace.let_go();
     job.wait().expect("the output is committed after all");
@@ -262,27 +214,16 @@ fn a_stopped_job_whose_last_commit_fails_commits_again_and_reads_nothing_more() 
 fn a_job_goes_on_after_a_savepoint_and_the_savepoint_can_be_carried_on_too() {
     let (folder, ledger) = (folder(), Ledger::default());
     let pace = Pace::of(RATE);
-    let run = Run {
-        pace: Some(pace.clone()),
-        ..Run::default()
-    };
+    let run = Run { pace: Some(pace.clone()), ..Run::default() };
     let job = under_way(run, EVENTS / 3, folder.path(), &ledger);
-    let place = job
-        .savepoint(SavepointKind::Savepoint, None)
-        .expect("a savepoint");
-    assert!(
-        ledger.lines().is_empty(),
-        "nothing is committed because of it"
-    );
+    let place = job.savepoint(SavepointKind::Savepoint, None).expect("a savepoint");
+    assert!(ledger.lines().is_empty(), "nothing is committed because of it");
     pace.let_go();
     job.wait().expect("it goes on to its end");
     assert_whole(&ledger, "the job that went on");
     for parallelism in [1, 3] {
         let (other, ledger) = (self::folder(), Ledger::default());
-        let run = Run {
-            parallelism,
-            ..Run::from(Path::new(&place))
-        };
+        let run = Run { parallelism, ..Run::from(Path::new(&place)) };
         finish(&run, other.path(), &ledger);
         assert_whole(&ledger, "the savepoint");
     }
@@ -292,9 +233,7 @@ fn a_job_goes_on_after_a_savepoint_and_the_savepoint_can_be_carried_on_too() {
 fn a_drained_job_tells_all_that_it_has_read() {
     let (folder, ledger) = (folder(), Ledger::default());
     let job = under_way(Run::default(), EVENTS / 2, folder.path(), &ledger);
-    let place = job
-        .savepoint(SavepointKind::Drain, None)
-        .expect("a savepoint");
+    let place = job.savepoint(SavepointKind::Drain, None).expect("a savepoint");
     let result = job.wait().expect("it ends well");
     let read: u64 = result
         .subtasks
@@ -306,12 +245,7 @@ fn a_drained_job_tells_all_that_it_has_read() {
     let count = |kind: &str| {
         let lines = ledger.lines().into_iter().filter(|l| l.starts_with(kind));
         lines
-            .map(|l| {
-                l.rsplit(' ')
-                    .next()
-                    .and_then(|n| n.parse::<u64>().ok())
-                    .expect("a count")
-            })
+            .map(|l| l.rsplit(' ').next().and_then(|n| n.parse::<u64>().ok()).expect("a count"))
             .sum::<u64>()
     };
     assert_eq!(count("window"), read, "all windows have fired");
@@ -319,10 +253,7 @@ fn a_drained_job_tells_all_that_it_has_read() {
     assert!(Path::new(&place).join("_metadata").exists());
     // It is the end of the job: going on from it finds nothing more to tell of what was read.
     let before = ledger.lines();
-    let latest = Run {
-        restore: Restore::Latest,
-        ..Run::default()
-    };
+    let latest = Run { restore: Restore::Latest, ..Run::default() };
     let job = start(&latest, folder.path(), &ledger).expect("starts");
     job.wait().expect("ends");
     let after = ledger.lines();
@@ -332,32 +263,19 @@ fn a_drained_job_tells_all_that_it_has_read() {
 #[test]
 fn latest_is_where_the_job_was_stopped_wherever_that_lies() {
     let (folder, elsewhere, ledger) = (folder(), self::folder(), Ledger::default());
-    let run = Run {
-        interval: Some(Duration::from_millis(30)),
-        ..Run::default()
-    };
+    let run = Run { interval: Some(Duration::from_millis(30)), ..Run::default() };
     let job = under_way(run, EVENTS / 2, folder.path(), &ledger);
     let mine = elsewhere.path().join("mine");
-    let place = job
-        .savepoint(SavepointKind::Stop, Some(target(&mine)))
-        .expect("a savepoint");
+    let place = job.savepoint(SavepointKind::Stop, Some(target(&mine))).expect("a savepoint");
     job.wait().expect("ends well");
     assert_eq!(Path::new(&place), mine);
-    let latest = Run {
-        parallelism: 3,
-        restore: Restore::Latest,
-        ..Run::default()
-    };
+    let latest = Run { parallelism: 3, restore: Restore::Latest, ..Run::default() };
     // While it is away, no older checkpoint is taken in its stead.
     let away = elsewhere.path().join("away");
     std::fs::rename(&mine, &away).expect("moves");
     let job = start(&latest, folder.path(), &ledger).expect("starts");
     let error = job.wait().expect_err("refused").to_string();
-    for words in [
-        "with which the job was stopped",
-        "mine/_metadata",
-        "--restore",
-    ] {
+    for words in ["with which the job was stopped", "mine/_metadata", "--restore"] {
         assert!(error.contains(words), "{error}");
     }
     std::fs::rename(&away, &mine).expect("moves");
@@ -368,20 +286,13 @@ fn latest_is_where_the_job_was_stopped_wherever_that_lies() {
 #[test]
 fn latest_is_never_a_savepoint_on_the_way() {
     let (folder, ledger) = (folder(), Ledger::default());
-    let run = Run {
-        interval: Some(Duration::from_millis(30)),
-        ..Run::default()
-    };
+    let run = Run { interval: Some(Duration::from_millis(30)), ..Run::default() };
     let job = under_way(run, EVENTS / 2, folder.path(), &ledger);
-    job.savepoint(SavepointKind::Savepoint, None)
-        .expect("a savepoint");
+    job.savepoint(SavepointKind::Savepoint, None).expect("a savepoint");
     // Killed at once: what was committed is what a checkpoint before the savepoint covers, or one behind it.
     job.cancel();
     job.wait().expect_err("cancelled");
-    let latest = Run {
-        restore: Restore::Latest,
-        ..Run::default()
-    };
+    let latest = Run { restore: Restore::Latest, ..Run::default() };
     finish(&latest, folder.path(), &ledger);
     assert_whole(&ledger, "after the savepoint");
 }
@@ -407,7 +318,6 @@ fn a_run_from_scratch_never_goes_back_to_one_before_it() {
             n.to_string()
         })
         .sink("out", again.page("out"));
-    env.execute("all kinds")
-        .expect("the second attempt ends well");
+    env.execute("all kinds").expect("the second attempt ends well");
     assert_eq!(again.lines().len(), 100);
 }

@@ -55,8 +55,7 @@ pub(super) fn has_saved(checkpoints: &Path, program: &mut Child) {
     let complete = || {
         let all = fs::read_dir(checkpoints);
         let all = all.into_iter().flatten().flatten();
-        all.filter(|entry| entry.path().join("_metadata").is_file())
-            .count()
+        all.filter(|entry| entry.path().join("_metadata").is_file()).count()
     };
     while complete() < 2 {
         let ended = program.try_wait().expect("a child");
@@ -84,9 +83,7 @@ fn stopped_by(signal: &str, folder: &Path, options: &[&str]) -> PathBuf {
 
 /// Stops a program by a signal; where the savepoint is that it tells.
 pub(super) fn stop(program: Child, signal: &str) -> PathBuf {
-    let sent = Command::new("kill")
-        .args(["-s", signal, &program.id().to_string()])
-        .status();
+    let sent = Command::new("kill").args(["-s", signal, &program.id().to_string()]).status();
     assert!(sent.expect("there is kill").success());
     let ended = program.wait_with_output().expect("it ends");
     assert_eq!(ended.status.code(), Some(0), "{ended:?}");
@@ -175,8 +172,7 @@ fn jobs_with_similar_names_share_no_checkpoints() {
             ..EnvArgs::default()
         });
         let out = Collect::new();
-        env.source("numbers", Generator::new(numbers, |n| n))
-            .sink("out", out.clone());
+        env.source("numbers", Generator::new(numbers, |n| n)).sink("out", out.clone());
         env.execute(name).expect("it runs to its end");
         assert_eq!(out.values().len() as u64, numbers, "{name}");
     }

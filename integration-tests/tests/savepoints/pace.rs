@@ -15,18 +15,12 @@ pub struct Pace {
 
 impl Pace {
     pub fn of(per_second: f64) -> Self {
-        Pace {
-            per_second,
-            free: Arc::default(),
-        }
+        Pace { per_second, free: Arc::default() }
     }
 
     /// A fraction of the pace, let go together with it.
     pub fn times(&self, factor: f64) -> Self {
-        Pace {
-            per_second: self.per_second * factor,
-            free: self.free.clone(),
-        }
+        Pace { per_second: self.per_second * factor, free: self.free.clone() }
     }
 
     /// Lets sources read to their end.
@@ -49,11 +43,7 @@ impl<T: 'static, F: Fn(u64) -> T + Send + Sync + 'static> Paced<F> {
             numbers = numbers.per_second(pace.per_second);
         }
         let pace = pace.cloned();
-        Paced {
-            numbers,
-            count,
-            pace,
-        }
+        Paced { numbers, count, pace }
     }
 }
 

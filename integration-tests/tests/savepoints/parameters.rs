@@ -30,33 +30,19 @@ type Operator = Box<dyn Fn(DataStream<Event>) -> DataStream<String>>;
 fn lines<T: Debug + Send + 'static>(
     results: DataStream<T, impl Upstream<Out = T>>,
 ) -> DataStream<String> {
-    results
-        .uid("tested")
-        .map(|result| format!("{result:?}"))
-        .boxed()
+    results.uid("tested").map(|result| format!("{result:?}")).boxed()
 }
 
 /// Defines a job that waits after `ration` events.
 fn define(operator: &Operator, run: Run, ration: u64, folder: &Path, ledger: &Ledger) -> StreamEnv {
-    let env = env(
-        &Run {
-            parallelism: 1,
-            ..run
-        },
-        folder,
-    );
+    let env = env(&Run { parallelism: 1, ..run }, folder);
     let strategy = WatermarkStrategy::bounded_out_of_orderness(secs(2));
     let events = env
-        .source(
-            "events",
-            Rationed(Generator::new(EVENTS, event), ration as usize),
-        )
+        .source("events", Rationed(Generator::new(EVENTS, event), ration as usize))
         .uid("events")
         .watermarks(strategy.timestamps(|event: &Event| event.at));
 
-    operator(events.boxed())
-        .sink("out", ledger.page("out"))
-        .uid("out");
+    operator(events.boxed()).sink("out", ledger.page("out")).uid("out");
     env
 }
 
@@ -98,14 +84,8 @@ fn change(before: Operator, after: Operator, outcome: Outcome) {
     match outcome {
         Exact => assert_eq!(losses, ""),
         Refused(text) => {
-            let error = resumed
-                .map(|lines| lines.len())
-                .expect_err(text)
-                .to_string();
-            assert!(
-                error.contains(text) && error.contains("change that back"),
-                "{error}"
-            );
+            let error = resumed.map(|lines| lines.len()).expect_err(text).to_string();
+            assert!(error.contains(text) && error.contains("change that back"), "{error}");
             assert!(losses.contains(text), "{losses}");
             resumed = finish(&before, Run::from(&savepoint), &ledger);
         }
@@ -135,59 +115,25 @@ fn sliding(size: u64, slide: u64) -> AlignedWindows {
 /// Checks the parameters of windows in time, for an operator that is made from its windows and its allowed lateness.
 fn change_aligned_windows(operator: fn(AlignedWindows, Duration) -> Operator) {
     for (before, after, outcome) in [
-        (
-            tumbling(1),
-            tumbling(5),
-            Refused("size was 1 s and is 5 s now"),
-        ),
-        (
-            tumbling(5),
-            tumbling(1),
-            Refused("size was 5 s and is 1 s now"),
-        ),
-        (
-            sliding(4, 2),
-            sliding(4, 1),
-            Refused("slide was 2 s and is 1 s now"),
-        ),
-        (
-            tumbling(2),
-            sliding(2, 1),
-            Refused("slide was 2 s and is 1 s now"),
-        ),
-        (
-            tumbling(2),
-            tumbling(2).offset_ms(500),
-            Refused("offset was 0 s and is 500 ms now"),
-        ),
+        (tumbling(1), tumbling(5), Refused("size was 1 s and is 5 s now")),
+        (tumbling(5), tumbling(1), Refused("size was 5 s and is 1 s now")),
+        (sliding(4, 2), sliding(4, 1), Refused("slide was 2 s and is 1 s now")),
+        (tumbling(2), sliding(2, 1), Refused("slide was 2 s and is 1 s now")),
+        (tumbling(2), tumbling(2).offset_ms(500), Refused("offset was 0 s and is 500 ms now")),
         (tumbling(2), sliding(2, 2), Exact),
-        (
-            tumbling(2).offset_ms(500),
-            tumbling(2).offset_ms(-1500),
-            Exact,
-        ),
+        (tumbling(2).offset_ms(500), tumbling(2).offset_ms(-1500), Exact),
     ] {
         change(operator(before, secs(0)), operator(after, secs(0)), outcome);
     }
 
     let late = |lateness| operator(tumbling(1), secs(lateness));
-    change(
-        late(1),
-        late(2),
-        Refused("allowed lateness was 1 s and is 2 s now"),
-    );
+    change(late(1), late(2), Refused("allowed lateness was 1 s and is 2 s now"));
     change(late(2), late(1), Exact);
 }
 
 fn counted(windows: AlignedWindows, lateness: Duration) -> Operator {
     Box::new(move |events| {
-        lines(
-            events
-                .key_by(key)
-                .window(windows)
-                .allowed_lateness(lateness)
-                .count(),
-        )
+        lines(events.key_by(key).window(windows).allowed_lateness(lateness).count())
     })
 }
 
@@ -196,24 +142,13 @@ fn windows_with_an_aggregate() {
     change_aligned_windows(counted);
 
     let by_the_clock = counted(Tumbling::processing_time(secs(2)), secs(0));
-    change(
-        counted(tumbling(2), secs(0)),
-        by_the_clock,
-        Refused("its time was"),
-    );
+    change(counted(tumbling(2), secs(0)), by_the_clock, Refused("its time was"));
 }
 
 #[test]
 fn windows_over_all_keys() {
     change_aligned_windows(|windows, lateness| {
-        Box::new(move |events| {
-            lines(
-                events
-                    .window_all(windows)
-                    .allowed_lateness(lateness)
-                    .count(),
-            )
-        })
+        Box::new(move |events| lines(events.window_all(windows).allowed_lateness(lateness).count()))
     });
 }
 
@@ -221,10 +156,7 @@ fn windows_over_all_keys() {
 fn windows_with_a_trigger() {
     change_aligned_windows(|windows, lateness| {
         Box::new(move |events| {
-            let windowed = events
-                .key_by(key)
-                .window(windows)
-                .allowed_lateness(lateness);
+            let windowed = events.key_by(key).window(windows).allowed_lateness(lateness);
             lines(windowed.trigger(EventTimeTrigger::new()).count())
         })
     });
@@ -236,11 +168,7 @@ fn window_joins() {
         Box::new(move |events| {
             let (left, right) = events.fork();
             let joined = left.join(right).key_by(key, key).window(windows);
-            lines(
-                joined
-                    .allowed_lateness(lateness)
-                    .map(|left, right| (left.n, right.n)),
-            )
+            lines(joined.allowed_lateness(lateness).map(|left, right| (left.n, right.n)))
         })
     });
 }
@@ -251,11 +179,7 @@ fn interval_joins() {
         Box::new(move |events| {
             let (left, right) = events.fork();
             let joined = left.key_by(key).interval_join(right.key_by(key));
-            lines(
-                joined
-                    .between(lower, upper)
-                    .map(|left, right| (left.n, right.n)),
-            )
+            lines(joined.between(lower, upper).map(|left, right| (left.n, right.n)))
         })
     };
 
@@ -275,60 +199,32 @@ fn interval_joins() {
 fn sessions() {
     let sessions = |gap| -> Operator {
         Box::new(move |events| {
-            lines(
-                events
-                    .key_by(key)
-                    .window(Session::event_time(secs(gap)))
-                    .count(),
-            )
+            lines(events.key_by(key).window(Session::event_time(secs(gap))).count())
         })
     };
 
-    change(
-        sessions(1),
-        sessions(2),
-        Refused("gap was 1 s and is 2 s now"),
-    );
-    change(
-        sessions(1),
-        counted(tumbling(1), secs(0)),
-        Refused("kind was session windows"),
-    );
+    change(sessions(1), sessions(2), Refused("gap was 1 s and is 2 s now"));
+    change(sessions(1), counted(tumbling(1), secs(0)), Refused("kind was session windows"));
 }
 
 #[test]
 fn count_windows() {
     let counts = |size, slide| -> Operator {
         Box::new(move |events| {
-            lines(
-                events
-                    .key_by(key)
-                    .window(CountWindow::sliding(size, slide))
-                    .count(),
-            )
+            lines(events.key_by(key).window(CountWindow::sliding(size, slide)).count())
         })
     };
 
-    change(
-        counts(20, 2),
-        counts(4, 2),
-        Refused("size was 20 and is 4 now"),
-    );
-    change(
-        counts(8, 2),
-        counts(8, 4),
-        Refused("slide was 2 and is 4 now"),
-    );
+    change(counts(20, 2), counts(4, 2), Refused("size was 20 and is 4 now"));
+    change(counts(8, 2), counts(8, 4), Refused("slide was 2 and is 4 now"));
 }
 
 #[test]
 fn triggers_and_evictors() {
     let global = |fires_after, keeps| -> Operator {
         Box::new(move |events| {
-            let triggered = events
-                .key_by(key)
-                .window(GlobalWindows)
-                .trigger(CountTrigger::new(fires_after));
+            let triggered =
+                events.key_by(key).window(GlobalWindows).trigger(CountTrigger::new(fires_after));
             lines(triggered.evictor(CountEvictor::new(keeps)).count())
         })
     };
@@ -340,19 +236,10 @@ fn triggers_and_evictors() {
 #[test]
 fn aggregates_whose_state_has_the_same_type() {
     let summed: Operator = Box::new(|events| {
-        lines(
-            events
-                .key_by(key)
-                .window(tumbling(1))
-                .aggregate(sum(|event: &Event| event.n)),
-        )
+        lines(events.key_by(key).window(tumbling(1)).aggregate(sum(|event: &Event| event.n)))
     });
 
-    change(
-        counted(tumbling(1), secs(0)),
-        summed,
-        Refused("aggregate was count and is sum now"),
-    );
+    change(counted(tumbling(1), secs(0)), summed, Refused("aggregate was count and is sum now"));
 }
 
 #[test]

@@ -93,21 +93,11 @@ fn a_number_that_has_changed_after_a_date_is_another_type() {
     let (folder, ledger) = (super::folder(), Ledger::default());
     let run = Run::from(&{
         account!(Account, i64);
-        stopped_at(
-            folder.path(),
-            &ledger,
-            counts::<Account, i32>("count", false),
-        )
+        stopped_at(folder.path(), &ledger, counts::<Account, i32>("count", false))
     });
     account!(Account, u64);
     let error = refused_to_count(&run, counts::<Account, i32>("count", false));
-    for words in [
-        "'counts'",
-        "'count'",
-        "count:i64}",
-        "count:u64}",
-        "migration",
-    ] {
+    for words in ["'counts'", "'count'", "count:i64}", "count:u64}", "migration"] {
         assert!(error.contains(words), "{error}");
     }
 }
@@ -118,10 +108,8 @@ fn a_savepoint_without_these_types_is_continued_and_the_next_one_can_be_migrated
     account!(Account, i64);
     let unchanged = || counts::<Account, i32>("count", false);
     let first = stopped_at(folder.path(), &ledger, unchanged());
-    let run = Run {
-        pace: Some(Pace::of(RATE)),
-        ..Run::from(&as_earlier_version(&first, folder.path()))
-    };
+    let run =
+        Run { pace: Some(Pace::of(RATE)), ..Run::from(&as_earlier_version(&first, folder.path())) };
     let job = count(&run, folder.path(), &ledger, unchanged());
     has_read(&job, 1_000);
     let second = job.savepoint(SavepointKind::Stop, None).expect("taken");

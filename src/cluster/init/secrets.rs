@@ -29,25 +29,18 @@ pub(super) fn write(name: &str, hosts: &[String], renew: bool) -> Result<String,
         if renew || !secret.contains_key(file) {
             secret.insert(
                 file.to_owned(),
-                authority
-                    .issue(role, names)
-                    .map_err(|error| error.to_string())?,
+                authority.issue(role, names).map_err(|error| error.to_string())?,
             );
         }
-        secret
-            .entry("token".to_owned())
-            .or_insert_with(|| token.clone());
+        secret.entry("token".to_owned()).or_insert_with(|| token.clone());
         Ok(())
     };
     // Clients reach each JobManager through the Service that is named after the cluster.
     let service = ["", ".svc", ".svc.cluster.local"].map(|end| format!("{name}.{namespace}{end}"));
     secrets.update(&format!("{name}-jobmanager"), |secret| {
         hosts.iter().try_for_each(|host| {
-            let names = [host, name]
-                .into_iter()
-                .chain(LOCAL)
-                .map(str::to_owned)
-                .chain(service.clone());
+            let names =
+                [host, name].into_iter().chain(LOCAL).map(str::to_owned).chain(service.clone());
             let pod = host.split('.').next().unwrap_or(host);
             add(
                 secret,
@@ -59,9 +52,7 @@ pub(super) fn write(name: &str, hosts: &[String], renew: bool) -> Result<String,
     })?;
     for (kind, role, settings) in other_roles(&service[1]) {
         secrets.update(&format!("{name}-{kind}"), |secret| {
-            secret
-                .entry("config.yaml".to_owned())
-                .or_insert(format!("{HEAD}{settings}"));
+            secret.entry("config.yaml".to_owned()).or_insert(format!("{HEAD}{settings}"));
             add(secret, "keystore.pem", role, &[])
         })?;
     }
@@ -110,8 +101,5 @@ fn open_authority(
             .ok_or_else(|| format!("{file} not found in the Secret {name}; restore it"))
     };
     let authority = CertificateAuthority::from_pem(take("ca.pem")?, &take("ca.key")?);
-    Ok((
-        authority.map_err(|error| error.to_string())?,
-        take("token")?,
-    ))
+    Ok((authority.map_err(|error| error.to_string())?, take("token")?))
 }

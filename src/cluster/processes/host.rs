@@ -25,10 +25,7 @@ impl FromStr for Host {
     fn from_str(text: &str) -> Result<Self, Self::Err> {
         match text {
             "auto" => Ok(Host::Auto),
-            _ => text
-                .parse()
-                .map(Host::Fixed)
-                .map_err(|_| "expected an IP address, or auto"),
+            _ => text.parse().map(Host::Fixed).map_err(|_| "expected an IP address, or auto"),
         }
     }
 }
@@ -41,15 +38,10 @@ impl Host {
         }
         let began = Instant::now();
         while began.elapsed() < SEARCH_TIMEOUT {
-            let mut addresses = jobmanagers
-                .iter()
-                .flat_map(|url| host_and_port(url).to_socket_addrs())
-                .flatten();
+            let mut addresses =
+                jobmanagers.iter().flat_map(|url| host_and_port(url).to_socket_addrs()).flatten();
             let connect = |address| {
-                TcpStream::connect_timeout(&address, CONNECT_TIMEOUT)
-                    .ok()?
-                    .local_addr()
-                    .ok()
+                TcpStream::connect_timeout(&address, CONNECT_TIMEOUT).ok()?.local_addr().ok()
             };
             if let Some(local) = addresses.find_map(connect) {
                 return Ok(local.ip());
@@ -66,9 +58,8 @@ impl Host {
 fn host_and_port(url: &str) -> (&str, u16) {
     let (scheme, rest) = url.split_once("://").unwrap_or(("http", url));
     let address = rest.split('/').next().unwrap_or_default();
-    let with_port = address
-        .rsplit_once(':')
-        .and_then(|(host, port)| Some((host, port.parse().ok()?)));
+    let with_port =
+        address.rsplit_once(':').and_then(|(host, port)| Some((host, port.parse().ok()?)));
     let (host, port) = with_port.unwrap_or((address, if scheme == "https" { 443 } else { 80 }));
     (host.trim_matches(['[', ']']), port)
 }
@@ -78,9 +69,5 @@ pub(super) fn is_one_machine(urls: &[String]) -> bool {
     let is_local =
         |host: &str| host == "localhost" || host.parse().is_ok_and(|ip: IpAddr| ip.is_loopback());
     let hosts = urls.iter().map(|url| host_and_port(url).0);
-    hosts
-        .filter(|host| !is_local(host))
-        .collect::<BTreeSet<_>>()
-        .len()
-        <= 1
+    hosts.filter(|host| !is_local(host)).collect::<BTreeSet<_>>().len() <= 1
 }

@@ -27,9 +27,7 @@ pub(super) struct InstanceOptions {
 
 impl InstanceOptions {
     fn folder(&self) -> PathBuf {
-        self.shared_folder
-            .clone()
-            .unwrap_or_else(|| self.directory.join("instances"))
+        self.shared_folder.clone().unwrap_or_else(|| self.directory.join("instances"))
     }
 
     /// Returns the folder with the certificates of TaskManagers, if `tidegate cluster init` has written it.
@@ -59,10 +57,7 @@ fn absolute(path: &Path) -> String {
 
 /// Returns the value of a setting that has a default.
 pub(super) fn decimal(config: &Config, name: &str) -> f64 {
-    config
-        .text(name)
-        .and_then(|text| text.parse().ok())
-        .unwrap_or_default()
+    config.text(name).and_then(|text| text.parse().ok()).unwrap_or_default()
 }
 
 /// Returns the settings of the orchestrator; `None` if the cluster starts no TaskManagers.
@@ -78,10 +73,9 @@ pub(super) fn settings(
             TaskManagerDeploymentType::Kubernetes(Box::new(kubernetes::settings(config)?)),
             Vec::new(),
         ),
-        Some("Container") => (
-            TaskManagerDeploymentType::Container(docker(config, options)?),
-            options.credentials()?,
-        ),
+        Some("Container") => {
+            (TaskManagerDeploymentType::Container(docker(config, options)?), options.credentials()?)
+        }
         None if options.shared_folder.is_none() => return Ok(None),
         _ => {
             let mut arguments = options.credentials()?;
@@ -90,18 +84,14 @@ pub(super) fn settings(
             }
             arguments.extend(["--programs".to_owned(), absolute(&options.programs)]);
             (
-                TaskManagerDeploymentType::Process(ProcessSettings {
-                    folder: options.folder(),
-                }),
+                TaskManagerDeploymentType::Process(ProcessSettings { folder: options.folder() }),
                 arguments,
             )
         }
     };
     // Without a platform, new TaskManagers are like those of `tidegate cluster start`: each may use the whole machine.
     let cores = decimal(config, "taskmanager.cpu.cores");
-    let slots = options
-        .slots
-        .or(config.number("taskmanager.numberOfTaskSlots"));
+    let slots = options.slots.or(config.number("taskmanager.numberOfTaskSlots"));
     let slots = slots.or(platform.map(|_| cores.ceil() as u32));
     if let Some(slots) = slots {
         arguments.extend(["--slots".to_owned(), slots.to_string()]);
@@ -126,9 +116,7 @@ pub(super) fn settings(
 fn shared_options(config: &Config) -> Result<Vec<String>, String> {
     let mut options = Vec::new();
 
-    let fractions = config
-        .memory_fractions()
-        .map_err(|error| error.to_string())?;
+    let fractions = config.memory_fractions().map_err(|error| error.to_string())?;
     if fractions != MemoryFractions::default() {
         options.extend(["--memory-fractions".to_owned(), fractions.to_string()]);
     }
@@ -163,14 +151,10 @@ fn docker(config: &Config, options: &InstanceOptions) -> Result<DockerSettings, 
     for volume in volumes.iter_mut().filter(|volume| !volume.contains(':')) {
         *volume = format!("{0}:{0}", absolute(Path::new(volume)));
     }
-    let credentials = options
-        .security_folder()
-        .into_iter()
-        .chain([options.token_file.clone()]);
+    let credentials = options.security_folder().into_iter().chain([options.token_file.clone()]);
     volumes.extend(credentials.map(|path| format!("{0}:{0}:ro", absolute(&path))));
-    let image = config
-        .text("docker.image")
-        .unwrap_or(concat!("tidegate:", env!("CARGO_PKG_VERSION")));
+    let image =
+        config.text("docker.image").unwrap_or(concat!("tidegate:", env!("CARGO_PKG_VERSION")));
     Ok(DockerSettings {
         socket: socket.into(),
         image: image.to_owned(),

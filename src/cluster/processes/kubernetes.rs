@@ -66,9 +66,7 @@ fn read_template(path: &str) -> Result<PodTemplate, String> {
     let text = text.map_err(|error| format!("could not read the pod template {path}: {error}"))?;
     let invalid = |reason: String| format!("invalid pod template {path}: {reason}");
     if text.len() as u64 > MAX_TEMPLATE_BYTES {
-        return Err(invalid(format!(
-            "expected at most {MAX_TEMPLATE_BYTES} bytes"
-        )));
+        return Err(invalid(format!("expected at most {MAX_TEMPLATE_BYTES} bytes")));
     }
     parse(&text).and_then(PodTemplate::new).map_err(invalid)
 }

@@ -80,9 +80,7 @@ impl Process {
             *argument = argument.replace("http://", "https://");
         }
         // The configuration may name another machine's address.
-        let url = self
-            .listens_at()
-            .map(|address| format!("https://{address}"));
+        let url = self.listens_at().map(|address| format!("https://{address}"));
         let url = url.into_iter().flat_map(|url| ["--url".to_owned(), url]);
         let config = config.to_string_lossy().into_owned();
         let more: Vec<String> = url.chain(["--config".to_owned(), config]).collect();
@@ -167,11 +165,7 @@ impl Running {
             let length = fs::metadata(&log).map_or(0, |file| file.len() as usize);
             (log, length)
         };
-        self.processes
-            .iter()
-            .filter(|process| !process.is_alive())
-            .map(end_of_log)
-            .collect()
+        self.processes.iter().filter(|process| !process.is_alive()).map(end_of_log).collect()
     }
 
     /// Starts the processes that don't run.
@@ -302,11 +296,7 @@ fn plan(arguments: &StartArgs, directory: &Path, token_file: &Path) -> Running {
         // With them, `tidegate scale` starts more TaskManagers.
         let instances = directory.join(INSTANCES).to_string_lossy().into_owned();
         options.push(("--instances", instances));
-        options.extend(
-            arguments
-                .slots
-                .map(|slots| ("--instance-slots", slots.to_string())),
-        );
+        options.extend(arguments.slots.map(|slots| ("--instance-slots", slots.to_string())));
         process("jobmanager", n + 1, options)
     });
     let taskmanagers = (1..=usize::from(arguments.taskmanagers)).map(|n| {
@@ -314,10 +304,7 @@ fn plan(arguments: &StartArgs, directory: &Path, token_file: &Path) -> Running {
         let options = slots.into_iter().chain([("--jobmanager", urls.join(","))]);
         process("taskmanager", n, options.collect())
     });
-    Running {
-        processes: jobmanagers.chain(taskmanagers).collect(),
-        urls: urls.clone(),
-    }
+    Running { processes: jobmanagers.chain(taskmanagers).collect(), urls: urls.clone() }
 }
 
 /// Waits until all JobManagers vote and all TaskManagers have reported. Returns the number of TaskManagers and of slots.
@@ -365,9 +352,7 @@ fn logged_error(log_ends: &[(PathBuf, usize)]) -> Option<String> {
         let bytes = fs::read(log).ok()?;
         // A shorter log has been rotated.
         let text = String::from_utf8_lossy(bytes.get(*end..).unwrap_or(&bytes));
-        text.lines()
-            .find_map(|line| line.strip_prefix("error: "))
-            .map(str::to_owned)
+        text.lines().find_map(|line| line.strip_prefix("error: ")).map(str::to_owned)
     })
 }
 
@@ -381,29 +366,19 @@ pub(super) fn stop(directory: &Path) -> Result<String, String> {
         return Err(format!("no cluster runs in {}", directory.display()));
     }
     let count = alive.len() + stop_instances(directory);
-    alive
-        .iter()
-        .for_each(|process| process.process.signal(Signal::TERM));
+    alive.iter().for_each(|process| process.process.signal(Signal::TERM));
     let began = Instant::now();
     while !alive.is_empty() {
         pause(POLL_INTERVAL);
         alive.retain(|process| process.is_alive());
         if began.elapsed() > GRACE_PERIOD {
-            alive
-                .iter()
-                .for_each(|process| process.process.signal(Signal::KILL));
+            alive.iter().for_each(|process| process.process.signal(Signal::KILL));
         }
     }
     // The last JobManager may have replaced some.
     stop_instances(directory);
-    running
-        .urls
-        .iter()
-        .for_each(|url| KnownCluster::forget(url));
-    Ok(format!(
-        "stopped {} processes\n",
-        count + stop_containers(directory)?
-    ))
+    running.urls.iter().for_each(|url| KnownCluster::forget(url));
+    Ok(format!("stopped {} processes\n", count + stop_containers(directory)?))
 }
 
 /// Removes the containers that JobManagers have started, and returns their number.
@@ -422,17 +397,13 @@ fn stop_instances(directory: &Path) -> usize {
     alive.retain(|_, process| is_running(process));
     let count = alive.len();
     // After SIGTERM, they would wait for their replacements.
-    alive
-        .values()
-        .for_each(|process| process.signal(Signal::INT));
+    alive.values().for_each(|process| process.signal(Signal::INT));
     let began = Instant::now();
     while !alive.is_empty() {
         pause(POLL_INTERVAL);
         alive.retain(|_, process| is_running(process));
         if began.elapsed() > GRACE_PERIOD {
-            alive
-                .values()
-                .for_each(|process| process.signal(Signal::KILL));
+            alive.values().for_each(|process| process.signal(Signal::KILL));
         }
     }
     for name in processes(&folder).keys() {

@@ -83,15 +83,11 @@ pub(super) fn install(config: &Config, file: &Path) -> Result<bool, String> {
     });
     let text = (!is_json).then(|| {
         let lines = layer().with_ansi(io::stderr().is_terminal());
-        lines
-            .with_writer(|| Stderr)
-            .with_filter(without_output.and(WithoutFalseAlarms))
+        lines.with_writer(|| Stderr).with_filter(without_output.and(WithoutFalseAlarms))
     });
     let json = is_json.then(|| {
         let lines = layer().json().flatten_event(true);
-        lines
-            .with_writer(io::stdout)
-            .with_filter(targets.and(WithoutFalseAlarms))
+        lines.with_writer(io::stdout).with_filter(targets.and(WithoutFalseAlarms))
     });
     let installed = registry().with(copy).with(text).with(json).try_init();
     installed.map_err(|error| format!("could not start the log: {error}"))?;
@@ -103,13 +99,9 @@ pub(super) fn install(config: &Config, file: &Path) -> Result<bool, String> {
 
 /// Returns the limits for the logs of processes that have ended.
 pub(super) fn retention(config: &Config) -> LogRetention {
-    let megabytes: u32 = config
-        .number("log.max-megabytes")
-        .unwrap_or(DEFAULT_MAX_LOG_MEGABYTES);
+    let megabytes: u32 = config.number("log.max-megabytes").unwrap_or(DEFAULT_MAX_LOG_MEGABYTES);
     LogRetention {
-        age: config
-            .time("log.retention")
-            .unwrap_or(DEFAULT_LOG_RETENTION),
+        age: config.time("log.retention").unwrap_or(DEFAULT_LOG_RETENTION),
         bytes: u64::from(megabytes) << 20,
     }
 }
@@ -131,9 +123,6 @@ mod tests {
         });
 
         let log = io::read_to_string(file).unwrap();
-        assert!(
-            log.contains("open files") && !log.contains("No workers"),
-            "{log}"
-        );
+        assert!(log.contains("open files") && !log.contains("No workers"), "{log}");
     }
 }

@@ -14,9 +14,7 @@ fn is_enabled(config: &Config) -> bool {
 pub(super) fn settings(config: &Config, region: &str) -> Result<Option<RegionSettings>, String> {
     let config = config.with_defaults();
     let mut known = list(config.text("cross-region.known-regions"));
-    let primary = config
-        .text("cross-region.primary-region")
-        .map(str::to_owned);
+    let primary = config.text("cross-region.primary-region").map(str::to_owned);
     let primary = primary.or_else(|| known.first().cloned());
     let Some(primary) = primary.filter(|_| is_enabled(&config)) else {
         return Ok(None);
@@ -33,9 +31,7 @@ pub(super) fn settings(config: &Config, region: &str) -> Result<Option<RegionSet
     for (index, name) in known.iter().enumerate() {
         check_region_name(name)?;
         if known[..index].contains(name) {
-            return Err(format!(
-                "invalid cross-region.known-regions: {name} is listed twice"
-            ));
+            return Err(format!("invalid cross-region.known-regions: {name} is listed twice"));
         }
     }
     if !region.is_empty() {
@@ -102,18 +98,12 @@ fn endpoint(
                 .to_owned(),
         );
     }
-    let port = config
-        .number("cross-region.endpoint.port")
-        .unwrap_or_default();
+    let port = config.number("cross-region.endpoint.port").unwrap_or_default();
     let port = u16::try_from(port).map_err(|_| {
         format!("invalid cross-region.endpoint.port '{port}': expected at most 65535")
     })?;
     let protocol = jobmanager.tls.as_ref().map_or("http", |_| "https");
-    let endpoint = RegionEndpoint {
-        host: host.to_owned(),
-        port,
-        protocol: protocol.to_owned(),
-    };
+    let endpoint = RegionEndpoint { host: host.to_owned(), port, protocol: protocol.to_owned() };
     endpoint.to_string().parse().map(Some)
 }
 

@@ -3,12 +3,7 @@
 use crate::config::key::{Key, Kind, key};
 
 pub(super) const KEYS: &[Key] = &[
-    key(
-        "security.token-file",
-        "",
-        Kind::File,
-        "File with the token of the cluster or of its user",
-    ),
+    key("security.token-file", "", Kind::File, "File with the token of the cluster or of its user"),
     key(
         "security.ssl.internal.enabled",
         "false",

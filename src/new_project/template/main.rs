@@ -30,12 +30,7 @@ fn flights_per_day(
         .key_by(|flight| flight.carrier.clone())
         .window(Tumbling::event_time(Duration::from_secs(24 * 3600)))
         .count()
-        .map(|day| {
-            format!(
-                "{}  {}  {:>4} flights",
-                day.window.start, day.key, day.value
-            )
-        })
+        .map(|day| format!("{}  {}  {:>4} flights", day.window.start, day.key, day.value))
 }
 
 #[cfg(test)]

@@ -9,13 +9,8 @@ use object_store::{ClientOptions, ObjectStore, RetryConfig};
 use std::sync::Arc;
 
 /// Settings of a profile that need Amazon's own libraries.
-const UNSUPPORTED: [&str; 5] = [
-    "role_arn",
-    "sso_session",
-    "sso_start_url",
-    "login_session",
-    "credential_process",
-];
+const UNSUPPORTED: [&str; 5] =
+    ["role_arn", "sso_session", "sso_start_url", "login_session", "credential_process"];
 
 const ENDPOINTS: [&str; 3] = ["AWS_ENDPOINT_URL_S3", "AWS_ENDPOINT_URL", "AWS_ENDPOINT"];
 
@@ -33,10 +28,7 @@ impl Cloud for Amazon {
         let mut variables = environment.clone();
         let credentials = choose_credentials(&mut variables, &profile)?;
 
-        if variables
-            .first_of(&["AWS_REGION", "AWS_DEFAULT_REGION"])
-            .is_none()
-        {
+        if variables.first_of(&["AWS_REGION", "AWS_DEFAULT_REGION"]).is_none() {
             variables.set("AWS_REGION", profile.get("region"));
         }
         if variables.first_of(&ENDPOINTS).is_none() {
@@ -50,10 +42,7 @@ impl Cloud for Amazon {
         }
         if variables.get("AWS_METADATA_ENDPOINT").is_none() {
             let endpoint = environment.get("AWS_EC2_METADATA_SERVICE_ENDPOINT");
-            variables.set(
-                "AWS_METADATA_ENDPOINT",
-                endpoint.map(|url| url.trim_end_matches('/')),
-            );
+            variables.set("AWS_METADATA_ENDPOINT", endpoint.map(|url| url.trim_end_matches('/')));
         }
 
         let mut builder = AmazonS3Builder::new();
@@ -81,13 +70,7 @@ impl Cloud for Amazon {
         options: ClientOptions,
         retry: RetryConfig,
     ) -> object_store::Result<Arc<dyn ObjectStore>> {
-        Ok(Arc::new(
-            self.builder
-                .clone()
-                .with_client_options(options)
-                .with_retry(retry)
-                .build()?,
-        ))
+        Ok(Arc::new(self.builder.clone().with_client_options(options).with_retry(retry).build()?))
     }
 }
 
@@ -99,20 +82,13 @@ fn choose_credentials(variables: &mut Variables, profile: &Profile) -> Result<St
 
     let name = &profile.name;
     if profile.is_missing() {
-        return Err(format!(
-            "profile '{name}' not found in ~/.aws/config and ~/.aws/credentials"
-        ));
+        return Err(format!("profile '{name}' not found in ~/.aws/config and ~/.aws/credentials"));
     }
     if profile.get("web_identity_token_file").is_some() {
         for setting in ["web_identity_token_file", "role_arn", "role_session_name"] {
-            variables.set(
-                &format!("AWS_{}", setting.to_uppercase()),
-                profile.get(setting),
-            );
+            variables.set(&format!("AWS_{}", setting.to_uppercase()), profile.get(setting));
         }
-    } else if let Some(setting) = UNSUPPORTED
-        .iter()
-        .find(|setting| profile.get(setting).is_some())
+    } else if let Some(setting) = UNSUPPORTED.iter().find(|setting| profile.get(setting).is_some())
     {
         return Err(format!(
             "the profile '{name}' has {setting}, which is not supported; give the role to the machine or the pod, or set the \
@@ -121,21 +97,11 @@ fn choose_credentials(variables: &mut Variables, profile: &Profile) -> Result<St
     }
 
     if variables.get("AWS_WEB_IDENTITY_TOKEN_FILE").is_some() {
-        let role = variables
-            .get("AWS_ROLE_ARN")
-            .ok_or("a web identity needs AWS_ROLE_ARN")?;
+        let role = variables.get("AWS_ROLE_ARN").ok_or("a web identity needs AWS_ROLE_ARN")?;
         return Ok(format!("the web identity of {role}"));
     }
-    if profile
-        .get("aws_access_key_id")
-        .or(profile.get("aws_secret_access_key"))
-        .is_some()
-    {
-        for setting in [
-            "aws_access_key_id",
-            "aws_secret_access_key",
-            "aws_session_token",
-        ] {
+    if profile.get("aws_access_key_id").or(profile.get("aws_secret_access_key")).is_some() {
+        for setting in ["aws_access_key_id", "aws_secret_access_key", "aws_session_token"] {
             variables.set(&setting.to_uppercase(), profile.get(setting));
         }
         return Ok(format!("the profile '{name}'"));
@@ -144,23 +110,14 @@ fn choose_credentials(variables: &mut Variables, profile: &Profile) -> Result<St
 }
 
 fn role_of_platform(variables: &Variables) -> Result<&'static str, &'static str> {
-    let is_true = |name| {
-        variables
-            .get(name)
-            .is_some_and(|value| value.eq_ignore_ascii_case("true"))
-    };
+    let is_true =
+        |name| variables.get(name).is_some_and(|value| value.eq_ignore_ascii_case("true"));
 
     if is_true("AWS_SKIP_SIGNATURE") {
         Ok("none, because of AWS_SKIP_SIGNATURE")
-    } else if variables
-        .get("AWS_CONTAINER_CREDENTIALS_RELATIVE_URI")
-        .is_some()
-    {
+    } else if variables.get("AWS_CONTAINER_CREDENTIALS_RELATIVE_URI").is_some() {
         Ok("the role of the ECS task")
-    } else if variables
-        .get("AWS_CONTAINER_CREDENTIALS_FULL_URI")
-        .is_some()
-    {
+    } else if variables.get("AWS_CONTAINER_CREDENTIALS_FULL_URI").is_some() {
         match variables.get("AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE") {
             Some(_) => Ok("the identity of the pod"),
             None => Err(

@@ -18,10 +18,7 @@ impl Cloud for Azure {
         let identity = variables.settings("IDENTITY_ENDPOINT")?;
 
         let mut builder = MicrosoftAzureBuilder::new().with_url(url);
-        for (key, value) in identity
-            .into_iter()
-            .chain(variables.settings(Self::PREFIX)?)
-        {
+        for (key, value) in identity.into_iter().chain(variables.settings(Self::PREFIX)?) {
             builder = builder.with_config(key, value);
         }
         Ok(Azure(builder))
@@ -45,11 +42,10 @@ impl Cloud for Azure {
             SasKey,
             UseAzureCli,
         ];
-        match keys.iter().find(|key| {
-            self.0
-                .get_config_value(key)
-                .is_some_and(|value| value != "false")
-        }) {
+        match keys
+            .iter()
+            .find(|key| self.0.get_config_value(key).is_some_and(|value| value != "false"))
+        {
             Some(key) => key.as_ref().to_uppercase(),
             None => "the managed identity of the machine".to_owned(),
         }
@@ -60,12 +56,6 @@ impl Cloud for Azure {
         options: ClientOptions,
         retry: RetryConfig,
     ) -> object_store::Result<Arc<dyn ObjectStore>> {
-        Ok(Arc::new(
-            self.0
-                .clone()
-                .with_client_options(options)
-                .with_retry(retry)
-                .build()?,
-        ))
+        Ok(Arc::new(self.0.clone().with_client_options(options).with_retry(retry).build()?))
     }
 }

@@ -38,12 +38,7 @@ fn outcome(server: &MockS3, url: &str, more: &[(&str, &str)]) -> String {
         ("AWS_SECRET_ACCESS_KEY", ""),
         ("AWS_REGION", ""),
     ];
-    variables.extend(
-        defaults
-            .iter()
-            .chain(more)
-            .map(|&(name, value)| (name.into(), value.into())),
-    );
+    variables.extend(defaults.iter().chain(more).map(|&(name, value)| (name.into(), value.into())));
 
     match open_with(url, &variables).and_then(|storage| storage.list("")) {
         Ok(_) => server.authorization(),
@@ -54,11 +49,8 @@ fn outcome(server: &MockS3, url: &str, more: &[(&str, &str)]) -> String {
 #[test]
 fn credentials_are_chosen_as_by_amazons_tools_or_refused() {
     let server = MockS3::start();
-    let (_, endpoint) = server
-        .environment()
-        .into_iter()
-        .find(|(name, _)| name == "AWS_ENDPOINT")
-        .unwrap();
+    let (_, endpoint) =
+        server.environment().into_iter().find(|(name, _)| name == "AWS_ENDPOINT").unwrap();
     let container = ("AWS_CONTAINER_CREDENTIALS_FULL_URI", &*endpoint);
     let work = ("AWS_PROFILE", "work");
 
@@ -69,34 +61,15 @@ fn credentials_are_chosen_as_by_amazons_tools_or_refused() {
         (&[work], "/eu-west-1/"),
         (&[work, ("AWS_DEFAULT_REGION", "us-west-2")], "/us-west-2/"),
         (
-            &[
-                work,
-                ("AWS_ACCESS_KEY_ID", "own\n"),
-                ("AWS_SECRET_ACCESS_KEY", "s\n"),
-            ],
+            &[work, ("AWS_ACCESS_KEY_ID", "own\n"), ("AWS_SECRET_ACCESS_KEY", "s\n")],
             "Credential=own/",
         ),
         (&[("AWS_PROFILE", "wrok")], "profile 'wrok' not found"),
-        (
-            &[("AWS_PROFILE", "admin")],
-            "has role_arn, which is not supported",
-        ),
-        (
-            &[("AWS_PROFILE", "sso")],
-            "has sso_session, which is not supported",
-        ),
-        (
-            &[container, ("AWS_CONTAINER_AUTHORIZATION_TOKEN", "t")],
-            "needs its token in a file",
-        ),
-        (
-            &[("AWS_WEB_IDENTITY_TOKEN_FILE", "token")],
-            "needs AWS_ROLE_ARN",
-        ),
-        (
-            &[("AWS_EC2_METADATA_DISABLED", "true")],
-            "no keys and no profile",
-        ),
+        (&[("AWS_PROFILE", "admin")], "has role_arn, which is not supported"),
+        (&[("AWS_PROFILE", "sso")], "has sso_session, which is not supported"),
+        (&[container, ("AWS_CONTAINER_AUTHORIZATION_TOKEN", "t")], "needs its token in a file"),
+        (&[("AWS_WEB_IDENTITY_TOKEN_FILE", "token")], "needs AWS_ROLE_ARN"),
+        (&[("AWS_EC2_METADATA_DISABLED", "true")], "no keys and no profile"),
         (
             &[("AWS_ENDPOINT", endpoint.trim_start_matches("http://"))],
             "invalid AWS_ENDPOINT: expected a URL",
@@ -113,10 +86,7 @@ fn refused_credentials_are_named() {
         let server = MockS3::start();
         server.react("GET", "", 1, Reaction::Status(status, code));
         let error = outcome(&server, "s3://mock/job", &[("AWS_PROFILE", "work")]);
-        assert!(
-            error.contains("the profile 'work'") && !error.contains("AWS_ENDPOINT"),
-            "{error}"
-        );
+        assert!(error.contains("the profile 'work'") && !error.contains("AWS_ENDPOINT"), "{error}");
     }
 }
 

@@ -29,16 +29,8 @@ impl Cloud for Google {
             ApplicationCredentials, BearerToken, ServiceAccount, ServiceAccountKey,
         };
 
-        let keys = [
-            BearerToken,
-            ServiceAccount,
-            ServiceAccountKey,
-            ApplicationCredentials,
-        ];
-        match keys
-            .iter()
-            .find(|key| self.0.get_config_value(key).is_some())
-        {
+        let keys = [BearerToken, ServiceAccount, ServiceAccountKey, ApplicationCredentials];
+        match keys.iter().find(|key| self.0.get_config_value(key).is_some()) {
             Some(key) => key.as_ref().to_uppercase(),
             None => "the login of gcloud, or else the service account of the machine or the pod"
                 .to_owned(),
@@ -50,12 +42,6 @@ impl Cloud for Google {
         options: ClientOptions,
         retry: RetryConfig,
     ) -> object_store::Result<Arc<dyn ObjectStore>> {
-        Ok(Arc::new(
-            self.0
-                .clone()
-                .with_client_options(options)
-                .with_retry(retry)
-                .build()?,
-        ))
+        Ok(Arc::new(self.0.clone().with_client_options(options).with_retry(retry).build()?))
     }
 }

@@ -17,9 +17,7 @@ pub(super) struct Profile {
 
 impl Profile {
     pub fn read(variables: &Variables) -> Result<Self, String> {
-        let name = variables
-            .get("AWS_PROFILE")
-            .or(variables.get("AWS_DEFAULT_PROFILE"));
+        let name = variables.get("AWS_PROFILE").or(variables.get("AWS_DEFAULT_PROFILE"));
         let mut profile = Profile {
             name: name.unwrap_or("default").to_owned(),
             is_found: false,
@@ -60,30 +58,22 @@ impl Profile {
                 continue;
             }
 
-            if let Some((section, _)) = content
-                .strip_prefix('[')
-                .and_then(|rest| rest.split_once(']'))
+            if let Some((section, _)) =
+                content.strip_prefix('[').and_then(|rest| rest.split_once(']'))
             {
-                is_inside = section
-                    .trim()
-                    .trim_start_matches("profile ")
-                    .trim_matches([' ', '"'])
+                is_inside = section.trim().trim_start_matches("profile ").trim_matches([' ', '"'])
                     == self.name;
                 self.is_found |= is_inside;
                 indent_of_setting = usize::MAX;
             } else if let Some((name, value)) = content.split_once('=').filter(|_| is_inside) {
-                self.settings
-                    .insert(name.trim().to_ascii_lowercase(), value.trim().to_owned());
+                self.settings.insert(name.trim().to_ascii_lowercase(), value.trim().to_owned());
                 indent_of_setting = indent;
             }
         }
     }
 
     pub fn get(&self, setting: &str) -> Option<&str> {
-        self.settings
-            .get(setting)
-            .map(String::as_str)
-            .filter(|value| !value.is_empty())
+        self.settings.get(setting).map(String::as_str).filter(|value| !value.is_empty())
     }
 
     /// Returns `true` if the user has named a profile that no file has.

@@ -116,10 +116,7 @@ fn a_conflict_with_another_request_is_retried() {
     let conflict = Reaction::Status(409, "ConditionalRequestConflict");
     server.react("PUT", "_metadata", 2, conflict);
     storage.publish("_metadata", b"gate").expect("publishes");
-    assert_eq!(
-        server.object("job/_metadata").as_deref(),
-        Some(&b"gate"[..])
-    );
+    assert_eq!(server.object("job/_metadata").as_deref(), Some(&b"gate"[..]));
     server.react("PUT", "other", usize::MAX, conflict);
     let error = storage.publish("other", b"gate").expect_err("conflicts");
     assert!(error.to_string().contains("conflicts"), "{error}");

@@ -43,10 +43,8 @@ pub(super) struct Variables(BTreeMap<String, String>);
 impl Variables {
     /// Templates leave unused variables empty, and Secrets often end with a line break. Both are cleaned up.
     pub fn new(all: &[(String, String)]) -> Self {
-        let mut set: BTreeMap<_, _> = all
-            .iter()
-            .map(|(name, value)| (name.clone(), value.trim().to_owned()))
-            .collect();
+        let mut set: BTreeMap<_, _> =
+            all.iter().map(|(name, value)| (name.clone(), value.trim().to_owned())).collect();
         set.retain(|_, value| !value.is_empty());
         Variables(set)
     }
@@ -57,10 +55,7 @@ impl Variables {
 
     /// Returns the first of these names that is set.
     pub fn first_of<'a>(&self, names: &[&'a str]) -> Option<&'a str> {
-        names
-            .iter()
-            .copied()
-            .find(|name| self.0.contains_key(*name))
+        names.iter().copied().find(|name| self.0.contains_key(*name))
     }
 
     /// Sets or removes a variable.
@@ -74,8 +69,7 @@ impl Variables {
     /// Returns the variables with a prefix that are settings of a provider's builder.
     pub fn settings<K: FromStr>(&self, prefix: &str) -> Result<Vec<(K, &str)>, String> {
         self.checked(|name| {
-            name.starts_with(prefix)
-                .then(|| name.to_ascii_lowercase().parse().ok())?
+            name.starts_with(prefix).then(|| name.to_ascii_lowercase().parse().ok())?
         })
     }
 
@@ -121,14 +115,12 @@ fn check(name: &str, value: &str) -> Result<(), &'static str> {
 
 /// Returns `true` if both parsers of the library accept a URL.
 fn is_url(text: &str) -> bool {
-    let is_http = text
-        .parse::<Uri>()
-        .is_ok_and(|uri| matches!(uri.scheme_str(), Some("http" | "https")));
+    let is_http =
+        text.parse::<Uri>().is_ok_and(|uri| matches!(uri.scheme_str(), Some("http" | "https")));
     is_http && Url::parse(text).is_ok()
 }
 
 fn is_label(text: &str) -> bool {
-    text.chars()
-        .all(|c| c.is_ascii_alphanumeric() || "-_.".contains(c))
+    text.chars().all(|c| c.is_ascii_alphanumeric() || "-_.".contains(c))
         && is_url(&format!("https://{text}.example"))
 }

@@ -28,9 +28,7 @@ pub(super) struct Publications {
 
 impl Publications {
     fn unanswered(&self) -> MutexGuard<'_, BTreeSet<ObjectPath>> {
-        self.unanswered
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
+        self.unanswered.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Returns `true` if the store may still create this object.

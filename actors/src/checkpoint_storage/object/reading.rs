@@ -23,10 +23,8 @@ impl ObjectStorage {
     ) -> Result<GetResult> {
         let mut failures = 0;
         loop {
-            let options = GetOptions {
-                range: range.clone().map(GetRange::Bounded),
-                ..GetOptions::default()
-            };
+            let options =
+                GetOptions { range: range.clone().map(GetRange::Bounded), ..GetOptions::default() };
             match self.shared.store.get_opts(object, options).await {
                 // A retry doesn't change the answer to any other error.
                 Err(StoreError::Generic { .. }) if failures + 1 < MAX_FAILURES => failures += 1,

@@ -52,11 +52,7 @@ impl Holds {
     pub fn held(&self) -> Vec<CheckpointId> {
         let held = self.lock();
         let read = held.read.iter().filter(|(_, at)| at.elapsed() < HOLD_TIME);
-        read.map(|(id, _)| id)
-            .chain(&held.shared)
-            .chain(&held.handover)
-            .copied()
-            .collect()
+        read.map(|(id, _)| id).chain(&held.shared).chain(&held.handover).copied().collect()
     }
 }
 
@@ -70,10 +66,7 @@ pub(crate) struct CheckpointExport {
 
 impl CheckpointExport {
     pub fn new(checkpointing: Checkpointing, token: String) -> Self {
-        CheckpointExport {
-            checkpointing,
-            token,
-        }
+        CheckpointExport { checkpointing, token }
     }
 
     /// Keeps these checkpoints, instead of those of the last call.

@@ -115,9 +115,7 @@ impl Checkpointing {
             return Ok(Some(reason));
         }
         let path = join(&target.folder, METADATA);
-        let is_published = target
-            .storage
-            .resolve_publication(&path, &metadata.encode())?;
+        let is_published = target.storage.resolve_publication(&path, &metadata.encode())?;
         let failed = || "its metadata could not be written".to_owned();
         Ok((!is_published).then(failed))
     }

@@ -174,10 +174,7 @@ impl Checkpointing {
 
     /// Returns the time to which event time was last set back, for the metadata of a checkpoint.
     pub(crate) fn rewound_to(&self) -> Option<Timestamp> {
-        let earlier = *self
-            .rewound_to
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner);
+        let earlier = *self.rewound_to.lock().unwrap_or_else(PoisonError::into_inner);
         self.rewind_event_time.or(earlier)
     }
 
@@ -220,24 +217,15 @@ impl Checkpointing {
     pub(crate) fn abort_unrecorded(&self) -> Result<(), Error> {
         let start = self.handover.start();
         let aborted = start.map(|start| retention::abort_after(&*self.storage, start));
-        aborted
-            .transpose()
-            .map(drop)
-            .map_err(|error| self.unreadable(error))
+        aborted.transpose().map(drop).map_err(|error| self.unreadable(error))
     }
 
     /// Prepares a loaded checkpoint for an attempt. It was looked up in `storage`, but may refer to another one.
     fn prepare(&self, loaded: Loaded, storage: &Arc<dyn CheckpointStorage>) -> Restored {
         let rewound_to = loaded.metadata.rewound_to;
-        *self
-            .rewound_to
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner) = rewound_to;
+        *self.rewound_to.lock().unwrap_or_else(PoisonError::into_inner) = rewound_to;
 
-        let storage = loaded
-            .other_storage
-            .clone()
-            .unwrap_or_else(|| storage.clone());
+        let storage = loaded.other_storage.clone().unwrap_or_else(|| storage.clone());
         let location = storage.permanent_location("");
         let options = RestoreOptions {
             // `--restore PATH` may also name a checkpoint of the job's own storage.
@@ -252,19 +240,12 @@ impl Checkpointing {
             allow_non_restored_state: options.allow_non_restored_state,
             rewind: options.rewind,
         };
-        let location = CheckpointLocation {
-            storage: storage.clone(),
-            folder: loaded.folder.clone(),
-        };
-        let is_failover = self
-            .copy
-            .is_some_and(|copy| copy.is_failover && copy.id == loaded.metadata.id);
+        let location =
+            CheckpointLocation { storage: storage.clone(), folder: loaded.folder.clone() };
+        let is_failover =
+            self.copy.is_some_and(|copy| copy.is_failover && copy.id == loaded.metadata.id);
         let job = Arc::new(restore_job(loaded, storage, options).after_failover(is_failover));
-        Restored {
-            job,
-            from,
-            location,
-        }
+        Restored { job, from, location }
     }
 
     /// Loads the newest complete checkpoint; `None` if there is none.

@@ -42,10 +42,7 @@ fn job(answers: &[Recording]) -> (Checkpointing, Arc<Answers>, FirstAttempt) {
     checkpointing.ledger = Some(ledger.clone());
     let first = FirstAttempt {
         next_id: CheckpointId(2),
-        restored: Some(CheckpointLocation {
-            storage,
-            folder: "chk-1".to_owned(),
-        }),
+        restored: Some(CheckpointLocation { storage, folder: "chk-1".to_owned() }),
     };
     (checkpointing, ledger, first)
 }
@@ -74,10 +71,8 @@ fn an_attempt_waits_until_its_checkpoint_is_recorded() {
 fn a_checkpoint_that_was_confirmed_to_this_run_is_restored_at_once() {
     let (checkpointing, ledger, first) = job(&[Recording::Recorded, Recording::Unknown]);
     let token = FencingToken::acquire(checkpointing.storage.clone()).expect("a token");
-    let target = CheckpointLocation {
-        storage: checkpointing.storage.clone(),
-        folder: "chk-2".to_owned(),
-    };
+    let target =
+        CheckpointLocation { storage: checkpointing.storage.clone(), folder: "chk-2".to_owned() };
     let published = checkpointing.publish(&target, &metadata(2), &token);
     assert!(matches!(published, Ok(Outcome::Published)));
     assert_eq!(restored_id(&checkpointing, &first).expect("restores"), 2);
@@ -161,19 +156,13 @@ mod in_a_store {
         let outcome = publish_until_known(&checkpointing, &target, &metadata(2));
         assert_eq!(outcome, Outcome::Published);
         // The record of a savepoint that stops the job may be late, too.
-        let target = CheckpointLocation {
-            folder: "savepoint-3-ab".to_owned(),
-            ..target
-        };
+        let target = CheckpointLocation { folder: "savepoint-3-ab".to_owned(), ..target };
         server.react("PUT", "job/stopped-3", 1, late);
         let mut stop = metadata(3);
         stop.kind = BarrierKind::Stop;
         let outcome = publish_until_known(&checkpointing, &target, &stop);
         assert_eq!(outcome, Outcome::Published);
-        let newest = checkpointing
-            .newest()
-            .expect("loads")
-            .expect("there is one");
+        let newest = checkpointing.newest().expect("loads").expect("there is one");
         assert_eq!(newest.metadata.id, CheckpointId(3));
     }
 
@@ -185,12 +174,7 @@ mod in_a_store {
         server.react("PUT", "chk-2/_metadata", 1, late);
         publish(&*checkpointing.storage, &metadata(2)).expect_err("no answer");
         // This process dies. The next one starts from checkpoint 1, and its sinks delete what checkpoint 2 covers.
-        let newest = || {
-            checkpointing
-                .newest()
-                .expect("loads")
-                .expect("there is one")
-        };
+        let newest = || checkpointing.newest().expect("loads").expect("there is one");
         FencingToken::acquire(checkpointing.storage.clone()).expect("a token");
         assert_eq!(newest().metadata.id, CheckpointId(1));
         while server.object("job/chk-2/_metadata").is_none() {

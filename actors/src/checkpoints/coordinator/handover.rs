@@ -86,12 +86,7 @@ struct Awaited {
 
 impl Handover {
     pub fn new(interval_start: Option<Instant>) -> Self {
-        Handover {
-            base: None,
-            awaited: None,
-            interval_start,
-            hurries_until: Timestamp::MIN,
-        }
+        Handover { base: None, awaited: None, interval_start, hurries_until: Timestamp::MIN }
     }
 
     /// Fails the request whose checkpoint a failure has prevented.
@@ -128,10 +123,7 @@ impl CheckpointCoordinator {
         let Some(awaited) = self.handover.awaited.take_if(|awaited| awaited.from <= id) else {
             return;
         };
-        let has_base = self
-            .published
-            .get(&id)
-            .is_some_and(|one| one.base.is_some());
+        let has_base = self.published.get(&id).is_some_and(|one| one.base.is_some());
         let result = match notice {
             Notice::Completed { last: true, .. } => Err("the job has ended".to_owned()),
             // A subtask has missed the notice, and has saved its changes since the previous base.
@@ -142,10 +134,7 @@ impl CheckpointCoordinator {
             Notice::Aborted { .. } => {
                 let failed = self.core.history().latest.failed.as_ref();
                 let reason = failed.and_then(|failed| failed.failure_message.as_deref());
-                Err(format!(
-                    "checkpoint {id} failed: {}",
-                    reason.unwrap_or_default()
-                ))
+                Err(format!("checkpoint {id} failed: {}", reason.unwrap_or_default()))
             }
         };
         if awaited.base.is_some() && result.is_ok() {
@@ -169,8 +158,7 @@ impl Handler<SubtasksStarted> for CheckpointCoordinator {
         let now = self.clock.monotonic();
 
         if let Some(since) = self.handover.interval_start.take() {
-            self.core
-                .set_due(now + first_delay(interval, since.elapsed()));
+            self.core.set_due(now + first_delay(interval, since.elapsed()));
             self.handover.hurries_until = now + HURRY_TIME;
         } else if let Some(interval) = interval {
             self.core.set_due(now + interval);
@@ -217,10 +205,7 @@ impl Handler<Pause> for CheckpointCoordinator {
     type Result = ();
 
     fn handle(&mut self, Pause(timeout, reply): Pause, ctx: &mut Self::Context) {
-        let Some(id) = self
-            .core
-            .pause(self.clock.monotonic() + NOTICE_TIME, timeout)
-        else {
+        let Some(id) = self.core.pause(self.clock.monotonic() + NOTICE_TIME, timeout) else {
             return drop(reply.send(Err(NOT_RUNNING.to_owned())));
         };
         let (from, base) = (id, None);
@@ -250,11 +235,8 @@ mod tests {
     #[test]
     fn the_first_checkpoint_keeps_the_rhythm_of_the_previous_run() {
         let delay = |interval: Option<u64>, loading| {
-            first_delay(
-                interval.map(Duration::from_millis),
-                Duration::from_millis(loading),
-            )
-            .as_millis()
+            first_delay(interval.map(Duration::from_millis), Duration::from_millis(loading))
+                .as_millis()
         };
         assert_eq!(delay(Some(10_000), 3_000), 7_000);
         assert_eq!(delay(Some(1_000), 3_000), 500);

@@ -81,12 +81,7 @@ impl JobControl {
         let Some(coordinator) = self.coordinator() else {
             return Err("the job is not running now, or takes no checkpoints".to_owned());
         };
-        coordinator.do_send(TakeSavepoint {
-            kind,
-            folder,
-            reply,
-            location,
-        });
+        coordinator.do_send(TakeSavepoint { kind, folder, reply, location });
         let gone = |_| "the job ended before the savepoint was complete".to_owned();
         answer.recv().map_err(gone)?
     }

@@ -93,10 +93,7 @@ impl Attempts<'_> {
                 checkpointing.check_not_drained(&job, restored)?;
             }
 
-            Ok(Recovered {
-                state: InitialState { restored, begun },
-                checkpoints,
-            })
+            Ok(Recovered { state: InitialState { restored, begun }, checkpoints })
         };
         // Code of sources and sinks runs here, which may block or panic.
         blocking(work).await
@@ -138,11 +135,7 @@ fn read_checkpoint(
             restored: restored.as_ref().map(|restored| restored.location.clone()),
         },
     });
-    let setup = CheckpointSetup {
-        ownership,
-        next_id,
-        retained,
-    };
+    let setup = CheckpointSetup { ownership, next_id, retained };
     Ok((restored, setup))
 }
 

@@ -49,9 +49,8 @@ impl Attempts<'_> {
                 continue;
             };
             let policy = history.policy.clone();
-            let has_restarted = self
-                .restart_region(&tasks, &error, attempt, ownership, history)
-                .await;
+            let has_restarted =
+                self.restart_region(&tasks, &error, attempt, ownership, history).await;
             if !has_restarted {
                 // The restart of the whole job counts this failure again.
                 history.policy = policy;
@@ -70,9 +69,7 @@ impl Attempts<'_> {
         history: &mut AttemptHistory,
     ) -> bool {
         let job = &self.telemetry.job;
-        let decision = history
-            .policy
-            .on_failure(self.telemetry.clock.monotonic(), error);
+        let decision = history.policy.on_failure(self.telemetry.clock.monotonic(), error);
         let Decision::RestartAfter(delay) = decision else {
             return false;
         };
@@ -138,12 +135,7 @@ impl Attempts<'_> {
         attempt: &mut RunningAttempt,
         state: InitialState,
     ) {
-        let Telemetry {
-            job,
-            stats,
-            journal,
-            ..
-        } = self.telemetry;
+        let Telemetry { job, stats, journal, .. } = self.telemetry;
         let number = self.control.attempt() + 1;
         self.control.set_attempt(number);
         tracing::debug!(

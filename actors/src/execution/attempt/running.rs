@@ -53,18 +53,13 @@ impl Attempts<'_> {
         restored: Option<CheckpointId>,
         checkpoints: Option<CheckpointSetup>,
     ) -> RunningAttempt {
-        let Telemetry {
-            job, stats, began, ..
-        } = self.telemetry;
+        let Telemetry { job, stats, began, .. } = self.telemetry;
         let directory = SubtaskAddresses::default();
         let (sender, outcome) = oneshot::channel();
         let (region_sender, region_events) = unbounded_channel();
         let checkpointing = self.checkpointing();
         let restarts_regions = checkpointing.is_some_and(|(c, _)| c.restarts_regions);
-        let name = AttemptNumber {
-            run: self.settings.run,
-            attempt: number,
-        };
+        let name = AttemptNumber { run: self.settings.run, attempt: number };
         let supervisor = Supervisor::new(
             job.clone(),
             stats.clone(),
@@ -151,13 +146,7 @@ impl Attempts<'_> {
         attempt: &RunningAttempt,
         state: InitialState,
     ) -> Vec<(TaskId, Vec<Mailbox>)> {
-        let Telemetry {
-            job,
-            stats,
-            metrics,
-            began,
-            ..
-        } = self.telemetry;
+        let Telemetry { job, stats, metrics, began, .. } = self.telemetry;
         let shared = Shared {
             job: job.clone(),
             stats: stats.clone(),
@@ -213,13 +202,7 @@ impl Attempts<'_> {
         &self,
         directory: &SubtaskAddresses,
     ) -> Addr<BackPressureController> {
-        let Telemetry {
-            job,
-            stats,
-            pressure,
-            began,
-            ..
-        } = self.telemetry;
+        let Telemetry { job, stats, pressure, began, .. } = self.telemetry;
         let mut memory = self.settings.memory.clone();
         let state = self.telemetry.state.coordinator();
         memory.state = state.map(|state| state.memory().clone());
@@ -245,13 +228,7 @@ impl Attempts<'_> {
         attempt: RunningAttempt,
         controller: Addr<BackPressureController>,
     ) -> Outcome {
-        let RunningAttempt {
-            coordinator,
-            outcome,
-            mut publications,
-            published,
-            ..
-        } = attempt;
+        let RunningAttempt { coordinator, outcome, mut publications, published, .. } = attempt;
         let mut outcome = outcome.await.unwrap_or_else(|_| {
             Outcome::failed(Error::internal("the supervisor ended without an outcome"))
         });

@@ -59,9 +59,7 @@ impl Supervisor {
     fn overdue_turn(&self) -> Option<(TaskId, u32, Duration)> {
         let now = self.began.elapsed().as_nanos() as u64;
         let limit = self.patience.turn.as_nanos() as u64;
-        let resumed = self
-            .resumed
-            .map_or(u64::MAX, |at| at.elapsed().as_nanos() as u64);
+        let resumed = self.resumed.map_or(u64::MAX, |at| at.elapsed().as_nanos() as u64);
         let mut found = None;
         self.stats.each(|vertex, subtask, stats| {
             // A subtask between two turns has 0 here.

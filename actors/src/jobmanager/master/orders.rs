@@ -100,18 +100,12 @@ impl Orders {
             }
             OrderAction::Checkpoint => return self.take_checkpoint(id),
             OrderAction::Savepoint { folder } => (SavepointKind::Savepoint, folder),
-            OrderAction::Stop {
-                folder,
-                drain: false,
-            } => (SavepointKind::Stop, folder),
+            OrderAction::Stop { folder, drain: false } => (SavepointKind::Stop, folder),
             OrderAction::Stop { folder, .. } => (SavepointKind::Drain, folder),
         };
         let location = folder.map(|folder| {
             let storage = open_below(folder.as_ref(), "");
-            storage.map(|storage| CheckpointLocation {
-                storage,
-                folder: String::new(),
-            })
+            storage.map(|storage| CheckpointLocation { storage, folder: String::new() })
         });
         let location = match location.transpose() {
             Ok(location) => location,

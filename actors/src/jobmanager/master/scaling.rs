@@ -21,9 +21,7 @@ impl Scaling {
         let known = self.order.take().and_then(|order| order.decision);
         let decision = order.as_ref().and_then(|order| order.decision.as_ref());
         if let Some((_, text)) = decision.filter(|_| decision != known.as_ref()) {
-            telemetry
-                .journal
-                .add(EventKind::Status, format!("autoscaler: {text}"), None);
+            telemetry.journal.add(EventKind::Status, format!("autoscaler: {text}"), None);
         }
         self.order = order;
     }

@@ -118,11 +118,7 @@ impl Session {
 
         MasterReport {
             run: self.role.run,
-            status: if keeps_running {
-                JobStatus::Running
-            } else {
-                shown
-            },
+            status: if keeps_running { JobStatus::Running } else { shown },
             attempt,
             checkpoints: self.telemetry.job.settings.checkpoints.is_some(),
             address: self.address,
@@ -131,9 +127,7 @@ impl Session {
             restart: self.latest_restart(status, attempt),
             problem: self.problem(status),
             end: None,
-            support: Some(HandoverSupport {
-                forgetful: self.forgetful_sources(),
-            }),
+            support: Some(HandoverSupport { forgetful: self.forgetful_sources() }),
             handover: self.handover.report(),
             // `send` adds it, so that another load doesn't count as news.
             load: None,
@@ -144,9 +138,7 @@ impl Session {
     fn forgetful_sources(&self) -> Vec<String> {
         let job = &self.telemetry.job;
         let sources = job.forgetful.iter();
-        sources
-            .map(|source| job.operators[source.0 as usize].name.clone())
-            .collect()
+        sources.map(|source| job.operators[source.0 as usize].name.clone()).collect()
     }
 
     /// Returns the latest failure that did not end the job.
@@ -225,10 +217,5 @@ fn end_of(outcome: Result<JobResult>, mut last: JobReport) -> JobEnd {
     };
     // The last metrics may be older than the end of the job.
     (last.description.job.status, last.figures.status) = (status, status);
-    JobEnd {
-        status,
-        error,
-        result,
-        last: Some(Arc::new(last)),
-    }
+    JobEnd { status, error, result, last: Some(Arc::new(last)) }
 }

@@ -32,12 +32,10 @@ pub(super) fn diagnose(actors: &Actors<'_>, interval: &Interval<'_>) -> Option<D
             Some(diagnose_external_system(actors, operator, interval))
         }
         (_, Some((task, weight))) => {
-            let of_task = culprits
-                .iter()
-                .filter_map(|(culprit, weight)| match culprit {
-                    Culprit::Subtask(t, subtask) if *t == task => Some((*subtask, *weight)),
-                    _ => None,
-                });
+            let of_task = culprits.iter().filter_map(|(culprit, weight)| match culprit {
+                Culprit::Subtask(t, subtask) if *t == task => Some((*subtask, *weight)),
+                _ => None,
+            });
             let slow = SlowTask::new(actors, interval, task, heaviest(of_task)?, weight);
             Some(slow.diagnose(interval))
         }
@@ -189,11 +187,7 @@ impl SlowTask {
                 "Use more cores or more machines, or make its operators cheaper.".to_owned(),
             )
         } else {
-            let subtasks = if self.parallelism == 1 {
-                "subtask is"
-            } else {
-                "subtasks are"
-            };
+            let subtasks = if self.parallelism == 1 { "subtask is" } else { "subtasks are" };
             (
                 format!(
                     "its {} {subtasks} busy {} % of the time",

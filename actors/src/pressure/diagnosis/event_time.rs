@@ -17,9 +17,8 @@ pub(super) fn diagnose(job: &JobGraph, interval: &Interval<'_>) -> Option<Diagno
     let latest = counting.clone().filter_map(|e| e.watermark).max()?;
     // `None` is the minimum: a source without any watermark holds back all others.
     let earliest = counting.min_by_key(|e| e.watermark)?;
-    let is_late = earliest
-        .watermark
-        .is_none_or(|at| latest.saturating_sub(at) >= MIN_STILL_MS as i64);
+    let is_late =
+        earliest.watermark.is_none_or(|at| latest.saturating_sub(at) >= MIN_STILL_MS as i64);
     if !is_late || earliest.still_ms < MIN_STILL_MS {
         return None;
     }

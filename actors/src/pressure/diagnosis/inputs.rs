@@ -12,11 +12,7 @@ pub(super) fn diagnose(actors: &Actors<'_>, interval: &Interval<'_>) -> Option<D
 
 fn alignment(actors: &Actors<'_>, interval: &Interval<'_>) -> Option<Diagnosis> {
     // In a busy job, the slowest input may be slow for lack of subtasks.
-    if interval
-        .subtasks
-        .iter()
-        .any(|subtask| subtask.busy >= MIN_BUSY_SHARE)
-    {
+    if interval.subtasks.iter().any(|subtask| subtask.busy >= MIN_BUSY_SHARE) {
         return None;
     }
 
@@ -35,14 +31,9 @@ fn alignment(actors: &Actors<'_>, interval: &Interval<'_>) -> Option<Diagnosis> 
 }
 
 fn bursts(actors: &Actors<'_>, interval: &Interval<'_>) -> Option<Diagnosis> {
-    let is_behind = interval
-        .vertices
-        .iter()
-        .any(|vertex| vertex.overdue() > Some(0));
-    let is_limited = interval
-        .subtasks
-        .iter()
-        .any(|subtask| subtask.blocked_by == Some(BlockedBy::RateLimit));
+    let is_behind = interval.vertices.iter().any(|vertex| vertex.overdue() > Some(0));
+    let is_limited =
+        interval.subtasks.iter().any(|subtask| subtask.blocked_by == Some(BlockedBy::RateLimit));
     if is_behind || is_limited {
         return None;
     }

@@ -25,10 +25,7 @@ pub(super) fn diagnose_threads(actors: &Actors<'_>, interval: &Interval<'_>) -> 
         return None;
     }
     if interval.thread_use(busy) == ThreadUse::Starved {
-        return Some(Diagnosis {
-            is_obstacle: true,
-            ..starved(interval)
-        });
+        return Some(Diagnosis { is_obstacle: true, ..starved(interval) });
     }
 
     Some(Diagnosis {
@@ -65,16 +62,9 @@ pub(super) fn diagnose_tasks(actors: &Actors<'_>, interval: &Interval<'_>) -> Op
     full.find_map(|(task, actors)| {
         let mut actors = actors.clone();
         actors.sort_by(|a, b| b.busy.total_cmp(&a.busy));
-        let of_task = (0..)
-            .zip(&job.vertices)
-            .filter(|(_, vertex)| vertex.task.0 == task);
-        FullTask {
-            job,
-            interval,
-            actors,
-            vertices: of_task.map(|(id, _)| VertexId(id)).collect(),
-        }
-        .diagnose()
+        let of_task = (0..).zip(&job.vertices).filter(|(_, vertex)| vertex.task.0 == task);
+        FullTask { job, interval, actors, vertices: of_task.map(|(id, _)| VertexId(id)).collect() }
+            .diagnose()
     })
 }
 
@@ -97,19 +87,14 @@ impl FullTask<'_> {
             .find_map(|vertex| self.skew(vertex, BETTER_KEY))
             .or_else(|| vertices().find_map(|vertex| self.too_few_partitions(vertex)))
             .or_else(|| {
-                vertices()
-                    .filter(is_source)
-                    .find_map(|vertex| self.skew(vertex, SPREAD_INPUT))
+                vertices().filter(is_source).find_map(|vertex| self.skew(vertex, SPREAD_INPUT))
             })
             .or_else(|| self.fixed_parallelism())
     }
 
     /// Returns the mean busy share of all actors but the `count` busiest, if they have far less to do.
     fn idle_rest(&self, count: u32) -> Option<f64> {
-        let rest = self
-            .actors
-            .get(count as usize..)
-            .filter(|rest| !rest.is_empty())?;
+        let rest = self.actors.get(count as usize..).filter(|rest| !rest.is_empty())?;
         let busy = rest.iter().map(|actor| actor.busy).sum::<f64>() / rest.len() as f64;
         (self.actors[0].busy > SKEW_FACTOR * busy).then_some(busy)
     }
@@ -118,15 +103,8 @@ impl FullTask<'_> {
         let others = self.idle_rest(1)?;
         let busiest = self.actors[0];
 
-        let subtasks = self
-            .interval
-            .subtasks
-            .iter()
-            .filter(|subtask| subtask.vertex == vertex.0);
-        let own_rate = subtasks
-            .clone()
-            .find(|one| one.subtask == busiest.subtask)?
-            .in_rate;
+        let subtasks = self.interval.subtasks.iter().filter(|subtask| subtask.vertex == vertex.0);
+        let own_rate = subtasks.clone().find(|one| one.subtask == busiest.subtask)?.in_rate;
         let other_rates = subtasks.map(|one| one.in_rate).sum::<f64>() - own_rate;
         let siblings = f64::from(self.job.parallelism(vertex) - 1);
 

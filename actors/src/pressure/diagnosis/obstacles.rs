@@ -110,9 +110,7 @@ impl<'a> Actors<'a> {
 
 /// Returns `true` if a subtask is slow only because it waits for another one.
 fn has_obstacle(subtask: &SubtaskFigures) -> bool {
-    let waits_for_room = matches!(
-        subtask.blocked_by,
-        Some(BlockedBy::Operator(_) | BlockedBy::Channel { .. })
-    );
+    let waits_for_room =
+        matches!(subtask.blocked_by, Some(BlockedBy::Operator(_) | BlockedBy::Channel { .. }));
     subtask.blocked >= MIN_BLOCKED_SHARE && waits_for_room
 }

@@ -124,11 +124,7 @@ impl WorkerConnection {
         let is_in_cluster = self.process.borrow().is_in_cluster();
         if is_closed {
             // The connection closes before the process has an exit status, which a cluster also has to report first.
-            let longest = if is_in_cluster {
-                CLUSTER_EXIT_TIMEOUT
-            } else {
-                CHILD_EXIT_TIMEOUT
-            };
+            let longest = if is_in_cluster { CLUSTER_EXIT_TIMEOUT } else { CHILD_EXIT_TIMEOUT };
             wait_for(longest, || exit_status().is_some()).await;
         }
         // The status of a hung process would only show that it is killed below.
@@ -144,19 +140,12 @@ impl WorkerConnection {
             return reason.within(format_args!("{name} was replaced: "), advice);
         };
         let text = format!("{name} ended: {status}");
-        let error = if is_crash(&status) {
-            Error::crashed(text)
-        } else {
-            Error::killed(text)
-        };
+        let error = if is_crash(&status) { Error::crashed(text) } else { Error::killed(text) };
         // The wait is limited, because a process that the worker has started may keep its output open forever.
         let has_printed = || self.process.borrow().has_printed();
         wait_for(OUTPUT_TIMEOUT, has_printed).await;
-        let output = if has_printed() {
-            self.process.borrow_mut().last_words()
-        } else {
-            String::new()
-        };
+        let output =
+            if has_printed() { self.process.borrow_mut().last_words() } else { String::new() };
         if !output.is_empty() {
             error.within("", format_args!("; its last output: {output}"))
         } else if error.is_crash() && !is_in_cluster {
@@ -200,22 +189,15 @@ impl WorkerConnection {
             ToMaster::Opened { attempt } if current.attempts.contains(&attempt) => {
                 current.supervisor.do_send(Opened);
             }
-            ToMaster::Exited {
-                attempt,
-                task,
-                subtask,
-                status,
-            } if current.attempts.get(task as usize) == Some(&attempt) => {
+            ToMaster::Exited { attempt, task, subtask, status }
+                if current.attempts.get(task as usize) == Some(&attempt) =>
+            {
                 current.alive.remove(&(task, subtask));
                 let status = match status {
                     ExitStatus::Failed(error) => ExitStatus::Failed(self.name_worker(error)),
                     status => status,
                 };
-                current.supervisor.do_send(Exited {
-                    task,
-                    subtask,
-                    status,
-                });
+                current.supervisor.do_send(Exited { task, subtask, status });
             }
             ToMaster::Checkpoint { attempt, event } if current.attempts.contains(&attempt) => {
                 let event: Event<_> = serde_json::from_str(&event).map_err(Error::internal)?;

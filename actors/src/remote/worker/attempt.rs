@@ -59,9 +59,7 @@ impl Worker {
 
         // Peers come first: they wait only for seconds, and a large checkpoint takes longer to verify.
         let peers = self.connect_to_peers(&order, peers).await?;
-        let restored = self
-            .restore(order.restored.clone(), order.rehearsal)
-            .await?;
+        let restored = self.restore(order.restored.clone(), order.rehearsal).await?;
 
         let links: Vec<Link> = peers.iter().map(|peer| peer.link.clone()).collect();
         let all: Vec<TaskId> = self.job.task_ids().collect();
@@ -72,9 +70,7 @@ impl Worker {
             directory: SubtaskAddresses::default(),
             reports: self.start_reporter(order.number, &all, order.checkpoints, master),
             // The counters of a rehearsal would add to those of the job.
-            metrics: order
-                .rehearsal
-                .map_or_else(|| self.metrics.clone(), |_| Default::default()),
+            metrics: order.rehearsal.map_or_else(|| self.metrics.clone(), |_| Default::default()),
             stages: StageControl::default(),
             memory: self.memory.borrow().budget.clone(),
             process: own_memory.process,
@@ -91,11 +87,7 @@ impl Worker {
         let subtasks = self.start_subtasks(&all, order.number, &shared, &links);
         shared.directory.set(subtasks);
         let readers = self.start_readers(peers, order.number, &shared, master);
-        *self.running.borrow_mut() = Some(RunningAttempt {
-            shared,
-            links,
-            readers,
-        });
+        *self.running.borrow_mut() = Some(RunningAttempt { shared, links, readers });
         Ok(())
     }
 
@@ -160,8 +152,7 @@ impl Worker {
     ) -> Reports {
         let subtasks = tasks.iter().map(|TaskId(task)| {
             let all = 0..self.job.tasks[*task as usize].parallelism;
-            all.filter(|subtask| self.assignment.has_subtask(*subtask))
-                .count()
+            all.filter(|subtask| self.assignment.has_subtask(*subtask)).count()
         });
         let reporter = Reporter {
             attempt,

@@ -41,9 +41,7 @@ impl Worker {
         let (share, workers) = (MemoryShare::of_process(), u64::from(workers.max(1)));
         // Several TaskManagers without a limit each count the whole machine.
         let total = match &share {
-            Some(share) => share
-                .bytes
-                .min(machine_memory().unwrap_or(u64::MAX) / workers),
+            Some(share) => share.bytes.min(machine_memory().unwrap_or(u64::MAX) / workers),
             None => total_memory().unwrap_or(DEFAULT_MAX_MEMORY as u64) / workers,
         };
         let budget = self.assignment.fractions.divide(total);
@@ -89,10 +87,8 @@ impl Worker {
         if let Some(share) = &own.share {
             share.publish(used);
         }
-        let labels = [
-            ("job", self.job.name.clone()),
-            ("worker", self.assignment.worker.to_string()),
-        ];
+        let labels =
+            [("job", self.job.name.clone()), ("worker", self.assignment.worker.to_string())];
         let values = [
             ("memory.limit.bytes", budget.total),
             ("memory.resident.bytes", resident_bytes().unwrap_or(0)),
@@ -130,10 +126,7 @@ impl MemoryLimits {
         };
         let limit = self.chosen_table_bytes(state).unwrap_or(0);
         let limit = limit.max(self.budget.state);
-        Some(
-            auto.moves_at
-                .map_or(limit, |at| limit.min(at / self.workers)),
-        )
+        Some(auto.moves_at.map_or(limit, |at| limit.min(at / self.workers)))
     }
 
     /// Returns the memory for tables, if the user has chosen it with `--state-memory`. It takes precedence over the budget.
@@ -193,10 +186,7 @@ mod tests {
     fn auto(moves_at: Option<u64>, table_memory: u64) -> StateBackend {
         StateBackend::Auto(AutoState {
             moves_at,
-            rocksdb: RocksDbSettings {
-                table_memory,
-                ..RocksDbSettings::default()
-            },
+            rocksdb: RocksDbSettings { table_memory, ..RocksDbSettings::default() },
             ..AutoState::default()
         })
     }

@@ -46,9 +46,8 @@ impl PeerReader {
         };
         // The master ignores the report if this attempt has ended.
         let (attempt, worker) = (self.attempt, self.worker);
-        let error = Error::external(format_args!(
-            "the connection to worker {worker} broke: {reason}"
-        ));
+        let error =
+            Error::external(format_args!("the connection to worker {worker} broke: {reason}"));
         send(&self.master, &ToMaster::Failed { attempt, error });
     }
 
@@ -73,9 +72,7 @@ impl PeerReader {
                 subtask.do_send(parcel);
                 Ok(())
             }
-            None => Err(Error::internal(
-                "damaged frame: the subtask is not in this process",
-            )),
+            None => Err(Error::internal("damaged frame: the subtask is not in this process")),
         }
     }
 }

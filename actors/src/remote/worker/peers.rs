@@ -53,10 +53,7 @@ impl Worker {
             let worker = worker as u32;
             peers.push(match worker.cmp(&self.assignment.worker) {
                 Ordering::Less => None,
-                Ordering::Equal => Some(Peer {
-                    link: Link::without_connection().0,
-                    frames: None,
-                }),
+                Ordering::Equal => Some(Peer { link: Link::without_connection().0, frames: None }),
                 Ordering::Greater => {
                     let peer = self.connect_to(*address).await.map_err(|error| {
                         Error::external(format_args!("could not reach worker {worker}: {error}"))
@@ -81,10 +78,7 @@ impl Worker {
             if incoming.greeting.attempt == order.number
                 && let Some(peer) = peers.get_mut(incoming.greeting.worker as usize)
             {
-                *peer = Some(Peer {
-                    link: incoming.link,
-                    frames: Some(incoming.frames),
-                });
+                *peer = Some(Peer { link: incoming.link, frames: Some(incoming.frames) });
             }
         }
         Ok(peers.into_iter().flatten().collect())
@@ -100,9 +94,6 @@ impl Worker {
                 (connected.0, connected.1)
             }
         };
-        Ok(Peer {
-            link,
-            frames: Some(frames),
-        })
+        Ok(Peer { link, frames: Some(frames) })
     }
 }

@@ -45,18 +45,9 @@ impl<F: Fn() -> WorkerReport + Unpin + 'static> Handler<Exited> for Reporter<F> 
             let samples = samples(&self.metrics, &StateBoard::default());
             send(&self.master, &ToMaster::Metrics(samples));
         }
-        let Exited {
-            task,
-            subtask,
-            status,
-        } = exited;
+        let Exited { task, subtask, status } = exited;
         let attempt = self.attempt;
-        let exited = ToMaster::Exited {
-            attempt,
-            task,
-            subtask,
-            status,
-        };
+        let exited = ToMaster::Exited { attempt, task, subtask, status };
         send(&self.master, &exited);
     }
 }

@@ -36,9 +36,7 @@ impl Bloom {
 
     /// Loads the blocks of some keys into the processor's cache. These loads overlap, unlike those of single inserts.
     pub fn prefetch(&self, hashes: &[u64]) {
-        let words = hashes
-            .iter()
-            .map(|hash| self.block(*hash).0[0].load(Relaxed));
+        let words = hashes.iter().map(|hash| self.block(*hash).0[0].load(Relaxed));
         black_box(words.fold(0, |all, word| all | word));
     }
 
@@ -51,9 +49,7 @@ impl Bloom {
 
     pub fn contains(&self, hash: u64) -> bool {
         // Without a branch for each word, which the processor could not predict.
-        let missing = self
-            .words(hash)
-            .map(|(word, bit)| bit & !word.load(Relaxed));
+        let missing = self.words(hash).map(|(word, bit)| bit & !word.load(Relaxed));
         missing.fold(0, |all, bit| all | bit) == 0
     }
 

@@ -26,11 +26,7 @@ impl KeySet {
         let path = shards.database.path().join(name);
         let lists = HashLists::new(path, bytes / LISTS_DIVISOR);
         let bloom = Bloom::new(bytes - bytes / LISTS_DIVISOR);
-        Arc::new(KeySet {
-            bytes: bloom.bytes() + lists.bytes(),
-            bloom,
-            lists: Mutex::new(lists),
-        })
+        Arc::new(KeySet { bytes: bloom.bytes() + lists.bytes(), bloom, lists: Mutex::new(lists) })
     }
 
     pub fn lists(&self) -> MutexGuard<'_, HashLists> {

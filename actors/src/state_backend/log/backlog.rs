@@ -96,10 +96,7 @@ impl Backlog {
                     round.count += changes.count;
                     round.bytes += changes.bytes;
                 }
-                _ => rounds.push(Changes {
-                    groups: group..group + 1,
-                    ..changes
-                }),
+                _ => rounds.push(Changes { groups: group..group + 1, ..changes }),
             }
         }
         Ok(rounds)
@@ -112,10 +109,7 @@ impl Backlog {
         while let (position, Some((header, bytes))) =
             (reader.position, reader.next_unchecked(&self.segments)?)
         {
-            if round
-                .groups
-                .contains(&group_of(header.unchecked_key(bytes)))
-            {
+            if round.groups.contains(&group_of(header.unchecked_key(bytes))) {
                 let record = header.record(bytes);
                 let record = record.ok_or_else(|| self.segments.damaged(position))?;
                 if let Some(change) = record.change() {

@@ -28,10 +28,7 @@ pub(super) struct BlockCache {
 
 impl BlockCache {
     pub fn new(max_bytes: u64) -> Self {
-        BlockCache {
-            max_blocks: max_bytes as usize / STORED_BYTES,
-            ..BlockCache::default()
-        }
+        BlockCache { max_blocks: max_bytes as usize / STORED_BYTES, ..BlockCache::default() }
     }
 
     pub fn bytes(&self) -> u64 {

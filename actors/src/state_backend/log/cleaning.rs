@@ -96,11 +96,7 @@ impl StateLog {
         let appended = self.file.end() - self.cleaned_at;
         let budget = STEP_BYTES + CLEANED_PER_APPENDED * appended;
         // Old records may be much larger than new ones, so that this budget drops too few keys.
-        let urgency = if self.is_far_too_large(&limits) {
-            16
-        } else {
-            1
-        };
+        let urgency = if self.is_far_too_large(&limits) { 16 } else { 1 };
         if !self.warm_up.is_running() {
             self.clean(&limits, urgency * budget)?;
         }
@@ -123,8 +119,7 @@ impl StateLog {
 
     /// Reports the memory of the index and of the cached blocks.
     pub(super) fn count_memory(&mut self) {
-        self.share
-            .set(self.index.bytes() + self.file.blocks.bytes());
+        self.share.set(self.index.bytes() + self.file.blocks.bytes());
     }
 
     /// Removes about `budget` bytes of the oldest records, as far as that is necessary and they are ingested.

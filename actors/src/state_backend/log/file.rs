@@ -242,12 +242,7 @@ pub(super) struct LogReader {
 
 impl LogReader {
     pub fn new(positions: Range<u64>) -> Self {
-        LogReader {
-            position: positions.start,
-            end: positions.end,
-            buffer: Vec::new(),
-            offset: 0,
-        }
+        LogReader { position: positions.start, end: positions.end, buffer: Vec::new(), offset: 0 }
     }
 
     /// Returns the next record with its positions.
@@ -277,10 +272,7 @@ impl LogReader {
         self.fill(segments, size)?;
         self.offset += size;
         self.position += size as u64;
-        Ok(Some((
-            header,
-            &self.buffer[self.offset - size..self.offset],
-        )))
+        Ok(Some((header, &self.buffer[self.offset - size..self.offset])))
     }
 
     /// Makes sure that the buffer has the next `bytes` bytes.

@@ -113,10 +113,7 @@ pub(super) struct Index {
 
 impl Default for Index {
     fn default() -> Self {
-        Index {
-            partitions: std::array::from_fn(|_| Partition::default()),
-            len: 0,
-        }
+        Index { partitions: std::array::from_fn(|_| Partition::default()), len: 0 }
     }
 }
 
@@ -126,10 +123,7 @@ impl Index {
     }
 
     pub fn bytes(&self) -> u64 {
-        let buckets = self
-            .partitions
-            .iter()
-            .map(|partition| partition.buckets.capacity());
+        let buckets = self.partitions.iter().map(|partition| partition.buckets.capacity());
         (buckets.sum::<usize>() * size_of::<u64>()) as u64
     }
 

@@ -175,11 +175,8 @@ impl StateLog {
 
     fn remember(&mut self, hash: u64, key: &[u8], located: Located) {
         if key.len() <= RECENT_KEY_BYTES {
-            let mut read = RecentRead {
-                located,
-                key: [0; RECENT_KEY_BYTES],
-                key_length: key.len() as u8,
-            };
+            let mut read =
+                RecentRead { located, key: [0; RECENT_KEY_BYTES], key_length: key.len() as u8 };
             read.key[..key.len()].copy_from_slice(key);
             self.recent.resize(RECENT_READS, None);
             self.recent[hash as usize % RECENT_READS] = Some(read);
@@ -255,10 +252,9 @@ impl StateLog {
         value: Option<&[u8]>,
     ) -> Result {
         let (has_value, may_be_stored) = match old {
-            Some(old) => (
-                old.live_bytes > 0,
-                old.stored != Stored::Never || old.position < self.sealed,
-            ),
+            Some(old) => {
+                (old.live_bytes > 0, old.stored != Stored::Never || old.position < self.sealed)
+            }
             None if self.cold_keys.may_contain(hash) => (true, true),
             None => (false, false),
         };

@@ -45,9 +45,7 @@ impl ReadAhead {
 
     /// Returns `true` if `key` follows the last one that was read from the copy.
     pub fn is_next(&self, key: &[u8]) -> bool {
-        self.entries
-            .entry(self.next)
-            .is_some_and(|(next, _)| next == key)
+        self.entries.entry(self.next).is_some_and(|(next, _)| next == key)
     }
 
     /// Reads the value of a key if the copy has it, or should have it. Returns `None` if a lookup is cheaper. The log is

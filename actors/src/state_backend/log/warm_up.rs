@@ -109,12 +109,7 @@ impl StateLog {
     /// Copies the next entries of the scan. Returns `true` if there were any.
     fn copy_chunk(&mut self, jobs: &mut Jobs, wait: bool) -> Result<bool> {
         let (is_full, is_behind) = (self.is_nearly_full(), self.has_long_backlog());
-        let WarmUp::Running {
-            scan,
-            max_end,
-            credit,
-        } = &mut self.warm_up
-        else {
+        let WarmUp::Running { scan, max_end, credit } = &mut self.warm_up else {
             return Ok(false);
         };
         if is_full || self.file.end() >= *max_end {

@@ -26,21 +26,14 @@ impl MemoryFractions {
     /// Returns the budget of a worker, or of a TaskManager, with `total` bytes.
     pub fn divide(self, total: u64) -> MemoryBudget {
         let part = |fraction: f64| (total as f64 * fraction).round() as u64;
-        MemoryBudget {
-            total,
-            state: part(self.managed),
-            network: part(self.network),
-        }
+        MemoryBudget { total, state: part(self.managed), network: part(self.network) }
     }
 }
 
 impl Default for MemoryFractions {
     /// Returns Flink's defaults.
     fn default() -> Self {
-        MemoryFractions {
-            managed: 0.4,
-            network: 0.1,
-        }
+        MemoryFractions { managed: 0.4, network: 0.1 }
     }
 }
 

@@ -81,10 +81,7 @@ impl ControlGroups {
             });
             found.flatten().collect()
         };
-        ControlGroups {
-            memory: with("memory"),
-            cpu: with("cpu"),
-        }
+        ControlGroups { memory: with("memory"), cpu: with("cpu") }
     }
 
     /// Returns the lowest memory limit, in bytes. Version 1 has a huge number where there is no limit.
@@ -167,10 +164,7 @@ impl Group {
 
     fn cores(&self) -> Option<f64> {
         let (quota, period) = match self.version {
-            Version::One => (
-                self.number("cpu.cfs_quota_us")?,
-                self.number("cpu.cfs_period_us")?,
-            ),
+            Version::One => (self.number("cpu.cfs_quota_us")?, self.number("cpu.cfs_period_us")?),
             Version::Two => {
                 let text = self.read("cpu.max")?;
                 let (quota, period) = text.trim().split_once(' ')?;
@@ -229,13 +223,8 @@ impl Mount {
         let below = path.strip_prefix(&self.top).ok();
         let below = below.filter(|path| !path.components().any(|c| c == Component::ParentDir));
         let lowest = below.map_or(top.clone(), |below| top.join(below));
-        let visible = lowest
-            .ancestors()
-            .take_while(|folder| folder.starts_with(&top));
-        let groups = visible.map(|folder| Group {
-            version,
-            folder: folder.to_owned(),
-        });
+        let visible = lowest.ancestors().take_while(|folder| folder.starts_with(&top));
+        let groups = visible.map(|folder| Group { version, folder: folder.to_owned() });
         // Before Linux 5.11, a group of version 1 could ignore those below it.
         let limits = |group: &Group| {
             group.folder == lowest || group.number("memory.use_hierarchy") != Some(0)
@@ -249,9 +238,7 @@ fn unescape(text: &str) -> PathBuf {
     let mut pieces = text.split('\\');
     let mut path = pieces.next().unwrap_or_default().to_owned();
     for piece in pieces {
-        let code = piece
-            .get(..3)
-            .and_then(|code| u8::from_str_radix(code, 8).ok());
+        let code = piece.get(..3).and_then(|code| u8::from_str_radix(code, 8).ok());
         match code {
             Some(code) => {
                 path.push(char::from(code));

@@ -44,14 +44,8 @@ fn the_lowest_limit_above_a_service_counts() {
             ("system.slice/memory.max", "max\n"),
             ("system.slice/cpu.max", "150000 100000\n"),
             ("system.slice/jobs.slice/memory.max", "1048576\n"),
-            (
-                "system.slice/jobs.slice/tidegate.service/memory.max",
-                "4194304\n",
-            ),
-            (
-                "system.slice/jobs.slice/tidegate.service/cpu.max",
-                "max 100000\n",
-            ),
+            ("system.slice/jobs.slice/tidegate.service/memory.max", "4194304\n"),
+            ("system.slice/jobs.slice/tidegate.service/cpu.max", "max 100000\n"),
             ("system.slice/other.service/memory.max", "4096\n"),
         ],
     );
@@ -134,10 +128,7 @@ fn a_group_is_full_without_the_page_cache() {
 
 #[test]
 fn the_kills_of_a_group_are_counted() {
-    let files = [(
-        "a/memory.events",
-        "max 9\noom 3\noom_kill 2\noom_group_kill 0\n",
-    )];
+    let files = [("a/memory.events", "max 9\noom 3\noom_kill 2\noom_group_kill 0\n")];
     let machine = Machine::new("0::/a\n", VERSION_2, &files);
     assert_eq!(machine.groups().oom_kills(), Some(2));
 }

@@ -73,9 +73,7 @@ impl MemoryBoard {
     pub fn read(&self) -> MemoryParts {
         let mut numbers = [[0; 8]; 2];
         // The board is empty until the first report.
-        let _ = self
-            .0
-            .read_exact_at(numbers.as_flattened_mut(), REPORT_OFFSET);
+        let _ = self.0.read_exact_at(numbers.as_flattened_mut(), REPORT_OFFSET);
         let [state, network] = numbers.map(u64::from_le_bytes);
         MemoryParts { state, network }
     }
@@ -113,10 +111,7 @@ mod tests {
     fn a_taskmanager_reads_what_its_process_writes() {
         let board = MemoryBoard::new().unwrap();
         let [_, (_, path), _] = board.environment(1 << 20, MemoryFractions::default());
-        let share = MemoryShare {
-            bytes: 1 << 20,
-            board: path.into(),
-        };
+        let share = MemoryShare { bytes: 1 << 20, board: path.into() };
         assert_eq!(board.read(), MemoryParts::default(), "nothing is known yet");
         for (state, network) in [(u64::MAX, u64::MAX), (8 << 40, 0)] {
             share.publish(MemoryParts { state, network });

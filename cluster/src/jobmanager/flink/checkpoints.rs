@@ -19,21 +19,13 @@ use tidegate_engine::graph::PlanVertex;
 use tidegate_engine::state::StateBackend;
 
 pub(super) const ROUTES: &[route::Entry] = &[
-    get(
-        "/jobs/{id}/checkpoints",
-        "Counts and lists the checkpoints of a job",
-        |r| r.to(checkpoints),
-    ),
-    get(
-        "/jobs/{id}/checkpoints/config",
-        "Returns the settings of the checkpoints of a job",
-        |r| r.to(settings),
-    ),
-    get(
-        "/jobs/{id}/checkpoints/details/{checkpoint}",
-        "Describes a checkpoint",
-        |r| r.to(details),
-    ),
+    get("/jobs/{id}/checkpoints", "Counts and lists the checkpoints of a job", |r| {
+        r.to(checkpoints)
+    }),
+    get("/jobs/{id}/checkpoints/config", "Returns the settings of the checkpoints of a job", |r| {
+        r.to(settings)
+    }),
+    get("/jobs/{id}/checkpoints/details/{checkpoint}", "Describes a checkpoint", |r| r.to(details)),
     get(
         "/jobs/{id}/checkpoints/details/{checkpoint}/subtasks/{vertex}",
         "Describes the part of a vertex in a checkpoint",
@@ -100,14 +92,8 @@ struct Entry<'a> {
 #[serde(untagged)]
 enum Outcome<'a> {
     InProgress {},
-    Completed {
-        external_path: &'a str,
-        discarded: bool,
-    },
-    Failed {
-        failure_timestamp: i64,
-        failure_message: Option<&'a str>,
-    },
+    Completed { external_path: &'a str, discarded: bool },
+    Failed { failure_timestamp: i64, failure_message: Option<&'a str> },
 }
 
 impl<'a> Entry<'a> {
@@ -244,10 +230,7 @@ async fn settings(id: Path<String>, manager: Data<Manager>) -> Answer {
 }
 
 fn find(view: &JobView, number: u64) -> Result<&CheckpointFigures, FlinkError> {
-    let mut all = view
-        .report
-        .iter()
-        .flat_map(|report| &report.checkpoints.history);
+    let mut all = view.report.iter().flat_map(|report| &report.checkpoints.history);
     let found = all.find(|checkpoint| checkpoint.id.0 == number);
     found.ok_or_else(|| {
         let text = format!("Could not find checkpointing statistics for checkpoint {number}.");
@@ -262,26 +245,14 @@ fn acknowledged<'a>(
     checkpoint: &'a CheckpointFigures,
     vertex: &PlanVertex,
 ) -> (Vec<&'a SubtaskFigures>, bool) {
-    let of_task = checkpoint
-        .subtasks
-        .iter()
-        .filter(|one| one.who.task == vertex.task);
-    let first = view
-        .vertices()
-        .iter()
-        .find(|other| other.task == vertex.task);
-    (
-        of_task.collect(),
-        first.is_some_and(|first| first.id == vertex.id),
-    )
+    let of_task = checkpoint.subtasks.iter().filter(|one| one.who.task == vertex.task);
+    let first = view.vertices().iter().find(|other| other.task == vertex.task);
+    (of_task.collect(), first.is_some_and(|first| first.id == vertex.id))
 }
 
 fn task(view: &JobView, checkpoint: &CheckpointFigures, vertex: &PlanVertex) -> Value {
     let (all, has_file) = acknowledged(view, checkpoint, vertex);
-    let size: u64 = all
-        .iter()
-        .map(|one| if has_file { one.state_size } else { 0 })
-        .sum();
+    let size: u64 = all.iter().map(|one| if has_file { one.state_size } else { 0 }).sum();
     let is_complete = all.len() == vertex.parallelism as usize;
     let status = match checkpoint.status {
         // A vertex may be complete while others still write.

@@ -14,41 +14,25 @@ use tidegate_actors::memory_use::{cpu_time, resident_bytes, total_memory};
 use tidegate_actors::remote::SEGMENT_BYTES;
 
 pub(super) const ROUTES: &[Entry] = &[
-    get("/config", "Returns the settings of the dashboard", |r| {
-        r.to(config_info)
+    get("/config", "Returns the settings of the dashboard", |r| r.to(config_info)),
+    get("/overview", "Counts TaskManagers, slots and jobs", |r| r.to(overview)),
+    get("/datasets", "Lists cached datasets: there are none", |r| r.to(datasets)),
+    get("/jobmanager/config", "Lists the settings of the JobManager", |r| r.to(jobmanager_config)),
+    get("/jobmanager/environment", "Describes the process of the JobManager", |r| {
+        r.to(environment)
     }),
-    get("/overview", "Counts TaskManagers, slots and jobs", |r| {
-        r.to(overview)
-    }),
-    get("/datasets", "Lists cached datasets: there are none", |r| {
-        r.to(datasets)
-    }),
-    get(
-        "/jobmanager/config",
-        "Lists the settings of the JobManager",
-        |r| r.to(jobmanager_config),
-    ),
-    get(
-        "/jobmanager/environment",
-        "Describes the process of the JobManager",
-        |r| r.to(environment),
-    ),
     get(
         "/jobmanager/metrics",
         "Lists the metrics of the JobManager, or returns those of get",
         |r| r.to(jobmanager_metrics),
     ),
-    get("/taskmanagers", "Lists the TaskManagers", |r| {
-        r.to(taskmanagers)
-    }),
+    get("/taskmanagers", "Lists the TaskManagers", |r| r.to(taskmanagers)),
     get(
         "/taskmanagers/metrics",
         "Lists the metrics of all TaskManagers, or returns those of get",
         |r| r.to(all_metrics),
     ),
-    get("/taskmanagers/{id}", "Describes a TaskManager", |r| {
-        r.to(taskmanager)
-    }),
+    get("/taskmanagers/{id}", "Describes a TaskManager", |r| r.to(taskmanager)),
     get(
         "/taskmanagers/{id}/metrics",
         "Lists the metrics of a TaskManager, or returns those of get",
@@ -106,10 +90,7 @@ pub(super) async fn jobmanager_config(manager: Data<Manager>) -> Answer {
         ("rest.address", settings.url.clone()),
         ("rest.bind-address", settings.listen.ip().to_string()),
         ("rest.port", settings.listen.port().to_string()),
-        (
-            "heartbeat.timeout",
-            format!("{} ms", settings.taskmanager_timeout.as_millis()),
-        ),
+        ("heartbeat.timeout", format!("{} ms", settings.taskmanager_timeout.as_millis())),
         ("jobmanager.members", settings.members.join(",")),
         ("jobmanager.region", settings.region.clone()),
         // The dashboard compares the memory use with these. The only limit is the memory of the machine.
@@ -136,24 +117,15 @@ pub(super) async fn environment() -> Answer {
 
 fn values_of_jobmanager(manager: &Manager) -> Vec<(String, f64)> {
     let (total, free) = slots(manager);
-    let running = manager
-        .replica
-        .read(|registry| jobs_in(registry, "RUNNING"));
+    let running = manager.replica.read(|registry| jobs_in(registry, "RUNNING"));
     let mut values = vec![
         ("taskSlotsTotal".to_owned(), f64::from(total)),
         ("taskSlotsAvailable".to_owned(), f64::from(free)),
         ("numRunningJobs".to_owned(), running as f64),
-        (
-            "numRegisteredTaskManagers".to_owned(),
-            manager.sessions.alive().len() as f64,
-        ),
+        ("numRegisteredTaskManagers".to_owned(), manager.sessions.alive().len() as f64),
     ];
     let used = resident_bytes().unwrap_or(0);
-    values.extend(metrics::of_process(
-        used,
-        total_memory().unwrap_or(0),
-        cpu_time(),
-    ));
+    values.extend(metrics::of_process(used, total_memory().unwrap_or(0), cpu_time()));
     values.extend(values_of_parts(Default::default(), Default::default()));
     values
 }
@@ -165,10 +137,7 @@ async fn jobmanager_metrics(Options(choice): Options<Choice>, manager: Data<Mana
 fn values_of(status: &TaskManagerStatus) -> Vec<(String, f64)> {
     let cpu = std::time::Duration::from_millis(status.cpu_ms);
     let mut values = metrics::of_process(status.memory_used, status.memory_total, cpu);
-    values.extend(values_of_parts(
-        status.memory_parts_used,
-        status.memory_parts_total,
-    ));
+    values.extend(values_of_parts(status.memory_parts_used, status.memory_parts_total));
     values
 }
 
@@ -201,9 +170,7 @@ fn bytes_of(segments: u64) -> u64 {
 /// Returns the memory of a TaskManager that is neither for state nor for the network.
 fn program_memory(of: &TaskManagerStatus) -> u64 {
     let MemoryParts { state, network } = of.memory_parts_total;
-    of.memory_total
-        .saturating_sub(state)
-        .saturating_sub(network)
+    of.memory_total.saturating_sub(state).saturating_sub(network)
 }
 
 async fn all_metrics(Options(choice): Options<Choice>, manager: Data<Manager>) -> Answer {

@@ -18,40 +18,16 @@ enum Form {
 const SETTINGS: &[(&str, &[&str], Form)] = &[
     ("parallelism.default", &[], Form::Text),
     ("pipeline.max-parallelism", &[], Form::Text),
-    (
-        "execution.buffer-timeout.interval",
-        &["execution.buffer-timeout"],
-        Form::Time,
-    ),
-    (
-        "execution.checkpointing.dir",
-        &["state.checkpoints.dir"],
-        Form::Folder,
-    ),
-    (
-        "execution.checkpointing.savepoint-dir",
-        &["state.savepoints.dir"],
-        Form::Folder,
-    ),
+    ("execution.buffer-timeout.interval", &["execution.buffer-timeout"], Form::Time),
+    ("execution.checkpointing.dir", &["state.checkpoints.dir"], Form::Folder),
+    ("execution.checkpointing.savepoint-dir", &["state.savepoints.dir"], Form::Folder),
     ("execution.checkpointing.interval", &[], Form::Time),
     ("execution.checkpointing.mode", &[], Form::Word),
     ("execution.checkpointing.timeout", &[], Form::Time),
     ("execution.checkpointing.min-pause", &[], Form::Time),
-    (
-        "execution.checkpointing.num-retained",
-        &["state.checkpoints.num-retained"],
-        Form::Text,
-    ),
-    (
-        "execution.checkpointing.externalized-checkpoint-retention",
-        &[],
-        Form::Word,
-    ),
-    (
-        "execution.checkpointing.tolerable-failed-checkpoints",
-        &[],
-        Form::Text,
-    ),
+    ("execution.checkpointing.num-retained", &["state.checkpoints.num-retained"], Form::Text),
+    ("execution.checkpointing.externalized-checkpoint-retention", &[], Form::Word),
+    ("execution.checkpointing.tolerable-failed-checkpoints", &[], Form::Text),
     (
         "execution.checkpointing.unaligned.enabled",
         &["execution.checkpointing.unaligned"],
@@ -68,10 +44,7 @@ const SETTINGS: &[(&str, &[&str], Form)] = &[
 
 /// Returns the names of the settings that a client can set for a job on a cluster.
 pub fn job_settings() -> impl Iterator<Item = &'static str> {
-    SETTINGS
-        .iter()
-        .map(|(name, ..)| *name)
-        .chain([RESTART_STRATEGY])
+    SETTINGS.iter().map(|(name, ..)| *name).chain([RESTART_STRATEGY])
 }
 
 /// The name of the restart strategy, which consists of several settings in Flink.
@@ -117,10 +90,7 @@ impl JobConfiguration {
             settings.insert(RESTART_STRATEGY, strategy);
         }
         let mut first = |names: [&str; 2]| {
-            let values: Vec<String> = names
-                .iter()
-                .filter_map(|name| given.remove(*name))
-                .collect();
+            let values: Vec<String> = names.iter().filter_map(|name| given.remove(*name)).collect();
             values.into_iter().next()
         };
         Ok(JobConfiguration {
@@ -164,9 +134,7 @@ fn milliseconds(name: &str, text: &str) -> Result<u64, FlinkError> {
         _ => None,
     };
     let number = number.parse::<u64>().ok();
-    let time = number
-        .zip(factor)
-        .and_then(|(n, factor)| n.checked_mul(factor));
+    let time = number.zip(factor).and_then(|(n, factor)| n.checked_mul(factor));
     time.ok_or_else(|| {
         FlinkError::bad(format!(
             "invalid value '{text}' of {name}: expected a time such as 10 s or 500 ms"
@@ -184,32 +152,26 @@ fn restart_strategy(given: &mut BTreeMap<String, String>) -> Result<Option<Strin
         let value = given.remove(&format!("restart-strategy.{name}"));
         value.unwrap_or_else(|| default.to_owned())
     };
-    Ok(Some(
-        match chosen.to_lowercase().replace('-', "").as_str() {
-            "none" | "off" | "disable" => "none".to_owned(),
-            "fixeddelay" => {
-                let attempts = take("fixed-delay.attempts", "1");
-                let name = "fixed-delay.delay";
-                format!(
-                    "fixed:{attempts}:{}",
-                    milliseconds(name, &take(name, "1 s"))?
-                )
-            }
-            "failurerate" => {
-                let failures = take("failure-rate.max-failures-per-interval", "1");
-                let (interval, delay) =
-                    ("failure-rate.failure-rate-interval", "failure-rate.delay");
-                format!(
-                    "rate:{failures}:{}:{}",
-                    milliseconds(interval, &take(interval, "1 min"))?,
-                    milliseconds(delay, &take(delay, "1 s"))?
-                )
-            }
-            "exponentialdelay" => "exponential".to_owned(),
-            // The program rejects an unknown strategy, and lists the valid ones.
-            _ => chosen,
-        },
-    ))
+    Ok(Some(match chosen.to_lowercase().replace('-', "").as_str() {
+        "none" | "off" | "disable" => "none".to_owned(),
+        "fixeddelay" => {
+            let attempts = take("fixed-delay.attempts", "1");
+            let name = "fixed-delay.delay";
+            format!("fixed:{attempts}:{}", milliseconds(name, &take(name, "1 s"))?)
+        }
+        "failurerate" => {
+            let failures = take("failure-rate.max-failures-per-interval", "1");
+            let (interval, delay) = ("failure-rate.failure-rate-interval", "failure-rate.delay");
+            format!(
+                "rate:{failures}:{}:{}",
+                milliseconds(interval, &take(interval, "1 min"))?,
+                milliseconds(delay, &take(delay, "1 s"))?
+            )
+        }
+        "exponentialdelay" => "exponential".to_owned(),
+        // The program rejects an unknown strategy, and lists the valid ones.
+        _ => chosen,
+    }))
 }
 
 #[cfg(test)]
@@ -267,14 +229,8 @@ mod tests {
         ] {
             assert_eq!(milliseconds("x", text).ok(), Some(expected), "{text}");
         }
-        for text in [
-            "",
-            "soon",
-            "-1 s",
-            "1 week",
-            "99999999999999999999",
-            "18446744073709551615 d",
-        ] {
+        for text in ["", "soon", "-1 s", "1 week", "99999999999999999999", "18446744073709551615 d"]
+        {
             assert!(milliseconds("x", text).is_err(), "{text}");
         }
     }

@@ -51,13 +51,10 @@ impl FlameGraphs {
     fn latest(&self, key: &(String, u32)) -> (Value, bool) {
         let mut all = self.lock();
         all.retain(|_, taken| taken.asked.elapsed() < 10 * REFRESH_INTERVAL);
-        let begins = all
-            .get(key)
-            .is_none_or(|taken| taken.asked.elapsed() > REFRESH_INTERVAL);
-        let taken = all.entry(key.clone()).or_insert_with(|| Taken {
-            asked: Instant::now(),
-            answer: without_graph(NOT_READY),
-        });
+        let begins = all.get(key).is_none_or(|taken| taken.asked.elapsed() > REFRESH_INTERVAL);
+        let taken = all
+            .entry(key.clone())
+            .or_insert_with(|| Taken { asked: Instant::now(), answer: without_graph(NOT_READY) });
         if begins {
             taken.asked = Instant::now();
         }
@@ -94,23 +91,13 @@ async fn flame_graph(
     let vertex = view.vertex(&path.1)?;
     let subtask = choice.subtask.unwrap_or_else(|| busiest(&view, vertex));
     if subtask >= vertex.parallelism {
-        return Err(FlinkError::missing(format!(
-            "vertex {} has no subtask {subtask}",
-            path.1
-        )));
+        return Err(FlinkError::missing(format!("vertex {} has no subtask {subtask}", path.1)));
     }
-    let Some(master) = manager
-        .replica
-        .read(|registry| Master::of(registry, &view.id))
-    else {
+    let Some(master) = manager.replica.read(|registry| Master::of(registry, &view.id)) else {
         return ok(without_graph(JOB_ENDED));
     };
     // Only running threads are sampled, so there are no graphs of waiting ones.
-    if choice
-        .kind
-        .as_deref()
-        .is_some_and(|kind| kind.eq_ignore_ascii_case("off_cpu"))
-    {
+    if choice.kind.as_deref().is_some_and(|kind| kind.eq_ignore_ascii_case("off_cpu")) {
         return ok(without_graph(FEATURE_DISABLED));
     }
     let key = (path.0.clone(), subtask);
@@ -163,12 +150,8 @@ mod tests {
 
     #[test]
     fn calls_become_a_tree() {
-        let frame = |name: &str, depth, samples| Frame {
-            name: name.to_owned(),
-            depth,
-            begin: 0,
-            samples,
-        };
+        let frame =
+            |name: &str, depth, samples| Frame { name: name.to_owned(), depth, begin: 0, samples };
         let graph = FlameGraph {
             thread: "t".to_owned(),
             samples: 10,

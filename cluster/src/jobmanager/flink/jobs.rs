@@ -24,77 +24,42 @@ use tidegate_engine::channel::EdgeKind;
 use tidegate_engine::graph::PlanVertex;
 
 pub(super) const ROUTES: &[Entry] = &[
-    get("/jobs", "Lists the ids and statuses of all jobs", |r| {
-        r.to(jobs)
-    }),
+    get("/jobs", "Lists the ids and statuses of all jobs", |r| r.to(jobs)),
     get("/jobs/overview", "Lists all jobs", |r| r.to(jobs_overview)),
-    get(
-        "/jobs/metrics",
-        "Lists the metrics of all jobs, or returns those of get",
-        |r| r.to(all_metrics),
-    ),
-    get(
-        "/applications/overview",
-        "Lists all jobs as applications",
-        |r| r.to(applications),
-    ),
-    get(
-        "/applications/{id}",
-        "Describes a job as an application",
-        |r| r.to(application),
-    ),
-    get(
-        "/applications/{id}/exceptions",
-        "Returns the failures of an application",
-        |r| r.to(application_exceptions),
-    ),
+    get("/jobs/metrics", "Lists the metrics of all jobs, or returns those of get", |r| {
+        r.to(all_metrics)
+    }),
+    get("/applications/overview", "Lists all jobs as applications", |r| r.to(applications)),
+    get("/applications/{id}", "Describes a job as an application", |r| r.to(application)),
+    get("/applications/{id}/exceptions", "Returns the failures of an application", |r| {
+        r.to(application_exceptions)
+    }),
     get("/jobs/{id}", "Describes a job", |r| r.to(details)),
-    get("/jobs/{id}/status", "Returns the status of a job", |r| {
-        r.to(status)
+    get("/jobs/{id}/status", "Returns the status of a job", |r| r.to(status)),
+    get("/jobs/{id}/plan", "Returns the graph of a job", |r| r.to(plan)),
+    get("/jobs/{id}/config", "Returns the settings of a job", |r| r.to(config_of)),
+    get("/jobs/{id}/exceptions", "Returns the failures of a job", |r| r.to(exceptions)),
+    get("/jobs/{id}/accumulators", "Lists the accumulators of a job: there are none", |r| {
+        r.to(accumulators)
     }),
-    get("/jobs/{id}/plan", "Returns the graph of a job", |r| {
-        r.to(plan)
+    get("/jobs/{id}/execution-result", "Returns the result of a job after its end", |r| {
+        r.to(result)
     }),
-    get("/jobs/{id}/config", "Returns the settings of a job", |r| {
-        r.to(config_of)
+    get("/jobs/{id}/metrics", "Lists the metrics of a job, or returns those of get", |r| {
+        r.to(job_metrics)
     }),
-    get(
-        "/jobs/{id}/exceptions",
-        "Returns the failures of a job",
-        |r| r.to(exceptions),
-    ),
-    get(
-        "/jobs/{id}/accumulators",
-        "Lists the accumulators of a job: there are none",
-        |r| r.to(accumulators),
-    ),
-    get(
-        "/jobs/{id}/execution-result",
-        "Returns the result of a job after its end",
-        |r| r.to(result),
-    ),
-    get(
-        "/jobs/{id}/metrics",
-        "Lists the metrics of a job, or returns those of get",
-        |r| r.to(job_metrics),
-    ),
-    get(
-        "/jobs/{id}/jobmanager/config",
-        "Lists the settings of the JobManager",
-        |r| r.to(jobmanager_config),
-    ),
-    get(
-        "/jobs/{id}/jobmanager/environment",
-        "Describes the process of the JobManager",
-        |r| r.to(environment),
-    ),
+    get("/jobs/{id}/jobmanager/config", "Lists the settings of the JobManager", |r| {
+        r.to(jobmanager_config)
+    }),
+    get("/jobs/{id}/jobmanager/environment", "Describes the process of the JobManager", |r| {
+        r.to(environment)
+    }),
 ];
 
 async fn jobs(manager: Data<Manager>) -> Answer {
     let jobs: Vec<Value> = manager.replica.read(|registry| {
         let jobs = registry.jobs.iter();
-        jobs.map(|(id, job)| json!({ "id": id, "status": job_state(job) }))
-            .collect()
+        jobs.map(|(id, job)| json!({ "id": id, "status": job_state(job) })).collect()
     });
     ok(json!({ "jobs": jobs }))
 }
@@ -172,11 +137,7 @@ async fn application(id: Path<String>, manager: Data<Manager>) -> Answer {
 async fn details(id: Path<String>, manager: Data<Manager>) -> Answer {
     let view = view(&manager, &id).await?;
     let record = &view.record;
-    let vertices: Vec<Value> = view
-        .vertices()
-        .iter()
-        .map(|v| vertex_entry(&view, v))
-        .collect();
+    let vertices: Vec<Value> = view.vertices().iter().map(|v| vertex_entry(&view, v)).collect();
     let max_parallelism = view.vertices().iter().map(|v| v.max_parallelism).max();
     ok(json!({
         "jid": view.id,
@@ -219,10 +180,7 @@ fn plan_of(view: &JobView) -> Value {
 /// Returns a plan in Flink's format, the last vertices first.
 pub(super) fn plan_nodes(id: &str, name: &str, vertices: &[PlanVertex]) -> Value {
     let node = |vertex: &PlanVertex| {
-        let names = vertex
-            .operators
-            .iter()
-            .map(|operator| operator.name.as_str());
+        let names = vertex.operators.iter().map(|operator| operator.name.as_str());
         let mut node = json!({
             "id": flink_vertex_id(vertex),
             "operator": "",
@@ -231,19 +189,15 @@ pub(super) fn plan_nodes(id: &str, name: &str, vertices: &[PlanVertex]) -> Value
             "description": names.collect::<Vec<_>>().join("<br/>+- ") + "<br/>",
             "optimizer_properties": {},
         });
-        let inputs = vertex
-            .inputs
-            .iter()
-            .enumerate()
-            .filter_map(|(number, input)| {
-                let from = vertices.iter().find(|other| other.id == input.from)?;
-                Some(json!({
-                    "id": flink_vertex_id(from),
-                    "num": number,
-                    "exchange": "pipelined_bounded",
-                    "ship_strategy": strategy(input.kind),
-                }))
-            });
+        let inputs = vertex.inputs.iter().enumerate().filter_map(|(number, input)| {
+            let from = vertices.iter().find(|other| other.id == input.from)?;
+            Some(json!({
+                "id": flink_vertex_id(from),
+                "num": number,
+                "exchange": "pipelined_bounded",
+                "ship_strategy": strategy(input.kind),
+            }))
+        });
         let inputs: Vec<Value> = inputs.collect();
         if !inputs.is_empty() {
             node["inputs"] = json!(inputs);
@@ -271,10 +225,7 @@ async fn config_of(id: Path<String>, manager: Data<Manager>) -> Answer {
         None => "none, as the job takes no checkpoints".to_owned(),
     };
     let spec = &view.record.spec;
-    let variables = spec
-        .environment
-        .iter()
-        .map(|(name, _)| (name.clone(), json!("******")));
+    let variables = spec.environment.iter().map(|(name, _)| (name.clone(), json!("******")));
     ok(json!({
         "jid": view.id,
         "name": spec.name,
@@ -406,45 +357,20 @@ fn values(view: &JobView) -> Vec<(String, String)> {
         ("uptime", uptime.to_string()),
         ("runningTime", uptime.to_string()),
         ("downtime", "0".to_owned()),
-        (
-            "numRestarts",
-            view.record.attempts().saturating_sub(1).to_string(),
-        ),
+        ("numRestarts", view.record.attempts().saturating_sub(1).to_string()),
         ("totalNumberOfCheckpoints", counts.total.to_string()),
         ("numberOfCompletedCheckpoints", counts.completed.to_string()),
         ("numberOfFailedCheckpoints", counts.failed.to_string()),
-        (
-            "numberOfInProgressCheckpoints",
-            counts.in_progress.to_string(),
-        ),
-        (
-            "lastCompletedCheckpointId",
-            number(last.map(|last| last.id.0 as i64)),
-        ),
-        (
-            "lastCheckpointDuration",
-            number(last.map(|last| last.end_to_end_duration)),
-        ),
-        (
-            "lastCheckpointSize",
-            number(last.map(|last| last.state_size as i64)),
-        ),
-        (
-            "lastCheckpointFullSize",
-            number(last.map(|last| last.state_size as i64)),
-        ),
-        (
-            "lastCheckpointPersistedData",
-            number(last.map(|last| last.persisted_data as i64)),
-        ),
-        (
-            "lastCheckpointCompletedTimestamp",
-            number(last.map(|last| last.latest_ack_timestamp)),
-        ),
+        ("numberOfInProgressCheckpoints", counts.in_progress.to_string()),
+        ("lastCompletedCheckpointId", number(last.map(|last| last.id.0 as i64))),
+        ("lastCheckpointDuration", number(last.map(|last| last.end_to_end_duration))),
+        ("lastCheckpointSize", number(last.map(|last| last.state_size as i64))),
+        ("lastCheckpointFullSize", number(last.map(|last| last.state_size as i64))),
+        ("lastCheckpointPersistedData", number(last.map(|last| last.persisted_data as i64))),
+        ("lastCheckpointCompletedTimestamp", number(last.map(|last| last.latest_ack_timestamp))),
         (
             "lastCheckpointExternalPath",
-            last.and_then(|last| last.external_path.clone())
-                .unwrap_or_else(|| "n/a".to_owned()),
+            last.and_then(|last| last.external_path.clone()).unwrap_or_else(|| "n/a".to_owned()),
         ),
     ];
     values.map(|(id, value)| (id.to_owned(), value)).to_vec()
@@ -455,10 +381,7 @@ async fn job_metrics(
     Options(choice): Options<Choice>,
     manager: Data<Manager>,
 ) -> Answer {
-    ok(metrics::list_texts(
-        &choice,
-        &values(&view(&manager, &id).await?),
-    ))
+    ok(metrics::list_texts(&choice, &values(&view(&manager, &id).await?)))
 }
 
 async fn all_metrics(Options(choice): Options<Choice>, manager: Data<Manager>) -> Answer {

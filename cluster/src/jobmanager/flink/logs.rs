@@ -15,45 +15,23 @@ use std::path::PathBuf;
 use std::time::SystemTime;
 
 pub(super) const ROUTES: &[Entry] = &[
-    get(
-        "/jobmanager/logs",
-        "Lists the logs of the JobManager",
-        |r| r.to(own_logs),
-    ),
-    get(
-        "/jobmanager/logs/{name}",
-        "Returns the end of the JobManager's log",
-        |r| r.to(own_log),
-    )
-    .answers_with("text/plain"),
-    get(
-        "/jobmanager/log",
-        "Returns the end of the JobManager's log",
-        |r| r.to(own_log),
-    )
-    .answers_with("text/plain"),
+    get("/jobmanager/logs", "Lists the logs of the JobManager", |r| r.to(own_logs)),
+    get("/jobmanager/logs/{name}", "Returns the end of the JobManager's log", |r| r.to(own_log))
+        .answers_with("text/plain"),
+    get("/jobmanager/log", "Returns the end of the JobManager's log", |r| r.to(own_log))
+        .answers_with("text/plain"),
     get(
         "/jobmanager/stdout",
         "Returns the end of the JobManager's log, which has its output too",
         |r| r.to(own_log),
     )
     .answers_with("text/plain"),
-    get(
-        "/jobmanager/thread-dump",
-        "Lists the threads of the JobManager",
-        |r| r.to(threads),
-    ),
-    get(
-        "/taskmanagers/{id}/logs",
-        "Lists the logs of the processes of a TaskManager",
-        |r| r.to(logs),
-    ),
-    get(
-        "/taskmanagers/{id}/logs/{name:.*}",
-        "Returns the end of a log",
-        |r| r.to(log),
-    )
-    .answers_with("text/plain"),
+    get("/jobmanager/thread-dump", "Lists the threads of the JobManager", |r| r.to(threads)),
+    get("/taskmanagers/{id}/logs", "Lists the logs of the processes of a TaskManager", |r| {
+        r.to(logs)
+    }),
+    get("/taskmanagers/{id}/logs/{name:.*}", "Returns the end of a log", |r| r.to(log))
+        .answers_with("text/plain"),
     get(
         "/taskmanagers/{id}/log",
         "Returns the end of the log of a TaskManager, and of those of its processes",
@@ -75,9 +53,7 @@ pub(super) const ROUTES: &[Entry] = &[
 
 fn text(text: String) -> Answer {
     let mut response = HttpResponse::Ok();
-    Ok(response
-        .content_type("text/plain; charset=utf-8")
-        .body(text))
+    Ok(response.content_type("text/plain; charset=utf-8").body(text))
 }
 
 async fn own_logs() -> Answer {
@@ -138,9 +114,7 @@ async fn log(path: Path<(String, String)>, manager: Data<Manager>) -> Answer {
     let (id, name) = path.into_inner();
     let processes = manager.sessions.processes_on(&id);
     if !processes.iter().any(|process| process.key == name) {
-        return Err(FlinkError::missing(format!(
-            "TaskManager {id} has no log {name}"
-        )));
+        return Err(FlinkError::missing(format!("TaskManager {id} has no log {name}")));
     }
     text(process_log(&manager, &name).await)
 }

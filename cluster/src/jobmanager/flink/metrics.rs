@@ -23,13 +23,7 @@ pub(super) struct Choice {
 
 impl Choice {
     fn wanted(&self) -> Option<Vec<&str>> {
-        Some(
-            self.get
-                .as_deref()?
-                .split(',')
-                .filter(|name| !name.is_empty())
-                .collect(),
-        )
+        Some(self.get.as_deref()?.split(',').filter(|name| !name.is_empty()).collect())
     }
 
     /// Returns the ids of the requested jobs; `None` for all running ones.
@@ -74,10 +68,8 @@ fn text(value: f64) -> String {
 
 /// Returns the requested metrics of one subtask, job or process.
 pub(super) fn list(choice: &Choice, values: &[(String, f64)]) -> Value {
-    let texts: Vec<(String, String)> = values
-        .iter()
-        .map(|(id, v)| (id.clone(), text(*v)))
-        .collect();
+    let texts: Vec<(String, String)> =
+        values.iter().map(|(id, v)| (id.clone(), text(*v))).collect();
     list_texts(choice, &texts)
 }
 
@@ -86,12 +78,8 @@ pub(super) fn list_texts(choice: &Choice, values: &[(String, String)]) -> Value 
     match choice.wanted() {
         None => values.iter().map(|(id, _)| json!({ "id": id })).collect(),
         Some(wanted) => {
-            let chosen = values
-                .iter()
-                .filter(|(id, _)| wanted.contains(&id.as_str()));
-            chosen
-                .map(|(id, value)| json!({ "id": id, "value": value }))
-                .collect()
+            let chosen = values.iter().filter(|(id, _)| wanted.contains(&id.as_str()));
+            chosen.map(|(id, value)| json!({ "id": id, "value": value })).collect()
         }
     }
 }
@@ -133,10 +121,7 @@ fn of_all(values: &[f64]) -> [(&'static str, f64); 5] {
     };
     [
         ("min", values.iter().copied().fold(f64::INFINITY, f64::min)),
-        (
-            "max",
-            values.iter().copied().fold(f64::NEG_INFINITY, f64::max),
-        ),
+        ("max", values.iter().copied().fold(f64::NEG_INFINITY, f64::max)),
         ("avg", mean),
         ("sum", sum),
         ("skew", skew),
@@ -174,20 +159,13 @@ mod tests {
     use super::*;
 
     fn choice(get: &str, agg: Option<&str>) -> Choice {
-        Choice {
-            get: Some(get.to_owned()),
-            agg: agg.map(str::to_owned),
-            ..Choice::default()
-        }
+        Choice { get: Some(get.to_owned()), agg: agg.map(str::to_owned), ..Choice::default() }
     }
 
     #[test]
     fn only_requested_metrics_are_returned() {
         let values = [("a".to_owned(), 1.0), ("b".to_owned(), 2.5)];
-        assert_eq!(
-            list(&Choice::default(), &values),
-            json!([{ "id": "a" }, { "id": "b" }])
-        );
+        assert_eq!(list(&Choice::default(), &values), json!([{ "id": "a" }, { "id": "b" }]));
         let expected = json!([{ "id": "b", "value": "2.5" }]);
         assert_eq!(list(&choice("b,c", None), &values), expected);
     }
@@ -202,10 +180,7 @@ mod tests {
         let expected =
             json!([{ "id": "a", "min": 1.0, "max": 3.0, "avg": 2.0, "sum": 4.0, "skew": 50.0 }]);
         assert_eq!(aggregate(None), Ok(expected));
-        assert_eq!(
-            aggregate(Some("MAX")),
-            Ok(json!([{ "id": "a", "max": 3.0 }]))
-        );
+        assert_eq!(aggregate(Some("MAX")), Ok(json!([{ "id": "a", "max": 3.0 }])));
         let refused = aggregate(Some("max,median")).expect_err("Flink has no median there");
         assert!(refused.contains("'median' of 'agg'"), "{refused}");
     }
@@ -222,10 +197,7 @@ mod tests {
         let jobs = both.jobs().expect("two ids").expect("a choice");
         assert_eq!(jobs, BTreeSet::from([id.to_owned()]));
         assert!(choice("0123").jobs().is_err(), "Flink wants whole ids, too");
-        assert_eq!(
-            ["a", "b", "c"].map(|id| both.has_taskmanager(id)),
-            [true, true, false]
-        );
+        assert_eq!(["a", "b", "c"].map(|id| both.has_taskmanager(id)), [true, true, false]);
         let all = Choice::default();
         assert!(all.jobs().is_ok_and(|jobs| jobs.is_none()) && all.has_taskmanager("c"));
     }

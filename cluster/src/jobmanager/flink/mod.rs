@@ -42,33 +42,21 @@ pub(super) struct FlinkError {
 
 impl FlinkError {
     fn missing(text: impl Into<String>) -> Self {
-        FlinkError {
-            status: StatusCode::NOT_FOUND,
-            text: text.into(),
-        }
+        FlinkError { status: StatusCode::NOT_FOUND, text: text.into() }
     }
 
     fn conflict(text: impl Into<String>) -> Self {
-        FlinkError {
-            status: StatusCode::CONFLICT,
-            text: text.into(),
-        }
+        FlinkError { status: StatusCode::CONFLICT, text: text.into() }
     }
 
     fn bad(text: impl Into<String>) -> Self {
-        FlinkError {
-            status: StatusCode::BAD_REQUEST,
-            text: text.into(),
-        }
+        FlinkError { status: StatusCode::BAD_REQUEST, text: text.into() }
     }
 }
 
 impl From<Failure> for FlinkError {
     fn from(failure: Failure) -> Self {
-        FlinkError {
-            status: failure.status_code(),
-            text: failure.to_string(),
-        }
+        FlinkError { status: failure.status_code(), text: failure.to_string() }
     }
 }
 
@@ -93,9 +81,7 @@ fn body<T: DeserializeOwned>(bytes: &Bytes) -> Result<T, FlinkError> {
     let text: &[u8] = if bytes.is_empty() { b"{}" } else { bytes };
     let read = serde_json::from_slice(text);
     read.map_err(|error| {
-        FlinkError::bad(format!(
-            "Request did not match the expected format: {error}"
-        ))
+        FlinkError::bad(format!("Request did not match the expected format: {error}"))
     })
 }
 

@@ -27,61 +27,33 @@ use tidegate_engine::checkpoint::{BarrierKind, retention};
 
 pub(super) const ROUTES: &[Entry] = &[
     patch(Change, "/jobs/{id}", "Cancels a job", |r| r.to(cancel)),
-    get_as(
-        Change,
-        "/jobs/{id}/yarn-cancel",
-        "Cancels a job, for links",
-        |r| r.to(cancel_by_link),
-    ),
-    post(Change, "/jobs/{id}/savepoints", "Takes a savepoint", |r| {
-        r.to(savepoint)
-    })
-    .takes::<SavepointRequest>(),
-    get(
-        "/jobs/{id}/savepoints/{order}",
-        "Returns the outcome of a savepoint",
-        |r| r.to(savepoint_status),
-    ),
-    post(
-        Change,
-        "/jobs/{id}/stop",
-        "Ends a job with a savepoint",
-        |r| r.to(stop),
-    )
-    .takes::<StopRequest>(),
-    post(
-        Change,
-        "/jobs/{id}/checkpoints",
-        "Takes a checkpoint",
-        |r| r.to(checkpoint),
-    )
-    .takes::<CheckpointRequest>(),
+    get_as(Change, "/jobs/{id}/yarn-cancel", "Cancels a job, for links", |r| r.to(cancel_by_link)),
+    post(Change, "/jobs/{id}/savepoints", "Takes a savepoint", |r| r.to(savepoint))
+        .takes::<SavepointRequest>(),
+    get("/jobs/{id}/savepoints/{order}", "Returns the outcome of a savepoint", |r| {
+        r.to(savepoint_status)
+    }),
+    post(Change, "/jobs/{id}/stop", "Ends a job with a savepoint", |r| r.to(stop))
+        .takes::<StopRequest>(),
+    post(Change, "/jobs/{id}/checkpoints", "Takes a checkpoint", |r| r.to(checkpoint))
+        .takes::<CheckpointRequest>(),
     // Statistics of checkpoints have similar paths, but no id of 32 digits.
     get(
         "/jobs/{id}/checkpoints/{order:[0-9a-fA-F]{32}}",
         "Returns the outcome of a checkpoint",
         |r| r.to(checkpoint_status),
     ),
-    post(Change, "/savepoint-disposal", "Deletes a savepoint", |r| {
-        r.to(dispose)
+    post(Change, "/savepoint-disposal", "Deletes a savepoint", |r| r.to(dispose))
+        .takes::<Disposal>(),
+    get("/savepoint-disposal/{order}", "Returns the outcome of a deletion", |r| {
+        r.to(disposal_status)
+    }),
+    get("/jobs/{id}/resource-requirements", "Returns the parallelism of all vertices", |r| {
+        r.to(requirements)
+    }),
+    put(Change, "/jobs/{id}/resource-requirements", "Gives vertices another parallelism", |r| {
+        r.to(require)
     })
-    .takes::<Disposal>(),
-    get(
-        "/savepoint-disposal/{order}",
-        "Returns the outcome of a deletion",
-        |r| r.to(disposal_status),
-    ),
-    get(
-        "/jobs/{id}/resource-requirements",
-        "Returns the parallelism of all vertices",
-        |r| r.to(requirements),
-    ),
-    put(
-        Change,
-        "/jobs/{id}/resource-requirements",
-        "Gives vertices another parallelism",
-        |r| r.to(require),
-    )
     .takes::<BTreeMap<String, Requirement>>(),
 ];
 
@@ -161,10 +133,7 @@ async fn savepoint(id: Path<String>, bytes: Bytes, manager: Data<Manager>) -> An
     let request: SavepointRequest = body(&bytes)?;
     let folder = request.folder.map(local_path);
     let action = if request.cancel.unwrap_or(false) {
-        OrderAction::Stop {
-            folder,
-            drain: false,
-        }
+        OrderAction::Stop { folder, drain: false }
     } else {
         OrderAction::Savepoint { folder }
     };
@@ -227,21 +196,14 @@ async fn savepoint_status(ids: Path<(String, String)>, manager: Data<Manager>) -
     let found = find(&manager, &ids.0, &ids.1)?;
     outcome(found, |location| {
         let is_path = location.starts_with('/');
-        let location = if is_path {
-            format!("file:{location}")
-        } else {
-            location
-        };
+        let location = if is_path { format!("file:{location}") } else { location };
         json!({ "location": location })
     })
 }
 
 async fn checkpoint_status(ids: Path<(String, String)>, manager: Data<Manager>) -> Answer {
     let found = find(&manager, &ids.0, &ids.1)?;
-    outcome(
-        found,
-        |number| json!({ "checkpointId": number.parse::<u64>().unwrap_or(0) }),
-    )
+    outcome(found, |number| json!({ "checkpointId": number.parse::<u64>().unwrap_or(0) }))
 }
 
 #[derive(Deserialize, JsonSchema)]
@@ -259,11 +221,7 @@ async fn dispose(bytes: Bytes, manager: Data<Manager>) -> Answer {
         // Checkpoints are only deleted by their job, because later ones refer to their files.
         let is_savepoint = is_checkpoint(&*storage, &folder)?
             && read_metadata(&*storage, &folder)?.kind != BarrierKind::Checkpoint;
-        if is_savepoint {
-            retention::discard(&*storage, &folder).map(|()| true)
-        } else {
-            Ok(false)
-        }
+        if is_savepoint { retention::discard(&*storage, &folder).map(|()| true) } else { Ok(false) }
     });
     let outcome = match deleted.await {
         Ok(Ok(true)) => Ok(()),

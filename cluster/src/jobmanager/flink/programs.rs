@@ -30,36 +30,16 @@ const MAX_HEADER_BYTES: usize = 2000;
 
 pub(super) const ROUTES: &[Entry] = &[
     get("/jars", "Lists the stored programs", |r| r.to(list)),
-    post(
-        Manage,
-        "/jars/upload",
-        "Stores a program, from the field jarfile of a form",
-        |r| r.to(upload),
-    )
+    post(Manage, "/jars/upload", "Stores a program, from the field jarfile of a form", |r| {
+        r.to(upload)
+    })
     .takes_program(),
-    delete(Manage, "/jars/{id}", "Removes a stored program", |r| {
-        r.to(delete_program)
-    }),
-    post(
-        Start,
-        "/jars/{id}/plan",
-        "Returns the graph of a stored program",
-        |r| r.to(plan),
-    )
-    .takes::<StartOptions>(),
-    get_as(
-        Start,
-        "/jars/{id}/plan",
-        "Returns the graph of a stored program",
-        |r| r.to(plan),
-    ),
-    post(
-        Start,
-        "/jars/{id}/run",
-        "Starts a stored program as a job",
-        |r| r.to(run),
-    )
-    .takes::<StartOptions>(),
+    delete(Manage, "/jars/{id}", "Removes a stored program", |r| r.to(delete_program)),
+    post(Start, "/jars/{id}/plan", "Returns the graph of a stored program", |r| r.to(plan))
+        .takes::<StartOptions>(),
+    get_as(Start, "/jars/{id}/plan", "Returns the graph of a stored program", |r| r.to(plan)),
+    post(Start, "/jars/{id}/run", "Starts a stored program as a job", |r| r.to(run))
+        .takes::<StartOptions>(),
 ];
 
 async fn list(manager: Data<Manager>) -> Answer {
@@ -75,26 +55,15 @@ async fn list(manager: Data<Manager>) -> Answer {
 
 /// Returns the file name of an untrusted path, with safe characters only.
 fn file_name(name: Option<&str>) -> String {
-    let name = name
-        .unwrap_or_default()
-        .rsplit(['/', '\\'])
-        .next()
-        .unwrap_or_default();
+    let name = name.unwrap_or_default().rsplit(['/', '\\']).next().unwrap_or_default();
     let safe = |c: &char| c.is_ascii_alphanumeric() || "-_.".contains(*c);
     let name: String = name.chars().filter(safe).take(100).collect();
     let name = name.trim_start_matches('.');
-    if name.is_empty() {
-        "program".to_owned()
-    } else {
-        name.to_owned()
-    }
+    if name.is_empty() { "program".to_owned() } else { name.to_owned() }
 }
 
 fn closed(error: ArtifactError) -> FlinkError {
-    FlinkError {
-        status: error.status_code(),
-        text: error.to_string(),
-    }
+    FlinkError { status: error.status_code(), text: error.to_string() }
 }
 
 async fn upload(mut form: Multipart, manager: Data<Manager>) -> Answer {
@@ -106,36 +75,21 @@ async fn upload(mut form: Multipart, manager: Data<Manager>) -> Answer {
             continue;
         }
         let name = file_name(disposition.and_then(|d| d.get_filename()));
-        let stored = manager
-            .artifacts
-            .store(None, field.map_err(|error| error.to_string()));
-        let artifact = stored
-            .await
-            .map_err(|error| FlinkError::bad(error.to_string()))?;
+        let stored = manager.artifacts.store(None, field.map_err(|error| error.to_string()));
+        let artifact = stored.await.map_err(|error| FlinkError::bad(error.to_string()))?;
         crate::jobmanager::artifacts::share(&manager, &artifact).await;
         // Two programs may have the same name.
         let id = format!("{}_{name}", random_id());
-        let program = Program {
-            name,
-            artifact,
-            uploaded: now(),
-        };
-        let add = Command::Store {
-            id: id.clone(),
-            program,
-        };
+        let program = Program { name, artifact, uploaded: now() };
+        let add = Command::Store { id: id.clone(), program };
         manager.change(add).await?;
         return ok(json!({ "filename": id, "status": "success" }));
     }
-    Err(FlinkError::bad(
-        "Exactly 1 file must be sent, received 0: name the field 'jarfile'.",
-    ))
+    Err(FlinkError::bad("Exactly 1 file must be sent, received 0: name the field 'jarfile'."))
 }
 
 fn find(manager: &Manager, id: &str) -> Result<Program, FlinkError> {
-    let found = manager
-        .replica
-        .read(|registry| registry.programs.get(id).cloned());
+    let found = manager.replica.read(|registry| registry.programs.get(id).cloned());
     found.ok_or_else(|| {
         FlinkError::missing(format!("File {id} does not exist in the upload folder."))
     })
@@ -188,12 +142,8 @@ impl StartOptions {
 
     /// Returns the arguments of the program.
     fn command_line(self, configuration: &JobConfiguration) -> Vec<String> {
-        let list = self
-            .list
-            .map(|list| list.split(',').map(str::to_owned).collect());
-        let line = self
-            .line
-            .map(|line| line.split_whitespace().map(str::to_owned).collect());
+        let list = self.list.map(|list| list.split(',').map(str::to_owned).collect());
+        let line = self.line.map(|line| line.split_whitespace().map(str::to_owned).collect());
         let mut arguments: Vec<String> = self.arguments.or(list).or(line).unwrap_or_default();
         if let Some(parallelism) = self.parallelism {
             arguments.extend(["--parallelism".to_owned(), parallelism.to_string()]);
@@ -293,10 +243,7 @@ async fn run(
     let mut response = HttpResponse::Ok();
     if !start.ignored.is_empty() {
         let names = start.ignored.join(", ");
-        tracing::info!(
-            job,
-            "ignoring settings that Tidegate does not support: {names}"
-        );
+        tracing::info!(job, "ignoring settings that Tidegate does not support: {names}");
         // Flink's clients reject answers with unknown fields, so a header has the names.
         if let Ok(value) = HeaderValue::from_str(names.get(..MAX_HEADER_BYTES).unwrap_or(&names)) {
             response.insert_header((IGNORED_SETTINGS, value));

@@ -10,14 +10,7 @@ use std::future::{Ready, ready};
 use std::ops::RangeInclusive;
 
 /// The options that are lists. Clients separate their values by commas, or repeat the option.
-const LISTS: [&str; 6] = [
-    "get",
-    "agg",
-    "subtasks",
-    "jobs",
-    "taskmanagers",
-    "programArg",
-];
+const LISTS: [&str; 6] = ["get", "agg", "subtasks", "jobs", "taskmanagers", "programArg"];
 
 /// The options in the query of a request.
 pub(super) struct Options<T>(pub T);
@@ -88,15 +81,9 @@ mod tests {
     #[test]
     fn repeated_lists_are_one_list() {
         let read = |query: &str| read::<Both>(query).map_err(|error| error.to_string());
-        let both = |get: &str, parallelism| Both {
-            get: Some(get.to_owned()),
-            parallelism,
-        };
+        let both = |get: &str, parallelism| Both { get: Some(get.to_owned()), parallelism };
         assert_eq!(read("get=a&get=b"), Ok(both("a,b", None)));
-        assert_eq!(
-            read("get=a%20b,c&parallelism=2&get=d%26"),
-            Ok(both("a b,c,d&", Some(2)))
-        );
+        assert_eq!(read("get=a%20b,c&parallelism=2&get=d%26"), Ok(both("a b,c,d&", Some(2))));
         assert_eq!(read("get="), Ok(both("", None)));
         // Only one of these can be meant.
         let refused = read("parallelism=2&parallelism=3").expect_err("two values");
@@ -110,10 +97,7 @@ mod tests {
         assert_eq!(read(""), Ok(Vec::new()));
         for invalid in ["x", "3-0", "-1", "1-", "0-1-2"] {
             let refused = read(invalid).expect_err(invalid);
-            assert!(
-                refused.contains(&format!("'{invalid}' of 'subtasks'")),
-                "{refused}"
-            );
+            assert!(refused.contains(&format!("'{invalid}' of 'subtasks'")), "{refused}");
         }
     }
 }

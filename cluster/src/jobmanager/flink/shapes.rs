@@ -15,9 +15,8 @@ pub(in crate::jobmanager) fn shape_of(method: &str, path: &str) -> Option<Value>
         let (at, shape) = shape.split_once(' ')?;
         (of == method && at == path).then_some(shape)
     });
-    let mut schemas: Vec<Value> = lines
-        .filter_map(|shape| Some(schema(&serde_json::from_str(shape).ok()?)))
-        .collect();
+    let mut schemas: Vec<Value> =
+        lines.filter_map(|shape| Some(schema(&serde_json::from_str(shape).ok()?))).collect();
     match schemas.len() {
         0 | 1 => schemas.pop(),
         _ => Some(json!({ "anyOf": schemas })),
@@ -47,9 +46,7 @@ fn schema(shape: &Value) -> Value {
 
 fn object(fields: &Map<String, Value>) -> Value {
     let name = |field: &str| field.trim_end_matches('?').to_owned();
-    let properties = fields
-        .iter()
-        .map(|(field, shape)| (name(field), schema(shape)));
+    let properties = fields.iter().map(|(field, shape)| (name(field), schema(shape)));
     let required = fields.keys().filter(|field| !field.ends_with('?'));
     json!({
         "type": "object",

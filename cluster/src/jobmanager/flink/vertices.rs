@@ -73,11 +73,7 @@ pub(super) const ROUTES: &[Entry] = &[
         "Lists the metrics of a subtask, or returns those of get",
         |r| r.to(subtask_metrics),
     ),
-    get(
-        "/jobs/{id}/vertices/{vertex}",
-        "Describes a vertex and its subtasks",
-        |r| r.to(details),
-    ),
+    get("/jobs/{id}/vertices/{vertex}", "Describes a vertex and its subtasks", |r| r.to(details)),
 ];
 
 /// Returns the amounts that subtasks have read and written. The size of a record is that in memory, because few are encoded.
@@ -85,9 +81,7 @@ fn io_metrics(view: &JobView, subtasks: &[&SubtaskFigures]) -> Value {
     let sum = |value: fn(&SubtaskFigures) -> u64| subtasks.iter().map(|s| value(s)).sum::<u64>();
     let (busy, blocked) = (sum(|s| s.busy_ms), sum(|s| s.blocked_ms));
     let ran = view.ran_until_report();
-    let idle = subtasks
-        .iter()
-        .map(|s| ran.saturating_sub(s.busy_ms + s.blocked_ms));
+    let idle = subtasks.iter().map(|s| ran.saturating_sub(s.busy_ms + s.blocked_ms));
     let idle = idle.sum::<u64>();
     json!({
         "read-bytes": sum(|s| s.bytes_in),
@@ -127,10 +121,7 @@ fn spread(mut values: Vec<u64>) -> Value {
     values.sort_unstable();
     let at = |share: f64| {
         let last = values.len().saturating_sub(1) as f64;
-        values
-            .get((share * last).round() as usize)
-            .copied()
-            .unwrap_or(0)
+        values.get((share * last).round() as usize).copied().unwrap_or(0)
     };
     let sum: u64 = values.iter().sum();
     let mean = sum / values.len().max(1) as u64;
@@ -207,9 +198,7 @@ fn find<'a>(
     number: u32,
 ) -> Result<&'a SubtaskFigures, FlinkError> {
     let subtasks = view.subtasks(view.vertex(vertex)?);
-    let found = subtasks
-        .into_iter()
-        .find(|subtask| subtask.subtask == number);
+    let found = subtasks.into_iter().find(|subtask| subtask.subtask == number);
     found.ok_or_else(|| FlinkError::missing(format!("Invalid subtask index for vertex {vertex}")))
 }
 
@@ -236,10 +225,7 @@ fn level(ratio: f64) -> &'static str {
 async fn pressure(path: VertexPath, manager: Data<Manager>) -> Answer {
     let view = view(&manager, &path.0).await?;
     let subtasks = view.subtasks(view.vertex(&path.1)?);
-    let worst = subtasks
-        .iter()
-        .map(|subtask| subtask.blocked)
-        .fold(0.0, f64::max);
+    let worst = subtasks.iter().map(|subtask| subtask.blocked).fold(0.0, f64::max);
     let subtasks = subtasks.iter().map(|subtask| {
         let level = level(subtask.blocked);
         json!({
@@ -287,22 +273,14 @@ async fn subtask_accumulators(path: VertexPath, manager: Data<Manager>) -> Answe
 /// Returns the metrics of a subtask: those of its task, and those that Flink only has for sources.
 fn values(vertex: &PlanVertex, subtask: &SubtaskFigures) -> Vec<(String, f64)> {
     let of_task = of_task(subtask);
-    let mut values: Vec<(String, f64)> = of_task
-        .iter()
-        .map(|(id, value)| ((*id).to_owned(), *value))
-        .collect();
+    let mut values: Vec<(String, f64)> =
+        of_task.iter().map(|(id, value)| ((*id).to_owned(), *value)).collect();
     values.push(("accumulateBusyTimeMs".to_owned(), subtask.busy_ms as f64));
-    values.push((
-        "accumulateBackPressuredTimeMs".to_owned(),
-        subtask.blocked_ms as f64,
-    ));
+    values.push(("accumulateBackPressuredTimeMs".to_owned(), subtask.blocked_ms as f64));
     let first = vertex.operators.first();
     if let Some(source) = first.filter(|operator| operator.kind == "source") {
-        let name: String = source
-            .name
-            .chars()
-            .map(|c| if c.is_ascii_alphanumeric() { c } else { '_' })
-            .collect();
+        let name: String =
+            source.name.chars().map(|c| if c.is_ascii_alphanumeric() { c } else { '_' }).collect();
         for (id, value) in of_task {
             if id.starts_with("numRecords") {
                 values.push((format!("Source__{name}.{id}"), value));
@@ -334,10 +312,7 @@ async fn subtask_metrics(
 ) -> Answer {
     let view = view(&manager, &path.0).await?;
     let vertex = view.vertex(&path.1)?;
-    ok(metrics::list(
-        &choice,
-        &values(vertex, find(&view, &path.1, path.2)?),
-    ))
+    ok(metrics::list(&choice, &values(vertex, find(&view, &path.1, path.2)?)))
 }
 
 async fn all_metrics(
@@ -348,17 +323,12 @@ async fn all_metrics(
     let view = view(&manager, &path.0).await?;
     let vertex = view.vertex(&path.1)?;
     let chosen = choice.subtasks.as_deref();
-    let chosen = chosen
-        .map(|text| read_ranges("subtasks", text))
-        .transpose()?;
+    let chosen = chosen.map(|text| read_ranges("subtasks", text)).transpose()?;
     let is_chosen = |number: u32| {
         let chosen = chosen.as_ref();
         chosen.is_none_or(|chosen| chosen.iter().any(|range| range.contains(&number)))
     };
-    let subtasks = view
-        .subtasks(vertex)
-        .into_iter()
-        .filter(|s| is_chosen(s.subtask));
+    let subtasks = view.subtasks(vertex).into_iter().filter(|s| is_chosen(s.subtask));
     let all: Vec<_> = subtasks.map(|subtask| values(vertex, subtask)).collect();
     ok(metrics::aggregate(&choice, &all)?)
 }
@@ -378,10 +348,8 @@ async fn times(path: VertexPath, manager: Data<Manager>) -> Answer {
     let view = view(&manager, &path.0).await?;
     let vertex = view.vertex(&path.1)?;
     let record = &view.record;
-    let mut timestamps: Map<String, Value> = super::view::TASK_STATES
-        .iter()
-        .map(|state| ((*state).to_owned(), json!(0)))
-        .collect();
+    let mut timestamps: Map<String, Value> =
+        super::view::TASK_STATES.iter().map(|state| ((*state).to_owned(), json!(0))).collect();
     for (state, at) in &record.times {
         if let Some(time) = timestamps.get_mut(state) {
             *time = json!(at);

@@ -77,9 +77,7 @@ pub(super) fn record(manager: &Manager, id: &str) -> Result<JobRecord, FlinkErro
             "Bad request, could not parse parameters: Cannot resolve path parameter (jobid) from value \"{id}\"."
         )));
     }
-    let found = manager
-        .replica
-        .read(|registry| registry.jobs.get(id).cloned());
+    let found = manager.replica.read(|registry| registry.jobs.get(id).cloned());
     found.ok_or_else(|| FlinkError::missing(format!("Job {id} not found")))
 }
 
@@ -91,12 +89,7 @@ pub(super) async fn view(manager: &Manager, id: &str) -> Result<JobView, FlinkEr
         Some(latest) => (Some(latest.report), latest.subtasks),
         None => (None, Arc::default()),
     };
-    Ok(JobView {
-        id: id.to_owned(),
-        record,
-        report,
-        subtasks,
-    })
+    Ok(JobView { id: id.to_owned(), record, report, subtasks })
 }
 
 pub(super) fn now() -> i64 {
@@ -170,12 +163,7 @@ impl<'a> Overview<'a> {
             end_time: record.ended.unwrap_or(-1),
             duration: duration(record.submitted, record.ended),
             state: job_state(record),
-            last_modification: record
-                .times
-                .values()
-                .max()
-                .copied()
-                .unwrap_or(record.submitted),
+            last_modification: record.times.values().max().copied().unwrap_or(record.submitted),
             tasks: TaskCounts(task_state(record), record.spec.subtasks),
             pending_operators: 0,
         }
@@ -203,9 +191,7 @@ pub(super) fn timestamps(record: &JobRecord) -> Value {
         "CREATED" => record.submitted,
         state => record.times.get(state).copied().unwrap_or(0),
     };
-    let times = JOB_STATES
-        .iter()
-        .map(|state| ((*state).to_owned(), json!(time(state))));
+    let times = JOB_STATES.iter().map(|state| ((*state).to_owned(), json!(time(state))));
     Value::Object(times.collect())
 }
 
@@ -270,29 +256,20 @@ impl JobView {
         let workers = &self.record.workers;
         let slots: Vec<u32> = workers.iter().map(|site| site.slots).collect();
         let worker = SubtaskRanges::of_slots(&slots).worker_of(subtask);
-        let id = workers
-            .get(worker as usize)
-            .map(|site| site.taskmanager.clone());
+        let id = workers.get(worker as usize).map(|site| site.taskmanager.clone());
         let id = id.unwrap_or_default();
-        let host = manager
-            .sessions
-            .alive()
-            .get(&id)
-            .map(|(_, report)| report.host.to_string());
+        let host = manager.sessions.alive().get(&id).map(|(_, report)| report.host.to_string());
         (id, host.unwrap_or_else(|| "(unassigned)".to_owned()))
     }
 }
 
 /// Returns the name that Flink gives a chain of operators.
 pub(super) fn vertex_name(vertex: &PlanVertex) -> String {
-    let names = vertex
-        .operators
-        .iter()
-        .map(|operator| match operator.kind.as_str() {
-            "source" => format!("Source: {}", operator.name),
-            "sink" => format!("Sink: {}", operator.name),
-            _ => operator.name.clone(),
-        });
+    let names = vertex.operators.iter().map(|operator| match operator.kind.as_str() {
+        "source" => format!("Source: {}", operator.name),
+        "sink" => format!("Sink: {}", operator.name),
+        _ => operator.name.clone(),
+    });
     names.collect::<Vec<_>>().join(" -> ")
 }
 

@@ -47,12 +47,7 @@ fn add_region(
     // Prometheus renames `region` if its target has that label, too.
     let labels = ["region", "region_name"].map(|label| (label, region.name.as_str()));
     let gauge = |name, value: u32| sample("region", name, &labels, f64::from(value));
-    let stats = lead
-        .copies
-        .stats
-        .get(&region.name)
-        .cloned()
-        .unwrap_or_default();
+    let stats = lead.copies.stats.get(&region.name).cloned().unwrap_or_default();
     let missing = lead.copies.missing_bytes(&region.name);
     samples.extend([
         gauge("up", region.is_healthy.into()),
@@ -64,11 +59,7 @@ fn add_region(
         counter("replication", "copies", &labels, stats.copies),
         counter("replication", "failures", &labels, stats.failures),
     ]);
-    samples.extend(
-        region
-            .is_endpoint_up
-            .map(|is_up| gauge("endpoint.up", is_up.into())),
-    );
+    samples.extend(region.is_endpoint_up.map(|is_up| gauge("endpoint.up", is_up.into())));
     times.push(summary("replication", "seconds", &labels, &stats.times));
 }
 
@@ -83,10 +74,7 @@ fn lag_of(view: &RegionView<'_>, job: &JobRegionStatus) -> Option<MetricSample> 
 }
 
 fn counter(group: &str, name: &str, labels: &[(&str, &str)], count: u64) -> MetricSample {
-    MetricSample {
-        value: MetricValue::Counter(count),
-        ..sample(group, name, labels, 0.0)
-    }
+    MetricSample { value: MetricValue::Counter(count), ..sample(group, name, labels, 0.0) }
 }
 
 fn summary(group: &str, name: &str, labels: &[(&str, &str)], times: &Histogram) -> MetricSample {
@@ -105,9 +93,7 @@ fn in_seconds(text: &str) -> String {
         Some(format!("{series} {}\n", millis / 1000.0))
     };
     let lines = text.lines();
-    lines
-        .map(|line| convert(line).unwrap_or_else(|| format!("{line}\n")))
-        .collect()
+    lines.map(|line| convert(line).unwrap_or_else(|| format!("{line}\n"))).collect()
 }
 
 #[cfg(test)]

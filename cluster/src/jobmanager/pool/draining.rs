@@ -55,10 +55,7 @@ fn find_movable_jobs(manager: &Manager) -> Vec<String> {
                 .workers
                 .iter()
                 .filter(|site| others.iter().any(|one| one.id == site.taskmanager));
-            let needed = job
-                .spec
-                .slots
-                .saturating_sub(stays.map(|site| site.slots).sum());
+            let needed = job.spec.slots.saturating_sub(stays.map(|site| site.slots).sum());
             if is_affected && job.spec.checkpoints && needed <= free {
                 free -= needed;
                 if !job.is_replaced && job.status == JobStatus::Running {
@@ -81,11 +78,7 @@ pub(in crate::jobmanager) fn must_exit(
     id: &str,
     report: &TaskManagerReport,
 ) -> bool {
-    let max = manager
-        .settings
-        .orchestrator
-        .as_ref()
-        .map_or(0, |settings| settings.max_instances);
+    let max = manager.settings.orchestrator.as_ref().map_or(0, |settings| settings.max_instances);
     manager.replica.read(|Registry { pool, jobs, .. }| {
         // After SIGTERM, it would wait in vain for a replacement that the maximum forbids.
         let waits_in_vain = report.is_stopping && pool.kept().count() >= max as usize;

@@ -65,11 +65,7 @@ impl View {
         let mut steps: Vec<Step> = removed.cloned().map(Step::Delete).collect();
         let kept = self.pool.kept().count();
         if kept > self.max {
-            steps.push(Step::Drain(least_used(
-                &self.pool,
-                &self.reporting,
-                kept - self.max,
-            )));
+            steps.push(Step::Drain(least_used(&self.pool, &self.reporting, kept - self.max)));
             return steps;
         }
         let mut room = self.max.saturating_sub(self.count_live());
@@ -86,11 +82,7 @@ impl View {
         if kept < self.min {
             steps.push(Step::Add((self.min - kept) as u32));
         }
-        if steps.is_empty() {
-            self.replace_outdated()
-        } else {
-            steps
-        }
+        if steps.is_empty() { self.replace_outdated() } else { steps }
     }
 
     fn count_live(&self) -> usize {
@@ -130,10 +122,7 @@ impl View {
             }
             _ => return None,
         };
-        Some(Step::Replace {
-            name: name.clone(),
-            reason,
-        })
+        Some(Step::Replace { name: name.clone(), reason })
     }
 
     fn is_young(&self, name: &str) -> bool {
@@ -143,18 +132,13 @@ impl View {
 
     fn is_last_attempt(&self, name: &str) -> bool {
         self.is_young(name)
-            && self
-                .failures
-                .get(name)
-                .is_some_and(|before| before + 1 >= MAX_ATTEMPTS)
+            && self.failures.get(name).is_some_and(|before| before + 1 >= MAX_ATTEMPTS)
     }
 
     /// Returns the number of failed attempts in a row that ends with this instance.
     pub fn failed_attempts(&self, name: &str) -> u32 {
-        let has_failed = self
-            .actual
-            .get(name)
-            .is_some_and(|one| one.phase == InstancePhase::Failed);
+        let has_failed =
+            self.actual.get(name).is_some_and(|one| one.phase == InstancePhase::Failed);
         if (has_failed || self.abandoned.contains(name)) && self.is_young(name) {
             self.failures.get(name).unwrap_or(&0) + 1
         } else {
@@ -185,15 +169,9 @@ impl View {
         let is_idle = |name: &&String| self.reporting.get(*name).is_none_or(|used| *used == 0);
         let room = self.max.saturating_sub(self.pool.instances.len())
             + outdated.iter().filter(is_idle).count();
-        let count = if current.is_empty() {
-            room.min(1)
-        } else {
-            room
-        };
-        let replace = |name| Step::Replace {
-            name,
-            reason: "its image or settings are outdated".to_owned(),
-        };
+        let count = if current.is_empty() { room.min(1) } else { room };
+        let replace =
+            |name| Step::Replace { name, reason: "its image or settings are outdated".to_owned() };
         outdated.into_iter().take(count).map(replace).collect()
     }
 }
@@ -205,12 +183,7 @@ pub(super) fn least_used(
     count: usize,
 ) -> Vec<String> {
     let mut kept: Vec<&String> = pool.kept().collect();
-    kept.sort_by_key(|name| {
-        (
-            reporting.get(*name),
-            Reverse(TaskManagerPool::number_of(name)),
-        )
-    });
+    kept.sort_by_key(|name| (reporting.get(*name), Reverse(TaskManagerPool::number_of(name))));
     kept.into_iter().take(count).cloned().collect()
 }
 
@@ -221,31 +194,16 @@ mod tests {
 
     /// Returns a view of the desired instances `tm-1`, `tm-2` and so on. Those that run are busy.
     fn view(phases: &[InstancePhase]) -> View {
-        let mut view = View {
-            max: 10,
-            ..View::default()
-        };
+        let mut view = View { max: 10, ..View::default() };
         for phase in phases.iter().copied() {
             view.pool.last_instance += 1;
             let name = format!("tm-{}", view.pool.last_instance);
-            view.pool.instances.insert(
-                name.clone(),
-                Instance {
-                    created: 0,
-                    draining: None,
-                },
-            );
+            view.pool.instances.insert(name.clone(), Instance { created: 0, draining: None });
             if phase == Running {
                 view.reporting.insert(name.clone(), 1);
             }
-            view.actual.insert(
-                name.clone(),
-                InstanceStatus {
-                    name,
-                    phase,
-                    ..InstanceStatus::default()
-                },
-            );
+            view.actual
+                .insert(name.clone(), InstanceStatus { name, phase, ..InstanceStatus::default() });
         }
         view
     }
@@ -264,24 +222,18 @@ mod tests {
 
     #[test]
     fn each_difference_leads_to_one_step() {
-        let mut view = view(&[
-            Running, Failed, Incomplete, Running, Stopped, Stopped, Pending,
-        ]);
+        let mut view = view(&[Running, Failed, Incomplete, Running, Stopped, Stopped, Pending]);
         drain(&mut view, "tm-4");
         drain(&mut view, "tm-5");
         view.pool.instances.remove("tm-6");
-        assert_eq!(
-            steps(&view),
-            "Delete(tm-6) Replace(tm-2) Create(tm-3) Dismiss(tm-5)"
-        );
+        assert_eq!(steps(&view), "Delete(tm-6) Replace(tm-2) Create(tm-3) Dismiss(tm-5)");
     }
 
     #[test]
     fn a_replaced_leader_deletes_nothing_that_its_successor_has_created() {
         let mut old = view(&[Running]);
         old.actual = view(&[Running, Running]).actual;
-        old.actual
-            .insert("notes".to_owned(), InstanceStatus::default());
+        old.actual.insert("notes".to_owned(), InstanceStatus::default());
         assert_eq!(steps(&old), "");
     }
 
@@ -324,10 +276,7 @@ mod tests {
         assert_eq!(steps(&view), "", "the JobManagers don't agree yet");
         view.template_hash = Some("new".to_owned());
         assert_eq!(steps(&view), "Replace(tm-3)");
-        view.actual
-            .get_mut("tm-3")
-            .expect("it exists")
-            .template_hash = "new".to_owned();
+        view.actual.get_mut("tm-3").expect("it exists").template_hash = "new".to_owned();
         assert_eq!(steps(&view), "Replace(tm-2) Replace(tm-1)");
         view.max = 4;
         assert_eq!(steps(&view), "Replace(tm-2)");

@@ -32,24 +32,16 @@ pub(in crate::jobmanager) async fn run(
     settings: OrchestratorSettings,
     orchestrator: Box<dyn Orchestrator>,
 ) {
-    let mut reconciler = Reconciler {
-        manager: &manager,
-        settings,
-        orchestrator,
-        memory: Memory::default(),
-    };
+    let mut reconciler =
+        Reconciler { manager: &manager, settings, orchestrator, memory: Memory::default() };
     let inputs = || {
         let leads = manager.replica.leadership().leads;
-        manager
-            .replica
-            .read(|registry| (leads, registry.pool.clone(), registry.lacks_slots()))
+        manager.replica.read(|registry| (leads, registry.pool.clone(), registry.lacks_slots()))
     };
     loop {
         let before = inputs();
-        let problems = reconciler
-            .reconcile()
-            .await
-            .unwrap_or_else(|error| vec![problem("", &error)]);
+        let problems =
+            reconciler.reconcile().await.unwrap_or_else(|error| vec![problem("", &error)]);
         manager.set_pool_problems(problems);
         let ended = Instant::now();
         loop {
@@ -99,10 +91,7 @@ impl Reconciler<'_> {
         let replica = &self.manager.replica;
         // Followers need it, too: the leader compares the hashes of all JobManagers.
         if self.manager.template_hash.get().is_none() {
-            let _ = self
-                .manager
-                .template_hash
-                .set(self.orchestrator.template_hash().await?);
+            let _ = self.manager.template_hash.set(self.orchestrator.template_hash().await?);
         }
         let may_act =
             replica.leadership().leads && replica.read(|registry| registry.keeps_history());
@@ -145,29 +134,16 @@ impl Reconciler<'_> {
         };
         for one in actual.iter().filter(is_silent) {
             let since = silent_before.get(&one.name).copied();
-            memory
-                .silent
-                .insert(one.name.clone(), since.unwrap_or_else(Instant::now));
+            memory.silent.insert(one.name.clone(), since.unwrap_or_else(Instant::now));
             if lost.contains(&one.name) && !one.machine.is_empty() {
-                memory
-                    .lost_machines
-                    .insert(one.machine.clone(), Instant::now());
+                memory.lost_machines.insert(one.machine.clone(), Instant::now());
             }
         }
-        memory
-            .lost_machines
-            .retain(|_, at| at.elapsed() < AVOIDANCE_TIME);
-        memory
-            .rejections
-            .retain(|_, (at, _)| at.elapsed() < REJECTION_DELAY);
-        memory
-            .failures
-            .retain(|name, _| pool.instances.contains_key(name));
+        memory.lost_machines.retain(|_, at| at.elapsed() < AVOIDANCE_TIME);
+        memory.rejections.retain(|_, (at, _)| at.elapsed() < REJECTION_DELAY);
+        memory.failures.retain(|name, _| pool.instances.contains_key(name));
         let timeout = self.manager.settings.availability.instance_timeout;
-        let abandoned = memory
-            .silent
-            .iter()
-            .filter(|(_, since)| since.elapsed() > timeout);
+        let abandoned = memory.silent.iter().filter(|(_, since)| since.elapsed() > timeout);
         let reports = self.manager.sessions.alive().into_values();
         View {
             min: self.settings.min_instances as usize,
@@ -176,10 +152,7 @@ impl Reconciler<'_> {
                 .filter_map(|(_, report)| report.is_stopping.then_some(report.instance))
                 .collect(),
             abandoned: abandoned.map(|(name, _)| name.clone()).collect(),
-            actual: actual
-                .into_iter()
-                .map(|one| (one.name.clone(), one))
-                .collect(),
+            actual: actual.into_iter().map(|one| (one.name.clone(), one)).collect(),
             failures: memory.failures.clone(),
             template_hash: None,
             now: now(),
@@ -194,13 +167,9 @@ impl Reconciler<'_> {
     /// change of the leader would otherwise replace all TaskManagers.
     async fn agreed_template(&self, view: &View) -> Option<String> {
         let hash = self.manager.template_hash.get()?;
-        view.actual
-            .values()
-            .find(|one| one.template_hash != *hash)?;
+        view.actual.values().find(|one| one.template_hash != *hash)?;
         let members = statuses(self.manager).await;
-        let all_agree = members
-            .iter()
-            .all(|member| member.template_hash.as_ref() == Some(hash));
+        let all_agree = members.iter().all(|member| member.template_hash.as_ref() == Some(hash));
         all_agree.then(|| hash.clone())
     }
 
@@ -226,20 +195,13 @@ impl Reconciler<'_> {
                 let next = TaskManagerPool::name_of(*last_instance + 1);
                 tracing::warn!("replacing TaskManager {name} with {next}: {reason}");
                 self.memory.successors.insert(name.clone(), next.clone());
-                self.memory
-                    .failures
-                    .insert(next, view.failed_attempts(name));
+                self.memory.failures.insert(next, view.failed_attempts(name));
                 (1, vec![name.clone()])
             }
             Step::Add(count) => (*count, Vec::new()),
             Step::Drain(names) => (0, names.clone()),
         };
-        let resize = Command::Resize {
-            last_instance: *last_instance,
-            add,
-            drain,
-            at: now(),
-        };
+        let resize = Command::Resize { last_instance: *last_instance, add, drain, at: now() };
         if self.manager.change(resize).await.is_ok() {
             *last_instance += u64::from(add);
         }
@@ -251,18 +213,13 @@ impl Reconciler<'_> {
         self.manager.replica.read(|registry| {
             for (taskmanager, TaskManagerRecord { instance, .. }) in &registry.taskmanagers {
                 if view.reporting.contains_key(instance) && !registry.pool.is_leaving(instance) {
-                    let jobs = registry
-                        .jobs
-                        .iter()
-                        .filter(|(_, job)| runs_on(job, taskmanager));
+                    let jobs = registry.jobs.iter().filter(|(_, job)| runs_on(job, taskmanager));
                     let attempts = jobs.map(|(id, job)| JobAttempt {
                         job: id.clone(),
                         run: job.run,
                         attempt: job.attempt,
                     });
-                    self.memory
-                        .attempts
-                        .insert(instance.clone(), attempts.collect());
+                    self.memory.attempts.insert(instance.clone(), attempts.collect());
                 }
             }
         });
@@ -270,42 +227,24 @@ impl Reconciler<'_> {
 
     /// Removes an instance from the record. Its reason is saved first, as it ends with the pod.
     async fn dismiss(&mut self, name: &str, view: &View) {
-        let failed = view
-            .actual
-            .get(name)
-            .filter(|status| status.phase == InstancePhase::Failed);
+        let failed = view.actual.get(name).filter(|status| status.phase == InstancePhase::Failed);
         match failed {
             Some(status) => tracing::warn!("removing TaskManager {name}: {}", status.message),
             None => tracing::info!("removing TaskManager {name}"),
         }
 
         // It may have been replaced at its SIGTERM, before that was known to be a failure.
-        if let Some(successor) = self
-            .memory
-            .successors
-            .remove(name)
-            .filter(|_| failed.is_some())
-        {
-            self.memory
-                .failures
-                .insert(successor, view.failed_attempts(name));
+        if let Some(successor) = self.memory.successors.remove(name).filter(|_| failed.is_some()) {
+            self.memory.failures.insert(successor, view.failed_attempts(name));
         }
 
         let attempts = self.memory.attempts.remove(name).unwrap_or_default();
-        let eviction = failed
-            .filter(|status| status.is_evicted)
-            .map(|status| Eviction {
-                message: status.message.clone(),
-                attempts,
-                at: now(),
-            });
-        let _ = self
-            .manager
-            .change(Command::Dismiss {
-                instance: name.to_owned(),
-                eviction,
-            })
-            .await;
+        let eviction = failed.filter(|status| status.is_evicted).map(|status| Eviction {
+            message: status.message.clone(),
+            attempts,
+            at: now(),
+        });
+        let _ = self.manager.change(Command::Dismiss { instance: name.to_owned(), eviction }).await;
     }
 
     async fn create(&mut self, name: &str) -> Result<(), OrchestratorError> {
@@ -321,9 +260,7 @@ impl Reconciler<'_> {
         match &created {
             Ok(()) => tracing::info!("created TaskManager {name}"),
             Err(error @ OrchestratorError::Rejected(_)) => {
-                self.memory
-                    .rejections
-                    .insert(spec.name, (Instant::now(), error.clone()));
+                self.memory.rejections.insert(spec.name, (Instant::now(), error.clone()));
             }
             Err(OrchestratorError::Unavailable(_)) => {}
         }

@@ -48,15 +48,12 @@ async fn record(manager: Data<Manager>, command: Command) {
     failpoints::reach("regions::after_record_copy");
     match &recorded {
         Ok(()) => tracing::debug!(?command, "recorded the work of a TaskManager"),
-        Err(error) => tracing::debug!(
-            ?command,
-            "could not record the work of a TaskManager: {error}"
-        ),
+        Err(error) => {
+            tracing::debug!(?command, "could not record the work of a TaskManager: {error}")
+        }
     }
-    manager.view_regions(|view, lead| {
-        lead.copies
-            .note_answer(&command, recorded.is_ok(), view.now)
-    });
+    manager
+        .view_regions(|view, lead| lead.copies.note_answer(&command, recorded.is_ok(), view.now));
 }
 
 /// Records the properties of a job, if they are news on a cluster with regions.
@@ -75,10 +72,7 @@ pub(in crate::jobmanager) async fn describe_job(
     if manager.replica.read(is_news) {
         let job = job.to_owned();
         // The record rejects the checkpoint of a replaced run, too, and that tells its master.
-        let _ = manager
-            .replica
-            .propose(Command::DescribeJob { job, run, traits })
-            .await?;
+        let _ = manager.replica.propose(Command::DescribeJob { job, run, traits }).await?;
     }
     Ok(())
 }
@@ -116,11 +110,7 @@ pub(in crate::jobmanager) fn note_arrival(
         return;
     };
     manager.view_regions(|view, lead| {
-        let times = if change.is_failover {
-            &lead.failover_times
-        } else {
-            &lead.move_times
-        };
+        let times = if change.is_failover { &lead.failover_times } else { &lead.move_times };
         times.record((view.now - change.since).max(0) as u64);
     });
 }

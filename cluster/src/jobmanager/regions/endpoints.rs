@@ -45,15 +45,9 @@ async fn send_registration(manager: &Manager, endpoint: &RegionEndpoint) -> Resu
         let set = set_endpoint(manager, region.clone(), endpoint).await;
         return set.map_err(|error| error.to_string());
     }
-    let leader = manager
-        .url(leadership.leader)
-        .ok_or("no JobManager leads")?;
+    let leader = manager.url(leadership.leader).ok_or("no JobManager leads")?;
     let url = format!("{leader}/tidegate/v1/regions/{region}");
-    let request = manager
-        .clients
-        .jobmanagers
-        .put(url)
-        .timeout(REQUEST_TIMEOUT);
+    let request = manager.clients.jobmanagers.put(url).timeout(REQUEST_TIMEOUT);
     let request = request.bearer_auth(&manager.settings.token);
     let request = request.header("content-type", "application/json");
     let body = serde_json::to_vec(endpoint).map_err(|error| error.to_string())?;
@@ -72,9 +66,7 @@ async fn check_all(manager: &Manager, settings: &RegionSettings) {
         if !leadership.leads || manager.view_regions(|_, _| ()).is_none() {
             continue;
         }
-        let urls = manager
-            .replica
-            .read(|registry| check_urls(settings, registry));
+        let urls = manager.replica.read(|registry| check_urls(settings, registry));
         let is_fresh = last.as_ref().is_some_and(|(at, term, checked)| {
             at.elapsed() < settings.health_check_interval
                 && (*term, checked) == (leadership.term, &urls)

@@ -25,10 +25,9 @@ pub(super) async fn carry_out(
     extra_slots: u32,
 ) {
     match rescale(&manager, &job, &decision, extra_slots).await {
-        Ok(Rescaled::InPlace(reason)) => tracing::info!(
-            job,
-            "autoscaler: the job restarts in place, because {reason}"
-        ),
+        Ok(Rescaled::InPlace(reason)) => {
+            tracing::info!(job, "autoscaler: the job restarts in place, because {reason}")
+        }
         Ok(_) => {}
         Err(error) => {
             let (from, to) = (decision.from, decision.to);
@@ -63,10 +62,7 @@ async fn rescale(
             .into_iter()
             .filter(|one| !pool.is_leaving(&one.instance));
         let free: u32 = staying.map(|one| one.free).sum();
-        let is_rejected = manager
-            .pool_problems()
-            .iter()
-            .any(|problem| problem.is_lasting);
+        let is_rejected = manager.pool_problems().iter().any(|problem| problem.is_lasting);
         if free >= extra_slots || is_rejected || began.elapsed() > SLOTS_TIMEOUT {
             break free;
         }

@@ -17,11 +17,7 @@ pub(in crate::jobmanager) const ROUTES: &[Entry] = &[get(
 .answers::<ScalingStatus>()];
 
 async fn status(manager: Data<Manager>) -> HttpResponse {
-    let verdicts = manager
-        .verdicts
-        .lock()
-        .unwrap_or_else(PoisonError::into_inner)
-        .clone();
+    let verdicts = manager.verdicts.lock().unwrap_or_else(PoisonError::into_inner).clone();
     let describe = |(id, job): (&String, &JobRecord)| {
         let verdict = verdicts.get(id);
         let settings = manager.settings.autoscaler.of_job(&job.spec);
@@ -38,36 +34,22 @@ async fn status(manager: Data<Manager>) -> HttpResponse {
             decisions: job.decisions.clone(),
         }
     };
-    HttpResponse::Ok().json(manager.replica.read(|registry| {
-        ScalingStatus {
-            text: describe_pool(&manager, registry),
-            decisions: registry.decisions.clone(),
-            jobs: registry
-                .jobs
-                .iter()
-                .filter(|(_, job)| job.end.is_none())
-                .map(describe)
-                .collect(),
-        }
+    HttpResponse::Ok().json(manager.replica.read(|registry| ScalingStatus {
+        text: describe_pool(&manager, registry),
+        decisions: registry.decisions.clone(),
+        jobs: registry.jobs.iter().filter(|(_, job)| job.end.is_none()).map(describe).collect(),
     }))
 }
 
 fn describe_pool(manager: &Manager, registry: &Registry) -> String {
     let autoscaler = &manager.settings.autoscaler;
-    let Some(orchestrator) = manager
-        .settings
-        .orchestrator
-        .as_ref()
-        .filter(|_| autoscaler.is_enabled)
+    let Some(orchestrator) =
+        manager.settings.orchestrator.as_ref().filter(|_| autoscaler.is_enabled)
     else {
         return "The number of TaskManagers stays as it is; with taskmanager.orchestrator, the autoscaler changes it.".to_owned();
     };
     let (min, max) = (orchestrator.min_instances, orchestrator.max_instances);
-    let verb = if autoscaler.is_dry_run {
-        "only advises on"
-    } else {
-        "keeps"
-    };
+    let verb = if autoscaler.is_dry_run { "only advises on" } else { "keeps" };
     let present = registry.pool.kept().count();
     format!("The autoscaler {verb} {min} to {max} TaskManagers; now {present}.")
 }

@@ -28,11 +28,7 @@ struct Moment<'a> {
 }
 
 fn share(used: u64, total: u64) -> f64 {
-    if total == 0 {
-        0.0
-    } else {
-        used as f64 / total as f64
-    }
+    if total == 0 { 0.0 } else { used as f64 / total as f64 }
 }
 
 impl Observer {
@@ -47,50 +43,32 @@ impl Observer {
         let before = std::mem::take(&mut self.cpu_ms);
         let mut cpu = HashMap::new();
         for one in taskmanagers {
-            self.cpu_ms
-                .insert(one.id.clone(), (Instant::now(), one.cpu_ms));
+            self.cpu_ms.insert(one.id.clone(), (Instant::now(), one.cpu_ms));
             if let Some((at, used)) = before.get(&one.id) {
                 let available =
                     at.elapsed().as_millis() as u64 * u64::from(one.cores.min(one.slots));
-                cpu.insert(
-                    one.id.as_str(),
-                    share(one.cpu_ms.saturating_sub(*used), available),
-                );
+                cpu.insert(one.id.as_str(), share(one.cpu_ms.saturating_sub(*used), available));
             }
         }
-        manager.replica.read(|registry| {
-            Moment {
-                manager,
-                registry,
-                taskmanagers,
-                changes,
-                is_new,
-            }
-            .view(&cpu)
-        })
+        manager
+            .replica
+            .read(|registry| Moment { manager, registry, taskmanagers, changes, is_new }.view(&cpu))
     }
 }
 
 impl Moment<'_> {
     fn region_of_job(&self, job: &JobRecord) -> String {
         let regions = self.manager.settings.regions.as_ref();
-        regions
-            .map_or("", |regions| regions.of_job(self.registry, job))
-            .to_owned()
+        regions.map_or("", |regions| regions.of_job(self.registry, job)).to_owned()
     }
 
     fn region_of_taskmanager(&self, reported: &str) -> String {
         let regions = self.manager.settings.regions.as_ref();
-        regions
-            .map_or("", |regions| regions.of_taskmanager(reported))
-            .to_owned()
+        regions.map_or("", |regions| regions.of_taskmanager(reported)).to_owned()
     }
 
     fn jobs(&self) -> impl Iterator<Item = (&String, &JobRecord)> {
-        self.registry
-            .jobs
-            .iter()
-            .filter(|(_, job)| job.end.is_none())
+        self.registry.jobs.iter().filter(|(_, job)| job.end.is_none())
     }
 
     fn view(&self, cpu: &HashMap<&str, f64>) -> ClusterView {
@@ -98,15 +76,11 @@ impl Moment<'_> {
         // In a dry run, only the TaskManagers that exist can help a job that overrides it.
         let grows = pool.as_ref().filter(|pool| !pool.settings.is_dry_run);
         let mut capacity = BTreeMap::<String, u32>::new();
-        for one in self
-            .taskmanagers
-            .iter()
-            .filter(|one| !self.registry.pool.is_leaving(&one.instance))
+        for one in
+            self.taskmanagers.iter().filter(|one| !self.registry.pool.is_leaving(&one.instance))
         {
             if grows.is_none() || one.instance.is_empty() {
-                *capacity
-                    .entry(self.region_of_taskmanager(&one.region))
-                    .or_default() += one.slots;
+                *capacity.entry(self.region_of_taskmanager(&one.region)).or_default() += one.slots;
             }
         }
         if let Some(pool) = grows {
@@ -117,10 +91,9 @@ impl Moment<'_> {
         for (id, job) in self.jobs() {
             let (region, slots) = (self.region_of_job(job), self.demand_of(id, job));
             let pool = pool.as_mut().filter(|pool| pool.region == region);
-            let most = pool.as_ref().map(|pool| {
-                pool.other_slots
-                    .saturating_add(pool.max.saturating_mul(pool.slots))
-            });
+            let most = pool
+                .as_ref()
+                .map(|pool| pool.other_slots.saturating_add(pool.max.saturating_mul(pool.slots)));
             // More TaskManagers can't help a job that is too large for all of them.
             if job.run == 0 && job.spec.slots > most.or(capacity.get(&region).copied()).unwrap_or(0)
             {
@@ -129,8 +102,7 @@ impl Moment<'_> {
             if let Some(pool) = pool {
                 pool.demand = pool.demand.saturating_add(slots);
             }
-            room.entry(region)
-                .and_modify(|room| *room = room.saturating_sub(slots));
+            room.entry(region).and_modify(|room| *room = room.saturating_sub(slots));
         }
         let jobs = self.jobs().map(|(id, job)| self.job(id, job)).collect();
         ClusterView { jobs, room, pool }
@@ -140,31 +112,20 @@ impl Moment<'_> {
     fn demand_of(&self, id: &str, job: &JobRecord) -> u32 {
         let next = job.handovers.current.as_ref();
         let next = next.filter(|one| one.switched_at().is_none() && !one.options.check);
-        let recorded = job
-            .spec
-            .slots
-            .saturating_add(next.map_or(0, |one| one.spec.slots));
+        let recorded = job.spec.slots.saturating_add(next.map_or(0, |one| one.spec.slots));
         recorded.max(self.changes.get(id).map_or(0, |change| change.slots))
     }
 
     fn pool(&self, cpu: &HashMap<&str, f64>) -> Option<PoolView> {
         let settings = self.manager.settings.autoscaler;
-        let orchestrator = self
-            .manager
-            .settings
-            .orchestrator
-            .as_ref()
-            .filter(|_| settings.is_enabled)?;
+        let orchestrator =
+            self.manager.settings.orchestrator.as_ref().filter(|_| settings.is_enabled)?;
         let region = self.region_of_taskmanager("");
         let is_other = |one: &&TaskManagerStatus| {
             one.instance.is_empty() && self.region_of_taskmanager(&one.region) == region
         };
-        let mut instances: Vec<_> = self
-            .registry
-            .pool
-            .kept()
-            .map(|name| self.instance(name, cpu))
-            .collect();
+        let mut instances: Vec<_> =
+            self.registry.pool.kept().map(|name| self.instance(name, cpu)).collect();
         instances.sort_by_key(|one| Reverse(TaskManagerPool::number_of(&one.name)));
         Some(PoolView {
             settings,
@@ -172,12 +133,7 @@ impl Moment<'_> {
             max: orchestrator.max_instances,
             slots: orchestrator.instance.slots,
             demand: 0,
-            other_slots: self
-                .taskmanagers
-                .iter()
-                .filter(is_other)
-                .map(|one| one.slots)
-                .sum(),
+            other_slots: self.taskmanagers.iter().filter(is_other).map(|one| one.slots).sum(),
             instances,
             last_decision: self.registry.decisions.last().cloned(),
             region,
@@ -187,10 +143,7 @@ impl Moment<'_> {
     fn instance(&self, name: &str, cpu: &HashMap<&str, f64>) -> InstanceView {
         let name = name.to_owned();
         let Some(one) = self.taskmanagers.iter().find(|one| one.instance == name) else {
-            return InstanceView {
-                name,
-                ..InstanceView::default()
-            };
+            return InstanceView { name, ..InstanceView::default() };
         };
         let (used, total) = (one.memory_parts_used, one.memory_parts_total);
         let shares = [
@@ -202,9 +155,7 @@ impl Moment<'_> {
         InstanceView {
             name,
             used_slots: one.slots - one.free,
-            is_movable: self
-                .jobs()
-                .all(|(_, job)| job.spec.checkpoints || !runs_here(job)),
+            is_movable: self.jobs().all(|(_, job)| job.spec.checkpoints || !runs_here(job)),
             cpu: cpu.get(one.id.as_str()).copied().unwrap_or(0.0),
             memory: shares.into_iter().fold(0.0, f64::max),
         }
@@ -218,17 +169,12 @@ impl Moment<'_> {
         };
         let (mut cores, mut used, mut total) = (HashMap::new(), 0.0, 0.0);
         for site in &job.workers {
-            if let Some(one) = self
-                .taskmanagers
-                .iter()
-                .find(|one| one.id == site.taskmanager)
-            {
+            if let Some(one) = self.taskmanagers.iter().find(|one| one.id == site.taskmanager) {
                 cores.insert(one.host, one.cores);
                 // Caches and buffers adapt to the memory that they get.
                 let caches = one.memory_parts_used;
-                let fixed = one
-                    .memory_used
-                    .saturating_sub(caches.state.saturating_add(caches.network));
+                let fixed =
+                    one.memory_used.saturating_sub(caches.state.saturating_add(caches.network));
                 used += fixed as f64 * share(site.slots.into(), (one.slots - one.free).into());
                 total += one.memory_total as f64 * share(site.slots.into(), one.slots.into());
             }
@@ -272,10 +218,7 @@ impl Moment<'_> {
             return None;
         } else if !job.spec.checkpoints {
             "The job keeps its size, because it takes no checkpoints."
-        } else if support
-            .flatten()
-            .is_some_and(|support| !support.forgetful.is_empty())
-        {
+        } else if support.flatten().is_some_and(|support| !support.forgetful.is_empty()) {
             "The job keeps its size, because a source that can't be replayed would lose records."
         } else {
             return None;

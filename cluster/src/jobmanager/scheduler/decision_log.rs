@@ -8,20 +8,10 @@ use std::collections::HashMap;
 /// Logs a decision about a job.
 pub(in crate::jobmanager) fn log_decision(command: &Command) {
     match command {
-        Command::Begin {
-            job,
-            run,
-            region: Some(change),
-            ..
-        } if !change.is_failover => tracing::info!(job, run, "moving the job to {}", change.to),
-        Command::Begin {
-            job,
-            run,
-            master,
-            workers,
-            loss,
-            ..
-        } => {
+        Command::Begin { job, run, region: Some(change), .. } if !change.is_failover => {
+            tracing::info!(job, run, "moving the job to {}", change.to)
+        }
+        Command::Begin { job, run, master, workers, loss, .. } => {
             let workers = workers.len();
             match loss {
                 None => tracing::info!(job, run, master, workers, "starting a run of the job"),
@@ -40,34 +30,21 @@ pub(in crate::jobmanager) fn log_decision(command: &Command) {
                 tracing::warn!(job, run, "aborting the handover: {reason}")
             }
         },
-        Command::Move {
-            job,
-            run,
-            worker,
-            taskmanager,
-        } => tracing::debug!(job, run, worker, taskmanager, "moving a lost worker"),
-        Command::Rescale {
-            job, run, slots, ..
-        } => tracing::debug!(
-            job,
-            run,
-            slots,
-            "replacing the run to place its workers anew"
-        ),
-        Command::Report {
-            job,
-            run,
-            attempt,
-            status,
-            ..
-        } => tracing::debug!(job, run, attempt, "the job is {status}: its master is lost"),
+        Command::Move { job, run, worker, taskmanager } => {
+            tracing::debug!(job, run, worker, taskmanager, "moving a lost worker")
+        }
+        Command::Rescale { job, run, slots, .. } => {
+            tracing::debug!(job, run, slots, "replacing the run to place its workers anew")
+        }
+        Command::Report { job, run, attempt, status, .. } => {
+            tracing::debug!(job, run, attempt, "the job is {status}: its master is lost")
+        }
         Command::CountCrash { job, run, attempt } => {
             tracing::debug!(job, run, attempt, "counting a crash of the job");
         }
-        Command::Wait {
-            job,
-            reason: Some(reason),
-        } => tracing::warn!(job, "the job is waiting: {reason}"),
+        Command::Wait { job, reason: Some(reason) } => {
+            tracing::warn!(job, "the job is waiting: {reason}")
+        }
         Command::Wait { job, reason: None } => tracing::debug!(job, "the job waits no longer"),
         Command::End { job, run, end, .. } => match &end.error {
             None => tracing::info!(job, run, "the job has ended: {}", end.status),
@@ -80,19 +57,15 @@ pub(in crate::jobmanager) fn log_decision(command: &Command) {
 /// Logs a change of the cluster's history.
 fn log_history(command: &Command) {
     match command {
-        Command::Enlist {
-            taskmanager, host, ..
-        } => tracing::info!(taskmanager, %host, "a TaskManager reports"),
-        Command::Release {
-            taskmanager,
-            loss: Some(loss),
-            ..
-        } => tracing::warn!(taskmanager, "a TaskManager is lost: {loss}"),
-        Command::Release {
-            taskmanager,
-            loss: None,
-            ..
-        } => tracing::info!(taskmanager, "a TaskManager was stopped"),
+        Command::Enlist { taskmanager, host, .. } => {
+            tracing::info!(taskmanager, %host, "a TaskManager reports")
+        }
+        Command::Release { taskmanager, loss: Some(loss), .. } => {
+            tracing::warn!(taskmanager, "a TaskManager is lost: {loss}")
+        }
+        Command::Release { taskmanager, loss: None, .. } => {
+            tracing::info!(taskmanager, "a TaskManager was stopped")
+        }
         Command::Forget { jobs } => {
             let jobs = jobs.len();
             tracing::info!(jobs, "forgetting jobs that ended long ago");
@@ -120,12 +93,7 @@ fn log_regions(command: &Command) {
                 tracing::info!("region {region} has the endpoint {endpoint}");
             }
         },
-        Command::MoveJobs {
-            jobs,
-            region,
-            activation,
-            ..
-        } => match (activation, jobs.len()) {
+        Command::MoveJobs { jobs, region, activation, .. } => match (activation, jobs.len()) {
             (Some(Activation::Loss), _) => {
                 tracing::warn!("{region} takes over as the active region")
             }
@@ -166,18 +134,9 @@ impl ChangeLog {
                 tracing::debug!(job = id, run, attempt, "an attempt has started");
             }
             if let Some(loss) = loss.as_ref().filter(|_| !before.has_lost_master) {
-                tracing::debug!(
-                    job = id,
-                    run,
-                    attempt,
-                    "the job's master is lost: it {loss}"
-                );
+                tracing::debug!(job = id, run, attempt, "the job's master is lost: it {loss}");
             }
-            let now = Logged {
-                run,
-                attempt,
-                has_lost_master: loss.is_some(),
-            };
+            let now = Logged { run, attempt, has_lost_master: loss.is_some() };
             logged.insert(id.clone(), now);
         }
         self.0 = logged;

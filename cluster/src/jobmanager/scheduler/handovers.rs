@@ -15,11 +15,7 @@ const PREPARATION_FACTOR: i64 = 3;
 impl View<'_> {
     /// Rolls a job back if its new run has lost its master, or takes no checkpoint. Returns `true` if so.
     pub(super) fn roll_back(&self, id: &str, job: &JobRecord, commands: &mut Vec<Command>) -> bool {
-        let Some(handover) = job
-            .handovers
-            .current
-            .as_ref()
-            .filter(|_| job.handovers.can_go_back())
+        let Some(handover) = job.handovers.current.as_ref().filter(|_| job.handovers.can_go_back())
         else {
             return false;
         };
@@ -28,10 +24,7 @@ impl View<'_> {
         let reason = match self.find_loss(id, job) {
             Some(loss) => format!("the master of the new run {loss}"),
             None if self.now - handover.since > timeout => {
-                format!(
-                    "the new run has completed no checkpoint within {} s",
-                    timeout / 1000
-                )
+                format!("the new run has completed no checkpoint within {} s", timeout / 1000)
             }
             None => return false,
         };
@@ -47,11 +40,8 @@ impl View<'_> {
         free: &mut BTreeMap<&str, u32>,
         commands: &mut Vec<Command>,
     ) {
-        let Some(handover) = job
-            .handovers
-            .current
-            .as_ref()
-            .filter(|_| !job.handovers.can_go_back())
+        let Some(handover) =
+            job.handovers.current.as_ref().filter(|_| !job.handovers.can_go_back())
         else {
             return;
         };
@@ -75,20 +65,14 @@ impl View<'_> {
         next: &NextRun,
     ) -> Option<String> {
         let key = master_key(id, handover.run);
-        let timeout = next
-            .address
-            .map_or(MIN_START_TIMEOUT, |_| self.sessions.timeout());
+        let timeout = next.address.map_or(MIN_START_TIMEOUT, |_| self.sessions.timeout());
         let silence = self.sessions.silence_of(&next.master, &key);
         let frozen = silence.filter(|silence| self.has_all_reports && *silence > timeout);
         let ended = self.sessions.end_of(&key).map(Loss::Ended);
         if let Some(loss) = ended.or(frozen.map(Loss::Frozen)) {
             return Some(format!("the master of the next run {loss}"));
         }
-        let mut sites = next
-            .workers
-            .iter()
-            .map(|site| &site.taskmanager)
-            .chain([&next.master]);
+        let mut sites = next.workers.iter().map(|site| &site.taskmanager).chain([&next.master]);
         let lost = sites.find(|site| self.is_lost(site));
         lost.map(|site| format!("the next run has lost TaskManager {site}"))
     }
@@ -105,11 +89,7 @@ fn choose_taskmanagers(
     handover: &Handover,
     free: &mut BTreeMap<&str, u32>,
 ) -> Result<NextRun, String> {
-    let needed = if handover.options.check {
-        0
-    } else {
-        handover.spec.slots.max(1)
-    };
+    let needed = if handover.options.check { 0 } else { handover.spec.slots.max(1) };
     let all_free: u32 = free.values().sum();
     if all_free < needed {
         return Err(format!(
@@ -117,16 +97,8 @@ fn choose_taskmanagers(
         ));
     }
     let workers = place_workers(needed, free);
-    let master = workers
-        .first()
-        .map(|site| &site.taskmanager)
-        .or(job.master.as_ref());
+    let master = workers.first().map(|site| &site.taskmanager).or(job.master.as_ref());
     let master = master.ok_or("the job has no master")?.clone();
     let (call, address) = (None, None);
-    Ok(NextRun {
-        master,
-        workers,
-        call,
-        address,
-    })
+    Ok(NextRun { master, workers, call, address })
 }

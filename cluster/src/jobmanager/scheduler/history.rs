@@ -63,16 +63,9 @@ impl ClusterView<'_> {
                 Some((_, report)) if report.slots > 0 => continue,
                 Some(_) => None,
                 None if !self.has_all_reports => continue,
-                None => Some(format!(
-                    "it has not reported for {} s",
-                    self.timeout.as_secs_f64()
-                )),
+                None => Some(format!("it has not reported for {} s", self.timeout.as_secs_f64())),
             };
-            commands.push(Command::Release {
-                taskmanager: id.clone(),
-                loss,
-                at: self.now,
-            });
+            commands.push(Command::Release { taskmanager: id.clone(), loss, at: self.now });
         }
     }
 
@@ -155,11 +148,7 @@ mod tests {
         update(&mut registry, &[("a1", 1), ("b2", 1)], 4);
         assert_eq!(lost(&registry), Vec::<&str>::new(), "b1 was started again");
         update(&mut registry, &[("a2", 1), ("b2", 1)], 5);
-        assert_eq!(
-            lost(&registry),
-            Vec::<&str>::new(),
-            "a1 was replaced at once"
-        );
+        assert_eq!(lost(&registry), Vec::<&str>::new(), "a1 was replaced at once");
         assert_eq!(registry.taskmanagers.len(), 2);
     }
 
@@ -168,16 +157,9 @@ mod tests {
         let mut registry = registry();
         for (job, at) in [("a", 10), ("b", 900)] {
             let (job, spec) = (job.to_owned(), JobSpec::default());
-            let submit = Command::Submit {
-                job: job.clone(),
-                spec,
-                at,
-            };
+            let submit = Command::Submit { job: job.clone(), spec, at };
             assert_eq!(registry.apply(submit), Ok(()));
-            let order = JobOrder {
-                id: "1".to_owned(),
-                action: OrderAction::Cancel,
-            };
+            let order = JobOrder { id: "1".to_owned(), action: OrderAction::Cancel };
             assert_eq!(registry.apply(Command::Order { job, order, at }), Ok(()));
         }
         update(&mut registry, &[], 1_010);

@@ -116,9 +116,7 @@ impl View<'_> {
             let since = since.filter(|_| job.run > 1);
             let tried = since.map_or(0, |since| job.began.saturating_sub(*since));
             let tried = Duration::from_millis(tried.try_into().unwrap_or(0));
-            return tried
-                .clamp(MIN_START_TIMEOUT, MAX_START_TIMEOUT)
-                .max(timeout);
+            return tried.clamp(MIN_START_TIMEOUT, MAX_START_TIMEOUT).max(timeout);
         }
         if job.spec.checkpoints || job.attempt == 0 {
             timeout
@@ -224,11 +222,7 @@ fn find_final_status(
 }
 
 fn count_crash(id: &str, job: &JobRecord) -> Command {
-    Command::CountCrash {
-        job: id.to_owned(),
-        run: job.run,
-        attempt: job.attempt,
-    }
+    Command::CountCrash { job: id.to_owned(), run: job.run, attempt: job.attempt }
 }
 
 /// Returns the error of a job whose processes crashed too often. The last one was its master, which ended like this.
@@ -236,10 +230,7 @@ fn crash_error(job: &JobRecord, ended: &ProcessEnd) -> Error {
     let (count, status, last) = (job.crashes.count, &ended.status, &ended.last_words);
     let advice = match job.checkpoints.last() {
         Some(newest) if newest.id > 0 => {
-            format!(
-                "fix the cause, and submit the job again with --restore {}",
-                newest.location
-            )
+            format!("fix the cause, and submit the job again with --restore {}", newest.location)
         }
         _ => "fix the cause, and submit the job again".to_owned(),
     };

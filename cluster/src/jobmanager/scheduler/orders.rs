@@ -157,19 +157,13 @@ impl Run<'_> {
 
     /// Returns the workers of a TaskManager. They start after the master has reported the address to which they connect.
     fn worker_orders(&self, job: &str, taskmanager: &str) -> Vec<ProcessOrder> {
-        let sites = (0..)
-            .zip(self.workers)
-            .filter(|(_, site)| site.taskmanager == taskmanager);
+        let sites = (0..).zip(self.workers).filter(|(_, site)| site.taskmanager == taskmanager);
         let order = |(worker, _)| {
             let call = self.call?;
             let key = worker_key(job, self.number, worker, *call.lives.get(&worker)?);
             let ranges = SubtaskRanges::of_slots(&self.slots());
             let variables = worker_environment(worker, &ranges, call.master, &call.token);
-            Some(self.order(
-                job,
-                key,
-                variables.map(|(name, value)| (name.to_owned(), value)),
-            ))
+            Some(self.order(job, key, variables.map(|(name, value)| (name.to_owned(), value))))
         };
         sites.filter_map(order).collect()
     }

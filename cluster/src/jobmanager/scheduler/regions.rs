@@ -40,12 +40,7 @@ impl RegionScheduler {
         let alive = cluster.alive.iter();
         let regions =
             alive.map(|(id, (_, report))| (&**id, settings.of_taskmanager(&report.region)));
-        let round = Round {
-            view,
-            settings,
-            registry,
-            regions: regions.collect(),
-        };
+        let round = Round { view, settings, registry, regions: regions.collect() };
         let plan = round.decide(&mut self.planner, &mut contacts);
         watch.publish(term, cluster.timeout, contacts);
         watch.with_lead(term, |_, lead| {
@@ -80,8 +75,7 @@ impl<'a> Round<'a> {
         let mut commands = Vec::new();
         for (region, site) in &mut sites {
             self.place_running(region, site, &mut commands);
-            site.view
-                .resume_jobs(&site.jobs, &mut site.free, &mut commands);
+            site.view.resume_jobs(&site.jobs, &mut site.free, &mut commands);
             let contact = contacts.regions.entry((*region).to_owned()).or_default();
             contact.taskmanagers = site.free.keys().map(|id| (*id).to_owned()).collect();
             contact.slots = site.view.slots.values().sum();
@@ -127,9 +121,7 @@ impl<'a> Round<'a> {
             sites.entry(*region).or_insert_with(|| create(region));
         }
         for (id, job) in running {
-            let region = self
-                .region_of_master(job)
-                .filter(|_| job.placement.region.is_empty());
+            let region = self.region_of_master(job).filter(|_| job.placement.region.is_empty());
             let region = region.unwrap_or_else(|| self.settings.of_job(self.registry, job));
             let site = sites.entry(region).or_insert_with(|| create(region));
             site.jobs.push((id, job));
@@ -188,8 +180,7 @@ impl<'a> Round<'a> {
     /// Starts the new jobs of a region, and records that they are there.
     fn start_new(&self, region: &str, site: &mut Site<'_>, commands: &mut Vec<Command>) {
         let mut decided = Vec::new();
-        site.view
-            .start_jobs(&site.jobs, &mut site.free, &mut decided);
+        site.view.start_jobs(&site.jobs, &mut site.free, &mut decided);
         for command in decided {
             if let Command::Begin { job, .. } = &command {
                 commands.extend(self.record_region(job, region));
@@ -220,9 +211,7 @@ mod tests {
             region: None,
             now: leader.now,
         };
-        let regions = slots
-            .iter()
-            .map(|(id, _)| (*id, id.trim_end_matches(char::is_numeric)));
+        let regions = slots.iter().map(|(id, _)| (*id, id.trim_end_matches(char::is_numeric)));
         let round = Round {
             view: &view,
             settings: &leader.settings,
@@ -242,10 +231,7 @@ mod tests {
             ..JobSpec::default()
         };
         let (job, at) = (job.to_owned(), leader.now);
-        assert_eq!(
-            leader.registry.apply(Command::Submit { job, spec, at }),
-            Ok(())
-        );
+        assert_eq!(leader.registry.apply(Command::Submit { job, spec, at }), Ok(()));
     }
 
     #[test]
@@ -257,10 +243,7 @@ mod tests {
         let jobs = &leader.registry.jobs;
         let reason = "it needs 3 slots, and 2 are free on 1 TaskManagers in east";
         assert_eq!(jobs["b"].waits.as_deref(), Some(reason));
-        assert_eq!(
-            (&*jobs["c"].placement.region, jobs["c"].workers.len()),
-            ("west", 2)
-        );
+        assert_eq!((&*jobs["c"].placement.region, jobs["c"].workers.len()), ("west", 2));
     }
 
     #[test]
@@ -270,10 +253,7 @@ mod tests {
         leader.silence("east", 5);
         schedule(&mut leader, &[("west", 1)]);
         let (moved, new) = (&leader.registry.jobs["a"], &leader.registry.jobs["b"]);
-        assert_eq!(
-            (moved.run, moved.master.as_deref(), new.run),
-            (2, Some("west"), 0)
-        );
+        assert_eq!((moved.run, moved.master.as_deref(), new.run), (2, Some("west"), 0));
         assert!(moved.restarts[0].reason.contains("from checkpoint 1"));
     }
 

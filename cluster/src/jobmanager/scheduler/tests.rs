@@ -23,17 +23,9 @@ const REPORT_TIMEOUT: Duration = Duration::from_secs(1);
 fn registry(slots: &[u32]) -> Registry {
     let mut registry = Registry::default();
     for (n, slots) in slots.iter().enumerate() {
-        let spec = JobSpec {
-            slots: *slots,
-            checkpoints: true,
-            ..JobSpec::default()
-        };
+        let spec = JobSpec { slots: *slots, checkpoints: true, ..JobSpec::default() };
         let job = format!("job{n}");
-        let submit = Command::Submit {
-            job,
-            spec,
-            at: n as i64,
-        };
+        let submit = Command::Submit { job, spec, at: n as i64 };
         registry.apply(submit).expect("it is new");
     }
     registry
@@ -70,9 +62,7 @@ fn a_job_that_needs_more_slots_waits_with_the_reason() {
     decide(&mut registry, &[("a", 2), ("b", 2)]);
     let sites = |job: &str| -> Vec<(String, u32)> {
         let workers = registry.jobs[job].workers.iter();
-        workers
-            .map(|site| (site.taskmanager.clone(), site.slots))
-            .collect()
+        workers.map(|site| (site.taskmanager.clone(), site.slots)).collect()
     };
     assert_eq!(sites("job0").iter().map(|(_, slots)| slots).sum::<u32>(), 3);
     assert_eq!(sites("job1"), []);
@@ -88,10 +78,7 @@ fn small_jobs_do_not_overtake_a_large_one_that_may_soon_fit() {
     let runs = |registry: &Registry, job: &str| registry.jobs[job].run > 0;
     assert!(runs(&registry, "job0") && !runs(&registry, "job1") && !runs(&registry, "job2"));
     let reason = registry.jobs["job2"].waits.clone().unwrap_or_default();
-    assert_eq!(
-        reason,
-        "job job1 was submitted earlier, and waits for 4 slots"
-    );
+    assert_eq!(reason, "job job1 was submitted earlier, and waits for 4 slots");
     // The first job seems to run forever, so the second one must not block the third.
     let sessions = Sessions::new(REPORT_TIMEOUT);
     let mut later = view(&sessions, &registry, &slots);
@@ -106,23 +93,11 @@ fn small_jobs_do_not_overtake_a_large_one_that_may_soon_fit() {
 fn a_job_stopped_with_a_savepoint_does_not_resume_after_the_loss_of_its_master() {
     let mut registry = registry(&[1]);
     let id = "stop".to_owned();
-    let order = JobOrder {
-        id: id.clone(),
-        action: OrderAction::Stop {
-            folder: None,
-            drain: false,
-        },
-    };
-    let asked = Command::Order {
-        job: "job0".to_owned(),
-        order,
-        at: 1,
-    };
+    let order =
+        JobOrder { id: id.clone(), action: OrderAction::Stop { folder: None, drain: false } };
+    let asked = Command::Order { job: "job0".to_owned(), order, at: 1 };
     registry.apply(asked).expect("the job runs");
-    assert!(
-        !registry.jobs["job0"].has_stopped(),
-        "the order has no answer"
-    );
+    assert!(!registry.jobs["job0"].has_stopped(), "the order has no answer");
     for order in &mut registry.jobs.get_mut("job0").expect("is there").orders {
         order.answer = Some(Ok("/savepoints/1".to_owned()));
     }
@@ -133,15 +108,8 @@ fn a_job_stopped_with_a_savepoint_does_not_resume_after_the_loss_of_its_master()
 fn a_job_with_a_cancel_order_ends_when_its_master_is_lost() {
     let mut registry = registry(&[1]);
     decide(&mut registry, &[("a", 1)]);
-    let order = JobOrder {
-        id: "cancel".to_owned(),
-        action: OrderAction::Cancel,
-    };
-    let asked = Command::Order {
-        job: "job0".to_owned(),
-        order,
-        at: 1,
-    };
+    let order = JobOrder { id: "cancel".to_owned(), action: OrderAction::Cancel };
+    let asked = Command::Order { job: "job0".to_owned(), order, at: 1 };
     registry.apply(asked).expect("the job runs");
     decide(&mut registry, &[("a", 1)]);
     assert!(registry.jobs["job0"].end.is_none(), "its master does that");
@@ -154,19 +122,12 @@ fn slots_are_assigned_once_after_the_loss_of_a_taskmanager() {
     let mut registry = registry(&[6, 2, 2]);
     decide(&mut registry, &[("a", 4), ("b", 4)]);
     let master = registry.jobs["job0"].master.clone();
-    let left = if master.as_deref() == Some("a") {
-        "b"
-    } else {
-        "a"
-    };
+    let left = if master.as_deref() == Some("a") { "b" } else { "a" };
     for _ in 0..3 {
         decide(&mut registry, &[(left, 3)]);
     }
     let runs = |job: &str| registry.jobs[job].waits.is_none();
-    assert_eq!(
-        (runs("job0"), runs("job1"), runs("job2")),
-        (false, true, false)
-    );
+    assert_eq!((runs("job0"), runs("job1"), runs("job2")), (false, true, false));
 }
 
 #[test]
@@ -187,19 +148,12 @@ fn a_lost_worker_that_fits_on_no_taskmanager_starts_another_run() {
 fn a_lost_master_starts_another_run_and_a_lost_worker_moves() {
     let mut registry = registry(&[2]);
     decide(&mut registry, &[("a", 1), ("b", 1)]);
-    let master = registry.jobs["job0"]
-        .master
-        .clone()
-        .expect("it has a place");
+    let master = registry.jobs["job0"].master.clone().expect("it has a place");
     let other = if master == "a" { "b" } else { "a" };
     decide(&mut registry, &[(master.as_str(), 1), ("c", 1)]);
     let job = &registry.jobs["job0"];
     assert_eq!(job.run, 1);
-    assert!(
-        job.workers.iter().all(|site| site.taskmanager != other),
-        "{:?}",
-        job.workers
-    );
+    assert!(job.workers.iter().all(|site| site.taskmanager != other), "{:?}", job.workers);
     decide(&mut registry, &[("c", 2)]);
     let job = &registry.jobs["job0"];
     assert_eq!((job.run, job.master.as_deref()), (2, Some("c")));
@@ -280,10 +234,7 @@ fn each_decision_and_each_change_is_logged_once() {
     assert_eq!(messages, expected);
     // Users see the reason, too.
     let losses = &registry.jobs["job0"].restarts;
-    let reasons: Vec<_> = losses
-        .iter()
-        .map(|lost| (lost.run, &*lost.reason))
-        .collect();
+    let reasons: Vec<_> = losses.iter().map(|lost| (lost.run, &*lost.reason)).collect();
     let reason = "the job's master on TaskManager a at 127.0.0.1 ended with signal: 9 (SIGKILL): stack overflow";
     assert_eq!(reasons, [(1, reason)]);
 }
@@ -299,12 +250,7 @@ fn a_frozen_master_is_replaced_after_its_timeout() {
     ] {
         let sessions = Sessions::new(REPORT_TIMEOUT);
         let mut registry = registry(&[1]);
-        registry
-            .jobs
-            .get_mut("job0")
-            .expect("is there")
-            .spec
-            .checkpoints = checkpoints;
+        registry.jobs.get_mut("job0").expect("is there").spec.checkpoints = checkpoints;
         decide_after(&sessions, &mut registry, &slots);
         if has_reported {
             run(&mut registry, "job0", 1);
@@ -359,11 +305,7 @@ fn a_silent_master_is_kept_by_a_new_leader_and_by_one_without_its_taskmanager() 
         region: None,
         now: 9,
     };
-    assert_eq!(
-        view.decide(&registry),
-        [],
-        "it may report to the new leader soon"
-    );
+    assert_eq!(view.decide(&registry), [], "it may report to the new leader soon");
     sessions.record_heartbeat(master_key("job0", 1), None, None, None);
     (view.slots, view.has_all_reports) = (HashMap::new(), true);
     report(&sessions, &[(master_key("job0", 1), None)]);
@@ -398,11 +340,7 @@ fn lose_masters(version: u32, status: &str, checkpoints: bool) -> (u64, Option<S
         report(&sessions, &[(master_key("job0", run_number), Some(status))]);
         while registry.jobs["job0"].run == run_number && registry.jobs["job0"].end.is_none() {
             // No pause holds up the next run.
-            registry
-                .jobs
-                .get_mut("job0")
-                .expect("is there")
-                .quick_losses = 0;
+            registry.jobs.get_mut("job0").expect("is there").quick_losses = 0;
             decide_after(&sessions, &mut registry, &[("a", 4)]);
         }
     }
@@ -416,12 +354,7 @@ fn a_master_that_crashes_three_times_without_a_new_checkpoint_ends_its_job() {
     let (runs, error) = lose_masters(2, "signal: 11 (SIGSEGV)", false);
     let error = error.expect("the job has failed");
     assert_eq!(runs, 3, "{error}");
-    for expected in [
-        "3 times",
-        "signal: 11 (SIGSEGV)",
-        "stack overflow",
-        "submit the job again",
-    ] {
+    for expected in ["3 times", "signal: 11 (SIGSEGV)", "stack overflow", "submit the job again"] {
         assert!(error.contains(expected), "{error}");
     }
     let killed = "signal: 9 (SIGKILL)";
@@ -431,11 +364,7 @@ fn a_master_that_crashes_three_times_without_a_new_checkpoint_ends_its_job() {
         // An older JobManager would not know the command.
         (1, "signal: 11 (SIGSEGV)", false),
     ] {
-        assert_eq!(
-            lose_masters(version, status, checkpoints),
-            (11, None),
-            "{status}"
-        );
+        assert_eq!(lose_masters(version, status, checkpoints), (11, None), "{status}");
     }
 }
 
@@ -446,20 +375,14 @@ fn distant_group(folder: &std::path::Path, delay: Duration) -> Replica {
         let region = String::new();
         (id, Member { url, region })
     });
-    let first = Registry {
-        members: members.collect(),
-        ..Registry::default()
-    };
+    let first = Registry { members: members.collect(), ..Registry::default() };
     let (sender, sent) = channel::<(Instant, WireMessage)>();
     let start = |id: u64| {
         let sender = Mutex::new(sender.clone());
         let settings = RaftSettings {
             spans_regions: false,
             folder: folder.join(id.to_string()),
-            birth: Some(Birth {
-                id,
-                first: first.clone(),
-            }),
+            birth: Some(Birth { id, first: first.clone() }),
         };
         let replica = Replica::start(settings, move |message| {
             let sender = sender.lock().unwrap_or_else(PoisonError::into_inner);
@@ -491,15 +414,10 @@ fn distant_group(folder: &std::path::Path, delay: Duration) -> Replica {
 fn decisions_about_many_jobs_share_one_round_trip_to_a_distant_quorum() {
     let folder = tempfile::tempdir().expect("a folder");
     let leader = distant_group(folder.path(), Duration::from_millis(50));
-    let runtime = tokio::runtime::Builder::new_current_thread()
-        .enable_all()
-        .build();
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
     let runtime = runtime.expect("a runtime");
-    let submit = |n: i64| Command::Submit {
-        job: format!("job{n:03}"),
-        spec: JobSpec::default(),
-        at: n,
-    };
+    let submit =
+        |n: i64| Command::Submit { job: format!("job{n:03}"), spec: JobSpec::default(), at: n };
     let decide = |jobs: std::ops::Range<i64>| {
         let began = Instant::now();
         assert!(runtime.block_on(propose_all(&leader, jobs.map(submit).collect())));

@@ -7,10 +7,7 @@ fn the_first_copy_is_ordered_immediately_and_later_ones_once_in_each_interval() 
     let mut leader = Leader::with_job();
     leader.submit("b", None, None);
     leader.checkpoint("b", 7);
-    assert_eq!(
-        (leader.fetched("east"), leader.fetched("west")),
-        (vec![], vec![7])
-    );
+    assert_eq!((leader.fetched("east"), leader.fetched("west")), (vec![], vec![7]));
     let order = leader.exchange("west", &[]).0.remove(0);
     assert_eq!((&*order.storage, &*order.folder), ("/west", "b"));
     let entry = leader.entry("b", "west", 7);
@@ -80,10 +77,7 @@ fn a_copy_from_before_a_move_is_not_recorded() {
     };
     leader.silence("east", 5);
     leader.decide();
-    assert_eq!(
-        leader.registry.apply(late),
-        Err(Refused::Outdated("a".to_owned()))
-    );
+    assert_eq!(leader.registry.apply(late), Err(Refused::Outdated("a".to_owned())));
 }
 
 #[test]
@@ -98,10 +92,7 @@ fn the_folders_of_an_earlier_epoch_are_deleted_when_the_job_needs_them_no_longer
     leader.decide();
     for (region, only_copies) in [("west", true), ("east", false)] {
         let order = leader.exchange(region, &[]).0.remove(0);
-        assert_eq!(
-            (&*order.folder, order.task),
-            ("a", CopyTask::Delete { only_copies })
-        );
+        assert_eq!((&*order.folder, order.task), ("a", CopyTask::Delete { only_copies }));
         assert_eq!(leader.end_order(region, CopyEnd::Deleted), []);
     }
     assert_eq!(leader.registry.regions.leftovers, []);
@@ -120,11 +111,7 @@ fn the_copies_of_a_job_that_has_ended_are_deleted_after_their_time() {
     assert_eq!(leader.exchange("west", &[]).0, []);
     leader.now += 1;
     assert_eq!(leader.exchange("west", &[]).0.len(), 1);
-    assert_eq!(
-        leader.exchange("east", &[]).0,
-        [],
-        "its own checkpoints stay"
-    );
+    assert_eq!(leader.exchange("east", &[]).0, [], "its own checkpoints stay");
 }
 
 #[test]
@@ -142,10 +129,7 @@ fn an_upgrade_makes_a_copy_due_and_no_copy_outlives_two_programs() {
     assert_eq!(leader.status().jobs[0].obstacle, None);
 
     upgrade(&mut leader, 4);
-    assert_eq!(
-        leader.status().jobs[0].text,
-        "can't move: west has no copy of its checkpoints"
-    );
+    assert_eq!(leader.status().jobs[0].text, "can't move: west has no copy of its checkpoints");
 
     let entry = leader.entry("a", "west", 3);
     leader.end_order("west", CopyEnd::Copied(entry));

@@ -8,11 +8,7 @@ fn a_job_fails_over_from_its_copy_and_its_event_says_what_is_repeated() {
     (2..=4).for_each(|id| leader.checkpoint("a", id));
     leader.now += 7400;
     leader.silence("east", 4);
-    assert_eq!(
-        leader.decide(),
-        Plan::default(),
-        "a short cut moves nothing"
-    );
+    assert_eq!(leader.decide(), Plan::default(), "a short cut moves nothing");
     leader.now += 1000;
     leader.silence("east", 5);
     let (_, change) = leader.decide().moves.remove(0);
@@ -30,10 +26,7 @@ fn a_job_fails_over_from_its_copy_and_its_event_says_what_is_repeated() {
     // The region that returns takes nothing back.
     leader.silence("east", 0);
     leader.decide();
-    assert_eq!(
-        (leader.region_of("a"), leader.view().active()),
-        ("west", "west")
-    );
+    assert_eq!((leader.region_of("a"), leader.view().active()), ("west", "west"));
     assert_eq!(leader.decide(), Plan::default());
 }
 
@@ -76,10 +69,7 @@ fn each_job_that_cannot_move_waits_with_its_own_reason() {
         "west has no copy of its checkpoints",
         "its program is too old for copies; build job old anew",
     ];
-    assert_eq!(
-        reasons,
-        expected.map(|reason| format!("region east is lost, and {reason}"))
-    );
+    assert_eq!(reasons, expected.map(|reason| format!("region east is lost, and {reason}")));
     assert_eq!(leader.region_of("a"), "west");
     assert_eq!(leader.status().summary, "east is lost; 4 jobs wait");
 }
@@ -105,10 +95,7 @@ fn a_planned_move_starts_from_the_newest_checkpoint_only() {
     leader.checkpoint("a", 2);
     let late = leader.begin("a", "west", Some(change));
     let before = leader.registry.clone();
-    assert_eq!(
-        leader.registry.apply(late),
-        Err(Refused::Outdated("a".to_owned()))
-    );
+    assert_eq!(leader.registry.apply(late), Err(Refused::Outdated("a".to_owned())));
     assert_eq!(leader.registry, before);
     leader.copy("a", "west", 2);
     let (_, change) = leader.decide().moves.remove(0);
@@ -145,20 +132,14 @@ fn a_job_stays_if_its_target_is_lost() {
     leader.silence("west", 5);
     leader.decide();
     assert_eq!(leader.registry.jobs["a"].placement.target, None);
-    assert_eq!(
-        (leader.region_of("a"), leader.view().active()),
-        ("east", "east")
-    );
+    assert_eq!((leader.region_of("a"), leader.view().active()), ("east", "east"));
 }
 
 #[test]
 fn orders_that_cannot_be_carried_out_are_rejected_with_the_reason() {
     let mut leader = Leader::with_job();
     let mut reason = |switch, region| leader.switch(switch, region).expect_err(region);
-    assert_eq!(
-        reason(Switch::Failover, "east"),
-        "east is the active region already"
-    );
+    assert_eq!(reason(Switch::Failover, "east"), "east is the active region already");
     assert!(reason(Switch::FailBack, "eu").starts_with("eu has no TaskManager"));
 }
 
@@ -173,9 +154,7 @@ fn jobs_go_back_only_to_a_region_that_has_answered_for_the_timeout() {
             leader.decide();
         }
         leader.now += 299_000;
-        let early = leader
-            .switch(Switch::FailBack, "east")
-            .expect_err("too early");
+        let early = leader.switch(Switch::FailBack, "east").expect_err("too early");
         assert!(early.starts_with("east has answered for 299 s"), "{early}");
         assert_eq!(leader.decide(), Plan::default());
         leader.now += 1000;
@@ -210,10 +189,7 @@ fn the_jobs_that_name_a_region_return_there_without_the_others() {
     leader.now += 300_000;
     assert_eq!(leader.switch(Switch::FailBack, "west"), Ok(()));
     let status = leader.status();
-    assert_eq!(
-        (&*status.active_region, &*status.summary),
-        ("east", "1 job moves to west")
-    );
+    assert_eq!((&*status.active_region, &*status.summary), ("east", "1 job moves to west"));
 }
 
 #[test]

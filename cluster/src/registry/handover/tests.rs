@@ -6,66 +6,30 @@ use tidegate_actors::jobmanager::CheckpointEntry;
 
 fn program(artifact: &str) -> JobSpec {
     let artifact = artifact.to_owned();
-    JobSpec {
-        artifact,
-        ..JobSpec::default()
-    }
+    JobSpec { artifact, ..JobSpec::default() }
 }
 
 fn begin(run: u64) -> Command {
     let (job, master) = ("a".to_owned(), "tm".to_owned());
-    Command::Begin {
-        job,
-        run,
-        master,
-        workers: Vec::new(),
-        loss: None,
-        region: None,
-        at: 2,
-    }
+    Command::Begin { job, run, master, workers: Vec::new(), loss: None, region: None, at: 2 }
 }
 
 fn complete(run: u64, id: u64) -> Command {
-    let checkpoint = CheckpointEntry {
-        run,
-        id,
-        location: String::new(),
-        created: 0,
-    };
-    Command::Complete {
-        job: "a".to_owned(),
-        checkpoint,
-    }
+    let checkpoint = CheckpointEntry { run, id, location: String::new(), created: 0 };
+    Command::Complete { job: "a".to_owned(), checkpoint }
 }
 
 fn change(change: HandoverChange) -> Command {
-    Command::Handover {
-        job: "a".to_owned(),
-        change,
-        at: 3,
-    }
+    Command::Handover { job: "a".to_owned(), change, at: 3 }
 }
 
 fn prepare(id: &str, run: u64) -> Command {
-    let (id, spec, options) = (
-        id.to_owned(),
-        Box::new(program("new")),
-        HandoverOptions::default(),
-    );
-    change(HandoverChange::Prepare {
-        id,
-        run,
-        spec,
-        options,
-    })
+    let (id, spec, options) = (id.to_owned(), Box::new(program("new")), HandoverOptions::default());
+    change(HandoverChange::Prepare { id, run, spec, options })
 }
 
 fn switch(checkpoint: u64) -> Command {
-    change(HandoverChange::Advance(
-        2,
-        HandoverStep::Pause,
-        HandoverStep::Switched(checkpoint),
-    ))
+    change(HandoverChange::Advance(2, HandoverStep::Pause, HandoverStep::Switched(checkpoint)))
 }
 
 fn abort() -> Command {
@@ -74,27 +38,15 @@ fn abort() -> Command {
 
 /// Returns a record whose run 1 has paused with checkpoint 5, for run 2.
 fn paused() -> Registry {
-    let next = NextRun {
-        master: "other".to_owned(),
-        workers: Vec::new(),
-        call: None,
-        address: None,
-    };
+    let next =
+        NextRun { master: "other".to_owned(), workers: Vec::new(), call: None, address: None };
     let mut registry = Registry::default();
     for command in [
-        Command::Submit {
-            job: "a".to_owned(),
-            spec: program("old"),
-            at: 1,
-        },
+        Command::Submit { job: "a".to_owned(), spec: program("old"), at: 1 },
         begin(1),
         prepare("first", 1),
         change(HandoverChange::Assign(2, next)),
-        change(HandoverChange::Advance(
-            2,
-            HandoverStep::Start,
-            HandoverStep::Pause,
-        )),
+        change(HandoverChange::Advance(2, HandoverStep::Start, HandoverStep::Pause)),
         complete(1, 5),
     ] {
         registry.apply(command).expect("it is in order");
@@ -103,40 +55,23 @@ fn paused() -> Registry {
 }
 
 fn has_failed(registry: &Registry) -> bool {
-    matches!(
-        registry.jobs["a"].handovers.status("first"),
-        Some(HandoverStatus::Failed(_))
-    )
+    matches!(registry.jobs["a"].handovers.status("first"), Some(HandoverStatus::Failed(_)))
 }
 
 #[test]
 fn the_first_checkpoint_of_the_new_run_finishes_the_handover() {
     let mut registry = paused();
     assert_eq!(registry.apply(prepare("first", 1)), Ok(()), "sent twice");
-    assert_eq!(
-        registry.apply(prepare("second", 1)),
-        Err(Refused::HandingOver)
-    );
-    assert_eq!(
-        registry.apply(complete(2, 5)),
-        Err(Refused::OtherRun(2)),
-        "before the switch"
-    );
+    assert_eq!(registry.apply(prepare("second", 1)), Err(Refused::HandingOver));
+    assert_eq!(registry.apply(complete(2, 5)), Err(Refused::OtherRun(2)), "before the switch");
     registry.apply(switch(5)).expect("it runs");
     assert_eq!(registry.apply(complete(1, 6)), Err(Refused::OtherRun(1)));
-    registry
-        .apply(complete(2, 5))
-        .expect("it resumes from there");
+    registry.apply(complete(2, 5)).expect("it resumes from there");
     assert!(registry.jobs["a"].handovers.can_go_back());
     registry.apply(complete(2, 6)).expect("it is newer");
-    registry
-        .apply(abort())
-        .expect("it is too late, and has no effect");
+    registry.apply(abort()).expect("it is too late, and has no effect");
     let job = &registry.jobs["a"];
-    assert!(matches!(
-        job.handovers.status("first"),
-        Some(HandoverStatus::Done(_))
-    ));
+    assert!(matches!(job.handovers.status("first"), Some(HandoverStatus::Done(_))));
     assert_eq!(job.artifacts().collect::<Vec<_>>(), ["new", "old"]);
 }
 
@@ -146,11 +81,7 @@ fn a_run_that_has_resumed_is_not_switched() {
     registry.apply(complete(1, 6)).expect("it is newer");
     registry.apply(switch(5)).expect("it runs");
     assert!(has_failed(&registry) && registry.jobs["a"].run == 1);
-    assert_eq!(
-        registry.jobs["a"].next_run(),
-        3,
-        "the processes of run 2 may still be there"
-    );
+    assert_eq!(registry.jobs["a"].next_run(), 3, "the processes of run 2 may still be there");
 }
 
 #[test]
@@ -158,21 +89,11 @@ fn a_new_run_that_fails_is_fenced_and_the_job_goes_back() {
     let mut registry = paused();
     registry.apply(switch(5)).expect("it runs");
     let end = Box::new(JobEnd::without_result(JobStatus::Failed, None));
-    registry
-        .apply(Command::End {
-            job: "a".to_owned(),
-            run: 2,
-            end,
-            at: 4,
-        })
-        .expect("it runs");
+    registry.apply(Command::End { job: "a".to_owned(), run: 2, end, at: 4 }).expect("it runs");
     assert_eq!(registry.apply(complete(2, 6)), Err(Refused::OtherRun(2)));
     let job = &registry.jobs["a"];
     assert!(has_failed(&registry) && job.end.is_none() && job.is_replaced);
-    assert_eq!(
-        (&job.spec, job.handovers.resume_at),
-        (&program("old"), Some(5))
-    );
+    assert_eq!((&job.spec, job.handovers.resume_at), (&program("old"), Some(5)));
     let run = job.next_run();
     registry.apply(begin(run)).expect("it is the next");
     registry.apply(complete(run, 7)).expect("it is newer");
@@ -181,14 +102,8 @@ fn a_new_run_that_fails_is_fenced_and_the_job_goes_back() {
 
 #[test]
 fn only_one_program_continues_after_the_pause() {
-    let commands = [
-        switch(5),
-        abort(),
-        complete(1, 6),
-        complete(2, 7),
-        complete(2, 5),
-        prepare("first", 1),
-    ];
+    let commands =
+        [switch(5), abort(), complete(1, 6), complete(2, 7), complete(2, 5), prepare("first", 1)];
     // The digits of a number choose five commands.
     for order in 0..6_usize.pow(5) {
         let (mut registry, mut recorded) = (paused(), [false; 6]);
@@ -209,10 +124,7 @@ fn only_one_program_continues_after_the_pause() {
 #[test]
 fn the_switch_to_another_program_is_recorded_for_copies_from_version_5_on() {
     for (version, expected) in [(4, 0), (5, 5)] {
-        let mut registry = Registry {
-            version,
-            ..paused()
-        };
+        let mut registry = Registry { version, ..paused() };
         registry.apply(switch(5)).expect("it runs");
         assert_eq!(registry.jobs["a"].placement.upgraded_after, expected);
     }

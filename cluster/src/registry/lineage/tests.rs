@@ -14,10 +14,7 @@ fn orders(arguments: &str) -> JobSpec {
 
 /// Returns a record in which the job `a` was started by its name, and has failed after a checkpoint.
 fn after_a_failure(spec: JobSpec) -> Registry {
-    let mut registry = Registry {
-        version: 5,
-        ..Registry::default()
-    };
+    let mut registry = Registry { version: 5, ..Registry::default() };
     registry.start("a", spec, Origin::Name).unwrap();
     registry.checkpoint("a");
     registry.end("a", JobStatus::Failed);
@@ -40,18 +37,13 @@ impl Registry {
     }
 
     fn checkpoint(&mut self, job: &str) {
-        let checkpoint = CheckpointEntry {
-            run: 0,
-            id: 7,
-            location: format!("/{job}/chk-7"),
-            created: 0,
-        };
+        let checkpoint =
+            CheckpointEntry { run: 0, id: 7, location: format!("/{job}/chk-7"), created: 0 };
         self.complete_checkpoint(job, checkpoint).unwrap();
     }
 
     fn end(&mut self, job: &str, status: JobStatus) {
-        self.end_job(job, 0, JobEnd::without_result(status, None), 0)
-            .unwrap();
+        self.end_job(job, 0, JobEnd::without_result(status, None), 0).unwrap();
     }
 }
 
@@ -66,20 +58,13 @@ fn of_two_starts_at_the_same_time_one_wins_and_the_other_names_it() {
         for (other_arguments, other_origin) in ways {
             let mut registry = after_a_failure(orders(""));
             let first = registry.command("b", orders(arguments), origin).unwrap();
-            let second = registry
-                .command("c", orders(other_arguments), other_origin)
-                .unwrap();
+            let second = registry.command("c", orders(other_arguments), other_origin).unwrap();
 
             assert_eq!(registry.apply(first.clone()), Ok(()));
             assert_eq!(registry.apply(first), Ok(()), "a repetition is harmless");
-            assert_eq!(
-                registry.apply(second),
-                Err(Refused::Outdated("b".to_owned()))
-            );
+            assert_eq!(registry.apply(second), Err(Refused::Outdated("b".to_owned())));
 
-            let refusal = registry
-                .start("c", orders(other_arguments), other_origin)
-                .unwrap_err();
+            let refusal = registry.start("c", orders(other_arguments), other_origin).unwrap_err();
             assert!(refusal.starts_with("job b "), "{refusal}");
         }
     }
@@ -97,12 +82,7 @@ fn a_job_without_a_checkpoint_of_its_own_resumes_where_it_started() {
     }
 
     for earlier in ["a", "b", "c"] {
-        assert!(
-            registry
-                .resume("e", earlier)
-                .unwrap_err()
-                .starts_with("job d has continued")
-        );
+        assert!(registry.resume("e", earlier).unwrap_err().starts_with("job d has continued"));
     }
 }
 
@@ -117,10 +97,7 @@ fn a_start_by_name_keeps_the_newest_state_unless_the_user_asks_for_other_state()
         let mut registry = after_a_failure(orders("--restore /first"));
         assert!(registry.is_awaited("a", &registry.jobs["a"]));
 
-        assert_eq!(
-            registry.start("b", orders(arguments), origin).unwrap(),
-            expected
-        );
+        assert_eq!(registry.start("b", orders(arguments), origin).unwrap(), expected);
         registry.checkpoint("b");
         assert!(!registry.is_awaited("a", &registry.jobs["a"]));
     }
@@ -131,10 +108,7 @@ fn deleted_checkpoints_are_refused_with_the_setting() {
     let settings =
         r#"{"execution.checkpointing.externalized-checkpoint-retention":"DELETE_ON_CANCELLATION"}"#;
     let environment = vec![(SETTINGS_VARIABLE.to_owned(), settings.to_owned())];
-    let mut registry = after_a_failure(JobSpec {
-        environment,
-        ..orders("")
-    });
+    let mut registry = after_a_failure(JobSpec { environment, ..orders("") });
     registry.resume("b", "a").unwrap();
     registry.checkpoint("b");
     registry.end("b", JobStatus::Canceled);
@@ -156,10 +130,7 @@ fn a_copy_with_another_name_runs_beside_the_line() {
     let mut registry = after_a_failure(orders(""));
     registry.resume("b", "a").unwrap();
 
-    let copy = JobSpec {
-        name: "trial".to_owned(),
-        ..orders("--restore /a/chk-7")
-    };
+    let copy = JobSpec { name: "trial".to_owned(), ..orders("--restore /a/chk-7") };
     registry.start("c", copy, Origin::Arguments).unwrap();
     registry.end("b", JobStatus::Canceled);
     assert!(registry.resume("d", "b").is_ok());
@@ -171,27 +142,13 @@ fn a_job_in_a_record_of_version_4_is_resumed_once() {
     for version in [4, 5] {
         let mut registry = Registry::default();
         for line in include_str!("../version-4.jsonl").lines() {
-            assert_eq!(
-                registry.apply(serde_json::from_str(line).unwrap()),
-                Ok(()),
-                "{line}"
-            );
+            assert_eq!(registry.apply(serde_json::from_str(line).unwrap()), Ok(()), "{line}");
         }
         let stopped = registry.jobs.keys().next().unwrap().clone();
         registry.apply(Command::Upgrade { version }).unwrap();
 
-        assert!(
-            registry
-                .start("b", orders(""), Origin::Name)
-                .unwrap()
-                .contains("/savepoint-8-")
-        );
-        assert!(
-            registry
-                .resume("c", &stopped)
-                .unwrap_err()
-                .starts_with("job b ")
-        );
+        assert!(registry.start("b", orders(""), Origin::Name).unwrap().contains("/savepoint-8-"));
+        assert!(registry.resume("c", &stopped).unwrap_err().starts_with("job b "));
 
         let stored = serde_json::to_string(&registry).unwrap();
         assert_eq!(

@@ -73,12 +73,9 @@ impl<F: BlockFormat> BlockReader<F> {
         if let Some(fetched) = &self.current {
             split.block = fetched.start;
             self.bad.enter(&file);
-            self.origin
-                .enter(move |record, _| format!("{file}:{record}"));
+            self.origin.enter(move |record, _| format!("{file}:{record}"));
         } else if let Some(reason) = self.first_reason.take().filter(|_| !split.has_good_record) {
-            return Err(Error::user(format_args!(
-                "could not read any record of {file}: {reason}"
-            )));
+            return Err(Error::user(format_args!("could not read any record of {file}: {reason}")));
         } else {
             self.bad.leave(&file);
             self.finished_bytes += split.length;
@@ -92,16 +89,8 @@ impl<F: BlockFormat> BlockReader<F> {
         let (Some(fetched), Some(split)) = (&self.current, self.splits.front_mut()) else {
             return self.receive();
         };
-        let rest = fetched
-            .block
-            .bytes
-            .get(split.offset as usize..)
-            .unwrap_or_default();
-        if fetched
-            .block
-            .count
-            .map_or(rest.is_empty(), |count| split.in_block >= count)
-        {
+        let rest = fetched.block.bytes.get(split.offset as usize..).unwrap_or_default();
+        if fetched.block.count.map_or(rest.is_empty(), |count| split.in_block >= count) {
             if !rest.is_empty() {
                 return Err(split.damaged(split.block, "bytes follow the last record of a block"));
             }
@@ -111,16 +100,12 @@ impl<F: BlockFormat> BlockReader<F> {
         }
         self.origin.set(split.in_file + 1, 0);
         let parsed = self.format.parse(&fetched.header, rest);
-        let Parsed {
-            decoded,
-            raw,
-            length,
-        } = parsed.map_err(|reason| split.damaged(split.block, reason))?;
+        let Parsed { decoded, raw, length } =
+            parsed.map_err(|reason| split.damaged(split.block, reason))?;
         let step = match decoded {
             Decoded::Record(record) => {
                 split.has_good_record = true;
-                out.collect(Timestamp::MIN, record)
-                    .map(|()| Step::Emitted)?
+                out.collect(Timestamp::MIN, record).map(|()| Step::Emitted)?
             }
             Decoded::Skip => Step::Other,
             // The thread that writes dead letters doesn't wake the subtask.

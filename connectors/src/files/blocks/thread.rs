@@ -31,18 +31,10 @@ pub(super) fn start<F: BlockFormat>(
 ) -> Result<Receiver<Event<F::Header>>> {
     let (sender, events) = bounded(MAX_QUEUED_BLOCKS);
     let send = move |event| sender.send(event).inspect(|()| waker.wake()).is_ok();
-    let run = move || {
-        splits
-            .iter()
-            .all(|split| send(read::<F>(split, &send).map(|()| None)))
-    };
-    let started = std::thread::Builder::new()
-        .name("tidegate-blocks".into())
-        .spawn(run);
+    let run = move || splits.iter().all(|split| send(read::<F>(split, &send).map(|()| None)));
+    let started = std::thread::Builder::new().name("tidegate-blocks".into()).spawn(run);
     started.map_err(|error| {
-        Error::external(format_args!(
-            "could not start a thread to read files: {error}"
-        ))
+        Error::external(format_args!("could not start a thread to read files: {error}"))
     })?;
     Ok(events)
 }
@@ -69,12 +61,7 @@ fn read<F: BlockFormat>(split: &Split, send: impl Fn(Event<F::Header>) -> bool) 
         while !input.fill_buf()?.is_empty() {
             let block = F::read_block(&header, &mut input)?;
             let end = input.stream_position()?;
-            if !send(Ok(Some(Fetched {
-                header: header.clone(),
-                block,
-                start,
-                end,
-            }))) {
+            if !send(Ok(Some(Fetched { header: header.clone(), block, start, end }))) {
                 break;
             }
             start = end;

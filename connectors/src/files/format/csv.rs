@@ -78,10 +78,7 @@ impl<T> Default for Csv<T> {
 
 impl<T> Clone for Csv<T> {
     fn clone(&self) -> Self {
-        Csv {
-            options: self.options.clone(),
-            ..Csv::default()
-        }
+        Csv { options: self.options.clone(), ..Csv::default() }
     }
 }
 
@@ -107,8 +104,7 @@ impl<T> Csv<T> {
         names::warn_once(self.warning.take());
         if let Some(wanted) = wanted {
             let names = &self.names;
-            self.columns
-                .retain(|at| wanted.contains(&names[*at as usize].as_str()));
+            self.columns.retain(|at| wanted.contains(&names[*at as usize].as_str()));
         }
     }
 }
@@ -193,9 +189,7 @@ impl<T: DeserializeOwned> Csv<T> {
     #[inline(always)]
     fn read(&mut self, record: &[u8]) -> Result<Option<T>, Bad> {
         let record = utf8(record)?;
-        let split = self
-            .dialect
-            .split(record, &mut self.unquoted, &mut self.fields);
+        let split = self.dialect.split(record, &mut self.unquoted, &mut self.fields);
         let mut text = match split {
             Ok(text) => text,
             Err(why) => return Err(self.misquoted(why, record)),
@@ -247,17 +241,13 @@ impl<T: DeserializeOwned> Csv<T> {
         let better = match self.try_rules(self.options.time_rules.guessing(), record) {
             Ok(times) => times.iter().find_map(|(column, time)| {
                 let advice = self.options.time_rules.advice(time)?;
-                Some(Bad::Record(format!(
-                    "column '{}': {advice}",
-                    self.header[*column as usize]
-                )))
+                Some(Bad::Record(format!("column '{}': {advice}", self.header[*column as usize])))
             }),
             Err(None) => None,
             // The row has another fault. Its message must not show a date in a guessed order.
-            Err(Some(_)) => self
-                .try_rules(self.options.time_rules.guessing_zone(), record)
-                .err()
-                .flatten(),
+            Err(Some(_)) => {
+                self.try_rules(self.options.time_rules.guessing_zone(), record).err().flatten()
+            }
         };
         Err(better.unwrap_or(why))
     }
@@ -282,9 +272,7 @@ impl<T: DeserializeOwned> Csv<T> {
         }
 
         let known = self.local_times.columns.len();
-        self.local_times
-            .columns
-            .extend(times.iter().map(|(column, _)| *column));
+        self.local_times.columns.extend(times.iter().map(|(column, _)| *column));
         if let Err(why) = self.read_again(record) {
             self.local_times.columns.truncate(known);
             return Err(Some(why));
@@ -294,9 +282,7 @@ impl<T: DeserializeOwned> Csv<T> {
         times.retain(|(column, _)| {
             self.local_times.columns.retain(|other| other != column);
             let is_needed = self.read_again(record).is_err();
-            self.local_times
-                .columns
-                .extend(is_needed.then_some(*column));
+            self.local_times.columns.extend(is_needed.then_some(*column));
             is_needed
         });
         Ok(times)
@@ -305,21 +291,16 @@ impl<T: DeserializeOwned> Csv<T> {
     /// Returns the times in a row whose columns are not known to need the rules.
     fn find_local_times(&mut self, record: &[u8]) -> Vec<(u32, String)> {
         let record = str::from_utf8(record).unwrap_or_default();
-        let Ok(text) = self
-            .dialect
-            .split(record, &mut self.unquoted, &mut self.fields)
-        else {
+        let Ok(text) = self.dialect.split(record, &mut self.unquoted, &mut self.fields) else {
             return Vec::new();
         };
 
-        let times = (0..)
-            .zip(&self.fields)
-            .filter_map(|(column, (begin, end))| {
-                let field = text.get(*begin as usize..*end as usize)?;
-                let is_new = self.local_times.rules.apply_to(field)
-                    && !self.local_times.columns.contains(&column);
-                is_new.then(|| (column, field.to_owned()))
-            });
+        let times = (0..).zip(&self.fields).filter_map(|(column, (begin, end))| {
+            let field = text.get(*begin as usize..*end as usize)?;
+            let is_new = self.local_times.rules.apply_to(field)
+                && !self.local_times.columns.contains(&column);
+            is_new.then(|| (column, field.to_owned()))
+        });
         times.collect()
     }
 }
@@ -331,9 +312,7 @@ impl<T: DeserializeOwned + 'static> Format for Csv<T> {
         if !self.options.has_quoting {
             return Framing::Lines;
         }
-        Framing::Quoted {
-            delimiter: self.options.delimiter.unwrap_or(b','),
-        }
+        Framing::Quoted { delimiter: self.options.delimiter.unwrap_or(b',') }
     }
 
     fn has_header(&self) -> bool {
@@ -368,9 +347,7 @@ impl<T: DeserializeOwned + 'static> Format for Csv<T> {
         let text = str::from_utf8(header).ok();
         // A program may begin with valid text, too.
         let Some(text) = text.filter(|text| !text.contains('\0')) else {
-            return Err(Bad::File(
-                "its header is not UTF-8 text; is it a CSV file?".to_owned(),
-            ));
+            return Err(Bad::File("its header is not UTF-8 text; is it a CSV file?".to_owned()));
         };
         self.check_settings().map_err(Bad::File)?;
         self.local_times = LocalTimes::new(self.options.time_rules.clone());
@@ -386,10 +363,7 @@ impl<T: DeserializeOwned + 'static> Format for Csv<T> {
         }
 
         let misquoted = "a quote in its header is not closed; is it a CSV file? If quotes are ordinary characters, set .quoting(false)";
-        let columns = self
-            .dialect
-            .fields_of(text)
-            .map_err(|_| Bad::File(misquoted.to_owned()))?;
+        let columns = self.dialect.fields_of(text).map_err(|_| Bad::File(misquoted.to_owned()))?;
         self.set_header(columns);
         self.check_header(text, delimiter.is_some());
         Ok(())

@@ -36,11 +36,7 @@ impl Default for CsvOut {
 
 impl Clone for CsvOut {
     fn clone(&self) -> Self {
-        CsvOut {
-            header: self.header,
-            delimiter: self.delimiter,
-            ..CsvOut::default()
-        }
+        CsvOut { header: self.header, delimiter: self.delimiter, ..CsvOut::default() }
     }
 }
 
@@ -118,10 +114,7 @@ struct RowBuffer(Arc<Mutex<Vec<u8>>>);
 
 impl Write for RowBuffer {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-        self.0
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
-            .extend_from_slice(bytes);
+        self.0.lock().unwrap_or_else(PoisonError::into_inner).extend_from_slice(bytes);
         Ok(bytes.len())
     }
 
@@ -195,10 +188,7 @@ impl LeafVisitor for Columns {
             return Ok(());
         }
         let name = self.name();
-        Err(Self::Error::custom(format_args!(
-            "'{name}' {}",
-            no_columns(kind)
-        )))
+        Err(Self::Error::custom(format_args!("'{name}' {}", no_columns(kind))))
     }
 }
 
@@ -216,10 +206,9 @@ impl<S: SerializeTuple> LeafVisitor for Row<'_, S> {
     fn check_varying(&mut self, kind: Varying) -> Result<(), S::Error> {
         match kind {
             Varying::List => Ok(()),
-            Varying::Map | Varying::Variant => Err(S::Error::custom(format_args!(
-                "a part of it {}",
-                no_columns(kind)
-            ))),
+            Varying::Map | Varying::Variant => {
+                Err(S::Error::custom(format_args!("a part of it {}", no_columns(kind))))
+            }
         }
     }
 }
@@ -250,9 +239,7 @@ fn no_columns(kind: Varying) -> String {
 fn reason(error: csv::Error) -> String {
     match error.kind() {
         ErrorKind::Serialize(reason) => reason.clone(),
-        ErrorKind::UnequalLengths {
-            expected_len, len, ..
-        } => format!(
+        ErrorKind::UnequalLengths { expected_len, len, .. } => format!(
             "it has {len} columns and the record before it {expected_len}; map the records to a struct that always has \
              the same"
         ),

@@ -97,19 +97,11 @@ pub(super) struct Column {
 impl Column {
     #[inline]
     pub(super) fn shown(self, field: &str) -> Shown {
-        if field.is_empty() {
-            self.empty
-        } else {
-            self.filled
-        }
+        if field.is_empty() { self.empty } else { self.filled }
     }
 
     fn show(&mut self, field: &str, shown: Shown) {
-        let case = if field.is_empty() {
-            &mut self.empty
-        } else {
-            &mut self.filled
-        };
+        let case = if field.is_empty() { &mut self.empty } else { &mut self.filled };
         *case = shown;
     }
 }
@@ -149,10 +141,7 @@ fn attempt<T: DeserializeOwned>(
     inferred: &[Column],
 ) -> (Result<T, RowError>, Refused) {
     let texts = Some(Vec::new());
-    REFUSED.set(Refused {
-        guessed: false,
-        texts,
-    });
+    REFUSED.set(Refused { guessed: false, texts });
     let read = T::deserialize(Row { inferred, ..row });
     (read, REFUSED.take())
 }
@@ -162,14 +151,8 @@ fn show_as_integers(row: Row<'_>, inferred: &mut [Column]) -> bool {
     let mut changed = false;
     for column in row.columns {
         let shown = &mut inferred[*column as usize].filled;
-        let guesses = (
-            row.guess(*column, *shown),
-            row.guess(*column, Shown::Parsed),
-        );
-        if matches!(
-            guesses,
-            (Guess::Float(_), Guess::Unsigned(_) | Guess::Signed(_))
-        ) {
+        let guesses = (row.guess(*column, *shown), row.guess(*column, Shown::Parsed));
+        if matches!(guesses, (Guess::Float(_), Guess::Unsigned(_) | Guess::Signed(_))) {
             *shown = Shown::Parsed;
             changed = true;
         }

@@ -29,10 +29,7 @@ impl<T> Default for JsonLines<T> {
 
 impl<T> Clone for JsonLines<T> {
     fn clone(&self) -> Self {
-        JsonLines {
-            time_rules: self.time_rules.clone(),
-            ..JsonLines::default()
-        }
+        JsonLines { time_rules: self.time_rules.clone(), ..JsonLines::default() }
     }
 }
 
@@ -69,9 +66,7 @@ impl<T: DeserializeOwned> JsonLines<T> {
     /// Returns `true` if the record can be read with a time zone or a usual format of dates.
     pub(in crate::files) fn needs_time_zone(record: &[u8]) -> bool {
         let read = |json: &[u8]| mapping::json::read::<T>(json).map(drop);
-        JsonTimes::new(TimeRules::default().guessing())
-            .find_times(record, read)
-            .is_ok()
+        JsonTimes::new(TimeRules::default().guessing()).find_times(record, read).is_ok()
     }
 
     /// Reads a bad record again with the rules for times. If another option would help, the error names it.
@@ -88,11 +83,7 @@ impl<T: DeserializeOwned> JsonLines<T> {
         let better = match try_rules(self.time_rules.guessing()) {
             Ok(times) => times.iter().find_map(|(key, time)| {
                 let advice = self.time_rules.advice(time)?;
-                Some(if key.is_empty() {
-                    advice
-                } else {
-                    format!("key '{key:.100}': {advice}")
-                })
+                Some(if key.is_empty() { advice } else { format!("key '{key:.100}': {advice}") })
             }),
             Err(None) => None,
             // The record has another fault. Its message must not show a date in a guessed order.

@@ -25,10 +25,7 @@ pub(super) struct JsonTimes {
 
 impl JsonTimes {
     pub(super) fn new(rules: TimeRules) -> Self {
-        JsonTimes {
-            rules,
-            ..JsonTimes::default()
-        }
+        JsonTimes { rules, ..JsonTimes::default() }
     }
 
     /// Returns `true` if no string is known to need a time zone.

@@ -25,10 +25,7 @@ pub struct LinesOut<T, F> {
 
 impl<T, F: Clone> Clone for LinesOut<T, F> {
     fn clone(&self) -> Self {
-        LinesOut {
-            write: self.write.clone(),
-            input: PhantomData,
-        }
+        LinesOut { write: self.write.clone(), input: PhantomData }
     }
 }
 
@@ -48,10 +45,7 @@ impl<T, F: Fn(&T, &mut dyn Write) -> std::io::Result<()>> LinesOut<T, F> {
     /// # Ok::<(), Error>(())
     /// ```
     pub fn new(write: F) -> Self {
-        LinesOut {
-            write,
-            input: PhantomData,
-        }
+        LinesOut { write, input: PhantomData }
     }
 }
 

@@ -14,10 +14,7 @@ pub(super) struct LocalTimes {
 
 impl LocalTimes {
     pub(super) fn new(rules: TimeRules) -> Self {
-        LocalTimes {
-            rules,
-            ..LocalTimes::default()
-        }
+        LocalTimes { rules, ..LocalTimes::default() }
     }
 
     /// Rewrites the times in a row. Returns the text that contains all fields.

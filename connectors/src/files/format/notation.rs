@@ -6,9 +6,8 @@ use std::fmt::{self, Write};
 use std::sync::Once;
 
 /// The texts that databases, R and spreadsheets write for a missing value, in lower case.
-const USUAL_NULLS: [&str; 10] = [
-    "null", "\\n", "na", "n/a", "#n/a", "nan", "none", "nil", "-", "?",
-];
+const USUAL_NULLS: [&str; 10] =
+    ["null", "\\n", "na", "n/a", "#n/a", "nan", "none", "nil", "-", "?"];
 
 const USUAL_THOUSANDS_SEPARATORS: [char; 7] =
     ['.', ',', ' ', '\'', '\u{2019}', '\u{a0}', '\u{202f}'];
@@ -31,10 +30,8 @@ impl Notation {
     #[inline]
     pub fn check_point(&self, field: &str) {
         static WARNING: Once = Once::new();
-        const GROUPED: Numbers = Numbers {
-            has_decimal_comma: true,
-            thousands_separator: Some('.'),
-        };
+        const GROUPED: Numbers =
+            Numbers { has_decimal_comma: true, thousands_separator: Some('.') };
 
         let has_three_places = || field.bytes().nth_back(3) == Some(b'.');
         if self.doubts_points
@@ -54,9 +51,7 @@ impl Notation {
     #[cold]
     pub fn null_advice(&self, field: &str) -> Option<String> {
         let field = field.trim();
-        let is_usual = USUAL_NULLS
-            .iter()
-            .any(|null| null.eq_ignore_ascii_case(field));
+        let is_usual = USUAL_NULLS.iter().any(|null| null.eq_ignore_ascii_case(field));
         (is_usual && !self.is_null(field))
             .then(|| format!("; if it means a missing value, set .null_text({field:?})"))
     }
@@ -116,25 +111,18 @@ impl Numbers {
     /// Returns the options with which a field is a number that `is_valid` accepts.
     #[cold]
     pub fn advice(field: &str, is_valid: impl Fn(&str) -> bool) -> String {
-        let separator_choices = USUAL_THOUSANDS_SEPARATORS
-            .into_iter()
-            .filter(|c| field.contains(*c))
-            .map(Some);
+        let separator_choices =
+            USUAL_THOUSANDS_SEPARATORS.into_iter().filter(|c| field.contains(*c)).map(Some);
         let mut advice = String::new();
 
         for thousands_separator in separator_choices.chain([None]) {
-            let choices = [false, true].map(|has_decimal_comma| Numbers {
-                has_decimal_comma,
-                thousands_separator,
-            });
+            let choices = [false, true]
+                .map(|has_decimal_comma| Numbers { has_decimal_comma, thousands_separator });
             let mut choices = choices
                 .into_iter()
                 .filter(|numbers| !numbers.is_plain() && numbers.check().is_ok());
             let found = choices.find_map(|numbers| {
-                Some((
-                    numbers,
-                    numbers.translate(field).filter(|number| is_valid(number))?,
-                ))
+                Some((numbers, numbers.translate(field).filter(|number| is_valid(number))?))
             });
 
             if let Some((numbers, number)) = found {
@@ -145,11 +133,7 @@ impl Numbers {
     }
 
     fn options(self) -> String {
-        let comma = if self.has_decimal_comma {
-            ".decimal_comma(true)"
-        } else {
-            ""
-        };
+        let comma = if self.has_decimal_comma { ".decimal_comma(true)" } else { "" };
         match self.thousands_separator {
             Some(separator) => format!("{comma}.thousands_separator({separator:?})"),
             None => comma.to_owned(),

@@ -49,8 +49,7 @@ impl<'a> Row<'a> {
     fn is_bare_null(&self, column: u32) -> bool {
         let is_quoted =
             || self.text.as_bytes()[..self.fields[column as usize].0 as usize].ends_with(b"\"");
-        self.field(column)
-            .is_some_and(|field| self.notation.is_null(field) && !is_quoted())
+        self.field(column).is_some_and(|field| self.notation.is_null(field) && !is_quoted())
     }
 
     /// Returns the value of a field whose type serde doesn't name.
@@ -60,18 +59,13 @@ impl<'a> Row<'a> {
         if self.notation.numbers.is_plain() {
             return shown.guess(field);
         }
-        self.notation
-            .numbers
-            .translate(field)
-            .map_or(Guess::Text, |number| shown.guess(&number))
+        self.notation.numbers.translate(field).map_or(Guess::Text, |number| shown.guess(&number))
     }
 
     /// Returns the text of a field; empty if it means a missing value.
     #[inline]
     pub(super) fn content(&self, column: u32) -> &'a str {
-        self.field(column)
-            .filter(|_| !self.is_bare_null(column))
-            .unwrap_or_default()
+        self.field(column).filter(|_| !self.is_bare_null(column)).unwrap_or_default()
     }
 
     /// Returns a field as text with an address that no other field has.
@@ -79,10 +73,7 @@ impl<'a> Row<'a> {
         // An empty field can have the same address as the next one. An empty slice of the column's name can't.
         match self.field(column) {
             Some(text) if !text.is_empty() => text,
-            _ => self
-                .names
-                .get(column as usize)
-                .map_or("", |name| &name[..0]),
+            _ => self.names.get(column as usize).map_or("", |name| &name[..0]),
         }
     }
 
@@ -191,11 +182,7 @@ impl<'de> MapAccess<'de> for Columns<'de> {
         let Some(name) = self.row.names.get(*column as usize) else {
             return Ok(None);
         };
-        let field = Field {
-            text: name,
-            column: NAME,
-            row: &self.row,
-        };
+        let field = Field { text: name, column: NAME, row: &self.row };
         seed.deserialize(field).map(Some)
     }
 
@@ -204,13 +191,8 @@ impl<'de> MapAccess<'de> for Columns<'de> {
         let column = self.row.columns.get(self.at).copied().unwrap_or(u32::MAX);
         self.at += 1;
         let text = self.row.field(column).unwrap_or_default();
-        let field = Field {
-            text,
-            column,
-            row: &self.row,
-        };
-        seed.deserialize(field)
-            .map_err(|error| error.in_field(column, text))
+        let field = Field { text, column, row: &self.row };
+        seed.deserialize(field).map_err(|error| error.in_field(column, text))
     }
 }
 
@@ -226,13 +208,7 @@ impl<'de> SeqAccess<'de> for Columns<'de> {
             return Ok(None);
         };
         self.at += 1;
-        let field = Field {
-            text,
-            column,
-            row: &self.row,
-        };
-        seed.deserialize(field)
-            .map(Some)
-            .map_err(|error| error.in_field(column, text))
+        let field = Field { text, column, row: &self.row };
+        seed.deserialize(field).map(Some).map_err(|error| error.in_field(column, text))
     }
 }

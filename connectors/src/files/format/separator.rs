@@ -40,11 +40,7 @@ impl NeededColumns {
             let names = found.names.into_iter();
             names.filter_map(|f| Some((f.name, f.field?))).collect()
         });
-        NeededColumns {
-            fields,
-            required,
-            length: asked.length.get(),
-        }
+        NeededColumns { fields, required, length: asked.length.get() }
     }
 
     /// Returns `true` for types that take any columns, such as maps.
@@ -65,9 +61,8 @@ impl NeededColumns {
             return fields.iter().any(|(name, _)| is_in(name));
         };
         let number = fields.iter().find(|(name, _)| *name == required);
-        let mut names = fields
-            .iter()
-            .filter(|(_, field)| number.is_some_and(|(_, number)| number == field));
+        let mut names =
+            fields.iter().filter(|(_, field)| number.is_some_and(|(_, number)| number == field));
         names.any(|(name, _)| is_in(name))
     }
 
@@ -82,10 +77,7 @@ impl NeededColumns {
         }
 
         let fits = |delimiter: &u8| {
-            let dialect = Dialect {
-                delimiter: *delimiter,
-                ..dialect
-            };
+            let dialect = Dialect { delimiter: *delimiter, ..dialect };
             let columns = dialect.fields_of(header);
             columns.is_ok_and(|columns| self.are_in(&columns))
         };
@@ -121,14 +113,7 @@ pub(super) fn find_candidate(header: &str) -> Option<u8> {
 /// Returns the commas and other separators that a header has outside of quotes, each once.
 pub(super) fn unquoted_separators(header: &str) -> Vec<u8> {
     let is_used = |separator: &u8| {
-        header
-            .split('"')
-            .step_by(2)
-            .any(|part| part.as_bytes().contains(separator))
+        header.split('"').step_by(2).any(|part| part.as_bytes().contains(separator))
     };
-    b",".iter()
-        .chain(SEPARATORS)
-        .copied()
-        .filter(is_used)
-        .collect()
+    b",".iter().chain(SEPARATORS).copied().filter(is_used).collect()
 }

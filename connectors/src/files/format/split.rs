@@ -23,12 +23,7 @@ pub(super) enum Misquoted {
 
 impl Dialect {
     pub(super) fn new(delimiter: u8) -> Self {
-        Dialect {
-            delimiter,
-            escape: None,
-            is_spaced: false,
-            has_quoting: true,
-        }
+        Dialect { delimiter, escape: None, is_spaced: false, has_quoting: true }
     }
 
     /// Finds the beginning and end of each field. Returns the text that contains them, in which a quote precedes only

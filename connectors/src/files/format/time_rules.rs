@@ -39,19 +39,13 @@ impl TimeRules {
 
     /// Returns rules with some zone and all usual formats. They only show whether an option would help.
     pub fn guessing(&self) -> Self {
-        TimeRules {
-            has_usual_formats: true,
-            ..self.guessing_zone()
-        }
+        TimeRules { has_usual_formats: true, ..self.guessing_zone() }
     }
 
     pub fn check(&self) -> Result<(), String> {
         let sample = BrokenDownTime::from(jiff::Timestamp::UNIX_EPOCH);
         for format in &self.formats {
-            if !sample
-                .to_string(format)
-                .is_ok_and(|text| translate(&text, format).is_some())
-            {
+            if !sample.to_string(format).is_ok_and(|text| translate(&text, format).is_some()) {
                 return Err(format!(
                     "invalid .date_format({format:?}): expected a year, a month and a day, as in \"%d.%m.%Y\""
                 ));
@@ -65,10 +59,7 @@ impl TimeRules {
     }
 
     fn translate(&self, text: &str) -> Option<ShortText> {
-        let own = self
-            .formats
-            .iter()
-            .find_map(|format| translate(text, format));
+        let own = self.formats.iter().find_map(|format| translate(text, format));
         if own.is_some() || !self.has_usual_formats {
             return own;
         }
@@ -101,14 +92,10 @@ impl TimeRules {
             ));
         }
 
-        let options: Vec<String> = usual_formats(text)
-            .map(|format| format!(".date_format({format:?})"))
-            .collect();
+        let options: Vec<String> =
+            usual_formats(text).map(|format| format!(".date_format({format:?})")).collect();
         (translated.is_none() && !options.is_empty()).then(|| {
-            format!(
-                "'{text}' is not a date like 2024-01-31; set {}",
-                options.join(" or ")
-            )
+            format!("'{text}' is not a date like 2024-01-31; set {}", options.join(" or "))
         })
     }
 }
@@ -130,10 +117,7 @@ fn usual_formats(text: &str) -> impl Iterator<Item = String> {
 fn translate(text: &str, format: &str) -> Option<ShortText> {
     let parts = BrokenDownTime::parse(format, text.trim()).ok()?;
     // `%Y` would take `24` for the year 24.
-    let time = parts
-        .to_datetime()
-        .ok()
-        .filter(|time| time.year() >= 1000)?;
+    let time = parts.to_datetime().ok().filter(|time| time.year() >= 1000)?;
 
     Some(match (parts.hour(), parts.offset()) {
         (None, _) => ShortText::new(time.date()),

@@ -24,9 +24,7 @@ impl Zone {
             return Ok(Zone::Offset(offset.into()));
         }
         // Debian keeps names such as `US/Pacific` in a separate package, so the system may lack them.
-        let known = db()
-            .get(zone)
-            .or_else(|_| TimeZoneDatabase::bundled().get(zone));
+        let known = db().get(zone).or_else(|_| TimeZoneDatabase::bundled().get(zone));
         match known {
             Ok(region) if !region.is_unknown() && !is_of_machine(zone) => Ok(Zone::Region(region)),
             _ => Err(unknown_zone(zone)),
@@ -40,11 +38,7 @@ impl Zone {
     pub(super) fn push_time(&self, time: &str, text: &mut String) {
         let (date, clock) = time.split_at(10.min(time.len()));
         let clock = clock.get(1..).unwrap_or_default();
-        let seconds = if clock.len() == "11:00".len() {
-            ":00"
-        } else {
-            ""
-        };
+        let seconds = if clock.len() == "11:00".len() { ":00" } else { "" };
         let region = match self {
             Zone::Offset(offset) => {
                 let _ = write!(text, "{date}T{clock}{seconds}{offset}");
@@ -117,10 +111,7 @@ fn parse_offset(zone: &str) -> Option<String> {
     if matches!(zone, "Z" | "z" | "UTC") {
         return Some("+00:00".to_owned());
     }
-    let sign = zone
-        .chars()
-        .next()
-        .filter(|sign| matches!(sign, '+' | '-'))?;
+    let sign = zone.chars().next().filter(|sign| matches!(sign, '+' | '-'))?;
     let digits: String = zone[1..].split(':').collect();
     let is_number = digits.bytes().all(|byte| byte.is_ascii_digit());
     let (hours, minutes) = match (is_number, digits.len()) {
@@ -167,43 +158,15 @@ mod tests {
     #[test]
     fn an_offset_follows_the_clocks_of_its_region() {
         for (zone, time, want) in [
-            (
-                "Europe/Berlin",
-                "2024-01-05 12:00",
-                "2024-01-05T12:00:00+01:00",
-            ),
-            (
-                "Europe/Berlin",
-                "2024-07-05T12:00:01.25",
-                "2024-07-05T12:00:01.25+02:00",
-            ),
-            (
-                "europe/berlin",
-                "2024-07-05 12:00:01",
-                "2024-07-05T12:00:01+02:00",
-            ),
-            (
-                "America/St_Johns",
-                "2024-01-05 12:00:00",
-                "2024-01-05T12:00:00-03:30",
-            ),
+            ("Europe/Berlin", "2024-01-05 12:00", "2024-01-05T12:00:00+01:00"),
+            ("Europe/Berlin", "2024-07-05T12:00:01.25", "2024-07-05T12:00:01.25+02:00"),
+            ("europe/berlin", "2024-07-05 12:00:01", "2024-07-05T12:00:01+02:00"),
+            ("America/St_Johns", "2024-01-05 12:00:00", "2024-01-05T12:00:00-03:30"),
             // Both of these names are in a separate package of Debian.
-            (
-                "US/Pacific",
-                "2024-07-05 12:00:00",
-                "2024-07-05T12:00:00-07:00",
-            ),
-            (
-                "Asia/Calcutta",
-                "2024-07-05 12:00:00",
-                "2024-07-05T12:00:00+05:30",
-            ),
+            ("US/Pacific", "2024-07-05 12:00:00", "2024-07-05T12:00:00-07:00"),
+            ("Asia/Calcutta", "2024-07-05 12:00:00", "2024-07-05T12:00:00+05:30"),
             // Long after the last change that the database lists.
-            (
-                "Europe/Berlin",
-                "2150-07-05 12:00:00",
-                "2150-07-05T12:00:00+02:00",
-            ),
+            ("Europe/Berlin", "2150-07-05 12:00:00", "2150-07-05T12:00:00+02:00"),
             ("+0530", "2024-07-05 12:00:00", "2024-07-05T12:00:00+05:30"),
         ] {
             assert_eq!(read(zone, time), want, "{zone}");
@@ -235,19 +198,12 @@ mod tests {
         assert_eq!(old, "1890-01-01T11:06:32.5Z");
         let leap = read("Europe/Berlin", "2017-01-01 00:59:60");
         assert_eq!(leap, "2017-01-01T00:59:60+01:00");
-        for invalid in [
-            "2024-02-30 12:00:00",
-            "0000-00-00 00:00:00",
-            "2024-01-01 25:00",
-        ] {
+        for invalid in ["2024-02-30 12:00:00", "0000-00-00 00:00:00", "2024-01-01 25:00"] {
             assert_eq!(read("Europe/Berlin", invalid), invalid);
         }
         for extreme in ["0000-01-01 00:00:00", "9999-12-31 23:59:59"] {
             let text = read("America/New_York", extreme);
-            assert!(
-                text.parse::<Timestamp>().is_ok() || extreme.starts_with('9'),
-                "{text}"
-            );
+            assert!(text.parse::<Timestamp>().is_ok() || extreme.starts_with('9'), "{text}");
         }
     }
 
@@ -259,10 +215,7 @@ mod tests {
             ("new york", "did you mean 'America/New_York'?"),
             ("localtime", "unknown time zone 'localtime'"),
             ("Etc/Unknown", "unknown time zone 'Etc/Unknown'"),
-            (
-                "../../../etc/passwd",
-                "expected a name such as 'Europe/Berlin'",
-            ),
+            ("../../../etc/passwd", "expected a name such as 'Europe/Berlin'"),
             ("EST5EDT,M3.2.0,M11.1.0", "unknown time zone"),
             ("+25:00", "expected a name"),
             ("", "expected a name"),

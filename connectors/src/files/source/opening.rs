@@ -22,11 +22,7 @@ use tidegate_engine::source::{Source, SourceReader};
 impl<F: Format> FileSource<F> {
     fn framing(&self) -> Framing {
         // A reader that starts in the middle of a file can't know if it is inside quotes.
-        if self.splittable == Some(true) {
-            Framing::Lines
-        } else {
-            self.format.framing()
-        }
+        if self.splittable == Some(true) { Framing::Lines } else { self.format.framing() }
     }
 
     fn make_plan(&self) -> Result<Arc<Vec<Split>>> {
@@ -40,11 +36,7 @@ impl<F: Format> FileSource<F> {
         }
         let splits = self.splittable.unwrap_or_else(|| self.format.splittable());
         let splits = splits && self.follow.is_none();
-        Ok(Arc::new(plan::split(
-            &files,
-            splits.then_some(self.range_bytes),
-            self.options()?,
-        )?))
+        Ok(Arc::new(plan::split(&files, splits.then_some(self.range_bytes), self.options()?)?))
     }
 
     fn plan(&self, anew: bool) -> Result<Arc<Vec<Split>>> {
@@ -142,24 +134,12 @@ where
                 let restored = context.all_restored_splits().unwrap_or_default();
                 let (splits, restored) = follow::restore(&restored, share, options)?;
                 let inputs = self.inputs.clone();
-                let follow = Follow {
-                    inputs,
-                    every,
-                    share,
-                    restored,
-                };
+                let follow = Follow { inputs, every, share, restored };
                 (splits, Some(follow))
             }
         };
         let progress = ReadPositions::new(&splits);
-        let fetcher = Fetcher::start(
-            Work {
-                splits,
-                options,
-                follow,
-            },
-            context.waker(),
-        )?;
+        let fetcher = Fetcher::start(Work { splits, options, follow }, context.waker())?;
         let bad = self.on_error.open_in(context)?;
         Ok(FileReader::new(
             self.format.clone(),
@@ -189,9 +169,9 @@ where
         match self.follow {
             // Followed files are known by their content, wherever they are. But those that were read once are forgotten.
             Some(_) => files.fixed("mode", "following"),
-            None => files
-                .changeable("mode", "reading once", |_| true)
-                .and(self.inputs.parameters()),
+            None => {
+                files.changeable("mode", "reading once", |_| true).and(self.inputs.parameters())
+            }
         }
     }
 }

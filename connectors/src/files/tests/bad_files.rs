@@ -121,10 +121,7 @@ fn a_range_without_a_good_record_is_fine_if_another_has_one() {
     let source = FileSource::json_lines::<u32>(&path).range_bytes(100);
     let got = read_all(&source.on_error(OnError::Skip), 3);
     let error = got.fault.expect("no record is good").to_string();
-    assert!(
-        error.contains("could not read any of the 300 records"),
-        "{error}"
-    );
+    assert!(error.contains("could not read any of the 300 records"), "{error}");
     assert!(error.contains("numbers:1)"), "{error}");
 }
 
@@ -163,9 +160,7 @@ fn the_line_of_a_bad_row_is_named_in_ranges_too() {
     let mut text = String::from("id,name\n");
     text.extend((0..500).map(|id| format!("{id},name {id}\n")));
     let (_folder, path) = file("rows.csv", (text + "x,y\n").as_bytes());
-    let source = FileSource::csv::<Row>(&path)
-        .splittable(true)
-        .range_bytes(100);
+    let source = FileSource::csv::<Row>(&path).splittable(true).range_bytes(100);
     let got = read_all(&source, 1);
     assert_eq!(got.values.last(), Some(&row(499, "name 499")));
     assert_eq!(got.position, format!("{}:502", path.display()));

@@ -8,10 +8,7 @@ use proptest::prelude::*;
 use tidegate_engine::source::SourceReader;
 
 fn error_of(source: FileSource<impl crate::files::Format>) -> String {
-    let error = read_all(&source, 1)
-        .fault
-        .expect("the source fails")
-        .to_string();
+    let error = read_all(&source, 1).fault.expect("the source fails").to_string();
     assert!(!error.contains('\n'), "one line: {error}");
     error
 }
@@ -19,10 +16,7 @@ fn error_of(source: FileSource<impl crate::files::Format>) -> String {
 #[test]
 fn a_missing_file_is_named_before_the_job_starts() {
     let error = error_of(FileSource::lines("/no/such/file"));
-    assert!(
-        error.starts_with("can't read /no/such/file: No such file"),
-        "{error}"
-    );
+    assert!(error.starts_with("can't read /no/such/file: No such file"), "{error}");
     assert!(error.ends_with("; check the path"), "{error}");
     let error = error_of(FileSource::lines("no-such-file"));
     let folder = std::env::current_dir().unwrap();
@@ -44,10 +38,7 @@ fn a_path_that_can_not_be_read_is_named() {
     let path = folder.path().join("socket");
     let _socket = std::os::unix::net::UnixListener::bind(&path).unwrap();
     let error = error_of(FileSource::lines(&path));
-    assert!(
-        error.starts_with(&format!("can't read {}: ", path.display())),
-        "{error}"
-    );
+    assert!(error.starts_with(&format!("can't read {}: ", path.display())), "{error}");
 }
 
 #[test]
@@ -61,9 +52,7 @@ fn an_empty_file_holds_no_records() {
 
 #[test]
 fn truncated_gzip_yields_the_lines_before_the_damage() {
-    let text: String = (0..100_000)
-        .map(|n| format!("line {n} {}\n", n * 7919 % 10_007))
-        .collect();
+    let text: String = (0..100_000).map(|n| format!("line {n} {}\n", n * 7919 % 10_007)).collect();
     let whole = gzip(text.as_bytes());
     let (_folder, path) = file("cut.gz", &whole[..whole.len() / 2]);
     let got = read_all(&FileSource::lines(&path), 1);
@@ -85,19 +74,12 @@ fn corrupt_gzip_is_reported() {
 
 #[test]
 fn a_binary_file_is_refused_as_csv() {
-    let bytes: Vec<u8> = (0..200_000u32)
-        .map(|n| (n.wrapping_mul(2_654_435_761) >> 13) as u8)
-        .collect();
+    let bytes: Vec<u8> =
+        (0..200_000u32).map(|n| (n.wrapping_mul(2_654_435_761) >> 13) as u8).collect();
     let (_folder, path) = file("image.png", &bytes);
     let error = error_of(FileSource::csv::<Row>(&path));
-    assert!(
-        error.contains("the file can't be read: its header is not UTF-8"),
-        "{error}"
-    );
-    let got = read_all(
-        &FileSource::json_lines::<Row>(&path).on_error(OnError::Skip),
-        1,
-    );
+    assert!(error.contains("the file can't be read: its header is not UTF-8"), "{error}");
+    let got = read_all(&FileSource::json_lines::<Row>(&path).on_error(OnError::Skip), 1);
     let error = got.fault.expect("no record is good").to_string();
     assert!(error.starts_with("could not read any of the "), "{error}");
     assert!(got.dead_letters > 100);
@@ -107,10 +89,7 @@ fn a_binary_file_is_refused_as_csv() {
 fn a_missing_column_fails_the_job_with_any_policy() {
     let (_folder, path) = file("rows.csv", b"id,title\n1,a\n");
     let error = error_of(FileSource::csv::<Row>(&path).on_error(OnError::Skip));
-    assert!(
-        error.contains("column 'name' not found: its header names id, title"),
-        "{error}"
-    );
+    assert!(error.contains("column 'name' not found: its header names id, title"), "{error}");
 }
 
 const BAD_ROWS: &[u8] = b"id,name\n1,a\n2\n3,c,d\nNA,e\n5,\xff\n\"6,g\n7,h\n";
@@ -122,10 +101,7 @@ fn the_first_bad_record_ends_the_job_by_default() {
     assert_eq!(got.values, [row(1, "a")]);
     assert!(got.position.ends_with("rows.csv:3"), "{}", got.position);
     let error = got.fault.expect("it fails").to_string();
-    assert!(
-        error.contains("the row has 1 column and the header 2"),
-        "{error}"
-    );
+    assert!(error.contains("the row has 1 column and the header 2"), "{error}");
     assert!(error.contains(".on_error(OnError::Skip)"), "{error}");
 }
 
@@ -171,43 +147,20 @@ fn dead_letters_have_the_position_and_the_reason() {
     assert_eq!((got.values, got.fault), (good, None));
     assert_eq!(got.dead_letters, 5);
     let text = std::fs::read_to_string(letters).unwrap();
-    let letters: Vec<serde_json::Value> = text
-        .lines()
-        .map(|line| serde_json::from_str(line).unwrap())
-        .collect();
+    let letters: Vec<serde_json::Value> =
+        text.lines().map(|line| serde_json::from_str(line).unwrap()).collect();
     let want = [
         ("3", "the row has 1 column and the header 2", "2", 1),
         ("4", "the row has 3 columns and the header 2", "3,c,d", 5),
-        (
-            "5",
-            "column 'id': 'NA': invalid digit found in string",
-            "NA,e",
-            4,
-        ),
-        (
-            "6",
-            "it is not UTF-8 text; if it has another encoding",
-            "5,\u{fffd}",
-            3,
-        ),
-        (
-            "7",
-            "it ends inside a quote: column 'id' is not closed",
-            "\"6,g",
-            4,
-        ),
+        ("5", "column 'id': 'NA': invalid digit found in string", "NA,e", 4),
+        ("6", "it is not UTF-8 text; if it has another encoding", "5,\u{fffd}", 3),
+        ("7", "it ends inside a quote: column 'id' is not closed", "\"6,g", 4),
     ];
     assert_eq!(letters.len(), want.len(), "{text}");
     for (letter, (line, reason, raw, length)) in letters.iter().zip(want) {
         assert_eq!(letter["position"], format!("{}:{line}", path.display()));
-        assert!(
-            letter["reason"].as_str().unwrap().starts_with(reason),
-            "{letter}"
-        );
-        assert_eq!(
-            (letter["raw"].as_str(), letter["length"].as_u64()),
-            (Some(raw), Some(length))
-        );
+        assert!(letter["reason"].as_str().unwrap().starts_with(reason), "{letter}");
+        assert_eq!((letter["raw"].as_str(), letter["length"].as_u64()), (Some(raw), Some(length)));
         let base64 = raw.contains('\u{fffd}').then_some("NSz/");
         assert_eq!(letter["raw_base64"].as_str(), base64, "5,\\xff in Base64");
         assert_eq!(letter["source"], "connector");
@@ -225,11 +178,7 @@ fn rows_with_open_quotes(broken: &[u64]) -> (String, Vec<Row>) {
         };
         text.push_str(&format!("{id},{quote}{name}\n"));
         if quote.is_empty() {
-            let read = if id % 5 == 0 {
-                "Cid,\n\"the\" one"
-            } else {
-                name
-            };
+            let read = if id % 5 == 0 { "Cid,\n\"the\" one" } else { name };
             good.push(row(id, read));
         }
     }
@@ -241,11 +190,7 @@ fn an_open_quote_costs_only_its_own_row() {
     for broken in [&[2][..], &[2, 7], &[1, 2, 3, 500, 999], &[1000]] {
         let (text, good) = rows_with_open_quotes(broken);
         for (zipped, block) in [(false, 64), (false, 128 << 10), (true, 1000)] {
-            let bytes = if zipped {
-                gzip(text.as_bytes())
-            } else {
-                text.clone().into()
-            };
+            let bytes = if zipped { gzip(text.as_bytes()) } else { text.clone().into() };
             let (folder, path) = file("rows.csv", &bytes);
             let letters = folder.path().join("bad.jsonl");
             let source = FileSource::csv::<Row>(&path).block_bytes(block);
@@ -267,10 +212,7 @@ fn an_open_quote_costs_only_its_own_row() {
 fn text_after_a_closing_quote_is_reported() {
     let (_folder, path) = file("rows.csv", b"id,name\n1,\"Ann\" Lee\n");
     let error = error_of(FileSource::csv::<Row>(&path));
-    assert!(
-        error.contains("column 'name': text follows its closing quote"),
-        "{error}"
-    );
+    assert!(error.contains("column 'name': text follows its closing quote"), "{error}");
 }
 
 #[test]
@@ -294,30 +236,19 @@ fn a_record_that_is_too_long_is_skipped_in_bounded_memory() {
     let letters = folder.path().join("bad.jsonl");
     let source = FileSource::csv::<Row>(&path).on_error(DeadLetters::file(&letters));
     let got = read_all(&source, 1);
-    assert_eq!(
-        (got.values, got.fault),
-        (vec![row(1, "a"), row(3, "c")], None)
-    );
+    assert_eq!((got.values, got.fault), (vec![row(1, "a"), row(3, "c")], None));
     assert!(got.position.ends_with("rows.csv:4"), "{}", got.position);
     let letter: serde_json::Value =
         serde_json::from_slice(&std::fs::read(letters).unwrap()).unwrap();
     assert_eq!(letter["length"], 100_000_000 - 12);
     assert_eq!(letter["raw"].as_str().unwrap().len(), 65_536);
-    assert!(
-        letter["reason"]
-            .as_str()
-            .unwrap()
-            .contains("more than the 1048576"),
-        "{letter}"
-    );
+    assert!(letter["reason"].as_str().unwrap().contains("more than the 1048576"), "{letter}");
 }
 
 #[test]
 fn a_limit_below_the_block_size_holds_too() {
     let (_folder, path) = file("lines", b"12345\n123456\n1234\n");
-    let source = FileSource::lines(&path)
-        .max_record_bytes(5)
-        .on_error(OnError::Skip);
+    let source = FileSource::lines(&path).max_record_bytes(5).on_error(OnError::Skip);
     let got = read_all(&source, 1);
     assert_eq!(got.values, ["12345", "1234"]);
     assert_eq!(got.dead_letters, 1);

@@ -28,24 +28,15 @@ fn columns_may_differ_in_case_and_spaces() {
         ("Id,Name,NAME", person(1, None, 0)),
         ("Id,full name,age", person(1, None, 41)),
     ] {
-        let (_folder, path) = file(
-            "people.csv",
-            format!("{header}\n1,Ann,41\n1,Ann,41\n").as_bytes(),
-        );
+        let (_folder, path) =
+            file("people.csv", format!("{header}\n1,Ann,41\n1,Ann,41\n").as_bytes());
         let got = read_all(&FileSource::csv::<Person>(&path), 1);
-        assert_eq!(
-            (got.values, got.fault),
-            (vec![want.clone(), want], None),
-            "{header}"
-        );
+        assert_eq!((got.values, got.fault), (vec![want.clone(), want], None), "{header}");
     }
     let (_folder, path) = file("people.csv", b"id ,ID\n1,2\n");
     let error = read_all(&FileSource::csv::<Person>(&path), 1).fault;
     let error = error.expect("either could be the one").to_string();
-    assert!(
-        error.contains("column 'Id' not found: its header names id , ID"),
-        "{error}"
-    );
+    assert!(error.contains("column 'Id' not found: its header names id , ID"), "{error}");
 }
 
 #[test]
@@ -61,8 +52,5 @@ fn keys_of_json_lines_may_differ_in_case() {
     let text = "{\"Id\":1,\"Name\":\"Ann\"}\n{\"id\":2,\"name\":\"Bob\",\"Age\":7}\n";
     let (_folder, path) = file("people.jsonl", text.as_bytes());
     let got = read_all(&FileSource::json_lines::<Person>(&path), 1);
-    assert_eq!(
-        got.values,
-        [person(1, Some("Ann"), 0), person(2, Some("Bob"), 7)]
-    );
+    assert_eq!(got.values, [person(1, Some("Ann"), 0), person(2, Some("Bob"), 7)]);
 }

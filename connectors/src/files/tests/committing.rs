@@ -155,10 +155,7 @@ impl Job {
             Step::Write(count) => self.write(*count),
             Step::Checkpoint(told) => self.complete(*told, false),
             Step::Aborted => self.prepare(),
-            Step::Crash {
-                killed,
-                parallelism,
-            } => {
+            Step::Crash { killed, parallelism } => {
                 self.crash(*killed)?;
                 self.begin(*parallelism)
             }
@@ -187,15 +184,8 @@ impl Job {
     }
 
     fn hidden(&self) -> Vec<String> {
-        let folder = if self.single {
-            self.path.parent().unwrap()
-        } else {
-            &self.path
-        };
-        names(folder)
-            .into_iter()
-            .filter(|name| name.starts_with('.'))
-            .collect()
+        let folder = if self.single { self.path.parent().unwrap() } else { &self.path };
+        names(folder).into_iter().filter(|name| name.starts_with('.')).collect()
     }
 }
 
@@ -278,11 +268,8 @@ fn a_job_without_checkpoints_continues_the_output_of_a_savepoint() {
         // The first run is aborted and must leave the files of the savepoint. The second one runs to its end.
         for closes in [false, true] {
             let begun = recover::<Row, _>(&job.sink, Some(committables.clone())).unwrap();
-            let attempt = Attempt {
-                checkpointed: false,
-                begun,
-                ..Attempt::after(checkpoint, Vec::new())
-            };
+            let attempt =
+                Attempt { checkpointed: false, begun, ..Attempt::after(checkpoint, Vec::new()) };
             let mut writing = Writing::begin::<Row, _>(&job.sink, 0, 1, &attempt).unwrap();
             assert!(SinkWriter::<Row>::two_phase(&mut writing.writer).is_none());
             writing.write(row(job.next, "x")).unwrap();
@@ -310,10 +297,7 @@ fn missing_output_of_a_checkpoint_is_reported() {
             let _ = fs::remove_file(folder.path().join("out").join(&name));
         }
         let error = job.begin(1).unwrap_err().to_string();
-        assert!(
-            error.contains("output that a checkpoint covers is gone"),
-            "{error}"
-        );
+        assert!(error.contains("output that a checkpoint covers is gone"), "{error}");
     }
 }
 
@@ -325,25 +309,13 @@ fn part_names_tell_subtask_attempt_and_number() {
     job.write(3).unwrap();
     job.complete(2, false).unwrap();
     job.complete(2, false).unwrap();
-    job.step(&Step::Crash {
-        killed: true,
-        parallelism: 1,
-    })
-    .unwrap();
+    job.step(&Step::Crash { killed: true, parallelism: 1 }).unwrap();
     job.write(1).unwrap();
     job.finish().unwrap();
-    let want = [
-        "part-0-0-0",
-        "part-0-0-1",
-        "part-0-3-0",
-        "part-1-0-0",
-        "part-1-0-1",
-    ];
+    let want = ["part-0-0-0", "part-0-0-1", "part-0-3-0", "part-1-0-0", "part-1-0-1"];
     let got = names(&folder.path().join("out"));
     // Each name ends with a random number.
-    let numbers = got
-        .iter()
-        .map(|name| &name[..name.len() - "-0123abcd".len()]);
+    let numbers = got.iter().map(|name| &name[..name.len() - "-0123abcd".len()]);
     assert_eq!(numbers.collect::<Vec<_>>(), want);
 }
 
@@ -366,11 +338,7 @@ fn output_of_another_job_is_never_committed() {
         other.finish().unwrap();
         other.crash(false).unwrap();
         let error = job.begin(1).unwrap_err().to_string();
-        let want = if ended {
-            "was written by another job since"
-        } else {
-            "is gone"
-        };
+        let want = if ended { "was written by another job since" } else { "is gone" };
         assert!(error.contains(want), "{error}");
     }
 }
@@ -421,22 +389,13 @@ fn a_failure_before_and_after_each_sync_and_rename_changes_nothing() {
 #[test]
 #[ignore = "it is started by the test beside it"]
 fn fails_at_each_point_in_turn() {
-    let points = [
-        "write",
-        "sync",
-        "rename",
-        "sync_folder",
-        "remove",
-        "truncate",
-    ];
+    let points = ["write", "sync", "rename", "sync_folder", "remove", "truncate"];
     let scenario = fail::FailScenario::setup();
     for (single, roll) in [(false, 2), (false, u64::MAX), (true, u64::MAX)] {
-        for point in points.iter().flat_map(|p| {
-            [
-                format!("file_sink::before_{p}"),
-                format!("file_sink::after_{p}"),
-            ]
-        }) {
+        for point in points
+            .iter()
+            .flat_map(|p| [format!("file_sink::before_{p}"), format!("file_sink::after_{p}")])
+        {
             for nth in 0..6 {
                 let folder = folder(&[]);
                 let mut job = Job::start(folder.path().join("out"), single, roll).unwrap();
@@ -449,10 +408,7 @@ fn fails_at_each_point_in_turn() {
                     Step::Checkpoint(1),
                     Step::Write(1),
                     Step::Aborted,
-                    Step::Crash {
-                        killed: true,
-                        parallelism: 3,
-                    },
+                    Step::Crash { killed: true, parallelism: 3 },
                     Step::Write(2),
                     Step::Checkpoint(3),
                 ];

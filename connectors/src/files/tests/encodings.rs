@@ -12,11 +12,7 @@ use tidegate_engine::source::SourceReader;
 fn utf16(text: &str, little: bool) -> Vec<u8> {
     let units = std::iter::once(0xfeff).chain(text.encode_utf16());
     let bytes = |unit: u16| {
-        if little {
-            unit.to_le_bytes()
-        } else {
-            unit.to_be_bytes()
-        }
+        if little { unit.to_le_bytes() } else { unit.to_be_bytes() }
     };
     units.flat_map(bytes).collect()
 }

@@ -30,8 +30,7 @@ fn item(count: u64, price: Option<f64>) -> Item {
 
 fn values<S: Source>(source: &S) -> Result<Vec<S::Item>, String> {
     let read = read_all(source, 1);
-    read.fault
-        .map_or(Ok(read.values), |fault| Err(fault.to_string()))
+    read.fault.map_or(Ok(read.values), |fault| Err(fault.to_string()))
 }
 
 /// Reads a file whole, in ranges, and through a recovery.
@@ -45,10 +44,7 @@ fn read<F: Format<Item: Clone + Debug + PartialEq>>(
 
     let whole = values(&source())?;
     assert_eq!(values(&source().splittable(true).range_bytes(3))?, whole);
-    assert_eq!(
-        read_in_attempts(&source(), &[(1, 1, 0)], 1, 1).unwrap(),
-        whole
-    );
+    assert_eq!(read_in_attempts(&source(), &[(1, 1, 0)], 1, 1).unwrap(), whole);
     Ok(whole)
 }
 
@@ -78,10 +74,7 @@ fn maps_get_the_columns_of_any_separator() {
             csv(format!("id{separator}name\n1{separator}Ann")),
             Ok(vec![json!({ "id": 1, "name": "Ann" })])
         );
-        assert_eq!(
-            csv(text),
-            Ok(vec![json!({ "id": 1, "name, first": "Ann" })])
-        );
+        assert_eq!(csv(text), Ok(vec![json!({ "id": 1, "name, first": "Ann" })]));
     }
 
     for first in ["sep=:\n", "\u{feff}\"SEP=:\"\r\n\r\n"] {
@@ -125,16 +118,10 @@ fn a_file_needs_no_header() {
     );
     assert_eq!(read(bare(), "1\n2,3\n"), Ok(vec![vec![1], vec![2, 3]]));
     names(read(bare::<Item>(), "1;2\n"), ".delimiter(b';')");
-    names(
-        read(bare::<(u8, f64)>(), "1,2,5\n"),
-        "the row has 3 columns and the type 2",
-    );
+    names(read(bare::<(u8, f64)>(), "1,2,5\n"), "the row has 3 columns and the type 2");
 
-    let parameters = |has_header| {
-        FileSource::csv::<Item>("items.csv")
-            .header(has_header)
-            .state_parameters()
-    };
+    let parameters =
+        |has_header| FileSource::csv::<Item>("items.csv").header(has_header).state_parameters();
     assert_eq!(
         parameters(true).differences(&parameters(false).to_saved()),
         ["its header was false and is true now"]
@@ -143,16 +130,8 @@ fn a_file_needs_no_header() {
 
 #[test]
 fn a_title_names_the_option_that_skips_it() {
-    for title in [
-        "Report,\n,\n",
-        "Report,\nMarch,2024\n",
-        "Report,\n",
-        "Report\nMarch\n",
-    ] {
-        names(
-            csv::<Item>(format!("{title}count,price\n1,2\n")),
-            ".skip_lines(..)",
-        );
+    for title in ["Report,\n,\n", "Report,\nMarch,2024\n", "Report,\n", "Report\nMarch\n"] {
+        names(csv::<Item>(format!("{title}count,price\n1,2\n")), ".skip_lines(..)");
     }
 
     names(csv::<Value>("Report\ncount,price\n"), ".skip_lines(..)");
@@ -162,10 +141,7 @@ fn a_title_names_the_option_that_skips_it() {
 
 #[test]
 fn rows_without_values_are_skipped_unless_they_are_records() {
-    assert_eq!(
-        csv("count;price\n1;\n;\n\"\";\"\"\n;;;\n"),
-        Ok(vec![item(1, None)])
-    );
+    assert_eq!(csv("count;price\n1;\n;\n\"\";\"\"\n;;;\n"), Ok(vec![item(1, None)]));
     assert_eq!(csv("a,b\n,\n"), Ok(vec![(None::<u8>, None::<u8>)]));
 }
 
@@ -175,22 +151,14 @@ fn an_integer_may_have_a_fraction_of_zero() {
     let object = |count| format!(r#"{{"count":{count}}}"#);
 
     for (text, count) in [("3.0", 3), ("9007199254740993.00", (1 << 53) + 1)] {
-        let flat = Ok(vec![Flat {
-            item: item(count, None),
-        }]);
+        let flat = Ok(vec![Flat { item: item(count, None) }]);
         assert_eq!(csv(table(text)), Ok(vec![item(count, None)]));
         assert_eq!(json_lines(&object(text)), Ok(vec![item(count, None)]));
         assert_eq!(csv(table(text)), flat);
         assert_eq!(json_lines(&object(text)), flat);
     }
 
-    for text in [
-        "1.000",
-        "1.400",
-        "3.0000000000000001",
-        "1.23457E+15",
-        "-1.0",
-    ] {
+    for text in ["1.000", "1.400", "3.0000000000000001", "1.23457E+15", "-1.0"] {
         names(csv::<Item>(table(text)), "column 'count'");
         names(json_lines::<Item>(&object(text)), "key 'count'");
     }
@@ -219,41 +187,25 @@ fn an_ambiguous_value_names_its_option() {
 #[test]
 fn options_settle_ambiguous_values() {
     fn german<T>() -> Csv<T> {
-        Csv::new()
-            .decimal_comma(true)
-            .thousands_separator('.')
-            .null_text("NA")
-            .null_text(r"\N")
+        Csv::new().decimal_comma(true).thousands_separator('.').null_text("NA").null_text(r"\N")
     }
 
     let text = "count;price\n1.000;-1.234,5\n2,0;NA\n3;\\N\n";
     let items = [item(1000, Some(-1234.5)), item(2, None), item(3, None)];
     assert_eq!(read(german::<Item>(), text).unwrap(), items);
-    assert_eq!(
-        read(german::<Flat>(), text).unwrap(),
-        items.map(|item| Flat { item })
-    );
+    assert_eq!(read(german::<Flat>(), text).unwrap(), items.map(|item| Flat { item }));
     for price in ["2.5", "0.123", "1,234.5"] {
         names(
             read(german::<Item>(), format!("count;price\n1;{price}\n")),
             "does not fit .decimal_comma",
         );
     }
-    names(
-        read(german::<Item>().decimal_comma(false), text),
-        "invalid .thousands_separator('.')",
-    );
+    names(read(german::<Item>().decimal_comma(false), text), "invalid .thousands_separator('.')");
 
     let quoted = read(german(), "a;b;c\n\"NA\";NA;\"NA\"\n");
-    assert_eq!(
-        quoted,
-        Ok(vec![(Some("NA".to_owned()), None::<String>, None::<u8>)])
-    );
+    assert_eq!(quoted, Ok(vec![(Some("NA".to_owned()), None::<String>, None::<u8>)]));
     let unquoted = read(Csv::new().quoting(false), "id\tname\n1\t\"Weird\n2\tAl\"\n");
-    assert_eq!(
-        unquoted,
-        Ok(vec![(1, "\"Weird".to_owned()), (2, "Al\"".to_owned())])
-    );
+    assert_eq!(unquoted, Ok(vec![(1, "\"Weird".to_owned()), (2, "Al\"".to_owned())]));
 }
 
 #[test]
@@ -262,10 +214,7 @@ fn the_values_of_postgres_are_read() {
         csv("a,b,c,d\nt,f,1970-01-01 01:00:01+01,Infinity\n"),
         Ok(vec![(true, false, Timestamp(1000), f64::INFINITY)])
     );
-    names(
-        csv::<(Timestamp,)>("at\n1970-01-01 01:00:01\n"),
-        ".time_zone(",
-    );
+    names(csv::<(Timestamp,)>("at\n1970-01-01 01:00:01\n"), ".time_zone(");
     names(csv::<(f32,)>("weight\n1e300\n"), "too large for an f32");
 }
 
@@ -281,11 +230,9 @@ fn zstd_is_read_and_other_compressions_are_named() {
     *frames.last_mut().unwrap() ^= 1;
     names(csv::<(u8, u8)>(&frames), "wrong checksum");
 
-    for (start, name) in [
-        (&b"BZh91AY&SY"[..], "bzip2"),
-        (b"\xfd7zXZ\0", "xz"),
-        (b"PK\x03\x04", "zip"),
-    ] {
+    for (start, name) in
+        [(&b"BZh91AY&SY"[..], "bzip2"), (b"\xfd7zXZ\0", "xz"), (b"PK\x03\x04", "zip")]
+    {
         names(csv::<Item>(start), &format!("it is compressed with {name}"));
     }
 }
@@ -293,14 +240,8 @@ fn zstd_is_read_and_other_compressions_are_named() {
 #[test]
 fn an_error_in_json_names_the_key() {
     names(json_lines::<Item>(r#"{"count":null}"#), "key 'count'");
-    names(
-        json_lines::<Item>(r#"{"count":1,"price":NaN}"#),
-        "key 'price'",
-    );
-    names(
-        json_lines::<Item>(r#"{"count":1.0,"price":"x"}"#),
-        "key 'price'",
-    );
+    names(json_lines::<Item>(r#"{"count":1,"price":NaN}"#), "key 'price'");
+    names(json_lines::<Item>(r#"{"count":1.0,"price":"x"}"#), "key 'price'");
     names(json_lines::<Value>(r#"{"a":[{"b":NaN}]}"#), "key 'a.b'");
     names(
         json_lines::<std::collections::BTreeMap<String, jiff::civil::Date>>(
@@ -312,18 +253,12 @@ fn an_error_in_json_names_the_key() {
 
 #[test]
 fn json_over_several_lines_names_the_rule() {
-    names(
-        json_lines::<Item>("{\n  \"count\": 1\n}\n"),
-        "each record must be one line",
-    );
+    names(json_lines::<Item>("{\n  \"count\": 1\n}\n"), "each record must be one line");
 }
 
 #[test]
 fn a_point_that_may_separate_thousands_is_reported() {
-    assert_eq!(
-        csv("count;price\n1;12.000\n"),
-        Ok(vec![item(1, Some(12.0))])
-    );
+    assert_eq!(csv("count;price\n1;12.000\n"), Ok(vec![item(1, Some(12.0))]));
     assert!(has_warned("is read with a decimal point"));
 }
 
@@ -332,11 +267,8 @@ fn the_dates_of_spreadsheets_need_their_format() {
     type Visit = (String, jiff::civil::Date, Timestamp);
     let table = "text,day,at\n1/2/2024,1/2/2024,1/1/1970 1:01 AM\n";
     let list = r#"["1/2/2024", "1/2/2024", "1/1/1970 1:01 AM"]"#;
-    let visits = Ok(vec![(
-        "1/2/2024".to_owned(),
-        jiff::civil::date(2024, 1, 2),
-        Timestamp(60_000),
-    )]);
+    let visits =
+        Ok(vec![("1/2/2024".to_owned(), jiff::civil::date(2024, 1, 2), Timestamp(60_000))]);
 
     let either = r#"set .date_format("%d/%m/%Y") or .date_format("%m/%d/%Y")"#;
     names(csv::<Visit>(table), either);
@@ -347,23 +279,11 @@ fn the_dates_of_spreadsheets_need_their_format() {
     names(read(days.clone(), table), minute);
     names(read(days.clone(), table.replace("2024", "24")), "%m/%d/%y");
     names(read(days.clone().date_format(minute), table), ".time_zone(");
-    names(
-        read(days.clone().date_format("dd.MM.yyyy"), table),
-        "invalid .date_format",
-    );
+    names(read(days.clone().date_format("dd.MM.yyyy"), table), "invalid .date_format");
 
+    assert_eq!(read(days.date_format(minute).time_zone("+01:00"), table), visits);
     assert_eq!(
-        read(days.date_format(minute).time_zone("+01:00"), table),
-        visits
-    );
-    assert_eq!(
-        read(
-            JsonLines::default()
-                .date_format(day)
-                .date_format(minute)
-                .time_zone("+01:00"),
-            list
-        ),
+        read(JsonLines::default().date_format(day).date_format(minute).time_zone("+01:00"), list),
         visits
     );
 }

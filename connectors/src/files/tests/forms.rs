@@ -51,25 +51,16 @@ fn the_header_decides_on_the_separator() {
     let (_folder, path) = file("members.csv", commas.as_bytes());
     let got = read_all(&FileSource::csv::<Member>(&path), 1);
     assert_eq!(got.fault, None);
-    assert_eq!(
-        (&*got.values[0].name, got.values[0].joined),
-        ("Ann, \"A\"", 2013)
-    );
+    assert_eq!((&*got.values[0].name, got.values[0].joined), ("Ann, \"A\"", 2013));
 }
 
 #[test]
 fn other_separators_work_in_ranges_and_after_a_restore() {
-    let rows: String = (0..500)
-        .map(|id| format!("Ann, {id};Kiel;{id}\n"))
-        .collect();
+    let rows: String = (0..500).map(|id| format!("Ann, {id};Kiel;{id}\n")).collect();
     let text = format!("Name;town;joined\n{rows}");
-    let want: Vec<Member> = (0..500)
-        .map(|id| member(&format!("Ann, {id}"), "Kiel", id))
-        .collect();
+    let want: Vec<Member> = (0..500).map(|id| member(&format!("Ann, {id}"), "Kiel", id)).collect();
     let (_folder, path) = file("members.csv", text.as_bytes());
-    let ranges = FileSource::csv::<Member>(&path)
-        .splittable(true)
-        .range_bytes(300);
+    let ranges = FileSource::csv::<Member>(&path).splittable(true).range_bytes(300);
     let mut got = read_all(&ranges, 3);
     got.values.sort_by_key(|member| member.joined);
     assert_eq!((got.values, got.fault), (want.clone(), None));
@@ -104,10 +95,7 @@ fn a_named_separator_is_kept_whatever_the_header_has() {
     let (_folder, path) = file("notes.csv", b"first;last\n\"one\ntwo\"\n");
     let source = FileSource::csv::<(String,)>(&path).delimiter(b',');
     let got = read_all(&source, 1);
-    assert_eq!(
-        (got.values, got.fault),
-        (vec![("one\ntwo".to_owned(),)], None)
-    );
+    assert_eq!((got.values, got.fault), (vec![("one\ntwo".to_owned(),)], None));
 }
 
 #[test]
@@ -116,10 +104,7 @@ fn quoted_fields_may_have_line_breaks_whatever_separates_them() {
         let text = "name;town;joined\nAnn;\"Kiel\nGaarden\";2013\nBob;\"a,\"\"b\n\";2020\n";
         let (_folder, path) = file("members.csv", text.replace(';', separator).as_bytes());
         let got = read_all(&FileSource::csv::<Member>(&path), 1);
-        let expected = [
-            member("Ann", "Kiel\nGaarden", 2013),
-            member("Bob", "a,\"b\n", 2020),
-        ];
+        let expected = [member("Ann", "Kiel\nGaarden", 2013), member("Bob", "a,\"b\n", 2020)];
         assert_eq!(got.values, expected, "{:?}", got.fault);
     }
 }
@@ -135,10 +120,7 @@ fn a_header_that_can_not_decide_names_the_option() {
     let (_folder, path) = file("members.csv", b"name;town|land\nAnn;Kiel, DE\n");
     let got = read_all(&FileSource::csv::<Any>(&path).on_error(OnError::Skip), 1);
     let error = got.fault.expect("two readings are possible").to_string();
-    assert!(
-        error.contains("if ';' separates the columns, set .delimiter(b';')"),
-        "{error}"
-    );
+    assert!(error.contains("if ';' separates the columns, set .delimiter(b';')"), "{error}");
     let error = error_of("name|x;town;joined|y\nAnn;Kiel;2013\n");
     assert!(error.contains("set .delimiter(b';')"), "{error}");
 }
@@ -146,14 +128,8 @@ fn a_header_that_can_not_decide_names_the_option() {
 #[test]
 fn a_title_above_the_header_needs_an_option() {
     for (first, text) in [
-        (
-            "Members of 2024",
-            "Members of 2024\n\nname,town,joined\nAnn,Kiel,2013\nBob,Oslo,2020\n",
-        ),
-        (
-            "Members, , ",
-            "Members,,\nname,town,joined\nAnn,Kiel,2013\nBob,Oslo,2020\n",
-        ),
+        ("Members of 2024", "Members of 2024\n\nname,town,joined\nAnn,Kiel,2013\nBob,Oslo,2020\n"),
+        ("Members, , ", "Members,,\nname,town,joined\nAnn,Kiel,2013\nBob,Oslo,2020\n"),
     ] {
         let error = error_of(text);
         let shown =
@@ -178,9 +154,7 @@ fn blank_lines_and_the_separator_of_excel_are_no_header() {
             assert_eq!((got.values, got.fault), (ann_and_bob(), None), "{text:?}");
         }
         let (_folder, path) = file("members.csv", text.as_bytes());
-        let ranges = FileSource::csv::<Member>(&path)
-            .splittable(true)
-            .range_bytes(8);
+        let ranges = FileSource::csv::<Member>(&path).splittable(true).range_bytes(8);
         let mut got = read_all(&ranges, 3);
         got.values.sort_by(|a, b| a.name.cmp(&b.name));
         assert_eq!((got.values, got.fault), (ann_and_bob(), None), "{text:?}");
@@ -193,11 +167,7 @@ fn a_space_after_each_comma_belongs_to_no_field() {
     let (_folder, path) = file("members.csv", text.as_bytes());
     let got = read_all(&FileSource::csv::<Member>(&path), 1);
     assert_eq!((got.values, got.fault), (ann_and_bob(), None));
-    for header in [
-        "NAME;Town ; joined",
-        " name |TOWN|Joined",
-        "Name\ttown\tJOINED",
-    ] {
+    for header in ["NAME;Town ; joined", " name |TOWN|Joined", "Name\ttown\tJOINED"] {
         let separator = header.matches([';', '|', '\t']).next().unwrap();
         let text = format!("{header}\nAnn,Kiel, 2013\nBob,Oslo,2020 \n").replace(',', separator);
         let (_folder, path) = file("members.csv", text.as_bytes());
@@ -292,13 +262,7 @@ fn local_times_need_a_time_zone() {
         "y 2013-01-01T11:00:00Z 2013-01-01T13:00:00+01:00",
     ];
     assert_eq!(plain.values.iter().map(times).collect::<Vec<_>>(), want);
-    assert_eq!(
-        flat.values
-            .iter()
-            .map(|flat| times(&flat.rest))
-            .collect::<Vec<_>>(),
-        want
-    );
+    assert_eq!(flat.values.iter().map(|flat| times(&flat.rest)).collect::<Vec<_>>(), want);
 }
 
 #[test]
@@ -319,10 +283,7 @@ fn values_that_do_not_fit_are_named_with_their_column() {
         let (_folder, path) = file("sales.csv", format!("at,price\n{row}\n").as_bytes());
         let error = read_all(&FileSource::csv::<Sale>(&path), 1).fault;
         let error = error.expect("it doesn't fit").to_string();
-        assert!(
-            error.contains(&format!("column '{column}': '{value}': ")),
-            "{error}"
-        );
+        assert!(error.contains(&format!("column '{column}': '{value}': ")), "{error}");
     }
 }
 
@@ -334,9 +295,6 @@ fn a_backslash_before_a_quote_needs_an_option() {
     let (_folder, path) = file("members.csv", text.as_bytes());
     let csv = Csv::<Member>::new().escape(b'\\');
     let got = read_all(&FileSource::with_format(csv, &path), 1);
-    let want = vec![
-        member("Ann \"A\" Lee", "C:\\x", 2013),
-        member("5\"", "\"", 1),
-    ];
+    let want = vec![member("Ann \"A\" Lee", "C:\\x", 2013), member("5\"", "\"", 1)];
     assert_eq!((got.values, got.fault), (want, None));
 }

@@ -44,13 +44,7 @@ fn order(id: u32, zip: &str, house: Option<&str>, count: u64) -> Order {
 
 #[test]
 fn text_stays_text_and_numbers_are_numbers_in_a_flattened_struct() {
-    let rows = [
-        "1,01067,7,5",
-        "2,10115,,007",
-        "3,,12a,5",
-        "4,5,5,5",
-        "5,true,1e3,1",
-    ];
+    let rows = ["1,01067,7,5", "2,10115,,007", "3,,12a,5", "4,5,5,5", "5,true,1e3,1"];
     let want = [
         order(1, "01067", Some("7"), 5),
         order(2, "10115", None, 7),
@@ -75,10 +69,7 @@ fn a_bad_field_is_named_by_its_column() {
     assert_eq!(read[1], Err(why.to_owned()));
     assert_eq!(
         (&read[0], &read[2]),
-        (
-            &Ok(order(1, "10115", Some("7"), 5)),
-            &Ok(order(3, "10115", Some("7"), 5))
-        )
+        (&Ok(order(1, "10115", Some("7"), 5)), &Ok(order(3, "10115", Some("7"), 5)))
     );
 }
 
@@ -113,17 +104,9 @@ fn every_type_of_field_can_be_in_a_flattened_struct() {
         mixed: Mixed,
     }
     let header = "signed,small,float,truth,letter,side,code,none,address";
-    let rows = [
-        "-5,7,1e3,true,5,2,12,,::1",
-        "+5,0,2,false,x,Left,false,9,127.0.0.1",
-    ];
+    let rows = ["-5,7,1e3,true,5,2,12,,::1", "+5,0,2,false,x,Left,false,9,127.0.0.1"];
     let (flat, plain) = (good::<Outer>(header, &rows), good::<Mixed>(header, &rows));
-    assert_eq!(
-        flat.into_iter()
-            .map(|outer| outer.mixed)
-            .collect::<Vec<_>>(),
-        plain
-    );
+    assert_eq!(flat.into_iter().map(|outer| outer.mixed).collect::<Vec<_>>(), plain);
 }
 
 #[test]
@@ -134,10 +117,8 @@ fn the_rest_of_the_columns_may_be_a_map() {
         rest: BTreeMap<String, V>,
     }
     let texts = good::<Outer<String>>("a,b,c", &["1,01067,", "true,x,1.50"]);
-    let texts: Vec<Vec<String>> = texts
-        .into_iter()
-        .map(|o| o.rest.into_values().collect())
-        .collect();
+    let texts: Vec<Vec<String>> =
+        texts.into_iter().map(|o| o.rest.into_values().collect()).collect();
     assert_eq!(texts, [["1", "01067", ""], ["true", "x", "1.50"]]);
     let numbers = good::<Outer<f64>>("a,b,c", &["1,01.5,-3e2"]);
     assert!(numbers[0].rest.values().eq(&[1.0, 1.5, -300.0]));
@@ -199,8 +180,5 @@ fn a_type_that_flatten_does_not_support_is_reported_with_alternatives() {
     }
     assert_eq!(good::<Large>("large", &["5"]), [Large { large: 5 }]);
     let why = read::<Outer>("large", &["5"]).remove(0).unwrap_err();
-    assert!(
-        why.starts_with("u128 is not supported in a struct with #[serde(flatten)]"),
-        "{why}"
-    );
+    assert!(why.starts_with("u128 is not supported in a struct with #[serde(flatten)]"), "{why}");
 }

@@ -15,11 +15,7 @@ fn carriage_returns_end_lines_in_all_formats() {
     let json = b"{\"id\":1,\"name\":\"a\"}\r{\"id\":2,\"name\":\"b\"}\r";
     for zipped in [false, true] {
         let write = |bytes: &[u8]| file("rows", &if zipped { gzip(bytes) } else { bytes.to_vec() });
-        for text in [
-            "id,name\r1,a\r2,b\r",
-            "id,name\r\r1,a\r2,b",
-            "id,name\r1,a\r2,b\n",
-        ] {
+        for text in ["id,name\r1,a\r2,b\r", "id,name\r\r1,a\r2,b", "id,name\r1,a\r2,b\n"] {
             let (_folder, path) = write(text.as_bytes());
             let got = read_all(&FileSource::csv::<Row>(&path), 3);
             assert_eq!((&got.values[..], got.fault), (&want[..], None), "{text:?}");
@@ -38,10 +34,7 @@ fn quoted_fields_keep_all_line_breaks() {
     let text = "name,id\r\"a\rb\",1\r\"a\nb\",2\r\"a\r\nb\",3\r";
     let (_folder, path) = file("rows.csv", text.as_bytes());
     let got = read_all(&FileSource::csv::<Row>(&path).block_bytes(16), 1);
-    assert_eq!(
-        got.values,
-        [row(1, "a\rb"), row(2, "a\nb"), row(3, "a\r\nb")]
-    );
+    assert_eq!(got.values, [row(1, "a\rb"), row(2, "a\nb"), row(3, "a\r\nb")]);
     assert_eq!(got.fault, None);
 }
 
@@ -116,11 +109,7 @@ fn a_followed_log_may_begin_with_progress() {
     assert_eq!(reading.kept(), 0, "the line may continue");
     append(&folder.path().join("log"), "100%\nnext\n");
     reading.until(|records| records.len() == 2).unwrap();
-    let lines: Vec<_> = reading
-        .take_records()
-        .into_iter()
-        .map(|(_, line)| line)
-        .collect();
+    let lines: Vec<_> = reading.take_records().into_iter().map(|(_, line)| line).collect();
     assert_eq!(lines, ["10%\r20%\r100%", "next"]);
 }
 
@@ -149,14 +138,8 @@ fn each_followed_row_is_read_once_even_if_newlines_are_appended() {
         let (mut scans, began) = (0, Instant::now());
         while read.len() + kept(&readings) < want.len() || scans < 20 {
             scans += 1;
-            assert!(
-                began.elapsed() < Duration::from_secs(20),
-                "{} lines",
-                read.len()
-            );
-            readings
-                .iter_mut()
-                .for_each(|reading| reading.once(7).unwrap());
+            assert!(began.elapsed() < Duration::from_secs(20), "{} lines", read.len());
+            readings.iter_mut().for_each(|reading| reading.once(7).unwrap());
         }
         let splits = readings.iter_mut().map(|reading| {
             read.extend(reading.take_records().into_iter().map(|(_, line)| line));

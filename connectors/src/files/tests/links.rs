@@ -19,11 +19,7 @@ fn lines(source: impl Fn() -> FileSource) -> [Vec<String>; 2] {
     for _ in 0..20 {
         reading.once(10).unwrap();
     }
-    let mut followed: Vec<_> = reading
-        .take_records()
-        .into_iter()
-        .map(|(_, line)| line)
-        .collect();
+    let mut followed: Vec<_> = reading.take_records().into_iter().map(|(_, line)| line).collect();
     followed.sort();
     let mut read = got.values;
     read.sort();
@@ -43,22 +39,12 @@ fn a_file_is_read_once_whatever_links_name_it() {
     symlink(logs, logs.join("circle")).unwrap();
     symlink("nowhere", logs.join("dangling.log")).unwrap();
     symlink(outside.join("a.log"), logs.join("outside.log")).unwrap();
-    assert_eq!(
-        lines(|| FileSource::lines(logs)),
-        [["1", "2", "3"], ["1", "2", "3"]]
-    );
+    assert_eq!(lines(|| FileSource::lines(logs)), [["1", "2", "3"], ["1", "2", "3"]]);
 
     let with_target = || FileSource::lines(logs).and(outside.join("a.log"));
     assert_eq!(lines(with_target), [["1", "2", "3"], ["1", "2", "3"]]);
-    let with_folder = || {
-        FileSource::lines(outside.join("a.log"))
-            .and(logs)
-            .and(outside)
-    };
-    assert_eq!(
-        lines(with_folder),
-        [["1", "2", "3", "4"], ["1", "2", "3", "4"]]
-    );
+    let with_folder = || FileSource::lines(outside.join("a.log")).and(logs).and(outside);
+    assert_eq!(lines(with_folder), [["1", "2", "3", "4"], ["1", "2", "3", "4"]]);
     let twice = || FileSource::lines(outside.join("b.log")).and(outside.join("./b.log"));
     assert_eq!(lines(twice), [["4"], ["4"]]);
 }
@@ -70,8 +56,5 @@ fn positions_name_the_file_and_not_its_link() {
     let position = |path: &Path| read_all(&FileSource::lines(path), 1).position;
     assert!(position(logs.path()).ends_with("z.log:1"));
     let link = logs.path().join("a.log");
-    assert!(
-        position(&link).ends_with("a.log:1"),
-        "a single link is read by its name"
-    );
+    assert!(position(&link).ends_with("a.log:1"), "a single link is read by its name");
 }

@@ -29,10 +29,7 @@ struct Row {
 }
 
 fn row(id: u64, name: &str) -> Row {
-    Row {
-        id,
-        name: name.to_owned(),
-    }
+    Row { id, name: name.to_owned() }
 }
 
 /// Creates a folder with files of these names and contents.
@@ -60,9 +57,8 @@ fn gzip(bytes: &[u8]) -> Vec<u8> {
 
 fn names(folder: &Path) -> Vec<String> {
     let entries = std::fs::read_dir(folder).unwrap();
-    let mut names: Vec<_> = entries
-        .map(|e| e.unwrap().file_name().to_string_lossy().into_owned())
-        .collect();
+    let mut names: Vec<_> =
+        entries.map(|e| e.unwrap().file_name().to_string_lossy().into_owned()).collect();
     names.sort();
     names
 }

@@ -37,20 +37,14 @@ fn patterns_select_files_as_in_a_shell() {
         let got = read_all(&FileSource::lines(folder.path().join(pattern)), 1);
         assert_eq!(
             (&got.values[..], got.fault),
-            (
-                &want.iter().map(|s| s.to_string()).collect::<Vec<_>>()[..],
-                None
-            ),
+            (&want.iter().map(|s| s.to_string()).collect::<Vec<_>>()[..], None),
             "{pattern}"
         );
     }
     let got = read_all(&FileSource::lines(folder.path().join("*.csv")), 1);
     let error = got.fault.expect("there is no such file").to_string();
     assert!(error.starts_with("no file matches '/"), "{error}");
-    assert!(
-        error.contains("*.csv'; check the path and the pattern"),
-        "{error}"
-    );
+    assert!(error.contains("*.csv'; check the path and the pattern"), "{error}");
 }
 
 #[test]

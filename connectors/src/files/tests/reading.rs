@@ -15,10 +15,7 @@ fn csv_is_read_by_the_names_in_its_header() {
     let (_folder, path) = file("rows.csv", text.as_bytes());
     let got = read_all(&FileSource::csv::<Row>(&path), 2);
     assert_eq!(got.fault, None);
-    assert_eq!(
-        got.values,
-        [row(1, "a"), row(2, "b, \"c\"\nd"), row(3, "e\"f")]
-    );
+    assert_eq!(got.values, [row(1, "a"), row(2, "b, \"c\"\nd"), row(3, "e\"f")]);
 }
 
 #[test]
@@ -61,25 +58,16 @@ fn gzip_is_recognized_by_its_first_bytes_and_may_have_several_members() {
 fn zeros_after_gzip_data_are_padding_and_other_bytes_are_damage() {
     let (one, two) = (gzip(b"1\n"), gzip(b"2\n"));
     let zeros = vec![0; 100_000];
-    for padded in [
-        [&one[..], &two, &zeros].concat(),
-        [&one[..], &zeros, &two, &[0]].concat(),
-    ] {
+    for padded in [[&one[..], &two, &zeros].concat(), [&one[..], &zeros, &two, &[0]].concat()] {
         let (_folder, path) = file("padded.gz", &padded);
         let got = read_all(&FileSource::lines(&path), 1);
-        assert_eq!(
-            (got.values, got.fault),
-            (vec!["1".to_owned(), "2".to_owned()], None)
-        );
+        assert_eq!((got.values, got.fault), (vec!["1".to_owned(), "2".to_owned()], None));
     }
     let (_folder, path) = file("more.gz", &[&one[..], b"\0more"].concat());
     let got = read_all(&FileSource::lines(&path), 1);
     assert_eq!(got.values, ["1"]);
     let error = got.fault.expect("it is not all gzip").to_string();
-    assert!(
-        error.contains("something else than gzip follows the end of its data"),
-        "{error}"
-    );
+    assert!(error.contains("something else than gzip follows the end of its data"), "{error}");
 }
 
 /// Creates a folder like those of Spark, with a nested folder for each day and with metadata.
@@ -90,11 +78,9 @@ fn spark_folder() -> tempfile::TempDir {
         (".part-0.csv.crc", b"crc\n"),
         ("a-0.csv", b"1\n"),
     ]);
-    for (day, line) in [
-        ("date=2024-01-02", "2\n"),
-        ("date=2024-01-03", "3\n"),
-        ("_temporary", "no\n"),
-    ] {
+    for (day, line) in
+        [("date=2024-01-02", "2\n"), ("date=2024-01-03", "3\n"), ("_temporary", "no\n")]
+    {
         let day = folder.path().join(day);
         std::fs::create_dir_all(day.join("deep")).unwrap();
         std::fs::write(day.join("deep/part.csv"), line).unwrap();
@@ -107,10 +93,7 @@ fn spark_folder() -> tempfile::TempDir {
 fn nested_folders_are_read_and_metadata_is_skipped() {
     let folder = spark_folder();
     let got = read_all(&FileSource::lines(folder.path()), 1);
-    assert_eq!(
-        (got.values, got.fault),
-        (vec!["1".into(), "2".into(), "3".into()], None)
-    );
+    assert_eq!((got.values, got.fault), (vec!["1".into(), "2".into(), "3".into()], None));
     let flat = read_all(&FileSource::lines(folder.path()).recursive(false), 1);
     assert_eq!(flat.values, ["1"]);
     // The names of the inputs themselves don't matter.
@@ -141,23 +124,14 @@ fn nested_folders_are_followed() {
     std::fs::write(day.join("_started_8"), "no\n").unwrap();
     std::fs::write(day.join("part.csv"), "4\n").unwrap();
     reading.until(|records| records.len() == 4).unwrap();
-    let mut lines: Vec<_> = reading
-        .take_records()
-        .into_iter()
-        .map(|(_, line)| line)
-        .collect();
+    let mut lines: Vec<_> = reading.take_records().into_iter().map(|(_, line)| line).collect();
     lines.sort();
     assert_eq!(lines, ["1", "2", "3", "4"]);
 }
 
 #[test]
 fn folders_files_and_lists_are_read_in_order() {
-    let folder = folder(&[
-        ("b", b"3\n4"),
-        ("a", b"1\n2\n"),
-        (".hidden", b"no\n"),
-        ("c", b""),
-    ]);
+    let folder = folder(&[("b", b"3\n4"), ("a", b"1\n2\n"), (".hidden", b"no\n"), ("c", b"")]);
     std::fs::create_dir(folder.path().join("folder")).unwrap();
     let (_other, path) = file("z", b"5\n");
     let got = read_all(&FileSource::lines(folder.path()).and(&path), 1);
@@ -172,10 +146,7 @@ fn csv_is_read_in_ranges_if_it_is_declared_splittable() {
         text.push_str(&format!("{id},name {id}\n"));
     }
     let (_folder, path) = file("rows.csv", text.as_bytes());
-    let source = FileSource::csv::<Row>(&path)
-        .splittable(true)
-        .range_bytes(100)
-        .block_bytes(64);
+    let source = FileSource::csv::<Row>(&path).splittable(true).range_bytes(100).block_bytes(64);
     let mut got = read_all(&source, 3).values;
     got.sort_by_key(|row| row.id);
     let want: Vec<_> = (0..500).map(|id| row(id, &format!("name {id}"))).collect();
@@ -222,11 +193,7 @@ fn following_sees_appended_lines_new_files_and_truncation() {
     let mut reading = Reading::open(&source, 0, 1).unwrap();
     let mut next = |count: usize| {
         assert!(!reading.until(|records| records.len() == count).unwrap());
-        reading
-            .take_records()
-            .into_iter()
-            .map(|(_, line)| line)
-            .collect::<Vec<_>>()
+        reading.take_records().into_iter().map(|(_, line)| line).collect::<Vec<_>>()
     };
     assert_eq!(next(1), ["1"], "half a line is not read");
     let mut growing = std::fs::File::options().append(true).open(&a).unwrap();
@@ -310,10 +277,6 @@ fn csv_throughput() {
         }
         let (wall, cpu) = (began.elapsed().as_secs_f64(), (cpu_ns() - cpu) / 1e9);
         let rate = |seconds| rows as f64 / seconds / 1e6;
-        eprintln!(
-            "{:.2} M rows/s of CPU time, {:.2} of wall time",
-            rate(cpu),
-            rate(wall)
-        );
+        eprintln!("{:.2} M rows/s of CPU time, {:.2} of wall time", rate(cpu), rate(wall));
     }
 }

@@ -97,17 +97,10 @@ proptest! {
 fn recover_after<S: Source>(source: &S, count: usize) -> (Vec<S::Item>, Result<Reading<S>>) {
     let mut reading = Reading::begin(source, 0, 1, &Attempt::first()).unwrap();
     reading.some(count, 1).unwrap();
-    let read = reading
-        .take_records()
-        .into_iter()
-        .map(|(_, value)| value)
-        .collect();
+    let read = reading.take_records().into_iter().map(|(_, value)| value).collect();
     let splits = reading.reader.splits().unwrap();
     drop(reading);
-    (
-        read,
-        Reading::begin(source, 0, 1, &Attempt::after(1, vec![splits])),
-    )
+    (read, Reading::begin(source, 0, 1, &Attempt::after(1, vec![splits])))
 }
 
 #[test]
@@ -129,11 +122,7 @@ fn a_restored_reader_knows_the_line() {
 
 fn error_after(change: impl FnOnce(&Path), zipped: bool) -> String {
     let text: String = (0..1000).map(|n| format!("{n}\n")).collect();
-    let text = if zipped {
-        gzip(text.as_bytes())
-    } else {
-        text.into_bytes()
-    };
+    let text = if zipped { gzip(text.as_bytes()) } else { text.into_bytes() };
     let (_folder, path) = file("lines", &text);
     let source = FileSource::lines(&path).block_bytes(64);
     let mut reading = Reading::begin(&source, 0, 1, &Attempt::first()).unwrap();
@@ -148,20 +137,11 @@ fn error_after(change: impl FnOnce(&Path), zipped: bool) -> String {
 #[test]
 fn a_deleted_or_shorter_file_is_named_after_a_recovery() {
     let error = error_after(|path| fs::remove_file(path).unwrap(), false);
-    assert!(
-        error.contains("lines is gone, and the job resumes from a checkpoint"),
-        "{error}"
-    );
+    assert!(error.contains("lines is gone, and the job resumes from a checkpoint"), "{error}");
     let error = error_after(|path| fs::write(path, "0\n1\n").unwrap(), false);
-    assert!(
-        error.contains("lines has only 4 bytes, and the job resumes"),
-        "{error}"
-    );
+    assert!(error.contains("lines has only 4 bytes, and the job resumes"), "{error}");
     let error = error_after(|path| fs::write(path, gzip(b"0\n1\n")).unwrap(), true);
-    assert!(
-        error.contains("lines has only 4 bytes, and the job resumes"),
-        "{error}"
-    );
+    assert!(error.contains("lines has only 4 bytes, and the job resumes"), "{error}");
 }
 
 #[test]
@@ -174,10 +154,7 @@ fn a_bounded_source_continues_with_the_files_that_it_found_first() {
     let mut then = then.unwrap();
     then.until(|_| false).unwrap();
     assert_eq!(
-        then.take_records()
-            .into_iter()
-            .map(|(_, line)| line)
-            .collect::<Vec<_>>(),
+        then.take_records().into_iter().map(|(_, line)| line).collect::<Vec<_>>(),
         ["2", "3"]
     );
 }
@@ -187,11 +164,7 @@ fn followed_files_are_known_to_later_attempts_at_any_parallelism() {
     let folder = folder(&[]);
     let write = |name: &str, text: &[u8]| {
         let path = folder.path().join(name);
-        let mut file = fs::File::options()
-            .append(true)
-            .create(true)
-            .open(path)
-            .unwrap();
+        let mut file = fs::File::options().append(true).create(true).open(path).unwrap();
         file.write_all(text).unwrap();
     };
     let source = FileSource::lines(folder.path()).poll_interval(Duration::from_millis(5));
@@ -212,15 +185,11 @@ fn followed_files_are_known_to_later_attempts_at_any_parallelism() {
             .collect();
         let count = |readings: &[Reading<_>]| readings.iter().map(Reading::kept).sum::<usize>();
         while count(&readings) < expected {
-            readings
-                .iter_mut()
-                .for_each(|reading| reading.once(7).unwrap());
+            readings.iter_mut().for_each(|reading| reading.once(7).unwrap());
         }
         // No other record must follow.
         for _ in 0..20 {
-            readings
-                .iter_mut()
-                .for_each(|reading| reading.once(7).unwrap());
+            readings.iter_mut().for_each(|reading| reading.once(7).unwrap());
         }
         let splits = readings.iter_mut().map(|r| {
             read.extend(r.take_records().into_iter().map(|(_, line)| line));

@@ -24,12 +24,8 @@ enum Rotation {
     CompressedLater,
 }
 
-const ALL: [Rotation; 4] = [
-    Rotation::Renamed,
-    Rotation::Copied,
-    Rotation::Compressed,
-    Rotation::CompressedLater,
-];
+const ALL: [Rotation; 4] =
+    [Rotation::Renamed, Rotation::Copied, Rotation::Compressed, Rotation::CompressedLater];
 
 /// A program that writes a log, and the jobs that follow it.
 struct Scene {
@@ -50,11 +46,7 @@ impl Scene {
         let folder = tempfile::tempdir().unwrap();
         let log = folder.path().join("app.log");
         File::create(&log).unwrap();
-        let input = if whole_folder {
-            folder.path().to_owned()
-        } else {
-            log
-        };
+        let input = if whole_folder { folder.path().to_owned() } else { log };
         let mut scene = Scene {
             folder,
             began: SystemTime::now(),
@@ -75,11 +67,7 @@ impl Scene {
 
     fn write(&mut self, lines: usize) {
         let path = self.path("app.log");
-        let mut log = File::options()
-            .append(true)
-            .create(true)
-            .open(path)
-            .unwrap();
+        let mut log = File::options().append(true).create(true).open(path).unwrap();
         for _ in 0..lines {
             let line = format!("line {}", self.written.len());
             writeln!(log, "{line}").unwrap();
@@ -117,12 +105,7 @@ impl Scene {
             fs::copy(&log, self.path("app.log.1")).unwrap();
             let copy = File::options().write(true).open(self.path("app.log.1"));
             copy.unwrap().set_modified(self.now()).unwrap();
-            File::options()
-                .write(true)
-                .open(log)
-                .unwrap()
-                .set_len(0)
-                .unwrap();
+            File::options().write(true).open(log).unwrap().set_len(0).unwrap();
         } else {
             fs::rename(log, self.path("app.log.1")).unwrap();
         }
@@ -145,8 +128,7 @@ impl Scene {
     /// Stops the job with a checkpoint.
     fn stop(&mut self) {
         let splits = self.readings.iter_mut().map(|reading| {
-            self.read
-                .extend(reading.take_records().into_iter().map(|(_, line)| line));
+            self.read.extend(reading.take_records().into_iter().map(|(_, line)| line));
             reading.reader.splits().unwrap()
         });
         self.attempt = Attempt::after(self.rotations as u64 + 1, splits.collect());
@@ -160,26 +142,20 @@ impl Scene {
             assert!(Instant::now() < until, "missing: {:?}", self.missing());
             for reading in &mut self.readings {
                 reading.once(3).unwrap();
-                self.read
-                    .extend(reading.take_records().into_iter().map(|(_, line)| line));
+                self.read.extend(reading.take_records().into_iter().map(|(_, line)| line));
             }
         }
     }
 
     fn missing(&self) -> Vec<&String> {
-        self.written
-            .iter()
-            .filter(|line| !self.read.contains(line))
-            .collect()
+        self.written.iter().filter(|line| !self.read.contains(line)).collect()
     }
 
     fn assert_each_line_once(mut self) {
         self.catch_up();
         // A line that is read twice would come in one of the next scans.
         for _ in 0..10 {
-            self.readings
-                .iter_mut()
-                .for_each(|reading| reading.once(3).unwrap());
+            self.readings.iter_mut().for_each(|reading| reading.once(3).unwrap());
         }
         self.stop();
         self.read.sort();
@@ -212,11 +188,7 @@ fn rotated_logs_are_read_in_the_order_of_their_changes() {
     let mut scene = Scene::new(false, 1);
     scene.write(1);
     scene.catch_up();
-    for how in [
-        Rotation::Renamed,
-        Rotation::Copied,
-        Rotation::CompressedLater,
-    ] {
+    for how in [Rotation::Renamed, Rotation::Copied, Rotation::CompressedLater] {
         scene.write(20);
         scene.rotate(how);
     }

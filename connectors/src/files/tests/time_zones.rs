@@ -39,10 +39,7 @@ fn instants<T: DeserializeOwned + Display + 'static>() -> Vec<String> {
     let calls = FileSource::csv::<Call<T>>(&path).time_zone("Europe/Berlin");
     let got = read_all(&calls, 1);
     assert_eq!(got.fault, None);
-    assert_eq!(
-        got.values[0].noted, "2024-03-31 01:59:59",
-        "text needs no zone"
-    );
+    assert_eq!(got.values[0].noted, "2024-03-31 01:59:59", "text needs no zone");
     got.values.iter().map(|call| call.at.to_string()).collect()
 }
 
@@ -68,29 +65,22 @@ fn each_attempt_reads_the_same_times() {
 fn an_unknown_zone_is_an_error_before_the_job_starts() {
     let (_folder, path) = file("calls.csv", CALLS);
     let calls = FileSource::csv::<Call<String>>(&path).time_zone("Europe/Berlim");
-    let error = Source::check(&calls)
-        .expect_err("it is unknown")
-        .to_string();
+    let error = Source::check(&calls).expect_err("it is unknown").to_string();
     let want = "unknown time zone 'Europe/Berlim' in .time_zone(..); did you mean 'Europe/Berlin'?";
     assert!(error.contains(want), "{error}");
 }
 
 #[test]
 fn a_date_that_does_not_exist_names_its_row() {
-    let (_folder, path) = file(
-        "calls.csv",
-        b"id,at\n1,2024-03-30 12:00:00\n2,2024-02-30 12:00:00\n",
-    );
+    let (_folder, path) =
+        file("calls.csv", b"id,at\n1,2024-03-30 12:00:00\n2,2024-02-30 12:00:00\n");
     let calls = FileSource::with_format(
         Csv::<(u32, jiff::Timestamp)>::new().time_zone("Asia/Tokyo"),
         &path,
     );
     let got = read_all(&calls, 1);
     let error = got.fault.expect("February has 29 days").to_string();
-    assert!(
-        error.contains("column 'at': '2024-02-30 12:00:00'"),
-        "{error}"
-    );
+    assert!(error.contains("column 'at': '2024-02-30 12:00:00'"), "{error}");
     assert_eq!(got.position, format!("{}:3", path.display()));
 }
 
@@ -124,21 +114,12 @@ fn local_times_in_json_get_their_zone() {
     let times = |times: &mut dyn Iterator<Item = &jiff::Timestamp>| -> Vec<String> {
         times.map(ToString::to_string).collect()
     };
-    assert_eq!(
-        got.values[0].note, "2024-07-05 12:00:00",
-        "text needs no zone"
-    );
+    assert_eq!(got.values[0].note, "2024-07-05 12:00:00", "text needs no zone");
     assert_eq!(got.values[1].note, "\\\"2024");
     let (summer, winter) = ("2024-07-05T10:00:00Z", "2024-01-05T11:00:00.5Z");
-    assert_eq!(
-        times(&mut got.values[0].stops.iter()),
-        [summer, "2024-01-05T12:00:00Z"]
-    );
+    assert_eq!(times(&mut got.values[0].stops.iter()), [summer, "2024-01-05T12:00:00Z"]);
     assert_eq!(times(&mut got.values[1].stops.iter()), [summer, winter]);
-    assert_eq!(
-        times(&mut got.values[2].by_name.values()),
-        [summer, "2024-10-27T00:30:00Z"]
-    );
+    assert_eq!(times(&mut got.values[2].by_name.values()), [summer, "2024-10-27T00:30:00Z"]);
 }
 
 #[test]
@@ -154,23 +135,14 @@ fn objects_may_have_many_other_keys() {
 #[test]
 fn errors_of_json_name_the_option_or_the_other_fault() {
     let local = r#"{"note":"","stops":["2024-07-05 12:00:00"]}"#;
-    let error = trips(&[local], None)
-        .fault
-        .expect("it has no zone")
-        .to_string();
+    let error = trips(&[local], None).fault.expect("it has no zone").to_string();
     let want = "'2024-07-05 12:00:00' has no time zone; set .time_zone(\"Europe/Berlin\")";
     assert!(error.contains(want), "{error}");
     let wrong = r#"{"stops":["2024-07-05 12:00:00"],"note":7}"#;
     for lines in [&[wrong][..], &[local, wrong]] {
-        let error = trips(lines, Some("Asia/Tokyo"))
-            .fault
-            .expect("7 is no text")
-            .to_string();
+        let error = trips(lines, Some("Asia/Tokyo")).fault.expect("7 is no text").to_string();
         assert!(error.contains("invalid type: integer `7`"), "{error}");
     }
-    let unknown = trips(&[local], Some("Tokio"))
-        .fault
-        .expect("it is unknown")
-        .to_string();
+    let unknown = trips(&[local], Some("Tokio")).fault.expect("it is unknown").to_string();
     assert!(unknown.contains("did you mean 'Asia/Tokyo'?"), "{unknown}");
 }

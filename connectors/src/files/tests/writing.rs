@@ -17,28 +17,15 @@ fn each_encoding_writes_its_format() {
     let path = |name: &str| folder.path().join(name);
     let rows = [row(1, "a"), row(2, "b, \"c\"")];
     write_all(&FileSink::csv(path("csv")).single_file(), 1, rows.clone()).unwrap();
-    write_all(
-        &FileSink::csv(path("bare")).header(false).single_file(),
-        1,
-        rows.clone(),
-    )
-    .unwrap();
-    write_all(
-        &FileSink::json_lines(path("json")).single_file(),
-        1,
-        rows.clone(),
-    )
-    .unwrap();
+    write_all(&FileSink::csv(path("bare")).header(false).single_file(), 1, rows.clone()).unwrap();
+    write_all(&FileSink::json_lines(path("json")).single_file(), 1, rows.clone()).unwrap();
     write_all(&FileSink::lines(path("lines")).single_file(), 1, [1, 2]).unwrap();
     let ids = FileSink::lines_with(path("with"), |row: &Row, out| write!(out, "<{}>", row.id));
     write_all(&ids.single_file(), 1, rows).unwrap();
     let text = |name| fs::read_to_string(path(name)).unwrap();
     assert_eq!(text("csv"), "id,name\n1,a\n2,\"b, \"\"c\"\"\"\n");
     assert_eq!(text("bare"), "1,a\n2,\"b, \"\"c\"\"\"\n");
-    assert_eq!(
-        text("json"),
-        "{\"id\":1,\"name\":\"a\"}\n{\"id\":2,\"name\":\"b, \\\"c\\\"\"}\n"
-    );
+    assert_eq!(text("json"), "{\"id\":1,\"name\":\"a\"}\n{\"id\":2,\"name\":\"b, \\\"c\\\"\"}\n");
     assert_eq!(text("lines"), "1\n2\n");
     assert_eq!(text("with"), "<1>\n<2>\n");
 }
@@ -70,40 +57,22 @@ fn csv<T: Serialize + 'static>(records: impl IntoIterator<Item = T>) -> Result<S
 #[test]
 fn nested_records_become_columns() {
     let window = TimeWindow::new(0, 60_000);
-    let count = |key: &str, value: u64| Windowed {
-        key: key.to_owned(),
-        window,
-        value,
-    };
+    let count = |key: &str, value: u64| Windowed { key: key.to_owned(), window, value };
     let want = "window_start,window_end,key,value\n\
                 1970-01-01T00:00:00Z,1970-01-01T00:01:00Z,a,1\n\
                 1970-01-01T00:00:00Z,1970-01-01T00:01:00Z,b,2\n";
     assert_eq!(csv([count("a", 1), count("b", 2)]).as_deref(), Ok(want));
-    let of_all = Windowed {
-        key: (),
-        window,
-        value: (1, 2.5),
-    };
+    let of_all = Windowed { key: (), window, value: (1, 2.5) };
     let want = "window_start,window_end,value_0,value_1\n\
                 1970-01-01T00:00:00Z,1970-01-01T00:01:00Z,1,2.5\n";
     assert_eq!(csv([of_all]).as_deref(), Ok(want));
-    let reading = Reading {
-        sensor: (7, 'x'),
-        place: None,
-        window,
-        range: Range {
-            least: -1,
-            greatest: 3,
-        },
-    };
+    let reading =
+        Reading { sensor: (7, 'x'), place: None, window, range: Range { least: -1, greatest: 3 } };
     let want = "sensor_0,sensor_1,place,window_start,window_end,range_least,range_most\n\
                 7,x,,1970-01-01T00:00:00Z,1970-01-01T00:01:00Z,-1,3\n";
     assert_eq!(csv([reading]).as_deref(), Ok(want));
     // Both sides of a join.
-    assert_eq!(
-        csv([(row(1, "a"), 2.0)]).as_deref(),
-        Ok("id,name,1\n1,a,2.0\n")
-    );
+    assert_eq!(csv([(row(1, "a"), 2.0)]).as_deref(), Ok("id,name,1\n1,a,2.0\n"));
     assert_eq!(csv([("a", 2.0)]).as_deref(), Ok("a,2.0\n"));
 }
 
@@ -124,10 +93,7 @@ fn values_without_fixed_columns_are_refused_by_name() {
     refused(csv([Tagged { id: 1, tags }]), "'tags' is a map");
     let optional = [None, Some(row(1, "a"))].map(|tags| Tagged { id: 1, tags });
     refused(csv(optional), "it has 3 columns and the record before it 2");
-    refused(
-        csv([(row(1, "a"), row(2, "b"))]),
-        "two of its columns are called 'id'",
-    );
+    refused(csv([(row(1, "a"), row(2, "b"))]), "two of its columns are called 'id'");
 }
 
 #[test]
@@ -141,9 +107,7 @@ fn json_refuses_nan_and_infinity_by_default() {
     let path = folder.path().join("json");
     let sink = || FileSink::json_lines(&path).single_file();
     let ratios = [(1, 0.5), (2, f64::INFINITY)].map(|(id, ratio)| Ratio { id, ratio });
-    let error = write_all(&sink(), 1, ratios.clone())
-        .unwrap_err()
-        .to_string();
+    let error = write_all(&sink(), 1, ratios.clone()).unwrap_err().to_string();
     let want = r#"'ratio' is Infinity, which JSON doesn't have, in {"id":2,"ratio":null}"#;
     assert!(error.contains(want), "{error}");
     write_all(&sink().non_finite_as_null(true), 1, ratios).unwrap();
@@ -182,20 +146,10 @@ fn parts_roll_and_each_begins_with_a_header() {
     let out = folder.path().join("out");
     let sink = FileSink::csv(&out).roll_records(2);
     write_all(&sink, 2, (0..7).map(|id| row(id, "x"))).unwrap();
-    assert_eq!(
-        names(&out),
-        ["part-0-0", "part-0-1", "part-1-0", "part-1-1"]
-    );
-    assert_eq!(
-        fs::read_to_string(out.join("part-1-1")).unwrap(),
-        "id,name\n5,x\n"
-    );
+    assert_eq!(names(&out), ["part-0-0", "part-0-1", "part-1-0", "part-1-1"]);
+    assert_eq!(fs::read_to_string(out.join("part-1-1")).unwrap(), "id,name\n5,x\n");
     write_all(&sink, 1, [row(9, "y")]).unwrap();
-    assert_eq!(
-        names(&out),
-        ["part-0-0"],
-        "the earlier run's parts are gone"
-    );
+    assert_eq!(names(&out), ["part-0-0"], "the earlier run's parts are gone");
     let by_size = FileSink::lines(&out).roll_bytes(4);
     write_all(&by_size, 1, [10, 11, 12]).unwrap();
     assert_eq!(names(&out), ["part-0-0", "part-0-1"]);
@@ -210,11 +164,8 @@ fn a_part_is_finished_at_its_age() {
     ] {
         let folder = folder(&[]);
         let out = folder.path().join("out");
-        let sink = FileSink::lines(&out).roll_every(if rolls {
-            ROLL_INTERVAL
-        } else {
-            ROLL_INTERVAL * 3
-        });
+        let sink =
+            FileSink::lines(&out).roll_every(if rolls { ROLL_INTERVAL } else { ROLL_INTERVAL * 3 });
         let clock = Clock::manual(Clock::System.now());
         let attempt = Attempt {
             begun: recover::<u64, _>(&sink, None).unwrap(),
@@ -234,13 +185,8 @@ fn a_part_is_finished_at_its_age() {
         job.write(3).unwrap();
         job.close::<u64>().unwrap();
         let text = |name: &String| fs::read_to_string(out.join(name)).unwrap();
-        let got = names(&out)
-            .iter()
-            .map(|name| (name.clone(), text(name)))
-            .collect::<Vec<_>>();
-        let want = expected
-            .into_iter()
-            .map(|(name, text)| (name.to_owned(), text.to_owned()));
+        let got = names(&out).iter().map(|name| (name.clone(), text(name))).collect::<Vec<_>>();
+        let want = expected.into_iter().map(|(name, text)| (name.to_owned(), text.to_owned()));
         assert_eq!(got, want.collect::<Vec<_>>());
     }
 }
@@ -248,47 +194,29 @@ fn a_part_is_finished_at_its_age() {
 #[test]
 fn other_files_are_not_overwritten() {
     let folder = folder(&[("thesis.tex", b"years of work"), ("part-0-7", b"old\n")]);
-    let error = write_all(&FileSink::lines(folder.path()), 1, [1])
-        .unwrap_err()
-        .to_string();
-    assert!(
-        error.contains("contains 'thesis.tex', which is not a part file"),
-        "{error}"
-    );
+    let error = write_all(&FileSink::lines(folder.path()), 1, [1]).unwrap_err().to_string();
+    assert!(error.contains("contains 'thesis.tex', which is not a part file"), "{error}");
     assert_eq!(names(folder.path()), ["part-0-7", "thesis.tex"]);
     write_all(&FileSink::lines(folder.path()).overwrite(true), 1, [1]).unwrap();
     assert_eq!(names(folder.path()), ["part-0-0", "thesis.tex"]);
     let file = folder.path().join("thesis.tex");
-    let error = write_all(&FileSink::lines(&file), 1, [1])
-        .unwrap_err()
-        .to_string();
-    assert!(
-        error.contains("is a file and the sink writes a folder"),
-        "{error}"
-    );
+    let error = write_all(&FileSink::lines(&file), 1, [1]).unwrap_err().to_string();
+    assert!(error.contains("is a file and the sink writes a folder"), "{error}");
 }
 
 #[test]
 fn one_file_is_for_one_subtask_and_exists_even_if_empty() {
     let folder = folder(&[]);
     let out = folder.path().join("out");
-    let error = write_all(&FileSink::lines(&out).single_file(), 2, [1])
-        .unwrap_err()
-        .to_string();
-    assert!(
-        error.starts_with("2 subtasks can't write the one file "),
-        "{error}"
-    );
+    let error = write_all(&FileSink::lines(&out).single_file(), 2, [1]).unwrap_err().to_string();
+    assert!(error.starts_with("2 subtasks can't write the one file "), "{error}");
     write_all(&FileSink::lines(&out).single_file(), 1, [0; 0]).unwrap();
     assert_eq!(names(folder.path()), ["out"]);
     let error = write_all(&FileSink::lines(folder.path()).single_file(), 1, [1]).unwrap_err();
     assert!(error.to_string().contains("name a file"), "{error}");
     let nowhere = FileSink::lines("/no/such/folder/out").single_file();
     let error = write_all(&nowhere, 1, [1]).unwrap_err().to_string();
-    assert!(
-        error.starts_with("can't write into /no/such/folder: "),
-        "{error}"
-    );
+    assert!(error.starts_with("can't write into /no/such/folder: "), "{error}");
 }
 
 #[test]
@@ -307,10 +235,7 @@ fn a_full_disk_is_reported_with_the_path() {
     });
     let sink = sink.roll_records(1000).sync(false);
     let error = write_all(&sink, 1, 0..5000).unwrap_err().to_string();
-    assert!(
-        error.contains("can't write to ") && error.contains("No space left"),
-        "{error}"
-    );
+    assert!(error.contains("can't write to ") && error.contains("No space left"), "{error}");
     assert!(error.contains("make room"), "{error}");
 }
 
@@ -319,16 +244,9 @@ fn a_writer_that_is_dropped_early_leaves_no_unfinished_part() {
     let folder = folder(&[]);
     let out = folder.path().join("out");
     let sink = FileSink::lines_with(&out, |n: &u64, to| {
-        if *n == 200_000 {
-            Err(std::io::Error::other("enough"))
-        } else {
-            write!(to, "{n}")
-        }
+        if *n == 200_000 { Err(std::io::Error::other("enough")) } else { write!(to, "{n}") }
     });
     let error = write_all(&sink, 1, 0..300_000).unwrap_err().to_string();
-    assert!(
-        error.contains("a record can't be written: enough"),
-        "{error}"
-    );
+    assert!(error.contains("a record can't be written: enough"), "{error}");
     assert_eq!(names(&out), [""; 0]);
 }

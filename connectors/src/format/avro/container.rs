@@ -59,9 +59,7 @@ fn read_array<const N: usize>(input: &mut impl Read) -> io::Result<[u8; N]> {
 fn decompress(codec: &str, stored: Vec<u8>) -> io::Result<Vec<u8>> {
     let read_all = |input: &mut dyn Read| {
         let mut bytes = Vec::new();
-        let length = input
-            .take(MAX_BLOCK_BYTES as u64 + 1)
-            .read_to_end(&mut bytes)?;
+        let length = input.take(MAX_BLOCK_BYTES as u64 + 1).read_to_end(&mut bytes)?;
         check_length(length as u64, MAX_BLOCK_BYTES).map(|()| bytes)
     };
     match codec {
@@ -69,20 +67,13 @@ fn decompress(codec: &str, stored: Vec<u8>) -> io::Result<Vec<u8>> {
         "deflate" => read_all(&mut flate2::bufread::DeflateDecoder::new(&stored[..])),
         "zstandard" => read_all(&mut ZstdFrames::new(&stored[..])),
         "bzip2" => read_all(&mut bzip2::bufread::MultiBzDecoder::new(&stored[..])),
-        "xz" => read_all(&mut lzma_rust2::XzReader::new_mem_limit(
-            &stored[..],
-            true,
-            MAX_XZ_KIB,
-        )),
+        "xz" => read_all(&mut lzma_rust2::XzReader::new_mem_limit(&stored[..], true, MAX_XZ_KIB)),
         "snappy" => {
-            let (stored, checksum) = stored
-                .split_last_chunk()
-                .ok_or(io::ErrorKind::UnexpectedEof)?;
+            let (stored, checksum) =
+                stored.split_last_chunk().ok_or(io::ErrorKind::UnexpectedEof)?;
             check_length(snap::raw::decompress_len(stored)? as u64, MAX_BLOCK_BYTES)?;
-            let (bytes, mut crc) = (
-                snap::raw::Decoder::new().decompress_vec(stored)?,
-                flate2::Crc::new(),
-            );
+            let (bytes, mut crc) =
+                (snap::raw::Decoder::new().decompress_vec(stored)?, flate2::Crc::new());
             crc.update(&bytes);
             (crc.sum().to_be_bytes() == *checksum)
                 .then_some(bytes)
@@ -131,14 +122,9 @@ impl<T: DeserializeOwned + 'static> BlockFormat for AvroFile<T> {
     }
 
     fn read_block(header: &Header, input: &mut BufReader<impl Read>) -> io::Result<Block> {
-        let (count, stored) = (
-            read_long(input)? as u64,
-            read_bytes(input, MAX_BLOCK_BYTES)?,
-        );
+        let (count, stored) = (read_long(input)? as u64, read_bytes(input, MAX_BLOCK_BYTES)?);
         if read_array(input)? != header.marker {
-            return Err(io::Error::other(
-                "a block does not end with the file's marker",
-            ));
+            return Err(io::Error::other("a block does not end with the file's marker"));
         }
         let bytes = decompress(&header.codec, stored)?;
         if count > (bytes.len() + MAX_EMPTY_VALUES) as u64 {
@@ -151,10 +137,7 @@ impl<T: DeserializeOwned + 'static> BlockFormat for AvroFile<T> {
             Input::check_block(&header.schema, &bytes, count as usize).map_err(io::Error::other)?;
         }
 
-        Ok(Block {
-            bytes,
-            count: Some(count),
-        })
+        Ok(Block { bytes, count: Some(count) })
     }
 
     #[inline]
@@ -165,19 +148,13 @@ impl<T: DeserializeOwned + 'static> BlockFormat for AvroFile<T> {
             Err(error) => {
                 // Only the schema shows where the next record starts.
                 let mut input = Input::new(&header.schema, bytes);
-                input
-                    .skip(header.schema.root())
-                    .map_err(|damage| damage.to_string())?;
+                input.skip(header.schema.root()).map_err(|damage| damage.to_string())?;
                 rest = input.rest;
                 Decoded::Invalid(about_schema(error.explain::<T>()))
             }
         };
         let length = bytes.len() - rest.len();
-        Ok(Parsed {
-            decoded,
-            raw: &bytes[..length],
-            length,
-        })
+        Ok(Parsed { decoded, raw: &bytes[..length], length })
     }
 }
 
@@ -195,20 +172,10 @@ impl<T> AvroFileOut<T> {
     pub(crate) fn new(schema: &str) -> Self {
         let format = Avro::plain(schema);
         // The marker isn't random, because a later attempt continues a single file without reading it.
-        let fingerprint = format
-            .own
-            .as_ref()
-            .map_or(0, |own| own.schema.fingerprint());
+        let fingerprint = format.own.as_ref().map_or(0, |own| own.schema.fingerprint());
         let marker = (u128::from(fingerprint) << 64 | u128::from(!fingerprint)).to_le_bytes();
         let schema = schema.trim_start_matches('\u{feff}').to_owned();
-        AvroFileOut {
-            format,
-            schema,
-            marker,
-            needs_header: false,
-            block: Vec::new(),
-            count: 0,
-        }
+        AvroFileOut { format, schema, marker, needs_header: false, block: Vec::new(), count: 0 }
     }
 }
 

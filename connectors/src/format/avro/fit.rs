@@ -22,12 +22,8 @@ const TEXT: &str = "1970-01-01T00:00:00Z";
 /// Returns the first difference between a type and a schema, as the words that follow "the schema".
 pub(super) fn check<T: Serialize + DeserializeOwned>(writer: &mut Writer) -> Result<(), String> {
     let schema = writer.schema.clone();
-    let mut sample = Sample {
-        schema: &schema,
-        bytes: Vec::new(),
-        budget: MAX_VALUES,
-        is_ambiguous: false,
-    };
+    let mut sample =
+        Sample { schema: &schema, bytes: Vec::new(), budget: MAX_VALUES, is_ambiguous: false };
     if sample.add(schema.root(), 0).is_some() {
         match read::<T>(&schema, &sample.bytes)
             .and_then(|record| writer.write(&record, &mut Vec::new()))
@@ -84,9 +80,7 @@ impl Sample<'_> {
                 0
             }
             Kind::Record(fields) => {
-                return fields
-                    .iter()
-                    .try_for_each(|field| self.add(&nodes[field.node], depth + 1));
+                return fields.iter().try_for_each(|field| self.add(&nodes[field.node], depth + 1));
             }
             Kind::Union(branches) => {
                 let has_value = |id: &usize| !matches!(nodes[*id].kind, Kind::Null);

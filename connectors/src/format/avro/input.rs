@@ -43,10 +43,7 @@ impl<'a> Input<'a> {
     pub fn check_block(schema: &'a Schema, bytes: &'a [u8], records: usize) -> Result<()> {
         let limit = 16 * (MAX_EMPTY_VALUES + bytes.len())
             + records.min(bytes.len()) * schema.nodes.len().min(MAX_COUNTED_TYPES);
-        let mut input = Input {
-            budget: limit,
-            ..Input::new(schema, bytes)
-        };
+        let mut input = Input { budget: limit, ..Input::new(schema, bytes) };
 
         // Other damage is reported after the records before it.
         let skipped = (0..records).try_for_each(|_| input.skip(schema.root()));
@@ -61,9 +58,7 @@ impl<'a> Input<'a> {
 
     #[inline(always)]
     pub fn long(&mut self) -> Result<i64> {
-        varint::take(&mut self.rest)
-            .map(unzigzag)
-            .ok_or_else(truncated)
+        varint::take(&mut self.rest).map(unzigzag).ok_or_else(truncated)
     }
 
     #[inline(always)]
@@ -150,9 +145,7 @@ impl<'a> Input<'a> {
             kind @ (Kind::Bytes | Kind::String | Kind::Fixed(_)) => _ = self.bytes(kind)?,
             Kind::Record(fields) => {
                 self.enter(fields.len())?;
-                fields
-                    .iter()
-                    .try_for_each(|field| self.skip(&nodes[field.node]))?;
+                fields.iter().try_for_each(|field| self.skip(&nodes[field.node]))?;
                 self.leave();
             }
             kind @ (Kind::Array(item) | Kind::Map(item)) => {

@@ -18,17 +18,12 @@ impl Keys {
         // A renamed field has its old names as aliases, and the program may still use one.
         let name_of = |field: &Field| {
             let mut names = [&field.name].into_iter().chain(&field.aliases);
-            names
-                .find(|name| wanted.contains(&name.as_str()))
-                .unwrap_or(&field.name)
-                .clone()
+            names.find(|name| wanted.contains(&name.as_str())).unwrap_or(&field.name).clone()
         };
         let mut keys: Vec<String> = fields.iter().map(name_of).collect();
 
         // In other structs, each unused alias would seem to be a missing field.
-        let is_outermost = outermost
-            .as_ref()
-            .is_some_and(|fields| fields.has_names(wanted));
+        let is_outermost = outermost.as_ref().is_some_and(|fields| fields.has_names(wanted));
         let mut matches = FieldNames::within(outermost, wanted).match_names(&keys);
         if is_outermost {
             matches.ambiguous.append(&mut matches.missing);
@@ -38,10 +33,7 @@ impl Keys {
         for (position, name) in matches.renamed {
             name.clone_into(&mut keys[position]);
         }
-        Keys {
-            names: keys,
-            warning: warning.map(|text| (Once::new(), text)),
-        }
+        Keys { names: keys, warning: warning.map(|text| (Once::new(), text)) }
     }
 
     /// Reports the fields that stay empty. Only a record that was read shows that they are optional.

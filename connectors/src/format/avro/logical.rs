@@ -24,17 +24,13 @@ pub(super) struct DecimalType {
 
 impl Logical {
     /// Debezium's `VariableScaleDecimal`.
-    pub const VARIABLE_DECIMAL: Self = Logical::Decimal(DecimalType {
-        precision: MAX_DIGITS,
-        scale: None,
-    });
+    pub const VARIABLE_DECIMAL: Self =
+        Logical::Decimal(DecimalType { precision: MAX_DIGITS, scale: None });
 
     /// Returns the logical type in a definition. Avro requires that unknown ones are ignored.
     pub fn parse(json: &Value, kind: &Kind) -> Result<Self, String> {
-        let name = json["logicalType"]
-            .as_str()
-            .or(json["connect.name"].as_str())
-            .unwrap_or_default();
+        let name =
+            json["logicalType"].as_str().or(json["connect.name"].as_str()).unwrap_or_default();
 
         Ok(match (name, kind) {
             (_, Kind::Int | Kind::Long) => {
@@ -56,10 +52,7 @@ impl Logical {
 
 /// Returns the scale of a decimal. It is negative for columns such as Oracle's `NUMBER(30,-2)`.
 fn scale(json: &Value) -> Result<i32, String> {
-    let Some(written) = json
-        .get("scale")
-        .or(json["connect.parameters"].get("scale"))
-    else {
+    let Some(written) = json.get("scale").or(json["connect.parameters"].get("scale")) else {
         return Ok(0);
     };
 

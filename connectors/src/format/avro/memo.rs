@@ -29,13 +29,9 @@ impl<T> Memo<T> {
     /// Adds a value, unless another thread was faster.
     #[cold]
     pub fn insert(&self, names: Names, value: impl Fn() -> T) -> &T {
-        let entry = self.0.get_or_init(|| {
-            Box::new(Entry {
-                names,
-                value: value(),
-                rest: Memo(OnceLock::new()),
-            })
-        });
+        let entry = self
+            .0
+            .get_or_init(|| Box::new(Entry { names, value: value(), rest: Memo(OnceLock::new()) }));
         if std::ptr::eq(entry.names, names) {
             return &entry.value;
         }

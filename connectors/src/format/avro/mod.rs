@@ -79,10 +79,7 @@ impl<T> Avro<T> {
     /// Creates the format for Avro's single-object encoding: each message starts with the fingerprint of this schema.
     pub fn from_schema(schema: &str) -> Self {
         let mut format = Self::plain(schema);
-        let fingerprint = format
-            .own
-            .as_ref()
-            .map_or(0, |own| own.schema.fingerprint());
+        let fingerprint = format.own.as_ref().map_or(0, |own| own.schema.fingerprint());
         format.prefix = [&[0xc3, 1][..], &fingerprint.to_le_bytes()].concat();
         format
     }
@@ -112,10 +109,7 @@ impl<T> Avro<T> {
 
     /// Starts a sink without a check of its type. Use it if `Serialize` and `Deserialize` of the type differ.
     pub fn skip_type_check(self) -> Self {
-        Avro {
-            checks_type: false,
-            ..self
-        }
+        Avro { checks_type: false, ..self }
     }
 }
 
@@ -133,11 +127,8 @@ impl<T> Clone for Avro<T> {
 }
 
 fn parse(schema: &RegisteredSchema) -> Result<Schema, String> {
-    let references: Vec<&str> = schema
-        .references
-        .iter()
-        .map(|reference| &*reference.text)
-        .collect();
+    let references: Vec<&str> =
+        schema.references.iter().map(|reference| &*reference.text).collect();
     Schema::parse(&schema.expect(KIND)?.text, &references)
 }
 
@@ -159,18 +150,12 @@ impl<T: DeserializeOwned + 'static> Decoder for Avro<T> {
     fn check(&self) -> Result {
         match &self.schemas {
             Some(schemas) => schemas.check(),
-            None => self
-                .own
-                .as_ref()
-                .map(drop)
-                .map_err(|reason| Error::user(about_schema(reason))),
+            None => self.own.as_ref().map(drop).map_err(|reason| Error::user(about_schema(reason))),
         }
     }
 
     fn open(&mut self, format: &FormatContext<'_>, subtask: &OpenContext<'_>) -> Result {
-        self.schemas
-            .iter_mut()
-            .for_each(|schemas| schemas.open(format, subtask));
+        self.schemas.iter_mut().for_each(|schemas| schemas.open(format, subtask));
         Ok(())
     }
 
@@ -206,24 +191,13 @@ impl<T: DeserializeOwned + 'static> Decoder for Avro<T> {
 impl<T: Serialize + DeserializeOwned + 'static> Encoder<T> for Avro<T> {
     fn begin(&self, format: &FormatContext<'_>) -> Result<Vec<u8>> {
         let check = |mut writer| {
-            if self.checks_type {
-                fit::check::<T>(&mut writer)
-            } else {
-                Ok(())
-            }
+            if self.checks_type { fit::check::<T>(&mut writer) } else { Ok(()) }
         };
         let Some(schemas) = &self.schemas else {
-            self.own
-                .clone()
-                .and_then(check)
-                .map_err(|reason| Error::user(about_schema(reason)))?;
+            self.own.clone().and_then(check).map_err(|reason| Error::user(about_schema(reason)))?;
             return Ok(Vec::new());
         };
-        let name = self
-            .registration
-            .schema
-            .as_deref()
-            .and_then(Schema::name_in);
+        let name = self.registration.schema.as_deref().and_then(Schema::name_in);
         let check =
             |schema: &RegisteredSchema| check(Writer::new(parse(schema)?)).map(|()| schema.clone());
         codec::encode(&self.registration.resolve(
@@ -247,9 +221,7 @@ impl<T: Serialize + DeserializeOwned + 'static> Encoder<T> for Avro<T> {
         let writer = self.own.as_mut().map_err(about_schema)?;
         out.extend_from_slice(&self.prefix);
         let start = out.len();
-        writer
-            .write(value, out)
-            .map_err(|error| about_schema(error.explain::<T>()))?;
+        writer.write(value, out).map_err(|error| about_schema(error.explain::<T>()))?;
 
         if self.schemas.is_some() && is_bare(&writer.schema) {
             let mut content = &out[start..];

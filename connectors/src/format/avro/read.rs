@@ -76,11 +76,7 @@ impl<'r, 'a> Datum<'r, 'a> {
             Kind::Union(branches) => &branches[..],
             _ => &[],
         };
-        Ok(Datum {
-            node: reader.input.resolve(node)?,
-            reader,
-            branches,
-        })
+        Ok(Datum { node: reader.input.resolve(node)?, reader, branches })
     }
 
     /// Returns `true` if the value's union has several branches besides null.
@@ -173,9 +169,9 @@ impl<'r, 'a> Datum<'r, 'a> {
 
     fn converted_text<V: Visitor<'a>>(mut self, visitor: V) -> Result<V::Value> {
         let text = match self.node.logical {
-            Logical::Time(time) => time
-                .time_of(self.reader.input.long()?)
-                .text_for::<V::Value>()?,
+            Logical::Time(time) => {
+                time.time_of(self.reader.input.long()?).text_for::<V::Value>()?
+            }
             Logical::Decimal(decimal) => ShortText::new(self.decimal(decimal)?),
             Logical::Uuid => ShortText::new(uuid::Uuid::from_bytes(self.reader.input.array()?)),
             Logical::None => return self.binary(visitor),
@@ -209,11 +205,7 @@ impl<'r, 'a> Datum<'r, 'a> {
         visitor: V,
     ) -> Result<V::Value> {
         self.reader.input.enter(fields.len())?;
-        let mut fields = Fields {
-            reader: self.reader,
-            fields,
-            keys,
-        };
+        let mut fields = Fields { reader: self.reader, fields, keys };
         let record = visitor.visit_map(&mut fields);
         fields.reader.input.leave();
 
@@ -267,10 +259,8 @@ impl<'a> Deserializer<'a> for Datum<'_, 'a> {
                 self.items(*item, |items| visitor.visit_map(items))
             }
             Kind::Record(fields) => {
-                let entries: usize = fields
-                    .iter()
-                    .map(|field| field.name.len() + 3 * VALUE_BYTES)
-                    .sum();
+                let entries: usize =
+                    fields.iter().map(|field| field.name.len() + 3 * VALUE_BYTES).sum();
                 self.spend(MAP_BYTES.max(entries))?;
                 self.record(fields, &[], visitor)
             }
@@ -329,10 +319,7 @@ impl<'a> Deserializer<'a> for Datum<'_, 'a> {
         };
 
         let outer = std::mem::replace(&mut self.reader.scale, scale);
-        let value = visitor.visit_newtype_struct(Datum {
-            reader: &mut *self.reader,
-            ..self
-        });
+        let value = visitor.visit_newtype_struct(Datum { reader: &mut *self.reader, ..self });
         self.reader.scale = outer;
         value
     }
@@ -357,21 +344,13 @@ impl<'a> Deserializer<'a> for Datum<'_, 'a> {
         wanted: Names,
         visitor: V,
     ) -> Result<V::Value> {
-        let Node {
-            kind: Kind::Record(fields),
-            keys,
-            ..
-        } = self.node
-        else {
+        let Node { kind: Kind::Record(fields), keys, .. } = self.node else {
             return self.deserialize_any(visitor);
         };
 
         let match_names = || Keys::new(fields, wanted, (self.reader.record_fields)());
-        let keys = keys
-            .get(wanted)
-            .unwrap_or_else(|| keys.insert(wanted, match_names));
-        self.record(fields, &keys.names, visitor)
-            .inspect(|_| keys.warn())
+        let keys = keys.get(wanted).unwrap_or_else(|| keys.insert(wanted, match_names));
+        self.record(fields, &keys.names, visitor).inspect(|_| keys.warn())
     }
 
     #[inline]

@@ -72,28 +72,17 @@ pub(super) static BYTE: LazyLock<Node> = LazyLock::new(|| Node::new(Kind::Int, "
 
 impl Node {
     fn new(kind: Kind, name: &str) -> Self {
-        Node {
-            kind,
-            name: name.to_owned(),
-            ..Node::default()
-        }
+        Node { kind, name: name.to_owned(), ..Node::default() }
     }
 
     fn parse(kind: Kind, name: &str, json: &Value) -> Result<Self, String> {
-        Ok(Node {
-            logical: Logical::parse(json, &kind)?,
-            ..Node::new(kind, name)
-        })
+        Ok(Node { logical: Logical::parse(json, &kind)?, ..Node::new(kind, name) })
     }
 
     /// Returns `true` for the name of a Rust type or variant that means this node.
     pub fn is_named(&self, name: &str) -> bool {
         self.name == name
-            || self
-                .name
-                .rsplit('.')
-                .next()
-                .is_some_and(|short| short.eq_ignore_ascii_case(name))
+            || self.name.rsplit('.').next().is_some_and(|short| short.eq_ignore_ascii_case(name))
     }
 }
 
@@ -108,10 +97,7 @@ impl Schema {
             parser.parse_text(reference).map_err(invalid)?;
         }
 
-        let undefined = parser
-            .named
-            .iter()
-            .filter(|(_, id)| parser.nodes[**id].name.is_empty());
+        let undefined = parser.named.iter().filter(|(_, id)| parser.nodes[**id].name.is_empty());
         if let Some((name, _)) = undefined.min() {
             return Err(invalid(format!("unknown type '{name}'")));
         }
@@ -155,9 +141,7 @@ impl Schema {
         const EMPTY: u64 = 0xc15d_213a_a4d7_a795;
         let canonical = self.canonical_form(self.root, &mut HashSet::new());
         let shift = |hash: u64, _| (hash >> 1) ^ (EMPTY * (hash & 1));
-        canonical.bytes().fold(EMPTY, |hash, byte| {
-            (0..8).fold(hash ^ u64::from(byte), shift)
-        })
+        canonical.bytes().fold(EMPTY, |hash, byte| (0..8).fold(hash ^ u64::from(byte), shift))
     }
 
     fn canonical_form(&self, id: NodeId, seen: &mut HashSet<NodeId>) -> String {
@@ -167,30 +151,21 @@ impl Schema {
         match &node.kind {
             Kind::Array(items) => format!(r#"{{"type":"array","items":{}}}"#, form(items)),
             Kind::Map(values) => format!(r#"{{"type":"map","values":{}}}"#, form(values)),
-            Kind::Union(branches) => format!(
-                "[{}]",
-                branches.iter().map(form).collect::<Vec<_>>().join(",")
-            ),
+            Kind::Union(branches) => {
+                format!("[{}]", branches.iter().map(form).collect::<Vec<_>>().join(","))
+            }
             Kind::Fixed(size) if is_new => {
                 format!(r#"{{"name":{name},"type":"fixed","size":{size}}}"#)
             }
-            Kind::Enum(symbols) if is_new => format!(
-                r#"{{"name":{name},"type":"enum","symbols":{}}}"#,
-                json!(symbols)
-            ),
+            Kind::Enum(symbols) if is_new => {
+                format!(r#"{{"name":{name},"type":"enum","symbols":{}}}"#, json!(symbols))
+            }
             Kind::Record(fields) if is_new => {
                 let field = |field: &Field| {
-                    format!(
-                        r#"{{"name":{},"type":{}}}"#,
-                        json!(field.name),
-                        form(&field.node)
-                    )
+                    format!(r#"{{"name":{},"type":{}}}"#, json!(field.name), form(&field.node))
                 };
                 let fields: Vec<String> = fields.iter().map(field).collect();
-                format!(
-                    r#"{{"name":{name},"type":"record","fields":[{}]}}"#,
-                    fields.join(",")
-                )
+                format!(r#"{{"name":{name},"type":"record","fields":[{}]}}"#, fields.join(","))
             }
             _ => name.to_string(),
         }
@@ -217,10 +192,7 @@ fn full_name(name: &str, namespace: &str) -> Result<String, String> {
 }
 
 fn texts(list: &Value) -> Option<Vec<String>> {
-    list.as_array()?
-        .iter()
-        .map(|text| text.as_str().map(str::to_owned))
-        .collect()
+    list.as_array()?.iter().map(|text| text.as_str().map(str::to_owned)).collect()
 }
 
 impl Parser {
@@ -256,10 +228,7 @@ impl Parser {
                     .iter()
                     .map(|branch| self.parse(branch, namespace))
                     .collect::<Result<Vec<_>, _>>()?;
-                if branches
-                    .iter()
-                    .any(|id| matches!(self.nodes[*id].kind, Kind::Union(_)))
-                {
+                if branches.iter().any(|id| matches!(self.nodes[*id].kind, Kind::Union(_))) {
                     return Err("a union contains a union".to_owned());
                 }
                 return self.add(Kind::Union(branches), "union", json);
@@ -292,9 +261,7 @@ impl Parser {
     }
 
     fn define(&mut self, kind: &str, json: &Value, namespace: &str) -> Result<NodeId, String> {
-        let name = json["name"]
-            .as_str()
-            .ok_or_else(|| format!("a {kind} has no name"))?;
+        let name = json["name"].as_str().ok_or_else(|| format!("a {kind} has no name"))?;
         let name = full_name(name, json["namespace"].as_str().unwrap_or(namespace))?;
         let namespace = name.rsplit_once('.').map_or("", |(namespace, _)| namespace);
         let id = self.id_of(name.clone());

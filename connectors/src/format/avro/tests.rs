@@ -16,9 +16,7 @@ fn encode<T: Serialize + DeserializeOwned + 'static>(
     value: &T,
 ) -> Result<Vec<u8>, String> {
     let mut bytes = Vec::new();
-    Avro::plain(&schema.to_string())
-        .encode(value, &mut bytes)
-        .map(|()| bytes)
+    Avro::plain(&schema.to_string()).encode(value, &mut bytes).map(|()| bytes)
 }
 
 fn decode<T: DeserializeOwned>(schema: &Value, bytes: &[u8]) -> Result<T, String> {
@@ -58,11 +56,7 @@ fn numbers_and_collections_fit_any_type_that_holds_them() {
     maps(&json!("long"), Some(-1_i8), &[1]);
     maps(&json!("float"), 2, &2_f32.to_le_bytes());
     maps(&json!("bytes"), vec![0_u8, 255], &[4, 0, 255]);
-    maps(
-        &json!({ "type": "fixed", "name": "Two", "size": 2 }),
-        [1_u8, 200],
-        &[1, 200],
-    );
+    maps(&json!({ "type": "fixed", "name": "Two", "size": 2 }), [1_u8, 200], &[1, 200]);
     maps(
         &json!({ "type": "map", "values": "boolean" }),
         BTreeMap::from([('a', true)]),
@@ -76,10 +70,7 @@ fn numbers_and_collections_fit_any_type_that_holds_them() {
         "two blocks, one with its size"
     );
     fails(decode::<u8>(&json!("int"), &[1]), "expected u8");
-    fails(
-        encode(&json!("int"), &u32::MAX),
-        "expected int, found 4294967295",
-    );
+    fails(encode(&json!("int"), &u32::MAX), "expected int, found 4294967295");
 }
 
 #[test]
@@ -102,12 +93,7 @@ fn unions_and_enums_are_matched_by_name() {
         Number(i64),
         Text(String),
     }
-    let union = json!([
-        "long",
-        "null",
-        record("shop.Refund", &[("id", json!("int"))]),
-        "string"
-    ]);
+    let union = json!(["long", "null", record("shop.Refund", &[("id", json!("int"))]), "string"]);
     maps(&union, None::<Event>, &[2]);
     maps(&union, Some(Event::Long(1)), &[0, 2]);
     maps(&union, Event::Refund { id: 3 }, &[4, 6]);
@@ -123,27 +109,11 @@ fn logical_types_are_text_or_numbers() {
     let (micros, text) = (logical("long", "timestamp-micros"), str::to_owned);
     maps(&micros, -1000, &[0xcf, 0x0f]);
     maps(&micros, Wrapper(Some(Timestamp(-1))), &[0xcf, 0x0f]);
-    maps(
-        &micros,
-        jiff::Timestamp::from_microsecond(-1).unwrap(),
-        &[1],
-    );
-    maps(
-        &logical("int", "date"),
-        text("9999-12-31"),
-        &[0xc0, 0x82, 0xe6, 2],
-    );
+    maps(&micros, jiff::Timestamp::from_microsecond(-1).unwrap(), &[1]);
+    maps(&logical("int", "date"), text("9999-12-31"), &[0xc0, 0x82, 0xe6, 2]);
     maps(&logical("int", "time-millis"), text("00:00:00.001"), &[2]);
-    maps(
-        &logical("long", "local-timestamp-nanos"),
-        text("1970-01-01T00:00:00.000000001"),
-        &[2],
-    );
-    maps(
-        &logical("fixed", "uuid"),
-        text("abababab-abab-abab-abab-abababababab"),
-        &[0xab; 16],
-    );
+    maps(&logical("long", "local-timestamp-nanos"), text("1970-01-01T00:00:00.000000001"), &[2]);
+    maps(&logical("fixed", "uuid"), text("abababab-abab-abab-abab-abababababab"), &[0xab; 16]);
     maps(&logical("fixed", "decimal"), text("-0.01"), &[0xff; 16]);
     let decimal = logical("bytes", "decimal");
     maps(&decimal, text("12.30"), &[4, 4, 0xce]);
@@ -162,16 +132,9 @@ fn fields_are_written_in_the_order_of_the_schema_with_defaults() {
     }
     let mut schema = record(
         "Other",
-        &[
-            ("count", json!("int")),
-            ("raw", json!("bytes")),
-            ("name", json!("string")),
-        ],
+        &[("count", json!("int")), ("raw", json!("bytes")), ("name", json!("string"))],
     );
-    let line = || Line {
-        name: "a".to_owned(),
-        count: 1,
-    };
+    let line = || Line { name: "a".to_owned(), count: 1 };
     fails(encode(&schema, &line()), "field 'raw': the record lacks it");
     schema["fields"][1]["default"] = json!("\u{ff}");
     maps(&schema, line(), b"\x02\x02\xff\x02a");
@@ -188,32 +151,19 @@ fn a_sink_names_the_first_difference_before_it_starts() {
     };
     let name = || ("name", json!(["null", "string"]));
     assert_eq!(
-        check(&[
-            name(),
-            ("count", json!("double")),
-            ("next", json!(["null", "Line"]))
-        ]),
+        check(&[name(), ("count", json!("double")), ("next", json!(["null", "Line"]))]),
         Ok(Vec::new())
     );
     fails(check(&[name()]), "has no field 'count'");
-    fails(
-        check(&[name(), ("count", json!("string"))]),
-        "field 'count': expected u8",
-    );
-    fails(
-        check(&[("count", json!("integer"))]),
-        "unknown type 'integer'",
-    );
+    fails(check(&[name(), ("count", json!("string"))]), "field 'count': expected u8");
+    fails(check(&[("count", json!("integer"))]), "unknown type 'integer'");
 }
 
 #[test]
 fn forged_lengths_and_endless_schemas_are_rejected() {
     let huge = encode(&json!("long"), &(1_i64 << 62)).unwrap();
     let double = |inner, n: u32| {
-        record(
-            &format!("R{n}"),
-            &[("a", inner), ("b", json!(format!("R{}", n - 1)))],
-        )
+        record(&format!("R{n}"), &[("a", inner), ("b", json!(format!("R{}", n - 1)))])
     };
     for schema in [
         json!("string"),
@@ -222,10 +172,7 @@ fn forged_lengths_and_endless_schemas_are_rejected() {
         (1..40).fold(record("R0", &[]), double),
     ] {
         fails(decode::<Value>(&schema, &huge), "does not fit the bytes");
-        fails(
-            decode::<IgnoredAny>(&schema, &huge),
-            "does not fit the bytes",
-        );
+        fails(decode::<IgnoredAny>(&schema, &huge), "does not fit the bytes");
     }
 }
 

@@ -27,10 +27,7 @@ pub(super) struct Writer {
 
 impl Writer {
     pub fn new(schema: Schema) -> Self {
-        Writer {
-            schema: Arc::new(schema),
-            spans: Vec::new(),
-        }
+        Writer { schema: Arc::new(schema), spans: Vec::new() }
     }
 
     pub fn write<T: Serialize>(&mut self, value: &T, bytes: &mut Vec<u8>) -> Result<()> {
@@ -68,12 +65,7 @@ impl<'a> Output<'a> {
 
     #[inline]
     fn slot(&mut self, node: &'a Node) -> Slot<'_, 'a> {
-        Slot {
-            out: self,
-            node,
-            is_timestamp: false,
-            is_some: false,
-        }
+        Slot { out: self, node, is_timestamp: false, is_some: false }
     }
 
     #[inline]
@@ -94,11 +86,7 @@ struct Slot<'o, 'a> {
 impl<'o, 'a> Slot<'o, 'a> {
     #[inline]
     fn write<T: Serialize + ?Sized>(self, value: &T) -> Result<()> {
-        let slot = Slot {
-            out: &mut *self.out,
-            is_timestamp: is_timestamp::<T>(),
-            ..self
-        };
+        let slot = Slot { out: &mut *self.out, is_timestamp: is_timestamp::<T>(), ..self };
         match (value.serialize(slot), &self.node.kind) {
             (Err(misfit), Kind::Union(branches)) if misfit.cause() == Cause::Unnamed => {
                 self.out.write_by_fields(branches, value)
@@ -116,10 +104,9 @@ impl<'o, 'a> Slot<'o, 'a> {
     /// Returns the number of a union's branches that pass a test; 0 without a union.
     fn count_branches(&self, test: impl Fn(&Node) -> bool) -> usize {
         match &self.node.kind {
-            Kind::Union(branches) => branches
-                .iter()
-                .filter(|id| test(&self.out.nodes[**id]))
-                .count(),
+            Kind::Union(branches) => {
+                branches.iter().filter(|id| test(&self.out.nodes[**id])).count()
+            }
             _ => 0,
         }
     }
@@ -328,9 +315,9 @@ impl<'o, 'a> Serializer for Slot<'o, 'a> {
         })?;
 
         match (&node.kind, node.logical) {
-            (Kind::Enum(symbols), _) => self
-                .out
-                .long(symbols.iter().take_while(|symbol| *symbol != text).count() as i64),
+            (Kind::Enum(symbols), _) => {
+                self.out.long(symbols.iter().take_while(|symbol| *symbol != text).count() as i64)
+            }
             (Kind::String, _) => {
                 self.out.long(text.len() as i64);
                 self.out.bytes.extend_from_slice(text.as_bytes());
@@ -343,23 +330,18 @@ impl<'o, 'a> Serializer for Slot<'o, 'a> {
                 self.serialize_bytes(&text.chars().map(|byte| byte as u8).collect::<Vec<_>>())?
             }
             (_, Logical::Decimal(decimal)) => self.decimal(decimal, Decimal::parse(text)?)?,
-            (_, Logical::Uuid) => self.serialize_bytes(
-                uuid::Uuid::parse_str(text)
-                    .map_err(Misfit::value)?
-                    .as_bytes(),
-            )?,
+            (_, Logical::Uuid) => self
+                .serialize_bytes(uuid::Uuid::parse_str(text).map_err(Misfit::value)?.as_bytes())?,
             (_, Logical::None) => self.serialize_bytes(text.as_bytes())?,
         }
         Ok(())
     }
 
     fn serialize_bytes(mut self, bytes: &[u8]) -> Result<()> {
-        let node = self.choose(format_args!("{} bytes", bytes.len()), |node| {
-            match node.kind {
-                Kind::Bytes => 1,
-                Kind::Fixed(size) => (size == bytes.len()).into(),
-                _ => 0,
-            }
+        let node = self.choose(format_args!("{} bytes", bytes.len()), |node| match node.kind {
+            Kind::Bytes => 1,
+            Kind::Fixed(size) => (size == bytes.len()).into(),
+            _ => 0,
         })?;
         if matches!(node.kind, Kind::Bytes) {
             self.out.long(bytes.len() as i64);
@@ -369,16 +351,11 @@ impl<'o, 'a> Serializer for Slot<'o, 'a> {
     }
 
     fn serialize_none(mut self) -> Result<()> {
-        self.choose("None", |node| matches!(node.kind, Kind::Null).into())
-            .map(drop)
+        self.choose("None", |node| matches!(node.kind, Kind::Null).into()).map(drop)
     }
 
     fn serialize_some<T: Serialize + ?Sized>(self, value: &T) -> Result<()> {
-        Slot {
-            is_some: true,
-            ..self
-        }
-        .write(value)
+        Slot { is_some: true, ..self }.write(value)
     }
 
     fn serialize_unit(self) -> Result<()> {
@@ -470,9 +447,7 @@ impl<'o, 'a> Serializer for Slot<'o, 'a> {
             if self.count_branches(has_fields) > 1 && self.count_branches(is_meant) != 1 {
                 return Err(Misfit::new(Cause::Unnamed, ""));
             }
-            self.choose(name, |node| {
-                u8::from(has_fields(node)) + u8::from(is_meant(node))
-            })?;
+            self.choose(name, |node| u8::from(has_fields(node)) + u8::from(is_meant(node)))?;
         }
         Compound::new(self.out, self.node)
     }

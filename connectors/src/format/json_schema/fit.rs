@@ -66,21 +66,13 @@ fn compare<T: DeserializeOwned>(
     }
 
     let is_allowed = |name: &str| !schema.is_forbidden(shape.property(name));
-    check_fields::<T>(
-        path,
-        str::eq,
-        shape.required.iter().map(String::as_str),
-        is_allowed,
-    )?;
+    check_fields::<T>(path, str::eq, shape.required.iter().map(String::as_str), is_allowed)?;
 
     // Serde doesn't tell which name of a field is written, and which are aliases.
-    let fields = fields_at::<T>(path)
-        .and_then(FieldNames::grouped)
-        .map_or_else(Vec::new, |fields| fields.0);
+    let fields =
+        fields_at::<T>(path).and_then(FieldNames::grouped).map_or_else(Vec::new, |fields| fields.0);
     let find = |names: Vec<&'static str>| {
-        names
-            .into_iter()
-            .find_map(|name| Some((name, *shape.properties.get(name)?)))
+        names.into_iter().find_map(|name| Some((name, *shape.properties.get(name)?)))
     };
     Ok(fields.into_iter().filter_map(find).collect())
 }

@@ -68,22 +68,14 @@ impl Schema {
             known: HashMap::new(),
             steps: 0,
         };
-        let root = parser.node(Place {
-            json: &root,
-            document: &root,
-        });
+        let root = parser.node(Place { json: &root, document: &root });
         let mut nodes = vec![vec![ANY]];
         while let Some(place) = parser.open.get(nodes.len() - 1).copied() {
             nodes.push(parser.alternatives(place).unwrap_or_else(|| vec![ANY]));
         }
 
         let has_times = parser.shapes.iter().any(|shape| shape.time.is_some());
-        Ok(Schema {
-            nodes,
-            shapes: parser.shapes,
-            root,
-            has_times,
-        })
+        Ok(Schema { nodes, shapes: parser.shapes, root, has_times })
     }
 
     fn alternatives(&self, node: NodeId) -> impl Iterator<Item = &Shape> {
@@ -111,16 +103,9 @@ impl Schema {
 
     /// Returns the types of a node for a message.
     pub fn describe(&self, node: NodeId) -> String {
-        let types: Vec<&str> = self
-            .alternatives(node)
-            .flat_map(|shape| &shape.types)
-            .map(String::as_str)
-            .collect();
-        if types.is_empty() {
-            "no such value".to_owned()
-        } else {
-            types.join(" or ")
-        }
+        let types: Vec<&str> =
+            self.alternatives(node).flat_map(|shape| &shape.types).map(String::as_str).collect();
+        if types.is_empty() { "no such value".to_owned() } else { types.join(" or ") }
     }
 
     /// Gives the numbers of a record their units.
@@ -131,16 +116,12 @@ impl Schema {
                     let invalid = |_| {
                         Tree::Invalid(format!("expected a time as an integer, found {text:.40}"))
                     };
-                    *tree = text
-                        .parse()
-                        .map_or_else(invalid, |number| Tree::Count(time, number));
+                    *tree = text.parse().map_or_else(invalid, |number| Tree::Count(time, number));
                 }
             }
             Tree::List(items) => {
                 let shape = self.shape(node, "array").unwrap_or(self.any());
-                items
-                    .iter_mut()
-                    .for_each(|item| self.mark_times(item, shape.items));
+                items.iter_mut().for_each(|item| self.mark_times(item, shape.items));
             }
             Tree::Map(entries) => {
                 let shape = self.shape(node, "object").unwrap_or(self.any());
@@ -205,13 +186,7 @@ impl<'a> Parser<'a> {
             } else if !is_own
                 && let Some(choices) = json["oneOf"].as_array().or(json["anyOf"].as_array())
             {
-                open.extend(
-                    choices
-                        .iter()
-                        .take(MAX_STEPS)
-                        .rev()
-                        .map(|choice| place.at(choice)),
-                );
+                open.extend(choices.iter().take(MAX_STEPS).rev().map(|choice| place.at(choice)));
             } else if !is_own && let Some(first) = json["allOf"].get(0) {
                 open.push(place.at(first));
             } else if *json != false {
@@ -226,10 +201,7 @@ impl<'a> Parser<'a> {
         if !name.is_empty() {
             document = self.documents.get(name)?;
         }
-        Some(Place {
-            json: document.pointer(pointer)?,
-            document,
-        })
+        Some(Place { json: document.pointer(pointer)?, document })
     }
 
     fn shape(&mut self, place: Place<'a>) -> usize {
@@ -245,9 +217,8 @@ impl<'a> Parser<'a> {
             .or(json["title"].as_str())
             .filter(|name| name.contains('.'));
         let properties = json["properties"].as_object().into_iter().flatten();
-        let properties = properties
-            .map(|(name, json)| (name.clone(), self.node(place.at(json))))
-            .collect();
+        let properties =
+            properties.map(|(name, json)| (name.clone(), self.node(place.at(json)))).collect();
         let mut node_unless = |keyword, exception| match json[exception] {
             Value::Null => self.node(place.at(&json[keyword])),
             _ => ANY,
@@ -269,12 +240,6 @@ impl<'a> Parser<'a> {
 
 /// Returns a text, or the texts of a list.
 fn texts(json: &Value) -> Vec<String> {
-    let items = json
-        .as_array()
-        .map_or(std::slice::from_ref(json), Vec::as_slice);
-    items
-        .iter()
-        .filter_map(Value::as_str)
-        .map(str::to_owned)
-        .collect()
+    let items = json.as_array().map_or(std::slice::from_ref(json), Vec::as_slice);
+    items.iter().filter_map(Value::as_str).map(str::to_owned).collect()
 }

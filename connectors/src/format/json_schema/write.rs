@@ -38,10 +38,9 @@ impl<'a> Writer<'a> {
         match self.schema.shape(node, kind) {
             Some(shape) => Ok(shape),
             None if !self.is_strict => Ok(self.schema.any()),
-            None => Err(misfit(format_args!(
-                "expected {}, found {kind}",
-                self.schema.describe(node)
-            ))),
+            None => {
+                Err(misfit(format_args!("expected {}, found {kind}", self.schema.describe(node))))
+            }
         }
     }
 
@@ -68,9 +67,7 @@ impl<'a> Writer<'a> {
 
     fn time(&mut self, time: Time, node: NodeId) -> Result<()> {
         let number = match self.schema.shape(node, "integer") {
-            Some(Shape {
-                time: Some(unit), ..
-            }) => unit.number_of(time)?,
+            Some(Shape { time: Some(unit), .. }) => unit.number_of(time)?,
             Some(_) => time.millis()?,
             None => return self.text(&time.text_for::<String>()?, node),
         };
@@ -91,11 +88,8 @@ impl<'a> Writer<'a> {
 
     fn object(&mut self, entries: &[(Tree<'_>, Tree<'_>)], node: NodeId) -> Result<()> {
         let shape = self.shape(node, "object")?;
-        let is_missing = |name: &&String| {
-            !entries
-                .iter()
-                .any(|(key, _)| key.as_key().as_deref() == Some(name))
-        };
+        let is_missing =
+            |name: &&String| !entries.iter().any(|(key, _)| key.as_key().as_deref() == Some(name));
         if self.is_strict
             && let Some(name) = shape.required.iter().find(is_missing)
         {
@@ -104,9 +98,8 @@ impl<'a> Writer<'a> {
 
         self.out.push(b'{');
         for (key, value) in entries {
-            let name = key
-                .as_key()
-                .ok_or_else(|| Misfit::mismatch("a key must be text or an integer"))?;
+            let name =
+                key.as_key().ok_or_else(|| Misfit::mismatch("a key must be text or an integer"))?;
             let property = shape.property(&name);
 
             // Most schemas make a field optional by not requiring it, and then don't allow null.
@@ -118,8 +111,7 @@ impl<'a> Writer<'a> {
 
             self.leaf(&name, "string", ANY)?;
             self.out.push(b':');
-            self.write(value, property)
-                .map_err(|misfit| misfit.within(&name))?;
+            self.write(value, property).map_err(|misfit| misfit.within(&name))?;
             self.out.push(b',');
         }
         self.close(b'}');
@@ -134,15 +126,9 @@ impl<'a> Writer<'a> {
 
 fn kind_of_float(number: f64) -> Result<&'static str> {
     if !number.is_finite() {
-        return Err(Misfit::value(format_args!(
-            "it is {number}, which JSON doesn't have"
-        )));
+        return Err(Misfit::value(format_args!("it is {number}, which JSON doesn't have")));
     }
-    Ok(if number.fract() == 0.0 {
-        "integer"
-    } else {
-        "number"
-    })
+    Ok(if number.fract() == 0.0 { "integer" } else { "number" })
 }
 
 #[cold]

@@ -28,10 +28,7 @@ impl<T: DeserializeOwned + 'static> BlockFormat for MessagePackFile<T> {
     }
 
     fn read_block((): &(), input: &mut BufReader<impl Read>) -> io::Result<Block> {
-        let mut copying = Copying {
-            input,
-            bytes: Vec::new(),
-        };
+        let mut copying = Copying { input, bytes: Vec::new() };
         skip(&mut copying)?;
 
         // A damaged record is left for the next block, so that those before it are read.
@@ -41,14 +38,8 @@ impl<T: DeserializeOwned + 'static> BlockFormat for MessagePackFile<T> {
             length = copying.input.buffer().len() - rest.len();
         }
 
-        copying
-            .input
-            .take(length as u64)
-            .read_to_end(&mut copying.bytes)?;
-        Ok(Block {
-            bytes: copying.bytes,
-            count: None,
-        })
+        copying.input.take(length as u64).read_to_end(&mut copying.bytes)?;
+        Ok(Block { bytes: copying.bytes, count: None })
     }
 
     fn parse<'a>(&mut self, (): &(), bytes: &'a [u8]) -> Result<Parsed<'a, T>, String> {
@@ -56,11 +47,7 @@ impl<T: DeserializeOwned + 'static> BlockFormat for MessagePackFile<T> {
         skip(&mut rest).map_err(|error| error.to_string())?;
 
         let raw = &bytes[..bytes.len() - rest.len()];
-        Ok(Parsed {
-            decoded: self.0.decode(&Message::new(raw)),
-            raw,
-            length: raw.len(),
-        })
+        Ok(Parsed { decoded: self.0.decode(&Message::new(raw)), raw, length: raw.len() })
     }
 }
 

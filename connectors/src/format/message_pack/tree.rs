@@ -86,17 +86,10 @@ fn timestamp(bytes: &[u8]) -> Result<Time, Misfit> {
         8 => 34,
         12 => 64,
         length => {
-            return Err(Misfit::damage(format_args!(
-                "a timestamp has {length} bytes"
-            )));
+            return Err(Misfit::damage(format_args!("a timestamp has {length} bytes")));
         }
     };
 
-    let bits = bytes
-        .iter()
-        .fold(0, |bits, byte| bits << 8 | u128::from(*byte));
-    Time::of_seconds(
-        (bits % (1 << second_bits)) as i64,
-        (bits >> second_bits) as i64,
-    )
+    let bits = bytes.iter().fold(0, |bits, byte| bits << 8 | u128::from(*byte));
+    Time::of_seconds((bits % (1 << second_bits)) as i64, (bits >> second_bits) as i64)
 }

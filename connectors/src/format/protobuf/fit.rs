@@ -45,20 +45,14 @@ pub(super) fn check(
 
         let numbers: Vec<u32> = fields.iter().map(|field| field.number).collect();
         let own = own_fields(&path, &numbers);
-        let message = Message {
-            outline,
-            name,
-            fields,
-            direction,
-        };
+        let message = Message { outline, name, fields, direction };
         message.compare(&own).map_err(|difference| {
             format!("does not fit the program's {name}: {difference}; use the same .proto file, or set .skip_type_check()")
         })?;
 
         for nested in own.iter().filter(|own| own.kinds == ["message"]) {
-            let definition = message
-                .field(nested.number)
-                .and_then(|field| outline.resolve(&field.kind, name));
+            let definition =
+                message.field(nested.number).and_then(|field| outline.resolve(&field.kind, name));
             open.push(([&path[..], &[nested.number]].concat(), definition));
         }
     }
@@ -92,38 +86,25 @@ impl Message<'_> {
                 && own.iter().all(|own| own.number != field.number)
         };
         match self.fields.iter().find(is_missing) {
-            Some(field) if self.direction == Direction::Writing => Err(format!(
-                "the program lacks the required field '{}'",
-                field.name
-            )),
+            Some(field) if self.direction == Direction::Writing => {
+                Err(format!("the program lacks the required field '{}'", field.name))
+            }
             _ => Ok(()),
         }
     }
 
     fn compare_name(&self, own: &OwnField) -> Result<(), String> {
-        let OwnField {
-            name: Some(name),
-            number,
-            ..
-        } = own
-        else {
+        let OwnField { name: Some(name), number, .. } = own else {
             return Ok(());
         };
         let field = self.field(*number);
         if field.is_some_and(|field| {
-            field
-                .oneof
-                .iter()
-                .chain([&field.name])
-                .any(|known| has_same_letters(known, name))
+            field.oneof.iter().chain([&field.name]).any(|known| has_same_letters(known, name))
         }) {
             return Ok(());
         }
 
-        let moved = self
-            .fields
-            .iter()
-            .find(|field| has_same_letters(&field.name, name));
+        let moved = self.fields.iter().find(|field| has_same_letters(&field.name, name));
         match (moved, field) {
             (Some(moved), _) => Err(format!(
                 "field '{name}' has the number {} in the schema, and {number} in the program",
@@ -134,9 +115,7 @@ impl Message<'_> {
                 "field {number} is '{}' in the schema, and '{name}' in the program",
                 field.name
             )),
-            _ => Err(format!(
-                "the schema has no field '{name}' with the number {number}"
-            )),
+            _ => Err(format!("the schema has no field '{name}' with the number {number}")),
         }
     }
 
@@ -149,11 +128,7 @@ impl Message<'_> {
             None => &["enum", "message"],
         };
 
-        if !own
-            .kinds
-            .iter()
-            .any(|own| kinds.iter().any(|kind| self.fits(own, kind)))
-        {
+        if !own.kinds.iter().any(|own| kinds.iter().any(|kind| self.fits(own, kind))) {
             return Err(format!(
                 "field '{}' is {} in the schema, and {} in the program",
                 field.name,
@@ -162,10 +137,7 @@ impl Message<'_> {
             ));
         }
         if self.direction == Direction::Writing && own.is_repeated && !field.is_repeated {
-            return Err(format!(
-                "field '{}' is repeated only in the program",
-                field.name
-            ));
+            return Err(format!("field '{}' is repeated only in the program", field.name));
         }
         Ok(())
     }

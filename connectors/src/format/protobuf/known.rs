@@ -9,9 +9,8 @@ use jiff::{SignedDuration, civil};
 use prost_reflect::MessageDescriptor;
 use serde::Deserialize;
 
-const WRAPPED_TYPES: [&str; 9] = [
-    "Double", "Float", "Int64", "UInt64", "Int32", "UInt32", "Bool", "String", "Bytes",
-];
+const WRAPPED_TYPES: [&str; 9] =
+    ["Double", "Float", "Int64", "UInt64", "Int32", "UInt32", "Bool", "String", "Bytes"];
 
 #[derive(Clone, Copy)]
 pub(super) enum Known {
@@ -43,9 +42,9 @@ impl Known {
         match (message.package_name(), message.name()) {
             ("google.protobuf", "Timestamp") => Some(Known::Timestamp),
             ("google.protobuf", "Duration") => Some(Known::Duration),
-            ("google.protobuf", name) => WRAPPED_TYPES
-                .contains(&name.strip_suffix("Value")?)
-                .then_some(Known::Wrapper),
+            ("google.protobuf", name) => {
+                WRAPPED_TYPES.contains(&name.strip_suffix("Value")?).then_some(Known::Wrapper)
+            }
             ("google.type", "Date") => Some(Known::Date),
             ("google.type", "TimeOfDay") => Some(Known::TimeOfDay),
             ("confluent.type", "Decimal") => Some(Known::Decimal),
@@ -72,20 +71,12 @@ impl Known {
                 Tree::of(&duration.ok_or_else(|| Misfit::value("the duration is out of range"))?)?
             }
             Known::Date => {
-                let Parts {
-                    year, month, day, ..
-                } = parts()?;
+                let Parts { year, month, day, .. } = parts()?;
                 let date = civil::Date::new(year, month, day).map_err(Misfit::value)?;
                 Tree::Time(Time::of_civil(Form::Date, date.into()))
             }
             Known::TimeOfDay => {
-                let Parts {
-                    hours,
-                    minutes,
-                    seconds,
-                    nanos,
-                    ..
-                } = parts()?;
+                let Parts { hours, minutes, seconds, nanos, .. } = parts()?;
                 let seconds = seconds.try_into().map_err(Misfit::value)?;
                 let time =
                     civil::Time::new(hours, minutes, seconds, nanos).map_err(Misfit::value)?;
@@ -134,16 +125,11 @@ impl Known {
             Known::Decimal => {
                 let decimal = decimal(value)?;
                 let digits = decimal.with_bytes(<[u8]>::to_vec);
-                vec![
-                    ("value", Tree::Bytes(digits.into())),
-                    number("scale", decimal.scale().into()),
-                ]
+                vec![("value", Tree::Bytes(digits.into())), number("scale", decimal.scale().into())]
             }
         };
 
-        let entries = fields
-            .into_iter()
-            .map(|(name, value)| (Tree::Text(name.into()), value));
+        let entries = fields.into_iter().map(|(name, value)| (Tree::Text(name.into()), value));
         Ok(Tree::Map(entries.collect()))
     }
 }
@@ -152,9 +138,7 @@ fn time(value: &Tree<'_>, form: Form) -> Result<Time> {
     match value {
         Tree::Time(time) => Ok(*time),
         Tree::Text(text) => Time::parse(form, text),
-        _ => Err(Misfit::mismatch(
-            "expected a Timestamp, a type of jiff, or a time as text",
-        )),
+        _ => Err(Misfit::mismatch("expected a Timestamp, a type of jiff, or a time as text")),
     }
 }
 

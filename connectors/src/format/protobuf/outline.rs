@@ -43,9 +43,7 @@ impl Outline {
     pub fn parse(schema: &RegisteredSchema) -> Result<Self, String> {
         let mut outline = Outline::of_file(&schema.text)?;
         for reference in &schema.references {
-            outline
-                .types
-                .extend(Outline::of_file(&reference.text)?.types);
+            outline.types.extend(Outline::of_file(&reference.text)?.types);
             if outline.types.len() > MAX_MESSAGES {
                 return Err(too_large());
             }
@@ -120,10 +118,7 @@ impl<'a> Parser<'a> {
     }
 
     fn define(&mut self, name: &str, definition: Definition) -> usize {
-        let scope = self
-            .open_messages()
-            .last()
-            .map_or("", |(_, position)| &self.types[position].0);
+        let scope = self.open_messages().last().map_or("", |(_, position)| &self.types[position].0);
         self.types.push((join(scope, name), definition));
         self.types.len() - 1
     }
@@ -180,10 +175,7 @@ impl<'a> Parser<'a> {
             ["option", ..] => return None,
             ["map", "<", key, ",", value, ">", name, "=", number] => {
                 let entry = format!("{name} entry");
-                let fields = vec![
-                    Field::new(key, "key", "1")?,
-                    Field::new(value, "value", "2")?,
-                ];
+                let fields = vec![Field::new(key, "key", "1")?, Field::new(value, "value", "2")?];
                 self.define(&entry, Definition::Message(fields));
                 Field::new(&entry, name, number)?
             }
@@ -204,18 +196,13 @@ impl<'a> Parser<'a> {
     }
 
     fn finish(self) -> Outline {
-        let names = self
-            .names
-            .into_iter()
-            .map(|(indexes, name)| (indexes, join(self.package, &name)));
+        let names =
+            self.names.into_iter().map(|(indexes, name)| (indexes, join(self.package, &name)));
         let types = self
             .types
             .into_iter()
             .map(|(name, definition)| (join(self.package, &name), definition));
-        Outline {
-            names: names.collect(),
-            types: types.collect(),
-        }
+        Outline { names: names.collect(), types: types.collect() }
     }
 }
 
@@ -268,10 +255,7 @@ fn tokens(mut rest: &str) -> impl Iterator<Item = &str> {
                 };
                 rest = rest[1..].split_once(is_end)?.1;
             } else {
-                let length = rest
-                    .find(|c| !is_name(c))
-                    .unwrap_or(rest.len())
-                    .max(first.len_utf8());
+                let length = rest.find(|c| !is_name(c)).unwrap_or(rest.len()).max(first.len_utf8());
                 let token;
                 (token, rest) = rest.split_at(length);
                 return Some(token);
@@ -283,38 +267,27 @@ fn tokens(mut rest: &str) -> impl Iterator<Item = &str> {
 /// Returns a descriptor as text that this parser reads.
 fn message_text(message: &DescriptorProto) -> String {
     let field_text = |field: &FieldDescriptorProto| {
-        let label = field
-            .label()
-            .as_str_name()
-            .trim_start_matches("LABEL_")
-            .to_lowercase();
+        let label = field.label().as_str_name().trim_start_matches("LABEL_").to_lowercase();
         let kind = match field.r#type() {
             Type::Message => field.type_name().to_owned(),
             kind => keyword(kind),
         };
 
         let text = format!("{label} {kind} {} = {};", field.name(), field.number());
-        match field
-            .oneof_index
-            .and_then(|index| message.oneof_decl.get(index as usize))
-        {
+        match field.oneof_index.and_then(|index| message.oneof_decl.get(index as usize)) {
             Some(oneof) => format!("oneof {:.MAX_NAME_BYTES$} {{{text}}}", oneof.name()),
             None => text,
         }
     };
 
     let fields = message.field.iter().map(field_text);
-    let content: String = fields
-        .chain(message.nested_type.iter().map(message_text))
-        .collect();
+    let content: String = fields.chain(message.nested_type.iter().map(message_text)).collect();
     format!("message {} {{{content}}}", message.name())
 }
 
 /// Returns a word such as `sint64`, `enum` or `message`.
 pub(super) fn keyword(kind: Type) -> String {
-    kind.as_str_name()
-        .trim_start_matches("TYPE_")
-        .to_lowercase()
+    kind.as_str_name().trim_start_matches("TYPE_").to_lowercase()
 }
 
 #[cfg(test)]
@@ -335,9 +308,7 @@ mod tests {
         ];
         assert_eq!(
             Outline::of_file(file).map(|outline| outline.names),
-            Ok(expected
-                .map(|(indexes, name)| (indexes, format!("shop.v1.{name}")))
-                .into())
+            Ok(expected.map(|(indexes, name)| (indexes, format!("shop.v1.{name}"))).into())
         );
         assert!(Outline::of_file(&"message A {".repeat(100)).is_err());
     }

@@ -19,15 +19,10 @@ const FIXED_32: u64 = 5;
 
 /// Returns the fields of the message to which a path of field numbers leads.
 pub(super) fn fields<T: Message + Default>(path: &[u32], likely: &[u32]) -> Vec<OwnField> {
-    let probe = Probe {
-        path,
-        length: |bytes| T::decode(bytes).map(|message| message.encoded_len()),
-    };
+    let probe =
+        Probe { path, length: |bytes| T::decode(bytes).map(|message| message.encoded_len()) };
     let numbers: BTreeSet<u32> = (1..=LAST_TRIED).chain(likely.iter().copied()).collect();
-    numbers
-        .into_iter()
-        .filter_map(|number| probe.field(number))
-        .collect()
+    numbers.into_iter().filter_map(|number| probe.field(number)).collect()
 }
 
 struct Probe<'a> {
@@ -38,10 +33,8 @@ struct Probe<'a> {
 
 impl Probe<'_> {
     fn decode(&self, fields: Vec<u8>) -> Result<usize, DecodeError> {
-        let message = self
-            .path
-            .iter()
-            .rfold(fields, |inner, number| encode(*number, WITH_LENGTH, &inner));
+        let message =
+            self.path.iter().rfold(fields, |inner, number| encode(*number, WITH_LENGTH, &inner));
         (self.length)(&message)
     }
 
@@ -51,10 +44,7 @@ impl Probe<'_> {
 
         // The fields of maps and wrappers add no name to those of the path. No field has the number 0.
         let has_name = names.len() > names_in(&self.decode(vec![0]).err()?).len();
-        let name = names
-            .into_iter()
-            .next()
-            .filter(|name| has_name && name.parse::<u32>().is_err());
+        let name = names.into_iter().next().filter(|name| has_name && name.parse::<u32>().is_err());
 
         let samples: [(u64, &[u8], &[&str]); 6] = [
             (VARINT, &[1], self.integer_kinds(number)),
@@ -107,11 +97,7 @@ fn encode(number: u32, encoding: u64, content: &[u8]) -> Vec<u8> {
 /// Returns the fields in a text such as "failed to decode: Line.count: Order.lines: invalid wire type", the innermost first.
 fn names_in(error: &DecodeError) -> Vec<String> {
     let text = error.to_string();
-    let fields = text
-        .split(": ")
-        .filter(|part| !part.contains(' '))
-        .filter_map(|part| part.split_once('.'));
-    fields
-        .map(|(_, field)| field.trim_start_matches("r#").to_owned())
-        .collect()
+    let fields =
+        text.split(": ").filter(|part| !part.contains(' ')).filter_map(|part| part.split_once('.'));
+    fields.map(|(_, field)| field.trim_start_matches("r#").to_owned()).collect()
 }

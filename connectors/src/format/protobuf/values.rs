@@ -14,14 +14,8 @@ use serde::de::DeserializeOwned;
 
 /// Returns the record in a message.
 pub(super) fn from_message<T: DeserializeOwned>(message: &DynamicMessage) -> Result<T> {
-    let read = |with_zeros| {
-        Builder {
-            with_zeros,
-            budget: Budget::default(),
-        }
-        .message(message)?
-        .read(true)
-    };
+    let read =
+        |with_zeros| Builder { with_zeros, budget: Budget::default() }.message(message)?.read(true);
 
     // A default of the Rust type comes before the zero that Protobuf implies.
     match read(false) {
@@ -49,11 +43,7 @@ impl Builder {
             let value = self
                 .value(&message.get_field(&field), &field.kind())
                 .map_err(|misfit| misfit.within(field.name()))?;
-            let value = if is_set {
-                value
-            } else {
-                Tree::Unset(Box::new(value))
-            };
+            let value = if is_set { value } else { Tree::Unset(Box::new(value)) };
             entries.push((Tree::Text(field.name().to_owned().into()), value));
         }
 
@@ -61,13 +51,8 @@ impl Builder {
         let Some(known) = Known::of(&descriptor) else {
             return Ok(fields);
         };
-        let value = known
-            .value(&fields)
-            .unwrap_or_else(|misfit| Tree::Invalid(misfit.to_string()));
-        Ok(Tree::Wrapped {
-            value: Box::new(value),
-            fields: Box::new(fields),
-        })
+        let value = known.value(&fields).unwrap_or_else(|misfit| Tree::Invalid(misfit.to_string()));
+        Ok(Tree::Wrapped { value: Box::new(value), fields: Box::new(fields) })
     }
 
     /// Returns `true` if a field that is not set has a value. In proto3, an optional field stands for null.
@@ -101,18 +86,12 @@ impl Builder {
                 )
             }
             Value::Message(message) => self.message(message)?,
-            Value::List(items) => Tree::List(
-                items
-                    .iter()
-                    .map(|item| self.value(item, kind))
-                    .collect::<Result<_>>()?,
-            ),
+            Value::List(items) => {
+                Tree::List(items.iter().map(|item| self.value(item, kind)).collect::<Result<_>>()?)
+            }
             Value::Map(map) => {
-                let kind = kind
-                    .as_message()
-                    .expect("entries are messages")
-                    .map_entry_value_field()
-                    .kind();
+                let kind =
+                    kind.as_message().expect("entries are messages").map_entry_value_field().kind();
                 let mut entries = Vec::new();
                 for (key, value) in map {
                     let key = self.value(&key.clone().into(), &kind)?;
@@ -142,10 +121,7 @@ pub(super) fn to_message(
 ) -> Result<DynamicMessage> {
     let Tree::Map(entries) = record else {
         let known = Known::of(descriptor).ok_or_else(|| {
-            Misfit::mismatch(format_args!(
-                "expected the fields of {}",
-                descriptor.full_name()
-            ))
+            Misfit::mismatch(format_args!("expected the fields of {}", descriptor.full_name()))
         })?;
         return to_message(&known.fields(record)?, descriptor);
     };
@@ -154,10 +130,7 @@ pub(super) fn to_message(
     for (key, value) in entries.iter().filter(|(_, value)| *value != Tree::Null) {
         let name = key.as_key().unwrap_or_default();
         let field = find_field(descriptor, &name).ok_or_else(|| {
-            Misfit::mismatch(format_args!(
-                "{} has no field '{name}'",
-                descriptor.full_name()
-            ))
+            Misfit::mismatch(format_args!("{} has no field '{name}'", descriptor.full_name()))
         })?;
         set_field(&mut message, &field, value).map_err(|misfit| misfit.within(&name))?;
     }
@@ -192,18 +165,13 @@ fn set_field(message: &mut DynamicMessage, field: &FieldDescriptor, tree: &Tree<
     }
 
     let value = match (tree, field.kind()) {
-        (Tree::List(items), kind) if field.is_list() => Value::List(
-            items
-                .iter()
-                .map(|item| to_value(item, &kind))
-                .collect::<Result<_>>()?,
-        ),
+        (Tree::List(items), kind) if field.is_list() => {
+            Value::List(items.iter().map(|item| to_value(item, &kind)).collect::<Result<_>>()?)
+        }
         (Tree::Map(entries), Kind::Message(entry)) if field.is_map() => to_map(entries, &entry)?,
         (_, kind) => to_value(tree, &kind)?,
     };
-    message
-        .try_set_field(field, value)
-        .map_err(Misfit::mismatch)
+    message.try_set_field(field, value).map_err(Misfit::mismatch)
 }
 
 fn to_map(entries: &[(Tree<'_>, Tree<'_>)], entry: &MessageDescriptor) -> Result<Value> {
@@ -218,9 +186,7 @@ fn to_map(entries: &[(Tree<'_>, Tree<'_>)], entry: &MessageDescriptor) -> Result
             Kind::Bool => Tree::Bool(text.parse().map_err(Misfit::value)?),
             _ => Tree::Literal(text),
         };
-        let key = to_value(&key, &key_kind)?
-            .into_map_key()
-            .ok_or_else(invalid_key)?;
+        let key = to_value(&key, &key_kind)?.into_map_key().ok_or_else(invalid_key)?;
         Ok((key, to_value(value, &value_kind)?))
     });
     entries.collect::<Result<_>>().map(Value::Map)
@@ -246,10 +212,8 @@ fn to_value(tree: &Tree<'_>, kind: &Kind) -> Result<Value> {
         Kind::Message(descriptor) => Value::Message(to_message(tree, descriptor)?),
         Kind::Enum(values) => {
             let name: String = tree.read(true)?;
-            let number = values
-                .get_value_by_name(&name)
-                .map(|known| known.number())
-                .or(name.parse().ok());
+            let number =
+                values.get_value_by_name(&name).map(|known| known.number()).or(name.parse().ok());
             Value::EnumNumber(number.ok_or_else(|| {
                 Misfit::value(format_args!("{} has no value '{name}'", values.full_name()))
             })?)

@@ -44,10 +44,7 @@ impl Request<'_> {
             url.set_path(&format!("{start}{APICURIO_OWN_PATH}"));
         }
 
-        url.path_segments_mut()
-            .expect("HTTP has paths")
-            .pop_if_empty()
-            .extend(self.path);
+        url.path_segments_mut().expect("HTTP has paths").pop_if_empty().extend(self.path);
         if !self.query.is_empty() {
             url.query_pairs_mut().extend_pairs(self.query);
         }
@@ -95,10 +92,7 @@ impl Settings {
         // A password with a slash ends up in the path.
         let is_valid =
             |url: &Url| matches!(url.scheme(), "http" | "https") && !url.path().contains('@');
-        self.urls
-            .split(',')
-            .map(|url| Url::parse(url.trim()).ok().filter(is_valid))
-            .collect()
+        self.urls.split(',').map(|url| Url::parse(url.trim()).ok().filter(is_valid)).collect()
     }
 
     /// Returns the URLs for messages, without passwords.
@@ -127,10 +121,7 @@ impl Settings {
 
     /// Returns the error that fails an attempt.
     pub fn error(&self, action: &str, failure: &Failure) -> Error {
-        let start = format!(
-            "could not {action}: the schema registry at {}",
-            self.addresses()
-        );
+        let start = format!("could not {action}: the schema registry at {}", self.addresses());
         match failure {
             Failure::Unavailable(reason) => Error::external(format_args!(
                 "{start} does not answer: {reason}; start it, or correct its URL"
@@ -189,16 +180,12 @@ impl Client {
                 .map_err(|error| Failure::Invalid(format!("needs {}: {error}", path.display())))
         };
         let unusable = |error| {
-            Failure::Invalid(format!(
-                "needs valid certificates as PEM: {}",
-                root_cause(&error)
-            ))
+            Failure::Invalid(format!("needs valid certificates as PEM: {}", root_cause(&error)))
         };
         // An error means that a provider is installed already, and any is good.
         drop(rustls::crypto::ring::default_provider().install_default());
-        let mut builder = blocking::Client::builder()
-            .no_proxy()
-            .dns_resolver(Arc::new(CachingResolver));
+        let mut builder =
+            blocking::Client::builder().no_proxy().dns_resolver(Arc::new(CachingResolver));
         if let Some(path) = &settings.ca_file {
             builder = builder
                 .tls_certs_only(Certificate::from_pem_bundle(&read(path)?).map_err(unusable)?);
@@ -221,11 +208,7 @@ impl Client {
     }
 
     pub fn get(&mut self, path: &[&str], query: &[(&str, &str)]) -> Result<Value, Failure> {
-        self.call(Request {
-            path,
-            query,
-            ..Request::default()
-        })
+        self.call(Request { path, query, ..Request::default() })
     }
 
     pub fn call(&mut self, request: Request<'_>) -> Result<Value, Failure> {
@@ -239,9 +222,7 @@ impl Client {
     }
 
     fn call_first(&self, request: Request<'_>) -> Result<Value, Failure> {
-        let Request {
-            content, is_native, ..
-        } = request;
+        let Request { content, is_native, .. } = request;
         let url = request.url(&self.urls[0]);
         let request = match content {
             None => self.http.get(url),
@@ -260,31 +241,23 @@ impl Client {
         let response =
             sent.map_err(|error| Failure::Unavailable(root_cause(&error.without_url())))?;
         let (status, mut body) = (response.status(), Vec::new());
-        let read = response
-            .take(MAX_SCHEMA_BYTES as u64 + 1)
-            .read_to_end(&mut body);
+        let read = response.take(MAX_SCHEMA_BYTES as u64 + 1).read_to_end(&mut body);
         if read.map_err(|error| Failure::Unavailable(root_cause(&error)))? > MAX_SCHEMA_BYTES {
             return Err(too_large());
         }
         let json: Value = serde_json::from_slice(&body).unwrap_or_default();
-        let reason = json["message"]
-            .as_str()
-            .or(status.canonical_reason())
-            .unwrap_or_default();
-        let reason: String = reason
-            .chars()
-            .take_while(|c| !c.is_control())
-            .take(MAX_REASON_CHARS)
-            .collect();
+        let reason = json["message"].as_str().or(status.canonical_reason()).unwrap_or_default();
+        let reason: String =
+            reason.chars().take_while(|c| !c.is_control()).take(MAX_REASON_CHARS).collect();
         match status.as_u16() {
             // A schema need not be JSON, but only a gateway's page starts with a tag.
             200 if is_native && !body.trim_ascii_start().starts_with(b"<") => {
                 Ok(String::from_utf8_lossy(&body).into())
             }
             // A gateway answers like this while the registry behind it is down. That must not make records invalid.
-            200 | 404 if json.is_null() => Err(Failure::Unavailable(format!(
-                "status {status} without JSON"
-            ))),
+            200 | 404 if json.is_null() => {
+                Err(Failure::Unavailable(format!("status {status} without JSON")))
+            }
             200 => Ok(json),
             status @ (408 | 429 | 500..) => {
                 Err(Failure::Unavailable(format!("status {status}: {reason}")))

@@ -61,10 +61,7 @@ pub(super) struct Fetcher {
 
 impl Fetcher {
     pub fn new(settings: Settings) -> Arc<Self> {
-        Arc::new(Fetcher {
-            settings,
-            state: Mutex::default(),
-        })
+        Arc::new(Fetcher { settings, state: Mutex::default() })
     }
 
     fn lock(&self) -> MutexGuard<'_, State> {
@@ -128,26 +125,17 @@ impl Fetcher {
             }
             let client = client.as_mut().map_err(|failure| failure.clone());
             let fetched = client.and_then(|client| client.fetch(key.id, &key.subject));
-            self.record(key, fetched)
-                .iter()
-                .for_each(|waker| waker.wake());
+            self.record(key, fetched).iter().for_each(|waker| waker.wake());
         }
     }
 
     /// Returns the request that is due next; `None` ends the thread.
     fn next_request(&self) -> Option<(Instant, Key)> {
         let mut state = self.lock();
-        state
-            .requests
-            .retain(|_, request| request.last_asked.elapsed() < INTEREST_TIMEOUT);
-        state
-            .rejected
-            .retain(|_, (at, _)| at.elapsed() < REJECTION_RETENTION);
-        let next = state
-            .requests
-            .iter()
-            .map(|(key, request)| (request.next_try, key.clone()))
-            .min();
+        state.requests.retain(|_, request| request.last_asked.elapsed() < INTEREST_TIMEOUT);
+        state.rejected.retain(|_, (at, _)| at.elapsed() < REJECTION_RETENTION);
+        let next =
+            state.requests.iter().map(|(key, request)| (request.next_try, key.clone())).min();
         if next.is_none() {
             state.thread = None;
         }
@@ -157,13 +145,8 @@ impl Fetcher {
     /// Records the outcome of one try. Returns the wakers of a request that has ended.
     fn record(&self, key: Key, fetched: Result<RegisteredSchema, Failure>) -> Vec<Arc<Waker>> {
         let (mut state, now) = (self.lock(), Instant::now());
-        let mut request = state
-            .requests
-            .remove(&key)
-            .expect("only this thread removes requests");
-        let may_lag = state
-            .last_unknown_id
-            .is_none_or(|at| at.elapsed() > NO_RETRY_TIME)
+        let mut request = state.requests.remove(&key).expect("only this thread removes requests");
+        let may_lag = state.last_unknown_id.is_none_or(|at| at.elapsed() > NO_RETRY_TIME)
             && now - request.unknown_since.unwrap_or(now) < self.settings.unknown_id_timeout;
         match fetched {
             Err(Failure::Unavailable(reason)) => {

@@ -61,44 +61,27 @@ impl Part {
         let record = message.bytes();
         if let Some(header) = message.header(self.header) {
             let (id, rest) = match header {
-                [1, rest @ ..] => rest
-                    .split_first_chunk()
-                    .map(|(id, rest)| (SchemaId::Guid(*id), rest))?,
+                [1, rest @ ..] => {
+                    rest.split_first_chunk().map(|(id, rest)| (SchemaId::Guid(*id), rest))?
+                }
                 _ => split_number(header, settings)?,
             };
-            return Some(Framed {
-                id,
-                place: IdPlace::Header(rest),
-                record,
-            });
+            return Some(Framed { id, place: IdPlace::Header(rest), record });
         }
 
         // With another registry, such a header was only copied from an earlier record.
         if settings.is_apicurio
             && let Some(id) = self.apicurio_id(message)
         {
-            return Some(Framed {
-                id,
-                place: IdPlace::ApicurioHeader,
-                record,
-            });
+            return Some(Framed { id, place: IdPlace::ApicurioHeader, record });
         }
 
         let (id, record) = split_number(record, settings)?;
-        Some(Framed {
-            id,
-            place: IdPlace::Message,
-            record,
-        })
+        Some(Framed { id, place: IdPlace::Message, record })
     }
 
     fn apicurio_id(&self, message: &Message<'_>) -> Option<SchemaId> {
-        let find = |name| {
-            message
-                .header(name)
-                .filter(|id| matches!(id.len(), 4 | 8))
-                .map(number)
-        };
+        let find = |name| message.header(name).filter(|id| matches!(id.len(), 4 | 8)).map(number);
         find(self.global_id_header)
             .map(SchemaId::Global)
             .or_else(|| find(self.content_id_header).map(SchemaId::Number))
@@ -126,9 +109,7 @@ pub(super) struct Framed<'a> {
 
 #[inline(always)]
 fn split_number<'a>(bytes: &'a [u8], settings: &Settings) -> Option<(SchemaId, &'a [u8])> {
-    let (id, rest) = bytes
-        .strip_prefix(&[0])?
-        .split_at_checked(settings.id_bytes)?;
+    let (id, rest) = bytes.strip_prefix(&[0])?.split_at_checked(settings.id_bytes)?;
     match settings.has_global_ids {
         Some(true) => Some((SchemaId::Global(number(id)), rest)),
         _ => Some((SchemaId::Number(number(id)), rest)),
@@ -137,7 +118,5 @@ fn split_number<'a>(bytes: &'a [u8], settings: &Settings) -> Option<(SchemaId, &
 
 #[inline(always)]
 fn number(bytes: &[u8]) -> u64 {
-    bytes
-        .iter()
-        .fold(0, |number, byte| number << 8 | u64::from(*byte))
+    bytes.iter().fold(0, |number, byte| number << 8 | u64::from(*byte))
 }

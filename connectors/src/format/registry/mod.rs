@@ -101,17 +101,9 @@ impl SchemaRegistry {
         if let Some(ids::Framed { id, .. }) =
             ids::Part::new(false).split(message, &registry.0.settings)
         {
-            let schema = RegisteredSchema {
-                text: schema.to_owned(),
-                ..RegisteredSchema::default()
-            };
-            registry.0.insert(
-                fetcher::Key {
-                    id,
-                    subject: String::new(),
-                },
-                schema,
-            );
+            let schema =
+                RegisteredSchema { text: schema.to_owned(), ..RegisteredSchema::default() };
+            registry.0.insert(fetcher::Key { id, subject: String::new() }, schema);
         }
         registry
     }

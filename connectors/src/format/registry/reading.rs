@@ -40,13 +40,7 @@ struct Known<P> {
 
 fn outage(registry: &SchemaRegistry, gauge: Gauge, stats: Option<Arc<SubtaskStats>>) -> Outage {
     let settings = &registry.0.settings;
-    Outage::with_system(
-        REGISTRY,
-        &settings.addresses(),
-        settings.timeout,
-        gauge,
-        stats,
-    )
+    Outage::with_system(REGISTRY, &settings.addresses(), settings.timeout, gauge, stats)
 }
 
 impl<P> SchemaCache<P> {
@@ -87,10 +81,7 @@ impl<P> SchemaCache<P> {
     pub fn open(&mut self, format: &FormatContext<'_>, subtask: &OpenContext<'_>) {
         self.part = Part::new(format.is_key);
         self.waker = Arc::new(subtask.waker());
-        let gauge = subtask
-            .metrics()
-            .add_group("registry")
-            .gauge("silence.seconds");
+        let gauge = subtask.metrics().add_group("registry").gauge("silence.seconds");
         self.outage = outage(&self.registry, gauge, Some(subtask.stats()));
     }
 
@@ -110,30 +101,22 @@ impl<P> SchemaCache<P> {
         };
 
         let topic = message.topic;
-        let index = match self
-            .known
-            .binary_search_by_key(&(id, topic), |known| (known.id, &known.topic))
-        {
-            Ok(index) => Decoded::Record(index),
-            Err(index) => self.fetch(id, topic, subject).map(|schema| {
-                self.known.insert(
-                    index,
-                    Known {
-                        id,
-                        topic: topic.to_owned(),
-                        prepared: prepare(&schema),
-                    },
-                );
-                index
-            }),
-        };
+        let index =
+            match self.known.binary_search_by_key(&(id, topic), |known| (known.id, &known.topic)) {
+                Ok(index) => Decoded::Record(index),
+                Err(index) => self.fetch(id, topic, subject).map(|schema| {
+                    self.known.insert(
+                        index,
+                        Known { id, topic: topic.to_owned(), prepared: prepare(&schema) },
+                    );
+                    index
+                }),
+            };
 
         index.and_then(|index| {
             let prepared = self.known[index].prepared.as_ref().map_err(String::clone);
             let decoded = prepared.and_then(|prepared| decode(prepared, place, record));
-            decoded
-                .map_err(|reason| format!("schema {id} {reason}"))
-                .into()
+            decoded.map_err(|reason| format!("schema {id} {reason}")).into()
         })
     }
 
@@ -154,12 +137,8 @@ impl<P> SchemaCache<P> {
         let answer = match self.registry.0.look_up(Key { id, subject }, &self.waker) {
             Lookup::Waiting(None) => return Decoded::Pending,
             Lookup::Waiting(Some(reason)) => {
-                self.outage
-                    .silent(&format!("; a record needs schema {id}: {reason}"));
-                return self
-                    .outage
-                    .timeout_error()
-                    .map_or(Decoded::Pending, Decoded::Failed);
+                self.outage.silent(&format!("; a record needs schema {id}: {reason}"));
+                return self.outage.timeout_error().map_or(Decoded::Pending, Decoded::Failed);
             }
             Lookup::Found(schema) => Decoded::Record(schema),
             Lookup::Failed(Failure::Rejected(400 | 404, _)) => {

@@ -57,9 +57,7 @@ impl Version {
         Version {
             group: reference["group"].as_str().map(str::to_owned),
             subject: with_context(reference["subject"].as_str().unwrap_or_default(), parent),
-            number: number
-                .as_str()
-                .map_or_else(|| number.to_string(), str::to_owned),
+            number: number.as_str().map_or_else(|| number.to_string(), str::to_owned),
         }
     }
 }
@@ -99,13 +97,8 @@ impl Client {
 
     /// Asks Apicurio's own API for a schema and its references. Returns them like Confluent's API, but with their groups.
     fn get_native(&mut self, path: &[&str]) -> Result<Value, Failure> {
-        let mut get = |path: &[&str]| {
-            self.call(Request {
-                path,
-                is_native: true,
-                ..Request::default()
-            })
-        };
+        let mut get =
+            |path: &[&str]| self.call(Request { path, is_native: true, ..Request::default() });
 
         let schema = get(path)?;
         let references: Vec<Value> = match get(&[path, &["references"]].concat()) {
@@ -136,14 +129,8 @@ impl Client {
             return Ok(subject.to_owned());
         }
 
-        match self.get(
-            &["schemas", "ids", id, "versions"],
-            &[("subject", subject), WITH_DELETED],
-        ) {
-            Ok(versions) => Ok(versions[0]["subject"]
-                .as_str()
-                .unwrap_or(subject)
-                .to_owned()),
+        match self.get(&["schemas", "ids", id, "versions"], &[("subject", subject), WITH_DELETED]) {
+            Ok(versions) => Ok(versions[0]["subject"].as_str().unwrap_or(subject).to_owned()),
             Err(Failure::Rejected(..)) => Ok(subject.to_owned()),
             Err(failure) => Err(failure),
         }
@@ -152,17 +139,11 @@ impl Client {
     /// Returns the schema in a response for a subject, and fetches those that it references.
     pub fn resolve(&mut self, response: Value, subject: &str) -> Result<RegisteredSchema, Failure> {
         let text = text_of(&response)?;
-        let kind = response["schemaType"]
-            .as_str()
-            .unwrap_or_else(|| self.kind_of(&text))
-            .to_owned();
+        let kind =
+            response["schemaType"].as_str().unwrap_or_else(|| self.kind_of(&text)).to_owned();
         let subject = with_context(response["subject"].as_str().unwrap_or(subject), subject);
 
-        let mut schema = RegisteredSchema {
-            kind,
-            text,
-            references: Vec::new(),
-        };
+        let mut schema = RegisteredSchema { kind, text, references: Vec::new() };
         match self.add_references(&mut schema, response, subject) {
             Err(outage @ Failure::Unavailable(_)) => Err(outage),
             // The other formats only check less without their references.
@@ -198,10 +179,7 @@ impl Client {
                 }
 
                 let name = reference["name"].as_str().unwrap_or_default().to_owned();
-                schema.references.push(Reference {
-                    name,
-                    text: text_of(&referenced)?,
-                });
+                schema.references.push(Reference { name, text: text_of(&referenced)? });
                 open.push((referenced, version.subject, depth + 1));
             }
         }
@@ -209,11 +187,7 @@ impl Client {
     }
 
     fn get_version(&mut self, version: &Version) -> Result<Value, Failure> {
-        let Version {
-            group,
-            subject,
-            number,
-        } = version;
+        let Version { group, subject, number } = version;
         let response = match group {
             Some(group) => {
                 self.get_native(&["groups", group, "artifacts", subject, "versions", number])
@@ -232,11 +206,7 @@ impl Client {
     /// Returns the format of a schema for which the registry names none. For most, that means Avro, but Apicurio 2 leaves
     /// out the others, too.
     fn kind_of(&self, text: &str) -> &'static str {
-        if !text
-            .trim_start_matches('\u{feff}')
-            .trim_start()
-            .starts_with(['{', '[', '"'])
-        {
+        if !text.trim_start_matches('\u{feff}').trim_start().starts_with(['{', '[', '"']) {
             return "PROTOBUF";
         }
 
@@ -259,9 +229,7 @@ fn text_of(response: &Value) -> Result<String, Failure> {
 
 /// Returns `:.eu:` for `:.eu:orders-value`, and nothing for a subject without a context.
 fn context_of(subject: &str) -> &str {
-    let rest = subject
-        .strip_prefix(":.")
-        .and_then(|rest| rest.split_once(':'));
+    let rest = subject.strip_prefix(":.").and_then(|rest| rest.split_once(':'));
     rest.map_or("", |(_, name)| &subject[..subject.len() - name.len()])
 }
 

@@ -17,13 +17,9 @@ pub(in crate::format) fn serve(
         for connection in server.incoming().flatten() {
             let (mut input, mut head) = (BufReader::new(&connection), String::new());
             while input.read_line(&mut head).unwrap() > 2 {}
-            let length = head
-                .lines()
-                .find_map(|line| line.strip_prefix("content-length: ")?.parse().ok());
-            input
-                .take(length.unwrap_or(0))
-                .read_to_string(&mut head)
-                .unwrap();
+            let length =
+                head.lines().find_map(|line| line.strip_prefix("content-length: ")?.parse().ok());
+            input.take(length.unwrap_or(0)).read_to_string(&mut head).unwrap();
             let (status, content) = answer(&head);
             let _ = (&connection).write_all(
                 format!("HTTP/1.1 {status} X\r\nconnection: close\r\n\r\n{content}").as_bytes(),
@@ -87,14 +83,8 @@ fn faults_of_the_registry_fail_the_job_and_show_no_password() {
     };
     for (url, expected) in [
         (serve(|_| (401, json!({}))), ".basic_auth(..)"),
-        (
-            serve(|_| (404, Value::Null)),
-            "status 404 Not Found without JSON",
-        ),
-        (
-            serve(|_| (200, json!("a".repeat(5 << 20)))),
-            "more than 4 MB",
-        ),
+        (serve(|_| (404, Value::Null)), "status 404 Not Found without JSON"),
+        (serve(|_| (200, json!("a".repeat(5 << 20)))), "more than 4 MB"),
         (serve(endless), "32 levels"),
         ("ftp://127.0.0.1".to_owned(), "invalid URL"),
     ] {
@@ -112,11 +102,7 @@ fn faults_of_the_registry_fail_the_job_and_show_no_password() {
 #[test]
 fn references_may_be_circular() {
     let url = serve(|head| {
-        let (name, other) = if head.contains("/subjects/a%2FB/") {
-            ("B", "A")
-        } else {
-            ("A", "B")
-        };
+        let (name, other) = if head.contains("/subjects/a%2FB/") { ("B", "A") } else { ("A", "B") };
         let schema = json!({ "type": "record", "name": name, "namespace": "a", "fields": [{ "name": other, "type": [other, "null"] }] });
         (
             200,
@@ -124,33 +110,21 @@ fn references_may_be_circular() {
         )
     });
     assert_eq!(
-        wait_for(
-            &SchemaRegistry::new(url),
-            Message::new(&[0, 0, 0, 0, 1, 0, 2])
-        ),
+        wait_for(&SchemaRegistry::new(url), Message::new(&[0, 0, 0, 0, 1, 0, 2])),
         r#"{"B":{"A":null}}"#
     );
 }
 
 fn expecting(words: [&'static str; 2]) -> SchemaRegistry {
     SchemaRegistry::new(serve(move |head| {
-        if words.iter().all(|word| head.contains(word)) {
-            long()
-        } else {
-            (401, json!({}))
-        }
+        if words.iter().all(|word| head.contains(word)) { long() } else { (401, json!({})) }
     }))
 }
 
 #[test]
 fn ids_may_have_eight_bytes() {
-    let registry = expecting(["/ids/258 ", "Basic YTpi"])
-        .basic_auth("a", "b")
-        .id_bytes(8);
-    assert_eq!(
-        wait_for(&registry, Message::new(&[0, 0, 0, 0, 0, 0, 0, 1, 2, 4])),
-        "2"
-    );
+    let registry = expecting(["/ids/258 ", "Basic YTpi"]).basic_auth("a", "b").id_bytes(8);
+    assert_eq!(wait_for(&registry, Message::new(&[0, 0, 0, 0, 0, 0, 0, 1, 2, 4])), "2");
 }
 
 #[cfg(feature = "kafka")]
@@ -159,18 +133,12 @@ fn a_guid_may_be_in_a_header() {
     use rdkafka::message::{Header, OwnedHeaders};
     let registry =
         expecting(["/guids/01010101-0101-0101-0101-010101010101 ", "Bearer t"]).bearer_token("t");
-    let headers = OwnedHeaders::new().insert(Header {
-        key: "__value_schema_id",
-        value: Some(&[1; 17]),
-    });
+    let headers =
+        OwnedHeaders::new().insert(Header { key: "__value_schema_id", value: Some(&[1; 17]) });
     assert_eq!(
         wait_for(
             &registry,
-            Message {
-                bytes: &[0],
-                topic: "",
-                headers: Some(headers.as_borrowed())
-            }
+            Message { bytes: &[0], topic: "", headers: Some(headers.as_borrowed()) }
         ),
         "0"
     );
@@ -178,21 +146,10 @@ fn a_guid_may_be_in_a_header() {
 
 #[test]
 fn an_incompatible_schema_is_one_line() {
-    let registry = SchemaRegistry::new(serve(|_| {
-        (409, json!({ "message": "incompatible\nat line 1" }))
-    }));
-    let format = Avro::<u8>::new(&registry)
-        .register("\"int\"")
-        .subject(Subject::TopicRecord);
-    let error = format
-        .begin(&FormatContext {
-            topic: Some("t"),
-            is_key: false,
-        })
-        .unwrap_err()
-        .to_string();
-    assert!(
-        error.contains("'t-int'") && error.ends_with("answers 409: incompatible"),
-        "{error}"
-    );
+    let registry =
+        SchemaRegistry::new(serve(|_| (409, json!({ "message": "incompatible\nat line 1" }))));
+    let format = Avro::<u8>::new(&registry).register("\"int\"").subject(Subject::TopicRecord);
+    let error =
+        format.begin(&FormatContext { topic: Some("t"), is_key: false }).unwrap_err().to_string();
+    assert!(error.contains("'t-int'") && error.ends_with("answers 409: incompatible"), "{error}");
 }

@@ -38,8 +38,7 @@ pub(in crate::format) struct Registration {
 
 impl Registration {
     pub fn add_reference(&mut self, name: &str, subject: &str, version: u32) {
-        self.references
-            .push(json!({ "name": name, "subject": subject, "version": version }));
+        self.references.push(json!({ "name": name, "subject": subject, "version": version }));
     }
 
     fn subject_name(&self, format: &FormatContext<'_>, record: Option<&str>) -> Result<String> {
@@ -110,9 +109,7 @@ Some(text) => json!({ "schema": text, "schemaType": kind, "references": self.ref
 
 /// Returns the first bytes of the messages whose schema has the id in this response.
 fn prefix(response: &Value, settings: &Settings) -> Result<Vec<u8>, Failure> {
-    let id = response["id"]
-        .as_u64()
-        .filter(|id| settings.id_bytes == 8 || *id <= u32::MAX.into());
+    let id = response["id"].as_u64().filter(|id| settings.id_bytes == 8 || *id <= u32::MAX.into());
     let id = id.ok_or_else(|| {
         Failure::Invalid("has answered without an id that fits .id_bytes(..)".to_owned())
     })?;
@@ -131,22 +128,14 @@ pub(in crate::format) fn check_fields<'a, T: DeserializeOwned>(
     };
     let full_name = |name: &str| [path, &[name]].concat().join(".");
 
-    if let Some(names) = fields
-        .iter()
-        .find(|names| !names.iter().any(|name| is_allowed(name)))
-    {
+    if let Some(names) = fields.iter().find(|names| !names.iter().any(|name| is_allowed(name))) {
         return Err(format!(
             "has no field '{}', which {} has",
             full_name(names[0]),
             short_name::<T>()
         ));
     }
-    match required.find(|name| {
-        !fields
-            .iter()
-            .flatten()
-            .any(|known| is_same_name(known, name))
-    }) {
+    match required.find(|name| !fields.iter().flatten().any(|known| is_same_name(known, name))) {
         Some(name) => Err(format!(
             "requires the field '{}', which {} lacks",
             full_name(name),

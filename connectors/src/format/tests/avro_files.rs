@@ -15,15 +15,8 @@ fn container(schema: &str, codec: &str, records: i64, block: &[u8]) -> Vec<u8> {
     let entries =
         ["avro.schema", schema, "avro.codec", codec, ""].map(|text| with_length(text.as_bytes()));
     let marker = [7; 16];
-    [
-        &b"Obj\x01\x04"[..],
-        &entries.concat(),
-        &marker,
-        &long(records),
-        &with_length(block),
-        &marker,
-    ]
-    .concat()
+    [&b"Obj\x01\x04"[..], &entries.concat(), &marker, &long(records), &with_length(block), &marker]
+        .concat()
 }
 
 fn read_files<T: DeserializeOwned + 'static>(files: &[&[u8]]) -> Result<Vec<T>, String> {
@@ -33,16 +26,12 @@ fn read_files<T: DeserializeOwned + 'static>(files: &[&[u8]]) -> Result<Vec<T>, 
     }
 
     let read = read_all(&FileSource::avro(folder.path()), 1);
-    read.fault
-        .map_or(Ok(read.values), |fault| Err(fault.to_string()))
+    read.fault.map_or(Ok(read.values), |fault| Err(fault.to_string()))
 }
 
 #[test]
 fn an_empty_file_has_no_records() {
-    assert_eq!(
-        read_files(&[b"", &container("\"int\"", "null", 1, &[2])]),
-        Ok(vec![1])
-    );
+    assert_eq!(read_files(&[b"", &container("\"int\"", "null", 1, &[2])]), Ok(vec![1]));
 }
 
 #[test]
@@ -58,12 +47,8 @@ fn a_block_may_have_several_frames_of_zstd() {
 fn the_limit_on_values_without_bytes_is_for_the_whole_block() {
     let nulls = |records: usize, each| {
         let block = [long(each), vec![0]].concat().repeat(records);
-        let file = container(
-            r#"{"type": "array", "items": "null"}"#,
-            "null",
-            records as i64,
-            &block,
-        );
+        let file =
+            container(r#"{"type": "array", "items": "null"}"#, "null", records as i64, &block);
         read_files::<IgnoredAny>(&[&file]).map(|records| records.len())
     };
 
@@ -87,9 +72,6 @@ fn records_without_bytes_do_not_raise_that_limit() {
 #[test]
 fn bytes_that_would_fill_the_memory_as_numbers_are_refused() {
     let file = container("\"bytes\"", "null", 1, &with_length(&vec![0; 17 << 20]));
-    fails(
-        read_files::<Value>(&[&file]).map(|records| records.len()),
-        "Vec<u8>",
-    );
+    fails(read_files::<Value>(&[&file]).map(|records| records.len()), "Vec<u8>");
     assert_eq!(read_files::<String>(&[&file]).unwrap()[0].len(), 17 << 20);
 }

@@ -72,27 +72,19 @@ fn a_nullable_enum_gets_the_variant_of_its_text() {
     maps(&text, Some(Kind::String), b"\x02\x0cString");
     maps(&text, Some(Kind::Null), b"\x02\x08Null");
     maps(&text, Some(Cell::String("Flag".into())), b"\x02\x08Flag");
-    fails(
-        read(avro::<Option<Kind>>(&text), b"\x02\x02x"),
-        "unknown variant `x`",
-    );
+    fails(read(avro::<Option<Kind>>(&text), b"\x02\x02x"), "unknown variant `x`");
 
     let symbols = json!([{ "type": "enum", "name": "Flag", "symbols": ["Flag", "Long"] }, "null"]);
     maps(&symbols, Some(Kind::Long), &[0, 2]);
-    fails(
-        read(avro::<Option<Kind>>(&json!(["null", "long"])), &[2, 2]),
-        "found long",
-    );
+    fails(read(avro::<Option<Kind>>(&json!(["null", "long"])), &[2, 2]), "found long");
 }
 
 #[test]
 fn the_times_of_debezium_have_their_units() {
     let local = jiff::civil::datetime(2023, 11, 14, 22, 13, 20, 123_000_000);
-    for (name, number) in [
-        ("MicroTimestamp", MICROS),
-        ("Timestamp", TIME.0),
-        ("NanoTimestamp", MICROS * 1000),
-    ] {
+    for (name, number) in
+        [("MicroTimestamp", MICROS), ("Timestamp", TIME.0), ("NanoTimestamp", MICROS * 1000)]
+    {
         let schema = debezium("long", name);
         maps(&schema, TIME, &long(number));
         maps(&schema, jiff::Timestamp::from(TIME), &long(number));
@@ -106,20 +98,13 @@ fn the_times_of_debezium_have_their_units() {
         ("long", "MicroTime", 1_000_000),
         ("long", "NanoTime", 1_000_000_000),
     ] {
-        maps(
-            &debezium(kind, name),
-            jiff::civil::time(0, 0, 1, 0),
-            &long(number),
-        );
+        maps(&debezium(kind, name), jiff::civil::time(0, 0, 1, 0), &long(number));
     }
     maps(&debezium("int", "Date"), local.date(), &long(19_675));
 
     let zoned = debezium("string", "ZonedTimestamp");
     assert_eq!(stored(&zoned, TIME).unwrap(), TIME_TEXT);
-    assert_eq!(
-        read(avro(&zoned), b"\x321970-01-01T01:00:01+01:00"),
-        Ok(Timestamp(1000))
-    );
+    assert_eq!(read(avro(&zoned), b"\x321970-01-01T01:00:01+01:00"), Ok(Timestamp(1000)));
 
     let either = json!([debezium("int", "Date"), debezium("long", "MicroTimestamp")]);
     assert_eq!(stored(&either, TIME).unwrap(), TIME_TEXT);
@@ -146,32 +131,16 @@ fn a_flattened_timestamp_has_its_unit() {
 
     let micros = json!({ "type": "long", "logicalType": "timestamp-micros" });
     let schema = record("Times", &[("at", micros.clone()), ("raw", micros.clone())]);
-    let times = Times {
-        at: TIME,
-        raw: MICROS,
-    };
+    let times = Times { at: TIME, raw: MICROS };
     let bytes = long(MICROS).repeat(2);
-    maps(
-        &schema,
-        Flat {
-            times: times.clone(),
-        },
-        &bytes,
-    );
+    maps(&schema, Flat { times: times.clone() }, &bytes);
     maps(&schema, Untagged::Times(times), &bytes);
 
     let mixed = record("Times", &[("at", micros), ("raw", json!("long"))]);
-    fails(
-        read(avro::<Flat>(&mixed), &bytes),
-        "move it out of #[serde(flatten)]",
-    );
+    fails(read(avro::<Flat>(&mixed), &bytes), "move it out of #[serde(flatten)]");
 
     let later: Flat = serde_json::from_value(json!({ "at": MICROS, "raw": 0 })).unwrap();
-    assert_eq!(
-        later.times.at,
-        Timestamp(MICROS),
-        "the unit ends with its record"
-    );
+    assert_eq!(later.times.at, Timestamp(MICROS), "the unit ends with its record");
 }
 
 #[test]
@@ -185,27 +154,16 @@ fn fields_choose_among_the_records_of_a_union() {
 
     let id = || ("id", json!("int"));
     for cents in [json!(["int", "null"]), json!("int")] {
-        let events = json!([
-            record("Paid", &[id(), ("cents", cents)]),
-            record("Cancelled", &[id()])
-        ]);
+        let events =
+            json!([record("Paid", &[id(), ("cents", cents)]), record("Cancelled", &[id()])]);
         maps(&events, Event::Cancelled { id: 3 }, &[2, 6]);
         maps(&events, json!({ "id": 3 }), &[2, 6]);
-        assert_eq!(
-            write(avro(&events), Event::Paid { id: 3, cents: 1 }).unwrap()[0],
-            0
-        );
-        fails(
-            write(avro(&events), json!({ "other": 3 })),
-            "no record of the union",
-        );
+        assert_eq!(write(avro(&events), Event::Paid { id: 3, cents: 1 }).unwrap()[0], 0);
+        fails(write(avro(&events), json!({ "other": 3 })), "no record of the union");
     }
 
     let equal = json!([record("Opened", &[id()]), record("Closed", &[id()])]);
-    fails(
-        write(avro(&equal), json!({ "id": 3 })),
-        "fits Opened and Closed equally; use an enum",
-    );
+    fails(write(avro(&equal), json!({ "id": 3 })), "fits Opened and Closed equally; use an enum");
 
     let by_type = json!([
         "null",
@@ -216,11 +174,7 @@ fn fields_choose_among_the_records_of_a_union() {
 
     let with_map = json!([{ "type": "map", "values": "int" }, record("Closed", &[id()])]);
     maps(&with_map, json!({ "id": 3 }), &[2, 6]);
-    maps(
-        &with_map,
-        BTreeMap::from([("id".to_owned(), 3)]),
-        b"\x00\x02\x04id\x06\x00",
-    );
+    maps(&with_map, BTreeMap::from([("id".to_owned(), 3)]), b"\x00\x02\x04id\x06\x00");
 }
 
 #[test]
@@ -243,17 +197,8 @@ fn a_scale_is_understood_or_refused() {
     let connect = json!({ "type": "bytes", "connect.name": "org.apache.kafka.connect.data.Decimal", "connect.parameters": { "scale": "2" } });
     maps(&connect, 12.3, &[4, 4, 0xce]);
 
-    for scale in [
-        json!("two"),
-        json!(2.5),
-        json!(null),
-        json!(1_u64 << 32),
-        json!(i32::MIN),
-    ] {
-        fails(
-            read(avro::<String>(&decimal(10, scale)), &[2, 1]),
-            "has the scale",
-        );
+    for scale in [json!("two"), json!(2.5), json!(null), json!(1_u64 << 32), json!(i32::MIN)] {
+        fails(read(avro::<String>(&decimal(10, scale)), &[2, 1]), "has the scale");
     }
 }
 
@@ -267,20 +212,10 @@ fn unscaled_integers_may_be_optional_or_in_lists() {
     let nullable = json!(["null", decimal(10, 2)]);
     maps(&nullable, Cents(Some(1230)), &[2, 4, 4, 0xce]);
     maps(&nullable, Cents(None), &[0]);
-    maps(
-        &json!({ "type": "array", "items": decimal(10, 2) }),
-        Prices(vec![5]),
-        &[2, 2, 5, 0],
-    );
+    maps(&json!({ "type": "array", "items": decimal(10, 2) }), Prices(vec![5]), &[2, 2, 5, 0]);
 
-    fails(
-        read(avro::<Cents>(&variable_decimal()), &[2, 2, 5]),
-        "its own scale",
-    );
-    fails(
-        read(avro::<Cents>(&json!("double")), &12_f64.to_le_bytes()),
-        "not a float",
-    );
+    fails(read(avro::<Cents>(&variable_decimal()), &[2, 2, 5]), "its own scale");
+    fails(read(avro::<Cents>(&json!("double")), &12_f64.to_le_bytes()), "not a float");
 }
 
 #[test]
@@ -291,22 +226,15 @@ fn cents_stay_cents_when_the_scale_changes() {
     maps(&decimal(10, 1), Cents(Some(1230)), &[2, 123]);
     maps(&decimal(10, 4), Cents(Some(1230)), &[6, 1, 0xe0, 0x78]);
     maps(&variable_decimal(), Cents(Some(1230)), &[4, 4, 4, 0xce]);
-    fails(
-        read(avro::<Cents>(&decimal(10, 4)), &[2, 1]),
-        "'0.0001': expected at most 2 digits",
-    );
+    fails(read(avro::<Cents>(&decimal(10, 4)), &[2, 1]), "'0.0001': expected at most 2 digits");
     assert_eq!(json!(Cents(Some(1230))), json!(1230));
 }
 
 #[test]
 fn floats_are_rounded_to_a_decimal_and_text_is_exact() {
     let money = decimal(10, 2);
-    for (float, text) in [
-        (0.1 + 0.2, "0.30"),
-        (1.005, "1.01"),
-        (-0.995, "-1.00"),
-        (1e-300, "0.00"),
-    ] {
+    for (float, text) in [(0.1 + 0.2, "0.30"), (1.005, "1.01"), (-0.995, "-1.00"), (1e-300, "0.00")]
+    {
         assert_eq!(stored(&money, float).unwrap(), text);
     }
     for (written, text) in [("1E+3", "1000.00"), ("+.5", "0.50"), ("-1230e-3", "-1.23")] {
@@ -316,10 +244,7 @@ fn floats_are_rounded_to_a_decimal_and_text_is_exact() {
     for text in ["0.001", "", "-", "1_0", "1.-5", "1e"] {
         fails(stored(&money, text.to_owned()), "invalid decimal");
     }
-    fails(
-        stored(&money, "1e999999999".to_owned()),
-        "more than 20000 digits",
-    );
+    fails(stored(&money, "1e999999999".to_owned()), "more than 20000 digits");
     fails(stored(&money, 1e300), "more than 10 digits");
     fails(stored(&money, f64::NAN), "invalid decimal 'NaN'");
 }
@@ -327,10 +252,7 @@ fn floats_are_rounded_to_a_decimal_and_text_is_exact() {
 #[test]
 fn no_float_becomes_infinite_or_null() {
     fails(write(avro(&json!("float")), 1e300), "too large");
-    fails(
-        read(avro::<f32>(&json!("double")), &1e300_f64.to_le_bytes()),
-        "too large",
-    );
+    fails(read(avro::<f32>(&json!("double")), &1e300_f64.to_le_bytes()), "too large");
     maps(&json!("float"), f64::INFINITY, &f32::INFINITY.to_le_bytes());
     maps(&json!("double"), json!("NaN"), &f64::NAN.to_le_bytes());
 }
@@ -342,18 +264,10 @@ fn decimals_may_be_long_or_have_their_own_scale() {
     maps(&long, format!("2.{}", "0".repeat(38)), &two);
     maps(&long, 2.0, &two);
 
-    maps(
-        &variable_decimal(),
-        "-12.30".to_owned(),
-        &[4, 4, 0xfb, 0x32],
-    );
+    maps(&variable_decimal(), "-12.30".to_owned(), &[4, 4, 0xfb, 0x32]);
     maps(&variable_decimal(), 12.3, &[2, 2, 123]);
     maps(&variable_decimal(), 12, &[0, 2, 12]);
-    maps(
-        &variable_decimal(),
-        json!({ "scale": 1, "value": [123] }),
-        &[2, 2, 123],
-    );
+    maps(&variable_decimal(), json!({ "scale": 1, "value": [123] }), &[2, 2, 123]);
 }
 
 #[test]
@@ -369,10 +283,7 @@ fn fields_may_be_in_capitals() {
     }
 
     let schema = record("USERS", &[("ID", json!("int")), ("EMAIL", json!("string"))]);
-    let user = User {
-        id: Some(1),
-        email: Some("a".into()),
-    };
+    let user = User { id: Some(1), email: Some("a".into()) };
     maps(&schema, user.clone(), b"\x02\x02a");
     maps(
         &record("Envelope", &[("after", json!(["null", schema]))]),
@@ -380,38 +291,17 @@ fn fields_may_be_in_capitals() {
         b"\x02\x02\x02a",
     );
 
-    let other = record(
-        "USERS",
-        &[
-            ("ID", json!("int")),
-            ("id", json!("int")),
-            ("MAIL", json!("string")),
-        ],
-    );
-    assert_eq!(
-        read(avro(&other), b"\x02\x04\x02a"),
-        Ok(User {
-            id: Some(2),
-            email: None
-        })
-    );
-    assert!(has_warned(
-        "'email', read as empty: the schema fields are 'ID', 'id', 'MAIL'"
-    ));
+    let other =
+        record("USERS", &[("ID", json!("int")), ("id", json!("int")), ("MAIL", json!("string"))]);
+    assert_eq!(read(avro(&other), b"\x02\x04\x02a"), Ok(User { id: Some(2), email: None }));
+    assert!(has_warned("'email', read as empty: the schema fields are 'ID', 'id', 'MAIL'"));
 }
 
 #[test]
 fn the_keys_of_a_map_may_be_numbers() {
     let schema = json!({ "type": "map", "values": "int" });
-    maps(
-        &schema,
-        BTreeMap::from([(17_u32, 1)]),
-        b"\x02\x0417\x02\x00",
-    );
-    fails(
-        read(avro::<BTreeMap<u32, u8>>(&schema), b"\x02\x02x\x02\x00"),
-        "expected u32",
-    );
+    maps(&schema, BTreeMap::from([(17_u32, 1)]), b"\x02\x0417\x02\x00");
+    fails(read(avro::<BTreeMap<u32, u8>>(&schema), b"\x02\x02x\x02\x00"), "expected u32");
 }
 
 #[test]
@@ -424,14 +314,8 @@ fn optional_records_may_have_64_levels() {
     let value = (0..64).fold(json!(1), |next, _| json!({ "next": next }));
     maps(&nested(64), value, &[2; 65]);
 
-    fails(
-        read(avro::<Value>(&nested(65)), &[2; 66]),
-        "more than 64 levels",
-    );
-    fails(
-        read(Avro::<Value>::plain(&"[".repeat(200_000)), &[]),
-        "more than 64 levels",
-    );
+    fails(read(avro::<Value>(&nested(65)), &[2; 66]), "more than 64 levels");
+    fails(read(Avro::<Value>::plain(&"[".repeat(200_000)), &[]), "more than 64 levels");
 }
 
 proptest! {

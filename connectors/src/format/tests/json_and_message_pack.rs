@@ -23,10 +23,7 @@ fn pack(record: impl Serialize) -> Vec<u8> {
 
 /// Reads a record as MessagePack and as JSON.
 fn both<T: DeserializeOwned + 'static>(record: impl Serialize) -> [Result<T, String>; 2] {
-    [
-        unpack(&pack(&record)),
-        json::read(&serde_json::to_vec(&record).unwrap()),
-    ]
+    [unpack(&pack(&record)), json::read(&serde_json::to_vec(&record).unwrap())]
 }
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -45,12 +42,7 @@ fn keys_may_be_in_capitals_at_any_depth() {
         assert_eq!(read, Ok(User { id: Some(1) }));
     }
     for read in both(json!({ "Insert": { "rows": [{ "ID": 1 }] } })) {
-        assert_eq!(
-            read,
-            Ok(Change::Insert {
-                rows: vec![Some(User { id: Some(1) })]
-            })
-        );
+        assert_eq!(read, Ok(Change::Insert { rows: vec![Some(User { id: Some(1) })] }));
     }
     for read in both(json!({ "ID": 1, "iD": 2 })) {
         assert_eq!(read, Ok(User { id: None }));
@@ -78,10 +70,7 @@ fn numbers_and_times_are_converted_only_without_loss() {
 #[test]
 fn nothing_may_follow_a_record() {
     fails(unpack::<Value>(br#"{"id":1}"#), "bytes follow");
-    fails(
-        unpack::<User>(&pack(User { id: None }).repeat(2)),
-        "bytes follow",
-    );
+    fails(unpack::<User>(&pack(User { id: None }).repeat(2)), "bytes follow");
     fails(unpack::<u8>(&[1, 0xc3]), "bytes follow");
 }
 
@@ -89,14 +78,8 @@ fn nothing_may_follow_a_record() {
 fn message_pack_has_its_own_timestamps_and_bytes() {
     for (bytes, text) in [
         (&b"\xd6\xff\0\0\0\x01"[..], "1970-01-01T00:00:01Z"),
-        (
-            b"\xd7\xff\x77\x35\x94\x01\0\0\0\0",
-            "2106-02-07T06:28:16.5Z",
-        ),
-        (
-            b"\xc7\x0c\xff\x1d\xcd\x65\0\xff\xff\xff\xff\xff\xff\xff\xff",
-            "1969-12-31T23:59:59.5Z",
-        ),
+        (b"\xd7\xff\x77\x35\x94\x01\0\0\0\0", "2106-02-07T06:28:16.5Z"),
+        (b"\xc7\x0c\xff\x1d\xcd\x65\0\xff\xff\xff\xff\xff\xff\xff\xff", "1969-12-31T23:59:59.5Z"),
     ] {
         let time: jiff::Timestamp = text.parse().unwrap();
         assert_eq!(unpack(bytes), Ok(time));
@@ -104,14 +87,8 @@ fn message_pack_has_its_own_timestamps_and_bytes() {
         assert_eq!(unpack(bytes), Ok(json!(text)));
     }
 
-    assert_eq!(
-        unpack(&[0x81, 7, 0xc4, 2, 1, 255]),
-        Ok(json!({ "7": [1, 255] }))
-    );
-    fails(
-        unpack::<Value>(b"\x81\xa1a\xd4\x05\0"),
-        "key 'a': unknown extension 5",
-    );
+    assert_eq!(unpack(&[0x81, 7, 0xc4, 2, 1, 255]), Ok(json!({ "7": [1, 255] })));
+    fails(unpack::<Value>(b"\x81\xa1a\xd4\x05\0"), "key 'a': unknown extension 5");
 }
 
 #[test]
@@ -131,27 +108,15 @@ fn a_file_of_message_pack_needs_no_lengths() {
     let source = FileSource::message_pack::<(u32, String)>(file.path());
 
     std::fs::write(file.path(), &bytes).unwrap();
-    assert_eq!(
-        read_in_attempts(&source, &[(1, 9000, 50), (2, 77, 5)], 100, 1).unwrap(),
-        records
-    );
+    assert_eq!(read_in_attempts(&source, &[(1, 9000, 50), (2, 77, 5)], 100, 1).unwrap(), records);
 
     std::fs::write(file.path(), &bytes[..14]).unwrap();
     let cut = read_all(&source, 1);
     assert_eq!(cut.values, records[..2]);
     assert!(cut.fault.unwrap().message().contains("ends too early"));
 
-    let framed = read_all(
-        &FileSource::decoder(MessagePack::<Value>::default(), file.path()),
-        1,
-    );
-    assert!(
-        framed
-            .fault
-            .unwrap()
-            .message()
-            .contains("FileSource::message_pack(..)")
-    );
+    let framed = read_all(&FileSource::decoder(MessagePack::<Value>::default(), file.path()), 1);
+    assert!(framed.fault.unwrap().message().contains("FileSource::message_pack(..)"));
 }
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]

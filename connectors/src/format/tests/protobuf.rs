@@ -43,24 +43,12 @@ fn file(package: &str, message: &str, fields: &[&str]) -> FileDescriptorProto {
 }
 
 fn described<T>(field: &str) -> Protobuf<T, Described> {
-    let mut files: Vec<_> = DescriptorPool::global()
-        .file_descriptor_protos()
-        .cloned()
-        .collect();
-    files.push(file(
-        "google.type",
-        "Date",
-        &["int32 year", "int32 month", "int32 day"],
-    ));
+    let mut files: Vec<_> = DescriptorPool::global().file_descriptor_protos().cloned().collect();
+    files.push(file("google.type", "Date", &["int32 year", "int32 month", "int32 day"]));
     files.push(file(
         "google.type",
         "TimeOfDay",
-        &[
-            "int32 hours",
-            "int32 minutes",
-            "int32 seconds",
-            "int32 nanos",
-        ],
+        &["int32 hours", "int32 minutes", "int32 seconds", "int32 nanos"],
     ));
     files.push(file(
         "confluent.type",
@@ -69,14 +57,8 @@ fn described<T>(field: &str) -> Protobuf<T, Described> {
     ));
 
     let dependency = files.iter().filter_map(|file| file.name.clone()).collect();
-    files.push(FileDescriptorProto {
-        dependency,
-        ..file("shop", "Order", &[field])
-    });
-    Protobuf::from_descriptors(
-        FileDescriptorSet { file: files }.encode_to_vec(),
-        "shop.Order",
-    )
+    files.push(FileDescriptorProto { dependency, ..file("shop", "Order", &[field]) });
+    Protobuf::from_descriptors(FileDescriptorSet { file: files }.encode_to_vec(), "shop.Order")
 }
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -97,50 +79,23 @@ fn maps<T: Clone + Debug + PartialEq + Serialize + DeserializeOwned + 'static>(
 #[test]
 fn well_known_messages_are_their_values() {
     let time = "google.protobuf.Timestamp v";
-    maps(
-        time,
-        jiff::Timestamp::new(7, 5).unwrap(),
-        &[10, 4, 8, 7, 16, 5],
-    );
+    maps(time, jiff::Timestamp::new(7, 5).unwrap(), &[10, 4, 8, 7, 16, 5]);
     maps(time, Some(Timestamp(7000)), &[10, 2, 8, 7]);
     maps(time, json!({ "seconds": 7, "nanos": 0 }), &[10, 2, 8, 7]);
-    fails(
-        write(described(time), One { v: 7 }),
-        "field 'v': expected a Timestamp",
-    );
+    fails(write(described(time), One { v: 7 }), "field 'v': expected a Timestamp");
     fails(read(described::<One<bool>>(time), &[10, 0]), "field 'v'");
 
-    maps(
-        "google.protobuf.StringValue v",
-        Some(String::new()),
-        &[10, 0],
-    );
+    maps("google.protobuf.StringValue v", Some(String::new()), &[10, 0]);
     maps("google.protobuf.StringValue v", None::<String>, &[]);
-    maps(
-        "google.protobuf.BytesValue v",
-        vec![255_u8],
-        &[10, 3, 10, 1, 255],
-    );
-    maps(
-        "google.protobuf.Duration v",
-        jiff::SignedDuration::from_secs(7),
-        &[10, 2, 8, 7],
-    );
-    maps(
-        "google.type.Date v",
-        jiff::civil::date(1, 2, 3),
-        &[10, 6, 8, 1, 16, 2, 24, 3],
-    );
+    maps("google.protobuf.BytesValue v", vec![255_u8], &[10, 3, 10, 1, 255]);
+    maps("google.protobuf.Duration v", jiff::SignedDuration::from_secs(7), &[10, 2, 8, 7]);
+    maps("google.type.Date v", jiff::civil::date(1, 2, 3), &[10, 6, 8, 1, 16, 2, 24, 3]);
     maps(
         "google.type.TimeOfDay v",
         jiff::civil::time(1, 2, 3, 4),
         &[10, 8, 8, 1, 16, 2, 24, 3, 32, 4],
     );
-    maps(
-        "confluent.type.Decimal v",
-        "1.20".to_owned(),
-        &[10, 5, 10, 1, 120, 24, 2],
-    );
+    maps("confluent.type.Decimal v", "1.20".to_owned(), &[10, 5, 10, 1, 120, 24, 2]);
     maps("confluent.type.Decimal v", 1.2, &[10, 5, 10, 1, 12, 24, 1]);
 }
 
@@ -156,29 +111,18 @@ fn an_unset_field_has_its_default() {
 fn names_and_floats_follow_the_rules_of_all_formats() {
     maps("int64 V", Some(7), &[8, 7]);
     maps("float v", f64::INFINITY, &[13, 0, 0, 0x80, 0x7f]);
-    fails(
-        write(described("float v"), One { v: 1e300 }),
-        "field 'v': 1e300 is too large",
-    );
+    fails(write(described("float v"), One { v: 1e300 }), "field 'v': 1e300 is too large");
 }
 
 #[test]
 fn editions_are_refused_by_name() {
-    let file = FileDescriptorProto {
-        syntax: Some("editions".into()),
-        ..file("shop", "Order", &[])
-    };
+    let file =
+        FileDescriptorProto { syntax: Some("editions".into()), ..file("shop", "Order", &[]) };
     let format = Protobuf::<One<u8>>::from_descriptors(
         FileDescriptorSet { file: vec![file] }.encode_to_vec(),
         "shop.Order",
     );
-    assert!(
-        format
-            .check()
-            .unwrap_err()
-            .message()
-            .contains("editions are not supported")
-    );
+    assert!(format.check().unwrap_err().message().contains("editions are not supported"));
 }
 
 #[derive(Clone, PartialEq, prost::Message)]
@@ -241,25 +185,14 @@ fn a_sink_starts_only_with_the_fields_of_its_subject() {
         ("int64 v", "int64 cents", "field 1 is 'cents' in the schema"),
         ("int64 v", "string v", "field 'v' is string in the schema"),
         ("int64 v", "int32 v", "field 'v' is int32 in the schema"),
-        (
-            "repeated double",
-            "double",
-            "shop.Order.Line: field 'weights' is repeated",
-        ),
+        ("repeated double", "double", "shop.Order.Line: field 'weights' is repeated"),
         (".shop.Kind type = 1;", "", "has no field 'type'"),
         ("string, bool", "string, float", "field 'value' is float"),
-        (
-            "reserved 9 to 11",
-            "required bool paid = 9",
-            "required field 'paid'",
-        ),
+        ("reserved 9 to 11", "required bool paid = 9", "required field 'paid'"),
     ] {
         fails(start(&mut changed(old, new)), expected);
     }
-    assert_eq!(
-        start(&mut changed("reserved 9 to 11", "bool paid = 9")),
-        Ok(())
-    );
+    assert_eq!(start(&mut changed("reserved 9 to 11", "bool paid = 9")), Ok(()));
 
     let check =
         |field| start(&mut described::<One<u8>>(field).registry(&registry("PROTOBUF", ORDER)));

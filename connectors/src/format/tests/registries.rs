@@ -33,10 +33,7 @@ struct Order {
     cents: i64,
 }
 
-const ORDER: Order = Order {
-    id: Some(1),
-    cents: 2,
-};
+const ORDER: Order = Order { id: Some(1), cents: 2 };
 
 #[cfg(feature = "kafka")]
 #[test]
@@ -53,13 +50,7 @@ fn the_topic_chooses_the_context_of_an_id() {
     };
 
     assert_eq!(read("eu"), Ok(ORDER));
-    assert_eq!(
-        read("us"),
-        Ok(Order {
-            id: Some(2),
-            cents: 1
-        })
-    );
+    assert_eq!(read("us"), Ok(Order { id: Some(2), cents: 1 }));
     assert_eq!(read("eu"), Ok(ORDER));
 }
 
@@ -70,20 +61,14 @@ fn a_reference_is_in_the_context_of_its_parent() {
 
     for parent in [referring(), with_subject] {
         let registry = answering([
-            (
-                "/ids/1/versions",
-                json!([{ "subject": ":.eu:orders-value", "version": 1 }]),
-            ),
+            ("/ids/1/versions", json!([{ "subject": ":.eu:orders-value", "version": 1 }])),
             ("/subjects/:.eu:order/", order(["id", "cents"])),
             ("/subjects/order/", order(["cents", "id"])),
             ("", parent),
         ]);
         let format = |subject: &str| Avro::new(&registry).subject(Subject::Named(subject.into()));
 
-        assert_eq!(
-            write(format(":.eu:orders-value"), ORDER).unwrap(),
-            ORDER_BYTES
-        );
+        assert_eq!(write(format(":.eu:orders-value"), ORDER).unwrap(), ORDER_BYTES);
         assert_eq!(read(format("orders-value"), ORDER_BYTES), Ok(ORDER));
     }
 }
@@ -115,33 +100,12 @@ fn bare_bytes_have_no_length() {
 #[test]
 fn a_schema_without_a_format_is_not_taken_for_any() {
     let avro = registry("", record("Order", &[]));
-    fails(
-        write(JsonSchema::new(&avro), ORDER),
-        "is for AVRO, not for JSON",
-    );
-    fails(
-        write(Protobuf::new(&avro), 1_u64),
-        "is for AVRO, not for PROTOBUF",
-    );
-    fails(
-        read(JsonSchema::<u8>::new(&avro), b"\0\0\0\0\x017"),
-        "is for AVRO",
-    );
-    fails(
-        write(
-            JsonSchema::new(&registry("", json!({ "type": "string" }))),
-            'a',
-        ),
-        "is for AVRO",
-    );
+    fails(write(JsonSchema::new(&avro), ORDER), "is for AVRO, not for JSON");
+    fails(write(Protobuf::new(&avro), 1_u64), "is for AVRO, not for PROTOBUF");
+    fails(read(JsonSchema::<u8>::new(&avro), b"\0\0\0\0\x017"), "is for AVRO");
+    fails(write(JsonSchema::new(&registry("", json!({ "type": "string" }))), 'a'), "is for AVRO");
 
-    assert!(
-        write(
-            JsonSchema::new(&registry("", json!({ "type": "object" }))),
-            ORDER
-        )
-        .is_ok()
-    );
+    assert!(write(JsonSchema::new(&registry("", json!({ "type": "object" }))), ORDER).is_ok());
 }
 
 fn json_schema<T>(schema: Value) -> JsonSchema<T> {
@@ -152,9 +116,7 @@ fn json_schema<T>(schema: Value) -> JsonSchema<T> {
 fn a_json_schema_sink_compares_types_before_it_starts() {
     let with_id = |id: Value| json!({ "type": "object", "properties": { "id": id } });
     fails(
-        start(&mut json_schema::<Order>(with_id(
-            json!({ "type": "string" }),
-        ))),
+        start(&mut json_schema::<Order>(with_id(json!({ "type": "string" })))),
         "field 'id': expected string, found integer",
     );
 
@@ -183,19 +145,10 @@ fn a_json_schema_sink_writes_only_records_that_fit() {
         write(format.clone(), record).map(|bytes| String::from_utf8(bytes[5..].to_vec()).unwrap())
     };
 
-    assert_eq!(
-        write(json!({ "id": null, "size": "S" })).unwrap(),
-        r#"{"size":"S"}"#
-    );
-    fails(
-        write(json!({ "id": 1.5, "size": "S" })),
-        "field 'id': expected integer, found number",
-    );
+    assert_eq!(write(json!({ "id": null, "size": "S" })).unwrap(), r#"{"size":"S"}"#);
+    fails(write(json!({ "id": 1.5, "size": "S" })), "field 'id': expected integer, found number");
     fails(write(json!({ "size": "L" })), "'L' is not in its enum");
-    fails(
-        write(json!({ "id": 1 })),
-        "field 'size': the record lacks it",
-    );
+    fails(write(json!({ "id": 1 })), "field 'size': the record lacks it");
     fails(write(json!({ "size": "S", "more": 1 })), "field 'more'");
 }
 
@@ -212,10 +165,7 @@ fn a_json_schema_names_the_units_of_times() {
     let format =
         json_schema(json!({ "properties": { "at": at, "days": { "items": time("Date") } } }));
 
-    let row = Row {
-        at: Some(Timestamp(5)),
-        days: vec![jiff::civil::date(1970, 1, 3)],
-    };
+    let row = Row { at: Some(Timestamp(5)), days: vec![jiff::civil::date(1970, 1, 3)] };
     let message = [FIRST_ID, br#"{"at":5000,"days":[2]}"#].concat();
     assert_eq!(read(format.clone(), &message), Ok(row.clone()));
     assert_eq!(write(format, row), Ok(message));
@@ -224,18 +174,11 @@ fn a_json_schema_names_the_units_of_times() {
 #[test]
 fn a_sink_registers_a_schema_with_references() {
     let registry = answering([
-        (
-            r#""references":[{"name":"id.json","subject":"id","version":3}]"#,
-            json!({ "id": 1 }),
-        ),
-        (
-            "/subjects/id/versions/3",
-            json!({ "schema": r#"{"type": "integer"}"# }),
-        ),
+        (r#""references":[{"name":"id.json","subject":"id","version":3}]"#, json!({ "id": 1 })),
+        ("/subjects/id/versions/3", json!({ "schema": r#"{"type": "integer"}"# })),
     ]);
-    let format = JsonSchema::new(&registry)
-        .register(r#"{"$ref": "id.json"}"#)
-        .reference("id.json", "id", 3);
+    let format =
+        JsonSchema::new(&registry).register(r#"{"$ref": "id.json"}"#).reference("id.json", "id", 3);
 
     assert_eq!(write(format.clone(), json!(7)).unwrap(), b"\0\0\0\0\x017");
     fails(write(format.clone(), json!(true)), "expected integer");

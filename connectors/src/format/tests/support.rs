@@ -20,13 +20,8 @@ pub fn registry(kind: &str, schema: impl ToString) -> SchemaRegistry {
 
 /// Prepares a format as the sink of the topic `orders` does.
 pub fn start<T>(format: &mut impl Encoder<T>) -> Result<(), String> {
-    let begun = format.begin(&FormatContext {
-        topic: Some("orders"),
-        is_key: false,
-    });
-    begun
-        .and_then(|begun| format.open(&begun))
-        .map_err(|error| format!("at the start: {error}"))
+    let begun = format.begin(&FormatContext { topic: Some("orders"), is_key: false });
+    begun.and_then(|begun| format.open(&begun)).map_err(|error| format!("at the start: {error}"))
 }
 
 pub fn write<T>(mut format: impl Encoder<T>, record: T) -> Result<Vec<u8>, String> {
@@ -54,20 +49,13 @@ pub fn wait_for<T>(mut decode: impl FnMut() -> Decoded<T>) -> Result<T, String> 
 
 #[track_caller]
 pub fn fails<T: Debug>(result: Result<T, String>, expected: &str) {
-    assert!(
-        result
-            .as_ref()
-            .is_err_and(|reason| reason.contains(expected)),
-        "{result:?}"
-    );
+    assert!(result.as_ref().is_err_and(|reason| reason.contains(expected)), "{result:?}");
 }
 
 /// Returns the Avro schema of a record.
 pub fn record(name: &str, fields: &[(&str, Value)]) -> Value {
-    let fields: Vec<Value> = fields
-        .iter()
-        .map(|(name, kind)| json!({ "name": name, "type": kind }))
-        .collect();
+    let fields: Vec<Value> =
+        fields.iter().map(|(name, kind)| json!({ "name": name, "type": kind })).collect();
     json!({ "type": "record", "name": name, "fields": fields })
 }
 

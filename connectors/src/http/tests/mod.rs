@@ -25,11 +25,8 @@ fn write(sink: &HttpSink<u64>, records: impl IntoIterator<Item = u64>) -> Result
     let _entered = runtime.enter();
     sink.check()?;
     let clock = Clock::manual(Timestamp(0));
-    let attempt = Attempt {
-        begun: recover(sink, None)?,
-        clock: Some(clock.clone()),
-        ..Attempt::first()
-    };
+    let attempt =
+        Attempt { begun: recover(sink, None)?, clock: Some(clock.clone()), ..Attempt::first() };
     let mut writing: Writing<HttpWriter<u64>> = Writing::begin(sink, 0, 1, &attempt)?;
     for record in records {
         writing.run_until(|writer| writer.has_room())?;
@@ -54,10 +51,7 @@ fn bodies(requests: &[Request]) -> Vec<u64> {
 #[test]
 fn each_record_arrives_as_json_with_a_key_of_its_own() {
     let server = Server::start(|_, _| status("201 Created", ""));
-    let client = client(&server)
-        .method("PUT")
-        .bearer_token("secret")
-        .header("X-Shop", "berlin");
+    let client = client(&server).method("PUT").bearer_token("secret").header("X-Shop", "berlin");
     write(&HttpSink::new(client), [7, 8, 7]).unwrap();
     let requests = server.requests();
     assert_eq!(bodies(&requests), [7, 7, 8]);
@@ -135,10 +129,7 @@ fn a_conflict_means_that_the_first_request_is_still_being_processed() {
     // Nothing was sent before, so the service rejects the record itself.
     let server = Server::start(|_, _| status("409 Conflict", ""));
     let message = error(write(&HttpSink::new(client(&server)), [1]));
-    assert!(
-        message.contains("answered 409 Conflict: \"{}\""),
-        "{message}"
-    );
+    assert!(message.contains("answered 409 Conflict: \"{}\""), "{message}");
     assert_eq!(server.requests().len(), 1);
 }
 
@@ -186,10 +177,7 @@ fn a_service_that_is_down_for_an_hour_holds_the_input_and_loses_nothing() {
         .capacity(3);
     let runtime = Runtime::new().unwrap();
     let _entered = runtime.enter();
-    let attempt = Attempt {
-        clock: Some(clock.clone()),
-        ..Attempt::first()
-    };
+    let attempt = Attempt { clock: Some(clock.clone()), ..Attempt::first() };
     let mut writing: Writing<HttpWriter<u64>> = Writing::begin(&sink, 0, 1, &attempt).unwrap();
     for record in 0..3 {
         assert!(writing.writer.has_room());
@@ -216,20 +204,10 @@ fn other_answers_are_final() {
     };
     let bad =
         sent_to(|| Reply::Text("HTTP/1.1 422 No\r\nContent-Length: 6\r\n\r\nno id!".to_owned()));
-    assert!(
-        bad.contains("answered 422 Unprocessable Entity: \"no id!\""),
-        "{bad}"
-    );
-    let moved = sent_to(|| {
-        status(
-            "307 Moved",
-            "Location: https://a:b@example.com/new?token=1\r\n",
-        )
-    });
-    assert!(
-        moved.contains("a redirect to https://example.com/new, which"),
-        "{moved}"
-    );
+    assert!(bad.contains("answered 422 Unprocessable Entity: \"no id!\""), "{bad}");
+    let moved =
+        sent_to(|| status("307 Moved", "Location: https://a:b@example.com/new?token=1\r\n"));
+    assert!(moved.contains("a redirect to https://example.com/new, which"), "{moved}");
 }
 
 #[test]
@@ -249,10 +227,7 @@ fn an_endless_answer_is_read_up_to_a_limit() {
 #[test]
 fn a_client_returns_the_answer() {
     let server = Server::start(|request, _| {
-        assert_eq!(
-            request.headers.get("idempotency-key").map(String::as_str),
-            Some("order 5")
-        );
+        assert_eq!(request.headers.get("idempotency-key").map(String::as_str), Some("order 5"));
         status("200 OK", "")
     });
     let client = client(&server).key(|order| format!("order {order}"));
@@ -265,29 +240,16 @@ fn a_client_returns_the_answer() {
 fn this_machine_is_refused_under_each_of_its_names() {
     let server = Server::start(|_, _| status("200 OK", ""));
     let port = server.url.replace("http://127.0.0.1:", "");
-    for host in [
-        "127.0.0.1",
-        "2130706433",
-        "0x7f.1",
-        "[::ffff:127.0.0.1]",
-        "0",
-        "[::1]",
-    ] {
+    for host in ["127.0.0.1", "2130706433", "0x7f.1", "[::ffff:127.0.0.1]", "0", "[::1]"] {
         let sink = HttpSink::<u64>::json(format!("http://{host}:{port}"));
         let message = sink.check().unwrap_err().to_string();
-        assert!(
-            message.contains("call .allow_local(true)"),
-            "{host}: {message}"
-        );
+        assert!(message.contains("call .allow_local(true)"), "{host}: {message}");
     }
     // A name is only known once it is resolved for a connection.
     let sink = HttpSink::json(format!("http://localhost:{port}"));
     let message = error(write(&sink, [1]));
     assert!(message.contains("localhost is "), "{message}");
-    assert!(
-        message.contains("a loopback address; call .allow_local(true)"),
-        "{message}"
-    );
+    assert!(message.contains("a loopback address; call .allow_local(true)"), "{message}");
     assert_eq!(server.requests().len(), 0);
 }
 
@@ -303,10 +265,7 @@ fn wrong_settings_are_found_before_the_job_starts() {
     let url = "https://example.com";
     assert!(error(client(url).method("PO ST")).contains("invalid HTTP method 'PO ST'"));
     let secret = error(client(url).header("X-Token", "geheim\n"));
-    assert!(
-        secret.contains("'X-Token'") && !secret.contains("geheim"),
-        "{secret}"
-    );
+    assert!(secret.contains("'X-Token'") && !secret.contains("geheim"), "{secret}");
     let skipping = HttpSink::new(client(url)).on_error(OnError::Skip);
     assert_eq!(skipping.check(), Ok(()));
 }
@@ -319,9 +278,6 @@ fn a_refusal_that_comes_before_the_end_of_a_large_body_is_reported() {
 
     for _ in 0..20 {
         let error = runtime.block_on(client.send(&record)).unwrap_err();
-        assert!(
-            error.status() == Some(413) && !error.is_transient(),
-            "{error}"
-        );
+        assert!(error.status() == Some(413) && !error.is_transient(), "{error}");
     }
 }

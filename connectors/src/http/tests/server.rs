@@ -35,9 +35,7 @@ pub enum Reply {
 
 /// Returns an answer with a status such as `503 Busy`, and headers that each end a line.
 pub fn status(status: &str, headers: &str) -> Reply {
-    Reply::Text(format!(
-        "HTTP/1.1 {status}\r\nContent-Length: 2\r\n{headers}\r\n{{}}"
-    ))
+    Reply::Text(format!("HTTP/1.1 {status}\r\nContent-Length: 2\r\n{headers}\r\n{{}}"))
 }
 
 /// A server, and the requests that it has received.
@@ -59,10 +57,7 @@ impl Server {
                 thread::spawn(move || serve(connection, &*reply, &received));
             }
         });
-        Server {
-            url: format!("http://{address}/orders"),
-            requests,
-        }
+        Server { url: format!("http://{address}/orders"), requests }
     }
 
     /// Returns the requests so far.

@@ -73,11 +73,7 @@ impl KafkaBroker {
 
     /// Returns a copy for one subtask. The subtask sets `closing` when it ends, and shows the outage.
     pub(super) fn until(&self, closing: Arc<AtomicBool>, outage: Outage) -> Self {
-        KafkaBroker {
-            closing,
-            outage,
-            ..self.clone()
-        }
+        KafkaBroker { closing, outage, ..self.clone() }
     }
 
     fn closing(&self) -> bool {
@@ -152,10 +148,7 @@ impl Broker for KafkaBroker {
     }
 
     fn pause(&self, tries: u32) -> bool {
-        let pause = RETRY_DELAYS
-            .0
-            .saturating_mul(1 << tries.min(6))
-            .min(RETRY_DELAYS.1);
+        let pause = RETRY_DELAYS.0.saturating_mul(1 << tries.min(6)).min(RETRY_DELAYS.1);
         thread::park_timeout(pause);
         // This limit also holds if brokers answer but every attempt fails.
         let total = RETRY_DELAYS.1.saturating_mul(tries);
@@ -190,11 +183,7 @@ impl Drop for KafkaInstance {
     /// producers.
     fn drop(&mut self) {
         // Brokers that are known to be silent get one chance: a failed job must not wait for each subtask.
-        let timeout = if self.broker.outage.lasts() {
-            Duration::ZERO
-        } else {
-            END_TIMEOUT
-        };
+        let timeout = if self.broker.outage.lasts() { Duration::ZERO } else { END_TIMEOUT };
         let began = Instant::now();
         if self.transaction == Transaction::Open {
             self.await_delivery(timeout);
@@ -278,10 +267,8 @@ impl KafkaInstance {
     fn await_delivery(&self, timeout: Duration) {
         let (began, queued) = (Instant::now(), self.poll_events());
         while began.elapsed() < timeout
-            && acknowledged(&self.producer, CALL_TIMEOUT, |pause| {
-                self.producer.poll(pause)
-            })
-            .is_err()
+            && acknowledged(&self.producer, CALL_TIMEOUT, |pause| self.producer.poll(pause))
+                .is_err()
             && self.poll_events() >= queued
         {}
     }
@@ -310,10 +297,7 @@ impl KafkaInstance {
     #[cold]
     fn unsure(&self, what: &str, error: &KafkaError) -> CommitError {
         let trouble = self.delivery.contact.error_suffix();
-        CommitError::Unsure(format!(
-            "transaction of '{}' {what}: {error}{trouble}",
-            self.id
-        ))
+        CommitError::Unsure(format!("transaction of '{}' {what}: {error}{trouble}", self.id))
     }
 
     /// Returns the error for a transaction that makes no progress: a deleted topic may be the cause.
@@ -390,9 +374,7 @@ impl KafkaInstance {
     /// Waits until the brokers have acknowledged all records.
     fn flush(&self) -> Result<(), CommitError> {
         self.persist("can't send its records", || {
-            acknowledged(&self.producer, CALL_TIMEOUT, |pause| {
-                self.producer.poll(pause)
-            })
+            acknowledged(&self.producer, CALL_TIMEOUT, |pause| self.producer.poll(pause))
         })?;
         self.delivered()
     }
@@ -432,10 +414,7 @@ struct DeliveryProgress {
 
 impl DeliveryProgress {
     fn new(instance: &KafkaInstance) -> Self {
-        DeliveryProgress {
-            in_flight: instance.poll_events(),
-            since: Instant::now(),
-        }
+        DeliveryProgress { in_flight: instance.poll_events(), since: Instant::now() }
     }
 
     /// Returns `false` if no record has left for longer than the timeout.
@@ -445,9 +424,7 @@ impl DeliveryProgress {
             broker.outage.answered();
             *self = DeliveryProgress::new(instance);
         } else if self.since.elapsed() > STALL_TIMEOUT {
-            broker
-                .outage
-                .silent(&instance.delivery.contact.error_suffix());
+            broker.outage.silent(&instance.delivery.contact.error_suffix());
         }
         self.since.elapsed() <= broker.progress_timeout()
     }
@@ -490,18 +467,14 @@ impl Instance for KafkaInstance {
         // While the marker is on its way, the transaction can still be aborted.
         self.flush()?;
         self.transaction = Transaction::Committing;
-        self.persist("has an unknown outcome", || {
-            self.producer.commit_transaction(CALL_TIMEOUT)
-        })?;
+        self.persist("has an unknown outcome", || self.producer.commit_transaction(CALL_TIMEOUT))?;
         self.transaction = Transaction::None;
         self.committed = Some(Instant::now());
         self.delivered()
     }
 
     fn is_reusable(&self) -> bool {
-        let is_recent = self
-            .committed
-            .is_some_and(|at| at.elapsed() < MAX_IDLE_TIME);
+        let is_recent = self.committed.is_some_and(|at| at.elapsed() < MAX_IDLE_TIME);
         is_recent && self.poll_events() == 0 && self.delivery.requests.are_answered()
     }
 }

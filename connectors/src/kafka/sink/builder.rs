@@ -403,11 +403,8 @@ impl<T: 'static> KafkaSinkBuilder<T> {
     /// let prices = KafkaSink::<f64>::f64().topic("prices").low_latency();
     /// ```
     pub fn low_latency(mut self) -> Self {
-        self.settings.preset = &[
-            ("batch.size", "1024"),
-            ("linger.ms", "0"),
-            ("compression.type", "none"),
-        ];
+        self.settings.preset =
+            &[("batch.size", "1024"), ("linger.ms", "0"), ("compression.type", "none")];
         self
     }
 
@@ -438,12 +435,7 @@ impl<T: 'static> KafkaSinkBuilder<T> {
                 others: self.fields,
             })
         });
-        Ok(KafkaSink::new(
-            serializer,
-            self.formats,
-            self.choose,
-            self.settings,
-        ))
+        Ok(KafkaSink::new(serializer, self.formats, self.choose, self.settings))
     }
 }
 

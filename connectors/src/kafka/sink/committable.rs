@@ -38,10 +38,7 @@ pub(crate) struct Segment {
 impl Segment {
     /// Describes a segment with these bytes.
     pub(crate) fn of(bytes: &[u8]) -> Self {
-        Segment {
-            length: bytes.len() as u64,
-            checksum: Checksum::of(bytes),
-        }
+        Segment { length: bytes.len() as u64, checksum: Checksum::of(bytes) }
     }
 }
 
@@ -111,10 +108,7 @@ impl Committable {
         let numbers = [about.checkpoint, about.owner.0, about.records, sum];
         let header = magic.iter().copied().chain(about.slot.to_le_bytes());
         let header = header.chain(numbers.into_iter().flat_map(u64::to_le_bytes));
-        buffer
-            .iter_mut()
-            .zip(header)
-            .for_each(|(to, from)| *to = from);
+        buffer.iter_mut().zip(header).for_each(|(to, from)| *to = from);
         buffer
     }
 
@@ -226,10 +220,7 @@ fn list(bytes: &[u8]) -> Option<(Vec<Segment>, &[u8])> {
         length: u64::from_le_bytes(numbers[0]),
         checksum: Checksum(u64::from_le_bytes(numbers[1])),
     };
-    Some((
-        all.as_chunks::<8>().0.chunks(2).map(segment).collect(),
-        rest,
-    ))
+    Some((all.as_chunks::<8>().0.chunks(2).map(segment).collect(), rest))
 }
 
 #[cfg(test)]
@@ -237,12 +228,7 @@ mod tests {
     use super::*;
     use std::collections::BTreeMap;
 
-    const ABOUT: About = About {
-        slot: 3,
-        checkpoint: 70,
-        owner: Owner(9),
-        records: 2,
-    };
+    const ABOUT: About = About { slot: 3, checkpoint: 70, owner: Owner(9), records: 2 };
 
     struct Memory(BTreeMap<String, Vec<u8>>);
 
@@ -301,10 +287,7 @@ mod tests {
         let (bytes, _) = spilled();
         let mut together = Vec::new();
         Committable::append(&bytes, &mut together);
-        let later = About {
-            checkpoint: 71,
-            ..ABOUT
-        };
+        let later = About { checkpoint: 71, ..ABOUT };
         let later = Committable::close(Committable::buffer(), later, &[]);
         Committable::append(&later, &mut together);
         let all = Committable::decode_all(&together).unwrap();

@@ -24,13 +24,7 @@ pub(crate) struct Committer<B: Broker> {
 impl<B: Broker> Committer<B> {
     /// Creates a committer for the attempt `owner`, which has taken over the slot.
     pub(crate) fn new(broker: B, slot: u32, owner: Owner) -> Self {
-        Committer {
-            broker,
-            slot,
-            owner,
-            ready: None,
-            used: None,
-        }
+        Committer { broker, slot, owner, ready: None, used: None }
     }
 
     /// Prepares the next instance before it is needed. A temporary error is ignored.

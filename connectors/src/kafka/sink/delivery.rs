@@ -41,21 +41,14 @@ impl Undelivered {
             why += "; the topic's message.timestamp.before.max.ms and message.timestamp.after.max.ms say how \
                     far from the present a timestamp may be";
         }
-        Undelivered {
-            topic: topic.to_owned(),
-            code,
-            why,
-        }
+        Undelivered { topic: topic.to_owned(), code, why }
     }
 }
 
 impl fmt::Display for Undelivered {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let (topic, why) = (&self.topic, &self.why);
-        write!(
-            f,
-            "a record for the topic '{topic}' could not be delivered: {why}"
-        )
+        write!(f, "a record for the topic '{topic}' could not be delivered: {why}")
     }
 }
 
@@ -73,11 +66,7 @@ pub(super) struct Delivery {
 impl Delivery {
     /// Creates a context that wakes the subtask after a failed delivery, and updates the outage timer.
     pub(super) fn waking(waker: Waker, outage: Outage) -> Self {
-        Delivery {
-            waker: Some(waker),
-            outage: Some(outage),
-            ..Delivery::default()
-        }
+        Delivery { waker: Some(waker), outage: Some(outage), ..Delivery::default() }
     }
 
     /// Returns the first record that could not be delivered.
@@ -85,10 +74,7 @@ impl Delivery {
         if self.failures() == 0 {
             return None;
         }
-        self.failed
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
-            .clone()
+        self.failed.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
     /// Returns an error if the brokers were silent for longer than the timeout.
@@ -147,16 +133,10 @@ impl ProducerContext for Delivery {
 
 /// Converts a record to librdkafka's type. `topic` is the default.
 pub(super) fn message<'a>(topic: &'a str, frame: &Frame<'a>) -> BaseRecord<'a, [u8], [u8]> {
-    let topic = if frame.topic.is_empty() {
-        topic
-    } else {
-        frame.topic
-    };
+    let topic = if frame.topic.is_empty() { topic } else { frame.topic };
     let headers = frame.has_headers().then(|| {
         let all = OwnedHeaders::new();
-        frame
-            .headers()
-            .fold(all, |all, (key, value)| all.insert(Header { key, value }))
+        frame.headers().fold(all, |all, (key, value)| all.insert(Header { key, value }))
     });
     BaseRecord {
         topic,

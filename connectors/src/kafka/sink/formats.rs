@@ -19,21 +19,14 @@ struct ValueFormat<E>(E);
 
 impl<T, E: Encoder<T>> FieldFormat<T> for ValueFormat<E> {
     fn begin(&self, topic: Option<&str>) -> Result<Vec<u8>> {
-        self.0.begin(&format::FormatContext {
-            topic,
-            is_key: false,
-        })
+        self.0.begin(&format::FormatContext { topic, is_key: false })
     }
 
     fn open(&self, begun: &[u8]) -> Result<FieldEncoder<T>> {
         let mut encoder = self.0.clone();
         encoder.open(begun)?;
         Ok(Box::new(move |value, record| {
-            if record.is_tombstone() {
-                Ok(())
-            } else {
-                encoder.encode(value, record.value())
-            }
+            if record.is_tombstone() { Ok(()) } else { encoder.encode(value, record.value()) }
         }))
     }
 }
@@ -44,10 +37,7 @@ impl<T, K, E: Encoder<K>, F: Fn(&T) -> K + Clone + Send + Sync + 'static> FieldF
     for KeyFormat<E, F>
 {
     fn begin(&self, topic: Option<&str>) -> Result<Vec<u8>> {
-        self.0.begin(&format::FormatContext {
-            topic,
-            is_key: true,
-        })
+        self.0.begin(&format::FormatContext { topic, is_key: true })
     }
 
     fn open(&self, begun: &[u8]) -> Result<FieldEncoder<T>> {

@@ -129,13 +129,7 @@ impl<T: 'static> KafkaSink<T> {
         choose: Option<Choose<T>>,
         settings: SinkSettings,
     ) -> Self {
-        KafkaSink {
-            serializer,
-            formats,
-            choose,
-            settings,
-            broker: Mutex::default(),
-        }
+        KafkaSink { serializer, formats, choose, settings, broker: Mutex::default() }
     }
 
     fn begin(
@@ -201,10 +195,7 @@ impl<T: 'static> KafkaSink<T> {
 
     /// Returns the settings with the limit of the topic.
     fn settings_for(&self, session: &Session) -> SinkSettings {
-        SinkSettings {
-            topic_limit: session.max_message_bytes,
-            ..self.settings.clone()
-        }
+        SinkSettings { topic_limit: session.max_message_bytes, ..self.settings.clone() }
     }
 
     /// Returns the broker of an attempt. The first call in each process connects.
@@ -226,10 +217,7 @@ impl<T: 'static> KafkaSink<T> {
         Outage::new(
             self.settings.client.servers(),
             self.settings.broker_timeout,
-            context
-                .metrics()
-                .add_group("kafka")
-                .gauge("brokers.silence.seconds"),
+            context.metrics().add_group("kafka").gauge("brokers.silence.seconds"),
             Some(context.stats()),
         )
     }
@@ -280,11 +268,7 @@ impl<T: 'static> Sink<T> for KafkaSink<T> {
 
     fn check(&self) -> Result {
         let spill_dir = self.settings.spill_dir.as_ref();
-        spill_dir
-            .map(local_path)
-            .transpose()
-            .map(drop)
-            .map_err(Error::user)
+        spill_dir.map(local_path).transpose().map(drop).map_err(Error::user)
     }
 
     fn recover_in(
@@ -297,10 +281,7 @@ impl<T: 'static> Sink<T> for KafkaSink<T> {
 
     fn open(&self, context: &mut OpenContext<'_>) -> Result<KafkaWriter<T>> {
         let session: Session = context.begun().map(decode).transpose()?.unwrap_or_default();
-        let choose = self
-            .choose
-            .clone()
-            .map(|choose| (choose, session.partitions));
+        let choose = self.choose.clone().map(|choose| (choose, session.partitions));
         let settings = self.settings_for(&session).within(context.buffer_budget());
         let mut encoder = Encoder::new(self.serializer.clone(), choose, &settings);
         for (format, begun) in self.formats.iter().zip(&session.formats) {
@@ -324,13 +305,7 @@ impl<T: 'static> Sink<T> for KafkaSink<T> {
             latency: metrics.histogram("commit.latency"),
         };
         let thread = WriterThread::start(commits, context.waker())?;
-        KafkaWriter::new(
-            closing,
-            encoder,
-            thread,
-            DeliveryMode::Staged(Box::new(staged)),
-        )
-        .warm_up()
+        KafkaWriter::new(closing, encoder, thread, DeliveryMode::Staged(Box::new(staged))).warm_up()
     }
 
     fn state_parameters(&self) -> StateParameters {
@@ -344,9 +319,7 @@ impl<T: 'static> Sink<T> for KafkaSink<T> {
         let progress_topic = settings.progress_topic.as_deref().unwrap_or("the default");
         StateParameters::of_kind("Kafka, exactly once")
             .fixed("topic", &settings.topic)
-            .changeable("transactional id prefix", &settings.prefix, move |_| {
-                allow_reemit
-            })
+            .changeable("transactional id prefix", &settings.prefix, move |_| allow_reemit)
             .changeable("progress topic", progress_topic, move |_| allow_reemit)
     }
 }

@@ -106,11 +106,7 @@ impl BlockingWriter for PlainProducer {
 
     fn flush(&mut self) -> Result {
         // Without a guarantee, a checkpoint must not wait for the brokers.
-        if self.safe {
-            self.drain()
-        } else {
-            self.delivered()
-        }
+        if self.safe { self.drain() } else { self.delivered() }
     }
 
     fn end(&mut self) -> Result {

@@ -80,13 +80,9 @@ impl Progress {
                 // Each commit waits for the end of this topic, which only an answered fetch reports.
                 .set("fetch.wait.max.ms", "10")
                 .set("allow.auto.create.topics", "false");
-            config
-                .create_with_context(ClientErrors::default())
-                .map_err(|error| {
-                    Error::external(format_args!(
-                        "the progress topic '{topic}' can't be read: {error}"
-                    ))
-                })
+            config.create_with_context(ClientErrors::default()).map_err(|error| {
+                Error::external(format_args!("the progress topic '{topic}' can't be read: {error}"))
+            })
         };
         let reading = Reading {
             committed: consumer("read_committed")?,
@@ -94,11 +90,7 @@ impl Progress {
             next: 0,
             markers: Markers::new(),
         };
-        Ok(Progress {
-            topic,
-            id,
-            reading: Mutex::new(reading),
-        })
+        Ok(Progress { topic, id, reading: Mutex::new(reading) })
     }
 
     /// Returns the key of a slot's marker, which is also its transactional id.
@@ -113,12 +105,7 @@ impl Progress {
     /// Returns all slots and the markers that are committed now, without waiting for open transactions.
     pub(super) fn glance(&self) -> Result<(BTreeSet<u32>, Markers), CommitError> {
         let mut reading = self.lock();
-        let Reading {
-            committed,
-            everything,
-            next,
-            markers,
-        } = &mut *reading;
+        let Reading { committed, everything, next, markers } = &mut *reading;
         let mut slots = BTreeSet::new();
         let from = self.end(everything)?.0;
         // Uncommitted records count too: a slot with an open first transaction must also be fenced.
@@ -133,12 +120,7 @@ impl Progress {
     /// Returns the markers of all transactions before the present end. Returns an error if the job ends meanwhile.
     pub(super) fn markers(&self, closing: &AtomicBool) -> Result<Markers, CommitError> {
         let mut reading = self.lock();
-        let Reading {
-            committed,
-            everything,
-            next,
-            markers,
-        } = &mut *reading;
+        let Reading { committed, everything, next, markers } = &mut *reading;
         let (first, end) = self.end(everything)?;
         if end < *next {
             return Err(self.forgets(end, *next).into());
@@ -199,9 +181,7 @@ impl Progress {
         let mut assignment = TopicPartitionList::new();
         let added = assignment.add_partition_offset(&self.topic, PARTITION, Offset::Offset(from));
         added.map_err(|error| self.unreadable(consumer, &error))?;
-        consumer
-            .assign(&assignment)
-            .map_err(|error| self.unreadable(consumer, &error))?;
+        consumer.assign(&assignment).map_err(|error| self.unreadable(consumer, &error))?;
         let read = self.read_assigned(consumer, &mut each);
         // Otherwise the consumer would fetch in the background until the next read.
         let _ = consumer.unassign();
@@ -256,9 +236,7 @@ impl Progress {
             )));
         }
         let trouble = contact.error_suffix();
-        CommitError::Unsure(format!(
-            "the progress topic '{topic}' can't be read: {error}{trouble}"
-        ))
+        CommitError::Unsure(format!("the progress topic '{topic}' can't be read: {error}{trouble}"))
     }
 
     #[cold]

@@ -34,11 +34,7 @@ const MAX_EARLIER_OWNERS: usize = 32;
 impl Marker {
     /// Creates the marker of a slot whose output up to `checkpoint` was committed by `owner`.
     pub(crate) fn new(checkpoint: u64, owner: Owner) -> Self {
-        Marker {
-            checkpoint,
-            owner,
-            previous_owners: Vec::new(),
-        }
+        Marker { checkpoint, owner, previous_owners: Vec::new() }
     }
 
     /// Creates the marker of a slot that `owner` takes over from the owner in `before`.
@@ -47,11 +43,7 @@ impl Marker {
         heir_of.push(before.owner);
         // A job that fails again and again before its first commit must not grow the marker forever.
         heir_of.drain(..heir_of.len().saturating_sub(MAX_EARLIER_OWNERS));
-        Marker {
-            checkpoint,
-            owner,
-            previous_owners: heir_of,
-        }
+        Marker { checkpoint, owner, previous_owners: heir_of }
     }
 
     /// Returns `true` if the output of `owner` after this marker continues the committed output.
@@ -78,11 +70,7 @@ impl Marker {
         Ok(Marker {
             checkpoint: written.checkpoint,
             owner: owner(&written.owner)?,
-            previous_owners: written
-                .heir_of
-                .iter()
-                .map(owner)
-                .collect::<Result<_, _>>()?,
+            previous_owners: written.heir_of.iter().map(owner).collect::<Result<_, _>>()?,
         })
     }
 }

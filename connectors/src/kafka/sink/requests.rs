@@ -24,9 +24,7 @@ impl Requests {
             Some(chosen) if !chosen.is_empty() => format!("{chosen},protocol"),
             _ => "protocol".to_owned(),
         };
-        config
-            .set("debug", contexts)
-            .set_log_level(RDKafkaLogLevel::Debug);
+        config.set("debug", contexts).set_log_level(RDKafkaLogLevel::Debug);
     }
 
     /// Reads a line of the client's log.
@@ -42,13 +40,10 @@ impl Requests {
 
     /// Returns `true` if each request has a response. A log in other words proves nothing, so each kind must have occurred.
     pub(super) fn are_answered(&self) -> bool {
-        self.sent
-            .iter()
-            .zip(&self.answered)
-            .all(|(sent, answered)| {
-                let sent = sent.load(SeqCst);
-                sent > 0 && sent == answered.load(SeqCst)
-            })
+        self.sent.iter().zip(&self.answered).all(|(sent, answered)| {
+            let sent = sent.load(SeqCst);
+            sent > 0 && sent == answered.load(SeqCst)
+        })
     }
 }
 
@@ -65,11 +60,9 @@ mod tests {
 
     #[test]
     fn a_request_that_the_client_has_repeated_is_noticed_although_the_commit_succeeds() {
-        for lost in [
-            RDKafkaApiKey::AddPartitionsToTxn,
-            RDKafkaApiKey::Produce,
-            RDKafkaApiKey::EndTxn,
-        ] {
+        for lost in
+            [RDKafkaApiKey::AddPartitionsToTxn, RDKafkaApiKey::Produce, RDKafkaApiKey::EndTxn]
+        {
             let cluster = MockCluster::new(1).unwrap();
             let mut config = ClientConfig::new();
             config
@@ -83,9 +76,7 @@ mod tests {
 
             let commit = || {
                 producer.begin_transaction().unwrap();
-                producer
-                    .send(BaseRecord::<(), _>::to("out").payload("1"))
-                    .unwrap();
+                producer.send(BaseRecord::<(), _>::to("out").payload("1")).unwrap();
                 producer.commit_transaction(PATIENCE).unwrap();
                 while producer.in_flight_count() > 0 {
                     producer.poll(Duration::ZERO);

@@ -96,9 +96,7 @@ impl<T: 'static> Encoder<T> {
             choose,
             formats: Vec::new(),
             record: KafkaRecord::default(),
-            longest: settings
-                .message_max_bytes()
-                .saturating_sub(FORMAT_OVERHEAD_BYTES),
+            longest: settings.message_max_bytes().saturating_sub(FORMAT_OVERHEAD_BYTES),
             max_value_bytes: settings.max_value_bytes(),
             topic: settings.topic.clone(),
             topic_limit: settings.record_limit().unwrap_or(usize::MAX),
@@ -137,9 +135,7 @@ impl<T: 'static> Encoder<T> {
         }
         let headers = self.record.header_count();
         if headers > MAX_HEADERS {
-            return Err(format!(
-                "it has {headers} headers, and can have {MAX_HEADERS} at most"
-            ));
+            return Err(format!("it has {headers} headers, and can have {MAX_HEADERS} at most"));
         }
         self.check_length()?;
         self.record.write(into);
@@ -195,11 +191,8 @@ mod tests {
 
     /// Returns the timestamp of the message for a record with this event time.
     fn sent(at: Timestamp, settings: &SinkSettings) -> Result<Option<i64>, String> {
-        let writer = MessageWriter {
-            value: Arc::new(bytes::<&str>),
-            tombstone: None,
-            others: Vec::new(),
-        };
+        let writer =
+            MessageWriter { value: Arc::new(bytes::<&str>), tombstone: None, others: Vec::new() };
         let mut buffer = Vec::new();
         Encoder::new(Arc::new(writer), None, settings).encode(at, &"value", &mut buffer)?;
         let frame = Frames::new(&buffer).next().expect("one record").unwrap();
@@ -286,10 +279,7 @@ mod tests {
         assert_eq!(sent(Timestamp::MIN, &settings), Ok(None));
         for millis in [0, -1, -86_400_000] {
             let why = sent(Timestamp(millis), &settings).unwrap_err();
-            assert!(
-                why.starts_with(&format!("its timestamp is {millis} ms, ")),
-                "{why}"
-            );
+            assert!(why.starts_with(&format!("its timestamp is {millis} ms, ")), "{why}");
         }
         settings.clamp_timestamps = true;
         for millis in [1, 0, -1, -86_400_000] {

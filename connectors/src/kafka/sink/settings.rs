@@ -120,9 +120,7 @@ impl SinkSettings {
     pub(super) fn within(mut self, budget: u64) -> Self {
         let half = usize::try_from(budget / 2).unwrap_or(usize::MAX);
         // The queue must still take the longest message.
-        let bytes = half
-            .max(self.message_max_bytes().saturating_mul(2))
-            .max(2 * BATCH_BYTES);
+        let bytes = half.max(self.message_max_bytes().saturating_mul(2)).max(2 * BATCH_BYTES);
 
         self.queue_kbytes = self.queue_kbytes.min(bytes >> 10);
         if self.max_epoch_memory == EPOCH_MEMORY {
@@ -133,11 +131,7 @@ impl SinkSettings {
 
     /// Returns the properties of a producer without transactions.
     pub(super) fn producer(&self) -> Result<ClientConfig, KafkaError> {
-        self.client.within(
-            "statistics.interval.ms",
-            STATISTICS_INTERVALS,
-            STATISTICS_PURPOSE,
-        )?;
+        self.client.within("statistics.interval.ms", STATISTICS_INTERVALS, STATISTICS_PURPOSE)?;
         let safe = self.guarantee != DeliveryGuarantee::None;
         // Without idempotence, a retry can duplicate records or change their order.
         let idempotent = safe && !self.has_weak_acks();
@@ -147,10 +141,7 @@ impl SinkSettings {
         let mut defaults = vec![
             ("linger.ms", "5"),
             ("acks", if safe { "all" } else { "1" }),
-            (
-                "enable.idempotence",
-                if idempotent { "true" } else { "false" },
-            ),
+            ("enable.idempotence", if idempotent { "true" } else { "false" }),
             ("message.timeout.ms", &timeout),
             ("statistics.interval.ms", "1000"),
             ("queue.buffering.max.kbytes", &queue_kbytes),
@@ -213,8 +204,7 @@ impl SinkSettings {
 
     /// Returns `true` if the user wants fewer acknowledgements than all. An idempotent producer needs all.
     fn has_weak_acks(&self) -> bool {
-        self.acks()
-            .is_some_and(|acks| acks != "all" && acks != "-1")
+        self.acks().is_some_and(|acks| acks != "all" && acks != "-1")
     }
 
     /// Returns the name of the progress topic. `id` is the prefix of all transactional ids.
@@ -231,8 +221,7 @@ impl SinkSettings {
     /// Returns the maximum size of a message in bytes.
     pub(super) fn message_max_bytes(&self) -> usize {
         let set = self.client.get("message.max.bytes");
-        set.and_then(|set| set.parse().ok())
-            .unwrap_or(MESSAGE_MAX_BYTES)
+        set.and_then(|set| set.parse().ok()).unwrap_or(MESSAGE_MAX_BYTES)
     }
 
     /// Returns the longest value that fits into librdkafka's queue, in bytes.
@@ -277,9 +266,7 @@ impl SinkSettings {
         };
         // librdkafka finds some contradictions only when it creates a client. No broker is needed for that.
         let created = config.create::<BaseProducer>();
-        created
-            .map(drop)
-            .map_err(|error| KafkaError::Client(error.to_string()))
+        created.map(drop).map_err(|error| KafkaError::Client(error.to_string()))
     }
 
     fn check_acknowledged(&self) -> Result<ClientConfig, KafkaError> {

@@ -155,11 +155,7 @@ pub(super) type Closed = Arc<Mutex<VecDeque<EpochFile>>>;
 
 impl Spiller {
     pub(super) fn new(folder: PathBuf, closed: Closed) -> Self {
-        Spiller {
-            folder,
-            open: None,
-            closed,
-        }
+        Spiller { folder, open: None, closed }
     }
 }
 
@@ -193,12 +189,7 @@ mod tests {
     use super::*;
 
     fn about(checkpoint: u64) -> About {
-        About {
-            slot: 1,
-            checkpoint,
-            owner: Owner(5),
-            records: 2,
-        }
+        About { slot: 1, checkpoint, owner: Owner(5), records: 2 }
     }
 
     /// Spills an epoch and returns its committable.
@@ -222,11 +213,7 @@ mod tests {
         let mut spiller = Spiller::new(folder.path().to_owned(), closed.clone());
         let first = spill(&mut spiller, &closed, &spilled, 7);
         let second = spill(&mut spiller, &closed, &spilled, 8);
-        assert_eq!(
-            folder.path().read_dir().unwrap().count(),
-            0,
-            "the file has no name"
-        );
+        assert_eq!(folder.path().read_dir().unwrap().count(), 0, "the file has no name");
         assert_eq!(spilled.read(&about(7).segment(1)).unwrap(), b"four");
         let kept = spilled.files(&[&first, &second], &UploadedFiles::default());
         let kept = kept.unwrap().unwrap();

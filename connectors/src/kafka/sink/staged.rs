@@ -49,11 +49,7 @@ pub(super) struct Staged {
 /// Output between two barriers.
 enum Prepared {
     Nothing,
-    Epoch {
-        about: About,
-        rest: Vec<u8>,
-        spilled: bool,
-    },
+    Epoch { about: About, rest: Vec<u8>, spilled: bool },
 }
 
 /// Queue of commits.
@@ -171,12 +167,7 @@ impl Staged {
             spiller.prepare()?;
         }
         self.prepared.push_back(Prepared::Epoch {
-            about: About {
-                slot: self.slot,
-                checkpoint: checkpoint.0,
-                owner: self.owner,
-                records,
-            },
+            about: About { slot: self.slot, checkpoint: checkpoint.0, owner: self.owner, records },
             rest: std::mem::replace(&mut self.buffer, Committable::buffer()),
             spilled,
         });
@@ -186,10 +177,7 @@ impl Staged {
     /// Returns the oldest committable that was not returned yet, or `None` until all of it is on disk. It is empty
     /// for an epoch without records.
     pub(super) fn prepared(&mut self) -> Result<Option<Vec<u8>>> {
-        let waits = matches!(
-            self.prepared.front(),
-            Some(Prepared::Epoch { spilled: true, .. })
-        );
+        let waits = matches!(self.prepared.front(), Some(Prepared::Epoch { spilled: true, .. }));
         // The thread's committable is empty. It only tells that the epoch's file is complete.
         if let (true, Some(spiller)) = (waits, &mut self.spiller)
             && spiller.poll_committable()?.is_none()
@@ -199,11 +187,7 @@ impl Staged {
         let (about, rest, spilled) = match self.prepared.pop_front() {
             None => return Ok(None),
             Some(Prepared::Nothing) => return Ok(Some(Vec::new())),
-            Some(Prepared::Epoch {
-                about,
-                rest,
-                spilled,
-            }) => (about, rest, spilled),
+            Some(Prepared::Epoch { about, rest, spilled }) => (about, rest, spilled),
         };
         if !spilled {
             return Ok(Some(Committable::close(rest, about, &[])));
@@ -221,10 +205,7 @@ impl Staged {
     /// Adds a committable to the queue of commits.
     pub(super) fn commit(&mut self, committable: Vec<u8>) -> Result {
         let decoded = Committable::decode(committable.clone())?;
-        let due = Due {
-            bytes: decoded.length(),
-            segments: decoded.segments().collect(),
-        };
+        let due = Due { bytes: decoded.length(), segments: decoded.segments().collect() };
         self.committing.bytes += due.bytes;
         self.committing.waiting.push_back((committable, due));
         Ok(())
@@ -232,9 +213,7 @@ impl Staged {
 
     /// Returns the next committables to commit in one transaction, up to [`MAX_BATCH_BYTES`] bytes.
     pub(super) fn next_batch(&mut self) -> Option<Vec<u8>> {
-        let Committing {
-            waiting, under_way, ..
-        } = &mut self.committing;
+        let Committing { waiting, under_way, .. } = &mut self.committing;
         let (mut batch, mut bytes) = (Vec::new(), 0);
         while let Some((_, due)) = waiting.front() {
             bytes += due.bytes;

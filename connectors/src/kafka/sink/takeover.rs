@@ -34,22 +34,13 @@ impl Takeover {
     ) -> Self {
         let mut by_slot: BTreeMap<u32, Vec<Committable>> = BTreeMap::new();
         for committable in committables {
-            by_slot
-                .entry(committable.slot)
-                .or_default()
-                .push(committable);
+            by_slot.entry(committable.slot).or_default().push(committable);
         }
         for slot in by_slot.values_mut() {
             // Records of one key must reach Kafka in their order.
             slot.sort_by_key(|committable| committable.checkpoint);
         }
-        Takeover {
-            owner,
-            parallelism,
-            restored,
-            allow_reemit: false,
-            committables: by_slot,
-        }
+        Takeover { owner, parallelism, restored, allow_reemit: false, committables: by_slot }
     }
 
     pub(crate) fn allow_reemit(mut self, allow: bool) -> Self {
@@ -130,9 +121,7 @@ impl Takeover {
             let Some(marker) = markers.get(slot) else {
                 return Err(gone(*slot));
             };
-            let open = committables
-                .iter()
-                .find(|c| c.checkpoint > marker.checkpoint);
+            let open = committables.iter().find(|c| c.checkpoint > marker.checkpoint);
             if open.is_some_and(|open| !marker.goes_on_with(open.owner)) {
                 return Err(strange(restored));
             }
@@ -157,10 +146,7 @@ impl Takeover {
                 Err(CommitError::Fatal(error)) => return Err(error),
                 Err(CommitError::Unsure(why)) => why,
             };
-            tracing::warn!(
-                slot,
-                "the outcome of a takeover is unknown; reads the marker: {why}"
-            );
+            tracing::warn!(slot, "the outcome of a takeover is unknown; reads the marker: {why}");
             if !broker.pause(tries) {
                 return Err(given_up(&why));
             }

@@ -63,13 +63,7 @@ pub(super) struct Plain {
 
 impl Plain {
     pub(super) fn new(delivery: Delivery, batch: u64) -> Self {
-        Plain {
-            delivery,
-            batch,
-            buffer: Vec::new(),
-            records: 0,
-            lost: 0,
-        }
+        Plain { delivery, batch, buffer: Vec::new(), records: 0, lost: 0 }
     }
 
     /// Hands the buffer to the thread.
@@ -90,13 +84,7 @@ impl<T> KafkaWriter<T> {
         thread: WriterThread,
         way: DeliveryMode,
     ) -> Self {
-        KafkaWriter {
-            _closing: closing,
-            encoder,
-            thread,
-            way,
-            last: false,
-        }
+        KafkaWriter { _closing: closing, encoder, thread, way, last: false }
     }
 
     /// Lets the thread create the producer of the first transaction.
@@ -141,12 +129,7 @@ fn unwritable(why: &str) -> Error {
 
 impl<T: 'static> SinkWriter<T> for KafkaWriter<T> {
     fn write(&mut self, at: Timestamp, value: T) -> Result {
-        let KafkaWriter {
-            encoder,
-            thread,
-            way,
-            ..
-        } = self;
+        let KafkaWriter { encoder, thread, way, .. } = self;
         let mut encode = |buffer: &mut Vec<u8>| {
             let encoded = encoder.encode(at, &value, buffer);
             encoded.map_err(|why| unwritable(&why))
@@ -296,9 +279,7 @@ pub(super) struct Commits {
 
 impl BlockingWriter for Commits {
     fn write(&mut self, _records: &mut Vec<u8>) -> Result {
-        Err(Error::internal(
-            "output of a transaction came before its checkpoint",
-        ))
+        Err(Error::internal("output of a transaction came before its checkpoint"))
     }
 
     fn prepare(&mut self) -> Result<Vec<u8>> {

@@ -345,11 +345,7 @@ impl<D: Deserializer> KafkaSourceBuilder<D> {
         let mut defaults = DEFAULTS.to_vec();
         defaults.extend(self.preset.properties());
         let mut config = self.client.config(&defaults, &FIXED)?;
-        self.client.within(
-            "statistics.interval.ms",
-            STATISTICS_INTERVALS,
-            STATISTICS_PURPOSE,
-        )?;
+        self.client.within("statistics.interval.ms", STATISTICS_INTERVALS, STATISTICS_PURPOSE)?;
         if self.discovery.is_some_and(|every| every.is_zero()) {
             return Err(KafkaError::Missing(
                 ".discovery_interval(..) of nothing asks the brokers without a rest; give it a time, or None to \

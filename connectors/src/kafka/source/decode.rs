@@ -60,8 +60,7 @@ impl Meters {
         self.consumed.add(turn.records);
         self.rate.mark(turn.records, now.max(0) as u64);
         if let Some(newest) = turn.newest {
-            self.latency
-                .record(now.saturating_sub(newest.0).max(0) as u64);
+            self.latency.record(now.saturating_sub(newest.0).max(0) as u64);
         }
     }
 }
@@ -84,11 +83,8 @@ impl<D: Deserializer> Decoding<D> {
         // `message.topic()` would check the name for valid UTF-8 with every record.
         let record = ConsumerRecord::of(&split.topic, message);
         let at = Decoded::from(self.event_time.of(&record));
-        let decoded = at.and_then(|at| {
-            self.deserializer
-                .decode_record(&record)
-                .map(|item| (at, item))
-        });
+        let decoded =
+            at.and_then(|at| self.deserializer.decode_record(&record).map(|item| (at, item)));
         let is_emitted = match decoded {
             Decoded::Record((at, item)) => out.collect(at, item).map(|()| true)?,
             Decoded::Skip => false,

@@ -209,60 +209,35 @@ mod tests {
         assert_eq!(Bytes.deserialize(&text).unwrap(), b"17");
         assert_eq!(Json::<u32>::default().deserialize(&text), Ok(17));
         let number = 3.5f64.to_be_bytes();
-        assert_eq!(
-            Number::<f64>::default().deserialize(&record(Some(&number))),
-            Ok(3.5)
-        );
+        assert_eq!(Number::<f64>::default().deserialize(&record(Some(&number))), Ok(3.5));
         let number = (-2i64).to_be_bytes();
-        assert_eq!(
-            Number::<i64>::default().deserialize(&record(Some(&number))),
-            Ok(-2)
-        );
+        assert_eq!(Number::<i64>::default().deserialize(&record(Some(&number))), Ok(-2));
         let number = 7i32.to_be_bytes();
-        assert_eq!(
-            Number::<i32>::default().deserialize(&record(Some(&number))),
-            Ok(7)
-        );
+        assert_eq!(Number::<i32>::default().deserialize(&record(Some(&number))), Ok(7));
     }
 
     #[test]
     fn an_error_names_the_expected_type() {
-        assert!(
-            Text.deserialize(&record(Some(b"\xff")))
-                .unwrap_err()
-                .contains("UTF-8")
-        );
+        assert!(Text.deserialize(&record(Some(b"\xff"))).unwrap_err().contains("UTF-8"));
         let wrong = Number::<i32>::default().deserialize(&record(Some(b"123")));
         assert_eq!(wrong.unwrap_err(), "it has 3 bytes and not the 4 of an i32");
         assert!(
-            Json::<u32>::default()
-                .deserialize(&record(Some(b"{")))
-                .unwrap_err()
-                .contains("JSON")
+            Json::<u32>::default().deserialize(&record(Some(b"{"))).unwrap_err().contains("JSON")
         );
-        assert!(
-            Bytes
-                .deserialize(&record(None))
-                .unwrap_err()
-                .contains("null")
-        );
+        assert!(Bytes.deserialize(&record(None)).unwrap_err().contains("null"));
     }
 
     #[test]
     fn nullable_reads_null_as_none_and_functions_see_the_key() {
         assert_eq!(Nullable(Text).deserialize(&record(None)), Ok(None));
-        assert_eq!(
-            Nullable(Text).deserialize(&record(Some(b"a"))),
-            Ok(Some("a".to_owned()))
-        );
+        assert_eq!(Nullable(Text).deserialize(&record(Some(b"a"))), Ok(Some("a".to_owned())));
         let with = With(|record: &ConsumerRecord<'_>| match record.key() {
             Some(key) => Ok(key.len()),
             None => Err("there is no key"),
         });
         assert_eq!(with.deserialize(&record(None)), Ok(1));
         assert_eq!(
-            with.deserialize(&ConsumerRecord::new("t", None, None))
-                .unwrap_err(),
+            with.deserialize(&ConsumerRecord::new("t", None, None)).unwrap_err(),
             "there is no key"
         );
     }

@@ -244,17 +244,12 @@ impl Enumerator {
 
     fn first_round(&self, known: &mut Seen) -> Result<Vec<Split>, DiscoveryError> {
         // The job may have been unbounded when the checkpoint was taken, so restored splits can lack an end.
-        let restored = self
-            .restored
-            .as_ref()
-            .map_or(&[][..], |restored| &restored.splits);
-        let mine = restored
-            .iter()
-            .filter(|s| s.end.is_none() && self.is_mine(&s.topic, s.partition));
+        let restored = self.restored.as_ref().map_or(&[][..], |restored| &restored.splits);
+        let mine =
+            restored.iter().filter(|s| s.end.is_none() && self.is_mine(&s.topic, s.partition));
         let without_end = mine.filter(|_| self.search.bounded);
-        let without_end = without_end
-            .map(|split| self.bound(split.clone()))
-            .collect::<Result<Vec<_>, _>>()?;
+        let without_end =
+            without_end.map(|split| self.bound(split.clone())).collect::<Result<Vec<_>, _>>()?;
         let mut splits: Vec<Split> = without_end.into_iter().flatten().collect();
         if self.restored_input().is_none() {
             splits.extend(self.round(known, true)?);
@@ -276,9 +271,7 @@ impl Enumerator {
             return Vec::new();
         };
         let topics = topics.iter().map(String::as_str);
-        topics
-            .filter(|topic| !splits.iter().any(|split| *split.topic == **topic))
-            .collect()
+        topics.filter(|topic| !splits.iter().any(|split| *split.topic == **topic)).collect()
     }
 
     fn is_mine(&self, topic: &str, partition: i32) -> bool {
@@ -302,35 +295,24 @@ impl Enumerator {
         let all = found
             .iter()
             .flat_map(|(topic, partitions)| partitions.iter().map(move |p| (topic.clone(), *p)));
-        let new: Vec<_> = all
-            .filter(|(t, p)| self.is_mine(t, *p))
-            .filter(|it| !known.contains(it))
-            .collect();
+        let new: Vec<_> =
+            all.filter(|(t, p)| self.is_mine(t, *p)).filter(|it| !known.contains(it)).collect();
         // New partitions don't belong to a bounded input. This round only looks for deleted topics.
         if !first && self.search.bounded {
             return Ok(Vec::new());
         }
         let mut splits = Vec::new();
         for (topic, partition) in &new {
-            let searched = self
-                .restored
-                .as_ref()
-                .is_some_and(|r| r.was_searched(topic, *partition));
+            let searched =
+                self.restored.as_ref().is_some_and(|r| r.was_searched(topic, *partition));
             if searched && self.search.bounded {
                 continue; // read to its end
             }
             // The start position is only for the partitions that a new job finds first.
-            let next = if first && !searched {
-                self.begin_of(topic, *partition)?
-            } else {
-                BEGINNING
-            };
-            let split = Split {
-                topic: topic.as_str().into(),
-                partition: *partition,
-                next,
-                end: None,
-            };
+            let next =
+                if first && !searched { self.begin_of(topic, *partition)? } else { BEGINNING };
+            let split =
+                Split { topic: topic.as_str().into(), partition: *partition, next, end: None };
             splits.extend(self.bound(split)?);
         }
         // Not earlier: if a request above fails, the next round must find these partitions again.
@@ -347,14 +329,9 @@ impl Enumerator {
             Topics::Pattern(_) => vec![None],
         };
         for name in names {
-            let metadata = self
-                .consumer
-                .fetch_metadata(name, REQUEST_TIMEOUT)
-                .map_err(passing)?;
-            for topic in metadata
-                .topics()
-                .iter()
-                .filter(|topic| self.search.topics.contains(topic.name()))
+            let metadata = self.consumer.fetch_metadata(name, REQUEST_TIMEOUT).map_err(passing)?;
+            for topic in
+                metadata.topics().iter().filter(|topic| self.search.topics.contains(topic.name()))
             {
                 match topic.error().map(RDKafkaErrorCode::from) {
                     None => {
@@ -386,8 +363,7 @@ impl Enumerator {
     fn begin_of(&self, topic: &str, partition: i32) -> Result<i64, DiscoveryError> {
         let asked = |offset| {
             let mut list = TopicPartitionList::new();
-            list.add_partition_offset(topic, partition, offset)
-                .map(|()| list)
+            list.add_partition_offset(topic, partition, offset).map(|()| list)
         };
         let told = |list: TopicPartitionList| match list.find_partition(topic, partition) {
             Some(element) => element.error().map(|()| element.offset()),
@@ -445,9 +421,7 @@ impl Enumerator {
 
     /// Returns the first offset of a partition, and the offset after the last record that this client may see.
     fn ends(&self, topic: &str, partition: i32) -> Result<(i64, i64), DiscoveryError> {
-        self.consumer
-            .fetch_watermarks(topic, partition, REQUEST_TIMEOUT)
-            .map_err(passing)
+        self.consumer.fetch_watermarks(topic, partition, REQUEST_TIMEOUT).map_err(passing)
     }
 }
 
@@ -457,9 +431,7 @@ fn name_of(split: &Split) -> (String, i32) {
 
 fn passing(error: KafkaError) -> DiscoveryError {
     DiscoveryError::Passing(
-        error
-            .rdkafka_error_code()
-            .map_or_else(|| error.to_string(), |code| code.to_string()),
+        error.rdkafka_error_code().map_or_else(|| error.to_string(), |code| code.to_string()),
     )
 }
 

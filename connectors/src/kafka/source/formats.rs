@@ -84,9 +84,10 @@ fn decode_now<D: Deserializer>(
         Decoded::Record(item) => Ok(item),
         Decoded::Invalid(reason) => Err(reason),
         Decoded::Failed(error) => Err(error.to_string()),
-        Decoded::Skip | Decoded::Pending => Err(
-            "it has no record yet; call decode_record(..) instead of deserialize(..)".to_owned(),
-        ),
+        Decoded::Skip | Decoded::Pending => {
+            Err("it has no record yet; call decode_record(..) instead of deserialize(..)"
+                .to_owned())
+        }
     }
 }
 
@@ -132,13 +133,7 @@ impl<K: Decoder, V: Decoder> Deserializer for KeyValue<K, V> {
     }
 
     fn open_reader(&mut self, subtask: &OpenContext<'_>) -> Result {
-        self.0.open(
-            &format::FormatContext {
-                topic: None,
-                is_key: true,
-            },
-            subtask,
-        )?;
+        self.0.open(&format::FormatContext { topic: None, is_key: true }, subtask)?;
         self.1.open_reader(subtask)
     }
 

@@ -18,10 +18,7 @@ pub(super) struct GroupAccess {
 
 impl GroupAccess {
     pub(super) fn new(name: &str) -> Self {
-        GroupAccess {
-            name: name.into(),
-            is_denied: Arc::default(),
-        }
+        GroupAccess { name: name.into(), is_denied: Arc::default() }
     }
 
     /// Returns the name of the group.
@@ -75,10 +72,7 @@ pub(super) struct GroupOffsets {
 
 impl GroupOffsets {
     pub(super) fn new(is_enabled: bool) -> Self {
-        GroupOffsets {
-            is_enabled,
-            covered: VecDeque::new(),
-        }
+        GroupOffsets { is_enabled, covered: VecDeque::new() }
     }
 
     pub(super) fn is_enabled(&self) -> bool {
@@ -92,8 +86,7 @@ impl GroupOffsets {
         splits: impl Iterator<Item = &'a Split>,
     ) {
         let offsets = self.offsets_of(splits);
-        self.covered
-            .extend(offsets.map(|offsets| (checkpoint, offsets)));
+        self.covered.extend(offsets.map(|offsets| (checkpoint, offsets)));
     }
 
     fn offsets_of<'a>(
@@ -103,8 +96,7 @@ impl GroupOffsets {
         let mut list = TopicPartitionList::new();
         for split in splits.filter(|split| split.next >= 0) {
             let offset = Offset::Offset(split.next);
-            list.add_partition_offset(&split.topic, split.partition, offset)
-                .ok()?;
+            list.add_partition_offset(&split.topic, split.partition, offset).ok()?;
         }
         (list.count() > 0).then_some(list)
     }

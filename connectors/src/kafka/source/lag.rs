@@ -70,9 +70,7 @@ impl Reading {
         // Offsets up to `end` may be markers that no consumer gets, so they count as read.
         if self.at_end.swap(false, SeqCst) {
             // No effect if the reader has moved on, because its position is newer.
-            let _ = self
-                .next
-                .compare_exchange(next, next.max(end), SeqCst, SeqCst);
+            let _ = self.next.compare_exchange(next, next.max(end), SeqCst, SeqCst);
             return 0;
         }
         (end - next.max(begin)).max(0)
@@ -120,11 +118,7 @@ impl Lag {
             over: AtomicBool::new(false),
             lag: group.gauge("partition.lag"),
         });
-        let mut partitions = self
-            .0
-            .partitions
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner);
+        let mut partitions = self.0.partitions.lock().unwrap_or_else(PoisonError::into_inner);
         partitions.push(reading.clone());
         reading
     }
@@ -133,24 +127,15 @@ impl Lag {
     pub(super) fn update(&self, consumer: &Consumer) {
         // Copy the list: the reader must not wait for the lock during the requests.
         let partitions = {
-            let mut all = self
-                .0
-                .partitions
-                .lock()
-                .unwrap_or_else(PoisonError::into_inner);
+            let mut all = self.0.partitions.lock().unwrap_or_else(PoisonError::into_inner);
             // A gauge outlives its partition and must not keep the last lag.
-            all.iter()
-                .filter(|one| one.over.load(SeqCst))
-                .for_each(|one| one.lag.set(0.0));
+            all.iter().filter(|one| one.over.load(SeqCst)).for_each(|one| one.lag.set(0.0));
             all.retain(|one| !one.over.load(SeqCst));
             all.clone()
         };
         // Partitions without a position yet count from their first offset.
-        let unread: Vec<_> = partitions
-            .iter()
-            .filter(|p| p.next.load(SeqCst) < 0)
-            .cloned()
-            .collect();
+        let unread: Vec<_> =
+            partitions.iter().filter(|p| p.next.load(SeqCst) < 0).cloned().collect();
         let asked = || -> KafkaResult<(Offsets, Offsets)> {
             let ends = offsets(consumer, &partitions, Offset::End)?;
             Ok((offsets(consumer, &unread, Offset::Beginning)?, ends))
@@ -189,10 +174,7 @@ fn offsets(consumer: &Consumer, of: &[Arc<Reading>], which: Offset) -> KafkaResu
     }
     // Both ends are special timestamps of the request for offsets by time.
     let list = consumer.offsets_for_times(list, REQUEST_TIMEOUT)?;
-    let told = list
-        .elements()
-        .into_iter()
-        .filter(|one| one.error().is_ok());
+    let told = list.elements().into_iter().filter(|one| one.error().is_ok());
     let told = told.filter_map(|one| match one.offset() {
         Offset::Offset(offset) => Some(((one.topic().to_owned(), one.partition()), offset)),
         _ => None,
@@ -217,14 +199,10 @@ mod tests {
         let readings = splits.each_ref().map(|split| lag.of(split));
         let at = |offsets: [i64; 3]| {
             let named = offsets.into_iter().zip(0..);
-            named
-                .map(|(offset, p)| (("t".to_owned(), p), offset))
-                .collect::<Offsets>()
+            named.map(|(offset, p)| (("t".to_owned(), p), offset)).collect::<Offsets>()
         };
         let gauge = |partition: i32| {
-            let group = metrics
-                .add_label("topic", "t")
-                .add_label("partition", partition);
+            let group = metrics.add_label("topic", "t").add_label("partition", partition);
             group.gauge("partition.lag").get()
         };
         let total = metrics.gauge("records.lag");

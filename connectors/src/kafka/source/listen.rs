@@ -74,8 +74,7 @@ impl ClientContext for Listener {
 
     fn stats(&self, statistics: Statistics) {
         self.handled.store(true, SeqCst);
-        self.outage
-            .check_statistics(&statistics, &self.contact.error_suffix());
+        self.outage.check_statistics(&statistics, &self.contact.error_suffix());
     }
 }
 

@@ -254,12 +254,8 @@ impl<D: Deserializer> Source for KafkaSource<D> {
         // All splits, because each subtask picks its partitions by the rule in `owner`.
         let restored = context.all_restored_splits();
         let may_drop = context.allows_non_restored_state();
-        let restored = restored
-            .map(|saved| self.restore(&saved, may_drop))
-            .transpose()?;
-        let splits = restored
-            .as_ref()
-            .map_or(&[][..], |restored| &restored.splits);
+        let restored = restored.map(|saved| self.restore(&saved, may_drop)).transpose()?;
+        let splits = restored.as_ref().map_or(&[][..], |restored| &restored.splits);
 
         let bad = self.on_error.open_in(context)?;
         let mut deserializer = self.deserializer.clone();
@@ -282,13 +278,10 @@ impl<D: Deserializer> Source for KafkaSource<D> {
             waker: context.waker(),
         };
         let consumer = clients.first()?;
-        let mine = splits
-            .iter()
-            .filter(|s| owner(&s.topic, s.partition, share.1) == share.0);
+        let mine = splits.iter().filter(|s| owner(&s.topic, s.partition, share.1) == share.0);
         // Splits of a bounded source that have no end yet wait until the enumerator has asked for it.
-        let (waiting, mine): (Vec<_>, Vec<_>) = mine
-            .cloned()
-            .partition(|split| self.search.bounded && split.end.is_none());
+        let (waiting, mine): (Vec<_>, Vec<_>) =
+            mine.cloned().partition(|split| self.search.bounded && split.end.is_none());
         let unsearched = Restored::unsearched_by(restored.as_ref(), share);
         let enumerator = Enumerator {
             consumer: consumer.clone(),

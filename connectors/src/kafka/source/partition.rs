@@ -50,13 +50,7 @@ impl Partition {
         (taken, emitted): (&mut usize, &mut usize),
         out: &mut C,
     ) -> Result<ReadState> {
-        let Partition {
-            split,
-            queue: Some(queue),
-            pending,
-            ..
-        } = self
-        else {
+        let Partition { split, queue: Some(queue), pending, .. } = self else {
             return Ok(ReadState::Open);
         };
         if let waiting @ 1.. = pending.len() {
@@ -90,12 +84,7 @@ impl Partition {
     /// Returns the offset for the consumer group. It follows the markers and aborted records after the last record, or tools
     /// would show them as a lag for ever. `consumed` has the positions of librdkafka.
     pub fn group_offset(&self, consumed: &[TopicPartitionList]) -> i64 {
-        let Split {
-            topic,
-            partition,
-            next,
-            end,
-        } = &self.split;
+        let Split { topic, partition, next, end } = &self.split;
         if self.queue.is_none() {
             return end.unwrap_or(*next);
         }

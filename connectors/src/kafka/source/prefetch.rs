@@ -44,22 +44,13 @@ impl Prefetch {
     pub fn new(user: &ClientSettings) -> Self {
         // A user who sizes the queues has the whole responsibility.
         let is_ours = |name: &str| user.get(name).or(user.get(QUEUE_KBYTES)).is_none();
-        let limits = LIMITS
-            .into_iter()
-            .filter(|(name, ..)| is_ours(name))
-            .collect();
-        Prefetch {
-            bytes: MAX_BYTES,
-            limits,
-        }
+        let limits = LIMITS.into_iter().filter(|(name, ..)| is_ours(name)).collect();
+        Prefetch { bytes: MAX_BYTES, limits }
     }
 
     /// Returns the limits of a subtask that may buffer `budget` bytes.
     pub fn within(&self, budget: u64) -> Self {
-        Prefetch {
-            bytes: self.bytes.min(budget),
-            ..self.clone()
-        }
+        Prefetch { bytes: self.bytes.min(budget), ..self.clone() }
     }
 
     /// Returns `true` if the number of partitions changes no property.

@@ -41,7 +41,5 @@ pub(super) fn check(error: &KafkaError, split: Option<&Split>, group: &GroupAcce
 /// Returns the error for a partition that librdkafka doesn't assign or unassign.
 #[cold]
 pub(super) fn refused(error: KafkaError) -> Error {
-    Error::external(format_args!(
-        "librdkafka refuses to read a partition: {error}"
-    ))
+    Error::external(format_args!("librdkafka refuses to read a partition: {error}"))
 }

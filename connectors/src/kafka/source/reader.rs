@@ -144,8 +144,7 @@ impl<D: Deserializer> KafkaReader<D> {
                 BEGINNING => Offset::Beginning,
                 next => Offset::Offset(next),
             };
-            list.add_partition_offset(&split.topic, split.partition, offset)
-                .map_err(refused)?;
+            list.add_partition_offset(&split.topic, split.partition, offset).map_err(refused)?;
             // Split the queue before the assignment: records that are fetched earlier would go to the consumer's
             // main queue.
             let queue = consumer.split_partition_queue(&split.topic, split.partition);
@@ -193,18 +192,13 @@ impl<D: Deserializer> KafkaReader<D> {
                 self.finish(index)?;
             }
         }
-        self.partitions
-            .retain(|partition| *partition.split.topic != *topic);
+        self.partitions.retain(|partition| *partition.split.topic != *topic);
         Ok(())
     }
 
     /// Handles the events of the partition discovery.
     fn handle_discoveries(&mut self) -> Result {
-        while let Some(found) = self
-            .searching
-            .as_ref()
-            .and_then(|s| s.found.try_recv().ok())
-        {
+        while let Some(found) = self.searching.as_ref().and_then(|s| s.found.try_recv().ok()) {
             match found {
                 DiscoveryEvent::New(splits) => self.assign(splits)?,
                 DiscoveryEvent::All(splits) => {
@@ -215,10 +209,7 @@ impl<D: Deserializer> KafkaReader<D> {
                     self.track.complete();
                 }
                 DiscoveryEvent::Gone(topic) => {
-                    tracing::warn!(
-                        topic,
-                        "a topic was deleted; its partitions are no longer read"
-                    );
+                    tracing::warn!(topic, "a topic was deleted; its partitions are no longer read");
                     self.drop_topic(&topic)?;
                 }
                 // No record caused this error, so `position` must not name one.
@@ -253,10 +244,8 @@ impl<D: Deserializer> KafkaReader<D> {
     #[cold]
     fn keep_stray(&mut self, message: &BorrowedMessage<'_>) {
         let is_it = |s: &Split| s.partition == message.partition() && *s.topic == *message.topic();
-        if let Some(partition) = self
-            .partitions
-            .iter_mut()
-            .find(|p| p.queue.is_some() && is_it(&p.split))
+        if let Some(partition) =
+            self.partitions.iter_mut().find(|p| p.queue.is_some() && is_it(&p.split))
         {
             partition.pending.push_back(message.detach());
         }
@@ -313,11 +302,8 @@ impl<D: Deserializer> KafkaReader<D> {
             return;
         }
 
-        let consumed: Vec<_> = self
-            .consumers
-            .iter()
-            .flat_map(|consumer| consumer.position())
-            .collect();
+        let consumed: Vec<_> =
+            self.consumers.iter().flat_map(|consumer| consumer.position()).collect();
         let for_group = |partition: &Partition| Split {
             next: partition.group_offset(&consumed),
             ..partition.split.clone()
@@ -341,11 +327,8 @@ impl<D: Deserializer> KafkaReader<D> {
                 empty += 1;
                 continue;
             }
-            let (some, good) = self.read(
-                self.cursor,
-                MAX_CONSECUTIVE_RECORDS.min(budget - taken),
-                out,
-            )?;
+            let (some, good) =
+                self.read(self.cursor, MAX_CONSECUTIVE_RECORDS.min(budget - taken), out)?;
             empty = if some == 0 { empty + 1 } else { 0 };
             (taken, emitted) = (taken + some, emitted + good);
             // Dead letters pile up in memory if their thread can't keep up.
@@ -353,8 +336,7 @@ impl<D: Deserializer> KafkaReader<D> {
                 break;
             }
         }
-        self.track
-            .set_stalled(self.partitions.iter().any(|p| !p.pending.is_empty()));
+        self.track.set_stalled(self.partitions.iter().any(|p| !p.pending.is_empty()));
         Ok((taken, emitted))
     }
 }
@@ -391,11 +373,7 @@ impl<D: Deserializer> SourceReader for KafkaReader<D> {
             if taken == 0 {
                 self.decoding.bad.write_buffered()?;
                 // The watermark strategy doesn't wake the reader when it releases a split.
-                let rest = if self.track.holds() {
-                    LOOK_INTERVAL
-                } else {
-                    MAX_IDLE_WAIT
-                };
+                let rest = if self.track.holds() { LOOK_INTERVAL } else { MAX_IDLE_WAIT };
                 return Ok(Poll::Wait(rest));
             }
         }
@@ -457,10 +435,9 @@ impl<D: Deserializer> SourceReader for KafkaReader<D> {
         self.start.complete(checkpoint);
 
         // No consumer is a member of the group, so any of them can commit for all partitions.
-        if let (Some(list), Some(consumer)) = (
-            self.group_offsets.take_covered(checkpoint),
-            self.consumers.first(),
-        ) && let Err(error) = consumer.commit(&list, CommitMode::Async)
+        if let (Some(list), Some(consumer)) =
+            (self.group_offsets.take_covered(checkpoint), self.consumers.first())
+            && let Err(error) = consumer.commit(&list, CommitMode::Async)
         {
             self.clients.listener.group().committed(Err(error));
         }

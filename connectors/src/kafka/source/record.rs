@@ -175,9 +175,7 @@ impl<'a> ConsumerRecord<'a> {
     /// });
     /// ```
     pub fn headers(&self) -> impl Iterator<Item = (&'a str, Option<&'a [u8]>)> {
-        self.raw_headers()
-            .into_iter()
-            .flat_map(format::list_headers)
+        self.raw_headers().into_iter().flat_map(format::list_headers)
     }
 
     /// Returns the value of the last header with this name, or `None` if there is none or it is null.

@@ -48,14 +48,10 @@ impl EventTime {
 
 fn from_header(name: &str, value: Option<&[u8]>) -> Result<Timestamp, String> {
     let Some(value) = value else {
-        return Err(format!(
-            "it has no header '{name}' to take its event time from"
-        ));
+        return Err(format!("it has no header '{name}' to take its event time from"));
     };
     // Eight digits are also eight bytes, but a number is far more likely to be text then.
-    let digits = str::from_utf8(value)
-        .ok()
-        .and_then(|text| text.trim().parse().ok());
+    let digits = str::from_utf8(value).ok().and_then(|text| text.trim().parse().ok());
     let bytes = || value.try_into().ok().map(i64::from_be_bytes);
     let found = digits
         .or_else(bytes)
@@ -138,15 +134,8 @@ mod tests {
         assert_eq!(at(b"1700000000123"), Ok(Timestamp(1_700_000_000_123)));
         assert_eq!(at(b"-5"), Ok(Timestamp(-5)));
         assert_eq!(at(&77i64.to_be_bytes()), Ok(Timestamp(77)));
-        assert_eq!(
-            at(b"noon").unwrap_err(),
-            "its header 'ts' is not a timestamp: 'noon'"
-        );
-        assert!(
-            from_header("ts", None)
-                .unwrap_err()
-                .contains("no header 'ts'")
-        );
+        assert_eq!(at(b"noon").unwrap_err(), "its header 'ts' is not a timestamp: 'noon'");
+        assert!(from_header("ts", None).unwrap_err().contains("no header 'ts'"));
     }
 
     #[test]

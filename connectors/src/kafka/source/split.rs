@@ -48,12 +48,7 @@ impl fmt::Display for Split {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) enum Saved {
     /// A partition that is not read to its end.
-    Split {
-        topic: String,
-        partition: i32,
-        next: i64,
-        end: Option<i64>,
-    },
+    Split { topic: String, partition: i32, next: i64, end: Option<i64> },
     /// Partitions that were not discovered yet.
     Unsearched(Region),
 }
@@ -118,17 +113,9 @@ impl Restored {
         let mut restored = Restored::default();
         for bytes in saved {
             match Saved::decode(bytes)? {
-                Saved::Split {
-                    topic,
-                    partition,
-                    next,
-                    end,
-                } => restored.splits.push(Split {
-                    topic: topic.into(),
-                    partition,
-                    next,
-                    end,
-                }),
+                Saved::Split { topic, partition, next, end } => {
+                    restored.splits.push(Split { topic: topic.into(), partition, next, end })
+                }
                 Saved::Unsearched(region) => restored.unsearched.push(region),
             }
         }
@@ -187,12 +174,7 @@ mod tests {
 
     #[test]
     fn saved_splits_are_restored_and_other_versions_are_refused() {
-        let split = Split {
-            topic: "orders".into(),
-            partition: 3,
-            next: 17,
-            end: Some(40),
-        };
+        let split = Split { topic: "orders".into(), partition: 3, next: 17, end: Some(40) };
         let saved = [
             Saved::from(&split).encode().unwrap(),
             Saved::Unsearched(vec![(1, 2)]).encode().unwrap(),

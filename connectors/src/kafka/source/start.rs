@@ -20,10 +20,8 @@ pub(super) enum Start {
 
 impl Start {
     pub fn new(starting: &StartingOffsets, context: &OpenContext<'_>) -> Self {
-        let can_move = !matches!(
-            starting,
-            StartingOffsets::Earliest | StartingOffsets::Explicit(_)
-        );
+        let can_move =
+            !matches!(starting, StartingOffsets::Earliest | StartingOffsets::Explicit(_));
         if can_move && context.checkpointed() && !context.is_rehearsal() {
             Start::Unknown
         } else {

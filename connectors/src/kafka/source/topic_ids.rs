@@ -25,9 +25,7 @@ impl TopicIds {
     pub fn enable(config: &mut ClientConfig) {
         let contexts = config.get("debug").into_iter().chain(["topic"]);
         let contexts = Vec::from_iter(contexts).join(",");
-        config
-            .set("debug", contexts)
-            .set_log_level(RDKafkaLogLevel::Debug);
+        config.set("debug", contexts).set_log_level(RDKafkaLogLevel::Debug);
     }
 
     /// Takes the id from a line of the log, if it has one.

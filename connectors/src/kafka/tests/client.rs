@@ -10,23 +10,15 @@ fn local() -> ClientSettings {
 }
 
 fn refusal(settings: &ClientSettings) -> String {
-    settings
-        .config(&[], &[("enable.auto.commit", "false")])
-        .unwrap_err()
-        .to_string()
+    settings.config(&[], &[("enable.auto.commit", "false")]).unwrap_err().to_string()
 }
 
 #[test]
 fn properties_override_defaults_but_not_fixed_values() {
     let mut settings = local();
     settings.property("linger.ms", "7");
-    let config = settings
-        .config(&[("linger.ms", "5"), ("acks", "all")], &[])
-        .unwrap();
-    assert_eq!(
-        (config.get("linger.ms"), config.get("acks")),
-        (Some("7"), Some("all"))
-    );
+    let config = settings.config(&[("linger.ms", "5"), ("acks", "all")], &[]).unwrap();
+    assert_eq!((config.get("linger.ms"), config.get("acks")), (Some("7"), Some("all")));
     settings.property("enable.auto.commit", "true");
     assert_eq!(
         refusal(&settings),
@@ -52,10 +44,7 @@ fn an_error_names_the_invalid_property() {
 
 #[test]
 fn aliases_stand_for_the_same_property() {
-    for (alias, name) in ALIASES
-        .iter()
-        .filter(|(_, name)| *name != "bootstrap.servers")
-    {
+    for (alias, name) in ALIASES.iter().filter(|(_, name)| *name != "bootstrap.servers") {
         let values = match *name {
             "compression.type" => ["none", "gzip"],
             "enable.auto.commit" => ["false", "true"],

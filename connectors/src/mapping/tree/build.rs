@@ -30,11 +30,7 @@ impl Builder {
     }
 
     fn parts<P>(self, variant: Option<&'static str>, length: usize) -> Result<Parts<P>> {
-        Ok(Parts {
-            builder: self,
-            variant,
-            parts: Vec::with_capacity(length),
-        })
+        Ok(Parts { builder: self, variant, parts: Vec::with_capacity(length) })
     }
 }
 
@@ -184,10 +180,7 @@ impl Items {
 
 impl Entries {
     fn add<T: Serialize + ?Sized>(&mut self, name: &'static str, value: &T) -> Result<()> {
-        let value = self
-            .builder
-            .build(value)
-            .map_err(|misfit| misfit.within(name))?;
+        let value = self.builder.build(value).map_err(|misfit| misfit.within(name))?;
         self.parts.push((Tree::Text(name.into()), value));
         Ok(())
     }

@@ -25,12 +25,7 @@ impl Tree<'_> {
             budget: Budget::default(),
             buffered: RefCell::default(),
         };
-        T::deserialize(Reader {
-            tree: self,
-            context: &context,
-            scale: Scale::Plain,
-            is_key: false,
-        })
+        T::deserialize(Reader { tree: self, context: &context, scale: Scale::Plain, is_key: false })
     }
 }
 
@@ -96,9 +91,7 @@ impl<'t> Reader<'t> {
         match (digits.parse(), digits.parse()) {
             (Ok(number), _) => self.plain_integer(number, visitor),
             (_, Ok(number)) => visitor.visit_u128(number),
-            _ => Err(Misfit::value(format_args!(
-                "expected an integer, found {text:.40}"
-            ))),
+            _ => Err(Misfit::value(format_args!("expected an integer, found {text:.40}"))),
         }
     }
 
@@ -106,10 +99,7 @@ impl<'t> Reader<'t> {
     fn plain_integer<V: Visitor<'t>>(self, number: i128, visitor: V) -> Result<V::Value> {
         if let Ok(number) = i64::try_from(number) {
             check_millis::<V::Value>(number);
-            self.context
-                .buffered
-                .borrow_mut()
-                .note::<V>(number, || Some(number));
+            self.context.buffered.borrow_mut().note::<V>(number, || Some(number));
         }
 
         match u64::try_from(number) {
@@ -159,10 +149,7 @@ impl<'t> Reader<'t> {
     }
 
     fn list<V: Visitor<'t>>(self, items: &'t [Tree<'t>], visitor: V) -> Result<V::Value> {
-        let mut items = Items {
-            parent: self,
-            rest: items.iter(),
-        };
+        let mut items = Items { parent: self, rest: items.iter() };
         let value = visitor.visit_seq(&mut items)?;
         if items.rest.len() > 0 {
             return Err(Misfit::value("it has more items than the type"));
@@ -178,19 +165,11 @@ impl<'t> Reader<'t> {
         visitor: V,
     ) -> Result<V::Value> {
         let visit = |renamed: &Renames| {
-            visitor.visit_map(Entries {
-                parent: self,
-                entries,
-                fields,
-                renamed,
-                next: 0,
-            })
+            visitor.visit_map(Entries { parent: self, entries, fields, renamed, next: 0 })
         };
 
-        let keys: Vec<_> = entries
-            .iter()
-            .map(|(key, _)| key.as_key().unwrap_or_default())
-            .collect();
+        let keys: Vec<_> =
+            entries.iter().map(|(key, _)| key.as_key().unwrap_or_default()).collect();
         if let Some(renamed) = renames::recall(fields, &keys) {
             return visit(&renamed);
         }
@@ -208,11 +187,7 @@ impl<'t> Reader<'t> {
 
     fn literal<V: Visitor<'t>>(self, text: &str, visitor: V) -> Result<V::Value> {
         // In serde's buffer, an integer fits floats too, but not the other way round.
-        let digits = if is_buffer::<V>() {
-            without_zero_fraction(text)
-        } else {
-            text
-        };
+        let digits = if is_buffer::<V>() { without_zero_fraction(text) } else { text };
         let integer = digits
             .parse::<u64>()
             .map(i128::from)
@@ -303,11 +278,7 @@ impl<'t> Deserializer<'t> for Reader<'t> {
 
     fn deserialize_identifier<V: Visitor<'t>>(self, visitor: V) -> Result<V::Value> {
         // MessagePack may name fields and variants by their position.
-        Reader {
-            is_key: false,
-            ..self
-        }
-        .text(visitor)
+        Reader { is_key: false, ..self }.text(visitor)
     }
 
     fn deserialize_option<V: Visitor<'t>>(self, visitor: V) -> Result<V::Value> {
@@ -335,9 +306,7 @@ impl<'t> Deserializer<'t> for Reader<'t> {
     ) -> Result<V::Value> {
         if name.starts_with(JSON_MARK) {
             let json = serde_json::Value::deserialize(self)?;
-            return json
-                .deserialize_newtype_struct(name, visitor)
-                .map_err(Misfit::value);
+            return json.deserialize_newtype_struct(name, visitor).map_err(Misfit::value);
         }
 
         let scale = Scale::of_newtype(name).unwrap_or(self.scale);
@@ -383,10 +352,7 @@ impl<'t> Deserializer<'t> for Reader<'t> {
             }
             _ => return self.deserialize_any(visitor),
         };
-        visitor.visit_enum(Variant {
-            name: self.at(name),
-            content: self.at(content),
-        })
+        visitor.visit_enum(Variant { name: self.at(name), content: self.at(content) })
     }
 
     fn deserialize_ignored_any<V: Visitor<'t>>(self, visitor: V) -> Result<V::Value> {

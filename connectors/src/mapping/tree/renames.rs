@@ -25,9 +25,8 @@ thread_local! {
 
 pub(super) fn recall(fields: &'static [&'static str], keys: &[Cow<'_, str>]) -> Option<Renames> {
     KNOWN.with_borrow(|known| {
-        let found = known
-            .iter()
-            .find(|known| std::ptr::eq(known.fields, fields) && known.keys == keys);
+        let found =
+            known.iter().find(|known| std::ptr::eq(known.fields, fields) && known.keys == keys);
         found.map(|known| known.renames.clone())
     })
 }
@@ -40,11 +39,7 @@ pub(super) fn remember(fields: &'static [&'static str], keys: Vec<Cow<'_, str>>,
 
     let keys = keys.into_iter().map(Cow::into_owned).collect();
     KNOWN.with_borrow_mut(|known| {
-        known.push_front(Known {
-            fields,
-            keys,
-            renames,
-        });
+        known.push_front(Known { fields, keys, renames });
         known.truncate(MAX_LISTS);
     });
 }

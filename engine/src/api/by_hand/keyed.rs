@@ -25,10 +25,7 @@ impl<F, In, Out: 'static> Outlet for KeyedVertexHandle<F, In, Out> {
 
 impl<F, In, Out> KeyedVertexHandle<F, In, Out> {
     fn with(self, set: impl FnOnce(VertexHandle<In, Out>) -> VertexHandle<In, Out>) -> Self {
-        KeyedVertexHandle {
-            vertex: set(self.vertex),
-            key_selector: self.key_selector,
-        }
+        KeyedVertexHandle { vertex: set(self.vertex), key_selector: self.key_selector }
     }
 
     /// Sets the number of subtasks.

@@ -86,10 +86,7 @@ where
     ) -> IntervalJoined<A, B, KeyedConnectedStreams<K, A, B, U, V>> {
         IntervalJoined {
             streams: self.streams,
-            interval: Interval {
-                lower: lower.into().0,
-                upper: upper.into().0,
-            },
+            interval: Interval { lower: lower.into().0, upper: upper.into().0 },
             late_output: None,
         }
     }

@@ -52,24 +52,9 @@ where
         self,
         trigger: Other,
     ) -> EvictingStream<K, T, U, As, Other, Ev> {
-        let TriggeredStream {
-            stream,
-            assigner,
-            lateness,
-            late_output,
-            ..
-        } = self.windows;
-        let windows = TriggeredStream {
-            stream,
-            assigner,
-            trigger,
-            lateness,
-            late_output,
-        };
-        EvictingStream {
-            windows,
-            evictor: self.evictor,
-        }
+        let TriggeredStream { stream, assigner, lateness, late_output, .. } = self.windows;
+        let windows = TriggeredStream { stream, assigner, trigger, lateness, late_output };
+        EvictingStream { windows, evictor: self.evictor }
     }
 
     /// Aggregates the records that the evictor leaves. A window without any emits nothing.

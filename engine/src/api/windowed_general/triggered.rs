@@ -55,10 +55,7 @@ where
     /// # Ok::<(), Error>(())
     /// ```
     pub fn evictor<Ev: Evictor<T>>(self, evictor: Ev) -> EvictingStream<K, T, U, As, Tr, Ev> {
-        EvictingStream {
-            windows: self,
-            evictor,
-        }
+        EvictingStream { windows: self, evictor }
     }
 
     pub(super) fn emit<F>(self, function: F) -> DataStream<F::Out, impl Upstream<Out = F::Out>>

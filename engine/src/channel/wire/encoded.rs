@@ -26,12 +26,7 @@ impl EncodedBatch {
     pub fn open(
         frame: impl AsRef<FrameBuffer> + Send + 'static,
     ) -> Result<(Self, Option<Barrier>)> {
-        let Trailer {
-            runs,
-            starved,
-            cost,
-            signals,
-        } = read_trailer(frame.as_ref())?;
+        let Trailer { runs, starved, cost, signals } = read_trailer(frame.as_ref())?;
         let signals: Vec<Signal> = signals.into_iter().map(Signal::from).collect();
         let barrier = barrier_of(&signals);
         let batch = EncodedBatch {
@@ -92,12 +87,7 @@ impl EncodedBatch {
             records.push(StreamRecord { at, hash, value });
             Ok(())
         })?;
-        Ok(Batch {
-            records,
-            signals: self.signals.clone(),
-            starved: self.starved,
-            cost: self.cost,
-        })
+        Ok(Batch { records, signals: self.signals.clone(), starved: self.starved, cost: self.cost })
     }
 }
 

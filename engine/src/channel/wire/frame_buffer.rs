@@ -128,8 +128,6 @@ impl AsRef<FrameBuffer> for FrameBuffer {
 
 impl fmt::Debug for FrameBuffer {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("FrameBuffer")
-            .field("len", &self.len)
-            .finish_non_exhaustive()
+        f.debug_struct("FrameBuffer").field("len", &self.len).finish_non_exhaustive()
     }
 }

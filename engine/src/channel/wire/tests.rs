@@ -9,13 +9,11 @@ type Value = (u64, String, Option<i32>);
 
 fn batch(records: Vec<(i64, u64, Value)>, signals: Vec<Signal>) -> AnyBatch {
     let mut batch = Batch::with_capacity(records.len());
-    batch
-        .records
-        .extend(records.into_iter().map(|(at, hash, value)| StreamRecord {
-            at: Timestamp(at),
-            hash,
-            value,
-        }));
+    batch.records.extend(records.into_iter().map(|(at, hash, value)| StreamRecord {
+        at: Timestamp(at),
+        hash,
+        value,
+    }));
     batch.signals = signals;
     batch.starved = true;
     Box::new(batch)
@@ -112,12 +110,7 @@ enum Kind {
 
 fn kinds() -> impl Strategy<Value = Kind> {
     let small = any::<(u8, i16, f32, char, bool)>();
-    let large = any::<(
-        Vec<String>,
-        BTreeMap<String, Option<u128>>,
-        [i64; 3],
-        (f64, i8),
-    )>();
+    let large = any::<(Vec<String>, BTreeMap<String, Option<u128>>, [i64; 3], (f64, i8))>();
     let leaf = prop_oneof![
         Just(Kind::Unit),
         small.prop_map(|(a, b, c, d, e)| Kind::Tuple(a, b, c, d, e, ())),
@@ -129,9 +122,7 @@ fn kinds() -> impl Strategy<Value = Kind> {
             last,
         }),
     ];
-    leaf.prop_recursive(3, 4, 1, |inner| {
-        inner.prop_map(|kind| Kind::Newtype(Box::new(kind)))
-    })
+    leaf.prop_recursive(3, 4, 1, |inner| inner.prop_map(|kind| Kind::Newtype(Box::new(kind))))
 }
 
 proptest! {
@@ -167,9 +158,7 @@ fn a_type_that_only_text_can_tell_is_refused_by_name() {
         Number(f64),
         Text(String),
     }
-    let error = wire::<Reading>()
-        .check()
-        .expect_err("bincode can't read it");
+    let error = wire::<Reading>().check().expect_err("bincode can't read it");
     assert!(error.to_string().contains("Reading"), "{error}");
     wire::<Value>().check().expect("bincode reads it");
 }
@@ -185,9 +174,7 @@ fn a_frame_uses_the_segments_that_it_may_and_returns_them() {
     let mut received = 0;
     while received < 9_000 {
         let mut frame = FrameBuffer::new(&pool);
-        wire::<Value>()
-            .encode(&mut sent, &mut frame, 16 * SEGMENT_BYTES)
-            .expect("encodes");
+        wire::<Value>().encode(&mut sent, &mut frame, 16 * SEGMENT_BYTES).expect("encodes");
         assert_eq!(pool.stats().in_use, frame.segments().len());
         let (batch, _) = EncodedBatch::open(frame).expect("is sound");
         received += batch.decode::<Value>().expect("is sound").records.len();
@@ -207,10 +194,7 @@ fn a_number_of_records_that_lies_allocates_nothing() {
     let mut frame = frame(100);
     frame.extend(&[0; LEAST_RECORD]);
     let trailer = Trailer {
-        runs: vec![Run {
-            records: u32::MAX,
-            bytes: LEAST_RECORD as u32,
-        }],
+        runs: vec![Run { records: u32::MAX, bytes: LEAST_RECORD as u32 }],
         starved: false,
         cost: 1,
         signals: Vec::new(),

@@ -40,8 +40,7 @@ impl<F: Clone> Coordinator<F> {
             return;
         }
         pending.snapshots.insert(subtask, file);
-        self.history
-            .acknowledged(id, subtask, figures, self.on_wall_clock(now));
+        self.history.acknowledged(id, subtask, figures, self.on_wall_clock(now));
     }
 
     pub(super) fn declined(
@@ -290,10 +289,7 @@ impl<F: Clone> Coordinator<F> {
         while let Some(index) = self.pending.iter().position(Pending::can_abort) {
             self.drop_pending(index, reason, now, out);
         }
-        self.lost = Some(Lost {
-            subtasks,
-            announced: false,
-        });
+        self.lost = Some(Lost { subtasks, announced: false });
     }
 
     fn refuse_requests(&mut self, reason: &str, out: &mut Vec<Action<F>>) {
@@ -303,10 +299,10 @@ impl<F: Clone> Coordinator<F> {
     }
 
     fn refuse(&self, request: Option<RequestId>, reason: &str, out: &mut Vec<Action<F>>) {
-        out.extend(request.map(|request| Action::ReplySavepoint {
-            request,
-            result: Err(reason.to_owned()),
-        }));
+        out.extend(
+            request
+                .map(|request| Action::ReplySavepoint { request, result: Err(reason.to_owned()) }),
+        );
     }
 
     pub(super) fn requested(

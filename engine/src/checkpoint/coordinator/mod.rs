@@ -186,19 +186,12 @@ impl<F: Clone> Coordinator<F> {
         let out = &mut actions;
         match event {
             Event::Tick => {}
-            Event::SnapshotAcknowledged {
-                id,
-                subtask,
-                file,
-                bytes,
-                timing,
-            } => self.snapshot_done(id, subtask, (file, (bytes, timing)), now, out),
-            Event::SnapshotDeclined {
-                id,
-                subtask,
-                reason,
-                phase,
-            } => self.declined(id, subtask, (reason, phase), now, out),
+            Event::SnapshotAcknowledged { id, subtask, file, bytes, timing } => {
+                self.snapshot_done(id, subtask, (file, (bytes, timing)), now, out)
+            }
+            Event::SnapshotDeclined { id, subtask, reason, phase } => {
+                self.declined(id, subtask, (reason, phase), now, out)
+            }
             Event::MetadataPublished { id, outcome } => self.published(id, outcome, now, out),
             Event::Drained { subtask } => self.drained(subtask),
             Event::SavepointRequested { request, kind } => self.requested(request, kind, out),

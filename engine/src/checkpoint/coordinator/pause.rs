@@ -24,8 +24,7 @@ impl<F: Clone> Coordinator<F> {
 
     /// Returns `true` if a checkpoint with at least this number is pending. A savepoint doesn't count, as it can't be a base.
     pub fn is_taking_checkpoint(&self, from: CheckpointId) -> bool {
-        self.under_way()
-            .any(|(id, kind)| id >= from && kind == BarrierKind::Checkpoint)
+        self.under_way().any(|(id, kind)| id >= from && kind == BarrierKind::Checkpoint)
     }
 
     /// Reserves the next checkpoint for a pause, and returns its number; `None` unless [`Coordinator::can_hand_over`]. It is triggered at
@@ -50,9 +49,7 @@ impl<F: Clone> Coordinator<F> {
 
     /// Returns the time at which the checkpoint of the pause is triggered, unless an event comes first.
     pub(super) fn pause_due(&self) -> Timestamp {
-        let pause = self
-            .pause
-            .filter(|_| self.life == Life::Running && self.pending.is_empty());
+        let pause = self.pause.filter(|_| self.life == Life::Running && self.pending.is_empty());
         pause.map_or(Timestamp::MAX, |pause| pause.due)
     }
 
@@ -74,10 +71,7 @@ mod tests {
     use crate::checkpoint::protocol::{Event, Outcome, RequestId, SubtaskRef};
     use crate::checkpoint::{Barrier, CheckpointSettings, SavepointKind, Timing};
 
-    const SUBTASK: SubtaskRef = SubtaskRef {
-        task: 0,
-        subtask: 0,
-    };
+    const SUBTASK: SubtaskRef = SubtaskRef { task: 0, subtask: 0 };
 
     fn triggers(core: &mut Coordinator<()>, event: Event<()>, now: i64) -> Vec<Barrier> {
         let actions = core.handle(event, Timestamp(now)).into_iter();
@@ -118,21 +112,15 @@ mod tests {
         core.resume();
         assert_eq!(triggers(&mut core, Event::Tick, 9_000).len(), 1);
         triggers(&mut core, Event::Drained { subtask: SUBTASK }, 9_000);
-        assert_eq!(
-            core.pause(Timestamp(0), Duration::ZERO),
-            None,
-            "the input has ended"
-        );
+        assert_eq!(core.pause(Timestamp(0), Duration::ZERO), None, "the input has ended");
     }
 
     #[test]
     fn a_pending_savepoint_is_no_base_for_a_handover() {
         let settings = CheckpointSettings::every(Duration::from_secs(600));
         let mut core = Coordinator::new(settings, vec![SUBTASK], CheckpointId(1), Timestamp(0));
-        let savepoint = Event::SavepointRequested {
-            request: RequestId(1),
-            kind: SavepointKind::Savepoint,
-        };
+        let savepoint =
+            Event::SavepointRequested { request: RequestId(1), kind: SavepointKind::Savepoint };
 
         assert_eq!(triggers(&mut core, savepoint, 10).len(), 1);
         assert!(!core.is_taking_checkpoint(CheckpointId(1)));

@@ -103,11 +103,7 @@ impl<F: Clone> Pending<F> {
     }
 
     pub fn barrier(&self) -> Barrier {
-        Barrier {
-            id: self.id,
-            kind: self.purpose.kind(),
-            alignment: self.passing,
-        }
+        Barrier { id: self.id, kind: self.purpose.kind(), alignment: self.passing }
     }
 
     /// Makes the barrier unaligned, immediately or `after` some time.

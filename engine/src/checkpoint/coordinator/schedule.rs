@@ -60,17 +60,11 @@ impl<F: Clone> Coordinator<F> {
         let has_expired = |p: &Pending<F>| p.can_abort() && p.expires <= now;
         while let Some(index) = self.pending.iter().position(has_expired) {
             let (acknowledged, total) = (self.pending[index].snapshots.len(), self.subtasks.len());
-            let missing = self
-                .subtasks
-                .iter()
-                .find(|s| !self.pending[index].snapshots.contains_key(s));
+            let missing =
+                self.subtasks.iter().find(|s| !self.pending[index].snapshots.contains_key(s));
             // All subtasks may have answered, because a checkpoint waits while an earlier one is published.
-            let who = missing.map_or("the publication of an earlier one".into(), |s| {
-                s.to_string()
-            });
-            let Pending {
-                expires, triggered, ..
-            } = self.pending[index];
+            let who = missing.map_or("the publication of an earlier one".into(), |s| s.to_string());
+            let Pending { expires, triggered, .. } = self.pending[index];
             let after = Duration::from_millis(expires.0.abs_diff(triggered.0));
             let reason = format!(
                 "not complete after {after:?}: {acknowledged} of {total} subtasks had answered, still waiting \
@@ -189,8 +183,7 @@ impl<F: Clone> Coordinator<F> {
     pub(super) fn start(&mut self, pending: Pending<F>, now: Timestamp, out: &mut Vec<Action<F>>) {
         self.next_id = pending.id.next();
         let subtasks = self.subtasks.len();
-        self.history
-            .triggered(pending.barrier(), subtasks, self.on_wall_clock(now));
+        self.history.triggered(pending.barrier(), subtasks, self.on_wall_clock(now));
         out.push(Action::Trigger(pending.barrier()));
         self.pending.push_back(pending);
     }

@@ -34,10 +34,7 @@ impl Rig {
     fn new(settings: CheckpointSettings) -> Self {
         let subtasks = vec![who(0), who(1)];
         let coordinator = Coordinator::new(settings, subtasks, id(1), Timestamp(0));
-        Rig {
-            coordinator,
-            now: 0,
-        }
+        Rig { coordinator, now: 0 }
     }
 
     fn at(&mut self, now: i64, event: Event<u64>) -> Actions {
@@ -66,12 +63,7 @@ impl Rig {
 
     fn decline(&mut self, n: u64, phase: Phase) -> Actions {
         let (subtask, reason) = (who(1), "no space left".to_owned());
-        let event = Event::SnapshotDeclined {
-            id: id(n),
-            subtask,
-            reason,
-            phase,
-        };
+        let event = Event::SnapshotDeclined { id: id(n), subtask, reason, phase };
         self.at(self.now, event)
     }
 
@@ -97,11 +89,7 @@ impl Rig {
 fn trigger(n: u64, kind: BarrierKind) -> Action<u64> {
     let passing = AlignmentType::Aligned;
     let id = id(n);
-    Action::Trigger(Barrier {
-        id,
-        kind,
-        alignment: passing,
-    })
+    Action::Trigger(Barrier { id, kind, alignment: passing })
 }
 
 fn completed(n: u64, last: bool) -> Action<u64> {
@@ -171,16 +159,10 @@ fn late_duplicate_and_unknown_acknowledgements_are_counted_and_ignored() {
     assert_eq!(rig.acknowledge(1, 1), [], "its files are in use");
     rig.tick(200);
     assert_eq!(rig.tick(1_200), [aborted(2)]);
-    let discard = Action::Discard {
-        id: id(2),
-        files: vec![(who(0), 20)],
-    };
+    let discard = Action::Discard { id: id(2), files: vec![(who(0), 20)] };
     assert_eq!(rig.acknowledge(2, 0), [discard]);
     let ignored = rig.coordinator.ignored();
-    assert_eq!(
-        (ignored.late, ignored.duplicate, ignored.stranger),
-        (3, 1, 1)
-    );
+    assert_eq!((ignored.late, ignored.duplicate, ignored.stranger), (3, 1, 1));
 }
 
 #[test]
@@ -190,10 +172,7 @@ fn an_unknown_outcome_is_looked_up_until_it_is_known() {
     rig.acknowledge(1, 0);
     rig.acknowledge(1, 1);
     let look = Action::Resolve { id: id(1) };
-    assert_eq!(
-        rig.outcome(1, Outcome::Unknown),
-        std::slice::from_ref(&look)
-    );
+    assert_eq!(rig.outcome(1, Outcome::Unknown), std::slice::from_ref(&look));
     assert_eq!(rig.outcome(1, Outcome::Unknown), []);
     assert_eq!(rig.coordinator.next_wakeup(), Timestamp(200));
     assert_eq!(rig.tick(200), std::slice::from_ref(&look));
@@ -244,10 +223,7 @@ fn a_snapshot_that_fails_in_its_sync_phase_fails_the_job() {
     let mut rig = Rig::new(every_100_ms());
     rig.tick(100);
     let actions = rig.decline(1, Phase::Sync);
-    assert!(matches!(
-        &actions[..],
-        [Action::FailJob(_), Action::PublicationsFinished]
-    ));
+    assert!(matches!(&actions[..], [Action::FailJob(_), Action::PublicationsFinished]));
 }
 
 #[test]
@@ -257,10 +233,7 @@ fn lost_subtasks_are_replaced_after_the_publication_and_nothing_is_triggered_mea
     rig.acknowledge(1, 0);
     rig.acknowledge(1, 1);
     rig.at(110, Event::Drained { subtask: who(0) });
-    let lost = || Event::SubtasksLost {
-        subtasks: vec![who(0)],
-        reason: "it panicked".to_owned(),
-    };
+    let lost = || Event::SubtasksLost { subtasks: vec![who(0)], reason: "it panicked".to_owned() };
     assert_eq!(rig.at(120, lost()), [], "checkpoint 1 may still count");
     assert_eq!(rig.coordinator.next_wakeup(), Timestamp::MAX);
     let actions = rig.outcome(1, Outcome::Published);
@@ -268,11 +241,7 @@ fn lost_subtasks_are_replaced_after_the_publication_and_nothing_is_triggered_mea
     assert_eq!(rig.tick(900), [], "a subtask is missing");
     // The one that replaces it reads its input again.
     rig.at(910, Event::Drained { subtask: who(1) });
-    assert_eq!(
-        rig.at(920, Event::SubtasksReplaced),
-        [],
-        "it has read nothing"
-    );
+    assert_eq!(rig.at(920, Event::SubtasksReplaced), [], "it has read nothing");
     assert_eq!(rig.tick(1_020).len(), 1);
     assert_eq!(rig.coordinator.consecutive_failures(), 0);
     // Another failure aborts the checkpoint that has begun.
@@ -286,10 +255,7 @@ fn subtasks_that_fail_after_the_last_checkpoint_end_the_attempt() {
     rig.request(7, SavepointKind::Stop);
     rig.acknowledge(1, 0);
     rig.acknowledge(1, 1);
-    let lost = Event::SubtasksLost {
-        subtasks: vec![who(0)],
-        reason: "it panicked".to_owned(),
-    };
+    let lost = Event::SubtasksLost { subtasks: vec![who(0)], reason: "it panicked".to_owned() };
     assert_eq!(rig.at(120, lost), [Action::FailAttempt]);
     let actions = rig.outcome(1, Outcome::Published);
     assert_eq!(actions, [reply(7, Ok(1)), Action::PublicationsFinished]);
@@ -303,14 +269,8 @@ fn a_failed_attempt_ends_only_after_its_publication() {
     rig.acknowledge(1, 1);
     let gone = Event::SubtaskGone { subtask: who(0) };
     assert_eq!(rig.at(120, gone), []);
-    assert_eq!(
-        rig.outcome(1, Outcome::Unknown),
-        [Action::Resolve { id: id(1) }]
-    );
-    assert_eq!(
-        rig.outcome(1, Outcome::Published),
-        [Action::PublicationsFinished]
-    );
+    assert_eq!(rig.outcome(1, Outcome::Unknown), [Action::Resolve { id: id(1) }]);
+    assert_eq!(rig.outcome(1, Outcome::Published), [Action::PublicationsFinished]);
     assert!(rig.coordinator.retained().eq([id(1)]));
 }
 
@@ -322,15 +282,8 @@ fn a_checkpoint_subsumes_the_oldest_one_and_a_savepoint_does_not() {
         rig.tick(n as i64 * 200);
         assert_eq!(rig.complete(n), [completed(n, false)]);
     }
-    assert_eq!(
-        rig.request(1, SavepointKind::Savepoint),
-        [trigger(3, Savepoint)]
-    );
-    assert_eq!(
-        rig.complete(3),
-        [reply(1, Ok(3))],
-        "a savepoint commits and subsumes nothing"
-    );
+    assert_eq!(rig.request(1, SavepointKind::Savepoint), [trigger(3, Savepoint)]);
+    assert_eq!(rig.complete(3), [reply(1, Ok(3))], "a savepoint commits and subsumes nothing");
     rig.tick(600);
     let superfluous = Action::Subsumed(vec![id(0)]);
     assert_eq!(rig.complete(4), [completed(4, false), superfluous]);
@@ -339,10 +292,7 @@ fn a_checkpoint_subsumes_the_oldest_one_and_a_savepoint_does_not() {
 
 #[test]
 fn a_complete_checkpoint_ends_older_concurrent_ones() {
-    let mut rig = Rig::new(CheckpointSettings {
-        max_concurrent: 3,
-        ..every_100_ms()
-    });
+    let mut rig = Rig::new(CheckpointSettings { max_concurrent: 3, ..every_100_ms() });
     for n in 1..=3 {
         assert_eq!(rig.tick(n as i64 * 100), [trigger(n, Checkpoint)]);
     }
@@ -355,31 +305,19 @@ fn a_complete_checkpoint_ends_older_concurrent_ones() {
     assert_eq!(rig.acknowledge(3, 1), []);
     let actions = rig.outcome(2, Outcome::Published);
     assert_eq!(actions[0], completed(2, false));
-    assert!(matches!(
-        actions[1],
-        Action::Discard {
-            id: CheckpointId(1),
-            ..
-        }
-    ));
+    assert!(matches!(actions[1], Action::Discard { id: CheckpointId(1), .. }));
     assert!(matches!(&actions[2], Action::Publish(p) if p.id == id(3)));
     assert_eq!(actions.len(), 3);
 }
 
 #[test]
 fn an_aborted_checkpoint_ends_older_concurrent_ones_and_counts_once() {
-    let mut rig = Rig::new(CheckpointSettings {
-        max_concurrent: 3,
-        ..every_100_ms()
-    });
+    let mut rig = Rig::new(CheckpointSettings { max_concurrent: 3, ..every_100_ms() });
     for n in 1..=3 {
         rig.tick(n as i64 * 100);
     }
     rig.acknowledge(1, 0);
-    let discard = Action::Discard {
-        id: id(1),
-        files: vec![(who(0), 10)],
-    };
+    let discard = Action::Discard { id: id(1), files: vec![(who(0), 10)] };
     assert_eq!(rig.decline(2, Phase::Async), [aborted(2), discard]);
     let pending: Vec<_> = rig.coordinator.under_way().collect();
     assert_eq!(pending, [(id(3), Checkpoint)]);
@@ -389,11 +327,7 @@ fn an_aborted_checkpoint_ends_older_concurrent_ones_and_counts_once() {
 #[test]
 fn the_history_holds_the_outcome_of_each_checkpoint() {
     use crate::checkpoint::history::CheckpointStatus::{Completed, Failed, InProgress};
-    let mut rig = Rig::new(CheckpointSettings {
-        retained: 1,
-        history: 3,
-        ..every_100_ms()
-    });
+    let mut rig = Rig::new(CheckpointSettings { retained: 1, history: 3, ..every_100_ms() });
     rig.coordinator = rig.coordinator.restored(id(0));
     for n in 1..=2 {
         rig.tick(n as i64 * 200);
@@ -406,38 +340,19 @@ fn the_history_holds_the_outcome_of_each_checkpoint() {
     rig.now += 5;
     rig.acknowledge(4, 1);
     let history = rig.coordinator.history();
-    let all = history
-        .history
-        .iter()
-        .map(|f| (f.id.0, f.status, f.discarded));
-    let expected = [
-        (4, InProgress, false),
-        (3, Failed, false),
-        (2, Completed, false),
-    ];
+    let all = history.history.iter().map(|f| (f.id.0, f.status, f.discarded));
+    let expected = [(4, InProgress, false), (3, Failed, false), (2, Completed, false)];
     assert!(all.eq(expected), "{history:?}");
     let newest = &history.history[0];
-    assert_eq!(
-        (newest.num_acknowledged_subtasks, newest.state_size),
-        (1, 100)
-    );
+    assert_eq!((newest.num_acknowledged_subtasks, newest.state_size), (1, 100));
     assert_eq!((newest.end_to_end_duration, newest.is_savepoint), (5, true));
     let failed = history.latest.failed.as_ref().unwrap();
-    assert!(
-        failed
-            .failure_message
-            .as_ref()
-            .unwrap()
-            .contains("no space left")
-    );
+    assert!(failed.failure_message.as_ref().unwrap().contains("no space left"));
     assert_eq!(history.summary().state_size.avg, 200);
     assert_eq!(history.summary().end_to_end_duration.max, 10);
     let json = serde_json::to_value(history).unwrap();
     let counts = r#"{"restored":1,"total":4,"in_progress":1,"completed":2,"failed":1}"#;
-    assert_eq!(
-        json["counts"],
-        serde_json::from_str::<serde_json::Value>(counts).unwrap()
-    );
+    assert_eq!(json["counts"], serde_json::from_str::<serde_json::Value>(counts).unwrap());
     assert_eq!(json["history"][0]["checkpoint_type"], "SAVEPOINT");
     assert_eq!(json["history"][2]["subtasks"][1]["task"], 0);
     assert_eq!(json["latest"]["completed"]["id"], 2);
@@ -447,10 +362,7 @@ fn the_history_holds_the_outcome_of_each_checkpoint() {
 
 #[test]
 fn a_checkpoint_becomes_unaligned_when_its_alignment_times_out() {
-    let passing = |passing| Barrier {
-        alignment: passing,
-        ..Barrier::checkpoint(1)
-    };
+    let passing = |passing| Barrier { alignment: passing, ..Barrier::checkpoint(1) };
     let mut rig = Rig::new(CheckpointSettings {
         unaligned: true,
         aligned_timeout: Duration::from_millis(30),
@@ -469,25 +381,18 @@ fn a_checkpoint_becomes_unaligned_when_its_alignment_times_out() {
 
 #[test]
 fn a_requested_checkpoint_waits_for_no_interval() {
-    let mut rig = Rig::new(CheckpointSettings {
-        min_pause: Some(Duration::from_secs(60)),
-        ..every_100_ms()
-    });
+    let mut rig =
+        Rig::new(CheckpointSettings { min_pause: Some(Duration::from_secs(60)), ..every_100_ms() });
     assert!(rig.tick(10).is_empty());
     let triggered = rig.at(20, Event::CheckpointRequested);
-    assert!(
-        matches!(triggered[..], [Action::Trigger(_)]),
-        "{triggered:?}"
-    );
+    assert!(matches!(triggered[..], [Action::Trigger(_)]), "{triggered:?}");
     assert!(rig.tick(30).is_empty(), "the interval begins anew");
 }
 
 #[test]
 fn a_checkpoint_that_is_requested_during_another_one_follows_at_once() {
-    let mut rig = Rig::new(CheckpointSettings {
-        min_pause: Some(Duration::from_secs(60)),
-        ..every_100_ms()
-    });
+    let mut rig =
+        Rig::new(CheckpointSettings { min_pause: Some(Duration::from_secs(60)), ..every_100_ms() });
     assert_eq!(rig.tick(100), [trigger(1, Checkpoint)]);
     assert_eq!(rig.at(110, Event::CheckpointRequested), []);
     let next = trigger(2, Checkpoint);

@@ -31,16 +31,13 @@ impl RestoredJob {
 
     /// Returns `true` if a user has ended the input of the job, so that all of its windows have fired.
     pub fn is_drained(&self) -> bool {
-        self.uids()
-            .any(|uid| !self.all_elements(uid, DRAINED).is_empty())
+        self.uids().any(|uid| !self.all_elements(uid, DRAINED).is_empty())
     }
 
     /// Returns `true` if no source has a position left, and event time is over. That is all that earlier versions saved of
     /// a drain.
     pub fn has_ended(&self) -> bool {
-        let has_positions = self
-            .uids()
-            .any(|uid| !self.all_elements(uid, SPLITS).is_empty());
+        let has_positions = self.uids().any(|uid| !self.all_elements(uid, SPLITS).is_empty());
         let mut images = self.operators.values().flatten();
         !has_positions && images.any(|image| image.watermark == Timestamp::MAX)
     }
@@ -57,9 +54,7 @@ impl RestoredOperator<'_> {
     pub fn watermark(&self) -> Timestamp {
         // Restored keys may come from the subtask that was furthest behind. Their records must not be late.
         let lowest = self.images.iter().map(|image| image.watermark).min();
-        lowest
-            .unwrap_or(Timestamp::MIN)
-            .min(self.rewind.unwrap_or(Timestamp::MAX))
+        lowest.unwrap_or(Timestamp::MIN).min(self.rewind.unwrap_or(Timestamp::MAX))
     }
 
     pub(in crate::checkpoint) fn rewind(&self) -> Option<Timestamp> {

@@ -21,14 +21,12 @@ impl RestoredJob {
 
 fn estimate(data: &StateData) -> u64 {
     let entries = match data {
-        StateData::Groups(groups) => groups
-            .iter()
-            .map(|group| group.entries)
-            .fold(0, u64::saturating_add),
-        StateData::Stored(stored) => stored
-            .groups()
-            .map(|group| group.index.entries)
-            .fold(0, u64::saturating_add),
+        StateData::Groups(groups) => {
+            groups.iter().map(|group| group.entries).fold(0, u64::saturating_add)
+        }
+        StateData::Stored(stored) => {
+            stored.groups().map(|group| group.index.entries).fold(0, u64::saturating_add)
+        }
         StateData::Elements(_) | StateData::Files(_) | StateData::Streamed(_) => return 0,
     };
 

@@ -128,11 +128,7 @@ impl Fields {
 
     /// Adds the current node.
     fn add_present(&mut self) {
-        if self.path.is_empty() {
-            self.add_all()
-        } else {
-            self.add(self.path.join("."))
-        }
+        if self.path.is_empty() { self.add_all() } else { self.add(self.path.join(".")) }
     }
 
     /// Calls `inside` for a child of the current node. Children without a name belong to the node.

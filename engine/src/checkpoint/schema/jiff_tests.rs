@@ -14,10 +14,7 @@ struct Order<T> {
 
 /// Adds up the items of orders that were placed at the same time.
 fn sum<T: Clone>(total: &Order<T>, order: Order<T>) -> Order<T> {
-    Order {
-        items: total.items + order.items,
-        ..order
-    }
+    Order { items: total.items + order.items, ..order }
 }
 
 #[test]

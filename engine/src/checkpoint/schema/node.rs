@@ -101,12 +101,11 @@ impl fmt::Display for Node {
                 list(f, ('(', ',', ')'), children, |f, child| child.fmt(f))
             }
             Node::Tuple(children) => list(f, ('(', ',', ')'), children, |f, child| child.fmt(f)),
-            Node::Struct(names, children) => list(
-                f,
-                ('{', ',', '}'),
-                names.iter().zip(children),
-                |f, (name, child)| write!(f, "{}:{child}", plain_word(name)),
-            ),
+            Node::Struct(names, children) => {
+                list(f, ('{', ',', '}'), names.iter().zip(children), |f, (name, child)| {
+                    write!(f, "{}:{child}", plain_word(name))
+                })
+            }
             Node::Enum(variants) => list(f, ('<', '|', '>'), variants, |f, variant| {
                 write!(f, "{}", plain_word(variant.name))?;
                 match &variant.content {

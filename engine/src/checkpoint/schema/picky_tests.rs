@@ -58,11 +58,7 @@ impl TryFrom<(Timestamp, Timestamp)> for Interval {
     type Error = &'static str;
 
     fn try_from((from, to): (Timestamp, Timestamp)) -> Result<Self, Self::Error> {
-        if from < to {
-            Ok(Interval(from, to))
-        } else {
-            Err("it is empty")
-        }
+        if from < to { Ok(Interval(from, to)) } else { Err("it is empty") }
     }
 }
 
@@ -123,10 +119,7 @@ fn a_name_with_unknown_fields_matches_and_the_fields_are_named() {
         compare(&format!("{path}{saved}"), &format!("{path}{now}"))
     };
     let known = |saved: &str, now: &str| fields(saved, now).expect("it matches");
-    assert_eq!(
-        known("{since:str,count:?}", schema::<Since<i64>>()),
-        ["count"]
-    );
+    assert_eq!(known("{since:str,count:?}", schema::<Since<i64>>()), ["count"]);
     assert_eq!(known("seq((str,?))", "seq((str,{a:u8}))"), ["1"]);
     assert_eq!(
         known(
@@ -136,20 +129,10 @@ fn a_name_with_unknown_fields_matches_and_the_fields_are_named() {
         ["a.c", "d", "k.Q", "k.R.1", "m.value"]
     );
     assert_eq!(known("{a:u8,b:u8}", "{a:u8,b:u8}"), Vec::<String>::new());
-    assert_eq!(
-        fields("{since:str,count:?}", "{since:str,sum:i64}"),
-        None,
-        "a name"
-    );
+    assert_eq!(fields("{since:str,count:?}", "{since:str,sum:i64}"), None, "a name");
     assert_eq!(fields("{since:str,count:?}", "{since:i64,count:i64}"), None);
-    assert_eq!(
-        fields("{since:str,count:i64}", "{since:str,count:u64}"),
-        None
-    );
-    assert_eq!(
-        compare("job::Total", "job::Total ~{a:u8}"),
-        Some(vec!["all fields".to_owned()])
-    );
+    assert_eq!(fields("{since:str,count:i64}", "{since:str,count:u64}"), None);
+    assert_eq!(compare("job::Total", "job::Total ~{a:u8}"), Some(vec!["all fields".to_owned()]));
     let unknown = unknown_fields("(bool, tidegate_engine::time::Timestamp)");
     assert_eq!(unknown, Vec::<String>::new(), "it never changes");
 }
@@ -173,18 +156,12 @@ struct Invoice<T> {
 #[test]
 fn a_checksum_of_an_earlier_version_matches_the_type_that_it_was_made_of() {
     let now = schema::<Invoice<i64>>();
-    assert!(
-        now.len() > MAX_SCHEMA_BYTES,
-        "earlier versions stored a checksum"
-    );
+    assert!(now.len() > MAX_SCHEMA_BYTES, "earlier versions stored a checksum");
     let compared = |saved: &str, now: &str| compare(&format!("T ~{saved}"), &format!("T ~{now}"));
     // Version 0.1.0 stored this.
     let saved = "h72d3e9e5b783671d";
     assert_eq!(compared(saved, now), Some(vec!["last".to_owned()]));
-    assert_eq!(
-        compared(saved, &now.replacen("taxed:bool", "taxed:u8", 1)),
-        None
-    );
+    assert_eq!(compared(saved, &now.replacen("taxed:bool", "taxed:u8", 1)), None);
     assert_eq!(compared("h72d3e9e5b783671e", now), None);
     assert_eq!(compared(now, &now.replace("last:i64", "last:u64")), None);
     assert_eq!(unknown_fields(&format!("T ~{saved}")), ["all fields"]);
@@ -231,10 +208,7 @@ fn state_that_can_not_be_read_back_is_not_saved() {
     let order = Tagged::Order { id: 7 };
     table.set(key_hash(&1_u64), 1, order).expect("sets");
     let error = saved(&mut table).expect_err("a tagged enum").to_string();
-    assert!(
-        error.contains("Tagged") && error.contains("`tag`"),
-        "{error}"
-    );
+    assert!(error.contains("Tagged") && error.contains("`tag`"), "{error}");
     let mut builder = SnapshotBuilder::new(8);
     let mut list = vec![Tagged::Order { id: 7 }];
     let saved = StateVisitor::start_snapshot(&mut builder).list("orders", &mut list);

@@ -36,24 +36,14 @@ pub(super) enum Rules {
 /// Returns the schema of a type, as far as it is known.
 pub(super) fn trace<T: DeserializeOwned>(rules: Rules) -> Node {
     let mut root = Node::Unseen;
-    let mut budget = Budget {
-        rules,
-        ..Budget::default()
-    };
+    let mut budget = Budget { rules, ..Budget::default() };
     let present = rules == Rules::Present;
-    let (passes, panics) = if present {
-        (PASSES, PANICS)
-    } else {
-        (EARLIER_PASSES, 1)
-    };
+    let (passes, panics) = if present { (PASSES, PANICS) } else { (EARLIER_PASSES, 1) };
     let mut panicked = 0;
     for _ in 0..passes {
         // A panic leaves them as they were at that moment.
         (budget.within, budget.cut, budget.last) = (Vec::new(), 0, None);
-        let from = Tracer {
-            node: &mut root,
-            budget: &mut budget,
-        };
+        let from = Tracer { node: &mut root, budget: &mut budget };
         // User code may panic on made-up values.
         let result = catch_unwind(AssertUnwindSafe(|| T::deserialize(from).is_ok()));
         panicked += usize::from(result.is_err());

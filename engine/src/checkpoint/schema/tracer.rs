@@ -128,12 +128,9 @@ impl Tracer<'_, '_> {
             }
         };
         self.enter((name, &[]), new, |node, budget| match node {
-            Node::Many(_, children) | Node::Tuple(children) => visitor.visit_seq(Children {
-                children,
-                position: 0,
-                length,
-                budget,
-            }),
+            Node::Many(_, children) | Node::Tuple(children) => {
+                visitor.visit_seq(Children { children, position: 0, length, budget })
+            }
             _ => Err(Untraceable),
         })
     }
@@ -147,12 +144,9 @@ impl Tracer<'_, '_> {
         let new = || Node::Struct(fields, Node::unseen(fields.len()));
         // Fields come in order and without names, as bincode stores them.
         self.enter((name, fields), new, |node, budget| match node {
-            Node::Struct(_, children) => visitor.visit_seq(Children {
-                children,
-                position: 0,
-                length: fields.len(),
-                budget,
-            }),
+            Node::Struct(_, children) => {
+                visitor.visit_seq(Children { children, position: 0, length: fields.len(), budget })
+            }
             _ => Err(Untraceable),
         })
     }
@@ -226,10 +220,7 @@ impl<'de> Deserializer<'de> for Tracer<'_, '_> {
             if empty {
                 visitor.visit_none()
             } else {
-                visitor.visit_some(Tracer {
-                    node: &mut children[0],
-                    budget,
-                })
+                visitor.visit_some(Tracer { node: &mut children[0], budget })
             }
         })
     }
@@ -298,16 +289,10 @@ impl<'de> Deserializer<'de> for Tracer<'_, '_> {
         variants: &'static [&'static str],
         visitor: V,
     ) -> Result<V::Value, Untraceable> {
-        let variant = |name: &&'static str| Variant {
-            name,
-            tries: 0,
-            good: false,
-            content: Node::Unseen,
-        };
+        let variant =
+            |name: &&'static str| Variant { name, tries: 0, good: false, content: Node::Unseen };
         let new = || Node::Enum(variants.iter().map(variant).collect());
-        self.enter((name, variants), new, |node, budget| {
-            hand_out(node, budget, visitor)
-        })
+        self.enter((name, variants), new, |node, budget| hand_out(node, budget, visitor))
     }
 
     fn deserialize_identifier<V: Visitor<'de>>(mut self, _: V) -> Result<V::Value, Untraceable> {
@@ -339,11 +324,7 @@ fn hand_out<'de, V: Visitor<'de>>(
     let cut = budget.cut > 0;
     let known = budget.within.last().and_then(|(_, _, good)| *good);
     // Inside of a recursive type, another variant could contain the type again and never end.
-    let index = if cut {
-        known.unwrap_or(0)
-    } else {
-        choose(variants, budget.rules)
-    };
+    let index = if cut { known.unwrap_or(0) } else { choose(variants, budget.rules) };
     let first_good = variants.iter().position(|v| v.good);
     if let (false, Some((_, _, good))) = (cut, budget.within.last_mut()) {
         *good = first_good;
@@ -353,11 +334,8 @@ fn hand_out<'de, V: Visitor<'de>>(
     chosen.tries += 1;
     // If the type rejects a variant, the values before it are not to blame.
     budget.last = None;
-    let made = visitor.visit_enum(Choice {
-        index: index as u32,
-        content: &mut chosen.content,
-        budget,
-    })?;
+    let made =
+        visitor.visit_enum(Choice { index: index as u32, content: &mut chosen.content, budget })?;
     chosen.good = true;
     Ok(made)
 }

@@ -52,9 +52,7 @@ impl<T: Record> InputChannelState<T> {
         let mut arrivals = InputChannelState::default();
         for descriptor in descriptors {
             if let Some(descriptor) = &descriptor {
-                arrivals
-                    .replays
-                    .push_back(ChannelStateReader::new(descriptor.clone(), hash_of)?);
+                arrivals.replays.push_back(ChannelStateReader::new(descriptor.clone(), hash_of)?);
             }
             let writer = descriptor.map(|descriptor| ChannelStateWriter::new(descriptor, RECEIVED));
             arrivals.edges.push(writer);

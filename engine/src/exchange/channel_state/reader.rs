@@ -28,10 +28,7 @@ impl<T: Record> ChannelStateReader<T> {
     /// their sender, which is the order of each channel. `hash_of` returns the key hash of a record.
     pub fn new(descriptor: ChannelStateDescriptor<T>, hash_of: &dyn Fn(&T) -> u64) -> Result<Self> {
         let restored = descriptor.participant.restored().cloned();
-        let mut replay = ChannelStateReader {
-            descriptor,
-            chunks: VecDeque::new(),
-        };
+        let mut replay = ChannelStateReader { descriptor, chunks: VecDeque::new() };
         if let Some(job) = restored {
             let loaded = replay.load(&job, hash_of);
             loaded.map_err(|error| error.at(&replay.descriptor.identity.uid))?;
@@ -157,12 +154,7 @@ mod tests {
         parallelism: u32,
         restored: Option<RestoredJob>,
     ) -> ChannelStateDescriptor<u32> {
-        let identity = Identity {
-            uid: UID.to_owned(),
-            me,
-            parallelism,
-            max_parallelism: GROUPS,
-        };
+        let identity = Identity { uid: UID.to_owned(), me, parallelism, max_parallelism: GROUPS };
         let mode = CheckpointMode::ExactlyOnce;
         ChannelStateDescriptor {
             identity,
@@ -206,10 +198,7 @@ mod tests {
     #[test]
     fn restored_records_go_to_the_new_owners_of_their_keys_in_order() {
         let hashes = OtherHashes;
-        let sent = StateSnapshot {
-            name: SENT.to_owned(),
-            ..saved(200..300)
-        };
+        let sent = StateSnapshot { name: SENT.to_owned(), ..saved(200..300) };
         let image = OperatorSnapshot {
             uid: UID.to_owned(),
             name: IN_FLIGHT.to_owned(),
@@ -226,11 +215,7 @@ mod tests {
                 let descriptor = descriptor(me, parallelism, Some(job));
                 let mut replay =
                     ChannelStateReader::new(descriptor, &hash_of).expect("is restored");
-                let share = KeyShare {
-                    me,
-                    parallelism,
-                    max_parallelism: GROUPS,
-                };
+                let share = KeyShare { me, parallelism, max_parallelism: GROUPS };
                 let mut last = BTreeMap::new();
                 while let Some(record) = replay.next().expect("decodes") {
                     assert_eq!(record.hash, hash_of(&record.value));

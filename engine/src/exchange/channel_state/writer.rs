@@ -33,11 +33,7 @@ struct Recording {
 impl<T: Record> ChannelStateWriter<T> {
     /// Creates the writer for one side of an edge; `state` is [`SENT`] or [`RECEIVED`].
     pub fn new(descriptor: ChannelStateDescriptor<T>, state: &'static str) -> Self {
-        ChannelStateWriter {
-            descriptor,
-            state,
-            pending: None,
-        }
+        ChannelStateWriter { descriptor, state, pending: None }
     }
 
     /// Returns the edge's name in checkpoints.
@@ -64,11 +60,8 @@ impl<T: Record> ChannelStateWriter<T> {
     /// which was aborted.
     pub fn begin(&mut self, barrier: Barrier) {
         let is_needed = self.descriptor.participant.begin(barrier);
-        self.pending = is_needed.then(|| Recording {
-            barrier,
-            groups: BTreeMap::new(),
-            elements: Vec::new(),
-        });
+        self.pending =
+            is_needed.then(|| Recording { barrier, groups: BTreeMap::new(), elements: Vec::new() });
     }
 
     /// Adds records of one channel, in their order.
@@ -121,12 +114,7 @@ impl<T: Record> ChannelStateWriter<T> {
         let Some(recording) = self.pending.take() else {
             return;
         };
-        let ChannelStateDescriptor {
-            identity,
-            dealing,
-            participant,
-            ..
-        } = &self.descriptor;
+        let ChannelStateDescriptor { identity, dealing, participant, .. } = &self.descriptor;
         let data = match dealing {
             Repartition::ByKeyGroup => StateData::Groups(recording.groups.into_values().collect()),
             Repartition::RoundRobin => StateData::Elements(recording.elements),
@@ -152,12 +140,10 @@ impl<T: Record> ChannelStateWriter<T> {
 
 impl Recording {
     fn group(&mut self, group: u32) -> &mut KeyGroupSnapshot {
-        self.groups
-            .entry(group)
-            .or_insert_with(|| KeyGroupSnapshot {
-                group,
-                entries: 0,
-                bytes: ChunkedBuffer::default(),
-            })
+        self.groups.entry(group).or_insert_with(|| KeyGroupSnapshot {
+            group,
+            entries: 0,
+            bytes: ChunkedBuffer::default(),
+        })
     }
 }

@@ -24,10 +24,7 @@ where
     /// Starts the channel state of a barrier that the gate forwards. An unaligned barrier overtakes the waiting records
     /// of the local channel, so those that precede the channel's own barrier are persisted.
     pub(super) fn start_channel_state(&mut self, barrier: Barrier) -> Result {
-        let Receiver {
-            gate,
-            channel_state: arrivals,
-        } = &mut self.receiver;
+        let Receiver { gate, channel_state: arrivals } = &mut self.receiver;
         arrivals.start_channel_state(gate, barrier);
         let me = self.placement.me;
         let is_pending = self.receiver.channel_state.pending_checkpoint() == Some(barrier.id);
@@ -74,9 +71,7 @@ where
     /// Sends a signal through the local channel to this subtask's gate.
     pub(super) fn signal_local(&mut self, signal: Signal) -> Result {
         if self.has_local_channel() {
-            self.receiver
-                .gate
-                .check_local_records(self.placement.me, self.local)?;
+            self.receiver.gate.check_local_records(self.placement.me, self.local)?;
             self.local_ended |= signal == Signal::EndOfInput;
             return self.apply(0, self.placement.me, signal);
         }
@@ -116,11 +111,7 @@ where
     /// Processes the buffered local records, if this exchange buffers them.
     #[inline]
     pub(super) fn flush_local_buffer(&mut self) -> Result {
-        if self.buffers_local {
-            self.process_local_buffer()
-        } else {
-            Ok(())
-        }
+        if self.buffers_local { self.process_local_buffer() } else { Ok(()) }
     }
 
     /// Processes the buffered local records.
@@ -182,9 +173,7 @@ where
     fn persist_local(&mut self, at: Timestamp, hash: u64, local: P::Local) -> Result<P::Local> {
         let value = P::drop_key(local);
         let record = StreamRecord { at, hash, value };
-        self.receiver
-            .channel_state
-            .record(0, std::slice::from_ref(&record))?;
+        self.receiver.channel_state.record(0, std::slice::from_ref(&record))?;
         Ok(self.partition.restore_key(hash, record.value))
     }
 }

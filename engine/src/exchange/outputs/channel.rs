@@ -64,9 +64,7 @@ pub fn always_granted(settings: ChannelSettings) -> u32 {
 /// Returns the credits that a record of this many bytes costs. One that costs more than is always granted would never leave.
 pub fn cost(settings: ChannelSettings, bytes: usize) -> u32 {
     let cost = bytes.div_ceil(settings.credit_bytes.max(1) as usize).max(1);
-    u32::try_from(cost)
-        .unwrap_or(u32::MAX)
-        .min(always_granted(settings))
+    u32::try_from(cost).unwrap_or(u32::MAX).min(always_granted(settings))
 }
 
 impl<T> Channel<T> {
@@ -111,11 +109,7 @@ impl<T> Channel<T> {
         let cost = whole.cost;
         let rest = whole.records.split_off(covered);
         let records = std::mem::replace(&mut whole.records, rest);
-        self.sealed.push_front(Box::new(Batch {
-            records,
-            cost,
-            ..Batch::with_capacity(0)
-        }));
+        self.sealed.push_front(Box::new(Batch { records, cost, ..Batch::with_capacity(0) }));
         // Both halves count wherever the whole batch counted.
         self.before += usize::from(self.before > 0);
         self.encoded += usize::from(self.encoded > 0);
@@ -139,9 +133,7 @@ impl<T> Channel<T> {
         capacity: usize,
         spare: &mut Spare<T>,
     ) {
-        let mut batch = spare
-            .pop()
-            .unwrap_or_else(|| Box::new(Batch::with_capacity(capacity)));
+        let mut batch = spare.pop().unwrap_or_else(|| Box::new(Batch::with_capacity(capacity)));
         // The batch brings an empty buffer, which is filled next.
         std::mem::swap(&mut batch.records, &mut filling.records);
         let watermark = self.watermark.take().map(Signal::Watermark);

@@ -35,21 +35,14 @@ impl<T: Record> Outputs<T> {
                 let last = Some(Signal::Barrier(barrier));
                 channel.seal(filling, last, 0, &mut self.spare);
             }
-            channel.before = if may_overtake {
-                channel.sealed.len()
-            } else {
-                0
-            };
+            channel.before = if may_overtake { channel.sealed.len() } else { 0 };
             channel.encoded = 0;
         }
     }
 
     /// Makes the barrier of a pending checkpoint unaligned: if it has not left yet, it leaves next.
     pub fn overtake(&mut self, barrier: Barrier) {
-        let pending = self
-            .writer
-            .as_ref()
-            .and_then(ChannelStateWriter::pending_checkpoint);
+        let pending = self.writer.as_ref().and_then(ChannelStateWriter::pending_checkpoint);
         if self.unaligned || pending.is_none_or(|pending| pending.id != barrier.id) {
             return;
         }
@@ -60,10 +53,7 @@ impl<T: Record> Outputs<T> {
             // The last preceding batch carries the barrier. Without such a batch, the barrier has left.
             if let Some(last) = channel.before.checked_sub(1) {
                 let batch = &mut channel.sealed[last];
-                if batch
-                    .barrier()
-                    .is_some_and(|queued| queued.id == barrier.id)
-                {
+                if batch.barrier().is_some_and(|queued| queued.id == barrier.id) {
                     batch.signals.pop();
                     must_send = true;
                 }
@@ -210,10 +200,7 @@ mod tests {
             let outputs = Outputs::new(EdgeId(0), 0, 1..2, 2, settings);
             let outputs =
                 outputs.with_state_writer(Some(ChannelStateWriter::new(descriptor, SENT)));
-            let mut sender = Sender {
-                outputs,
-                participant,
-            };
+            let mut sender = Sender { outputs, participant };
             sender.push(100..102);
             assert_eq!(sender.turn(), [records(100..102)]);
             sender
@@ -227,10 +214,7 @@ mod tests {
         }
 
         fn barrier(&mut self, passing: AlignmentType) {
-            let barrier = Barrier {
-                alignment: passing,
-                ..Barrier::checkpoint(1)
-            };
+            let barrier = Barrier { alignment: passing, ..Barrier::checkpoint(1) };
             self.outputs.signal(Signal::Barrier(barrier));
             self.participant.triggered(barrier);
         }
@@ -238,9 +222,7 @@ mod tests {
         fn turn(&mut self) -> Vec<Left> {
             let mut sent = Sent::default();
             let mut turn = Turn::new(Timestamp(0), &mut sent);
-            self.outputs
-                .turn(&mut turn, &Sampling::default())
-                .expect("numbers are encoded");
+            self.outputs.turn(&mut turn, &Sampling::default()).expect("numbers are encoded");
             sent.0
         }
 
@@ -320,18 +302,9 @@ mod tests {
             };
             self.0 -= 1;
             let mut batch = batch.downcast::<Batch<u32>>().expect("of this type");
-            let first = batch
-                .records
-                .drain(..1)
-                .map(|record| record.value)
-                .collect();
-            let signals = batch
-                .records
-                .is_empty()
-                .then(|| std::mem::take(&mut batch.signals));
-            self.1
-                .0
-                .push(Left::Records(first, signals.unwrap_or_default()));
+            let first = batch.records.drain(..1).map(|record| record.value).collect();
+            let signals = batch.records.is_empty().then(|| std::mem::take(&mut batch.signals));
+            self.1.0.push(Left::Records(first, signals.unwrap_or_default()));
             Some(batch)
         }
 
@@ -369,10 +342,7 @@ mod tests {
         sender.credit(9);
         sender.push(0..6);
         sender.barrier(AlignmentType::Unaligned);
-        assert_eq!(
-            sender.turn_with_frames(1),
-            [Left::Barrier(1), records(0..1)]
-        );
+        assert_eq!(sender.turn_with_frames(1), [Left::Barrier(1), records(0..1)]);
         sender.turn_with_frames(2);
         sender.turn_with_frames(9);
         assert_eq!(sender.image(), Some((0..6).collect()));
@@ -400,9 +370,7 @@ mod tests {
         sender.push(5..7);
         assert_eq!(sender.turn(), [records(0..2)]);
         assert_eq!(sender.image(), None, "it has not left");
-        sender
-            .outputs
-            .overtake(Barrier::checkpoint(1).to_unaligned());
+        sender.outputs.overtake(Barrier::checkpoint(1).to_unaligned());
         assert_eq!(sender.turn(), [Left::Barrier(1)]);
         assert_eq!(sender.image(), Some(vec![2, 3, 4]));
         sender.credit(9);
@@ -415,14 +383,9 @@ mod tests {
         sender.push(0..1);
         sender.barrier(AlignmentType::AlignedWithTimeout);
         let left = sender.turn();
-        assert!(
-            matches!(&left[..], [Left::Records(_, signals)] if signals.len() == 1),
-            "{left:?}"
-        );
+        assert!(matches!(&left[..], [Left::Records(_, signals)] if signals.len() == 1), "{left:?}");
         assert_eq!(sender.image(), Some(vec![]));
-        sender
-            .outputs
-            .overtake(Barrier::checkpoint(1).to_unaligned());
+        sender.outputs.overtake(Barrier::checkpoint(1).to_unaligned());
         assert_eq!(sender.turn(), [], "it has left");
     }
 
@@ -435,9 +398,7 @@ mod tests {
         sender.barrier(AlignmentType::AlignedWithTimeout);
         assert_eq!(sender.turn(), [], "no consumer waits for it after the end");
         assert_eq!(sender.image(), None, "the end has not left");
-        sender
-            .outputs
-            .overtake(Barrier::checkpoint(1).to_unaligned());
+        sender.outputs.overtake(Barrier::checkpoint(1).to_unaligned());
         assert_eq!(sender.turn(), [Left::Barrier(1)]);
         assert_eq!(sender.image(), Some(vec![2]));
         sender.credit(1);

@@ -21,9 +21,7 @@ impl Outbox for Sent {
 fn turn(outputs: &mut Outputs<u32>) -> (Vec<usize>, bool, Timestamp) {
     let mut sent = Sent::default();
     let mut turn = Turn::new(Timestamp(0), &mut sent);
-    outputs
-        .turn(&mut turn, &Sampling::default())
-        .expect("encodes nothing");
+    outputs.turn(&mut turn, &Sampling::default()).expect("encodes nothing");
     let Turn { again, wake_at, .. } = turn;
     (sent.0, again, wake_at)
 }
@@ -78,11 +76,8 @@ fn a_burst_for_one_channel_leaves_room_for_the_others() {
 
 #[test]
 fn watermarks_wait_for_credit_and_only_the_newest_is_sent() {
-    let settings = ChannelSettings {
-        initial_credits: 2,
-        flush_interval_ms: 0,
-        ..ChannelSettings::default()
-    };
+    let settings =
+        ChannelSettings { initial_credits: 2, flush_interval_ms: 0, ..ChannelSettings::default() };
     let mut outputs = Outputs::new(EdgeId(0), 0, 1..2, 2, settings);
     let mut left = Vec::new();
     for at in 0..100 {
@@ -91,10 +86,7 @@ fn watermarks_wait_for_credit_and_only_the_newest_is_sent() {
     }
     assert_eq!(left, [0, 0], "as much as was granted, and no more");
     let waiting = outputs.channels[0].sealed.len();
-    assert_eq!(
-        (waiting, outputs.channels[0].watermark),
-        (1, Some(Timestamp(99)))
-    );
+    assert_eq!((waiting, outputs.channels[0].watermark), (1, Some(Timestamp(99))));
     outputs.signal(Signal::Barrier(Barrier::checkpoint(1)));
     outputs.credit(1, 1, &mut Vec::new());
     assert_eq!(turn(&mut outputs).0, [0, 0], "a barrier needs no credit");
@@ -102,11 +94,8 @@ fn watermarks_wait_for_credit_and_only_the_newest_is_sent() {
 
 #[test]
 fn an_idle_channel_becomes_active_before_its_next_record() {
-    let settings = ChannelSettings {
-        batch_records: 4,
-        flush_interval_ms: 0,
-        ..ChannelSettings::default()
-    };
+    let settings =
+        ChannelSettings { batch_records: 4, flush_interval_ms: 0, ..ChannelSettings::default() };
     let mut outputs = Outputs::new(EdgeId(0), 0, 1..2, 2, settings);
     outputs.signal(Signal::Idle);
     assert_eq!(turn(&mut outputs).0, [0]);
@@ -129,10 +118,7 @@ fn the_last_real_watermark_is_sent_before_the_end_of_input() {
 
 #[test]
 fn the_last_emptied_batch_is_filled_first() {
-    let settings = ChannelSettings {
-        batch_records: 4,
-        ..ChannelSettings::default()
-    };
+    let settings = ChannelSettings { batch_records: 4, ..ChannelSettings::default() };
     let mut outputs = Outputs::new(EdgeId(0), 0, 1..2, 2, settings);
     let batch = || Box::new(Batch::<u32>::with_capacity(4));
     assert!(
@@ -149,11 +135,7 @@ fn the_last_emptied_batch_is_filled_first() {
         }
     };
     assert!(refused, "it comes back");
-    assert_eq!(
-        kept.len(),
-        SPARE_BUFFERS + KEPT_BUFFERS,
-        "some for the channel and some more"
-    );
+    assert_eq!(kept.len(), SPARE_BUFFERS + KEPT_BUFFERS, "some for the channel and some more");
 
     push(&mut outputs, 12);
     let sealed = outputs.channels[0].sealed.iter();
@@ -173,11 +155,7 @@ fn the_batch_size_grows_with_the_credit_within_bounds() {
     // Half of the first grant; from there on a quarter of what there is; a full batch at most.
     let sizes = [0, 1_000, 2_000, 2_400, 4_096, 16_384].map(full);
     assert_eq!(sizes, [500, 500, 500, 600, 1_024, 1_024]);
-    assert_eq!(
-        full_batch(settings(1_000, 16), 9_999),
-        16,
-        "no more than is wished"
-    );
+    assert_eq!(full_batch(settings(1_000, 16), 9_999), 16, "no more than is wished");
     assert_eq!(full_batch(settings(1, 1_024), 1), 1, "and never none");
 
     let mut outputs = Outputs::new(EdgeId(0), 0, 1..2, 2, settings(8, 16));
@@ -185,10 +163,7 @@ fn the_batch_size_grows_with_the_credit_within_bounds() {
     assert_eq!(turn(&mut outputs).0, [4, 4]);
     outputs.credit(1, 48, &mut Vec::new());
     push(&mut outputs, 11);
-    assert!(
-        turn(&mut outputs).0.is_empty(),
-        "twelve are a quarter of 48"
-    );
+    assert!(turn(&mut outputs).0.is_empty(), "twelve are a quarter of 48");
     push(&mut outputs, 1);
     assert_eq!(turn(&mut outputs).0, [12]);
 }
@@ -215,9 +190,7 @@ fn credits_bound_the_bytes_of_large_records() {
     }
     let mut sent = Bytes(0);
     let mut turn = Turn::new(Timestamp(0), &mut sent);
-    outputs
-        .turn(&mut turn, &Sampling::default())
-        .expect("encodes nothing");
+    outputs.turn(&mut turn, &Sampling::default()).expect("encodes nothing");
     assert!((1 << 20..9 << 20).contains(&sent.0), "{} bytes", sent.0);
     assert!(!outputs.room(), "the others wait");
 }

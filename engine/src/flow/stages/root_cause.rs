@@ -45,9 +45,7 @@ impl StageControl {
                 kind == StageKind::Gateway && !stage.refused && stage.queue() >= WAITING_SHARE;
             waits || stage.queue() >= stage.limits.trigger * share
         };
-        let (kind, name, stage) = stages
-            .iter()
-            .find(|(kind, _, stage)| is_full(*kind, stage))?;
+        let (kind, name, stage) = stages.iter().find(|(kind, _, stage)| is_full(*kind, stage))?;
         let held: usize = stage.held.values().sum();
         let why = match kind {
             StageKind::Gateway => "more records come than it may let pass".to_owned(),
@@ -70,11 +68,7 @@ mod tests {
     use std::time::Duration;
 
     fn report(held: usize, latency: Duration) -> StageReport {
-        StageReport {
-            held,
-            latency,
-            ..StageReport::default()
-        }
+        StageReport { held, latency, ..StageReport::default() }
     }
 
     #[test]
@@ -98,10 +92,7 @@ mod tests {
         names("gateway");
         control.report("prices", 0, report(2800, Duration::from_secs(3)));
         let cause = names("prices");
-        assert!(
-            cause.contains("2800 calls") && cause.contains("3.0 s"),
-            "{cause}"
-        );
+        assert!(cause.contains("2800 calls") && cause.contains("3.0 s"), "{cause}");
         control.request_credits("gateway", 1);
         control.report("prices", 0, report(2600, Duration::ZERO));
         names("prices");

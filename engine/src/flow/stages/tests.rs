@@ -4,10 +4,7 @@ use super::*;
 use std::sync::atomic::{AtomicU32, Ordering::SeqCst};
 
 fn held(held: usize) -> StageReport {
-    StageReport {
-        held,
-        ..StageReport::default()
-    }
+    StageReport { held, ..StageReport::default() }
 }
 
 #[test]
@@ -22,11 +19,7 @@ fn a_full_stage_holds_back_those_before_it_and_not_those_behind() {
         control.join(&kind.to_string(), 0, 2, StageLimits::of(kind));
     }
     control.report("ingress", 0, held(1124));
-    assert_eq!(
-        control.request_credits("gateway", 5),
-        5,
-        "below the trigger"
-    );
+    assert_eq!(control.request_credits("gateway", 5), 5, "below the trigger");
     control.report("ingress", 1, held(1125));
     for _ in 0..3 {
         assert_eq!(control.request_credits("gateway", 5), 0);
@@ -51,18 +44,10 @@ fn slow_and_failing_work_makes_earlier_stages_pause() {
         control.report(
             "sink",
             0,
-            StageReport {
-                held: 2000,
-                latency: Duration::from_secs(2),
-                done: 1,
-                failed: 9,
-            },
+            StageReport { held: 2000, latency: Duration::from_secs(2), done: 1, failed: 9 },
         );
     }
     assert!(control.should_throttle("gateway"));
     let sink = &control.stages()[1];
-    assert!(
-        sink.level >= PressureLevel::High && sink.error_rate > 0.8,
-        "{sink:?}"
-    );
+    assert!(sink.level >= PressureLevel::High && sink.error_rate > 0.8, "{sink:?}");
 }

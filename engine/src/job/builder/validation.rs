@@ -61,21 +61,14 @@ impl GraphBuilder {
                 graph.fixed.push(VertexId(number as u32));
             }
             vertex.parallelism.get_or_insert(graph.settings.parallelism);
-            vertex
-                .max_parallelism
-                .get_or_insert(graph.settings.max_parallelism);
+            vertex.max_parallelism.get_or_insert(graph.settings.max_parallelism);
         }
         for (id, factory) in self.factories.iter().enumerate() {
             // `check_ends` reports this task, so the graph never runs.
             if factory.is_none() {
                 continue;
             }
-            let of_task = || {
-                graph
-                    .vertices
-                    .iter()
-                    .filter(|v| v.task == TaskId(id as u32))
-            };
+            let of_task = || graph.vertices.iter().filter(|v| v.task == TaskId(id as u32));
             let parallelism = of_task().filter_map(|v| v.parallelism).max().unwrap_or(1);
             let name = of_task().next().map(|v| self.first_name(v).to_owned());
             let name = name.unwrap_or_default();
@@ -100,20 +93,16 @@ impl GraphBuilder {
             if by_default && std::mem::replace(&mut seen_default, true) {
                 continue;
             }
-            let prefix = if by_default {
-                String::new()
-            } else {
-                format!("'{}': ", self.first_name(vertex))
-            };
+            let prefix =
+                if by_default { String::new() } else { format!("'{}': ", self.first_name(vertex)) };
             let parallelism = vertex.parallelism.unwrap_or(settings.parallelism);
             let max = vertex.max_parallelism.unwrap_or(settings.max_parallelism);
             if parallelism == 0 {
                 problems.push(format!("{prefix}parallelism 0; give it at least 1"));
             }
             if max == 0 || max > MOST_KEY_GROUPS {
-                problems.push(format!(
-                    "{prefix}max_parallelism {max} is not in 1..={MOST_KEY_GROUPS}"
-                ));
+                problems
+                    .push(format!("{prefix}max_parallelism {max} is not in 1..={MOST_KEY_GROUPS}"));
             }
             if parallelism > max {
                 problems.push(format!(
@@ -161,9 +150,7 @@ impl GraphBuilder {
             let reads = first.is_some_and(|o| self.operators[o.0 as usize].kind == SOURCE_KIND);
             if !reads && !fed.contains(&(id as u32)) {
                 let name = self.first_name(vertex);
-                problems.push(format!(
-                    "'{name}': no edge leads to it; add one, or take it out"
-                ));
+                problems.push(format!("'{name}': no edge leads to it; add one, or take it out"));
             }
         }
     }

@@ -91,15 +91,9 @@ fn poll<O, E: Display, Fut: Future<Output = Result<O, E>>>(
 impl<Fut> Calls<Fut> {
     /// Creates an empty set, whose calls wake `subtask`.
     pub fn new(subtask: SubtaskWaker) -> Self {
-        let ready = Arc::new(Ready {
-            numbers: Mutex::default(),
-            any: AtomicBool::new(false),
-            subtask,
-        });
-        let first = CallWaker {
-            number: FIRST_POLL,
-            ready: ready.clone(),
-        };
+        let ready =
+            Arc::new(Ready { numbers: Mutex::default(), any: AtomicBool::new(false), subtask });
+        let first = CallWaker { number: FIRST_POLL, ready: ready.clone() };
         Calls {
             running: HashMap::new(),
             ready,
@@ -149,14 +143,8 @@ impl<O, E: Display, Fut: Future<Output = Result<O, E>>> Calls<Fut> {
 
     /// Adds a call for a record. It is polled with the next ones that are ready.
     pub fn add(&mut self, number: u64, future: Pinned<Fut>) {
-        let waker = CallWaker {
-            number,
-            ready: self.ready.clone(),
-        };
-        let call = Call {
-            future,
-            waker: Waker::from(Arc::new(waker)),
-        };
+        let waker = CallWaker { number, ready: self.ready.clone() };
+        let call = Call { future, waker: Waker::from(Arc::new(waker)) };
         self.running.insert(number, call);
         // The waker of the first poll is ignored, so the call must be polled again.
         self.next.push(number);

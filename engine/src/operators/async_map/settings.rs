@@ -137,12 +137,7 @@ impl Retry {
 
     /// Makes up to this many attempts. The delay doubles from one to the next, up to `longest`.
     pub fn exponential(attempts: u32, first: Duration, longest: Duration) -> Self {
-        Retry {
-            attempts,
-            factor: 2,
-            longest,
-            ..Retry::fixed(attempts, first)
-        }
+        Retry { attempts, factor: 2, longest, ..Retry::fixed(attempts, first) }
     }
 
     /// Shortens each delay at random by up to a half, so that calls that failed together are not all retried at the same

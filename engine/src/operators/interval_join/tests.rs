@@ -17,10 +17,9 @@ fn join(
     upper: i64,
 ) -> Join<impl FnMut(Pair<'_, u8>, &Side, &Side) -> [Triple; 1] + Clone> {
     let interval = Interval { lower, upper };
-    IntervalJoin::new(
-        interval,
-        |pair: Pair<'_, u8>, a: &(u8, u32), b: &(u8, u32)| [(*pair.key, a.1, b.1)],
-    )
+    IntervalJoin::new(interval, |pair: Pair<'_, u8>, a: &(u8, u32), b: &(u8, u32)| {
+        [(*pair.key, a.1, b.1)]
+    })
 }
 
 fn key(record: &Record) -> u8 {
@@ -37,9 +36,7 @@ fn both_bounds_are_inclusive_and_results_carry_the_later_time() {
         let b = Either::Second((1, at as u32));
         harness.push(at, b).expect("joins");
     }
-    harness
-        .push(11, Either::Second((2, 99)))
-        .expect("another key");
+    harness.push(11, Either::Second((2, 99))).expect("another key");
     let want = [(10, 8), (10, 10), (13, 13)];
     let want = want.map(|(at, b)| (Timestamp(at), (1, 0, b)));
     assert_eq!(harness.records(), want);
@@ -74,16 +71,11 @@ fn records_that_cannot_find_a_partner_are_removed() {
     let mut out = crate::testing::Collected::default();
     for n in 0..1_000u32 {
         let key = (n % 7) as u8;
-        let value = if n % 2 == 0 {
-            Either::First((key, n))
-        } else {
-            Either::Second((key, n))
-        };
+        let value = if n % 2 == 0 { Either::First((key, n)) } else { Either::Second((key, n)) };
         let hash = crate::hash::key_hash(&key);
         let record = Keyed { hash, key, value };
         let at = i64::from(n) * 10;
-        join.process(Timestamp(at), record, &mut out)
-            .expect("joins");
+        join.process(Timestamp(at), record, &mut out).expect("joins");
         join.watermark(Timestamp(at - 1), &mut out).expect("passes");
         let (mut keys, mut kept) = (0, 0);
         let each = join.sides.each(|_, sides| {

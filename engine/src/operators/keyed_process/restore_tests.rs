@@ -64,8 +64,7 @@ impl Kept {
         let mut entries = Vec::new();
         self.map.for_each(cx, |k, v| entries.push((*k, *v)));
         entries.push((255, -4));
-        self.entries
-            .for_each(cx, |k, v| entries.push((*k, v + 1_000_000)));
+        self.entries.for_each(cx, |k, v| entries.push((*k, v + 1_000_000)));
         entries.sort_unstable();
         all.extend(entries.iter().flat_map(|(k, v)| [i64::from(*k), *v]));
         all.extend(self.highest.get(cx));
@@ -155,9 +154,7 @@ type Harness = OperatorHarness<Input, Keyed<u64, Input>, KeyedProcess<u64, Input
 const GROUPS: u32 = 16;
 
 fn attempt(me: u32, parallelism: u32) -> Attempt {
-    Attempt::new()
-        .max_parallelism(GROUPS)
-        .subtask(me, parallelism)
+    Attempt::new().max_parallelism(GROUPS).subtask(me, parallelism)
 }
 
 fn begin(attempt: Attempt) -> Harness {

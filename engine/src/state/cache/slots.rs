@@ -53,9 +53,7 @@ impl GroupSet {
     pub fn iter(&self) -> impl Iterator<Item = u32> {
         let words = self.0.iter().zip(0u32..);
         words.flat_map(|(word, n)| {
-            (0..64)
-                .filter(move |b| word >> b & 1 == 1)
-                .map(move |b| n * 64 + b)
+            (0..64).filter(move |b| word >> b & 1 == 1).map(move |b| n * 64 + b)
         })
     }
 }
@@ -193,9 +191,7 @@ impl<K: Key, V: StateValue> Slots<K, V> {
             // The table grows, which moves the slots. The flush starts again; slots that it has written are skipped.
             self.flushed = 0;
         }
-        let entry = self
-            .table
-            .insert_unique(hash, slot, |slot| key_hash(&slot.key));
+        let entry = self.table.insert_unique(hash, slot, |slot| key_hash(&slot.key));
         entry.bucket_index()
     }
 
@@ -370,8 +366,7 @@ impl<K: Key, V: StateValue> Slots<K, V> {
         if self.table.len() * 32 < self.table.num_buckets() * 7 {
             // The slots move, so both positions are void.
             (self.flushed, self.clock_hand) = (0, 0);
-            self.table
-                .shrink_to(self.table.len() * 2, |slot| key_hash(&slot.key));
+            self.table.shrink_to(self.table.len() * 2, |slot| key_hash(&slot.key));
         }
     }
 

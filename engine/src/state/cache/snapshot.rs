@@ -43,8 +43,7 @@ impl<K: Key, V: StateValue> WriteBackCache<K, V> {
         if self.store.is_flushing() {
             // The snapshot continues from a view of the store, so all slots may be written now.
             self.slots.rescue(&mut self.store)?;
-            self.store
-                .finish_flush(&mut KeyedSection::default(), || Box::new(Unchanged))?;
+            self.store.finish_flush(&mut KeyedSection::default(), || Box::new(Unchanged))?;
         }
         // Writes may change the files of a running export.
         self.store.end_export()?;

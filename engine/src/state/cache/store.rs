@@ -196,11 +196,7 @@ impl WriteBackStore {
 
     /// Returns the write batch for deletions since the last barrier.
     pub fn newest(&mut self) -> &mut WriteBatch {
-        if self.must_delay_writes() {
-            &mut self.later
-        } else {
-            &mut self.changes
-        }
+        if self.must_delay_writes() { &mut self.later } else { &mut self.changes }
     }
 
     /// Writes the write batch.
@@ -289,11 +285,7 @@ impl WriteBackStore {
         transform: impl FnOnce() -> Box<dyn Transform>,
     ) -> Result<bool> {
         self.write_changes()?;
-        let export = if into.shares_files() {
-            self.backing.export()?
-        } else {
-            None
-        };
+        let export = if into.shares_files() { self.backing.export()? } else { None };
         if let Some(export) = export {
             if export.allows_writes() {
                 self.release();

@@ -17,10 +17,7 @@ const GROUPS: u32 = 8;
 fn cache(limit: u64) -> (WriteBackCache<u16, u32>, MapBacking) {
     let store = MapBacking::default();
     let claim = StateMemory::new(limit).claim();
-    (
-        WriteBackCache::new(Box::new(store.clone()), claim, GROUPS),
-        store,
-    )
+    (WriteBackCache::new(Box::new(store.clone()), claim, GROUPS), store)
 }
 
 fn saved(section: KeyedSection) -> Model {
@@ -154,9 +151,7 @@ fn state_may_need_ten_times_the_memory_limit() {
     let mut longest = 0;
     for round in 1..=3 {
         for key in 0..keys {
-            *cache
-                .get_or_insert_with(key_hash(&key), key, || 0)
-                .expect("adds") += 1;
+            *cache.get_or_insert_with(key_hash(&key), key, || 0).expect("adds") += 1;
             if key % 512 == 0 {
                 cache.enforce_memory_limit().expect("makes room");
                 longest = longest.max(cache.store.reservation.memory().used());
@@ -267,20 +262,13 @@ fn tables_in_memory_and_caches_can_load_each_others_snapshots() {
         table.insert(key_hash(&key), key, u32::from(key) + 1);
     }
     for group in groups(&mut table) {
-        spilled
-            .load(&mut Entries::new(&group.bytes.joined()))
-            .expect("loads");
+        spilled.load(&mut Entries::new(&group.bytes.joined())).expect("loads");
     }
     let mut again: KeyTable<u16, u32> = KeyTable::default();
     for group in groups(&mut spilled) {
-        again
-            .load(&mut Entries::new(&group.bytes.joined()))
-            .expect("loads");
+        again.load(&mut Entries::new(&group.bytes.joined())).expect("loads");
     }
-    assert_eq!(
-        table.into_iter().collect::<Model>(),
-        again.into_iter().collect::<Model>()
-    );
+    assert_eq!(table.into_iter().collect::<Model>(), again.into_iter().collect::<Model>());
 }
 
 #[test]
@@ -331,9 +319,7 @@ fn texts_count_with_their_length_before_the_first_write_back() {
     let claim = StateMemory::new(1 << 20).claim();
     let mut cache = WriteBackCache::new(Box::new(MapBacking::default()), claim, GROUPS);
     for key in 0..5_000_u32 {
-        cache
-            .set(key_hash(&key), key, "x".repeat(1_000))
-            .expect("it is set");
+        cache.set(key_hash(&key), key, "x".repeat(1_000)).expect("it is set");
         cache.evict_slots().expect("it evicts");
         assert!(cache.len() < 1_200, "{} texts of a kilobyte", cache.len());
     }

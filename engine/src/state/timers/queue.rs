@@ -25,10 +25,7 @@ pub(crate) struct TimerQueue<K> {
 
 impl<K> Default for TimerQueue<K> {
     fn default() -> Self {
-        TimerQueue {
-            memory: Timers::default(),
-            spilled: None,
-        }
+        TimerQueue { memory: Timers::default(), spilled: None }
     }
 }
 
@@ -62,11 +59,7 @@ impl<K: Key> TimerQueue<K> {
             return Ok(None);
         };
         let key: K = decode(bytes)?;
-        Ok(Some(Timer {
-            at: Timestamp(at),
-            hash: key_hash(&key),
-            key,
-        }))
+        Ok(Some(Timer { at: Timestamp(at), hash: key_hash(&key), key }))
     }
 
     /// Returns the time of the earliest timer, or a lower bound once timers spill.

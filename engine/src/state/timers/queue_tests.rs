@@ -14,13 +14,7 @@ type Model = BTreeSet<(i64, u16)>;
 fn queue(limit: u64, shares_files: bool) -> TimerQueue<u16> {
     let spill = MemorySpill::new(0).sharing_files(shares_files);
     let mut queue = TimerQueue::default();
-    let mut open = || {
-        Ok((
-            GROUPS,
-            spill.open("", "", GROUPS)?,
-            StateMemory::new(limit).claim(),
-        ))
-    };
+    let mut open = || Ok((GROUPS, spill.open("", "", GROUPS)?, StateMemory::new(limit).claim()));
     queue.spill(&mut open).expect("opens");
     queue
 }
@@ -54,11 +48,7 @@ fn loaded(section: KeyedSection) -> [TimerQueue<u16>; 2] {
             // One half of the key groups each, so that both must leave out the timers of the other.
             let half = |files: &IncrementalSnapshot, groups| {
                 let mut half = queue(100, true);
-                let files = RestoredFiles {
-                    images: vec![files],
-                    groups,
-                    origin: None,
-                };
+                let files = RestoredFiles { images: vec![files], groups, origin: None };
                 half.load_files(&files).expect("loads");
                 half
             };
@@ -171,19 +161,13 @@ fn timers_may_need_ten_times_the_memory_limit() {
     for n in 0..20_000u64 {
         let (at, key) = ((key_hash(&n) % 5000) as i64, (n % 997) as u16);
         model.insert((at, key));
-        timers
-            .register(Timestamp(at), key_hash(&key), &key)
-            .expect("sets");
+        timers.register(Timestamp(at), key_hash(&key), &key).expect("sets");
         if n % 64 == 0 {
             timers.enforce_memory_limit().expect("makes room");
         }
     }
     let spilled = timers.spilled.as_ref().expect("it spills");
-    assert!(
-        spilled.memory_bytes() < 2 * limit,
-        "{} bytes are in memory",
-        spilled.memory_bytes()
-    );
+    assert!(spilled.memory_bytes() < 2 * limit, "{} bytes are in memory", spilled.memory_bytes());
     let mut all = Vec::new();
     for until in (0..5006).step_by(7) {
         all.extend(drain(&mut timers, until));

@@ -155,11 +155,7 @@ impl SpilledTimers {
 
     /// Returns the entry of a timer that was set after the last barrier.
     fn new_entry(&self, registration: u64) -> TimerEntry {
-        TimerEntry {
-            registration,
-            dirty: self.store.epoch,
-            stored: false,
-        }
+        TimerEntry { registration, dirty: self.store.epoch, stored: false }
     }
 
     /// Deletes a timer. Returns `false` if it was not set.

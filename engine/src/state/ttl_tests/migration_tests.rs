@@ -118,10 +118,7 @@ fn saved_by_another_program() -> Vec<StateSnapshot> {
 #[test]
 fn a_migration_finds_the_old_type_by_its_fields() {
     let mut states = KeyedStates::new("totals", Clock::manual(Timestamp(0)));
-    states.migrate("value", |old: OnlySum| Total {
-        sum: old.sum,
-        count: 0,
-    });
+    states.migrate("value", |old: OnlySum| Total { sum: old.sum, count: 0 });
     let value = states.value::<Total>("value").expect("a new name");
     load(&mut states, saved_by_another_program()).expect("migrates");
     assert_eq!(value.get(&At::new(1)), Some(Total { sum: 7, count: 0 }));
@@ -130,10 +127,7 @@ fn a_migration_finds_the_old_type_by_its_fields() {
 #[test]
 fn the_error_for_a_migration_from_another_type_names_both_types() {
     let mut states = KeyedStates::new("totals", Clock::manual(Timestamp(0)));
-    states.migrate("value", |old: (u8, OnlySum)| Total {
-        sum: old.1.sum,
-        count: 0,
-    });
+    states.migrate("value", |old: (u8, OnlySum)| Total { sum: old.1.sum, count: 0 });
     drop(states.value::<Total>("value").expect("a new name"));
     let error = load(&mut states, saved_by_another_program()).expect_err("another one");
     for text in [
@@ -168,33 +162,20 @@ fn state_may_gain_or_lose_its_time_to_live() {
     let ttl = StateTtl::new(Duration::from_millis(10));
     let value = states.value_with::<u8>("value", ttl).expect("a new name");
     let list = states.list_with::<u8>("list", ttl).expect("a new name");
-    let map = states
-        .map_with::<String, u8>("map", ttl)
-        .expect("a new name");
+    let map = states.map_with::<String, u8>("map", ttl).expect("a new name");
     let brief = states.value::<u8>("brief").expect("a new name");
     load(&mut states, saved_as_bytes()).expect("loads");
     let at = At::new(1);
-    assert_eq!(
-        (value.get(&at), list.get(&at), brief.get(&at)),
-        (Some(1), vec![2, 3], Some(5))
-    );
+    assert_eq!((value.get(&at), list.get(&at), brief.get(&at)), (Some(1), vec![2, 3], Some(5)));
     clock.advance(Duration::from_millis(9));
-    assert_eq!(
-        map.get(&at, &"a".to_owned()),
-        Some(4),
-        "time begins with the restore"
-    );
+    assert_eq!(map.get(&at, &"a".to_owned()), Some(4), "time begins with the restore");
     clock.advance(Duration::from_millis(1));
     assert_eq!((value.get(&at), list.len(&at), map.len(&at)), (None, 0, 0));
 }
 
 #[test]
 fn another_time_to_live_applies_to_values_that_are_alive_and_revives_none() {
-    for (after, expected) in [
-        (3, [None, None]),
-        (10, [None, Some(2)]),
-        (1000, [None, Some(2)]),
-    ] {
+    for (after, expected) in [(3, [None, None]), (10, [None, Some(2)]), (1000, [None, Some(2)])] {
         let clock = Clock::manual(Timestamp(0));
         let with_ttl = |millis| declare(&clock, StateTtl::new(Duration::from_millis(millis)));
         let mut old = with_ttl(10);
@@ -207,10 +188,6 @@ fn another_time_to_live_applies_to_values_that_are_alive_and_revives_none() {
         let mut new = with_ttl(after);
         load(&mut new.states, saved).expect("loads");
 
-        assert_eq!(
-            [1, 2].map(|key| new.value.get(&At::new(key))),
-            expected,
-            "{after} ms"
-        );
+        assert_eq!([1, 2].map(|key| new.value.get(&At::new(key))), expected, "{after} ms");
     }
 }

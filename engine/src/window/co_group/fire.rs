@@ -16,11 +16,7 @@ pub(super) enum Firing<K, A, B> {
     /// Number of the window and its keys. Their records are still in the slices.
     Merged(i64, Vec<K>),
     /// Number of the window, the next keys, and the rest in the backing store.
-    Spilled(
-        i64,
-        Vec<(K, JoinBuffer<A, B>)>,
-        Option<Box<spilled::Firing<K, JoinBuffer<A, B>>>>,
-    ),
+    Spilled(i64, Vec<(K, JoinBuffer<A, B>)>, Option<Box<spilled::Firing<K, JoinBuffer<A, B>>>>),
 }
 
 impl<K, A, B, G> CoGroupWindows<K, A, B, G>
@@ -60,10 +56,7 @@ where
     fn fire(&mut self, k: i64) -> Result {
         // This must come first: `first_needed` counts from the next window.
         self.schedule.next_window = k.saturating_add(1);
-        let (slices, needed) = (
-            self.schedule.layout.slices_of(k),
-            self.schedule.first_needed(),
-        );
+        let (slices, needed) = (self.schedule.layout.slices_of(k), self.schedule.first_needed());
         if let Some(firing) = self.slices.fire(slices.clone(), needed)? {
             self.firing = Some(Firing::Spilled(k, Vec::new(), Some(Box::new(firing))));
             return Ok(());
@@ -134,8 +127,7 @@ where
     fn gather(&mut self, k: i64, hash: u64, key: K) -> Result<Group<K, A, B>> {
         let mut all = JoinBuffer::new();
         let slices = self.schedule.layout.slices_of(k);
-        self.slices
-            .each_of_key(slices, hash, &key, |both| all.extend(both))?;
+        self.slices.each_of_key(slices, hash, &key, |both| all.extend(both))?;
         Ok(all.into_group(key, self.schedule.layout.window(k)))
     }
 
@@ -160,9 +152,5 @@ where
 /// Returns `true` if the function can emit something for the group.
 fn has_output<K, A, B, G: GroupFunction<K, A, B>>(group: &Group<K, A, B>) -> bool {
     let (first, second) = (!group.first.is_empty(), !group.second.is_empty());
-    if G::INNER {
-        first && second
-    } else {
-        first || second
-    }
+    if G::INNER { first && second } else { first || second }
 }

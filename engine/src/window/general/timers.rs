@@ -28,14 +28,7 @@ where
         };
         // Only the end of the input reaches this time, and nothing needs cleaning up after it.
         if at < Timestamp::MAX {
-            self.panes.set_timer(
-                kind,
-                Timer {
-                    at,
-                    drops: true,
-                    pane,
-                },
-            );
+            self.panes.set_timer(kind, Timer { at, drops: true, pane });
         }
     }
 
@@ -43,16 +36,8 @@ where
     pub(super) fn apply_timers(&mut self, pane: PaneId, now: Timestamp) {
         let end = self.panes.get(pane).window.max_timestamp();
         for TimerRequest { kind, at, set } in self.requests.drain(..) {
-            let timer = Timer {
-                at,
-                drops: false,
-                pane,
-            };
-            let time = if kind == TimeKind::Event {
-                self.watermark
-            } else {
-                now
-            };
+            let timer = Timer { at, drops: false, pane };
+            let time = if kind == TimeKind::Event { self.watermark } else { now };
             if !set {
                 self.panes.delete_timer(kind, timer);
             } else if time < Timestamp::MAX || at == end {
@@ -69,11 +54,7 @@ where
         until: Timestamp,
         out: &mut C,
     ) -> Result<bool> {
-        let now = if kind == TimeKind::Event {
-            self.now()
-        } else {
-            after(until)
-        };
+        let now = if kind == TimeKind::Event { self.now() } else { after(until) };
         let mut budget = EmitBudget::default();
         while self.panes.spills()
             && let Some(at) = self.panes.open_next_due(kind, until)?

@@ -84,9 +84,7 @@ impl<K: Key, C: StateValue, S: StateValue + Default> Panes<K, C, S> {
             None => Vec::new(),
         };
         let timers = saved.iter().flat_map(|saved| &saved.timers);
-        spilled
-            .known
-            .extend(timers.map(|(kind, at, _)| (*kind, *at)));
+        spilled.known.extend(timers.map(|(kind, at, _)| (*kind, *at)));
         for saved in saved {
             self.insert_restored(hash, key, saved);
         }

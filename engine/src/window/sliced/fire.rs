@@ -44,18 +44,8 @@ where
             let slices = self.schedule.layout.slices_of(k);
             let merge = |acc: &A::Acc| aggregator.merge(&mut total, acc);
             self.slices.each_of_key(slices, hash, key, merge)?;
-            let (window, value) = (
-                self.schedule.layout.window(k),
-                self.aggregator.result(&total),
-            );
-            out.collect(
-                window.max_timestamp(),
-                Windowed {
-                    key: key.clone(),
-                    window,
-                    value,
-                },
-            )?;
+            let (window, value) = (self.schedule.layout.window(k), self.aggregator.result(&total));
+            out.collect(window.max_timestamp(), Windowed { key: key.clone(), window, value })?;
         }
         Ok(())
     }
@@ -123,8 +113,7 @@ where
                 // `next_window` already follows the window that fires.
                 let (k, fired) = (self.schedule.next_window - 1, &self.slices.fired_windows);
                 if !fired.has_no_key_ahead(k) {
-                    self.unsent
-                        .retain(|(key, _)| !fired.has_fired(k, key_hash(key), key));
+                    self.unsent.retain(|(key, _)| !fired.has_fired(k, key_hash(key), key));
                 }
                 continue;
             }
@@ -145,10 +134,7 @@ where
     /// Returns all keys of a window, and `true` if slices were merged. Drops slices that are no
     /// longer needed.
     fn table_of(&mut self, k: i64) -> Result<(KeyTable<K, A::Acc>, bool)> {
-        let (slices, needed) = (
-            self.schedule.layout.slices_of(k),
-            self.schedule.first_needed(),
-        );
+        let (slices, needed) = (self.schedule.layout.slices_of(k), self.schedule.first_needed());
         if let Some(mut table) = self.slices.take_sole(slices.clone(), needed)? {
             self.retain_unfired(k, &mut table);
             return Ok((table, false));

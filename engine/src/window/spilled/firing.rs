@@ -54,12 +54,7 @@ impl<K: Key, V: StateValue + Clone> SpilledSlices<K, V> {
             if slice.slots.evicted > 0 {
                 groups.extend(slice.slots.groups.iter());
             }
-            return Ok(Firing::Sole(Sole {
-                slice,
-                groups,
-                from: Vec::new(),
-                bucket: 0,
-            }));
+            return Ok(Firing::Sole(Sole { slice, groups, from: Vec::new(), bucket: 0 }));
         }
         let (mut slots, mut groups) = (Vec::<Vec<_>>::new(), GroupSet::default());
         for (index, slice) in self.ring.range(first..first + count).enumerate() {
@@ -78,11 +73,7 @@ impl<K: Key, V: StateValue + Clone> SpilledSlices<K, V> {
         let mut groups: Vec<u32> = groups.iter().collect();
         groups.reverse();
         self.pinned = true;
-        Ok(Firing::Merged(Merged {
-            slices,
-            slots,
-            groups,
-        }))
+        Ok(Firing::Merged(Merged { slices, slots, groups }))
     }
 
     /// Adds the next keys of a firing window to `into`, with their values. Returns `true` once
@@ -126,9 +117,7 @@ impl<K: Key, V: StateValue + Clone> SpilledSlices<K, V> {
     ) -> Result {
         let first = self.find_slice(merged.slices.start);
         let first = first.unwrap_or_else(|index| index);
-        let end = self
-            .find_slice(merged.slices.end)
-            .unwrap_or_else(|index| index);
+        let end = self.find_slice(merged.slices.end).unwrap_or_else(|index| index);
         let found = merged.slots.get_mut(group as usize).map(std::mem::take);
         let mut found = found.unwrap_or_default().into_iter().peekable();
         for index in first..end {

@@ -60,9 +60,7 @@ impl<K: Key, V: StateValue> SpilledSlices<K, V> {
         match self.ring.back() {
             None => Err(0),
             Some(last) if last.number < number => Err(self.ring.len()),
-            Some(_) => self
-                .ring
-                .binary_search_by_key(&number, |slice| slice.number),
+            Some(_) => self.ring.binary_search_by_key(&number, |slice| slice.number),
         }
     }
 
@@ -183,9 +181,7 @@ impl<K: Key, V: StateValue> SpilledSlices<K, V> {
         let mut evict = over.div_ceil(Slots::<K, V>::slot_bytes(&self.behind));
         // Visits each slice once, and the first one again for the entries before the clock hand.
         for _ in 0..=self.ring.len() {
-            let index = self
-                .find_slice(self.clock_hand)
-                .unwrap_or_else(|index| index);
+            let index = self.find_slice(self.clock_hand).unwrap_or_else(|index| index);
             let index = if index < self.ring.len() { index } else { 0 };
             let slice = &mut self.ring[index];
             let behind = &mut self.behind;
@@ -214,10 +210,7 @@ fn may_be_evicted<K: Key, V: StateValue>(
     hash: u64,
     behind: &WriteBackStore,
 ) -> bool {
-    slots.evicted > 0
-        && slots
-            .groups
-            .contains(key_group(hash, behind.max_parallelism))
+    slots.evicted > 0 && slots.groups.contains(key_group(hash, behind.max_parallelism))
 }
 
 /// Returns the first key of a slice in a key group, and the first key after the slice.

@@ -45,18 +45,12 @@ impl SliceSnapshot {
     }
 
     fn sections(&self) -> SliceSections {
-        SliceSections {
-            unfired: self.unfired,
-            ahead: self.ahead.clone(),
-            current: None,
-        }
+        SliceSections { unfired: self.unfired, ahead: self.ahead.clone(), current: None }
     }
 }
 
 fn unfired_of(unfired: i64, ahead: &GroupsFired, group: u32) -> i64 {
-    ahead
-        .get(&group)
-        .map_or(unfired, |ahead| unfired.max(*ahead))
+    ahead.get(&group).map_or(unfired, |ahead| unfired.max(*ahead))
 }
 
 /// Returns the key of a group's marker, which sorts before all entries of the group.
@@ -71,12 +65,8 @@ impl<K: Key, V: StateValue> SpilledSlices<K, V> {
     pub fn start_snapshot(&mut self, unfired: i64, ahead: &GroupsFired) {
         self.behind.start_snapshot();
         self.ring.iter_mut().for_each(|slice| slice.slots.freeze());
-        self.frozen = SliceSnapshot {
-            flushed: i64::MIN,
-            unfired,
-            ahead: ahead.clone(),
-            left: Vec::new(),
-        };
+        self.frozen =
+            SliceSnapshot { flushed: i64::MIN, unfired, ahead: ahead.clone(), left: Vec::new() };
     }
 
     /// Aborts the snapshot.
@@ -112,8 +102,7 @@ impl<K: Key, V: StateValue> SpilledSlices<K, V> {
         }
         self.mark()?;
         let frozen = &self.frozen;
-        self.behind
-            .finish_flush(into, || Box::new(frozen.sections()))
+        self.behind.finish_flush(into, || Box::new(frozen.sections()))
     }
 
     /// Writes the markers of all key groups and deletes outdated ones.
@@ -194,11 +183,8 @@ impl<K: Key, V: StateValue> SpilledSlices<K, V> {
         image: &IncrementalSnapshot,
     ) -> Result<Box<dyn EntryStream>> {
         // The markers in the files hold the first unfired window of each key group.
-        let sections = SliceSections {
-            unfired: i64::MIN,
-            ahead: GroupsFired::new(),
-            current: None,
-        };
+        let sections =
+            SliceSections { unfired: i64::MIN, ahead: GroupsFired::new(), current: None };
         self.behind.read_files(files, image, Box::new(sections))
     }
 }

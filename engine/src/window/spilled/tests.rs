@@ -33,9 +33,7 @@ fn fire(
     loop {
         let add = |into: &mut u64, other: &u64| *into += other;
         let mut piece = Vec::new();
-        let done = slices
-            .next_piece(&mut firing, add, &mut piece)
-            .expect("fires");
+        let done = slices.next_piece(&mut firing, add, &mut piece).expect("fires");
         all.append(&mut piece);
         if done {
             break;
@@ -89,11 +87,7 @@ fn check_saved(section: KeyedSection, then: &Model, unfired: i64) {
             }
         }
         StateData::Files(files) => {
-            let files = RestoredFiles {
-                images: vec![files],
-                groups: 0..GROUPS,
-                origin: None,
-            };
+            let files = RestoredFiles { images: vec![files], groups: 0..GROUPS, origin: None };
             let fired = again.load_files(&files).expect("loads");
             assert!(fired.values().all(|fired| *fired == unfired));
         }
@@ -215,9 +209,7 @@ fn slices_hold_ten_times_more_than_memory() {
     for n in 0..30_000u64 {
         let (number, key) = ((n % 3) as i64, (key_hash(&n) % 6000) as u16);
         let (index, _) = slices.enter(number);
-        *slices
-            .entry(index, key_hash(&key), key, || 0)
-            .expect("adds") += 1;
+        *slices.entry(index, key_hash(&key), key, || 0).expect("adds") += 1;
         *model.entry((number, key)).or_insert(0) += 1;
         if n % 64 == 0 {
             slices.enforce_memory_limit().expect("makes room");
@@ -239,9 +231,7 @@ fn eviction_keeps_up_with_slots_that_were_added_while_the_store_was_busy() {
     behind.set_busy(true);
     let (index, _) = slices.enter(0);
     for key in 0..60_000u16 {
-        *slices
-            .entry(index, key_hash(&key), key, || 0)
-            .expect("adds") += 1;
+        *slices.entry(index, key_hash(&key), key, || 0).expect("adds") += 1;
     }
     slices.enforce_memory_limit().expect("waits");
     let used = |slices: &Spilled| slices.behind.reservation.memory().used();

@@ -34,8 +34,7 @@ const CHANNEL: usize = 8;
 pub fn subtasks(widths: [u32; 3]) -> Vec<SubtaskRef> {
     let tasks = widths.iter().zip(0..);
     let refs = tasks.flat_map(|(width, task)| (0..*width).map(move |subtask| (task, subtask)));
-    refs.map(|(task, subtask)| SubtaskRef { task, subtask })
-        .collect()
+    refs.map(|(task, subtask)| SubtaskRef { task, subtask }).collect()
 }
 
 impl Attempt {
@@ -58,27 +57,16 @@ impl Attempt {
         for me in 0..counters {
             let counts = images.iter().flat_map(|(_, image)| &image.counts);
             let mine = counts.filter(|(key, _)| owner(*key, counters) == me as usize);
-            let role = Counter {
-                counts: mine.copied().collect(),
-                consumers: writers,
-            };
+            let role = Counter { counts: mine.copied().collect(), consumers: writers };
             let (inputs, outputs) = (readers as usize, writers as usize);
             members.push(Box::new(Worker::new(role, inputs, outputs, watermark(1))));
         }
-        let commits: Vec<_> = images
-            .iter()
-            .flat_map(|(_, image)| &image.commits)
-            .collect();
+        let commits: Vec<_> = images.iter().flat_map(|(_, image)| &image.commits).collect();
         for me in 0..writers as usize {
             let mine = commits.iter().skip(me).step_by(writers as usize);
             let mine: Vec<_> = mine.map(|c| (*c).clone()).collect();
             let role = Writer::restore(id, &mine);
-            members.push(Box::new(Worker::new(
-                role,
-                counters as usize,
-                0,
-                watermark(2),
-            )));
+            members.push(Box::new(Worker::new(role, counters as usize, 0, watermark(2))));
         }
         let inputs = [0, readers, counters];
         let per_task = widths.iter().zip(inputs);

@@ -25,11 +25,7 @@ pub struct Faults {
 pub fn settings(dice: &mut Dice) -> CheckpointSettings {
     let ms = |n: usize| Duration::from_millis(n as u64);
     let interval = (dice.roll(10) > 0).then(|| ms(5 + dice.roll(60)));
-    let max_concurrent = if dice.roll(3) == 0 {
-        1 + dice.roll(3)
-    } else {
-        1
-    };
+    let max_concurrent = if dice.roll(3) == 0 { 1 + dice.roll(3) } else { 1 };
     CheckpointSettings {
         interval,
         timeout: ms(60 + dice.roll(400)),
@@ -75,10 +71,7 @@ impl World {
         }
         let requests = self.faults.requests;
         if self.dice.roll(3) == 0 {
-            let subtask = SubtaskRef {
-                task: 0,
-                subtask: 0,
-            };
+            let subtask = SubtaskRef { task: 0, subtask: 0 };
             self.fail("lost subtasks");
             self.handle(Event::SubtaskGone { subtask });
         } else if requests > 0 {
@@ -96,8 +89,7 @@ impl World {
             if self.dice.roll(4) == 0 {
                 let withdrawn = Event::AbortRequested { request };
                 let number = self.attempt.as_ref().map_or(0, |a| a.number);
-                self.wires
-                    .push((number, super::world::Wire::Coordinator(withdrawn)));
+                self.wires.push((number, super::world::Wire::Coordinator(withdrawn)));
             }
         }
     }

@@ -17,10 +17,7 @@ impl World {
         }
         self.tally.count(why, 1);
         self.with_attempt(|a| a.dead = true);
-        match self
-            .policy
-            .on_failure(Timestamp(self.now), &Error::external(why))
-        {
+        match self.policy.on_failure(Timestamp(self.now), &Error::external(why)) {
             Decision::RestartAfter(pause) => self.restart_at = self.now + pause.as_millis() as i64,
             Decision::GiveUp(reason) => panic!("a job is given up: {reason:?}"),
         }
@@ -47,14 +44,9 @@ impl World {
         // A drain that did not come to its last checkpoint never was.
         let request = newest.as_ref().and_then(|r| r.request);
         self.faults.cut = request.is_some_and(|r| self.faults.drains.contains(&r));
-        let restored = newest
-            .as_ref()
-            .map(|r| images(r, &self.disk))
-            .unwrap_or_default();
+        let restored = newest.as_ref().map(|r| images(r, &self.disk)).unwrap_or_default();
         let by_drain = self.faults.cut;
-        let ended = newest
-            .as_ref()
-            .is_some_and(|r| r.last && r.kind == BarrierKind::Checkpoint);
+        let ended = newest.as_ref().is_some_and(|r| r.last && r.kind == BarrierKind::Checkpoint);
         if by_drain || (ended && self.dice.roll(2) == 0) {
             let names = restored.iter().flat_map(|(_, image)| image.committables());
             self.epilogue = Some(names.collect());
@@ -63,9 +55,7 @@ impl World {
         let id = newest.map_or(CheckpointId(0), |r| r.id);
         let widths = [0; 3].map(|_| 1 + self.dice.roll(4) as u32);
         let kept = self.registry.records.iter();
-        let kept = kept
-            .filter(|r| r.kind == BarrierKind::Checkpoint)
-            .map(|r| r.id);
+        let kept = kept.filter(|r| r.kind == BarrierKind::Checkpoint).map(|r| r.id);
         let next_id = self.next_id.max(self.registry.next_id());
         let now = Timestamp(self.now);
         let settings = self.settings.clone();

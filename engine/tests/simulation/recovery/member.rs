@@ -129,11 +129,7 @@ impl<R: Role> Worker<R> {
     fn snapshot(&mut self, barrier: Barrier, out: &mut Out) {
         self.last = barrier.id;
         self.triggers = self.triggers.split_off(&barrier.id.next());
-        let mut image = Image {
-            id: barrier.id,
-            watermark: self.watermark,
-            ..Image::default()
-        };
+        let mut image = Image { id: barrier.id, watermark: self.watermark, ..Image::default() };
         self.role.save(barrier, &mut image, out);
         if !self.ended {
             self.broadcast(Item::Barrier(barrier), out);

@@ -40,8 +40,7 @@ impl Tally {
 fn setting(name: &str, default: u64) -> u64 {
     let text = std::env::var(name).ok().filter(|text| !text.is_empty());
     text.map_or(default, |text| {
-        text.parse()
-            .unwrap_or_else(|_| panic!("{name} is '{text}' and should be a number"))
+        text.parse().unwrap_or_else(|_| panic!("{name} is '{text}' and should be a number"))
     })
 }
 
@@ -54,9 +53,7 @@ pub fn seeds_of() -> std::ops::Range<u64> {
 /// Says that all went well, and what happened.
 pub fn verdict_line(what: &str, seeds: std::ops::Range<u64>, tally: &Tally) {
     let counts = tally.0.iter();
-    let counts: Vec<_> = counts
-        .map(|(what, times)| format!("{times} {what}"))
-        .collect();
+    let counts: Vec<_> = counts.map(|(what, times)| format!("{times} {what}")).collect();
     let (number, first) = (seeds.end - seeds.start, seeds.start);
     println!(
         "\nsim: {number} seeds of {what} from {first}: all invariants hold ({})",

@@ -72,14 +72,8 @@ impl Role for Reader {
         let count = self.open().count();
         let (split, seq) = self.open().nth(self.turn % count)?;
         let key = key_of(split, seq, self.keys);
-        let record = Record {
-            split,
-            seq,
-            key,
-            count: 0,
-        };
-        out.items
-            .push((owner(key, self.consumers), Item::Record(record)));
+        let record = Record { split, seq, key, count: 0 };
+        out.items.push((owner(key, self.consumers), Item::Record(record)));
         self.positions.insert(split, seq + 1);
         self.open().map(|(_, position)| position).min()
     }

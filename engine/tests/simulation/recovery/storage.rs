@@ -16,10 +16,7 @@ pub struct Disk(BTreeMap<u64, File>);
 
 impl Disk {
     pub fn write(&mut self, name: u64, image: Image) {
-        let file = File {
-            image,
-            synced: false,
-        };
+        let file = File { image, synced: false };
         self.0.insert(name, file);
     }
 
@@ -78,10 +75,7 @@ impl Registry {
             self.last_id = id;
             self.recorded += 1;
             for (who, image) in images(record, disk) {
-                assert_eq!(
-                    image.id, id,
-                    "I6: {who} gave checkpoint {id} another's part"
-                );
+                assert_eq!(image.id, id, "I6: {who} gave checkpoint {id} another's part");
                 if record.recovery_point {
                     self.covered.extend(image.committables());
                 }
@@ -116,10 +110,7 @@ impl Registry {
         self.durable -= gone.len();
         self.records = kept;
         for record in gone {
-            assert!(
-                record.kind != BarrierKind::Savepoint,
-                "a savepoint is its owner's"
-            );
+            assert!(record.kind != BarrierKind::Savepoint, "a savepoint is its owner's");
             self.discard(&record.files, disk);
         }
     }
@@ -128,10 +119,7 @@ impl Registry {
         for (who, file) in files {
             let mut all = self.records.iter().flat_map(|r| &r.files);
             let user = all.any(|(_, used)| used == file);
-            assert!(
-                !user,
-                "a file of {who} is deleted and a checkpoint needs it"
-            );
+            assert!(!user, "a file of {who} is deleted and a checkpoint needs it");
             disk.delete(*file);
         }
     }
@@ -144,10 +132,7 @@ pub fn images(record: &Publication<u64>, disk: &Disk) -> Vec<(SubtaskRef, Image)
         .map(|(who, file)| {
             let image = disk.read(*file).cloned();
             let id = record.id;
-            (
-                *who,
-                image.unwrap_or_else(|| panic!("checkpoint {id}: the part of {who} is lost")),
-            )
+            (*who, image.unwrap_or_else(|| panic!("checkpoint {id}: the part of {who} is lost")))
         })
         .collect()
 }

@@ -10,10 +10,7 @@ use tidegate_engine::checkpoint::SubtaskRef;
 /// Holds what the outside shows against the input and the last checkpoint.
 pub fn check(input: Input, cut: bool, registry: &Registry, disk: &Disk, outside: &Outside) {
     for name in &registry.covered {
-        assert!(
-            outside.is_committed(*name),
-            "I8: a recorded epoch is never committed"
-        );
+        assert!(outside.is_committed(*name), "I8: a recorded epoch is never committed");
     }
     for record in &registry.records {
         images(record, disk); // all that is kept, savepoints too, is whole
@@ -26,38 +23,24 @@ pub fn check(input: Input, cut: bool, registry: &Registry, disk: &Disk, outside:
     let mut heads = BTreeMap::new();
     for record in outside.visible() {
         let (split, seq, key) = (record.split, record.seq, record.key);
-        assert!(
-            seen.insert((split, seq)),
-            "I2: record {split}/{seq} is there twice"
-        );
+        assert!(seen.insert((split, seq)), "I2: record {split}/{seq} is there twice");
         let count: &mut u64 = counts.entry(key).or_default();
         *count += 1;
-        assert_eq!(
-            record.count, *count,
-            "I3, I4: key {key} at record {split}/{seq}"
-        );
+        assert_eq!(record.count, *count, "I3, I4: key {key} at record {split}/{seq}");
         let before = heads.insert((split, key), seq);
-        assert!(
-            before < Some(seq),
-            "I4: record {split}/{seq} came after {before:?}"
-        );
+        assert!(before < Some(seq), "I4: record {split}/{seq} came after {before:?}");
     }
     let mut model = BTreeMap::new();
     for (split, end) in &read {
         for seq in 0..*end {
-            assert!(
-                seen.contains(&(*split, seq)),
-                "I1: record {split}/{seq} is lost"
-            );
+            assert!(seen.contains(&(*split, seq)), "I1: record {split}/{seq} is lost");
             *model.entry(key_of(*split, seq, input.keys)).or_insert(0u64) += 1;
         }
     }
     let total: u64 = read.values().sum();
     assert_eq!(seen.len() as u64, total, "more is visible than was read");
     assert_eq!(model, counts, "I3: what was counted");
-    let state = last
-        .iter()
-        .flat_map(|(_, image)| image.counts.iter().copied());
+    let state = last.iter().flat_map(|(_, image)| image.counts.iter().copied());
     let all: Vec<(u32, u64)> = state.collect();
     let state: BTreeMap<u32, u64> = all.iter().copied().collect();
     assert_eq!(all.len(), state.len(), "I3: a key has two owners");
@@ -67,16 +50,9 @@ pub fn check(input: Input, cut: bool, registry: &Registry, disk: &Disk, outside:
 fn positions(input: Input, cut: bool, last: &[(SubtaskRef, Image)]) -> BTreeMap<u32, u64> {
     let saved = last.iter().flat_map(|(_, image)| image.positions.iter());
     let read: BTreeMap<u32, u64> = saved.copied().collect();
-    assert_eq!(
-        read.len(),
-        input.splits as usize,
-        "every split has its position"
-    );
+    assert_eq!(read.len(), input.splits as usize, "every split has its position");
     for (split, position) in &read {
-        assert!(
-            cut || *position == input.length,
-            "I1: split {split} ends at {position}"
-        );
+        assert!(cut || *position == input.length, "I1: split {split} ends at {position}");
     }
     read
 }

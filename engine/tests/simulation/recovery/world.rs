@@ -100,10 +100,7 @@ impl World {
             if self.dice.roll(hurry) == 0 {
                 self.now += self.dice.roll(3) as i64;
             }
-            if self
-                .faults
-                .strikes(&mut self.dice, !self.publisher.is_idle())
-            {
+            if self.faults.strikes(&mut self.dice, !self.publisher.is_idle()) {
                 self.crash();
             }
             self.disturb();
@@ -126,8 +123,7 @@ impl World {
         if let Some(left) = &mut self.epilogue {
             let next = left.pop();
             let done = left.is_empty();
-            next.into_iter()
-                .for_each(|name| self.outside.commit(name, &self.registry));
+            next.into_iter().for_each(|name| self.outside.commit(name, &self.registry));
             return done;
         }
         let Some(attempt) = &self.attempt else {
@@ -149,11 +145,7 @@ impl World {
             return false;
         }
         if !self.one_of_all() {
-            assert!(
-                due < Timestamp::MAX,
-                "I12: nothing can happen: {}",
-                self.picture()
-            );
+            assert!(due < Timestamp::MAX, "I12: nothing can happen: {}", self.picture());
             self.now = due.0;
         }
         false
@@ -217,10 +209,7 @@ impl World {
         }
         let inputs = attempt.channels[member].len();
         let worker = &mut attempt.members[member];
-        let mut out = Out {
-            names: self.names,
-            ..Out::default()
-        };
+        let mut out = Out { names: self.names, ..Out::default() };
         let from = self.dice.roll(inputs + 1);
         let mut worked = false;
         for input in (0..=inputs).map(|n| (from + n) % (inputs + 1)) {
@@ -265,12 +254,7 @@ impl World {
             if self.faults.happens(&mut self.dice, 400) {
                 let reason = "it can't be saved".to_owned();
                 let phase = Phase::Sync;
-                let declined = Event::SnapshotDeclined {
-                    id,
-                    subtask,
-                    reason,
-                    phase,
-                };
+                let declined = Event::SnapshotDeclined { id, subtask, reason, phase };
                 self.wires.push((number, Wire::Coordinator(declined)));
                 continue;
             }
@@ -300,14 +284,7 @@ impl World {
             upload.synced = self.disk.sync(upload.file);
             return;
         }
-        let Upload {
-            attempt,
-            member,
-            barrier,
-            file,
-            synced,
-            ..
-        } = self.uploads.swap_remove(at);
+        let Upload { attempt, member, barrier, file, synced, .. } = self.uploads.swap_remove(at);
         let Some(current) = self.attempt.as_ref().filter(|a| a.number == attempt) else {
             return;
         };
@@ -315,22 +292,11 @@ impl World {
         let event = if synced {
             let timing = Timing::default();
             let bytes = 100;
-            Event::SnapshotAcknowledged {
-                id,
-                subtask,
-                file,
-                bytes,
-                timing,
-            }
+            Event::SnapshotAcknowledged { id, subtask, file, bytes, timing }
         } else {
             let reason = "no space left".to_owned();
             let phase = Phase::Async;
-            Event::SnapshotDeclined {
-                id,
-                subtask,
-                reason,
-                phase,
-            }
+            Event::SnapshotDeclined { id, subtask, reason, phase }
         };
         self.wires.push((attempt, Wire::Coordinator(event)));
     }
@@ -362,10 +328,7 @@ impl World {
         match wire {
             Wire::Coordinator(event) => self.handle(event),
             Wire::Member(member, control) if !attempt.dead => {
-                let mut out = Out {
-                    names: self.names,
-                    ..Out::default()
-                };
+                let mut out = Out { names: self.names, ..Out::default() };
                 attempt.members[member].control(control, &mut out);
                 self.carry_out(member, out);
             }
@@ -399,10 +362,7 @@ impl World {
             Action::ReplySavepoint { result, .. } => {
                 self.tally.count("answers to savepoint requests", 1);
                 if let Ok(id) = result {
-                    assert!(
-                        self.registry.has(id),
-                        "savepoint {id} is told and not there"
-                    );
+                    assert!(self.registry.has(id), "savepoint {id} is told and not there");
                     self.tally.count("savepoints", 1);
                 }
             }
@@ -431,10 +391,7 @@ impl World {
     fn notify(&mut self, notice: Notice) {
         let mut repaired = false;
         if let Notice::Completed { id, last } = notice {
-            assert!(
-                self.registry.has(id),
-                "I7: {id} is told complete and not recorded"
-            );
+            assert!(self.registry.has(id), "I7: {id} is told complete and not recorded");
             repaired = !last;
         }
         let Some(attempt) = &self.attempt else {

@@ -164,10 +164,7 @@ impl<'a> Builder<'a> {
                 stream.parallelism(width).boxed()
             }
             Step::Chain => {
-                let up = |item: Item| Item {
-                    value: item.value.wrapping_add(1),
-                    ..item
-                };
+                let up = |item: Item| Item { value: item.value.wrapping_add(1), ..item };
                 stream.start_new_chain().map(up).boxed()
             }
             Step::Alone => {
@@ -249,19 +246,14 @@ impl<'a> Builder<'a> {
                 .map(|item: Item| item)
                 .parallelism(other)
                 .boxed(),
-            Step::Broadcast => stream
-                .broadcast()
-                .operate("mine", Mine::default())
-                .parallelism(width)
-                .boxed(),
+            Step::Broadcast => {
+                stream.broadcast().operate("mine", Mine::default()).parallelism(width).boxed()
+            }
             _ => {
                 let (left, right) = stream.fork();
                 let left = left.rebalance().operate("left", Hold::new(repeats));
                 let left = left.parallelism(width);
-                let right = right.rebalance().map(|item: Item| Item {
-                    value: !item.value,
-                    ..item
-                });
+                let right = right.rebalance().map(|item: Item| Item { value: !item.value, ..item });
                 left.union(right.parallelism(other)).boxed()
             }
         }

@@ -44,11 +44,7 @@ impl Splits {
     /// The record at a position.
     pub fn item(source: u32, split: u32, n: u64) -> Item {
         let key = u64::from(source) * KEYS_OF_SOURCE + u64::from(split) * KEYS_OF_SPLIT;
-        Item {
-            key: key + n % KEYS_OF_SPLIT,
-            n,
-            value: n * 7 + u64::from(split),
-        }
+        Item { key: key + n % KEYS_OF_SPLIT, n, value: n * 7 + u64::from(split) }
     }
 
     /// An even number: so no record is exactly an odd gap behind another, where it would depend on the
@@ -128,10 +124,7 @@ impl SourceReader for SplitsReader {
             position.1 += 1;
             let id = self.source.source;
             let reached = &self.source.reached;
-            reached
-                .lock()
-                .expect("no panic inside")
-                .insert((id, split), n + 1);
+            reached.lock().expect("no panic inside").insert((id, split), n + 1);
             let at = Timestamp(self.source.time(split, n));
             out.collect(at, Splits::item(id, split, n))?;
         }

@@ -41,10 +41,7 @@ impl Outside {
 
     fn commit(&mut self, name: u64) {
         let covered = self.covered.contains(&name);
-        assert!(
-            covered,
-            "I7: output is committed before a checkpoint covers it"
-        );
+        assert!(covered, "I7: output is committed before a checkpoint covers it");
         let output = self.outputs.get_mut(&name);
         let output = output.expect("I1: output that a checkpoint covers is thrown away");
         output.committed = true;
@@ -53,10 +50,7 @@ impl Outside {
     /// All that a checkpoint covers can be seen.
     pub fn check_committed(&self) {
         for name in &self.covered {
-            let committed = self
-                .outputs
-                .get(name)
-                .is_some_and(|output| output.committed);
+            let committed = self.outputs.get(name).is_some_and(|output| output.committed);
             assert!(committed, "I8: a complete epoch is never committed");
         }
     }
@@ -66,10 +60,7 @@ impl Outside {
         let mine = |output: &&Output| output.sink == sink && output.committed;
         let mut outputs: Vec<&Output> = self.outputs.values().filter(mine).collect();
         outputs.sort_by_key(|output| output.epoch);
-        outputs
-            .into_iter()
-            .flat_map(|output| output.items.clone())
-            .collect()
+        outputs.into_iter().flat_map(|output| output.items.clone()).collect()
     }
 }
 
@@ -138,12 +129,7 @@ impl OutputWriter {
         let mut outside = self.sink.outside();
         outside.names += 1;
         let (name, sink) = (outside.names, self.sink.sink);
-        let output = Output {
-            sink,
-            epoch,
-            items,
-            committed: self.direct,
-        };
+        let output = Output { sink, epoch, items, committed: self.direct };
         outside.outputs.insert(name, output);
         Some(name)
     }
@@ -168,11 +154,7 @@ impl SinkWriter<Item> for OutputWriter {
         while let Some((_, name)) = self.committing.pop_front_if(|(at, _)| *at <= now) {
             self.sink.outside().commit(name_of(&name));
         }
-        let next = self
-            .preparing
-            .front()
-            .into_iter()
-            .chain(self.committing.front());
+        let next = self.preparing.front().into_iter().chain(self.committing.front());
         let next = next.map(|(at, _)| *at).filter(|at| *at > now);
         Ok(next.min().unwrap_or(Timestamp::MAX))
     }

@@ -18,10 +18,7 @@ pub struct Hold {
 
 impl Hold {
     pub fn new(repeats: bool) -> Self {
-        Hold {
-            repeats,
-            ..Hold::default()
-        }
+        Hold { repeats, ..Hold::default() }
     }
 }
 
@@ -49,8 +46,7 @@ impl Operator<Item> for Hold {
         self.watermark = Some(at);
         while let Some(due) = self.held.first_entry().filter(|due| *due.key() <= at) {
             let (at, items) = due.remove_entry();
-            self.leaving
-                .extend(items.into_iter().map(|item| (at, item)));
+            self.leaving.extend(items.into_iter().map(|item| (at, item)));
         }
         self.resume(out)
     }
@@ -74,11 +70,7 @@ impl Operator<Item> for Hold {
     fn state(&mut self, state: &mut StateVisitor<'_>) -> Result {
         let all = self.held.iter();
         let all = all.flat_map(|(at, items)| items.iter().map(|item| (at.0, item.clone())));
-        let mut all: Vec<(i64, Item)> = if state.loads() {
-            Vec::new()
-        } else {
-            all.collect()
-        };
+        let mut all: Vec<(i64, Item)> = if state.loads() { Vec::new() } else { all.collect() };
         state.list("held", &mut all)?;
         if state.loads() {
             for (at, item) in all {
@@ -157,11 +149,7 @@ impl KeyedProcessFunction<u64, Item> for Stretches {
         let Some((count, sum)) = sums.remove(cx, &at.0) else {
             return Err(Error::internal("a timer fired twice, or its state is lost"));
         };
-        let item = Item {
-            key: *cx.key(),
-            n: at.0 as u64,
-            value: sum.wrapping_add(count),
-        };
+        let item = Item { key: *cx.key(), n: at.0 as u64, value: sum.wrapping_add(count) };
         out.collect(at, item)
     }
 }

@@ -16,8 +16,7 @@ impl World {
             };
             let published = read_metadata(&self.storage, folder).is_ok();
             if !published && self.happens(2) {
-                self.storage
-                    .damage(&path, |bytes| bytes.truncate(bytes.len() / 2));
+                self.storage.damage(&path, |bytes| bytes.truncate(bytes.len() / 2));
                 self.count("torn files");
             }
         }
@@ -59,10 +58,7 @@ impl World {
             return;
         };
         let (task, number) = (image.task, image.subtask);
-        let subtask = SubtaskRef {
-            task,
-            subtask: number,
-        };
+        let subtask = SubtaskRef { task, subtask: number };
         let event = if fails {
             Event::SnapshotDeclined {
                 id,
@@ -75,13 +71,7 @@ impl World {
             let file = checkpoint::write_snapshot_to(&self.storage, folder, image);
             let file = file.expect("it can be written");
             let bytes = file.file.length;
-            Event::SnapshotAcknowledged {
-                id,
-                subtask,
-                file,
-                bytes,
-                timing,
-            }
+            Event::SnapshotAcknowledged { id, subtask, file, bytes, timing }
         };
         attempt.told.entry(subtask).or_default().push_back(event);
     }
@@ -90,17 +80,12 @@ impl World {
         let (id, kind) = (publication.id, publication.kind);
         if self.happens(30) {
             self.count("unknown outcomes");
-            return self.handle(Event::MetadataPublished {
-                id,
-                outcome: Outcome::Unknown,
-            });
+            return self.handle(Event::MetadataPublished { id, outcome: Outcome::Unknown });
         }
         let Some(attempt) = &self.attempt else {
             return;
         };
-        let drain = publication
-            .request
-            .is_some_and(|r| self.drains.contains(&r));
+        let drain = publication.request.is_some_and(|r| self.drains.contains(&r));
         let last = match kind {
             _ if !publication.last => None,
             BarrierKind::Checkpoint => Some(Last::EndOfInput),
@@ -108,11 +93,7 @@ impl World {
             _ => Some(Last::Stop),
         };
         let mut metadata = CheckpointMetadata::new(id, kind, "whole");
-        metadata.subtasks = publication
-            .files
-            .into_iter()
-            .map(|(_, file)| file)
-            .collect();
+        metadata.subtasks = publication.files.into_iter().map(|(_, file)| file).collect();
         let folder = attempt.folders[&id].clone();
         checkpoint::publish_to(&self.storage, &folder, &metadata).expect("it can be written");
         if kind == BarrierKind::Stop {

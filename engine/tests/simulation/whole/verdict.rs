@@ -22,12 +22,7 @@ pub struct Shown<'a> {
 pub fn check(plan: &Plan, shown: &Shown<'_>) {
     let whole = plan;
     let mut plan = plan.clone();
-    let reached = shown
-        .around
-        .reached
-        .lock()
-        .expect("no panic inside")
-        .clone();
+    let reached = shown.around.reached.lock().expect("no panic inside").clone();
     for (source, lengths) in plan.inputs.iter_mut().enumerate() {
         for (split, length) in lengths.iter_mut().enumerate() {
             let id = (source as u32, split as u32);
@@ -43,10 +38,7 @@ pub fn check(plan: &Plan, shown: &Shown<'_>) {
         for item in outside.visible(*sink) {
             let before = heads.insert(item.key, item.n);
             let (key, n) = (item.key, item.n);
-            assert!(
-                before < Some(n),
-                "I4: sink {sink}, key {key}: {n} after {before:?}"
-            );
+            assert!(before < Some(n), "I4: sink {sink}, key {key}: {n} after {before:?}");
         }
     }
     let all = |of: &super::outside::Outside| -> Vec<Vec<Item>> {
@@ -68,11 +60,7 @@ pub fn check(plan: &Plan, shown: &Shown<'_>) {
     };
     let expected = undisturbed(&plan);
     // Output of an attempt that no later one reached before the drain is beyond the cut.
-    let repeated = if shown.repeats {
-        undisturbed(whole)
-    } else {
-        Vec::new()
-    };
+    let repeated = if shown.repeats { undisturbed(whole) } else { Vec::new() };
     for (sink, (expected, found)) in expected.iter().zip(&found).enumerate() {
         let again = repeated.get(sink).into_iter().flatten().collect();
         compare(&format!("sink {sink}"), expected, found, &again);

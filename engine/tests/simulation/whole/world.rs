@@ -106,9 +106,7 @@ impl World {
         for step in 0..STEPS {
             self.calm |= step > CALM;
             if self.take_step() {
-                let cut = self
-                    .newest
-                    .is_some_and(|(_, last)| last == Some(Last::Drain));
+                let cut = self.newest.is_some_and(|(_, last)| last == Some(Last::Drain));
                 let attempts = self.tally.0.get("attempts");
                 let shown = verdict::Shown {
                     around: &self.around,
@@ -205,10 +203,7 @@ impl World {
             return;
         }
         self.count("lost subtasks");
-        let subtask = SubtaskRef {
-            task: 0,
-            subtask: 0,
-        };
+        let subtask = SubtaskRef { task: 0, subtask: 0 };
         self.die();
         self.handle(Event::SubtaskGone { subtask });
     }
@@ -259,9 +254,7 @@ impl World {
         let restored = self.restore(&sinks);
         self.claim(&job, restored.as_ref());
         job.recover(restored.as_ref()).expect("it recovers");
-        let drained = self
-            .newest
-            .is_some_and(|(_, last)| last == Some(Last::Drain));
+        let drained = self.newest.is_some_and(|(_, last)| last == Some(Last::Drain));
         if drained {
             return true;
         }

@@ -82,8 +82,7 @@ impl Half for HotHalf {
         self.counts.next_end()
     }
     fn fire(&mut self, watermark: u64, _: &mut RowSink) {
-        self.counts
-            .end_until(watermark, |hottest| self.found.push(hottest));
+        self.counts.end_until(watermark, |hottest| self.found.push(hottest));
     }
     fn end(&mut self, _: &mut RowSink) {
         self.counts.end_all(|hottest| self.found.push(hottest));
@@ -133,8 +132,7 @@ impl Half for HighestHalf {
         self.bids.next_end()
     }
     fn fire(&mut self, watermark: u64, _: &mut RowSink) {
-        self.bids
-            .end_until(watermark, |end, bid| self.found.push((end, bid)));
+        self.bids.end_until(watermark, |end, bid| self.found.push((end, bid)));
     }
     fn end(&mut self, _: &mut RowSink) {
         self.bids.end_all(|end, bid| self.found.push((end, bid)));

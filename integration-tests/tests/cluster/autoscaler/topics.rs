@@ -25,9 +25,8 @@ fn start_job(servers: &str, topic: &Topic, options: &str) -> (Cluster, String) {
 
 /// Returns the first decision that is not caused by other programs on this machine, after skipping some.
 fn decision(cluster: &Cluster, job: &str, skipped: usize) -> Option<String> {
-    let mut decisions = decisions(cluster, job)
-        .into_iter()
-        .filter(|text| !text.contains("Other programs"));
+    let mut decisions =
+        decisions(cluster, job).into_iter().filter(|text| !text.contains("Other programs"));
     decisions.nth(skipped).inspect(|text| println!("{text}"))
 }
 
@@ -91,12 +90,7 @@ fn transactions_are_no_overload() {
         wait(Duration::from_secs(12));
         producer.commit_transaction(PATIENCE).unwrap();
         producer.begin_transaction().unwrap();
-        assert_eq!(
-            count_changes(&cluster, &job),
-            0,
-            "{:?}",
-            decisions(&cluster, &job)
-        );
+        assert_eq!(count_changes(&cluster, &job), 0, "{:?}", decisions(&cluster, &job));
     }
 
     shows(&cluster, &job, "arrives in bursts");

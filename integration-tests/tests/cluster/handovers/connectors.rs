@@ -66,15 +66,10 @@ fn receive_requests() -> (String, Received) {
     let address = serve(move |connection| {
         let mut reader = BufReader::new(connection);
         loop {
-            let head = (&mut reader)
-                .lines()
-                .map_while(Result::ok)
-                .take_while(|line| !line.is_empty());
+            let head =
+                (&mut reader).lines().map_while(Result::ok).take_while(|line| !line.is_empty());
             let lengths = head.filter_map(|line| {
-                line.to_lowercase()
-                    .strip_prefix("content-length: ")?
-                    .parse()
-                    .ok()
+                line.to_lowercase().strip_prefix("content-length: ")?.parse().ok()
             });
             let mut body = vec![0; lengths.last()?];
             reader.read_exact(&mut body).ok()?;
@@ -84,10 +79,7 @@ fn receive_requests() -> (String, Received) {
             if !all.contains(&visit) {
                 all.push(visit);
             }
-            reader
-                .get_mut()
-                .write_all(b"HTTP/1.1 204 No Content\r\n\r\n")
-                .ok()?;
+            reader.get_mut().write_all(b"HTTP/1.1 204 No Content\r\n\r\n").ok()?;
         }
     });
     (format!("http://{address}/"), received)
@@ -102,9 +94,7 @@ pub(super) fn read_topic(
 ) {
     let consumer = committed_consumer(servers, topic);
     let mut partitions = TopicPartitionList::new();
-    partitions
-        .add_partition_offset(&topic.name, 0, Offset::Beginning)
-        .expect("a valid offset");
+    partitions.add_partition_offset(&topic.name, 0, Offset::Beginning).expect("a valid offset");
     consumer.assign(&partitions).expect("it can be assigned");
     thread::spawn(move || {
         let next = || {
@@ -118,15 +108,9 @@ pub(super) fn read_topic(
 /// Returns a consumer that sees only committed records.
 pub fn committed_consumer(servers: &str, topic: &Topic) -> BaseConsumer {
     let mut config = ClientConfig::new();
-    config
-        .set("bootstrap.servers", servers)
-        .set("group.id", &topic.name);
-    config
-        .set("isolation.level", "read_committed")
-        .set("enable.auto.commit", "false");
-    config
-        .set("fetch.wait.max.ms", "10")
-        .set("fetch.queue.backoff.ms", "10");
+    config.set("bootstrap.servers", servers).set("group.id", &topic.name);
+    config.set("isolation.level", "read_committed").set("enable.auto.commit", "false");
+    config.set("fetch.wait.max.ms", "10").set("fetch.queue.backoff.ms", "10");
     config.create().expect("its settings are valid")
 }
 
@@ -135,8 +119,7 @@ fn receive_topic(servers: &str, topic: &Topic) -> Received {
     let into = Arc::downgrade(&received.0);
     read_topic(servers, topic, move |visit| {
         let into = into.upgrade();
-        into.map(|into| into.lock().expect("no panic").extend(visit))
-            .is_some()
+        into.map(|into| into.lock().expect("no panic").extend(visit)).is_some()
     });
     received
 }
@@ -146,19 +129,9 @@ fn receive_topic(servers: &str, topic: &Topic) -> Received {
 fn hand_over_and_roll_back(sinks: &[String], from: &[&str]) -> usize {
     let cluster = start_cluster();
     let files = format!("files={}", cluster.folder().join("out").display());
-    let mut more: Vec<&str> = sinks
-        .iter()
-        .chain([&files])
-        .flat_map(|sink| ["--to", sink])
-        .collect();
-    more.extend([
-        "--rate",
-        "100",
-        "--keys",
-        "160",
-        "--checkpoint-interval",
-        "20000",
-    ]);
+    let mut more: Vec<&str> =
+        sinks.iter().chain([&files]).flat_map(|sink| ["--to", sink]).collect();
+    more.extend(["--rate", "100", "--keys", "160", "--checkpoint-interval", "20000"]);
     let job = Visits::submit(&cluster, &[&more, from].concat());
     job.flows(1);
     let path = format!("/tidegate/v1/jobs/{}/parallelism", job.id);
@@ -174,18 +147,10 @@ fn hand_over_and_roll_back(sinks: &[String], from: &[&str]) -> usize {
 
 /// Checks that only the records of the program that was rolled back are repeated.
 fn assert_once_until_the_rollback(received: &Received, count: usize) {
-    let of_first = || {
-        received
-            .all()
-            .into_iter()
-            .filter(|visit| visit.release == 1)
-    };
+    let of_first = || received.all().into_iter().filter(|visit| visit.release == 1);
     until("all records have arrived", || of_first().count() >= count);
     assert_exactly_once(of_first().collect(), 0);
-    assert!(
-        received.all().len() > count,
-        "release 3 has written some, too"
-    );
+    assert!(received.all().len() > count, "release 3 has written some, too");
 }
 
 #[test]
@@ -199,16 +164,8 @@ fn kafka_is_read_and_written_exactly_once_and_at_least_once_repeats_only_after_a
         format!("kafka={servers}/{}", exact.name),
         format!("kafka-at-least-once={servers}/{}", plain.name),
     ];
-    let (exact, plain) = (
-        receive_topic(servers, &exact),
-        receive_topic(servers, &plain),
-    );
-    let from = [
-        "--from",
-        &format!("kafka={servers}/{}", input.name),
-        "--source-rate",
-        "100",
-    ];
+    let (exact, plain) = (receive_topic(servers, &exact), receive_topic(servers, &plain));
+    let from = ["--from", &format!("kafka={servers}/{}", input.name), "--source-rate", "100"];
     let count = hand_over_and_roll_back(&sinks, &from);
     until("all records have arrived", || exact.all().len() >= count);
     assert_eq!(assert_exactly_once(exact.all(), 0), [1]);
@@ -226,26 +183,17 @@ fn a_generator_resumes_and_postgresql_has_each_row_once() {
         "CREATE TABLE {table} (number bigint, is_right boolean, release bigint, at bigint)"
     );
     client.batch_execute(&create).expect("it is new");
-    let count = hand_over_and_roll_back(
-        &[format!("postgres={url}/{table}")],
-        &["--from", "generator"],
-    );
-    let rows = client
-        .query(&format!("SELECT * FROM {table}"), &[])
-        .expect("it exists");
-    client
-        .batch_execute(&format!("DROP TABLE {table}"))
-        .expect("it exists");
+    let count =
+        hand_over_and_roll_back(&[format!("postgres={url}/{table}")], &["--from", "generator"]);
+    let rows = client.query(&format!("SELECT * FROM {table}"), &[]).expect("it exists");
+    client.batch_execute(&format!("DROP TABLE {table}")).expect("it exists");
     let visit = |row: &postgres::Row| Visit {
         number: row.get(0),
         is_right: row.get(1),
         release: row.get(2),
         at: row.get(3),
     };
-    assert_eq!(
-        assert_exactly_once(rows.iter().map(visit).collect(), 0),
-        [1]
-    );
+    assert_eq!(assert_exactly_once(rows.iter().map(visit).collect(), 0), [1]);
     assert_eq!(rows.len(), count);
 }
 
@@ -253,18 +201,9 @@ fn a_generator_resumes_and_postgresql_has_each_row_once() {
 fn a_file_is_read_once_and_http_and_sockets_repeat_only_after_a_rollback() {
     let folder = tempfile::tempdir().expect("a folder");
     let path = folder.path().join("numbers.txt");
-    fs::write(
-        &path,
-        (0..50_000).map(|n| format!("{n}\n")).collect::<String>(),
-    )
-    .expect("a file");
+    fs::write(&path, (0..50_000).map(|n| format!("{n}\n")).collect::<String>()).expect("a file");
     let ((address, lines), (url, requests)) = (receive_lines(), receive_requests());
-    let from = [
-        "--from",
-        &format!("file={}", path.display()),
-        "--source-rate",
-        "100",
-    ];
+    let from = ["--from", &format!("file={}", path.display()), "--source-rate", "100"];
     let count =
         hand_over_and_roll_back(&[format!("socket={address}"), format!("http={url}")], &from);
     assert_once_until_the_rollback(&lines, count);
@@ -287,26 +226,13 @@ fn a_socket_needs_consent_and_a_job_without_checkpoints_is_rejected() {
         1,
         &["source 'numbers' can't be replayed", "--not-replayable"],
     );
-    assert_has(
-        &job.upgrade(&["--not-replayable"], &["--release", "2"]),
-        0,
-        &["has taken over"],
-    );
+    assert_has(&job.upgrade(&["--not-replayable"], &["--release", "2"]), 0, &["has taken over"]);
     job.flows(2);
     let (address, _received) = receive_lines();
-    let arguments = ["--from", "generator", "--to", &format!("socket={address}")]
-        .map(str::to_owned)
-        .to_vec();
+    let arguments =
+        ["--from", "generator", "--to", &format!("socket={address}")].map(str::to_owned).to_vec();
     let id = cluster.submit(Command::new(example("visits")).args(&arguments));
     cluster.until(&id, "RUNNING");
-    let job = Visits {
-        cluster: &cluster,
-        id,
-        arguments,
-    };
-    assert_has(
-        &job.upgrade(&[], &["--release", "2"]),
-        1,
-        &["the job takes no checkpoints"],
-    );
+    let job = Visits { cluster: &cluster, id, arguments };
+    assert_has(&job.upgrade(&[], &["--release", "2"]), 1, &["the job takes no checkpoints"]);
 }

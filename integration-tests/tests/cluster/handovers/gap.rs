@@ -62,30 +62,20 @@ impl Timeline {
 
     /// Returns the longest time without a record that has ended in this time.
     fn longest_silence(&self, from: i64, to: i64) -> i64 {
-        let times = || {
-            self.iter()
-                .filter(|(_, count)| *count > 0)
-                .map(|(at, _)| at)
-        };
+        let times = || self.iter().filter(|(_, count)| *count > 0).map(|(at, _)| at);
         let silences = times().zip(times().skip(1));
         let silences = silences.filter(|(_, end)| (from..to).contains(end));
-        silences
-            .map(|(start, end)| end - start)
-            .max()
-            .unwrap_or(to - from)
+        silences.map(|(start, end)| end - start).max().unwrap_or(to - from)
     }
 
     /// Returns the thousands of records in each second.
     fn rates(&self, from: i64, to: i64) -> String {
         let count = |second| {
-            let counts = self
-                .iter()
-                .filter(|(at, _)| (second..second + 1000).contains(at));
+            let counts = self.iter().filter(|(at, _)| (second..second + 1000).contains(at));
             counts.map(|(_, count)| count).sum::<u64>()
         };
-        let rates = (from..to)
-            .step_by(1000)
-            .map(|second| ((count(second) + 500) / 1000).to_string());
+        let rates =
+            (from..to).step_by(1000).map(|second| ((count(second) + 500) / 1000).to_string());
         rates.collect::<Vec<_>>().join(" ")
     }
 }
@@ -123,10 +113,7 @@ impl Seen {
             "  thousands processed in each second: {}",
             self.processed.rates(began - 2000, shown)
         );
-        println!(
-            "  thousands read in each second:      {}",
-            self.read.rates(began - 2000, shown)
-        );
+        println!("  thousands read in each second:      {}", self.read.rates(began - 2000, shown));
     }
 
     fn add(&mut self, visit: &Visit, first: u64) {
@@ -171,19 +158,11 @@ fn wait_until_caught_up(seen: &Mutex<Seen>, start: i64, interval: u64) {
 #[test]
 #[ignore = "a measurement"]
 fn measure_the_gap() {
-    let (keys, interval) = (
-        number("TIDEGATE_KEYS").unwrap_or(100_000),
-        number("TIDEGATE_INTERVAL").unwrap_or(1000),
-    );
+    let (keys, interval) =
+        (number("TIDEGATE_KEYS").unwrap_or(100_000), number("TIDEGATE_INTERVAL").unwrap_or(1000));
     let backend = std::env::var("TIDEGATE_BACKEND").unwrap_or_else(|_| "memory".to_owned());
-    let (cluster, servers) = (
-        start_cluster(),
-        broker().expect("the measurement needs Kafka"),
-    );
-    let (topic, seen) = (
-        Topic::new(servers, "gap", 1),
-        Arc::new(Mutex::new(Seen::default())),
-    );
+    let (cluster, servers) = (start_cluster(), broker().expect("the measurement needs Kafka"));
+    let (topic, seen) = (Topic::new(servers, "gap", 1), Arc::new(Mutex::new(Seen::default())));
     watch_commits(servers, &topic, Arc::downgrade(&seen));
     let into = Arc::downgrade(&seen);
     read_topic(servers, &topic, move |visit| {
@@ -202,15 +181,9 @@ fn measure_the_gap() {
     );
     let job = Visits::submit(&cluster, &more.split(' ').collect::<Vec<_>>());
     let changes: [(&str, &dyn Fn() -> Ended); 3] = [
-        ("rescale by handover, 2 to 3", &|| {
-            cluster.run(["rescale", &job.id, "3"])
-        }),
-        ("upgrade, 3 to 2", &|| {
-            job.upgrade(&["--allow-slower"], &["--release", "2"])
-        }),
-        ("rescale in place, 2 to 3", &|| {
-            cluster.run(["rescale", "--in-place", &job.id, "3"])
-        }),
+        ("rescale by handover, 2 to 3", &|| cluster.run(["rescale", &job.id, "3"])),
+        ("upgrade, 3 to 2", &|| job.upgrade(&["--allow-slower"], &["--release", "2"])),
+        ("rescale in place, 2 to 3", &|| cluster.run(["rescale", "--in-place", &job.id, "3"])),
     ];
     let calm = Duration::from_millis((INTERVALS * interval).max(10_000));
     println!(
@@ -225,9 +198,7 @@ fn measure_the_gap() {
         let took = now() - began;
         wait(calm);
         wait_until_caught_up(&seen, start, interval);
-        seen.lock()
-            .expect("no panic")
-            .print(name, (before, began, took), interval);
+        seen.lock().expect("no panic").print(name, (before, began, took), interval);
     }
     job.stop();
     wait(calm / 3);

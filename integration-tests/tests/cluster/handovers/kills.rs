@@ -15,20 +15,12 @@ use std::thread;
 
 /// Kills the process that waits at a failpoint, another one of the job, or a JobManager. Returns which.
 fn kill(cluster: &Cluster, waiting: u64, dice: &mut Dice) -> &'static str {
-    let of_job = taskmanagers(cluster)
-        .into_iter()
-        .flat_map(|pid| children(pid as u32));
-    let others: Vec<u64> = of_job
-        .map(u64::from)
-        .filter(|pid| *pid != waiting)
-        .collect();
+    let of_job = taskmanagers(cluster).into_iter().flat_map(|pid| children(pid as u32));
+    let others: Vec<u64> = of_job.map(u64::from).filter(|pid| *pid != waiting).collect();
     let (victim, name) = match dice.below(5) {
         0 | 1 => (waiting, "the master at the failpoint"),
         2 => (cluster.leader(), "the leader"),
-        _ => (
-            others[dice.below(others.len() as u64) as usize],
-            "another process of the job",
-        ),
+        _ => (others[dice.below(others.len() as u64) as usize], "another process of the job"),
     };
     kill_pid(victim);
     name
@@ -50,26 +42,16 @@ fn hand_over(
     let upgrades = dice.below(2) == 0 || job.cluster.job(&job.id)["slots"] == parallelism;
     thread::scope(|scope| {
         let command = scope.spawn(|| match upgrades {
-            true => job.upgrade(
-                &["--trial", "never"],
-                &["--release", &(round + 2).to_string()],
-            ),
-            false => job
-                .cluster
-                .run(["rescale", &job.id, &parallelism.to_string()]),
+            true => job.upgrade(&["--trial", "never"], &["--release", &(round + 2).to_string()]),
+            false => job.cluster.run(["rescale", &job.id, &parallelism.to_string()]),
         });
-        until("the failpoint is reached", || {
-            reached.exists() || command.is_finished()
-        });
+        until("the failpoint is reached", || reached.exists() || command.is_finished());
         let waiting = fs::read_to_string(&reached).ok();
         let victim = waiting.map(|pid| kill(job.cluster, pid.parse().expect("a number"), dice));
         let _ = fs::remove_file(&reached);
         let ended = command.join().unwrap_or_else(|_| {
             let logs = job.cluster.run(["logs", &job.id]).stdout;
-            panic!(
-                "after the death of {victim:?}: {}\n{logs}",
-                job.cluster.job(&job.id)
-            )
+            panic!("after the death of {victim:?}: {}\n{logs}", job.cluster.job(&job.id))
         });
         let end = match ended.code {
             Some(0) => "finished",
@@ -118,16 +100,10 @@ fn a_kill_at_any_failpoint_of_a_handover_loses_and_doubles_nothing() {
     let before = job.output().len();
     until("the job continues", || job.output().len() > before);
     job.ends_exactly_once();
-    for ((victim, end), count) in ends
-        .into_iter()
-        .filter_map(|(end, count)| Some((end?, count)))
-    {
+    for ((victim, end), count) in ends.into_iter().filter_map(|(end, count)| Some((end?, count))) {
         println!("killed {victim}: {count} handovers {end}");
     }
-    println!(
-        "{rounds} handovers, {} records: 0 lost, 0 doubled",
-        job.output().len()
-    );
+    println!("{rounds} handovers, {} records: 0 lost, 0 doubled", job.output().len());
 }
 
 /// The checkpoints of a handover have no files of RocksDB, and subsume those that have.
@@ -136,12 +112,7 @@ fn a_job_in_rocksdb_takes_checkpoints_again_after_an_aborted_handover() {
     let cluster = start_cluster();
     let folder = cluster.folder().join("failpoints");
     fs::create_dir(&folder).expect("a folder");
-    let more = [
-        "--failpoints",
-        folder.to_str().expect("text"),
-        "--state-backend",
-        "rocksdb",
-    ];
+    let more = ["--failpoints", folder.to_str().expect("text"), "--state-backend", "rocksdb"];
     let job = Visits::submit(&cluster, &[&more[..], &["--rate", "300"]].concat());
     let reached = folder.join(REACHED);
     let wait_at = |point: &str| {
@@ -150,13 +121,9 @@ fn a_job_in_rocksdb_takes_checkpoints_again_after_an_aborted_handover() {
         until(point, || reached.exists());
     };
     let newest = || {
-        let folders = fs::read_dir(job.checkpoints())
-            .expect("it exists")
-            .flatten();
+        let folders = fs::read_dir(job.checkpoints()).expect("it exists").flatten();
         let complete = folders.map(|entry| entry.path().join("_metadata"));
-        complete
-            .filter_map(|path| Some((path.metadata().ok()?.modified().ok()?, path)))
-            .max()
+        complete.filter_map(|path| Some((path.metadata().ok()?.modified().ok()?, path))).max()
     };
     job.flows(1);
     thread::scope(|scope| {
@@ -167,9 +134,7 @@ fn a_job_in_rocksdb_takes_checkpoints_again_after_an_aborted_handover() {
         wait_at("handover::before_changes");
         job.flows(1);
         let (_, metadata) = newest().expect("the job has a checkpoint");
-        until("all checkpoints with files are subsumed", || {
-            !metadata.exists()
-        });
+        until("all checkpoints with files are subsumed", || !metadata.exists());
         let waiting = fs::read_to_string(&reached).expect("it waits");
         kill_pid(waiting.parse().expect("a number"));
         let ended = upgrade.join().expect("it ends");

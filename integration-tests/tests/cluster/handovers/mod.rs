@@ -42,13 +42,9 @@ fn arguments(cluster: &Cluster, more: &[&str]) -> Vec<String> {
         ("--parallelism", "2".to_owned()),
         ("--start", Clock::System.now().0.to_string()),
     ];
-    let defaults = defaults
-        .into_iter()
-        .filter(|(option, _)| !more.contains(option));
+    let defaults = defaults.into_iter().filter(|(option, _)| !more.contains(option));
     let defaults = defaults.flat_map(|(option, value)| [option.to_owned(), value]);
-    defaults
-        .chain(more.iter().map(|word| (*word).to_owned()))
-        .collect()
+    defaults.chain(more.iter().map(|word| (*word).to_owned())).collect()
 }
 
 impl<'a> Visits<'a> {
@@ -61,29 +57,19 @@ impl<'a> Visits<'a> {
             assert!(job["loss"].is_null() && job["ended"].is_null(), "{job}");
             job["status"] == "RUNNING"
         });
-        Visits {
-            cluster,
-            id,
-            arguments,
-        }
+        Visits { cluster, id, arguments }
     }
 
     /// Runs `tidegate upgrade` with some options, for the example with more arguments.
     fn upgrade(&self, options: &[&str], more: &[&str]) -> Ended {
         let mut command = self.cluster.tidegate(["upgrade", &self.id]);
-        command
-            .args(options)
-            .arg(example("visits"))
-            .args(&self.arguments)
-            .args(more);
+        command.args(options).arg(example("visits")).args(&self.arguments).args(more);
         run_command(&mut command)
     }
 
     /// Rescales the job, which must happen by a handover.
     fn rescale(&self, parallelism: u32) {
-        let ended = self
-            .cluster
-            .run(["rescale", &self.id, &parallelism.to_string()]);
+        let ended = self.cluster.run(["rescale", &self.id, &parallelism.to_string()]);
         assert_has(&ended, 0, &["has taken over"]);
         assert_eq!(self.cluster.job(&self.id)["slots"], parallelism);
     }
@@ -99,12 +85,7 @@ impl<'a> Visits<'a> {
 
     /// Waits until more records of this release are committed. Checkpoints may be rare, so it requests some.
     fn flows(&self, release: i64) {
-        let count = || {
-            self.output()
-                .iter()
-                .filter(|visit| visit.release == release)
-                .count()
-        };
+        let count = || self.output().iter().filter(|visit| visit.release == release).count();
         let before = count();
         until(&format!("release {release} commits output"), || {
             let job = self.cluster.job(&self.id);
@@ -134,9 +115,7 @@ pub fn read_files<T: DeserializeOwned>(folder: &Path) -> Vec<T> {
     let visible = entries.filter(|entry| !entry.file_name().as_encoded_bytes().starts_with(b"."));
     let texts =
         visible.map(|entry| fs::read_to_string(entry.path()).expect("committed files stay"));
-    texts
-        .flat_map(|text| text.lines().map(parse).collect::<Vec<_>>())
-        .collect()
+    texts.flat_map(|text| text.lines().map(parse).collect::<Vec<_>>()).collect()
 }
 
 fn parse<T: DeserializeOwned>(line: &str) -> T {
@@ -149,10 +128,7 @@ fn assert_exactly_once(mut visits: Vec<Visit>, first: i64) -> Vec<i64> {
     assert!(!visits.is_empty(), "the job has output");
     visits.sort_by_key(|visit| visit.number);
     for (number, visit) in (first..).zip(&visits) {
-        assert!(
-            visit.number == number && visit.is_right,
-            "expected {number}, and found {visit:?}"
-        );
+        assert!(visit.number == number && visit.is_right, "expected {number}, and found {visit:?}");
     }
     let mut releases: Vec<i64> = visits.iter().map(|visit| visit.release).collect();
     releases.dedup();
@@ -165,18 +141,12 @@ fn assert_has(ended: &Ended, code: i32, texts: &[&str]) {
     let printed = format!("{}{}", ended.stderr, ended.stdout);
     println!("{printed}");
     let has_all = texts.iter().all(|text| printed.contains(text));
-    assert!(
-        ended.code == Some(code) && has_all,
-        "expected {texts:?} in {ended:#?}"
-    );
+    assert!(ended.code == Some(code) && has_all, "expected {texts:?} in {ended:#?}");
 }
 
 /// Returns the folder of the job's newest checkpoint that has only changes.
 fn find_pause(checkpoints: &Path) -> Option<PathBuf> {
-    let folders = fs::read_dir(checkpoints)
-        .ok()?
-        .flatten()
-        .map(|entry| entry.path());
+    let folders = fs::read_dir(checkpoints).ok()?.flatten().map(|entry| entry.path());
     let folders = folders.filter(|folder| folder.join("_metadata").exists());
     let bases =
         folders.filter_map(|folder| Some((load_path(&folder).ok()?.metadata.base?.id, folder)));
@@ -192,10 +162,7 @@ fn rescales_without_a_restart(more: &[&str], first: i64) {
     }
     job.flows(1);
     let summary = cluster.job(&job.id);
-    assert!(
-        summary["run"] == 5 && summary["loss"].is_null(),
-        "{summary}"
-    );
+    assert!(summary["run"] == 5 && summary["loss"].is_null(), "{summary}");
     job.stop();
     assert_exactly_once(job.output(), first);
 }
@@ -231,10 +198,7 @@ fn a_job_is_rescaled_in_place_on_request_or_without_room_for_a_second_run() {
     assert_has(
         &ended,
         0,
-        &[
-            "needs 3 slots beside the present one, and 2 are free",
-            "resumes with parallelism 3",
-        ],
+        &["needs 3 slots beside the present one, and 2 are free", "resumes with parallelism 3"],
     );
     job.flows(1);
     assert_has(
@@ -243,11 +207,7 @@ fn a_job_is_rescaled_in_place_on_request_or_without_room_for_a_second_run() {
         &["resumes with parallelism 1"],
     );
     job.flows(1);
-    assert_has(
-        &cluster.run(["rescale", &job.id, "1"]),
-        0,
-        &["already has parallelism 1"],
-    );
+    assert_has(&cluster.run(["rescale", &job.id, "1"]), 0, &["already has parallelism 1"]);
     job.ends_exactly_once();
 }
 
@@ -255,16 +215,8 @@ fn a_job_is_rescaled_in_place_on_request_or_without_room_for_a_second_run() {
 #[test]
 fn the_pause_saves_only_the_changes_and_any_run_can_resume_from_it() {
     let cluster = start_cluster();
-    let more = [
-        "--keys",
-        "1000",
-        "--fill",
-        "2500",
-        "--rate",
-        "50",
-        "--checkpoint-interval",
-        "600000",
-    ];
+    let more =
+        ["--keys", "1000", "--fill", "2500", "--rate", "50", "--checkpoint-interval", "600000"];
     let job = Visits::submit(&cluster, &more);
     job.flows(1);
     // This request returns at the switch.
@@ -272,26 +224,12 @@ fn the_pause_saves_only_the_changes_and_any_run_can_resume_from_it() {
     let () = cluster.managers().post(&path, &3).expect("it has room");
     let pause = find_pause(&job.checkpoints()).expect("the newest checkpoint has a base");
     let metadata = load_path(&pause).expect("it is complete").metadata;
-    let changes: u64 = metadata
-        .subtasks
-        .iter()
-        .map(|subtask| subtask.file.length)
-        .sum();
-    let all: u64 = metadata
-        .all_subtasks()
-        .map(|subtask| subtask.file.length)
-        .sum();
+    let changes: u64 = metadata.subtasks.iter().map(|subtask| subtask.file.length).sum();
+    let all: u64 = metadata.all_subtasks().map(|subtask| subtask.file.length).sum();
     assert!(changes < all / 4, "{changes} of {all} bytes");
-    assert_eq!(
-        metadata.format_version, 4,
-        "the next run has caught up first"
-    );
+    assert_eq!(metadata.format_version, 4, "the next run has caught up first");
     if let Some(golden) = std::env::var_os("TIDEGATE_GOLDEN_HANDOVER") {
-        let copied = Command::new("cp")
-            .arg("-r")
-            .arg(job.checkpoints())
-            .arg(golden)
-            .status();
+        let copied = Command::new("cp").arg("-r").arg(job.checkpoints()).arg(golden).status();
         assert!(copied.is_ok_and(|status| status.success()));
     }
     resumes_from(&pause);
@@ -311,19 +249,9 @@ fn the_golden_checkpoints_with_a_base_open() {
 fn resumes_from(pause: &Path) {
     let (address, received) = connectors::receive_lines();
     let mut command = Command::new(example("visits"));
-    command.args([
-        "--keys",
-        "1000",
-        "--parallelism",
-        "3",
-        "--to",
-        &format!("socket={address}"),
-    ]);
+    command.args(["--keys", "1000", "--parallelism", "3", "--to", &format!("socket={address}")]);
     // The files belong to the job that took the checkpoint.
-    command
-        .arg("--allow-non-restored-state")
-        .arg("--restore")
-        .arg(pause);
+    command.arg("--allow-non-restored-state").arg("--restore").arg(pause);
     command.args(["--start", &(Clock::System.now().0 - 10_000).to_string()]);
     let mut process = command.spawn().expect("it is built");
     until("each key has had a record", || {
@@ -333,9 +261,6 @@ fn resumes_from(pause: &Path) {
     process.wait().expect("it ends");
     let visits = received.all();
     assert!(
-        visits.len() > 5_000
-            && visits
-                .iter()
-                .all(|visit| visit.is_right && visit.number >= 2500)
+        visits.len() > 5_000 && visits.iter().all(|visit| visit.is_right && visit.number >= 2500)
     );
 }

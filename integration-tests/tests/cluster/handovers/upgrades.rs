@@ -48,23 +48,9 @@ fn the_check_names_everything_that_would_be_lost() {
     ];
     assert_has(&job.upgrade(&["--check"], &both), 1, &losses);
     assert_has(&job.upgrade(&[], &both), 1, &losses);
-    assert_has(
-        &job.upgrade(&[], &["--no-such-option"]),
-        1,
-        &["--no-such-option", KEEPS_RUNNING],
-    );
-    assert_eq!(
-        cluster.job(&job.id)["attempt"],
-        1,
-        "the job has not noticed"
-    );
-    let without = [
-        "--change",
-        "removed-operator",
-        "--allow-non-restored-state",
-        "--release",
-        "2",
-    ];
+    assert_has(&job.upgrade(&[], &["--no-such-option"]), 1, &["--no-such-option", KEEPS_RUNNING]);
+    assert_eq!(cluster.job(&job.id)["attempt"], 1, "the job has not noticed");
+    let without = ["--change", "removed-operator", "--allow-non-restored-state", "--release", "2"];
     assert_has(&job.upgrade(&[], &without), 0, &["has taken over"]);
     job.flows(2);
     assert_eq!(job.ends_exactly_once(), [1, 2]);
@@ -85,28 +71,16 @@ fn readers_see_nothing_of_a_program_that_crashes() {
     assert_has(
         &crash(&[], "first-record"),
         1,
-        &[
-            "the trial run failed",
-            "release 2 can't count",
-            KEEPS_RUNNING,
-        ],
+        &["the trial run failed", "release 2 can't count", KEEPS_RUNNING],
     );
-    assert_eq!(
-        cluster.job(&job.id)["attempt"],
-        1,
-        "the job has not noticed"
-    );
+    assert_eq!(cluster.job(&job.id)["attempt"], 1, "the job has not noticed");
     assert_has(
         &crash(&["--trial", "never"], "first-record"),
         1,
         &["release 2 can't count", ROLLED_BACK],
     );
     job.flows(1);
-    assert_has(
-        &crash(&[], "later"),
-        1,
-        &["switched after checkpoint", "SIGABRT", ROLLED_BACK],
-    );
+    assert_has(&crash(&[], "later"), 1, &["switched after checkpoint", "SIGABRT", ROLLED_BACK]);
     job.flows(1);
     assert_eq!(job.ends_exactly_once(), [1]);
 }
@@ -117,27 +91,18 @@ fn a_submission_with_job_upgrade_can_be_repeated() {
     let arguments = arguments(&cluster, &[]);
     let submit = |release: &str| {
         let mut command = Command::new(example("visits"));
-        command
-            .args(&arguments)
-            .args(["--release", release, "--job-upgrade", "orders"]);
+        command.args(&arguments).args(["--release", release, "--job-upgrade", "orders"]);
         cluster.prepare(command.args(["--detach", "--jobmanager", &cluster.url(1)]));
         run_command(&mut command)
     };
     let id = submit("1").well().trim().to_owned();
-    let job = Visits {
-        cluster: &cluster,
-        id,
-        arguments: Vec::new(),
-    };
+    let job = Visits { cluster: &cluster, id, arguments: Vec::new() };
     job.flows(1);
     assert_has(&submit("1"), 0, &["already runs this program", &job.id]);
     assert_has(&submit("2"), 0, &["has taken over", &job.id]);
     assert_has(&submit("2"), 0, &["already runs this program", &job.id]);
     job.flows(2);
     let jobs = cluster.jobs();
-    assert!(
-        jobs.len() == 1 && jobs[0]["name"] == "orders" && jobs[0]["run"] == 2,
-        "{jobs:?}"
-    );
+    assert!(jobs.len() == 1 && jobs[0]["name"] == "orders" && jobs[0]["run"] == 2, "{jobs:?}");
     assert_eq!(job.ends_exactly_once(), [1, 2]);
 }

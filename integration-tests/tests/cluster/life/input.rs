@@ -39,10 +39,7 @@ impl Log {
         if !self.holds_time {
             self.time += MILLIS_PER_EVENT;
         }
-        let event = Event {
-            id: self.events.len() as i64,
-            at: self.time,
-        };
+        let event = Event { id: self.events.len() as i64, at: self.time };
         let partition = event.id as i32 % self.partitions;
 
         let json = serde_json::to_vec(&event).expect("an event is JSON");

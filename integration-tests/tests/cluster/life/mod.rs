@@ -80,10 +80,7 @@ fn random_steps_take_effect_exactly_or_are_refused() {
     }
     finish(&mut life);
 
-    let refused = outcomes
-        .iter()
-        .filter(|outcome| **outcome == Outcome::Refused)
-        .count();
+    let refused = outcomes.iter().filter(|outcome| **outcome == Outcome::Refused).count();
     println!(
         "chaos-life: seed {}: {} steps took effect, {refused} were refused; the output of {} events is exact",
         life.dice.seed,

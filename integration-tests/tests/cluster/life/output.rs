@@ -29,9 +29,7 @@ impl Output {
         let topic = Topic::new(servers, "life-sums", 1);
         let consumer = committed_consumer(servers, &topic);
         let mut partitions = TopicPartitionList::new();
-        partitions
-            .add_partition_offset(&topic.name, 0, Offset::Beginning)
-            .expect("a valid offset");
+        partitions.add_partition_offset(&topic.name, 0, Offset::Beginning).expect("a valid offset");
         consumer.assign(&partitions).expect("it can be assigned");
 
         let table = topic.name.replace('-', "_");
@@ -39,18 +37,9 @@ impl Output {
         let create = format!(
             "DROP TABLE IF EXISTS {table}; CREATE TABLE {table} (id bigint, count bigint, release bigint)"
         );
-        database
-            .batch_execute(&create)
-            .expect("the table can be created");
+        database.batch_execute(&create).expect("the table can be created");
 
-        Output {
-            topic,
-            folder: parent.join(&table),
-            table,
-            database,
-            consumer,
-            sums: Vec::new(),
-        }
+        Output { topic, folder: parent.join(&table), table, database, consumer, sums: Vec::new() }
     }
 
     /// Returns the rows in the table, by their ids. Fails if an event has two.
@@ -59,11 +48,7 @@ impl Output {
         let rows = self.database.query(&query, &[]).expect("the table exists");
         let rows: Vec<_> = rows
             .iter()
-            .map(|row| Row {
-                id: row.get(0),
-                count: row.get(1),
-                release: row.get(2),
-            })
+            .map(|row| Row { id: row.get(0), count: row.get(1), release: row.get(2) })
             .collect();
 
         let repeated = rows.windows(2).find(|pair| pair[0].id == pair[1].id);
@@ -104,25 +89,18 @@ impl Output {
 
 impl Drop for Output {
     fn drop(&mut self) {
-        let _ = self
-            .database
-            .batch_execute(&format!("DROP TABLE {}", self.table));
+        let _ = self.database.batch_execute(&format!("DROP TABLE {}", self.table));
     }
 }
 
 /// Checks that the rows of each key have the counts 1, 2, 3, .., in any order.
 fn assert_counts_are_whole(rows: &[Row]) {
     for key in 0..KEYS {
-        let mut counts: Vec<_> = rows
-            .iter()
-            .filter(|row| row.id % KEYS == key)
-            .map(|row| row.count)
-            .collect();
+        let mut counts: Vec<_> =
+            rows.iter().filter(|row| row.id % KEYS == key).map(|row| row.count).collect();
         counts.sort_unstable();
 
-        let wrong = (1..)
-            .zip(counts)
-            .find(|(expected, count)| expected != count);
+        let wrong = (1..).zip(counts).find(|(expected, count)| expected != count);
         assert_eq!(wrong, None, "the state of key {key} was lost or repeated");
     }
 }
@@ -133,10 +111,7 @@ fn read_events(events: &[(i32, Event)], rows: &[Row]) -> Vec<Event> {
     let mut ended = BTreeSet::new();
     for (partition, event) in events {
         if rows.binary_search_by_key(&event.id, |row| row.id).is_ok() {
-            assert!(
-                !ended.contains(partition),
-                "an event before {event:?} is lost"
-            );
+            assert!(!ended.contains(partition), "an event before {event:?} is lost");
             read.push(*event);
         } else {
             ended.insert(*partition);
@@ -151,7 +126,5 @@ pub fn expected_sums(events: &[Event]) -> Vec<WindowSum> {
         let start = event.at - event.at % WINDOW_MILLIS;
         *sums.entry((start, event.id % KEYS)).or_default() += event.id;
     }
-    sums.into_iter()
-        .map(|((start, key), sum)| WindowSum { start, key, sum })
-        .collect()
+    sums.into_iter().map(|((start, key), sum)| WindowSum { start, key, sum }).collect()
 }

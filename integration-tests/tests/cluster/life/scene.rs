@@ -20,11 +20,7 @@ pub struct Program {
 }
 
 impl Program {
-    pub const FIRST: Program = Program {
-        release: 1,
-        window: WINDOW_MILLIS,
-        has_audit: false,
-    };
+    pub const FIRST: Program = Program { release: 1, window: WINDOW_MILLIS, has_audit: false };
 }
 
 pub struct Scene {
@@ -92,10 +88,7 @@ impl Scene {
     /// Returns the command that upgrades a job.
     pub fn upgrade(&self, job: &str, options: &[&str], program: Program) -> Command {
         let mut command = self.cluster.tidegate(["upgrade", job, "--allow-slower"]);
-        command
-            .args(options)
-            .arg(example("life"))
-            .args(self.arguments(program));
+        command.args(options).arg(example("life")).args(self.arguments(program));
         command
     }
 
@@ -119,10 +112,7 @@ impl Scene {
         until("the job catches up", || {
             let job = self.cluster.job(job);
             assert!(job["ended"].is_null(), "{job}");
-            self.output
-                .rows()
-                .get(last)
-                .is_some_and(|row| row.id == last as i64)
+            self.output.rows().get(last).is_some_and(|row| row.id == last as i64)
         });
         self.output.rows()[last].release
     }
@@ -130,9 +120,7 @@ impl Scene {
     /// Starts the processes of the cluster that have ended.
     pub fn mend(&self) {
         let mut command = self.cluster.tidegate(["cluster", "start", "--directory"]);
-        command
-            .arg(self.cluster.directory())
-            .envs(self.clock.variables());
+        command.arg(self.cluster.directory()).envs(self.clock.variables());
 
         let ended = run_command(&mut command);
         assert_eq!(ended.code, Some(0), "{ended:#?}");

@@ -122,19 +122,16 @@ impl Life {
     }
 
     fn change_running_job(&mut self, step: Step) -> Option<Outcome> {
-        let next = Program {
-            release: self.program.release + 1,
-            ..self.program
-        };
+        let next = Program { release: self.program.release + 1, ..self.program };
 
         Some(match step {
             Step::Savepoint => {
                 self.achieve(|| self.command("savepoint", &[]));
                 Outcome::Effect
             }
-            Step::SavepointToUnknownStore => self.refuse("is not supported", || {
-                self.command("savepoint", &["nfs://savepoints"])
-            }),
+            Step::SavepointToUnknownStore => {
+                self.refuse("is not supported", || self.command("savepoint", &["nfs://savepoints"]))
+            }
             Step::Stop => self.end(Phase::Stopped, "stop", &[]),
             Step::Cancel => self.end(Phase::Cancelled, "cancel", &[]),
             Step::Drain => self.drain(),
@@ -154,9 +151,7 @@ impl Life {
             Step::KillMaster => self.kill_child("TIDEGATE_MASTER="),
             Step::KillTaskManager => {
                 let all = taskmanagers(&self.scene.cluster);
-                let busy = all
-                    .into_iter()
-                    .find(|pid| !children(*pid as u32).is_empty())?;
+                let busy = all.into_iter().find(|pid| !children(*pid as u32).is_empty())?;
                 self.kill(busy)
             }
             Step::Resume => self.refuse("has not ended", || self.command("resume", &[])),
@@ -280,9 +275,7 @@ impl Life {
 
     fn set_clock(&mut self) -> Outcome {
         let shifts = [-86_400, -3_600, -20, 0, 20, 3_600];
-        self.scene
-            .clock
-            .shift(shifts[self.dice.below(shifts.len() as u64) as usize]);
+        self.scene.clock.shift(shifts[self.dice.below(shifts.len() as u64) as usize]);
         Outcome::Effect
     }
 
@@ -326,11 +319,7 @@ impl Life {
         until(&format!("the command is refused with '{reason}'"), || {
             let answers = self.times.run(&command);
             for ended in &answers {
-                assert_ne!(
-                    ended.code,
-                    Some(0),
-                    "expected a refusal with '{reason}': {ended:#?}"
-                );
+                assert_ne!(ended.code, Some(0), "expected a refusal with '{reason}': {ended:#?}");
                 print_reason(ended);
             }
             answers.iter().any(|ended| ended.stderr.contains(reason))
@@ -351,17 +340,12 @@ impl Life {
         });
 
         let job = self.scene.cluster.job(id.trim());
-        assert!(
-            job["status"] == "FAILED" && job.to_string().contains(reason),
-            "{job}"
-        );
+        assert!(job["status"] == "FAILED" && job.to_string().contains(reason), "{job}");
         Outcome::Refused
     }
 
     fn command(&self, verb: &str, options: &[&str]) -> Command {
-        self.scene
-            .cluster
-            .tidegate([&[verb, &self.job], options].concat())
+        self.scene.cluster.tidegate([&[verb, &self.job], options].concat())
     }
 
     fn submission(&self, options: &[&str]) -> Command {
@@ -377,10 +361,7 @@ impl Life {
     }
 
     fn with_other_windows(&self) -> Program {
-        Program {
-            window: 5000,
-            ..self.program
-        }
+        Program { window: 5000, ..self.program }
     }
 }
 

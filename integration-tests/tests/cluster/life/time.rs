@@ -8,10 +8,7 @@ use integration_tests::until;
 const DAY_SECONDS: i64 = 86_400;
 
 fn submit(scene: &mut Scene) -> String {
-    let id = run_command(&mut scene.submission(Program::FIRST, &[]))
-        .well()
-        .trim()
-        .to_owned();
+    let id = run_command(&mut scene.submission(Program::FIRST, &[])).well().trim().to_owned();
     scene.catch_up(&id);
     id
 }
@@ -53,46 +50,23 @@ fn a_job_reports_that_it_drops_its_input_until_event_time_is_set_back() {
 
     for command in [vec!["list"], vec!["logs", &id]] {
         until(&format!("{command:?} reports late records"), || {
-            scene
-                .cluster
-                .run(&command)
-                .stdout
-                .contains("of its records as late")
+            scene.cluster.run(&command).stdout.contains("of its records as late")
         });
     }
 
     let mut upgrade = scene.upgrade(&id, &[], Program::FIRST);
-    upgrade.arg(format!(
-        "--job-rewind-event-time={}",
-        scene.input.log().time
-    ));
+    upgrade.arg(format!("--job-rewind-event-time={}", scene.input.log().time));
     let upgraded = run_command(&mut upgrade);
     assert_eq!(upgraded.code, Some(0), "{upgraded:#?}");
 
     let start = (scene.input.log().time / WINDOW_MILLIS + 1) * WINDOW_MILLIS;
     let mut fired = None;
     until("a new window fires", || {
-        fired = scene
-            .output
-            .sums()
-            .iter()
-            .find(|sum| sum.start == start)
-            .copied();
+        fired = scene.output.sums().iter().find(|sum| sum.start == start).copied();
         fired.is_some()
     });
 
-    let events: Vec<_> = scene
-        .input
-        .log()
-        .events
-        .iter()
-        .map(|(_, event)| *event)
-        .collect();
-    assert!(
-        expected_sums(&events).contains(&fired.unwrap()),
-        "{fired:?}"
-    );
-    until("the job is well", || {
-        !scene.cluster.run(["list"]).stdout.contains("as late")
-    });
+    let events: Vec<_> = scene.input.log().events.iter().map(|(_, event)| *event).collect();
+    assert!(expected_sums(&events).contains(&fired.unwrap()), "{fired:?}");
+    until("the job is well", || !scene.cluster.run(["list"]).stdout.contains("as late"));
 }

@@ -13,34 +13,16 @@ fn check_mistakes(regions: &Regions) {
     let tally = tally.to_string_lossy();
     let unknown = ["run", "--region", "mars", &tally, "--server", "none"];
     for (words, why) in [
-        (
-            &["region", "failover", "mars"][..],
-            "region 'mars' not found",
-        ),
-        (
-            &["region", "failover", "us-east-1"],
-            "is the active region already",
-        ),
-        (
-            &["region", "failover", "eu-west-1"],
-            "eu-west-1 has no TaskManager that reports",
-        ),
+        (&["region", "failover", "mars"][..], "region 'mars' not found"),
+        (&["region", "failover", "us-east-1"], "is the active region already"),
+        (&["region", "failover", "eu-west-1"], "eu-west-1 has no TaskManager that reports"),
         (&["region", "fail-back", "mars"], "region 'mars' not found"),
-        (
-            &["region", "register", "us-west-2", "ftp://127.0.0.1"],
-            "invalid",
-        ),
-        (
-            &["region", "register", "no name", "http://127.0.0.1:1"],
-            "invalid",
-        ),
+        (&["region", "register", "us-west-2", "ftp://127.0.0.1"], "invalid"),
+        (&["region", "register", "no name", "http://127.0.0.1:1"], "invalid"),
         (&unknown, "region 'mars' not found"),
     ] {
         let ended = regions.cluster.run(words);
-        assert!(
-            ended.code != Some(0) && ended.stderr.contains(why),
-            "{words:?}: {ended:#?}"
-        );
+        assert!(ended.code != Some(0) && ended.stderr.contains(why), "{words:?}: {ended:#?}");
     }
 }
 
@@ -69,11 +51,9 @@ fn the_status_follows_endpoints_and_moves_and_mistakes_are_named() {
         job.wait_for_copy();
         let status = run_region(&regions, &["status"]);
         println!("{status}");
-        for words in [
-            "us-west-2 can take over 1 of 1 jobs",
-            "a loss would repeat",
-            "has only JobManagers",
-        ] {
+        for words in
+            ["us-west-2 can take over 1 of 1 jobs", "a loss would repeat", "has only JobManagers"]
+        {
             assert!(status.contains(words), "{status}");
         }
         check_mistakes(&regions);
@@ -82,19 +62,13 @@ fn the_status_follows_endpoints_and_moves_and_mistakes_are_named() {
         for (region, number, is_up) in [(West, 1, true), (Europe, 2, false)] {
             run_region(
                 &regions,
-                &[
-                    "register",
-                    region.name(),
-                    &regions.url(Node::JobManager(region, number)),
-                ],
+                &["register", region.name(), &regions.url(Node::JobManager(region, number))],
             );
             regions.wait_until("its endpoint is checked", || {
                 regions.status_of(region)["is_endpoint_up"] == is_up
             });
         }
-        regions.wait_until("all regions are up", || {
-            metric(&regions, "tidegate_region_up{") == 3.0
-        });
+        regions.wait_until("all regions are up", || metric(&regions, "tidegate_region_up{") == 3.0);
 
         wait_until_active(&regions, East);
         let client = regions.cluster.managers();
@@ -104,20 +78,11 @@ fn the_status_follows_endpoints_and_moves_and_mistakes_are_named() {
         assert_eq!(job.wait_for_output(West), 0);
         let status = client.region_status().expect("one leads");
         assert!(status.is_failover_active && status.primary_region == East.name());
-        let events = regions
-            .cluster
-            .get(&format!("/tidegate/v1/jobs/{}/events", job.id));
-        assert!(
-            events
-                .to_string()
-                .contains("has moved from us-east-1 to us-west-2"),
-            "{events}"
-        );
+        let events = regions.cluster.get(&format!("/tidegate/v1/jobs/{}/events", job.id));
+        assert!(events.to_string().contains("has moved from us-east-1 to us-west-2"), "{events}");
         regions.wait_until("the folders from before the move are deleted", || {
             let folder = |region| regions.disk(region).join("checkpoints").join(&job.id);
-            [East, West]
-                .into_iter()
-                .all(|region| files_below(&folder(region)).is_empty())
+            [East, West].into_iter().all(|region| files_below(&folder(region)).is_empty())
         });
     });
 }

@@ -18,37 +18,26 @@ use std::process::{Command, Stdio};
 use std::time::Instant;
 
 /// The options of a job whose checkpoints share files of RocksDB.
-pub(super) const IN_ROCKSDB: [&str; 6] = [
-    "--kilobytes",
-    "2048",
-    "--state-backend",
-    "rocksdb",
-    "--state-memory",
-    "1",
-];
+pub(super) const IN_ROCKSDB: [&str; 6] =
+    ["--kilobytes", "2048", "--state-backend", "rocksdb", "--state-memory", "1"];
 
 /// Returns the path at which the test sees the copy that a job's status names.
 fn copy_folder(regions: &Regions, status: &Value) -> PathBuf {
     let location = Path::new(status["copy_location"].as_str().expect("it has a copy"));
     let on_disk = location.strip_prefix(regions.local_disk());
-    regions
-        .disk(West)
-        .join(on_disk.expect("it is on the region's disk"))
+    regions.disk(West).join(on_disk.expect("it is on the region's disk"))
 }
 
 fn verify(regions: &Regions, status: &Value) -> Ended {
     let folder = copy_folder(regions, status);
-    regions
-        .cluster
-        .run(["checkpoint".as_ref(), "verify".as_ref(), folder.as_os_str()])
+    regions.cluster.run(["checkpoint".as_ref(), "verify".as_ref(), folder.as_os_str()])
 }
 
 /// Checks that the recorded copy is whole. It may be deleted meanwhile only if newer ones are recorded.
 fn check_copy(regions: &Regions, job: &Tally<'_>) {
     regions.wait_until("the copy is verified", || {
-        let status = job.wait_for_status("it has a copy", |status| {
-            status["copy_location"].is_string()
-        });
+        let status =
+            job.wait_for_status("it has a copy", |status| status["copy_location"].is_string());
         let verified = verify(regions, &status);
         let is_whole = verified.code == Some(0);
         let is_replaced = || {
@@ -65,9 +54,7 @@ fn wait_for_failure(regions: &Regions, job: &Tally<'_>, reason: &str, mut harm: 
     regions.wait_until(&format!("a copy fails with '{reason}'"), || {
         harm();
         let status = job.status();
-        let is_named = status["copy_error"]
-            .as_str()
-            .is_some_and(|error| error.contains(reason));
+        let is_named = status["copy_error"].as_str().is_some_and(|error| error.contains(reason));
         is_named
             && status["copy_age_ms"].as_u64().is_none_or(|age| age > 1500)
             && run_region(regions, &["status"]).contains(reason)
@@ -79,9 +66,7 @@ fn wait_for_failure(regions: &Regions, job: &Tally<'_>, reason: &str, mut harm: 
 fn flip_a_byte(regions: &Regions, job: &Tally<'_>) {
     let size = |path: &PathBuf| fs::metadata(path).map_or(0, |file| file.len());
     regions.wait_until("a byte is flipped", || {
-        let largest = files_below(&regions.disk(West))
-            .into_iter()
-            .max_by_key(size);
+        let largest = files_below(&regions.disk(West)).into_iter().max_by_key(size);
         let largest = largest.expect("it has copies");
         // The copier may delete the file at any time.
         let Ok(mut file) = File::options().write(true).open(&largest) else {
@@ -104,25 +89,16 @@ fn restore_from_the_standby(regions: &Regions, job: &Tally<'_>) {
     let folder = folder.parent().expect("it is in the job's folder");
     let status = job.wait_for_status("a new leader answers", |_| true);
     let mut program = Command::new(example("tally"));
-    program
-        .args(["--server", &job.receiver.address, "--source-rate", "1000"])
-        .args(IN_ROCKSDB);
+    program.args(["--server", &job.receiver.address, "--source-rate", "1000"]).args(IN_ROCKSDB);
     program
         .args(["--checkpoint-interval", "200", "--checkpoint-dir"])
         .arg(regions.cluster.folder().join("restored"));
-    program
-        .arg("--restore")
-        .arg(folder.join(format!("chk-{}", status["copy_checkpoint"])));
+    program.arg("--restore").arg(folder.join(format!("chk-{}", status["copy_checkpoint"])));
     let _running = Running(program.stdout(Stdio::null()).spawn().expect("it is built"));
     let repeated = job.receiver.wait_for_progress(address(TEST).into());
-    let named = status["checkpoint"]
-        .as_u64()
-        .zip(status["copy_checkpoint"].as_u64());
+    let named = status["checkpoint"].as_u64().zip(status["copy_checkpoint"].as_u64());
     let named = named.map_or(0, |(newest, copy)| newest - copy);
-    let most = job
-        .receiver
-        .output()
-        .latest_records(regions.wan.address(East).into(), named);
+    let most = job.receiver.output().latest_records(regions.wan.address(East).into(), named);
     assert!(repeated <= most, "{repeated} records came twice: {status}");
     println!(
         "regions: --restore from the standby's folder repeated {repeated} records, and lost none"
@@ -209,18 +185,8 @@ fn a_copy_resumes_when_its_copier_or_its_master_dies_at_any_step() {
             assert_eq!(job.wait_for_output(East), 0);
             regions.cluster.run(["cancel", &job.id]).well();
         }
-        for point in [
-            "after_metadata",
-            "after_file",
-            "before_publish",
-            "after_publish",
-        ] {
-            die_at(
-                &regions,
-                &[Node::TaskManager(West)],
-                &format!("copier::{point}"),
-                || (),
-            );
+        for point in ["after_metadata", "after_file", "before_publish", "after_publish"] {
+            die_at(&regions, &[Node::TaskManager(West)], &format!("copier::{point}"), || ());
             check_copy(&regions, &job);
         }
         regions.mend();
@@ -243,9 +209,7 @@ fn a_copy_resumes_when_its_relay_or_the_leader_dies() {
         die_at(&regions, &eastern, "relay::before_request", || ());
         check_copy(&regions, &job);
         for point in ["regions::before_record_copy", "regions::after_record_copy"] {
-            die_at(&regions, &eastern, point, || {
-                regions.transfer_leadership(eastern[0])
-            });
+            die_at(&regions, &eastern, point, || regions.transfer_leadership(eastern[0]));
             check_copy(&regions, &job);
         }
         eastern.into_iter().for_each(|node| regions.kill(node));
@@ -262,10 +226,8 @@ fn a_copy_resumes_when_its_relay_or_the_leader_dies() {
 #[test]
 fn a_slow_copy_completes_although_its_checkpoint_is_long_subsumed() {
     with_wan(|wan| {
-        let regions = Regions::new(
-            wan,
-            &[LATE_FAILOVER, ("cross-region.replication-interval", "1 h")],
-        );
+        let regions =
+            Regions::new(wan, &[LATE_FAILOVER, ("cross-region.replication-interval", "1 h")]);
         // A master deletes a subsumed checkpoint after 10 s.
         regions.set_variable(
             Node::TaskManager(West),
@@ -276,16 +238,10 @@ fn a_slow_copy_completes_although_its_checkpoint_is_long_subsumed() {
         let folder = regions.local_disk().join("{region}");
         let job = Tally::submit(
             &regions,
-            &[
-                "--checkpoint-interval",
-                "200",
-                "--checkpoint-dir",
-                &folder.to_string_lossy(),
-            ],
+            &["--checkpoint-interval", "200", "--checkpoint-dir", &folder.to_string_lossy()],
         );
-        let status = job.wait_for_status("the copy completes", |status| {
-            status["copy_checkpoint"].is_u64()
-        });
+        let status =
+            job.wait_for_status("the copy completes", |status| status["copy_checkpoint"].is_u64());
         let number = |field: &str| status[field].as_u64().unwrap_or(0);
         let behind = number("checkpoint") - number("copy_checkpoint");
         println!("regions: a copy completed {behind} checkpoints after its start");
@@ -306,28 +262,13 @@ fn copies_keep_up_with_the_checkpoints_of_many_jobs() {
         let count = number("TIDEGATE_JOBS").unwrap_or(3);
         let duration = limit("TIDEGATE_COPYING_MS", 3);
         let slots = count.to_string();
-        let regions = Regions::start(
-            wan,
-            &[LATE_FAILOVER, ("taskmanager.numberOfTaskSlots", &slots)],
-        );
-        let options = [
-            "--checkpoint-interval",
-            "1000",
-            "--source-rate",
-            "100",
-            "--kilobytes",
-            "64",
-        ];
-        let jobs: Vec<Tally<'_>> = (0..count)
-            .map(|_| Tally::submit(&regions, &options))
-            .collect();
+        let regions =
+            Regions::start(wan, &[LATE_FAILOVER, ("taskmanager.numberOfTaskSlots", &slots)]);
+        let options =
+            ["--checkpoint-interval", "1000", "--source-rate", "100", "--kilobytes", "64"];
+        let jobs: Vec<Tally<'_>> = (0..count).map(|_| Tally::submit(&regions, &options)).collect();
         jobs.last().expect("there are jobs").wait_for_copy();
-        let copies = || {
-            (
-                metric(&regions, "tidegate_replication_copies_total"),
-                Instant::now(),
-            )
-        };
+        let copies = || (metric(&regions, "tidegate_replication_copies_total"), Instant::now());
         let first = copies();
         wait(duration);
         let last = copies();

@@ -73,10 +73,7 @@ fn cut_one_link(regions: &Regions, job: &Tally<'_>) {
         let duration = Duration::from_secs(long_fault().map_or(3, |_| 15));
         regions.wait_until(&format!("{far} reports through Europe"), || {
             let is_late = cut.elapsed() > duration;
-            is_late
-                && regions.status_of(far)["silent_ms"]
-                    .as_u64()
-                    .is_some_and(|ms| ms < 1000)
+            is_late && regions.status_of(far)["silent_ms"].as_u64().is_some_and(|ms| ms < 1000)
         });
         assert_eq!(job.wait_for_output(East), 0);
         println!("regions: {far} reports to the leader in {near} through {Europe}");

@@ -32,20 +32,10 @@ fn lose_in_turns(wan: Wan, remaining: &AtomicU64) -> Vec<Loss> {
     let regions = Regions::start(wan, &DEFAULT_TIMES);
     let job = Tally::submit(
         &regions,
-        &[
-            "--parallelism",
-            "2",
-            "--kilobytes",
-            "1024",
-            "--checkpoint-interval",
-            "1000",
-        ],
+        &["--parallelism", "2", "--kilobytes", "1024", "--checkpoint-interval", "1000"],
     );
     let (mut active, mut losses) = (East, Vec::<Loss>::new());
-    while remaining
-        .fetch_update(Relaxed, Relaxed, |left| left.checked_sub(1))
-        .is_ok()
-    {
+    while remaining.fetch_update(Relaxed, Relaxed, |left| left.checked_sub(1)).is_ok() {
         let next = opposite(active);
         regions.restore(next);
         regions.lead_from(active);
@@ -56,10 +46,7 @@ fn lose_in_turns(wan: Wan, remaining: &AtomicU64) -> Vec<Loss> {
         let repeated =
             job.check_failover(active, next, losses.iter().map(|loss| loss.repeated).sum());
         let moved = &job.status()["last_move"];
-        println!(
-            "regions: records after {took:.2?}, {repeated} came twice: {}",
-            moved["text"]
-        );
+        println!("regions: records after {took:.2?}, {repeated} came twice: {}", moved["text"]);
         losses.push(Loss { took, repeated });
         active = next;
     }
@@ -75,9 +62,7 @@ fn records_flow_elsewhere_soon_after_the_active_region_is_lost() {
             let start = |wan| scope.spawn(move || lose_in_turns(wan, remaining));
             let clusters: Vec<_> = wans.into_iter().map(start).collect();
             let results = clusters.into_iter().map(|cluster| cluster.join());
-            results
-                .flat_map(|losses| losses.expect("each cluster passes"))
-                .collect()
+            results.flat_map(|losses| losses.expect("each cluster passes")).collect()
         });
         let mut times: Vec<Duration> = losses.iter().map(|loss| loss.took).collect();
         let [half, most, longest] = [0.5, 0.99, 1.0].map(|share| quantile(&mut times, share));
@@ -110,27 +95,17 @@ fn a_region_that_is_cut_off_commits_nothing_unrecorded_and_gets_its_jobs_back_la
         let cut = SystemTime::now();
         // The next attempt then finds checkpoints that are stored, and not recorded.
         wait(Duration::from_millis(1500));
-        signal(
-            job_processes(&regions, East, "TIDEGATE_WORKER=")[0],
-            Signal::KILL,
-        );
+        signal(job_processes(&regions, East, "TIDEGATE_WORKER=")[0], Signal::KILL);
         let repeated = job.check_failover(East, West, 0);
-        wait(
-            long_fault()
-                .unwrap_or_default()
-                .saturating_sub(cut.elapsed().unwrap_or_default()),
-        );
+        wait(long_fault().unwrap_or_default().saturating_sub(cut.elapsed().unwrap_or_default()));
         let old = job_processes(&regions, East, "TIDEGATE_");
         regions.wan.heal(East);
         let (healed, earliest_return) = (Instant::now(), SystemTime::now() + region_timeout);
-        until("the old run's processes are gone", || {
-            old.iter().all(|pid| has_ended(*pid))
-        });
+        until("the old run's processes are gone", || old.iter().all(|pid| has_ended(*pid)));
         let took = healed.elapsed();
         let commits = job.receiver.output().commits.clone();
-        let mut eastern = commits
-            .iter()
-            .filter(|commit| commit.sender == regions.wan.address(East));
+        let mut eastern =
+            commits.iter().filter(|commit| commit.sender == regions.wan.address(East));
         assert!(
             eastern.all(|commit| !(cut..earliest_return).contains(&commit.prepared)),
             "{commits:?}"
@@ -153,17 +128,9 @@ fn a_region_that_is_cut_off_commits_nothing_unrecorded_and_gets_its_jobs_back_la
 #[test]
 fn jobs_that_cannot_move_wait_and_say_why() {
     with_wan(|wan| {
-        let regions = Regions::start(
-            wan,
-            &[QUICK_FAILOVER, ("taskmanager.numberOfTaskSlots", "6")],
-        );
-        let path = |name: &str| {
-            regions
-                .local_disk()
-                .join(name)
-                .to_string_lossy()
-                .into_owned()
-        };
+        let regions =
+            Regions::start(wan, &[QUICK_FAILOVER, ("taskmanager.numberOfTaskSlots", "6")]);
+        let path = |name: &str| regions.local_disk().join(name).to_string_lossy().into_owned();
         File::create(regions.disk(West).join("blocked")).expect("there is room");
         let filler = Tally::submit_with(&regions, &[IN_WEST], &["--parallelism", "4"]);
         let large = Tally::submit(&regions, &["--parallelism", "3"]);
@@ -174,10 +141,7 @@ fn jobs_that_cannot_move_wait_and_say_why() {
             (&large, "it needs 3 slots, and 2 are free in us-west-2"),
             (&bound, "its sink 'totals' writes files of us-east-1"),
             (&uncopied, "us-west-2 has no copy of its checkpoints"),
-            (
-                &old,
-                "its program is too old for copies; build job tally anew",
-            ),
+            (&old, "its program is too old for copies; build job tally anew"),
         ];
         for (job, reason) in reasons {
             job.wait_for_output(East);

@@ -25,10 +25,8 @@ const QUICK_FAILOVER: (&str, &str) = ("cross-region.failover-delay", "4 s");
 const LATE_FAILOVER: (&str, &str) = ("cross-region.failover-delay", "30 s");
 
 /// The settings of a cluster whose figures are measured: the defaults of the product.
-const DEFAULT_TIMES: [(&str, &str); 2] = [
-    ("cross-region.failover-delay", "5 s"),
-    ("heartbeat.timeout", "2 s"),
-];
+const DEFAULT_TIMES: [(&str, &str); 2] =
+    [("cross-region.failover-delay", "5 s"), ("heartbeat.timeout", "2 s")];
 
 /// The variable with which a program chooses West for its job.
 const IN_WEST: (&str, &str) = ("TIDEGATE_JOB_REGION", "us-west-2");
@@ -54,10 +52,7 @@ fn opposite(region: Region) -> Region {
 /// Returns the processes of jobs in a region that have a variable in their environment.
 fn job_processes(regions: &Regions, region: Region, variable: &str) -> Vec<u64> {
     let all = children(regions.pid(Node::TaskManager(region)) as u32);
-    all.into_iter()
-        .filter(|pid| crate::has_variable(*pid, variable))
-        .map(u64::from)
-        .collect()
+    all.into_iter().filter(|pid| crate::has_variable(*pid, variable)).map(u64::from).collect()
 }
 
 /// Returns the value of the leader's series whose line starts with this text; 0 without one.
@@ -79,18 +74,6 @@ fn run_region(regions: &Regions, words: &[&str]) -> String {
 
 /// Returns the paths of all files below a folder.
 fn files_below(folder: &Path) -> Vec<PathBuf> {
-    let paths = fs::read_dir(folder)
-        .into_iter()
-        .flatten()
-        .flatten()
-        .map(|entry| entry.path());
-    paths
-        .flat_map(|path| {
-            if path.is_dir() {
-                files_below(&path)
-            } else {
-                vec![path]
-            }
-        })
-        .collect()
+    let paths = fs::read_dir(folder).into_iter().flatten().flatten().map(|entry| entry.path());
+    paths.flat_map(|path| if path.is_dir() { files_below(&path) } else { vec![path] }).collect()
 }

@@ -18,21 +18,15 @@ use std::time::{Duration, SystemTime};
 /// Checks that the published files of a folder have each of the numbers 0, 1, 2, .. once. Returns their count.
 fn check_files(folder: &Path) -> usize {
     let is_published = |path: &&PathBuf| {
-        path.file_name()
-            .is_some_and(|name| name.to_string_lossy().starts_with("part-"))
+        path.file_name().is_some_and(|name| name.to_string_lossy().starts_with("part-"))
     };
     let mut numbers: Vec<u64> = Vec::new();
     for file in files_below(folder).iter().filter(is_published) {
         let text = fs::read_to_string(file).expect("it is readable");
-        numbers.extend(
-            text.lines()
-                .map(|line| line.parse::<u64>().expect("it is a number")),
-        );
+        numbers.extend(text.lines().map(|line| line.parse::<u64>().expect("it is a number")));
     }
     numbers.sort_unstable();
-    let wrong = (0..)
-        .zip(&numbers)
-        .find(|(expected, number)| expected != *number);
+    let wrong = (0..).zip(&numbers).find(|(expected, number)| expected != *number);
     assert_eq!(wrong, None, "a line is lost or doubled");
     assert!(!numbers.is_empty());
     numbers.len()
@@ -60,22 +54,15 @@ fn planned_moves_lose_and_double_nothing() {
             active = opposite(active);
             run_region(&regions, &["failover", active.name()]);
             let both = [&fast, &stored];
-            assert_eq!(
-                both.map(|job| job.wait_for_output(active)),
-                [0, 0],
-                "records came twice"
-            );
+            assert_eq!(both.map(|job| job.wait_for_output(active)), [0, 0], "records came twice");
             let gap = both.map(|job| job.receiver.output().longest_gap(ordered));
             gaps.push(gap[0].max(gap[1]));
         }
         let records = fast.receiver.output().complete() - first;
         let rate = records as f64 / began.elapsed().unwrap_or_default().as_secs_f64();
         regions.cluster.run(["stop", &stored.id]).well();
-        let (lines, half, longest) = (
-            check_files(&files),
-            quantile(&mut gaps, 0.5),
-            quantile(&mut gaps, 1.0),
-        );
+        let (lines, half, longest) =
+            (check_files(&files), quantile(&mut gaps, 0.5), quantile(&mut gaps, 1.0));
         println!(
             "region-failover: {moves} planned moves at {rate:.0} records a second: none of {records} records and {lines} \
              lines of files was lost or doubled; commits paused for {half:.1?} (longest {longest:.1?})"
@@ -98,9 +85,7 @@ fn lose_during_a_move(
     let delay = Duration::from_millis(dice.below(3000));
     wait(delay);
     regions.lose(lost);
-    regions.wait_until("the region is lost", || {
-        regions.status_of(lost)["is_lost"] == true
-    });
+    regions.wait_until("the region is lost", || regions.status_of(lost)["is_lost"] == true);
     let added = job.wait_for_output(next) - repeated;
     let status = job.wait_for_status("the job stays", |status| {
         status["region"] == next.name() && status["target_region"].is_null()

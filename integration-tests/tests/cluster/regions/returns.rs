@@ -34,10 +34,7 @@ fn back_up_east(regions: &Regions) {
     for folder in eastern_folders(regions) {
         let backup = folder.with_extension("backup");
         // The job may delete a checkpoint meanwhile, which makes `cp` fail.
-        let _ = Command::new("cp")
-            .arg("-a")
-            .args([&folder, &backup])
-            .output();
+        let _ = Command::new("cp").arg("-a").args([&folder, &backup]).output();
         assert!(backup.is_dir());
     }
     regions.found();
@@ -71,21 +68,11 @@ fn return_with_old_data(regions: &Regions) {
     regions.wan.heal(East);
     Node::all().for_each(|node| regions.launch(node));
     for node in EASTERN {
-        let is_ready = || {
-            regions
-                .client(node)
-                .get::<serde_json::Value>("/ready")
-                .is_ok()
-        };
-        regions.wait_until("it catches up or exits", || {
-            !regions.is_running(node) || is_ready()
-        });
+        let is_ready = || regions.client(node).get::<serde_json::Value>("/ready").is_ok();
+        regions.wait_until("it catches up or exits", || !regions.is_running(node) || is_ready());
         if !regions.is_running(node) {
             let log = regions.log(node);
-            assert!(
-                log.contains("it is an older copy") && !log.contains("panicked"),
-                "{log}"
-            );
+            assert!(log.contains("it is an older copy") && !log.contains("panicked"), "{log}");
             println!("regions: {}", log.lines().last().unwrap_or_default());
             fs::remove_dir_all(regions.directory(node)).expect("it is there");
         }
@@ -96,19 +83,14 @@ fn return_with_old_data(regions: &Regions) {
 #[test]
 fn a_region_is_excluded_returns_with_old_data_and_takes_its_jobs_back_by_command() {
     with_wan(|wan| {
-        let regions = Regions::start(
-            wan,
-            &[QUICK_FAILOVER, ("cross-region.region-timeout", "6 s")],
-        );
+        let regions =
+            Regions::start(wan, &[QUICK_FAILOVER, ("cross-region.region-timeout", "6 s")]);
         let job = Tally::submit(&regions, &[]);
         job.wait_for_copy();
         back_up_east(&regions);
         let token = json!({ "name": "today", "role": "read" });
-        let _: String = regions
-            .cluster
-            .managers()
-            .post("/tidegate/v1/tokens", &token)
-            .expect("one leads");
+        let _: String =
+            regions.cluster.managers().post("/tidegate/v1/tokens", &token).expect("one leads");
         job.wait_for_copy();
         regions.lose(East);
         let repeated = job.check_failover(East, West, 0);
@@ -116,24 +98,12 @@ fn a_region_is_excluded_returns_with_old_data_and_takes_its_jobs_back_by_command
         let fail_back = || regions.cluster.run(["region", "fail-back", East.name()]);
         println!("regions: {}", fail_back().badly(1, &[East.name()]));
 
-        let (returned, moved) = (
-            Instant::now(),
-            job.wait_for_status("it is listed", |_| true)["last_move"].clone(),
-        );
+        let (returned, moved) =
+            (Instant::now(), job.wait_for_status("it is listed", |_| true)["last_move"].clone());
         return_with_old_data(&regions);
-        assert_eq!(
-            job.wait_for_copy()["last_move"],
-            moved,
-            "East takes nothing back"
-        );
+        assert_eq!(job.wait_for_copy()["last_move"], moved, "East takes nothing back");
         assert_eq!(job.wait_for_output(West), repeated);
-        assert!(
-            regions
-                .cluster
-                .get("/tidegate/v1/tokens")
-                .to_string()
-                .contains("today")
-        );
+        assert!(regions.cluster.get("/tidegate/v1/tokens").to_string().contains("today"));
 
         regions.wait_until("East may take its jobs back", || {
             let ended = fail_back();
@@ -167,14 +137,9 @@ fn no_job_notices_an_upgrade_region_by_region() {
         let job = Tally::submit(&regions, &[]);
         job.wait_for_output(East);
         let in_region = |region| Node::all().filter(move |node| node.region() == region);
-        in_region(Europe)
-            .chain(in_region(West))
-            .for_each(|node| upgrade(&regions, node));
+        in_region(Europe).chain(in_region(West)).for_each(|node| upgrade(&regions, node));
         let status = job.wait_for_status("it is listed", |_| true);
-        assert!(
-            status["copy_checkpoint"].is_null(),
-            "older JobManagers can't read this: {status}"
-        );
+        assert!(status["copy_checkpoint"].is_null(), "older JobManagers can't read this: {status}");
         let mut eastern = EASTERN;
         let (leader, _) = regions.leader();
         eastern.sort_by_key(|node| *node == leader);

@@ -30,25 +30,17 @@ const SEND_INTERVAL: Duration = Duration::from_millis(50);
 /// Returns the manual's configuration with the addresses of the test, and without TLS.
 fn configuration(regions: &Regions) -> String {
     let manual = fs::read_to_string(root().join("cluster/REGIONS.md")).expect("it is readable");
-    let (_, rest) = manual
-        .split_once("```haproxy\n")
-        .expect("it has a configuration");
+    let (_, rest) = manual.split_once("```haproxy\n").expect("it has a configuration");
     let lines = rest.lines().take_while(|line| *line != "```");
-    let mut text: String = lines
-        .filter(|line| !line.contains("ssl"))
-        .map(|line| format!("{line}\n"))
-        .collect();
+    let mut text: String =
+        lines.filter(|line| !line.contains("ssl")).map(|line| format!("{line}\n")).collect();
     for (network, region) in [(1, East), (2, West), (3, Europe)] {
         let address = regions.wan.address(region);
         for port in [":", " port "] {
-            text = text.replace(
-                &format!("10.{network}.0.1{port}8081"),
-                &format!("{address}{port}8081"),
-            );
-            text = text.replace(
-                &format!("10.{network}.0.2{port}8081"),
-                &format!("{address}{port}8082"),
-            );
+            text = text
+                .replace(&format!("10.{network}.0.1{port}8081"), &format!("{address}{port}8081"));
+            text = text
+                .replace(&format!("10.{network}.0.2{port}8081"), &format!("{address}{port}8082"));
         }
         text = text.replace(&format!("10.{network}.0.9"), &address.to_string());
     }
@@ -61,17 +53,8 @@ fn start_proxy(regions: &Regions) -> Option<Running> {
     let file = regions.cluster.folder().join("haproxy.cfg");
     fs::write(&file, configuration(regions)).expect("there is room");
     // The path of users lacks /usr/sbin.
-    let start = |program| {
-        Command::new(program)
-            .args(["-db", "-f"])
-            .arg(&file)
-            .spawn()
-            .ok()
-    };
-    ["haproxy", "/usr/sbin/haproxy"]
-        .into_iter()
-        .find_map(start)
-        .map(Running)
+    let start = |program| Command::new(program).args(["-db", "-f"]).arg(&file).spawn().ok();
+    ["haproxy", "/usr/sbin/haproxy"].into_iter().find_map(start).map(Running)
 }
 
 /// Sends a number each millisecond since `began`, from the one that the job asks for, until the connection breaks.
@@ -103,10 +86,7 @@ fn produce(stop: &AtomicBool) {
 
 /// Lists the jobs through the proxy again and again. Returns the time of each call, none of which may fail.
 fn list_jobs(regions: &Regions, stop: &AtomicBool) -> Vec<Duration> {
-    let mut client = regions
-        .cluster
-        .managers()
-        .only(format!("http://{}:8081", address(TEST)));
+    let mut client = regions.cluster.managers().only(format!("http://{}:8081", address(TEST)));
     client.patience = Duration::from_secs(60);
     let mut times = Vec::new();
     while !stop.load(Relaxed) {
@@ -154,11 +134,7 @@ fn clients_and_a_producer_continue_behind_a_load_balancer() {
         let port = PRODUCER_PORT.to_string();
         let job = Tally::submit(
             &regions,
-            &[
-                &IN_ROCKSDB[..],
-                &["--port", &port, "--source-rate", "50000"],
-            ]
-            .concat(),
+            &[&IN_ROCKSDB[..], &["--port", &port, "--source-rate", "50000"]].concat(),
         );
         let stop = AtomicBool::new(false);
         let times = thread::scope(|scope| {

@@ -42,21 +42,15 @@ fn text_with_an_object_or_array_is_stored_as_such() {
         plain: plain.to_owned(),
         value: json!({"city": "Kiel"}),
         string: json!(city),
-        nested: Inner {
-            raw: city.to_owned(),
-        },
+        nested: Inner { raw: city.to_owned() },
         list: vec![city.to_owned(), "Kiel".to_owned()],
         other: city.to_owned(),
     };
     // The keys are equal for the database, so the second row replaces the first one.
-    let events = [
-        event(r#"{"a":1,"b":2}"#, "7"),
-        event(r#"{"b":2, "a":1}"#, "{x"),
-    ];
+    let events = [event(r#"{"a":1,"b":2}"#, "7"), event(r#"{"b":2, "a":1}"#, "{x")];
     let env = StreamEnv::with_parallelism(1);
     let sink = PostgresSink::table(&table).url(&schema.url);
-    env.source("events", Values::new(events))
-        .sink("table", sink.upsert_on(["key"]));
+    env.source("events", Values::new(events)).sink("table", sink.upsert_on(["key"]));
     env.execute("json").expect("the table takes them");
     let row = schema.text(&format!("SELECT jsonb_agg(t)::text FROM {table} t"));
     let row: Json = serde_json::from_str(&row).expect("JSON");

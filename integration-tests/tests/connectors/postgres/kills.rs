@@ -24,14 +24,10 @@ fn victim() {
     let parallelism = PARALLELISM[life as usize % PARALLELISM.len()];
     let mut env = recovering(parallelism, Path::new(&folder));
     env.settings_mut().slice = 64;
-    let make = |n| Number {
-        n,
-        text: format!("number {n}"),
-    };
+    let make = |n| Number { n, text: format!("number {n}") };
     let table =
         PostgresSink::table(variable("TIDEGATE_VICTIM_TABLE")).url(variable("TIDEGATE_POSTGRES"));
-    env.source("numbers", Generator::new(COUNT, make).per_second(12_000.0))
-        .sink("table", table);
+    env.source("numbers", Generator::new(COUNT, make).per_second(12_000.0)).sink("table", table);
     env.execute("killed").expect("it comes to a good end");
 }
 
@@ -71,10 +67,8 @@ fn crash_server(name: &str, commit_timeout: Duration) {
     let sink = schema.sink(&table).commit_timeout(commit_timeout);
     let (mut env, _folder) = numbers(sink, COUNT as f64 / (3 * most) as f64, 0);
     let checkpointing = env.run_settings_mut().checkpointing.as_mut();
-    checkpointing.expect("it was set").restart = RestartStrategy::FixedDelay {
-        attempts: 10_000,
-        delay: Duration::from_millis(20),
-    };
+    checkpointing.expect("it was set").restart =
+        RestartStrategy::FixedDelay { attempts: 10_000, delay: Duration::from_millis(20) };
     let job = env.start(name).expect("starts");
     let committed = || -> i64 { schema.rows(&format!("SELECT count(*) FROM {table}"))[0].get(0) };
     let mut crashes = 0;
@@ -96,11 +90,7 @@ fn crash_server(name: &str, commit_timeout: Duration) {
     assert_each_once(&schema, &table);
     println!("{crashes} crashes, {attempts} attempts: each of {COUNT} rows is there once");
     // A patient job waits for the server, any other one restarts by itself.
-    assert_eq!(
-        attempts > 1,
-        commit_timeout.is_zero(),
-        "{attempts} attempts"
-    );
+    assert_eq!(attempts > 1, commit_timeout.is_zero(), "{attempts} attempts");
 }
 
 #[test]

@@ -16,12 +16,8 @@ fn run(schema: &Schema, table: &str, checkpoints: &Path) -> Result<()> {
     checkpointing.restore = Restore::Latest;
     checkpointing.restart = RestartStrategy::None;
     env.run_settings_mut().checkpointing = Some(checkpointing);
-    let numbers = (0..1_000).map(|n| Number {
-        n,
-        text: String::new(),
-    });
-    env.source("numbers", Values::new(numbers))
-        .sink("table", schema.sink(table));
+    let numbers = (0..1_000).map(|n| Number { n, text: String::new() });
+    env.source("numbers", Values::new(numbers)).sink("table", schema.sink(table));
     env.execute("moved").map(drop)
 }
 

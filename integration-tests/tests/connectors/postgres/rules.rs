@@ -14,10 +14,7 @@ const COUNT: u64 = 4_000;
 const BAD: u64 = 2_000;
 
 fn number(n: u64) -> Number {
-    Number {
-        n,
-        text: format!("number {n}"),
-    }
+    Number { n, text: format!("number {n}") }
 }
 
 /// A job that resumes from its newest checkpoint and never restarts by itself.
@@ -42,10 +39,7 @@ fn write(sink: PostgresSink<Number>, checkpoints: &Path, corrected: bool) -> Res
 
 /// Each rule with the table that has it. `$` stands for the schema.
 const RULES: [(&str, &str); 9] = [
-    (
-        "items_n_check",
-        "CREATE TABLE $.items (n bigint CHECK (n <> 2000), text text)",
-    ),
+    ("items_n_check", "CREATE TABLE $.items (n bigint CHECK (n <> 2000), text text)"),
     (
         "items_pkey",
         "CREATE TABLE $.items (n bigint PRIMARY KEY, text text); INSERT INTO $.items VALUES (2000, 'there')",
@@ -96,25 +90,17 @@ fn a_corrected_program_resumes_after_a_row_that_violates_a_rule() {
         return;
     };
     for (rule, sql) in RULES {
-        schema.execute(
-            &sql.replace("$$", "€")
-                .replace('$', &schema.name)
-                .replace('€', "$$"),
-        );
+        schema.execute(&sql.replace("$$", "€").replace('$', &schema.name).replace('€', "$$"));
         let table = format!("{}.items", schema.name);
         let has_role = sql.contains("CREATE ROLE");
         let url = match has_role {
             // A superuser ignores policies.
-            true => schema
-                .url
-                .replacen("postgres@", &format!("{}@", schema.name), 1),
+            true => schema.url.replacen("postgres@", &format!("{}@", schema.name), 1),
             false => schema.url.clone(),
         };
         let sink = || PostgresSink::table(&table).url(&url);
         let folder = tempfile::tempdir().expect("a folder");
-        let error = write(sink(), folder.path(), false)
-            .expect_err(rule)
-            .to_string();
+        let error = write(sink(), folder.path(), false).expect_err(rule).to_string();
         for words in [rule, "2000", &table] {
             assert!(error.contains(words), "{words}: {error}");
         }
@@ -124,10 +110,7 @@ fn a_corrected_program_resumes_after_a_row_that_violates_a_rule() {
         );
         assert_eq!(schema.text(&rows), "3999 of 3999", "{rule}");
         println!("{error}");
-        schema.execute(&format!(
-            "DROP TABLE {table}; DROP TABLE IF EXISTS {}.known",
-            schema.name
-        ));
+        schema.execute(&format!("DROP TABLE {table}; DROP TABLE IF EXISTS {}.known", schema.name));
         if has_role {
             schema.execute(&format!("DROP OWNED BY {0}; DROP ROLE {0}", schema.name));
         }
@@ -150,17 +133,12 @@ fn a_row_that_only_its_commit_rejects_needs_another_table_or_an_upsert() {
             env.settings_mut().checkpoints =
                 Some(CheckpointSettings::every(Duration::from_secs(60)));
             // Both subtasks write the same key, and neither sees the other's row before the commit.
-            env.source("numbers", Values::new([number(7), number(7)]))
-                .sink("table", sink);
+            env.source("numbers", Values::new([number(7), number(7)])).sink("table", sink);
             env.execute("late").map(drop)
         };
         for _ in 0..2 {
             let error = run(&[]).expect_err("one is too many").to_string();
-            for words in [
-                "Key (n)=(7) already exists",
-                &table,
-                "a checkpoint holds this row",
-            ] {
+            for words in ["Key (n)=(7) already exists", &table, "a checkpoint holds this row"] {
                 assert!(error.contains(words), "{words}: {error}");
             }
         }
@@ -188,10 +166,8 @@ fn rows_may_refer_to_those_of_another_sink() {
         let mut env = job(folder.path(), 2);
         if corrected {
             let checkpointing = env.run_settings_mut().checkpointing.as_mut();
-            checkpointing.expect("it was set").restart = RestartStrategy::FixedDelay {
-                attempts: 1_000,
-                delay: Duration::from_millis(1),
-            };
+            checkpointing.expect("it was set").restart =
+                RestartStrategy::FixedDelay { attempts: 1_000, delay: Duration::from_millis(1) };
         }
         let sink = |table: &str| schema.sink(table).commit_timeout(timeout);
         let numbers = Generator::new(COUNT, number).per_second(4_000.0);

@@ -50,12 +50,7 @@ fn orders() -> Vec<Order> {
 }
 
 fn items() -> Vec<Item> {
-    (-200..200)
-        .map(|id| Item {
-            id,
-            name: format!("é\n{id}"),
-        })
-        .collect()
+    (-200..200).map(|id| Item { id, name: format!("é\n{id}") }).collect()
 }
 
 /// Checks the records of a topic, and appends them again.
@@ -64,49 +59,26 @@ where
     T: Clone + Debug + PartialEq + Send + Sync + Serialize + DeserializeOwned + 'static,
     F: Decoder<Item = T> + Encoder<T>,
 {
-    assert_eq!(
-        read(source(
-            KafkaSource::decoder(format.clone()).bounded(true),
-            topic
-        ))?,
-        expected
-    );
+    assert_eq!(read(source(KafkaSource::decoder(format.clone()).bounded(true), topic))?, expected);
     write(expected, sink(KafkaSink::encoder(format), topic))
 }
 
 fn exchange_files(folder: &Path, descriptors: &[u8]) -> Result {
     let described = Protobuf::<Item>::from_descriptors(descriptors, "shop.Cart.Item");
-    assert_eq!(
-        read(FileSource::decoder(
-            described.clone(),
-            folder.join("python.pb")
-        ))?,
-        items()
-    );
-    write(
-        &items(),
-        FileSink::encoder(described, folder.join("tidegate.pb")).single_file(),
-    )?;
-    write(
-        &orders(),
-        FileSink::avro(folder.join("tidegate.avro"), SCHEMA).single_file(),
-    )?;
+    assert_eq!(read(FileSource::decoder(described.clone(), folder.join("python.pb")))?, items());
+    write(&items(), FileSink::encoder(described, folder.join("tidegate.pb")).single_file())?;
+    write(&orders(), FileSink::avro(folder.join("tidegate.avro"), SCHEMA).single_file())?;
     let ended = run_command(script().arg("java").arg(folder));
     assert_eq!(ended.code, Some(0), "{}", ended.stderr);
     for name in ["null", "deflate", "snappy", "zstandard", "java"] {
         assert_eq!(
-            read(FileSource::avro::<Order>(
-                folder.join(format!("{name}.avro"))
-            ))?,
+            read(FileSource::avro::<Order>(folder.join(format!("{name}.avro"))))?,
             orders(),
             "{name}"
         );
     }
     assert_eq!(
-        read(FileSource::decoder(
-            Avro::<Order>::from_schema(SCHEMA),
-            folder.join("java.objects")
-        ))?,
+        read(FileSource::decoder(Avro::<Order>::from_schema(SCHEMA), folder.join("java.objects")))?,
         orders()
     );
     Ok(())
@@ -121,16 +93,10 @@ fn other_clients_read_our_records_and_we_read_theirs() {
     let names = ["avro", "json", "protobuf", "msgpack"];
     let topics = names.map(|name| Topic::new(broker, name, 1));
     let python = |action| {
-        let topics = names
-            .iter()
-            .zip(&topics)
-            .map(|(name, topic)| format!("{name}={}", topic.name));
+        let topics =
+            names.iter().zip(&topics).map(|(name, topic)| format!("{name}={}", topic.name));
         let ended = run_command(
-            script()
-                .args(["python", action])
-                .arg(folder.path())
-                .args([broker, url])
-                .args(topics),
+            script().args(["python", action]).arg(folder.path()).args([broker, url]).args(topics),
         );
         assert_eq!(ended.code, Some(0), "{}", ended.stderr);
     };
@@ -144,11 +110,6 @@ fn other_clients_read_our_records_and_we_read_theirs() {
     python("check");
     let refunds =
         Protobuf::<Item>::from_descriptors(descriptors, "shop.Refund").registry(&registry);
-    let error = read(source(KafkaSource::decoder(refunds), &topics[2]))
-        .unwrap_err()
-        .to_string();
-    assert!(
-        error.contains("names the message shop.Cart.Item, not shop.Refund"),
-        "{error}"
-    );
+    let error = read(source(KafkaSource::decoder(refunds), &topics[2])).unwrap_err().to_string();
+    assert!(error.contains("names the message shop.Cart.Item, not shop.Refund"), "{error}");
 }

@@ -15,12 +15,8 @@ fn exchange(format: &str, copy: impl Fn(&Path, &[Value]) -> Result) {
     let folder = tempfile::tempdir().expect("a folder");
     let seed = dice::number("TIDEGATE_CHAOS_SEED").unwrap_or(1).to_string();
     let python = |action| {
-        let ended = run_command(
-            script()
-                .args(["random", format, action])
-                .arg(folder.path())
-                .arg(&seed),
-        );
+        let ended =
+            run_command(script().args(["random", format, action]).arg(folder.path()).arg(&seed));
         assert_eq!(ended.code, Some(0), "seed {seed}: {}", ended.stderr);
     };
 
@@ -30,12 +26,7 @@ fn exchange(format: &str, copy: impl Fn(&Path, &[Value]) -> Result) {
             break;
         };
         let records: Vec<Value> = serde_json::from_slice(&records).expect("JSON");
-        assert_eq!(
-            copy(&case, &records),
-            Ok(()),
-            "seed {seed}, {}",
-            case.display()
-        );
+        assert_eq!(copy(&case, &records), Ok(()), "seed {seed}, {}", case.display());
     }
     python("check");
 }
@@ -49,10 +40,7 @@ fn fastavro_and_tidegate_agree_on_random_records() {
 
     exchange("avro", |case, records| {
         let schema = fs::read_to_string(case.with_extension("avsc"))?;
-        write(
-            records,
-            FileSink::avro(case.with_extension("copy"), &schema).single_file(),
-        )?;
+        write(records, FileSink::avro(case.with_extension("copy"), &schema).single_file())?;
 
         for extension in ["avro", "copy"] {
             assert_eq!(
@@ -84,10 +72,7 @@ fn protobuf_and_tidegate_agree_on_random_records() {
 
         for extension in ["pb", "copy"] {
             assert_eq!(
-                read(FileSource::decoder(
-                    format.clone(),
-                    case.with_extension(extension)
-                ))?,
+                read(FileSource::decoder(format.clone(), case.with_extension(extension)))?,
                 records,
                 "{name}"
             );
@@ -95,10 +80,8 @@ fn protobuf_and_tidegate_agree_on_random_records() {
 
         // A sink must find the fields of the descriptors in the text, too.
         let text = fs::read_to_string(case.with_file_name("cases.proto"))?;
-        let registered = format
-            .registry(&SchemaRegistry::new(url))
-            .register(text)
-            .subject(Subject::Record);
+        let registered =
+            format.registry(&SchemaRegistry::new(url)).register(text).subject(Subject::Record);
         registered.begin(&FormatContext::default()).map(drop)
     });
 }

@@ -53,10 +53,7 @@ impl Gate {
         let listener = TcpListener::bind("127.0.0.1:0").expect("a free port");
         let connections = Arc::new(Mutex::new(Some(Vec::new())));
         let gate = Gate {
-            url: format!(
-                "http://{}{PATH}",
-                listener.local_addr().expect("it has one")
-            ),
+            url: format!("http://{}{PATH}", listener.local_addr().expect("it has one")),
             connections: connections.clone(),
         };
         thread::spawn(move || -> io::Result<()> {
@@ -66,10 +63,9 @@ impl Gate {
                     let server = TcpStream::connect(
                         url.trim_start_matches("http://").trim_end_matches(PATH),
                     )?;
-                    for (mut from, mut to) in [
-                        (client.try_clone()?, server.try_clone()?),
-                        (server, client.try_clone()?),
-                    ] {
+                    for (mut from, mut to) in
+                        [(client.try_clone()?, server.try_clone()?), (server, client.try_clone()?)]
+                    {
                         thread::spawn(move || io::copy(&mut from, &mut to));
                     }
                     open.push(client);
@@ -84,9 +80,6 @@ impl Gate {
             &mut *self.connections.lock().expect("no panic"),
             is_open.then(Vec::new),
         );
-        before
-            .into_iter()
-            .flatten()
-            .for_each(|client| drop(client.shutdown(Shutdown::Both)));
+        before.into_iter().flatten().for_each(|client| drop(client.shutdown(Shutdown::Both)));
     }
 }

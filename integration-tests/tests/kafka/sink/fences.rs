@@ -55,8 +55,7 @@ fn epochs(address: &str, id: &str, upto: i16) -> (i64, i16) {
     let began = Instant::now();
     loop {
         let length = (request.len() as u32).to_be_bytes();
-        link.write_all(&[&length, &request[..]].concat())
-            .expect("it is sent");
+        link.write_all(&[&length, &request[..]].concat()).expect("it is sent");
         let mut answer = [0; 4 + 4 + 4 + 2 + 8 + 2];
         link.read_exact(&mut answer).expect("it is answered");
         let field = |from: usize, to: usize| &answer[from..to];
@@ -84,10 +83,7 @@ fn a_producer_whose_epochs_end_gets_another_id_and_nothing_is_lost_or_doubled() 
     let id = format!("{}-counts-0", orders.output);
     let began = Instant::now();
     let (before, epoch) = epochs(&address, &id, 32_765);
-    println!(
-        "producer {before} is at epoch {epoch} after {:?}",
-        began.elapsed()
-    );
+    println!("producer {before} is at epoch {epoch} after {:?}", began.elapsed());
     let mut worker = Worker::start(&orders, folder.path(), 1, true);
     match worker.live(PATIENCE) {
         Life::Ended(code, complaint) => assert_eq!(code, Some(0), "{complaint}"),

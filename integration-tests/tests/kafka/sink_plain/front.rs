@@ -31,9 +31,7 @@ fn the_orders_example_does_what_its_head_says() {
     let orders = |more: &[&str]| {
         let always = ["--bootstrap", address, "--topic", &topic];
         let always =
-            always
-                .into_iter()
-                .chain(["--output-topic", &output, "--transactional-id", &name]);
+            always.into_iter().chain(["--output-topic", &output, "--transactional-id", &name]);
         run("orders", always.chain(more.iter().copied()))
     };
     well(orders(&["--produce", "3000"]));
@@ -53,20 +51,12 @@ fn the_example_with_two_sinks_writes_the_same_to_both() {
     let prefix = format!("{}-", fresh_topic("events-example"));
     let events = |more: &[&str]| {
         let always = ["--bootstrap", address, "--prefix", &prefix];
-        run(
-            "business_events",
-            always.into_iter().chain(more.iter().copied()),
-        )
+        run("business_events", always.into_iter().chain(more.iter().copied()))
     };
     well(events(&["--produce", "4000"]));
     let said = well(events(&["--bounded", "--parallelism", "2"]));
-    let valid = said
-        .split(" s, ")
-        .nth(1)
-        .and_then(|rest| rest.split(' ').next());
-    let valid: u64 = valid
-        .and_then(|n| n.parse().ok())
-        .unwrap_or_else(|| panic!("{said}"));
+    let valid = said.split(" s, ").nth(1).and_then(|rest| rest.split(' ').next());
+    let valid: u64 = valid.and_then(|n| n.parse().ok()).unwrap_or_else(|| panic!("{said}"));
     assert!((3800..4000).contains(&valid), "a few are mistakes: {said}");
     let totals = |topic: &str| {
         let all = topics::read_all(&format!("{prefix}{topic}")).into_iter();
@@ -74,11 +64,7 @@ fn the_example_with_two_sinks_writes_the_same_to_both() {
         let mut all: Vec<_> = json
             .map(|event| {
                 let number = |name: &str| event[name].as_i64().expect("a number");
-                (
-                    event["customer_id"].to_string(),
-                    number("total_value"),
-                    number("event_count"),
-                )
+                (event["customer_id"].to_string(), number("total_value"), number("event_count"))
             })
             .collect();
         all.sort();
@@ -92,10 +78,7 @@ fn the_example_with_two_sinks_writes_the_same_to_both() {
 /// Parses a YAML file of mappings, lists and plain values into the values under each path.
 fn values_of(text: &str) -> BTreeMap<String, Vec<String>> {
     let (mut path, mut values) = (Vec::<(usize, String)>::new(), BTreeMap::new());
-    for line in text
-        .lines()
-        .filter(|line| !line.trim_start().starts_with('#'))
-    {
+    for line in text.lines().filter(|line| !line.trim_start().starts_with('#')) {
         let item = line.trim_start();
         if item.is_empty() {
             continue;
@@ -106,34 +89,18 @@ fn values_of(text: &str) -> BTreeMap<String, Vec<String>> {
             "'{line}' is not indented well"
         );
         path.retain(|(of, _)| *of < indent);
-        let named = || {
-            path.iter()
-                .map(|(_, key)| key.as_str())
-                .collect::<Vec<_>>()
-                .join(".")
-        };
+        let named = || path.iter().map(|(_, key)| key.as_str()).collect::<Vec<_>>().join(".");
         let plain = |value: &str| value.trim().trim_matches('"').to_owned();
         if let Some(item) = item.strip_prefix("- ") {
-            values
-                .entry(named())
-                .or_insert_with(Vec::new)
-                .push(plain(item));
+            values.entry(named()).or_insert_with(Vec::new).push(plain(item));
             continue;
         }
-        let (key, value) = item
-            .split_once(':')
-            .unwrap_or_else(|| panic!("'{line}' is not a mapping"));
-        assert!(
-            value.is_empty() || value.starts_with(' '),
-            "'{line}' is not a mapping"
-        );
+        let (key, value) =
+            item.split_once(':').unwrap_or_else(|| panic!("'{line}' is not a mapping"));
+        assert!(value.is_empty() || value.starts_with(' '), "'{line}' is not a mapping");
         path.push((indent, key.to_owned()));
         if !value.trim().is_empty() {
-            let name = path
-                .iter()
-                .map(|(_, key)| key.as_str())
-                .collect::<Vec<_>>()
-                .join(".");
+            let name = path.iter().map(|(_, key)| key.as_str()).collect::<Vec<_>>().join(".");
             let old = values.insert(name, vec![plain(value)]);
             assert!(old.is_none(), "'{line}' is there twice");
         }
@@ -150,15 +117,8 @@ fn the_file_for_docker_hangs_together() {
         let found = values.get(&format!("services.{path}"));
         &found.unwrap_or_else(|| panic!("{path} not found"))[0]
     };
-    let services: BTreeSet<_> = values
-        .keys()
-        .filter_map(|path| path.split('.').nth(1))
-        .collect();
-    assert_eq!(
-        services,
-        BTreeSet::from(["kafka", "kafka-ui"]),
-        "and no ZooKeeper"
-    );
+    let services: BTreeSet<_> = values.keys().filter_map(|path| path.split('.').nth(1)).collect();
+    assert_eq!(services, BTreeSet::from(["kafka", "kafka-ui"]), "and no ZooKeeper");
     for service in services {
         let image = at(&format!("{service}.image"));
         let version = image.rsplit_once(':').map(|(_, version)| version);
@@ -170,27 +130,19 @@ fn the_file_for_docker_hangs_together() {
     }
     let setting = |name: &str| at(&format!("kafka.environment.KAFKA_{name}"));
     let pairs = |name: &str, by: &str| -> BTreeMap<String, String> {
-        let all = setting(name)
-            .split(',')
-            .filter_map(|one| one.split_once(by));
+        let all = setting(name).split(',').filter_map(|one| one.split_once(by));
         all.map(|(a, b)| (a.to_owned(), b.to_owned())).collect()
     };
     let listeners = pairs("LISTENERS", "://");
     let protocols = pairs("LISTENER_SECURITY_PROTOCOL_MAP", ":");
-    assert!(
-        listeners.keys().eq(protocols.keys()),
-        "each listener has a protocol"
-    );
+    assert!(listeners.keys().eq(protocols.keys()), "each listener has a protocol");
     let port = |address: &str| address.rsplit_once(':').map(|(_, port)| port.to_owned());
     for (name, address) in pairs("ADVERTISED_LISTENERS", "://") {
         assert_eq!(port(&address), port(&listeners[&name]), "{name}");
     }
     let inside = setting("INTER_BROKER_LISTENER_NAME");
     let inside = &pairs("ADVERTISED_LISTENERS", "://")[inside];
-    assert_eq!(
-        at("kafka-ui.environment.KAFKA_CLUSTERS_0_BOOTSTRAPSERVERS"),
-        inside
-    );
+    assert_eq!(at("kafka-ui.environment.KAFKA_CLUSTERS_0_BOOTSTRAPSERVERS"), inside);
     let controller = &listeners[setting("CONTROLLER_LISTENER_NAMES")];
     assert_eq!(port(setting("CONTROLLER_QUORUM_VOTERS")), port(controller));
     assert_eq!(setting("NUM_PARTITIONS"), "8");

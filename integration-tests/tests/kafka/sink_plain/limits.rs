@@ -33,11 +33,8 @@ fn write_totals(sink: KafkaSinkBuilder<String>) -> Result<(), String> {
 fn small_records_arrive_in_a_topic_that_accepts_only_short_batches() {
     let Some(topic) = limited_topic() else { return };
     let sink = || strings(&topic.name).expect("a broker");
-    let sinks = [
-        sink(),
-        sink().high_throughput(),
-        sink().exactly_once("limited").allow_reemit(true),
-    ];
+    let sinks =
+        [sink(), sink().high_throughput(), sink().exactly_once("limited").allow_reemit(true)];
     for (n, sink) in sinks.into_iter().enumerate() {
         assert_eq!(write_totals(sink), Ok(()));
         assert_eq!(read_all(&topic.name).len(), (n + 1) * 20_000);
@@ -49,9 +46,7 @@ fn the_user_limits_the_batches_for_topics_that_records_choose() {
     let Some(topic) = limited_topic() else { return };
     let sink = || {
         let name = topic.name.clone();
-        strings("")
-            .expect("a broker")
-            .topic_by(move |_| name.clone())
+        strings("").expect("a broker").topic_by(move |_| name.clone())
     };
     let said = write_totals(sink()).expect_err("its batches are too long");
     assert!(said.contains("set batch.size below it"), "{said}");

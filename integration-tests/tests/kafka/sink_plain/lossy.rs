@@ -23,8 +23,7 @@ impl RecordSerializer<u64> for SomeBad {
 
 fn numbers(sink: KafkaSink<u64>) -> (f64, Result<(), String>) {
     let env = StreamEnv::with_parallelism(1);
-    env.source("numbers", Generator::new(1000, |n| n))
-        .sink("out", sink);
+    env.source("numbers", Generator::new(1000, |n| n)).sink("out", sink);
     let job = env.start("lossy").expect("it starts");
     let metrics = job.telemetry().metrics.clone();
     let ended = job.wait().map(drop).map_err(|error| error.to_string());
@@ -36,32 +35,20 @@ fn records_that_can_not_be_delivered_are_counted_and_the_others_arrive() {
     let Some(broker) = broker() else { return };
     let topic = Topic::new(broker, "lossy", 2);
     topics::limit_messages(&topic.name, 10_000);
-    let some_bad = || {
-        KafkaSink::with_record_serializer(SomeBad)
-            .bootstrap_servers(broker)
-            .topic(&topic.name)
-    };
+    let some_bad =
+        || KafkaSink::with_record_serializer(SomeBad).bootstrap_servers(broker).topic(&topic.name);
     let sink = || some_bad().delivery_guarantee(DeliveryGuarantee::None);
     let (lost, ended) = numbers(sink().build().expect("it is sound"));
     assert_eq!(ended, Ok(()));
     assert_eq!(lost, 200.0);
     let mut delivered: Vec<u64> = topics::read_all(&topic.name)
         .iter()
-        .map(|m| {
-            m.value
-                .as_deref()
-                .expect("a value")
-                .parse()
-                .expect("a number")
-        })
+        .map(|m| m.value.as_deref().expect("a value").parse().expect("a number"))
         .collect();
     delivered.sort_unstable();
     let good = (0..1000).filter(|n| ![3, 7].contains(&(n % 10)));
     assert!(delivered.into_iter().eq(good));
     let (_, ended) = numbers(some_bad().at_least_once().build().expect("it is sound"));
     let said = ended.expect_err("with a guarantee it fails");
-    assert!(
-        said.contains(&topic.name) && said.contains("could not be delivered"),
-        "{said}"
-    );
+    assert!(said.contains(&topic.name) && said.contains("could not be delivered"), "{said}");
 }

@@ -71,11 +71,7 @@ fn murmur2(key: &[u8]) -> u32 {
 
 fn crc32(key: &[u8]) -> u32 {
     let step = |crc: u32, _| {
-        if crc & 1 == 1 {
-            (crc >> 1) ^ 0xedb8_8320
-        } else {
-            crc >> 1
-        }
+        if crc & 1 == 1 { (crc >> 1) ^ 0xedb8_8320 } else { crc >> 1 }
     };
     let byte = |crc: u32, byte: &u8| (0..8).fold(crc ^ u32::from(*byte), step);
     !key.iter().fold(u32::MAX, byte)
@@ -90,11 +86,7 @@ fn fnv1a(key: &[u8]) -> u32 {
 #[test]
 fn each_partitioner_puts_a_key_where_other_clients_do() {
     let Some(broker) = broker() else { return };
-    assert_eq!(
-        murmur2(b"21"),
-        (-973_932_308i32 & 0x7fff_ffff) as u32,
-        "as Kafka's tests say"
-    );
+    assert_eq!(murmur2(b"21"), (-973_932_308i32 & 0x7fff_ffff) as u32, "as Kafka's tests say");
     assert_eq!(crc32(b"123456789"), 0xcbf4_3926);
     type Hash = fn(&[u8]) -> u32;
     let all: [(Partitioner, Option<Hash>); 4] = [
@@ -160,11 +152,8 @@ fn whole_messages_and_times_of_ones_own() {
     let run = |sink: KafkaSinkBuilder<u64>, n: u64| {
         let env = StreamEnv::with_parallelism(1);
         let sink = sink.bootstrap_servers(broker).build().expect("it is sound");
-        env.source("n", Values::timestamped([(1000i64, n)]))
-            .sink("out", sink);
-        env.execute("n")
-            .map(drop)
-            .map_err(|error| error.to_string())
+        env.source("n", Values::timestamped([(1000i64, n)])).sink("out", sink);
+        env.execute("n").map(drop).map_err(|error| error.to_string())
     };
     let whole = || KafkaSink::with_record_serializer(Whole(topic.name.clone()));
     run(whole(), 7).expect("it ends well");
@@ -200,10 +189,7 @@ fn a_partition_that_there_is_not_and_an_epoch_that_is_too_long_are_clear_errors(
     assert!(said.contains("it was given partition 9 of 8"), "{said}");
     let sink = strings(&topic).expect("a broker").exactly_once(&topic);
     let said = fault(sink.max_epoch_bytes(3).build().expect("it is sound"), true);
-    assert!(
-        said.contains("more than 3 bytes") && said.contains(".max_epoch_bytes(..)"),
-        "{said}"
-    );
+    assert!(said.contains("more than 3 bytes") && said.contains(".max_epoch_bytes(..)"), "{said}");
 }
 
 #[test]
@@ -213,10 +199,7 @@ fn a_time_that_can_not_be_sent_is_refused_or_the_nearest_is_sent() {
     for (sink, checkpoints) in [
         (sink, false),
         (strings(&topic).expect("a broker").at_least_once(), true),
-        (
-            strings(&topic).expect("a broker").exactly_once(&topic),
-            true,
-        ),
+        (strings(&topic).expect("a broker").exactly_once(&topic), true),
     ] {
         let sink = sink.timestamp(|_| 0).build().expect("it is sound");
         let said = fault(sink, checkpoints);
@@ -226,8 +209,7 @@ fn a_time_that_can_not_be_sent_is_refused_or_the_nearest_is_sent() {
     let sink = strings(&topic).expect("a broker").clamp_timestamps();
     let env = StreamEnv::with_parallelism(1);
     let words = [(0i64, "a".to_owned()), (-86_400_000, "b".to_owned())];
-    env.source("words", Values::timestamped(words))
-        .sink("out", sink.build().expect("it is sound"));
+    env.source("words", Values::timestamped(words)).sink("out", sink.build().expect("it is sound"));
     env.execute("early").expect("it ends well");
     let times: Vec<_> = read_all(&topic).iter().map(|m| m.timestamp).collect();
     assert_eq!(times, [1, 1]);

@@ -32,9 +32,7 @@ fn numbers(
         .progress_topic(format!("{}-progress", topic.name))
         .broker_timeout(Duration::from_secs(5));
     let generator = Generator::new(count, |n: u64| n.to_string()).per_second(rate);
-    env.source("numbers", generator)
-        .sink("out", sink.build().expect("it is sound"))
-        .uid("out");
+    env.source("numbers", generator).sink("out", sink.build().expect("it is sound")).uid("out");
     let job = env.start("numbers").expect("it starts");
     let metrics = job.telemetry().metrics.clone();
     (job, metrics)
@@ -63,11 +61,7 @@ fn a_progress_topic_that_is_deleted_or_written_by_others_is_one_clear_error() {
         let said = job.wait().expect_err("it fails").to_string();
         println!("poisoned: {poisoned}, after {:?}: {said}", began.elapsed());
         assert!(said.contains(&progress) && !said.contains('\n'), "{said}");
-        let words = if poisoned {
-            "only Tidegate may write to it"
-        } else {
-            "progress topic"
-        };
+        let words = if poisoned { "only Tidegate may write to it" } else { "progress topic" };
         assert!(said.contains(words), "{said}");
     }
 }
@@ -83,15 +77,9 @@ fn checkpoints_without_output_commit_nothing_and_disturb_nothing() {
     let result = job.wait().expect("it ends well");
     let taken = result.checkpoints.counts.completed;
     assert!(taken > 12, "{taken} checkpoints in four seconds");
-    assert!(
-        transactions() <= 9.0 && transactions() >= 2.0,
-        "{} of {taken}",
-        transactions()
-    );
-    let values: Vec<_> = topics::read_all(&topic.name)
-        .into_iter()
-        .filter_map(|m| m.value)
-        .collect();
+    assert!(transactions() <= 9.0 && transactions() >= 2.0, "{} of {taken}", transactions());
+    let values: Vec<_> =
+        topics::read_all(&topic.name).into_iter().filter_map(|m| m.value).collect();
     let expected: Vec<_> = (0..8).map(|n: u64| n.to_string()).collect();
     assert_eq!(values, expected);
 }

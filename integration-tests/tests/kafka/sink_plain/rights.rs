@@ -27,19 +27,9 @@ fn start() -> String {
 
 /// Grants the user an operation on these resources.
 fn grant(address: &str, operation: &str, resources: &[&str]) {
-    let command = [
-        "tool",
-        "org.apache.kafka.tools.AclCommand",
-        "--bootstrap-server",
-        address,
-        "--add",
-    ];
-    let right = [
-        "--allow-principal",
-        "User:tidegate",
-        "--operation",
-        operation,
-    ];
+    let command =
+        ["tool", "org.apache.kafka.tools.AclCommand", "--bootstrap-server", address, "--add"];
+    let right = ["--allow-principal", "User:tidegate", "--operation", operation];
     control(&[&command[..], &right, resources].concat()).expect("the broker takes the right");
 }
 
@@ -66,9 +56,7 @@ fn copy(
     let env = checkpointed(folder.path());
     env.source("in", source.build().expect("it is sound"))
         .sink("out", sink.build().expect("it is sound"));
-    env.execute("copy")
-        .map(drop)
-        .map_err(|error| error.to_string())
+    env.execute("copy").map(drop).map_err(|error| error.to_string())
 }
 
 #[test]
@@ -86,22 +74,9 @@ fn a_job_needs_only_the_rights_that_the_guide_lists() {
     created.expect("an administrator may create it");
     input.append(0, None, Some(b"word"), 1000);
     input.flush();
-    grant(
-        &address,
-        "Read",
-        &["--topic", &input.name, "--topic", &progress],
-    );
-    grant(
-        &address,
-        "Write",
-        &["--topic", &output.name, "--topic", &progress],
-    );
-    let prefixed = [
-        "--transactional-id",
-        "copies",
-        "--resource-pattern-type",
-        "prefixed",
-    ];
+    grant(&address, "Read", &["--topic", &input.name, "--topic", &progress]);
+    grant(&address, "Write", &["--topic", &output.name, "--topic", &progress]);
+    let prefixed = ["--transactional-id", "copies", "--resource-pattern-type", "prefixed"];
     grant(&address, "Write", &prefixed);
 
     let topics = (input.name.as_str(), output.name.as_str());
@@ -115,10 +90,7 @@ fn a_job_needs_only_the_rights_that_the_guide_lists() {
     assert_eq!(copied, Ok(()));
     assert_eq!(read_all_at(&address, &output.name).len(), 1);
     assert_eq!(admin.partitions("never-created").ok(), Some(None));
-    assert!(
-        admin.create("never-created", 1, &[]).expect("it may"),
-        "asking creates no topic"
-    );
+    assert!(admin.create("never-created", 1, &[]).expect("it may"), "asking creates no topic");
     // Both are deleted while the broker still runs.
     drop([input, output]);
     control(&["remove", "--port", PORT]).expect("the broker ends");

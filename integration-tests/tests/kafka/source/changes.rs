@@ -100,10 +100,7 @@ fn a_topic_that_was_created_again_is_refused_or_read_whole() {
     topic.recreate(1);
     numbered(&Topic::existing(broker, &topic.name), 1, 100..115);
     for _ in 0..2 {
-        let error = runs
-            .read_until(source(&[&topic]), 114)
-            .unwrap_err()
-            .to_string();
+        let error = runs.read_until(source(&[&topic]), 114).unwrap_err().to_string();
         assert!(
             error.contains(&format!("'{}' was deleted and created anew", topic.name)),
             "{error}"
@@ -163,10 +160,7 @@ fn a_source_stops_reading_a_topic_only_on_request_and_keeps_its_other_positions(
 
     let next = runs.define(source(&[&kept])).graph("changes").unwrap();
     let losses = find_losses(&next, load_path(savepoint.as_ref()).unwrap()).join("\n");
-    let error = runs
-        .read_until(source(&[&kept]), 19)
-        .unwrap_err()
-        .to_string();
+    let error = runs.read_until(source(&[&kept]), 19).unwrap_err().to_string();
     for message in [losses, error] {
         assert!(
             message.contains(&dropped.name) && message.contains("--allow-non-restored-state"),
@@ -190,16 +184,11 @@ fn the_lag_of_the_group_reaches_zero_behind_transactions() {
     topic.append_in(&producer, 0, &["2"; 100]);
     producer.abort_transaction(PATIENCE).unwrap();
 
-    let runs = Runs {
-        interval: Duration::from_millis(50),
-        ..Runs::new()
-    };
+    let runs = Runs { interval: Duration::from_millis(50), ..Runs::new() };
     let job = runs.start(source(&[&topic]).group_id(&topic.name));
 
     // Each transaction ends with a marker.
-    until("the group is at the end", || {
-        topic.committed(&topic.name, 0) == Some(112)
-    });
+    until("the group is at the end", || topic.committed(&topic.name, 0) == Some(112));
     job.savepoint(SavepointKind::Stop, None).unwrap();
     job.wait().unwrap();
     assert_eq!(runs.seen.take().len(), 10);
@@ -211,24 +200,16 @@ fn output_in_a_checkpoint_is_not_dropped_by_a_sink_without_transactions() {
     let [input, output] = ["input", "output"].map(|name| Topic::new(broker, name, 1));
     numbered(&input, 1, 0..10);
     let runs = Runs::new();
-    let sink = || {
-        KafkaSink::json()
-            .bootstrap_servers(broker)
-            .topic(&output.name)
-    };
+    let sink = || KafkaSink::json().bootstrap_servers(broker).topic(&output.name);
     let copy = |sink: KafkaSink<i64>| {
         let env = runs.env();
-        numbers(&env, source(&[&input]).bounded(true))
-            .sink("copy", sink)
-            .uid("copy");
+        numbers(&env, source(&[&input]).bounded(true)).sink("copy", sink).uid("copy");
         env.execute("changes").map(drop)
     };
 
     // A checkpoint doesn't tell if the commit after it has happened.
     copy(sink().exactly_once(&output.name).build().unwrap()).unwrap();
-    let error = copy(sink().at_least_once().build().unwrap())
-        .unwrap_err()
-        .to_string();
+    let error = copy(sink().at_least_once().build().unwrap()).unwrap_err().to_string();
 
     assert!(
         error.contains("its kind was Kafka, exactly once") && error.contains("holds output"),

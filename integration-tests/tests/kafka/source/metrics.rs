@@ -17,9 +17,8 @@ fn counting(
     topic: &Topic,
     stands: &Arc<AtomicBool>,
 ) -> (RunningJob, MetricRegistry, Arc<AtomicU64>) {
-    let source = KafkaSource::string()
-        .bootstrap_servers(broker().expect("there is one"))
-        .topic(&topic.name);
+    let source =
+        KafkaSource::string().bootstrap_servers(broker().expect("there is one")).topic(&topic.name);
     let (seen, stands) = (Arc::new(AtomicU64::new(0)), stands.clone());
     let env = StreamEnv::with_parallelism(1);
     let counted = seen.clone();
@@ -63,12 +62,7 @@ fn lag_is_what_is_still_to_be_read() {
     let mut partitions: Vec<_> = shown(&metrics, "partition.lag")
         .into_iter()
         .map(|(labels, lag)| {
-            let label = |name: &str| {
-                labels
-                    .iter()
-                    .find(|(n, _)| n == name)
-                    .map(|(_, v)| v.clone())
-            };
+            let label = |name: &str| labels.iter().find(|(n, _)| n == name).map(|(_, v)| v.clone());
             assert_eq!(label("topic").as_deref(), Some(&*topic.name));
             (label("partition"), lag)
         })
@@ -93,9 +87,7 @@ fn latency_is_that_of_the_newest_record_of_a_turn_and_each_record_counts_once() 
     let (job, metrics, seen) = counting(&topic, &stands);
     let latency = || total(&metrics, "processing.latency");
     let consumed = || total(&metrics, "records.consumed");
-    until("old ones are read", || {
-        seen.load(SeqCst) == 600 && consumed() == 600.0
-    });
+    until("old ones are read", || seen.load(SeqCst) == 600 && consumed() == 600.0);
     let old = latency();
     assert!(old >= 3_600_000.0, "{old}");
     // One after the other, so that each poll reads a few records.
@@ -105,10 +97,7 @@ fn latency_is_that_of_the_newest_record_of_a_turn_and_each_record_counts_once() 
         until("a young one is read", || consumed() == f64::from(600 + n));
         let young = latency() - old;
         let n = f64::from(n);
-        assert!(
-            young >= n * 5000.0 && young < n * 60_000.0,
-            "{young} of {n}"
-        );
+        assert!(young >= n * 5000.0 && young < n * 60_000.0, "{young} of {n}");
     }
     ends(job);
 }

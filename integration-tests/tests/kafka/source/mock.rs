@@ -9,25 +9,16 @@ use tidegate::prelude::*;
 #[test]
 fn records_are_read_from_a_cluster_in_this_process() {
     let cluster = MockCluster::new(2).expect("librdkafka has one");
-    cluster
-        .create_topic("mocked", 4, 1)
-        .expect("the name is free");
+    cluster.create_topic("mocked", 4, 1).expect("the name is free");
     let topic = Topic::existing(&cluster.bootstrap_servers(), "mocked");
     numbered(&topic, 4, 0..2000);
-    let source = || {
-        KafkaSource::string()
-            .bootstrap_servers(cluster.bootstrap_servers())
-            .topic("mocked")
-    };
+    let source =
+        || KafkaSource::string().bootstrap_servers(cluster.bootstrap_servers()).topic("mocked");
     for parallelism in [1, 3] {
         let source = source().bounded(true).build().unwrap();
         let output = tidegate::testing::run(parallelism, |env| env.source("numbers", source));
-        let mut values: Vec<i64> = output
-            .unwrap()
-            .values()
-            .iter()
-            .map(|n| n.parse().unwrap())
-            .collect();
+        let mut values: Vec<i64> =
+            output.unwrap().values().iter().map(|n| n.parse().unwrap()).collect();
         values.sort_unstable();
         assert_eq!(values, (0..2000).collect::<Vec<_>>());
     }
@@ -55,9 +46,7 @@ fn a_topic_that_nobody_made_is_one_clear_error() {
         .start_timeout(Duration::from_secs(1))
         .build()
         .unwrap();
-    let error = tidegate::testing::run(1, |env| env.source("nothing", source))
-        .err()
-        .unwrap()
-        .to_string();
+    let error =
+        tidegate::testing::run(1, |env| env.source("nothing", source)).err().unwrap().to_string();
     assert!(error.contains("topic 'nowhere' not found"), "{error}");
 }

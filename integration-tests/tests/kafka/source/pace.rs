@@ -12,9 +12,8 @@ use tidegate::prelude::*;
 
 /// Counts the records of an unbounded job in windows, until there are two.
 fn windows(topic: &Topic, idle_after: Option<Duration>) -> Vec<u64> {
-    let source = KafkaSource::string()
-        .bootstrap_servers(broker().expect("there is one"))
-        .topic(&topic.name);
+    let source =
+        KafkaSource::string().bootstrap_servers(broker().expect("there is one")).topic(&topic.name);
     let mut strategy = WatermarkStrategy::monotonous();
     if let Some(idle_after) = idle_after {
         strategy = strategy.idle_after(idle_after);
@@ -144,21 +143,20 @@ fn the_paused_reader() {
     let began = std::time::Instant::now();
     let output = tidegate::testing::run(1, |env| {
         let mut most = None;
-        env.source("large", source_of(KafkaSource::bytes(), &topic))
-            .map(move |value| {
-                most.get_or_insert_with(|| {
-                    // Wait until the memory no longer grows.
-                    let (mut before, mut same) = (0, 0);
-                    while same < 15 && began.elapsed() < integration_tests::PATIENCE {
-                        std::thread::park_timeout(Duration::from_millis(100));
-                        let now = memory();
-                        same = if now > before { 0 } else { same + 1 };
-                        before = before.max(now);
-                    }
-                    eprintln!("paused at {before} MB");
-                });
-                value.len()
-            })
+        env.source("large", source_of(KafkaSource::bytes(), &topic)).map(move |value| {
+            most.get_or_insert_with(|| {
+                // Wait until the memory no longer grows.
+                let (mut before, mut same) = (0, 0);
+                while same < 15 && began.elapsed() < integration_tests::PATIENCE {
+                    std::thread::park_timeout(Duration::from_millis(100));
+                    let now = memory();
+                    same = if now > before { 0 } else { same + 1 };
+                    before = before.max(now);
+                }
+                eprintln!("paused at {before} MB");
+            });
+            value.len()
+        })
     });
     let output = output.expect("it ends well");
     assert_eq!(output.len() as i64, 8 * LARGE_RECORDS, "the job resumes");

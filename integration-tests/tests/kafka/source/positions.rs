@@ -90,9 +90,7 @@ fn the_latest_are_those_that_come_and_a_new_partition_is_read_from_its_beginning
         seen.iter().any(|value| value == "new 2")
     });
     let seen = seen.expect("it reads");
-    let old = seen
-        .iter()
-        .filter(|v| v.parse::<i32>().is_ok_and(|n| n < 10));
+    let old = seen.iter().filter(|v| v.parse::<i32>().is_ok_and(|n| n < 10));
     assert_eq!(old.count(), 0, "{seen:?}");
     assert!(seen.iter().any(|value| value == "new 1"), "{seen:?}");
 }
@@ -134,24 +132,12 @@ fn a_position_that_is_gone_is_one_clear_error_unless_another_will_do() {
     topic.recreate(1);
     numbered(&topic, 1, 100..103);
     let beyond = StartingOffsets::Explicit(BTreeMap::from([((topic.name.clone(), 0), 10)]));
-    let failed = carry_on(
-        unbounded(&topic).starting_offsets(beyond),
-        1,
-        1,
-        None,
-        &savepoint(1),
-    );
+    let failed = carry_on(unbounded(&topic).starting_offsets(beyond), 1, 1, None, &savepoint(1));
     let said = failed.expect_err("the offset is gone");
     let words = format!("offset 10 of {}[0] not found", topic.name);
-    assert!(
-        said.contains(&words) && said.contains("auto.offset.reset"),
-        "{said}"
-    );
+    assert!(said.contains(&words) && said.contains("auto.offset.reset"), "{said}");
     assert!(!said.contains('\n'), "{said}");
     let earliest = unbounded(&topic).property("auto.offset.reset", "earliest");
     let seen = carry_on(earliest, 1, 3, Some(&savepoint(0)), &savepoint(2));
-    assert_eq!(
-        seen.expect("it continues with the oldest record"),
-        [100, 101, 102]
-    );
+    assert_eq!(seen.expect("it continues with the oldest record"), [100, 101, 102]);
 }

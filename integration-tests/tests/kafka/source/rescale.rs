@@ -28,9 +28,8 @@ fn read_on(
     from: Option<&Path>,
     to: &Path,
 ) -> Vec<i64> {
-    let source = KafkaSource::string()
-        .bootstrap_servers(broker().expect("there is one"))
-        .topic(&topic.name);
+    let source =
+        KafkaSource::string().bootstrap_servers(broker().expect("there is one")).topic(&topic.name);
     let seen = carry_on(source, parallelism, at_least, from, to);
     seen.expect("it ends well")
 }
@@ -65,19 +64,12 @@ pub fn carry_on(
     }
     if at_least > 0 {
         let shown = job.telemetry().prometheus();
-        assert!(
-            shown.contains("tidegate_kafka_records_consumed_total"),
-            "{shown}"
-        );
+        assert!(shown.contains("tidegate_kafka_records_consumed_total"), "{shown}");
         for name in ["records_per_second", "records_lag", "processing_latency"] {
-            assert!(
-                shown.contains(&format!("tidegate_kafka_{name}")),
-                "{name}: {shown}"
-            );
+            assert!(shown.contains(&format!("tidegate_kafka_{name}")), "{name}: {shown}");
         }
     }
-    job.savepoint(SavepointKind::Stop, Some(target(to)))
-        .expect("it stops");
+    job.savepoint(SavepointKind::Stop, Some(target(to))).expect("it stops");
     job.wait().expect("it ends well");
     seen.extend(collect.take().into_iter().map(|(_, n)| n));
     Ok(seen)
@@ -94,19 +86,9 @@ fn it_goes_on_with_more_and_with_fewer_subtasks() {
         numbered(&topic, 8, written..written + 4000);
         written += 4000;
         // The first job is stopped before it has read all records.
-        let enough = if n == 0 {
-            1000
-        } else {
-            written as usize - seen.len()
-        };
+        let enough = if n == 0 { 1000 } else { written as usize - seen.len() };
         let from = n.checked_sub(1).map(savepoint);
-        seen.extend(read_on(
-            &topic,
-            parallelism,
-            enough,
-            from.as_deref(),
-            &savepoint(n),
-        ));
+        seen.extend(read_on(&topic, parallelism, enough, from.as_deref(), &savepoint(n)));
     }
     seen.sort_unstable();
     assert_eq!(seen, (0..written).collect::<Vec<_>>());

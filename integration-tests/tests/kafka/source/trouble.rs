@@ -37,26 +37,19 @@ pub fn follow<D: Deserializer<Item = String>>(
 fn what_can_not_be_read_is_one_clear_error_in_bounded_time() {
     let Some(broker) = broker() else { return };
     let fails = |builder: KafkaSourceBuilder<_>| {
-        let source = builder
-            .start_timeout(Duration::from_secs(2))
-            .build()
-            .unwrap();
+        let source = builder.start_timeout(Duration::from_secs(2)).build().unwrap();
         let started = std::time::Instant::now();
         let result = tidegate::testing::run(2, |env| env.source("orders", source));
         assert!(started.elapsed() < Duration::from_secs(20));
         result.err().unwrap().to_string()
     };
-    let absent = KafkaSource::string()
-        .bootstrap_servers("localhost:1")
-        .topic("t");
+    let absent = KafkaSource::string().bootstrap_servers("localhost:1").topic("t");
     let error = fails(absent);
     assert!(
         error.contains("localhost:1") && error.contains("refused") && !error.contains('\n'),
         "{error}"
     );
-    let unknown = KafkaSource::string()
-        .bootstrap_servers(broker)
-        .topic("no-such-topic");
+    let unknown = KafkaSource::string().bootstrap_servers(broker).topic("no-such-topic");
     let error = fails(unknown);
     assert!(error.contains("topic 'no-such-topic' not found"), "{error}");
 }
@@ -105,10 +98,7 @@ fn a_topic_that_is_deleted_ends_the_job_with_its_name() {
         false
     });
     let error = error.unwrap_err();
-    assert!(
-        error.contains(&format!("the topic '{}' is gone", topic.name)),
-        "{error}"
-    );
+    assert!(error.contains(&format!("the topic '{}' is gone", topic.name)), "{error}");
 }
 
 #[test]
@@ -122,11 +112,8 @@ fn a_broker_that_is_killed_and_comes_back_is_waited_for() {
     let topic = Topic::new(&address, "killed", 2);
     topic.append(0, None, Some(b"first"), 1);
     topic.flush();
-    let source = KafkaSource::string()
-        .bootstrap_servers(&address)
-        .topic(&topic.name)
-        .build()
-        .unwrap();
+    let source =
+        KafkaSource::string().bootstrap_servers(&address).topic(&topic.name).build().unwrap();
     let mut killed = false;
     let seen = follow(source, |seen| {
         if seen.len() == 1 && !std::mem::replace(&mut killed, true) {
@@ -167,19 +154,13 @@ fn tls_and_sasl_let_in_who_may_and_nobody_else() {
             .build()
             .unwrap();
         let output = tidegate::testing::run(1, |env| env.source("secret", source));
-        output
-            .map(|output| output.values())
-            .map_err(|error| error.to_string())
+        output.map(|output| output.values()).map_err(|error| error.to_string())
     };
     let trusting = || Some(Tls::new().authority(format!("{folder}/ca.pem")));
     let (user, password) = ("tidegate", "tidegate-secret");
     assert_eq!(read(25093, trusting(), None).unwrap(), ["secret"]);
-    let certified = trusting().map(|tls| {
-        tls.certificate(
-            format!("{folder}/client.pem"),
-            format!("{folder}/client.key"),
-        )
-    });
+    let certified = trusting()
+        .map(|tls| tls.certificate(format!("{folder}/client.pem"), format!("{folder}/client.key")));
     assert_eq!(read(25093, certified, None).unwrap(), ["secret"]);
     for sasl in [
         Sasl::plain(user, password),
@@ -189,16 +170,8 @@ fn tls_and_sasl_let_in_who_may_and_nobody_else() {
         assert_eq!(read(25094, None, Some(sasl.clone())).unwrap(), ["secret"]);
         assert_eq!(read(25095, trusting(), Some(sasl)).unwrap(), ["secret"]);
     }
-    let error = read(
-        25095,
-        trusting(),
-        Some(Sasl::scram_sha_512(user, "guessed")),
-    )
-    .unwrap_err();
-    assert!(
-        error.contains("refuses this client") && !error.contains("guessed"),
-        "{error}"
-    );
+    let error = read(25095, trusting(), Some(Sasl::scram_sha_512(user, "guessed"))).unwrap_err();
+    assert!(error.contains("refuses this client") && !error.contains("guessed"), "{error}");
     let error = read(25093, None, None).unwrap_err();
     assert!(error.contains("localhost:25093"), "{error}");
     let error = read(25093, Some(Tls::new()), None).unwrap_err();

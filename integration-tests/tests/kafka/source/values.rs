@@ -32,27 +32,18 @@ fn numbers_and_what_a_deserializer_of_ones_own_makes() {
     for one in [&topic, &four] {
         one.flush();
     }
-    let run = tidegate::testing::run(1, |env| {
-        env.source("n", source_of(KafkaSource::i64(), &topic))
-    });
+    let run =
+        tidegate::testing::run(1, |env| env.source("n", source_of(KafkaSource::i64(), &topic)));
     assert_eq!(run.expect("it ends").values(), [-7, 42]);
-    let run = tidegate::testing::run(1, |env| {
-        env.source("n", source_of(KafkaSource::i32(), &four))
-    });
+    let run =
+        tidegate::testing::run(1, |env| env.source("n", source_of(KafkaSource::i32(), &four)));
     assert_eq!(run.expect("it ends").values(), [-9]);
-    let run = tidegate::testing::run(1, |env| {
-        env.source("n", source_of(KafkaSource::f64(), &topic))
-    });
-    let floats: Vec<u64> = run
-        .expect("it ends")
-        .values()
-        .iter()
-        .map(|n| n.to_bits())
-        .collect();
+    let run =
+        tidegate::testing::run(1, |env| env.source("n", source_of(KafkaSource::f64(), &topic)));
+    let floats: Vec<u64> = run.expect("it ends").values().iter().map(|n| n.to_bits()).collect();
     assert_eq!(floats, [(-7i64) as u64, 42]);
-    let short = tidegate::testing::run(1, |env| {
-        env.source("n", source_of(KafkaSource::i64(), &four))
-    });
+    let short =
+        tidegate::testing::run(1, |env| env.source("n", source_of(KafkaSource::i64(), &four)));
     let said = short.expect_err("four are not eight").to_string();
     assert!(said.contains("4 bytes and not the 8 of an i64"), "{said}");
     let words = Topic::new(broker, "words", 1);
@@ -95,10 +86,7 @@ fn event_time_is_that_of_the_payload_or_none() {
 #[test]
 fn several_topics_and_one_that_a_pattern_finds_later() {
     let Some(broker) = broker() else { return };
-    let (one, other) = (
-        Topic::new(broker, "several-a", 2),
-        Topic::new(broker, "several-b", 1),
-    );
+    let (one, other) = (Topic::new(broker, "several-a", 2), Topic::new(broker, "several-b", 1));
     for topic in [&one, &other] {
         topic.append(0, None, Some(topic.name.as_bytes()), 1);
         topic.flush();
@@ -107,10 +95,7 @@ fn several_topics_and_one_that_a_pattern_finds_later() {
         let builder = KafkaSource::string().topics([other.name.as_str()]);
         env.source("both", source_of(builder, &one))
     });
-    assert_eq!(
-        run.expect("it ends").sorted(),
-        [one.name.clone(), other.name.clone()]
-    );
+    assert_eq!(run.expect("it ends").sorted(), [one.name.clone(), other.name.clone()]);
     let prefix = format!("later-{}", std::process::id());
     let first = Topic::new(broker, &format!("{prefix}-first"), 1);
     first.append(0, None, Some(b"first"), 1);

@@ -35,10 +35,7 @@ impl Floods {
             .args(["--state-dir", "state", "--metrics", "127.0.0.1:0"])
             .args(options.split(' '))
             .env("TIDEGATE_MEMORY", (workers * WORKER_BYTES).to_string())
-            .env(
-                "TIDEGATE__TASKMANAGER__MEMORY__NETWORK__FRACTION",
-                network_fraction,
-            )
+            .env("TIDEGATE__TASKMANAGER__MEMORY__NETWORK__FRACTION", network_fraction)
             .env("RUST_LOG", "info")
             .current_dir(folder.path())
             .stdin(Stdio::null())
@@ -74,9 +71,7 @@ impl Metrics {
     fn values(&self, name: &str) -> Vec<f64> {
         let prefix = format!("tidegate_{name}{{");
         let series = self.0.lines().filter(|line| line.starts_with(&prefix));
-        series
-            .filter_map(|line| line.rsplit(' ').next()?.parse().ok())
-            .collect()
+        series.filter_map(|line| line.rsplit(' ').next()?.parse().ok()).collect()
     }
 
     fn max(&self, name: &str) -> f64 {
@@ -103,10 +98,7 @@ fn workers_stay_within_their_memory_behind_a_slow_receiver() {
         assert!(peak <= WORKER_BYTES, "{} MiB: {}", peak >> 20, job.log());
         if began.elapsed() >= time * (rows + 1) / CURVE_ROWS {
             let metrics = job.metrics();
-            assert_eq!(
-                metrics.max("worker_memory_limit_bytes"),
-                WORKER_BYTES as f64
-            );
+            assert_eq!(metrics.max("worker_memory_limit_bytes"), WORKER_BYTES as f64);
             assert_eq!(metrics.max("worker_segments_extra"), 0.0);
             assert_eq!(metrics.max("vertex_held"), 0.0, "sources are throttled");
             let used = metrics.max("worker_segments_used");
@@ -127,11 +119,7 @@ fn workers_stay_within_their_memory_behind_a_slow_receiver() {
 #[test]
 fn channels_with_one_segment_deliver_each_record_once_across_kills() {
     const RECORDS: u64 = 100_000;
-    for barriers in [
-        "--unaligned",
-        "--unaligned --aligned-timeout 20",
-        "--restart exponential",
-    ] {
+    for barriers in ["--unaligned", "--unaligned --aligned-timeout 20", "--restart exponential"] {
         let options = format!(
             "--records {RECORDS} --longest 200000 --output out --checkpoint-dir checkpoints \
              --checkpoint-interval 100 {barriers}"
@@ -140,25 +128,15 @@ fn channels_with_one_segment_deliver_each_record_once_across_kills() {
         for victim in 0..2 {
             let completed = || job.metrics().max("job_checkpoints_completed_total");
             let before = completed();
-            until("another checkpoint is complete", || {
-                completed() > before + 1.0
-            });
+            until("another checkpoint is complete", || completed() > before + 1.0);
             let workers = children(job.process.0.id());
             kill_process(pid(workers[victim]), Signal::KILL).expect("it is alive");
         }
-        until("the job ends", || {
-            job.process
-                .0
-                .try_wait()
-                .is_ok_and(|status| status.is_some())
-        });
+        until("the job ends", || job.process.0.try_wait().is_ok_and(|status| status.is_some()));
         let status = job.process.0.wait().expect("it has ended");
         assert!(status.success(), "{barriers}: {}", job.log());
         let mut expected: Vec<String> = (0..RECORDS).map(|n| n.to_string()).collect();
         expected.sort();
-        assert!(
-            rows(&job.folder.path().join("out")) == expected,
-            "{barriers}"
-        );
+        assert!(rows(&job.folder.path().join("out")) == expected, "{barriers}");
     }
 }

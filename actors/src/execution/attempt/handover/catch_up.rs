@@ -45,19 +45,14 @@ impl CatchUp {
     /// Returns the start of the interval that follows a pause at `now`. The checkpoint at its end is a whole one, on a busy
     /// machine, and should be complete one interval after that of the pause.
     pub fn interval_start(&self, now: Instant) -> Instant {
-        now.checked_sub(2 * self.whole_time.unwrap_or_default())
-            .unwrap_or(now)
+        now.checked_sub(2 * self.whole_time.unwrap_or_default()).unwrap_or(now)
     }
 
     /// Ends a round. Returns `true` if it has started another one, which it always does after the first.
     pub fn repeat(&mut self, now: Instant) -> bool {
         let lag = now - std::mem::replace(&mut self.requested, now);
         let has_gained = lag.div_duration_f64(self.lowest_lag) <= MAX_KEPT_LAG;
-        self.futile_rounds = if has_gained {
-            0
-        } else {
-            self.futile_rounds + 1
-        };
+        self.futile_rounds = if has_gained { 0 } else { self.futile_rounds + 1 };
         (self.rounds, self.lowest_lag) = (self.rounds + 1, self.lowest_lag.min(lag));
         let may_gain = self.futile_rounds < MAX_FUTILE_ROUNDS && self.rounds < MAX_ROUNDS;
         self.rounds == 1 || (lag > MAX_LAG && may_gain)

@@ -29,12 +29,7 @@ pub(super) fn check(
             "could not read the job's checkpoint {location}: {error}; give the new program the same --checkpoint-dir"
         ))
     })?;
-    let problems = losses(
-        job,
-        &metadata,
-        &restored.job,
-        checkpointing.allow_non_restored_state,
-    );
+    let problems = losses(job, &metadata, &restored.job, checkpointing.allow_non_restored_state);
     if problems.is_empty() {
         return Ok(restored.from);
     }
@@ -71,22 +66,15 @@ fn missing_operators(
     metadata: &CheckpointMetadata,
     restored: &RestoredJob,
 ) -> Vec<String> {
-    let known: Vec<String> = (0..job.operators.len() as u32)
-        .map(|id| job.uid(OperatorId(id)))
-        .collect();
-    let mut missing: Vec<&str> = restored
-        .uids()
-        .filter(|uid| !known.iter().any(|known| known == uid))
-        .collect();
+    let known: Vec<String> =
+        (0..job.operators.len() as u32).map(|id| job.uid(OperatorId(id))).collect();
+    let mut missing: Vec<&str> =
+        restored.uids().filter(|uid| !known.iter().any(|known| known == uid)).collect();
     missing.sort_unstable();
     let describe = |uid: &str| {
-        let operators = metadata
-            .subtasks
-            .iter()
-            .flat_map(|subtask| &subtask.index.operators);
-        let states = operators
-            .filter(|operator| operator.uid == uid)
-            .flat_map(|operator| &operator.states);
+        let operators = metadata.subtasks.iter().flat_map(|subtask| &subtask.index.operators);
+        let states =
+            operators.filter(|operator| operator.uid == uid).flat_map(|operator| &operator.states);
         let size = describe_size(&states.collect::<Vec<_>>());
         format!(
             "'{uid}' ({size}) has no operator in the new program: give one the uid '{uid}', or leave it behind with \

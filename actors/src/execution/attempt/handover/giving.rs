@@ -135,9 +135,7 @@ impl Attempts<'_> {
         Ok(HandoverStep::Rehearse {
             rehearsal,
             checkpoint: checkpoint.0,
-            location: checkpointing
-                .storage
-                .location(&checkpoint_folder(checkpoint)),
+            location: checkpointing.storage.location(&checkpoint_folder(checkpoint)),
             rate: rate.max(u64::from(rehearsal == Rehearsal::Preload)),
         })
     }

@@ -60,12 +60,7 @@ impl Attempts<'_> {
         workers: &Workers,
         catch_up: &mut CatchUp,
     ) -> Result<Option<HandoverStep>> {
-        let HandoverStep::Rehearse {
-            rehearsal,
-            checkpoint,
-            location,
-            rate,
-        } = order.step.clone()
+        let HandoverStep::Rehearse { rehearsal, checkpoint, location, rate } = order.step.clone()
         else {
             if order.step != HandoverStep::Start {
                 return Ok(None);
@@ -88,14 +83,9 @@ impl Attempts<'_> {
         Ok(Some(match rehearsal {
             Rehearsal::Check => HandoverStep::Checked,
             Rehearsal::Trial => {
-                let trial = Trial {
-                    rate,
-                    allows_slower: order.options.allow_slower,
-                };
+                let trial = Trial { rate, allows_slower: order.options.allow_slower };
                 let verdict = trial.watch(self.telemetry);
-                let tried = self
-                    .rehearse(workers, 0, (rehearsal, restored, begun), verdict)
-                    .await;
+                let tried = self.rehearse(workers, 0, (rehearsal, restored, begun), verdict).await;
                 tried.map_err(|error| error.within("the trial run failed: ", ""))?;
                 HandoverStep::Copy(Rehearsal::Preload)
             }
@@ -103,9 +93,7 @@ impl Attempts<'_> {
                 catch_up.start_load(Instant::now());
                 self.preload(workers, catch_up.rounds, restored).await?;
                 let now = Instant::now();
-                checkpointing
-                    .handover
-                    .set_interval_start(catch_up.interval_start(now));
+                checkpointing.handover.set_interval_start(catch_up.interval_start(now));
                 match rate > 0 && catch_up.repeat(now) {
                     true => HandoverStep::Copy(Rehearsal::Preload),
                     false => HandoverStep::Pause,
@@ -121,9 +109,7 @@ impl Attempts<'_> {
             _ => failpoint!("handover::before_changes"),
         }
         let plan = (Rehearsal::Preload, restored, Begun::default());
-        let loaded = self
-            .rehearse(workers, 1 + round, plan, std::future::pending())
-            .await;
+        let loaded = self.rehearse(workers, 1 + round, plan, std::future::pending()).await;
         loaded.map_err(|error| error.within("could not load the state: ", ""))?;
         failpoint!("handover::after_load");
         Ok(())
@@ -131,10 +117,7 @@ impl Attempts<'_> {
 
     fn first_rehearsal(&self, options: HandoverOptions) -> Rehearsal {
         let job = &self.telemetry.job;
-        let calls = job
-            .operators
-            .iter()
-            .any(|o| CALLING_KINDS.contains(&o.kind.as_str()));
+        let calls = job.operators.iter().any(|o| CALLING_KINDS.contains(&o.kind.as_str()));
         // A trial would take the records of such a source away from the present run.
         let can_try = job.forgetful.is_empty();
         match options {
@@ -167,12 +150,8 @@ impl Attempts<'_> {
         .start();
         // Rehearsals don't count as attempts, and workers only need to tell them from all others.
         let number = u32::MAX - 1 - serial;
-        let plan = AttemptPlan {
-            number,
-            restored: Some(restored),
-            begun,
-            rehearsal: Some(rehearsal),
-        };
+        let plan =
+            AttemptPlan { number, restored: Some(restored), begun, rehearsal: Some(rehearsal) };
         let receivers = Receivers::new(number, supervisor.clone(), None, telemetry.clone());
         directory.set(workers.begin(plan, receivers));
         let (verdict, outcome) = tokio::select! {
@@ -184,10 +163,9 @@ impl Attempts<'_> {
         };
         match outcome.map_err(Error::internal)? {
             Outcome::Failed { fault, .. } => Err(fault),
-            Outcome::Cancelled { stuck } if !stuck.is_empty() => Err(Error::user(format_args!(
-                "the code of {} did not return",
-                stuck.join(", ")
-            ))),
+            Outcome::Cancelled { stuck } if !stuck.is_empty() => {
+                Err(Error::user(format_args!("the code of {} did not return", stuck.join(", "))))
+            }
             _ => verdict,
         }
     }

@@ -55,11 +55,7 @@ impl Trial {
                 .map(|(now, before)| now.idle_ns.saturating_sub(before.idle_ns));
             // A source that has ended counts no time at all.
             let running = now.iter().zip(&before).map(|(now, before)| now != before);
-            let idle = idle
-                .zip(running)
-                .filter(|(_, runs)| *runs)
-                .map(|(idle, _)| idle)
-                .min();
+            let idle = idle.zip(running).filter(|(_, runs)| *runs).map(|(idle, _)| idle).min();
             let measurement = Measurement {
                 time: began.elapsed(),
                 records: records_read(&now),
@@ -108,16 +104,9 @@ mod tests {
         records: u64,
         idle: f64,
     ) -> Option<Result<(), String>> {
-        let trial = Trial {
-            rate: 1_000,
-            allows_slower,
-        };
+        let trial = Trial { rate: 1_000, allows_slower };
         let time = Duration::from_secs(seconds);
-        let verdict = trial.judge(&Measurement {
-            time,
-            records,
-            idle,
-        });
+        let verdict = trial.judge(&Measurement { time, records, idle });
         verdict.map(|verdict| verdict.map_err(|error| error.to_string()))
     }
 
@@ -129,12 +118,7 @@ mod tests {
         assert_eq!(verdict(false, 9, 9_000, 0.0), None);
         assert_eq!(verdict(false, 10, 9_500, 0.0), Some(Ok(())));
         assert_eq!(verdict(true, 10, 4_000, 0.0), Some(Ok(())));
-        let slow = verdict(false, 10, 4_000, 0.0)
-            .and_then(Result::err)
-            .unwrap_or_default();
-        assert!(
-            slow.contains("400 records per second, and the present one 1000"),
-            "{slow}"
-        );
+        let slow = verdict(false, 10, 4_000, 0.0).and_then(Result::err).unwrap_or_default();
+        assert!(slow.contains("400 records per second, and the present one 1000"), "{slow}");
     }
 }

@@ -42,12 +42,9 @@ impl<T: DeserializeOwned> Csv<T> {
         let (got, want) = (self.fields.len(), self.header.len());
         let columns = if got == 1 { "column" } else { "columns" };
         if !self.options.has_header {
-            let advice = separator::find_candidate(record)
-                .map(delimiter_advice)
-                .unwrap_or_default();
-            return Bad::Record(format!(
-                "the row has {got} {columns} and the type {want}{advice}"
-            ));
+            let advice =
+                separator::find_candidate(record).map(delimiter_advice).unwrap_or_default();
+            return Bad::Record(format!("the row has {got} {columns} and the type {want}{advice}"));
         }
 
         let mut message = format!("the row has {got} {columns} and the header {want}");
@@ -73,9 +70,7 @@ impl<T: DeserializeOwned> Csv<T> {
             return None;
         }
         let mut columns = self.header.iter();
-        columns
-            .find_map(|name| separator::find_candidate(name))
-            .map(delimiter_advice)
+        columns.find_map(|name| separator::find_candidate(name)).map(delimiter_advice)
     }
 
     /// Returns an error if a row before the first good one names the columns that the first line lacks.
@@ -90,10 +85,7 @@ impl<T: DeserializeOwned> Csv<T> {
             return None;
         }
         let delimiter = needed.find_separator(record, dialect);
-        let columns = Dialect {
-            delimiter,
-            ..dialect
-        };
+        let columns = Dialect { delimiter, ..dialect };
         let is_header = needed.are_in(&columns.fields_of(record).ok()?);
         is_header.then(|| {
             Bad::File(format!(
@@ -126,12 +118,8 @@ impl<T: DeserializeOwned> Csv<T> {
 
     /// Returns advice if the first line has none of the type's fields.
     fn header_advice(&self) -> String {
-        let mut fields = self
-            .fields_of_type
-            .iter()
-            .flatten()
-            .flat_map(|fields| &fields.0)
-            .flatten();
+        let mut fields =
+            self.fields_of_type.iter().flatten().flat_map(|fields| &fields.0).flatten();
         if fields.any(|field| self.names.iter().any(|name| name == field)) {
             return String::new();
         }
@@ -163,8 +151,7 @@ impl<T: DeserializeOwned> Csv<T> {
     /// Returns `true` if the header is a valid record, in which the type reads a number.
     fn is_row_with_number(&mut self, line: &str) -> bool {
         let may_be_number = |name: &String| {
-            name.trim_start_matches([' ', '+', '-', '.'])
-                .starts_with(|c: char| c.is_ascii_digit())
+            name.trim_start_matches([' ', '+', '-', '.']).starts_with(|c: char| c.is_ascii_digit())
         };
         if matches!(self.fields_of_type, Some(Some(_))) || !self.header.iter().any(may_be_number) {
             return false;

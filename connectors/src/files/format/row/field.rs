@@ -38,9 +38,7 @@ impl Field<'_, '_> {
     #[inline]
     fn integer<T: FromStr<Err: Display>>(self) -> Result<T, RowError> {
         self.row.asked.has_number.set(true);
-        self.text
-            .parse()
-            .or_else(|_| self.number(|text| without_zero_fraction(text).parse()))
+        self.text.parse().or_else(|_| self.number(|text| without_zero_fraction(text).parse()))
     }
 
     #[inline]
@@ -65,13 +63,7 @@ impl Field<'_, '_> {
     #[inline(never)]
     fn number<T, E: Display>(self, parse: fn(&str) -> Result<T, E>) -> Result<T, RowError> {
         let field = self.text.trim();
-        let reason = match self
-            .row
-            .notation
-            .numbers
-            .translate(field)
-            .map(|number| parse(&number))
-        {
+        let reason = match self.row.notation.numbers.translate(field).map(|number| parse(&number)) {
             Some(Ok(number)) => return Ok(number),
             Some(Err(error)) => error.to_string(),
             None => "it does not fit .decimal_comma(..) and .thousands_separator(..)".to_owned(),
@@ -82,12 +74,9 @@ impl Field<'_, '_> {
     }
 
     fn character(self) -> Result<char, RowError> {
-        self.text.parse().or_else(|error| {
-            self.text
-                .trim()
-                .parse()
-                .map_err(|_| self.unreadable(&error))
-        })
+        self.text
+            .parse()
+            .or_else(|error| self.text.trim().parse().map_err(|_| self.unreadable(&error)))
     }
 
     /// Parses a `bool` as spreadsheets, PostgreSQL and Python write it.
@@ -138,10 +127,7 @@ impl<'de> Deserializer<'de> for Field<'_, 'de> {
             return visitor.visit_borrowed_str(self.text);
         };
         self.row.asked.infers.set(true);
-        match self
-            .row
-            .guess(self.column, column.shown(self.row.content(self.column)))
-        {
+        match self.row.guess(self.column, column.shown(self.row.content(self.column))) {
             Guess::Null => visitor.visit_unit(),
             Guess::Bool(value) => visitor.visit_bool(value),
             Guess::Unsigned(number) => visitor.visit_u64(number),
@@ -189,9 +175,7 @@ impl<'de> Deserializer<'de> for Field<'_, 'de> {
             return visitor.visit_none();
         }
         visitor.visit_some(self).map_err(|mut error| {
-            error
-                .message
-                .extend(self.row.notation.null_advice(self.text));
+            error.message.extend(self.row.notation.null_advice(self.text));
             error
         })
     }
@@ -247,9 +231,7 @@ pub(super) struct UnitOnly;
 
 impl UnitOnly {
     fn unsupported<V>() -> Result<V, RowError> {
-        Err(RowError::custom(
-            "a variant with contents can't be read from one field",
-        ))
+        Err(RowError::custom("a variant with contents can't be read from one field"))
     }
 }
 

@@ -55,9 +55,7 @@ impl<'a> SeqAccess<'a> for Items<'_, 'a> {
     type Error = Misfit;
 
     fn next_element_seed<S: DeserializeSeed<'a>>(&mut self, seed: S) -> Result<Option<S::Value>> {
-        (self.left > 0)
-            .then(|| self.next_value_seed(seed))
-            .transpose()
+        (self.left > 0).then(|| self.next_value_seed(seed)).transpose()
     }
 
     fn size_hint(&self) -> Option<usize> {
@@ -69,27 +67,15 @@ impl<'a> MapAccess<'a> for Items<'_, 'a> {
     type Error = Misfit;
 
     fn next_key_seed<S: DeserializeSeed<'a>>(&mut self, seed: S) -> Result<Option<S::Value>> {
-        self.reader
-            .input
-            .memory
-            .spend::<Misfit>(size_of::<S::Value>())?;
-        (self.left > 0)
-            .then(|| seed.deserialize(Key(self.reader.input.text()?)))
-            .transpose()
+        self.reader.input.memory.spend::<Misfit>(size_of::<S::Value>())?;
+        (self.left > 0).then(|| seed.deserialize(Key(self.reader.input.text()?))).transpose()
     }
 
     fn next_value_seed<S: DeserializeSeed<'a>>(&mut self, seed: S) -> Result<S::Value> {
-        self.reader
-            .input
-            .memory
-            .spend::<Misfit>(size_of::<S::Value>())?;
+        self.reader.input.memory.spend::<Misfit>(size_of::<S::Value>())?;
         let value = seed.deserialize(Datum::new(self.reader, self.node)?)?;
 
-        self.left = if self.left > 1 {
-            self.left - 1
-        } else {
-            self.reader.input.block()?
-        };
+        self.left = if self.left > 1 { self.left - 1 } else { self.reader.input.block()? };
         Ok(value)
     }
 }
@@ -163,10 +149,7 @@ impl<'a> EnumAccess<'a> for Branch<'_, 'a> {
     type Variant = Self;
 
     fn variant_seed<S: DeserializeSeed<'a>>(self, seed: S) -> Result<(S::Value, Self)> {
-        Ok((
-            seed.deserialize(StrDeserializer::<Misfit>::new(self.name))?,
-            self,
-        ))
+        Ok((seed.deserialize(StrDeserializer::<Misfit>::new(self.name))?, self))
     }
 }
 
@@ -184,17 +167,11 @@ impl<'a> VariantAccess<'a> for Branch<'_, 'a> {
             node.plain_enums.insert(self.variants, || ());
             self.datum.reader.must_repeat = true;
         }
-        Err(Misfit::mismatch(format_args!(
-            "expected an enum or a string, found {}",
-            node.name
-        )))
+        Err(Misfit::mismatch(format_args!("expected an enum or a string, found {}", node.name)))
     }
 
     fn newtype_variant_seed<S: DeserializeSeed<'a>>(self, seed: S) -> Result<S::Value> {
-        seed.deserialize(Datum {
-            branches: &[],
-            ..self.datum
-        })
+        seed.deserialize(Datum { branches: &[], ..self.datum })
     }
 
     fn tuple_variant<V: Visitor<'a>>(self, _: usize, visitor: V) -> Result<V::Value> {

@@ -30,39 +30,19 @@ impl<'o, 'a> Compound<'o, 'a> {
         if out.depth > MAX_DEPTH {
             return Err(Misfit::value("the record has more than 64 levels"));
         }
-        let fields = if let Kind::Record(fields) = &node.kind {
-            &fields[..]
-        } else {
-            &[]
-        };
+        let fields = if let Kind::Record(fields) = &node.kind { &fields[..] } else { &[] };
         let (start, first_span) = (out.bytes.len(), out.spans.len());
         out.spans.resize(first_span + fields.len(), None);
-        Ok(Compound {
-            out,
-            node,
-            fields,
-            start,
-            first_span,
-            count: 0,
-            field: 0,
-            is_in_order: true,
-        })
+        Ok(Compound { out, node, fields, start, first_span, count: 0, field: 0, is_in_order: true })
     }
 
     #[inline]
     fn find_field(&self, name: &str) -> Result<usize> {
-        if self
-            .fields
-            .get(self.count)
-            .is_some_and(|next| next.name == name)
-        {
+        if self.fields.get(self.count).is_some_and(|next| next.name == name) {
             return Ok(self.count);
         }
-        let by_alias = || {
-            self.fields
-                .iter()
-                .position(|field| field.aliases.iter().any(|alias| alias == name))
-        };
+        let by_alias =
+            || self.fields.iter().position(|field| field.aliases.iter().any(|alias| alias == name));
         let found = self
             .fields
             .iter()

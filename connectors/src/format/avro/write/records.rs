@@ -103,11 +103,7 @@ impl<'a> Output<'a> {
         let is_exact = self.trials.names_found.take() == Some(fields.len());
         self.bytes.truncate(start);
 
-        has_all.then_some(if is_exact {
-            Fit::Exact
-        } else {
-            Fit::WithDefaults
-        })
+        has_all.then_some(if is_exact { Fit::Exact } else { Fit::WithDefaults })
     }
 
     /// Writes a branch. An error leaves no trace.
@@ -117,9 +113,7 @@ impl<'a> Output<'a> {
         node: &'a Node,
         value: &T,
     ) -> Result<()> {
-        let Output {
-            depth, is_default, ..
-        } = *self;
+        let Output { depth, is_default, .. } = *self;
         let start = self.bytes.len();
         let first_span = self.spans.len();
 

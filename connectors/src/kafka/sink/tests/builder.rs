@@ -7,10 +7,7 @@ use super::*;
 fn presets_set_their_properties_and_user_properties_override_them() {
     type Preset = fn(KafkaSinkBuilder<String>) -> KafkaSinkBuilder<String>;
     let table: [(Preset, &[(&str, &str)]); 4] = [
-        (
-            |sink| sink,
-            &[("linger.ms", "5"), ("queue.buffering.max.kbytes", "65536")],
-        ),
+        (|sink| sink, &[("linger.ms", "5"), ("queue.buffering.max.kbytes", "65536")]),
         (
             KafkaSinkBuilder::balanced,
             &[
@@ -30,11 +27,7 @@ fn presets_set_their_properties_and_user_properties_override_them() {
         ),
         (
             KafkaSinkBuilder::low_latency,
-            &[
-                ("batch.size", "1024"),
-                ("linger.ms", "0"),
-                ("compression.type", "none"),
-            ],
+            &[("batch.size", "1024"), ("linger.ms", "0"), ("compression.type", "none")],
         ),
     ];
     for (preset, expected) in table {
@@ -67,10 +60,7 @@ fn the_transaction_timeout_must_cover_the_checkpoint_interval() {
     assert!(settings.check_interval(timeout).is_ok());
     let longer = settings.check_interval(Duration::from_secs(61));
     let said = longer.unwrap_err().to_string();
-    assert!(
-        said.contains("60s is shorter than the checkpoint interval of 61s"),
-        "{said}"
-    );
+    assert!(said.contains("60s is shorter than the checkpoint interval of 61s"), "{said}");
 }
 
 #[test]
@@ -109,11 +99,7 @@ fn batches_stay_below_the_limit_of_the_topic() {
         (|sink| sink, 1_048_588, None),
         (KafkaSinkBuilder::high_throughput, 50_000, Some("50000")),
         (KafkaSinkBuilder::balanced, 50_000, Some("16384")),
-        (
-            |sink| sink.property("batch.size", "70000"),
-            50_000,
-            Some("50000"),
-        ),
+        (|sink| sink.property("batch.size", "70000"), 50_000, Some("50000")),
     ];
     for (preset, limit, expected) in table {
         let sink = KafkaSink::<String>::string().bootstrap_servers("localhost:9092");

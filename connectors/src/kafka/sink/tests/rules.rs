@@ -19,11 +19,7 @@ fn calm_world() -> Rc<World> {
 fn process(world: &Rc<World>) -> Rc<Process> {
     let number = world.youngest.get() + 1;
     world.youngest.set(number);
-    Rc::new(Process {
-        world: world.clone(),
-        number,
-        dies_in: Cell::new(u32::MAX),
-    })
+    Rc::new(Process { world: world.clone(), number, dies_in: Cell::new(u32::MAX) })
 }
 
 fn committable(slot: u32, checkpoint: u64, owner: u64) -> Committable {
@@ -32,12 +28,7 @@ fn committable(slot: u32, checkpoint: u64, owner: u64) -> Committable {
     record.key().extend(99u32.to_le_bytes());
     record.value().extend(1u32.to_le_bytes());
     record.write(&mut bytes);
-    let about = About {
-        slot,
-        checkpoint,
-        owner: Owner(owner),
-        records: 1,
-    };
+    let about = About { slot, checkpoint, owner: Owner(owner), records: 1 };
     Committable::decode(Committable::close(bytes, about, &[])).unwrap()
 }
 
@@ -48,10 +39,7 @@ fn a_restart_from_an_older_checkpoint_is_refused_unless_allowed() {
     let older = || Takeover::new(Owner(1000), 2, Some(newest - 1), Vec::new());
     let error = older().run(&process(&world), &Disk::default()).unwrap_err();
     assert!(error.message().contains("would be there twice"), "{error}");
-    older()
-        .allow_reemit(true)
-        .run(&process(&world), &Disk::default())
-        .unwrap();
+    older().allow_reemit(true).run(&process(&world), &Disk::default()).unwrap();
     assert_eq!(world.kafka.borrow().markers[&0].checkpoint, newest - 1);
 }
 
@@ -61,9 +49,7 @@ fn after_a_restart_from_an_older_checkpoint_the_newer_one_is_refused() {
     let world = calm_world();
     let newest = world.latest.borrow().as_ref().unwrap().id;
     let old = process(&world);
-    Takeover::new(Owner(50), 2, Some(newest), Vec::new())
-        .run(&old, &Disk::default())
-        .unwrap();
+    Takeover::new(Owner(50), 2, Some(newest), Vec::new()).run(&old, &Disk::default()).unwrap();
     let output = committable(0, newest + 1, 50);
     Committer::new(old, 0, Owner(50))
         .commit(std::slice::from_ref(&output), &Disk::default())
@@ -87,9 +73,7 @@ fn a_takeover_succeeds_after_a_restart_if_an_older_run_commits_during_it() {
         let world = calm_world();
         let newest = world.latest.borrow().as_ref().unwrap().id;
         let (old, new) = (process(&world), process(&world));
-        Takeover::new(Owner(50), 2, Some(newest), Vec::new())
-            .run(&old, &Disk::default())
-            .unwrap();
+        Takeover::new(Owner(50), 2, Some(newest), Vec::new()).run(&old, &Disk::default()).unwrap();
         let commits = move |_| {
             let mut old = Committer::new(old, 1, Owner(50));
             drop(old.commit(&[committable(1, newest + 1, 50)], &Disk::default()));
@@ -105,10 +89,7 @@ fn a_takeover_succeeds_after_a_restart_if_an_older_run_commits_during_it() {
         };
         assert!(!reemits, "it may pass over what was committed: {error}");
         let stale = error.message().contains("would be there twice");
-        assert!(
-            error.kind() == ErrorKind::External || stale,
-            "at moment {moment}: {error}"
-        );
+        assert!(error.kind() == ErrorKind::External || stale, "at moment {moment}: {error}");
         again += u32::from(!stale);
         takes_over(newest + 1).unwrap();
     }
@@ -121,9 +102,7 @@ fn a_start_without_a_checkpoint_over_committed_output_is_refused_unless_allowed(
     let world = calm_world();
     let newest = world.latest.borrow().as_ref().unwrap().id;
     let scratch = || Takeover::new(Owner(1000), 2, None, Vec::new());
-    let error = scratch()
-        .run(&process(&world), &Disk::default())
-        .unwrap_err();
+    let error = scratch().run(&process(&world), &Disk::default()).unwrap_err();
     let words = format!("up to checkpoint {newest} is in Kafka already");
     assert!(error.message().contains(&words), "{error}");
     let allowed = scratch().allow_reemit(true);
@@ -141,23 +120,13 @@ fn output_of_a_fenced_run_is_refused() {
     let newest = world.latest.borrow().as_ref().unwrap().id;
     let strange = vec![committable(0, newest + 1, 12345)];
     let takeover = Takeover::new(Owner(1000), 2, Some(newest + 1), strange.clone());
-    let error = takeover
-        .run(&process(&world), &Disk::default())
-        .unwrap_err();
+    let error = takeover.run(&process(&world), &Disk::default()).unwrap_err();
     assert!(error.message().contains("taken over from since"), "{error}");
     world.kafka.borrow_mut().markers.clear();
     let takeover = Takeover::new(Owner(1000), 2, Some(newest + 1), strange);
-    let error = takeover
-        .run(&process(&world), &Disk::default())
-        .unwrap_err();
-    assert!(
-        error.message().contains("progress topic knows nothing"),
-        "{error}"
-    );
-    takeover
-        .allow_reemit(true)
-        .run(&process(&world), &Disk::default())
-        .unwrap();
+    let error = takeover.run(&process(&world), &Disk::default()).unwrap_err();
+    assert!(error.message().contains("progress topic knows nothing"), "{error}");
+    takeover.allow_reemit(true).run(&process(&world), &Disk::default()).unwrap();
     assert_eq!(world.kafka.borrow().log.last(), Some(&(99, 1)));
 }
 
@@ -166,17 +135,11 @@ fn a_fenced_run_stops_and_markers_keep_their_content() {
     let world = calm_world();
     let (old, new) = (process(&world), process(&world));
     let newest = world.latest.borrow().as_ref().unwrap().id;
-    Takeover::new(Owner(50), 1, Some(newest), Vec::new())
-        .run(&old, &Disk::default())
-        .unwrap();
+    Takeover::new(Owner(50), 1, Some(newest), Vec::new()).run(&old, &Disk::default()).unwrap();
     let mut zombie = Committer::new(old, 0, Owner(50));
     zombie.warm_up().unwrap();
-    Takeover::new(Owner(51), 1, Some(newest), Vec::new())
-        .run(&new, &Disk::default())
-        .unwrap();
-    let error = zombie
-        .commit(&[committable(0, newest + 1, 50)], &Disk::default())
-        .unwrap_err();
+    Takeover::new(Owner(51), 1, Some(newest), Vec::new()).run(&new, &Disk::default()).unwrap();
+    let error = zombie.commit(&[committable(0, newest + 1, 50)], &Disk::default()).unwrap_err();
     assert_eq!(error.kind(), ErrorKind::Fenced);
     Committer::new(new, 0, Owner(51))
         .commit(&[committable(0, newest + 1, 51)], &Disk::default())

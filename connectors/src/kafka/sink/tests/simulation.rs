@@ -53,8 +53,7 @@ impl Kafka {
         let current = self.open.get(&slot).is_some_and(|open| open.epoch == epoch);
         if current && let Some(open) = self.open.remove(&slot) {
             self.log.extend(open.records);
-            self.markers
-                .extend(open.marker.map(|marker| (slot, marker)));
+            self.markers.extend(open.marker.map(|marker| (slot, marker)));
         }
         current
     }
@@ -150,11 +149,7 @@ impl Process {
         }
         let done = effect(&mut self.world.kafka.borrow_mut());
         self.moment()?;
-        if lost {
-            Err(CommitError::Unsure("the answer was lost".into()))
-        } else {
-            done
-        }
+        if lost { Err(CommitError::Unsure("the answer was lost".into())) } else { done }
     }
 }
 
@@ -168,21 +163,11 @@ impl Broker for Rc<Process> {
             *epoch += 1;
             Ok(*epoch)
         })?;
-        Ok(FakeInstance {
-            process: self.clone(),
-            slot,
-            epoch,
-            has_repeated: false,
-        })
+        Ok(FakeInstance { process: self.clone(), slot, epoch, has_repeated: false })
     }
 
     fn read_visible(&self) -> Result<(BTreeSet<u32>, Markers), CommitError> {
-        self.request(|kafka| {
-            Ok((
-                kafka.epochs.keys().copied().collect(),
-                kafka.markers.clone(),
-            ))
-        })
+        self.request(|kafka| Ok((kafka.epochs.keys().copied().collect(), kafka.markers.clone())))
     }
 
     fn markers(&self) -> Result<Markers, CommitError> {
@@ -215,11 +200,7 @@ impl FakeInstance {
 
 impl Instance for FakeInstance {
     fn begin(&mut self) -> Result<(), CommitError> {
-        let open = Open {
-            epoch: self.epoch,
-            records: Vec::new(),
-            marker: None,
-        };
+        let open = Open { epoch: self.epoch, records: Vec::new(), marker: None };
         self.in_epoch(|kafka| drop(kafka.open.insert(self.slot, open)))
     }
 
@@ -230,12 +211,7 @@ impl Instance for FakeInstance {
                 |bytes: Option<&[u8]>| bytes.map(|b| u32::from_le_bytes(b.try_into().unwrap()));
             let record = (number(frame.key).unwrap(), number(frame.value).unwrap());
             self.in_epoch(|kafka| {
-                kafka
-                    .open
-                    .get_mut(&self.slot)
-                    .expect("it was begun")
-                    .records
-                    .push(record);
+                kafka.open.get_mut(&self.slot).expect("it was begun").records.push(record);
             })?;
         }
         Ok(())
@@ -253,12 +229,7 @@ impl Instance for FakeInstance {
 
     fn commit(&mut self) -> Result<(), CommitError> {
         if !self.process.world.calm.get() && self.process.world.dice.below(12) == 0 {
-            self.process
-                .world
-                .kafka
-                .borrow_mut()
-                .late
-                .push((self.slot, self.epoch));
+            self.process.world.kafka.borrow_mut().late.push((self.slot, self.epoch));
             // The client may repeat the request, and report only the second outcome.
             self.has_repeated = self.process.world.dice.below(2) == 0;
             if !self.has_repeated {
@@ -266,11 +237,7 @@ impl Instance for FakeInstance {
             }
         }
         let ended = self.in_epoch(|kafka| kafka.end(self.slot, self.epoch))?;
-        if ended {
-            Ok(())
-        } else {
-            Err(CommitError::Unsure("the transaction is gone".into()))
-        }
+        if ended { Ok(()) } else { Err(CommitError::Unsure("the transaction is gone".into())) }
     }
 }
 
@@ -326,12 +293,7 @@ fn checkpoint(
             files.0.insert(name.clone(), disk.read(&name)?);
         }
     }
-    Ok(Checkpoint {
-        id,
-        positions: positions.clone(),
-        committables,
-        files,
-    })
+    Ok(Checkpoint { id, positions: positions.clone(), committables, files })
 }
 
 /// Commits the output of one subtask, in one or several transactions.
@@ -358,11 +320,7 @@ fn commit(
 fn life(world: &Rc<World>, parallelism: u32, dies_in: u32) -> Result {
     let number = world.youngest.get() + 1;
     world.youngest.set(number);
-    let process = Process {
-        world: world.clone(),
-        number,
-        dies_in: Cell::new(dies_in),
-    };
+    let process = Process { world: world.clone(), number, dies_in: Cell::new(dies_in) };
     let process = Rc::new(process);
     let latest = world.latest.borrow().clone();
     let restored = latest.as_ref().map(|checkpoint| checkpoint.id);
@@ -373,20 +331,14 @@ fn life(world: &Rc<World>, parallelism: u32, dies_in: u32) -> Result {
     Takeover::new(owner, parallelism, restored, committables).run(&process, &latest.files)?;
     let mut disk = Disk::default();
     let mut positions = latest.positions;
-    let mut committers: Vec<_> = (0..parallelism)
-        .map(|slot| Committer::new(process.clone(), slot, owner))
-        .collect();
+    let mut committers: Vec<_> =
+        (0..parallelism).map(|slot| Committer::new(process.clone(), slot, owner)).collect();
     let mut open: Uncommitted = vec![Vec::new(); parallelism as usize];
     loop {
         let id = world.next_id.get();
         world.next_id.set(id + 1);
         for slot in 0..parallelism {
-            let about = About {
-                slot,
-                checkpoint: id,
-                owner,
-                records: 0,
-            };
+            let about = About { slot, checkpoint: id, owner, records: 0 };
             let bytes = epoch(&process, &mut disk, parallelism, about, &mut positions);
             open[slot as usize].extend(bytes);
             if world.dice.below(2) == 0 {
@@ -425,25 +377,18 @@ pub(super) fn simulate(seed: u64) -> Rc<World> {
     });
     for _ in 0..12 {
         if world.dice.below(3) == 0 {
-            let (after, parallelism) = (
-                1 + world.dice.below(120) as u32,
-                1 + world.dice.below(4) as u32,
-            );
+            let (after, parallelism) =
+                (1 + world.dice.below(120) as u32, 1 + world.dice.below(4) as u32);
             let dies_in = 20 + world.dice.below(300) as u32;
             let run: Interruption = Box::new(move |world| drop(life(&world, parallelism, dies_in)));
             *world.interruption.borrow_mut() = Some((after, run));
         }
-        let (parallelism, dies_in) = (
-            1 + world.dice.below(4) as u32,
-            5 + world.dice.below(250) as u32,
-        );
+        let (parallelism, dies_in) =
+            (1 + world.dice.below(4) as u32, 5 + world.dice.below(250) as u32);
         if let Err(error) = life(&world, parallelism, dies_in) {
             let expected = [ErrorKind::Fenced, ErrorKind::Internal, ErrorKind::External];
             let stale = error.message().contains("would be there twice");
-            assert!(
-                expected.contains(&error.kind()) || stale,
-                "seed {seed}: {error}"
-            );
+            assert!(expected.contains(&error.kind()) || stale, "seed {seed}: {error}");
         }
     }
     world.interruption.borrow_mut().take();
@@ -472,9 +417,6 @@ fn every_record_is_committed_once_and_in_order_despite_failures() {
                 numbers.collect::<Vec<_>>()
             );
         }
-        assert!(
-            kafka.open.is_empty(),
-            "seed {seed}: a transaction is left open"
-        );
+        assert!(kafka.open.is_empty(), "seed {seed}: a transaction is left open");
     }
 }

@@ -37,10 +37,7 @@ impl<D: Deserializer> KafkaReader<D> {
                     "the topic of {} was created again; reading it from its beginning",
                     split.name()
                 );
-                replaced.push(Split {
-                    next: BEGINNING,
-                    ..split
-                });
+                replaced.push(Split { next: BEGINNING, ..split });
             }
         }
         self.assign(replaced)

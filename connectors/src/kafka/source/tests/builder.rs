@@ -3,11 +3,7 @@
 use super::*;
 
 fn refusal<D: Deserializer>(builder: KafkaSourceBuilder<D>) -> String {
-    builder
-        .build()
-        .err()
-        .map(|error| error.to_string())
-        .unwrap_or_default()
+    builder.build().err().map(|error| error.to_string()).unwrap_or_default()
 }
 
 #[test]
@@ -20,9 +16,7 @@ fn build_refuses_missing_and_contradictory_settings() {
     assert!(refusal(zero_interval).contains("discovery_interval"));
     assert_eq!(refusal(local().topic("a").discovery_interval(None)), "");
     for (interval, refused) in [("0", true), ("10001", true), ("500", false)] {
-        let builder = local()
-            .topic("a")
-            .property("statistics.interval.ms", interval);
+        let builder = local().topic("a").property("statistics.interval.ms", interval);
         let said = refusal(builder);
         assert_eq!(said.contains("whether brokers answer"), refused, "{said}");
     }
@@ -69,14 +63,7 @@ fn properties_override_presets() {
             ],
             1000,
         ),
-        (
-            LowLatency,
-            &[
-                ("fetch.min.bytes", Some("1")),
-                ("fetch.wait.max.ms", Some("10")),
-            ],
-            100,
-        ),
+        (LowLatency, &[("fetch.min.bytes", Some("1")), ("fetch.wait.max.ms", Some("10"))], 100),
     ];
     for (preset, expected, records) in table {
         let source = local(preset).build().unwrap();
@@ -88,10 +75,7 @@ fn properties_override_presets() {
         assert_eq!(source.config.get("enable.auto.commit"), Some("false"));
         let custom = local(preset).property("fetch.message.max.bytes", "77777");
         let custom = custom.max_poll_records(7).build().unwrap();
-        assert_eq!(
-            custom.config.get("max.partition.fetch.bytes"),
-            Some("77777")
-        );
+        assert_eq!(custom.config.get("max.partition.fetch.bytes"), Some("77777"));
         assert_eq!(custom.config.get("fetch.message.max.bytes"), None);
         assert_eq!(custom.max_poll_records, 7);
     }

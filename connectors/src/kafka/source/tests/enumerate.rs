@@ -11,12 +11,7 @@ use tidegate_engine::metrics::{Gauge, MetricGroup};
 /// Creates the discovery of a source with one subtask.
 fn enumerator(builder: KafkaSourceBuilder<Text>, restored: Option<Restored>) -> Enumerator {
     let source = builder.build().unwrap();
-    let outage = Outage::new(
-        &source.servers,
-        source.broker_timeout,
-        Gauge::default(),
-        None,
-    );
+    let outage = Outage::new(&source.servers, source.broker_timeout, Gauge::default(), None);
     let listener = Listener::new(outage, source.group.clone());
     let contact = listener.contact();
     let consumer: Consumer = source.config.create_with_context(listener).unwrap();
@@ -34,12 +29,7 @@ fn enumerator(builder: KafkaSourceBuilder<Text>, restored: Option<Restored>) -> 
 /// Returns a checkpoint after a complete discovery, with a position in each of these topics.
 fn restored(topics: &[&str]) -> Option<Restored> {
     let saved = topics.iter().map(|topic| {
-        let split = Split {
-            topic: (*topic).into(),
-            partition: 0,
-            next: 5,
-            end: None,
-        };
+        let split = Split { topic: (*topic).into(), partition: 0, next: 5, end: None };
         Saved::from(&split).encode().unwrap()
     });
     let saved: Vec<_> = saved.collect();

@@ -14,12 +14,7 @@ fn reading() -> Reading<KafkaSource<Text>> {
         .build()
         .unwrap();
     let mut reading = Reading::open(&source, 0, 1).unwrap();
-    let split = |partition| Split {
-        topic: "orders".into(),
-        partition,
-        next: 3,
-        end: None,
-    };
+    let split = |partition| Split { topic: "orders".into(), partition, next: 3, end: None };
     reading.reader.assign(vec![split(0), split(1)]).unwrap();
     reading
 }
@@ -38,14 +33,7 @@ fn a_missing_right_on_the_consumer_group_does_not_end_the_job() {
     let mut reading = reading();
     let failed = |code| KafkaError::MessageConsumption(code);
     let group = failed(RDKafkaErrorCode::GroupAuthorizationFailed);
-    assert_eq!(
-        reading
-            .reader
-            .handle_error(None, &group)
-            .err()
-            .map(|e| e.to_string()),
-        None
-    );
+    assert_eq!(reading.reader.handle_error(None, &group).err().map(|e| e.to_string()), None);
     let access = reading.reader.clients.listener.group();
     assert!(access.is_denied() && !access.deny(), "it was logged");
     let topic = failed(RDKafkaErrorCode::TopicAuthorizationFailed);
@@ -55,9 +43,7 @@ fn a_missing_right_on_the_consumer_group_does_not_end_the_job() {
 
 /// Returns the offset of the first partition that is committed when this checkpoint is complete.
 fn committed(reader: &mut KafkaReader<Text>, checkpoint: u64) -> Option<Offset> {
-    let offsets = reader
-        .group_offsets
-        .take_covered(CheckpointId(checkpoint))?;
+    let offsets = reader.group_offsets.take_covered(CheckpointId(checkpoint))?;
     let partition = offsets.find_partition("orders", 0)?;
     Some(partition.offset())
 }

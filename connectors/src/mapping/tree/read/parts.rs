@@ -18,14 +18,8 @@ impl<'t> SeqAccess<'t> for Items<'t> {
     type Error = Misfit;
 
     fn next_element_seed<S: DeserializeSeed<'t>>(&mut self, seed: S) -> Result<Option<S::Value>> {
-        self.parent
-            .context
-            .budget
-            .spend::<Misfit>(size_of::<S::Value>())?;
-        self.rest
-            .next()
-            .map(|item| seed.deserialize(self.parent.at(item)))
-            .transpose()
+        self.parent.context.budget.spend::<Misfit>(size_of::<S::Value>())?;
+        self.rest.next().map(|item| seed.deserialize(self.parent.at(item))).transpose()
     }
 }
 
@@ -42,22 +36,15 @@ impl<'t> MapAccess<'t> for Entries<'_, 't> {
 
     fn next_key_seed<S: DeserializeSeed<'t>>(&mut self, seed: S) -> Result<Option<S::Value>> {
         while let Some((key, value)) = self.entries.get(self.next) {
-            if let Some((_, field)) = self
-                .renamed
-                .iter()
-                .find(|(position, _)| *position == self.next)
+            if let Some((_, field)) =
+                self.renamed.iter().find(|(position, _)| *position == self.next)
             {
                 return seed.deserialize(StrDeserializer::new(field)).map(Some);
             }
 
             let is_field = || key.as_key().is_some_and(|key| self.fields.contains(&&*key));
             if !matches!(value, Tree::Unset(_)) || is_field() {
-                return seed
-                    .deserialize(Reader {
-                        is_key: true,
-                        ..self.parent.at(key)
-                    })
-                    .map(Some);
+                return seed.deserialize(Reader { is_key: true, ..self.parent.at(key) }).map(Some);
             }
             self.next += 1;
         }

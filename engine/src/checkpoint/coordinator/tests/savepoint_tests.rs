@@ -14,9 +14,7 @@ fn savepoints_run_one_at_a_time_and_ignore_the_minimum_pause() {
     assert_eq!(rig.tick(500), [], "nothing beside a savepoint");
     let next = trigger(3, Savepoint);
     assert_eq!(rig.complete(2), [reply(1, Ok(2)), next]);
-    let withdrawn = Event::AbortRequested {
-        request: RequestId(2),
-    };
+    let withdrawn = Event::AbortRequested { request: RequestId(2) };
     let answer = reply(2, Err("the request was withdrawn"));
     let next = trigger(4, Checkpoint);
     assert_eq!(rig.at(510, withdrawn), [aborted(3), answer, next]);
@@ -42,10 +40,7 @@ fn the_last_checkpoint_waits_for_a_pending_one() {
     let mut rig = Rig::new(every_100_ms());
     rig.tick(100);
     assert_eq!(rig.drain(), []);
-    assert_eq!(
-        rig.complete(1),
-        [completed(1, false), trigger(2, Checkpoint)]
-    );
+    assert_eq!(rig.complete(1), [completed(1, false), trigger(2, Checkpoint)]);
     for n in 2..=4 {
         rig.decline(n, Phase::Async);
         rig.tick(rig.now + 10_000);
@@ -77,16 +72,9 @@ fn a_stop_savepoint_ends_the_job_and_a_failed_one_does_not() {
     assert_eq!(actions, [completed(2, false), trigger(3, Stop)]);
     let end = [completed(3, true), reply(3, Ok(3)), Action::Finish];
     assert_eq!(rig.complete(3), end);
-    assert!(
-        rig.coordinator.retained().eq([id(2)]),
-        "savepoints don't count"
-    );
+    assert!(rig.coordinator.retained().eq([id(2)]), "savepoints don't count");
     let gone = Event::SubtaskGone { subtask: who(0) };
-    assert_eq!(
-        rig.at(rig.now, gone),
-        [Action::PublicationsFinished],
-        "before its last commit"
-    );
+    assert_eq!(rig.at(rig.now, gone), [Action::PublicationsFinished], "before its last commit");
 }
 
 #[test]

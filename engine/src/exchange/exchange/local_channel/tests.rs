@@ -52,12 +52,7 @@ impl<P: StreamPartitioner<u32>> Subtask<P> {
         let mode = CheckpointMode::ExactlyOnce;
         let participant = Participant::new(0, mode, restored.map(Arc::new));
         let down = Collected::leaf(participant.clone());
-        let placement = EdgeParallelism {
-            me: 0,
-            producers,
-            consumers,
-            max_parallelism: 16,
-        };
+        let placement = EdgeParallelism { me: 0, producers, consumers, max_parallelism: 16 };
         let descriptor = ChannelStateDescriptor {
             identity: Identity {
                 uid: "in flight: a -> b".to_owned(),
@@ -71,10 +66,7 @@ impl<P: StreamPartitioner<u32>> Subtask<P> {
             participant: participant.clone(),
         };
         let stats = || Arc::new(SubtaskStats::default());
-        let meters = (
-            EdgeMeter::new(stats(), Arc::default(), 4),
-            VertexMeter::new(stats(), 4),
-        );
+        let meters = (EdgeMeter::new(stats(), Arc::default(), 4), VertexMeter::new(stats(), 4));
         let settings = ChannelSettings::default();
         let down_of_it = down.clone();
         let exchange = Exchange::new(EDGE, placement, partition, settings, meters, down_of_it);
@@ -100,12 +92,7 @@ impl<P: StreamPartitioner<u32>> Subtask<P> {
     /// persisted.
     fn barrier_of_other(&mut self, barrier: Barrier, ahead_of: usize) -> bool {
         let mut record = false;
-        let mut delivery = Delivery::Barrier {
-            from: 1,
-            barrier,
-            ahead_of,
-            record: &mut record,
-        };
+        let mut delivery = Delivery::Barrier { from: 1, barrier, ahead_of, record: &mut record };
         let delivered = self.exchange.deliver(EDGE, &mut delivery);
         assert!(delivered.expect("it passes"));
         record
@@ -145,10 +132,7 @@ fn taken() -> (Subtask, TaskStateSnapshot) {
     subtask.signal(Signal::Barrier(Barrier::checkpoint(1)));
     subtask.collect(7);
     assert!(subtask.seen().0.is_empty(), "it waits for the other");
-    assert!(
-        subtask.barrier_of_other(ahead(2), 0),
-        "the first one was aborted"
-    );
+    assert!(subtask.barrier_of_other(ahead(2), 0), "the first one was aborted");
     let barrier = Signal::Barrier(ahead(2));
     assert_eq!(subtask.seen(), (vec![7], vec![barrier]));
     subtask.collect(8);
@@ -204,18 +188,11 @@ fn a_checkpoint_waits_for_overtaken_batches() {
     subtask.turn();
     assert!(subtask.image(1).is_none(), "a batch of the other waits");
     let mut batch = crate::channel::Batch::with_capacity(1);
-    batch.records.push(StreamRecord {
-        at: Timestamp(1),
-        hash: 0,
-        value: 5u32,
-    });
+    batch.records.push(StreamRecord { at: Timestamp(1), hash: 0, value: 5u32 });
     let batch: AnyBatch = Box::new(batch);
     let mut records = 0;
-    let mut delivery = Delivery::Record {
-        id: CheckpointId(1),
-        batch: &batch,
-        records: &mut records,
-    };
+    let mut delivery =
+        Delivery::Record { id: CheckpointId(1), batch: &batch, records: &mut records };
     assert_eq!(subtask.exchange.deliver(EDGE, &mut delivery), Ok(true));
     assert_eq!(records, 1);
     assert_eq!(kept(&subtask.image(1).expect("it is whole")), [5]);
@@ -314,9 +291,7 @@ fn no_signal_overtakes_the_local_buffer() {
     subtask.collect_all(&keys[3..]);
     subtask.turn();
     assert_eq!(subtask.values(), keys[..3], "the last waits behind it");
-    let given_up = Notice::Aborted {
-        id: CheckpointId(1),
-    };
+    let given_up = Notice::Aborted { id: CheckpointId(1) };
     let told = Stage::notify(&mut subtask.exchange, given_up);
     told.expect("it continues");
     assert_eq!(subtask.values(), keys);
@@ -348,8 +323,5 @@ fn an_error_names_the_buffered_record_that_caused_it() {
     let taken = catch(|| subtask.exchange.process_local_buffer());
     BROKEN.set(None);
     let text = taken.expect_err("it panics").to_string();
-    assert!(
-        text.contains("record 2 of a batch from subtask 0"),
-        "{text}"
-    );
+    assert!(text.contains("record 2 of a batch from subtask 0"), "{text}");
 }

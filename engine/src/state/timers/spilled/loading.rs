@@ -36,11 +36,7 @@ impl SpilledTimers {
         let unwritten = self.far.take_before(horizon.as_ref()).into_iter();
         let unwritten = unwritten.map(|(timer, number)| (timer, self.new_entry(number)));
         let stored = found.into_iter().map(|(timer, registration)| {
-            let entry = TimerEntry {
-                registration,
-                dirty: 0,
-                stored: true,
-            };
+            let entry = TimerEntry { registration, dirty: 0, stored: true };
             (timer, entry)
         });
         self.near = stored.chain(unwritten).collect();
