@@ -265,5 +265,4 @@ fn split_elements(mut bytes: &[u8], count: u64) -> Option<Vec<Vec<u8>>> {
 }
 
 #[cfg(test)]
-#[path = "file_tests.rs"]
 mod tests;

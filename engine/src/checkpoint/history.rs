@@ -415,5 +415,4 @@ impl CheckpointHistory {
 }
 
 #[cfg(test)]
-#[path = "history_tests.rs"]
 mod tests;

@@ -360,5 +360,4 @@ fn compare(location: &str, found: (u64, Checksum), file: &FileRef) -> Result<(),
 }
 
 #[cfg(test)]
-#[path = "incremental_tests.rs"]
 mod tests;

@@ -463,5 +463,4 @@ impl<'a> RestoredOperator<'a> {
 }
 
 #[cfg(test)]
-#[path = "restore_tests.rs"]
 mod tests;

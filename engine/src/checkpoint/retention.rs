@@ -407,5 +407,4 @@ pub fn delete_orphans(
 }
 
 #[cfg(test)]
-#[path = "retention_tests.rs"]
 mod tests;

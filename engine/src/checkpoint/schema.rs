@@ -212,13 +212,4 @@ fn skip(text: &mut &str) {
 }
 
 #[cfg(test)]
-#[path = "schema_tests.rs"]
 mod tests;
-
-#[cfg(test)]
-#[path = "schema/jiff_tests.rs"]
-mod jiff_tests;
-
-#[cfg(test)]
-#[path = "schema/picky_tests.rs"]
-mod picky_tests;

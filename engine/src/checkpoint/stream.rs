@@ -194,5 +194,4 @@ pub fn read_index(
 }
 
 #[cfg(test)]
-#[path = "stream_tests.rs"]
 mod tests;

@@ -446,5 +446,4 @@ where
 }
 
 #[cfg(test)]
-#[path = "async_map_tests.rs"]
 mod tests;

@@ -371,5 +371,4 @@ impl<K, V> IntoIterator for KeyTable<K, V> {
 }
 
 #[cfg(test)]
-#[path = "table_tests.rs"]
 mod tests;

@@ -174,5 +174,4 @@ impl<K: Key, V: StateValue> Tracked<K, V> {
 }
 
 #[cfg(test)]
-#[path = "tracked_tests.rs"]
 mod tests;

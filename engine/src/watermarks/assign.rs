@@ -340,5 +340,4 @@ fn behind(one: (bool, Timestamp), other: (bool, Timestamp)) -> (bool, Timestamp)
 }
 
 #[cfg(test)]
-#[path = "tests.rs"]
 mod tests;

@@ -374,5 +374,4 @@ impl<T: 'static, A: Aggregator<T>> Operator<PartialResult<T, A::Acc>> for FinalA
 }
 
 #[cfg(test)]
-#[path = "all_tests.rs"]
 mod tests;

@@ -365,5 +365,4 @@ where
 }
 
 #[cfg(test)]
-#[path = "general_tests.rs"]
 mod tests;

@@ -409,5 +409,4 @@ where
 }
 
 #[cfg(test)]
-#[path = "session_tests.rs"]
 mod tests;

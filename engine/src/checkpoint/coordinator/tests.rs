@@ -1,6 +1,6 @@
 //! Tests each rule of the checkpoint protocol.
 
-mod savepoint_tests;
+mod savepoints;
 
 use super::*;
 use crate::checkpoint::protocol::{Outcome, Phase, Publication};

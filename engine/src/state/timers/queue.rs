@@ -177,5 +177,4 @@ impl<K: Key> CheckpointedState for TimerQueue<K> {
 }
 
 #[cfg(test)]
-#[path = "queue_tests.rs"]
 mod tests;

@@ -1,11 +1,11 @@
 //! Compares window joins with their definition, and tests records that wait or are late.
 
-use super::{AlignedWindows, CoGroupWindows, Groups, Pairs, Sliding, TimeWindow, Tumbling};
 use crate::channel::Signal;
 use crate::exchange::Either;
 use crate::side::SideOutput;
 use crate::testing::OperatorHarness;
 use crate::time::Timestamp;
+use crate::window::{AlignedWindows, CoGroupWindows, Groups, Pairs, Sliding, TimeWindow, Tumbling};
 use proptest::prelude::*;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;

@@ -1,10 +1,10 @@
 //! Restores a keyed process from checkpoints at any point, into any number of subtasks. The output
 //! must be that of an uninterrupted run.
 
-use super::*;
 use crate::aggregator::Count;
 use crate::checkpoint::StateData;
 use crate::hash::{key_group, key_hash, owner_of_group};
+use crate::operators::keyed_process::*;
 use crate::process::{ProcessContext, TimeDomain, TimerContext};
 use crate::state::{
     AggregatingState, Expiring, ListState, MapState, ReducingState, StateTtl, ValueState,

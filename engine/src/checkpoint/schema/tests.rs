@@ -1,5 +1,8 @@
 //! Schemas distinguish types with the same path, and accept compatible changes.
 
+mod jiff_types;
+mod picky_types;
+
 use super::*;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, HashMap, HashSet};

@@ -8,11 +8,7 @@
 mod all;
 mod assigner;
 mod co_group;
-#[cfg(test)]
-mod co_group_tests;
 mod count;
-#[cfg(test)]
-mod cut_tests;
 mod deadlines;
 mod evictor;
 mod general;
@@ -25,11 +21,11 @@ mod session;
 mod session_list;
 mod session_spec;
 mod sliced;
-#[cfg(test)]
-mod sliced_tests;
 mod slices;
 mod slices_state;
 mod spilled;
+#[cfg(test)]
+mod tests;
 mod trigger;
 mod triggers;
 

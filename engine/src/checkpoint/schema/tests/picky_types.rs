@@ -1,7 +1,7 @@
 //! Fields after a type that rejects most texts are known, and names of earlier versions still match.
 
-use super::*;
 use crate::checkpoint::StateVisitor;
+use crate::checkpoint::schema::*;
 use crate::checkpoint::visitor::SnapshotBuilder;
 use crate::hash::key_hash;
 use crate::state::BackedTable;

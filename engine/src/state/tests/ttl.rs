@@ -1,9 +1,7 @@
 //! Tests of state with a time to live, and of state migrations.
 
-mod migration_tests;
+mod migration;
 
-use super::registry::At;
-use super::*;
 use crate::checkpoint::backing_store::{BackingStoreFactory, StateMemory};
 use crate::checkpoint::snapshot::StateKind;
 use crate::checkpoint::visitor::SnapshotBuilder;
@@ -11,6 +9,8 @@ use crate::checkpoint::{
     CheckpointId, OperatorSnapshot, RestoredJob, StateData, StateSnapshot, StateVisitor,
 };
 use crate::clock::Clock;
+use crate::state::registry::At;
+use crate::state::*;
 use crate::testing::{MapBacking, MemorySpill};
 use crate::time::Timestamp;
 use proptest::prelude::*;

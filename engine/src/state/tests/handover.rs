@@ -1,14 +1,14 @@
 //! Tests of state while its job is handed over.
 
-use super::KeyedStates;
-use super::deadlines::SpilledDeadlines;
-use super::registry::At;
 use crate::checkpoint::backing_store::BackingStoreFactory;
 use crate::checkpoint::handover::Tracking;
 use crate::checkpoint::visitor::SnapshotBuilder;
 use crate::checkpoint::{CheckpointId, OperatorSnapshot, RestoredJob, StateVisitor};
 use crate::clock::Clock;
 use crate::hash::key_hash;
+use crate::state::KeyedStates;
+use crate::state::deadlines::SpilledDeadlines;
+use crate::state::registry::At;
 use crate::testing::MemorySpill;
 use crate::time::Timestamp;
 

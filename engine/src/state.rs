@@ -8,8 +8,6 @@ mod context;
 mod deadlines;
 mod elements;
 mod entry;
-#[cfg(test)]
-mod handover_tests;
 mod list;
 mod map;
 mod migration;
@@ -18,11 +16,11 @@ mod settings;
 mod store;
 mod table;
 mod table_snapshot;
+#[cfg(test)]
+mod tests;
 mod timers;
 mod tracked;
 mod ttl;
-#[cfg(test)]
-mod ttl_tests;
 mod value;
 
 pub use backed::BackedTable;

@@ -1,10 +1,10 @@
 //! Tests for windows over all records, in one and in several subtasks.
 
-use super::super::sliced_tests::{Model, Step, steps};
 use super::super::{Sliding, Tumbling};
 use super::*;
 use crate::aggregator::Count;
 use crate::testing::{Collected, OperatorHarness};
+use crate::window::tests::sliced::{Model, Step, steps};
 use proptest::prelude::*;
 
 type Merge =

@@ -1,6 +1,6 @@
 //! State with types of `jiff` 0.2 opens in a program that uses version 1.
 
-use super::*;
+use crate::checkpoint::schema::*;
 use crate::hash::key_hash;
 use crate::operators::Reduce;
 use crate::testing::{Attempt, OperatorHarness};

@@ -1,6 +1,5 @@
 //! Tests aligned windows per key: single cases, and random input against a model without slices.
 
-use super::{AlignedWindows, SlicedWindows, Sliding, TimeWindow, Tumbling, Windowed};
 use crate::aggregator::{Aggregator, Count, Reduced};
 use crate::channel::Signal;
 use crate::error::ErrorKind;
@@ -10,6 +9,7 @@ use crate::side::SideOutput;
 use crate::stage::EmitBudget;
 use crate::testing::OperatorHarness;
 use crate::time::Timestamp;
+use crate::window::{AlignedWindows, SlicedWindows, Sliding, TimeWindow, Tumbling, Windowed};
 use proptest::prelude::*;
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -291,13 +291,13 @@ fn invalid_window_sizes_and_slides_are_reported() {
 
 /// Record or watermark of a random test.
 #[derive(Clone, Copy, Debug)]
-pub(super) enum Step {
+pub(crate) enum Step {
     Record(i64, u64),
     Watermark(i64),
 }
 
 /// Generates records out of order, some of them late, between rising watermarks.
-pub(super) fn steps() -> impl Strategy<Value = Vec<Step>> {
+pub(crate) fn steps() -> impl Strategy<Value = Vec<Step>> {
     let step = (0i64..30, -25i64..25, 0u64..4, prop::bool::weighted(0.2));
     prop::collection::vec(step, 0..120).prop_map(|raw| {
         let mut time = 0;
@@ -316,7 +316,7 @@ pub(super) fn steps() -> impl Strategy<Value = Vec<Step>> {
 /// Reference model: adds every record to every window that it belongs to. Records are numbered, so
 /// a result shows which ones it contains.
 #[derive(Default)]
-pub(super) struct Model {
+pub(crate) struct Model {
     open: BTreeMap<(TimeWindow, u64), Vec<u64>>,
     pub fired: Vec<(i64, i64, u64, Vec<u64>)>,
     pub late: u64,

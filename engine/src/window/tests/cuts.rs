@@ -1,7 +1,6 @@
 //! Restores windows from checkpoints at any point, into any number of subtasks. The results must
 //! not change.
 
-use super::*;
 use crate::aggregator::Aggregator;
 use crate::checkpoint::OperatorSnapshot;
 use crate::exchange::{Either, Keyed};
@@ -11,6 +10,7 @@ use crate::operator::Operator;
 use crate::side::SideOutput;
 use crate::testing::cut::{Case, Cuts, Numbered, Step, cuts, script};
 use crate::testing::{Attempt, OperatorHarness};
+use crate::window::*;
 use proptest::prelude::*;
 use std::fmt::Debug;
 use std::sync::atomic::Ordering::Relaxed;

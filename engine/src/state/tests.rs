@@ -1,0 +1,4 @@
+//! Tests that span several kinds of state.
+
+mod handover;
+mod ttl;

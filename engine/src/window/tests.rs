@@ -1,0 +1,5 @@
+//! Tests of whole window operators against models.
+
+mod co_group;
+mod cuts;
+pub(crate) mod sliced;
