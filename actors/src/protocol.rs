@@ -3,7 +3,7 @@
 //! Commands are imperatives, events are in the past tense. The data, watermarks and barriers of a channel are variants of
 //! one enum, [`tidegate_engine::channel::Message`], and share one mailbox, so they arrive in order.
 
-use crate::checkpoints::checkpointing::CheckpointLocation;
+use crate::checkpoint_storage::CheckpointLocation;
 use actix::prelude::*;
 use serde::{Deserialize, Serialize};
 use std::sync::{Arc, OnceLock};
@@ -176,7 +176,7 @@ pub struct PressureReport {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::remote::Parcel;
+    use crate::network::received_frame::Parcel;
 
     #[test]
     fn messages_to_subtasks_share_no_cache_line() {

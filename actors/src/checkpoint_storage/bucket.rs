@@ -2,8 +2,6 @@
 
 mod amazon;
 mod azure;
-#[cfg(test)]
-mod credentials_tests;
 mod google;
 mod profile;
 #[cfg(test)]

@@ -386,5 +386,4 @@ fn rename_once(from: &Path, to: &Path) -> io::Result<()> {
 }
 
 #[cfg(test)]
-#[path = "local_tests.rs"]
 mod tests;

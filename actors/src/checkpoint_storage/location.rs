@@ -1,7 +1,9 @@
 //! Reads the locations that users give: paths, and the URLs that Flink accepts for the same storages.
 
 use super::local::LocalStorage;
+use std::fmt;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use tidegate_engine::checkpoint::load::Newest;
 use tidegate_engine::checkpoint::storage::{METADATA, checkpoint_folder};
 use tidegate_engine::checkpoint::{CheckpointError, CheckpointStorage, Stopped, newest};
@@ -60,4 +62,26 @@ pub fn check_not_stored_locally(url: &Path) -> Result<(), CheckpointError> {
         None => return Ok(()),
     };
     Err(CheckpointError::StoredLocally { location: without_login(url), path })
+}
+
+/// A folder of a checkpoint storage.
+#[derive(Clone)]
+pub struct CheckpointLocation {
+    /// The storage.
+    pub storage: Arc<dyn CheckpointStorage>,
+    /// The folder in the storage; empty for the storage itself. A savepoint with an empty folder gets a new one.
+    pub folder: String,
+}
+
+impl CheckpointLocation {
+    /// Returns the path or address of the folder, for messages.
+    pub fn location(&self) -> String {
+        self.storage.location(&self.folder)
+    }
+}
+
+impl fmt::Debug for CheckpointLocation {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&self.location())
+    }
 }

@@ -368,5 +368,4 @@ fn refuses_credentials(error: &StoreError) -> bool {
 }
 
 #[cfg(test)]
-#[path = "object_tests.rs"]
 mod tests;

@@ -5,12 +5,13 @@ mod export;
 mod publication;
 mod recovery;
 #[cfg(test)]
-#[path = "checkpointing/tests.rs"]
 mod tests;
 
 pub(crate) use export::CheckpointExport;
 pub(crate) use publication::{Published, TakenOver};
 pub(crate) use recovery::{FirstAttempt, RestoreOptions, Restored, restore_job};
+
+pub use crate::checkpoint_storage::CheckpointLocation;
 
 use crate::checkpoints::handover::HandoverBoard;
 use crate::checkpoints::ledger::{CheckpointLedger, LedgerProgress};
@@ -31,28 +32,6 @@ use tidegate_engine::checkpoint::{
 use tidegate_engine::clock::Clock;
 use tidegate_engine::error::Error;
 use tidegate_engine::time::Timestamp;
-
-/// A folder of a checkpoint storage.
-#[derive(Clone)]
-pub struct CheckpointLocation {
-    /// The storage.
-    pub storage: Arc<dyn CheckpointStorage>,
-    /// The folder in the storage; empty for the storage itself. A savepoint with an empty folder gets a new one.
-    pub folder: String,
-}
-
-impl CheckpointLocation {
-    /// Returns the path or address of the folder, for messages.
-    pub fn location(&self) -> String {
-        self.storage.location(&self.folder)
-    }
-}
-
-impl fmt::Debug for CheckpointLocation {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&self.location())
-    }
-}
 
 /// The state from which a job starts.
 #[derive(Clone, Debug, Default)]

@@ -5,7 +5,8 @@ mod handover;
 
 pub(crate) use handover::{BaseIsLoading, Content, EndHandover, Pause, SubtasksStarted, TakeBase};
 
-use crate::checkpoints::checkpointing::{CheckpointLocation, Checkpointing, Published, TakenOver};
+use crate::checkpoint_storage::CheckpointLocation;
+use crate::checkpoints::checkpointing::{Checkpointing, Published, TakenOver};
 use crate::checkpoints::fencing::{self, FencingToken};
 use crate::execution::supervisor::{AttemptNumber, Supervisor};
 use crate::monitoring::telemetry::CheckpointBoard;

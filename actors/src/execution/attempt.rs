@@ -5,8 +5,8 @@
 
 mod control;
 mod handover;
+mod pipelined_regions;
 mod recovery;
-mod regions;
 mod running;
 
 pub use control::JobControl;

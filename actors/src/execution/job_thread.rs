@@ -1,10 +1,10 @@
 //! The thread of a running job. Hosts its actix system from the first attempt to the last, and cleans up after it.
 
-use crate::checkpoints::checkpointing::{CheckpointLocation, Checkpointing};
+use crate::checkpoint_storage::CheckpointLocation;
+use crate::checkpoints::checkpointing::Checkpointing;
 use crate::execution::attempt::{Attempts, JobControl};
 use crate::execution::outputs;
 use crate::execution::run_settings::RunSettings;
-use crate::execution::runner::FAILURE;
 use crate::execution::signals::StopOnSignal;
 use crate::execution::supervisor::Outcome;
 use crate::http::HttpSocket;
@@ -22,6 +22,10 @@ use std::thread::{self, JoinHandle};
 use std::time::{Duration, Instant};
 use tidegate_engine::error::{Error, ErrorKind, Result};
 use tidegate_engine::sink::OutputLock;
+
+/// The log target of a job's final failure. `RunningJob::wait` returns the same failure, so a program that
+/// prints its error can leave this target out of its log.
+pub const FAILURE: &str = "tidegate::failure";
 
 /// The longest wait for open dashboards to read the last metrics.
 const LAST_READ_TIMEOUT: Duration = Duration::from_millis(500);

@@ -1,13 +1,14 @@
 //! The settings of a run.
 
-use crate::checkpoints::checkpointing::{CheckpointLocation, Checkpointing};
+use crate::checkpoint_storage::CheckpointLocation;
+use crate::checkpoints::checkpointing::Checkpointing;
 use crate::execution::supervisor::SupervisionTimeouts;
-use crate::execution::threads::available_cores;
 use crate::http::HttpSettings;
 use crate::monitoring::progress::ProgressMode;
 use crate::pressure::PressureSettings;
 use crate::remote::WorkerSettings;
 use crate::system::memory_use::MemoryUse;
+use crate::system::threads::available_cores;
 use tidegate_engine::clock::Clock;
 
 /// The settings of a run. Unlike those of the job, they don't change its graph.

@@ -1,6 +1,8 @@
 //! Starts jobs, and controls them through the handle of a running one.
 
-use crate::checkpoints::checkpointing::CheckpointLocation;
+pub use super::job_thread::FAILURE;
+
+use crate::checkpoint_storage::CheckpointLocation;
 use crate::execution::attempt::JobControl;
 pub use crate::execution::job_result::JobResult;
 use crate::execution::job_thread::JobThread;
@@ -20,10 +22,6 @@ use tidegate_engine::error::{Error, Result};
 use tidegate_engine::hash::random;
 use tidegate_engine::job::Job;
 use tidegate_engine::observe::JobStats;
-
-/// The log target of a job's final failure. [`RunningJob::wait`] returns the same failure, so a program that
-/// prints its error can leave this target out of its log.
-pub const FAILURE: &str = "tidegate::failure";
 
 /// Returns an id that no other run of a job has.
 pub fn random_id() -> String {

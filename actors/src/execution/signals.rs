@@ -4,9 +4,8 @@
 //! process as usual. The first signal takes the savepoint, and a second one ends the process immediately. If the savepoint
 //! fails, the job keeps running and the next signal retries.
 
-use crate::checkpoints::checkpointing::CheckpointLocation;
+use crate::checkpoint_storage::CheckpointLocation;
 use crate::execution::attempt::JobControl;
-use crate::remote::was_killed;
 use crate::system::stderr;
 use std::io;
 use std::sync::{Arc, OnceLock};
@@ -16,24 +15,6 @@ use tokio::signal::unix::{Signal, SignalKind, signal};
 
 /// Time between two checks whether a job that is starting can take a savepoint.
 const RETRY_INTERVAL: Duration = Duration::from_millis(20);
-
-/// Returns `true` if a process with this [`ExitStatus`](std::process::ExitStatus) has crashed, as after a stack overflow. A new
-/// process would probably crash in the same way. Processes that were killed from outside don't count.
-///
-/// ```
-/// use std::process::Command;
-/// use tidegate::actors::jobmanager::is_crash;
-///
-/// let status = |script| Command::new("sh").args(["-c", script]).status().map(|status| status.to_string());
-/// assert!(is_crash(&status("kill -SEGV $$")?) && is_crash(&status("exit 3")?));
-/// assert!(!is_crash(&status("kill -KILL $$")?) && !is_crash(&status("exit 0")?));
-/// # Ok::<(), std::io::Error>(())
-/// ```
-pub fn is_crash(status: &str) -> bool {
-    // A worker without a master ends with 0, and a process that could not start has neither.
-    let has_failed = status.starts_with("exit status: ") && status != "exit status: 0";
-    (has_failed || status.starts_with("signal: ")) && !was_killed(status)
-}
 
 /// Stops a job with a savepoint when a signal comes.
 pub(crate) struct StopOnSignal {

@@ -2,7 +2,7 @@
 //! files.
 
 use super::guard::has_token;
-use super::routes::job_not_found;
+use super::job::job_not_found;
 use crate::checkpoints::checkpointing::CheckpointExport;
 use crate::monitoring::telemetry::Telemetry;
 use actix_web::http::header;

@@ -2,6 +2,7 @@
 
 use super::guard::Guard;
 use super::head::get;
+use super::job::{CURRENT, job_not_found, of_job};
 use super::subtasks;
 use crate::monitoring::figures::JobFigures;
 use crate::monitoring::flink_metrics::flink_samples;
@@ -20,9 +21,6 @@ use tidegate_engine::channel::EdgeId;
 use tidegate_engine::metrics::render_prometheus_as;
 use tidegate_engine::observe::SampledRecord;
 use tokio::sync::watch;
-
-/// The name that requests may use instead of the job's id, as each process has only one job.
-pub(super) const CURRENT: &str = "current";
 
 /// The longest wait for a sample of the records on an edge.
 const SAMPLE_TIMEOUT: Duration = Duration::from_secs(1);
@@ -102,21 +100,6 @@ pub(super) fn routes(config: &mut web::ServiceConfig) {
                 .route("/observe", get().to(observe))
                 .route("/edges/{edge}/records", get().to(sample)),
         );
-}
-
-/// Returns the response for an unknown job.
-pub(super) fn job_not_found(id: &str) -> HttpResponse {
-    HttpResponse::NotFound()
-        .body(format!("job '{id}' not found; /tidegate/v1/jobs lists the job of this server\n"))
-}
-
-/// Returns the response of `answer` if `id` is that of the job.
-pub(super) fn of_job(
-    id: &str,
-    telemetry: &Telemetry,
-    answer: impl FnOnce(&Telemetry) -> HttpResponse,
-) -> HttpResponse {
-    if id == CURRENT || id == telemetry.id { answer(telemetry) } else { job_not_found(id) }
 }
 
 async fn metrics(names: Query<Names>, telemetry: Data<Telemetry>) -> HttpResponse {

@@ -1,6 +1,6 @@
 //! Answers requests about the subtasks of a running job.
 
-use super::routes::{CURRENT, job_not_found, of_job};
+use super::job::{CURRENT, job_not_found, of_job};
 use crate::flame_graph::FlameGraphRequest;
 use crate::monitoring::figures::SubtaskFigures;
 use crate::monitoring::telemetry::Telemetry;

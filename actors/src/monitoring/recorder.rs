@@ -6,12 +6,12 @@ use crate::monitoring::figures::{
     VertexFigures, rounded,
 };
 use crate::monitoring::journal::EventKind;
+use crate::monitoring::ranges::SubtaskRanges;
 use crate::monitoring::telemetry::Telemetry;
 use crate::pressure::{
     Bottleneck, Diagnosis, Interval, LateWatch, SteadyDiagnosis, add_checkpoints, blame_stage,
     diagnose, diagnose_end,
 };
-use crate::remote::SubtaskRanges;
 use crate::system::memory_use::{cpu_time, idle_time, resident_bytes};
 use std::collections::HashMap;
 use std::sync::atomic::Ordering::Relaxed;

@@ -1,15 +1,15 @@
 //! All metrics of a running job, behind one handle for any thread. Reading them never waits for a subtask.
 
 use crate::checkpoints::checkpointing::CheckpointExport;
-use crate::execution::job_stats::job_stats;
-use crate::execution::threads::SubtaskThreads;
+use crate::monitoring::job_stats::job_stats;
 use crate::monitoring::journal::Journal;
 use crate::monitoring::live_board::LiveBoard;
+use crate::monitoring::worker_board::WorkerBoard;
 use crate::pressure::PressureBoard;
 use crate::protocol::PressureReport;
-use crate::remote::WorkerBoard;
 use crate::state_backend::{StateBoard, StateReport, add_up_totals};
 use crate::system::memory_use::resident_bytes;
+use crate::system::threads::SubtaskThreads;
 use serde::{Deserialize, Serialize};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Instant;

@@ -1,11 +1,11 @@
 //! The actor around the pressure monitor: measures the pressure, publishes and logs it, and throttles the sources.
 
 use super::{Decision, JobTopology, Measured, PressureMonitor, PressureSettings};
-use crate::execution::threads::available_cores;
 use crate::monitoring::journal::{EventKind, Journal};
 use crate::protocol::{Kill, ObservePressure, Order, PressureReport};
 use crate::subtask::addresses::SubtaskAddresses;
 use crate::system::memory_use::{MemoryUse, cpu_time};
+use crate::system::threads::available_cores;
 use actix::prelude::*;
 use std::collections::HashMap;
 use std::sync::atomic::Ordering::Relaxed;

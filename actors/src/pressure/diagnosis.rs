@@ -156,5 +156,4 @@ fn percent(share: f64) -> f64 {
 }
 
 #[cfg(test)]
-#[path = "diagnosis_tests.rs"]
 mod tests;

@@ -255,5 +255,4 @@ fn find_partition_limit(
 }
 
 #[cfg(test)]
-#[path = "load_tests.rs"]
 mod tests;

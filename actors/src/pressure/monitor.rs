@@ -339,5 +339,4 @@ impl Watched {
 }
 
 #[cfg(test)]
-#[path = "monitor_tests.rs"]
 mod tests;

@@ -1,8 +1,10 @@
 //! The environment variables that make a process a worker.
 
-use super::ranges::SubtaskRanges;
+use crate::monitoring::ranges::SubtaskRanges;
 use crate::system::memory_use::{MemoryFractions, granted_fractions};
 use std::net::SocketAddr;
+use tidegate_engine::channel::EdgeId;
+use tidegate_engine::graph::{JobGraph, VertexId};
 
 /// Environment variable with a worker's number, the subtask ranges of all workers, and the master's address.
 const ASSIGNMENT_VARIABLE: &str = "TIDEGATE_WORKER";
@@ -76,4 +78,20 @@ pub fn worker_slots(environment: &[(String, String)]) -> Option<(u32, u32)> {
     let worker = words.next()?.parse().ok()?;
     let ranges: SubtaskRanges = words.next()?.parse().ok()?;
     Some((worker, ranges.slots_of(worker)))
+}
+
+/// Returns the number of channels between this worker and the others, in both directions. Watermarks and barriers go from
+/// each producer to each consumer, whatever the partitioner.
+pub(super) fn count_channels(job: &JobGraph, assignment: &Assignment) -> u64 {
+    let local_and_remote = |vertex: VertexId| {
+        let all = job.parallelism(vertex);
+        let local = (0..all).filter(|n| assignment.has_subtask(*n)).count() as u64;
+        (local, u64::from(all) - local)
+    };
+    let channels_of = |edge| {
+        let (from, to) = job.ends(EdgeId(edge));
+        let (producers, consumers) = (local_and_remote(from), local_and_remote(to));
+        producers.0 * consumers.1 + producers.1 * consumers.0
+    };
+    (0..job.edges.len() as u32).map(channels_of).sum()
 }

@@ -2,9 +2,9 @@
 //!
 //! Workers on the same machine exchange records over Unix sockets, which cost the kernel half the time of TCP.
 
-use super::frame::{Link, MAX_FRAME_BYTES, codec};
-use super::protocol::decode_control;
 use super::socket::{self, set_options};
+use crate::network::frame::{Link, MAX_FRAME_BYTES, codec};
+use crate::network::protocol::decode_control;
 use crate::system::hex::hex;
 use crate::tls::{self, TlsFiles};
 use futures_util::StreamExt;

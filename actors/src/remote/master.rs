@@ -6,11 +6,13 @@ mod startup;
 mod worker_connection;
 
 use super::connection::{Frames, Greeting};
-use super::frame::{Link, RemoteSubtask};
 use super::process::WorkerProcess;
-use super::protocol::{AttemptOrder, Hello, RegionOrder, RestoredFrom, ToWorker, encode_control};
-use super::ranges::SubtaskRanges;
 use super::settings::WorkerSettings;
+use crate::monitoring::ranges::SubtaskRanges;
+use crate::network::frame::{Link, RemoteSubtask};
+use crate::network::protocol::{
+    AttemptOrder, Hello, RegionOrder, RestoredFrom, ToWorker, encode_control,
+};
 use crate::protocol::FailJob;
 use crate::subtask::addresses::Mailbox;
 use std::cell::{OnceCell, RefCell};

@@ -2,10 +2,10 @@
 
 use super::assignment::worker_environment;
 use super::calls::WorkerCalls;
-use super::exit::last_words;
 use super::output::{Stream, relay, start_marker};
-use super::ranges::SubtaskRanges;
 use super::settings::WorkerSettings;
+use crate::monitoring::ranges::SubtaskRanges;
+use crate::system::exit::last_words;
 use rustix::process::{Pid, Signal, WaitId, WaitIdOptions, kill_process_group, waitid};
 use std::io;
 use std::net::{IpAddr, SocketAddr};

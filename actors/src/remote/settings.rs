@@ -1,7 +1,7 @@
 //! The settings of a job's worker processes.
 
 use super::calls::WorkerCalls;
-use super::ranges::SubtaskRanges;
+use crate::monitoring::ranges::SubtaskRanges;
 use std::net::{IpAddr, Ipv4Addr};
 use std::time::Duration;
 

@@ -9,18 +9,18 @@ mod reporter;
 
 use super::assignment::Assignment;
 use super::connection::{Acceptor, ConnectionSettings, Greeting, connect};
-use super::frame::Link;
 use super::output::start_marker;
-use super::protocol::{
+use super::settings::WorkerSettings;
+use crate::execution::run_settings::RunSettings;
+use crate::flame_graph::FlameGraphRequest;
+use crate::monitoring::job_stats::job_stats;
+use crate::network::frame::Link;
+use crate::network::protocol::{
     Hello, Storages, ToMaster, ToWorker, VERSION, WireOrder, decode_control, encode_control,
 };
-use super::settings::WorkerSettings;
-use crate::execution::job_stats::job_stats;
-use crate::execution::run_settings::RunSettings;
-use crate::execution::threads::SubtaskThreads;
-use crate::flame_graph::FlameGraphRequest;
 use crate::state_backend::StateBoard;
 use crate::system::memory_use::MemoryUse;
+use crate::system::threads::SubtaskThreads;
 use crate::system::{ports, program};
 use crate::tls::{TlsFiles, TlsSettings};
 use actix::prelude::*;

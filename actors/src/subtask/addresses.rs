@@ -1,7 +1,7 @@
 //! The addresses of an attempt's subtasks.
 
+use crate::network::frame::RemoteSubtask;
 use crate::protocol::{CheckpointEvent, Exited, Opened, Order};
-use crate::remote::RemoteSubtask;
 use crate::subtask::SubtaskActor;
 use actix::prelude::*;
 use std::sync::{Arc, PoisonError, RwLock};

@@ -1,7 +1,8 @@
 //! Sends the messages of a subtask to others, in this process or in other workers.
 
+use crate::network::border::Border;
+use crate::network::network_memory::NetworkMemory;
 use crate::protocol::Deliver;
-use crate::remote::{Border, NetworkMemory};
 use crate::subtask::addresses::{Mailbox, Mailboxes, SubtaskAddresses};
 use std::cell::OnceCell;
 use std::sync::Arc;

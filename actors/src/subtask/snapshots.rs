@@ -1,7 +1,7 @@
 //! The checkpoints of one subtask: writes its snapshots, acknowledges them, and delays the end of the subtask until the
 //! last one is complete.
 
-use crate::checkpoints::checkpointing::CheckpointLocation;
+use crate::checkpoint_storage::CheckpointLocation;
 use crate::protocol::{CheckpointEvent, TriggerCheckpoint};
 use crate::system::failpoints::failpoint;
 use actix::prelude::*;

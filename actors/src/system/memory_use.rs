@@ -9,7 +9,7 @@ pub use control_groups::{ControlGroups, FullGroup};
 pub use share::{MemoryBoard, MemoryParts, granted_memory};
 pub(crate) use share::{MemoryShare, granted_fractions};
 
-use crate::remote::WorkerBoard;
+use crate::monitoring::worker_board::WorkerBoard;
 use rustix::time::{ClockId, clock_gettime};
 use std::time::Duration;
 use tidegate_engine::checkpoint::backing_store::StateMemory;

@@ -1,5 +1,7 @@
 //! Tests requests to a store that is late, slow or wrong.
 
+mod credentials;
+
 use super::super::s3_mock::{BUCKET, MockS3, Reaction};
 use super::*;
 use tidegate_engine::checkpoint::CheckpointStorage;

@@ -1,7 +1,8 @@
 //! Publishes checkpoints. A publication with an unknown outcome is repeated until it is known: only then may the files
 //! of a failed checkpoint be deleted.
 
-use super::{CheckpointLocation, Checkpointing};
+use super::Checkpointing;
+use crate::checkpoint_storage::CheckpointLocation;
 use crate::checkpoints::fencing::FencingToken;
 use crate::checkpoints::ledger::Recording;
 use crate::system::failpoints::failpoint;

@@ -1,8 +1,9 @@
 //! Restores the state of attempts. On a cluster, an attempt starts only from a checkpoint that the ledger has recorded,
 //! because its sinks commit the output that the checkpoint covers.
 
-use super::{CheckpointLocation, Checkpointing, Restore};
-use crate::remote::RestoredFrom;
+use super::{Checkpointing, Restore};
+use crate::checkpoint_storage::CheckpointLocation;
+use crate::network::protocol::RestoredFrom;
 use crate::system::failpoints::failpoint;
 use crate::system::program;
 use std::collections::BTreeSet;

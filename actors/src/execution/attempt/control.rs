@@ -1,6 +1,7 @@
 //! Controls a job from other threads, across all of its attempts: cancels it, and takes checkpoints and savepoints.
 
-use crate::checkpoints::checkpointing::{CheckpointLocation, Checkpointing};
+use crate::checkpoint_storage::CheckpointLocation;
+use crate::checkpoints::checkpointing::Checkpointing;
 use crate::checkpoints::coordinator::CheckpointCoordinator;
 use crate::execution::supervisor::Supervisor;
 use crate::protocol::{Cancel, CheckpointEvent, TakeSavepoint};

@@ -2,9 +2,9 @@
 
 use crate::checkpoints::coordinator::CheckpointCoordinator;
 use crate::execution::supervisor::Supervisor;
+use crate::monitoring::ranges::SubtaskRanges;
 use crate::monitoring::telemetry::Telemetry;
 use crate::protocol::{ExitStatus, Exited, FailJob};
-use crate::remote::ranges::SubtaskRanges;
 use actix::prelude::*;
 use std::collections::{HashMap, HashSet};
 use tidegate_engine::error::Error;

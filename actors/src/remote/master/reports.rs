@@ -3,7 +3,7 @@
 use super::Receivers;
 use super::worker_connection::WorkerConnection;
 use crate::monitoring::telemetry::Telemetry;
-use crate::remote::protocol::{EdgeReport, SubtaskReport, ToWorker, WorkerReport, encode_control};
+use crate::network::protocol::{EdgeReport, SubtaskReport, ToWorker, WorkerReport, encode_control};
 use std::collections::HashMap;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;

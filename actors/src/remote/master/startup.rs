@@ -1,11 +1,11 @@
 //! Starts the processes of missing workers, and checks that they have built the same job.
 
 use super::{PROCESS_POLL_INTERVAL, Workers};
-use crate::execution::signals::is_crash;
+use crate::network::protocol::{Hello, VERSION};
 use crate::remote::connection::{Acceptor, ConnectionSettings};
-use crate::remote::exit::was_killed;
 use crate::remote::process::WorkerProcess;
-use crate::remote::protocol::{Hello, VERSION};
+use crate::system::exit::is_crash;
+use crate::system::exit::was_killed;
 use crate::system::{ports, program};
 use crate::tls::TlsSettings;
 use std::collections::HashMap;

@@ -1,13 +1,13 @@
 //! Receives the reports of one worker, and finds out why its connection was lost.
 
 use super::{PROCESS_POLL_INTERVAL, Receivers};
-use crate::execution::signals::is_crash;
+use crate::monitoring::ranges::SubtaskRanges;
+use crate::network::frame::Link;
+use crate::network::protocol::{ToMaster, decode_control};
 use crate::protocol::{CheckpointEvent, ExitStatus, Exited, FailJob, Opened};
 use crate::remote::connection::Frames;
-use crate::remote::frame::Link;
 use crate::remote::process::WorkerProcess;
-use crate::remote::protocol::{ToMaster, decode_control};
-use crate::remote::ranges::SubtaskRanges;
+use crate::system::exit::is_crash;
 use futures_util::StreamExt;
 use std::cell::{OnceCell, RefCell};
 use std::rc::Rc;

@@ -1,7 +1,8 @@
 //! Divides a worker's memory among state, network and the program, and measures its use.
 
 use super::Worker;
-use crate::remote::network_memory::{NetworkMemory, SEGMENT_BYTES, count_channels};
+use crate::network::network_memory::{NetworkMemory, SEGMENT_BYTES};
+use crate::remote::assignment::count_channels;
 use crate::subtask::memory::ProcessMemory;
 use crate::system::memory_use::{
     MemoryBudget, MemoryParts, MemoryShare, machine_memory, resident_bytes, total_memory,

@@ -1,8 +1,8 @@
 //! Measures a worker and reports the metrics to its master.
 
 use super::{Worker, send};
-use crate::remote::frame::Link;
-use crate::remote::protocol::{EdgeReport, SubtaskReport, ToMaster, WorkerReport};
+use crate::network::frame::Link;
+use crate::network::protocol::{EdgeReport, SubtaskReport, ToMaster, WorkerReport};
 use crate::state_backend::StateBoard;
 use crate::system::memory_use::cpu_time;
 use std::rc::Rc;

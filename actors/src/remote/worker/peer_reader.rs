@@ -2,11 +2,11 @@
 
 use super::peers::PeerHello;
 use super::send;
+use crate::network::frame::Link;
+use crate::network::network_memory::NetworkMemory;
+use crate::network::protocol::ToMaster;
+use crate::network::received_frame::{Content, Parcel};
 use crate::remote::connection::{Frames, Greeting};
-use crate::remote::frame::Link;
-use crate::remote::network_memory::NetworkMemory;
-use crate::remote::parcel::{Content, Parcel};
-use crate::remote::protocol::ToMaster;
 use crate::subtask::addresses::SubtaskAddresses;
 use std::cell::RefCell;
 use std::io::Cursor;

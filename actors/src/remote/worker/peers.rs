@@ -1,9 +1,9 @@
 //! Connects the workers of an attempt with each other.
 
 use super::Worker;
+use crate::network::frame::Link;
+use crate::network::protocol::{AttemptOrder, encode_control};
 use crate::remote::connection::{Acceptor, Frames, Greeting, connect, connect_locally};
-use crate::remote::frame::Link;
-use crate::remote::protocol::{AttemptOrder, encode_control};
 use serde::{Deserialize, Serialize};
 use std::cmp::Ordering;
 use std::io;

@@ -2,9 +2,9 @@
 
 use super::metrics::samples;
 use super::send;
+use crate::network::frame::Link;
+use crate::network::protocol::{ToMaster, WorkerReport};
 use crate::protocol::{CheckpointEvent, Exited, Opened};
-use crate::remote::frame::Link;
-use crate::remote::protocol::{ToMaster, WorkerReport};
 use crate::state_backend::StateBoard;
 use actix::prelude::*;
 use tidegate_engine::error::Error;

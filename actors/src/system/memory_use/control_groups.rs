@@ -254,5 +254,4 @@ fn unescape(text: &str) -> PathBuf {
 }
 
 #[cfg(test)]
-#[path = "control_groups_tests.rs"]
 mod tests;

@@ -1,8 +1,8 @@
 //! Compares the state of a checkpoint with the operators of a program, and names everything that would be lost.
 
 use crate::checkpoints::checkpointing::Checkpointing;
-use crate::execution::job_stats::job_stats;
-use crate::remote::RestoredFrom;
+use crate::monitoring::job_stats::job_stats;
+use crate::network::protocol::RestoredFrom;
 use std::rc::Rc;
 use std::sync::Arc;
 use tidegate_engine::build::BuildContext;

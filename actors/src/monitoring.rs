@@ -1,0 +1,17 @@
+//! Metrics, events and traces of a running job.
+
+pub mod figures;
+pub mod flink_metrics;
+mod inputs;
+pub(crate) mod job_report;
+pub(crate) mod job_stats;
+pub mod journal;
+pub mod live_board;
+pub mod pace;
+pub mod progress;
+pub(crate) mod ranges;
+pub mod recorder;
+pub mod telemetry;
+#[cfg(feature = "otel")]
+pub(crate) mod traces;
+pub(crate) mod worker_board;

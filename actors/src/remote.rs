@@ -1,0 +1,42 @@
+//! One job in several processes: a master, which has no subtasks, and workers, which run them.
+//!
+//! The master starts its own program again as each worker, with the same arguments, so that all of them build the same
+//! job. It sends orders and receives reports over one connection for each worker. Workers send batches to each other over
+//! one connection for each pair. Each channel has its part of the network memory, so a reader never waits for a subtask,
+//! and no channel blocks another one on the same connection.
+//!
+//! | file | has |
+//! |---|---|
+//! | `settings`, `ranges` | the number of workers, and the division of subtasks among them |
+//! | `assignment`, `process`, `output`, `exit` | the processes of workers: their environment, start, output and end |
+//! | `calls` | requests for workers that a cluster starts |
+//! | `master` | the master's side: starts workers and attempts, receives reports, replaces lost workers |
+//! | `worker` | the worker's side: connects to the others, and runs subtasks for the master |
+//! | `protocol` | the messages between master and workers |
+//! | `connection`, `socket`, `frame` | connections, and the frames that cross them |
+//! | `border`, `parcel`, `network_memory` | the records between workers, and the segments that hold them |
+//! | `board` | the latest metrics of all workers, for readers in the master |
+
+mod assignment;
+mod calls;
+mod connection;
+mod master;
+mod output;
+mod process;
+mod settings;
+mod socket;
+#[cfg(test)]
+mod tests;
+mod worker;
+
+pub use crate::monitoring::ranges::SubtaskRanges;
+pub use crate::monitoring::worker_board::WorkerBoard;
+pub use crate::network::frame::RemoteSubtask;
+pub use crate::network::network_memory::{NetworkMemory, SEGMENT_BYTES};
+pub use crate::network::received_frame::Parcel;
+pub use crate::system::exit::{last_words, was_killed};
+pub use assignment::{Assignment, worker_environment, worker_slots};
+pub use calls::{WorkerCall, WorkerCalls, WorkerEnd};
+pub(crate) use master::{AttemptPlan, Receivers, Workers};
+pub use settings::{WorkerCommand, WorkerSettings};
+pub use worker::serve;

@@ -1,0 +1,4 @@
+//! Tests of masters and workers over real connections.
+
+mod fuzz;
+mod master;

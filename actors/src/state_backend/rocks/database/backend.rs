@@ -1,0 +1,56 @@
+//! The RocksDB stores of one subtask: a folder with a database for each state.
+
+use super::Database;
+use crate::state_backend::rocks::resources::Common;
+use std::fs;
+use std::path::PathBuf;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use tidegate_engine::error::Result;
+
+/// The databases of one subtask. Deletes its folder when dropped.
+pub struct Backend {
+    pub(crate) common: Arc<Common>,
+    /// Name of its folder in that of the process.
+    name: String,
+    folders: AtomicU64,
+    databases: Mutex<Vec<Weak<Database>>>,
+}
+
+impl Backend {
+    /// Creates a backend. Its folder is created with the first database.
+    pub(crate) fn new(common: Arc<Common>, name: String) -> Self {
+        Backend { common, name, folders: AtomicU64::new(0), databases: Mutex::default() }
+    }
+
+    /// Returns the path of a new folder in this backend; the caller creates it.
+    pub(crate) fn fresh_folder(&self, prefix: &str) -> Result<PathBuf> {
+        let number = self.folders.fetch_add(1, Ordering::Relaxed);
+        let folder = self.common.folder()?.join(&self.name);
+        Ok(folder.join(format!("{prefix}-{number}")))
+    }
+
+    pub(crate) fn opened(&self, database: &Arc<Database>) {
+        self.list().push(Arc::downgrade(database));
+    }
+
+    fn list(&self) -> MutexGuard<'_, Vec<Weak<Database>>> {
+        self.databases.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Returns the open databases.
+    pub(crate) fn databases(&self) -> Vec<Arc<Database>> {
+        let mut list = self.list();
+        list.retain(|database| database.strong_count() > 0);
+        list.iter().filter_map(Weak::upgrade).collect()
+    }
+}
+
+impl Drop for Backend {
+    fn drop(&mut self) {
+        // A failed restore may have left many files. If this fails, they are deleted with the process's folder.
+        if let (1.., Ok(folder)) = (self.folders.get_mut(), self.common.folder()) {
+            drop(fs::remove_dir_all(folder.join(&self.name)));
+        }
+    }
+}

@@ -1,0 +1,123 @@
+//! Ingests the records of the state log that RocksDB doesn't have yet, with each changed key once.
+//!
+//! The records may need more memory than sorting has. So they are read several times, for some key groups each time.
+
+use super::file::{LogReader, Segments};
+use crate::state_backend::rocks::ingest::{SortedFiles, ingest};
+use crate::state_backend::rocks::layout::group_of;
+use crate::state_backend::rocks::memory::SORT_BYTES;
+use crate::state_backend::rocks::shards::Shards;
+use crate::state_backend::rocks::shards::growth::Written;
+use crate::state_backend::rocks::sorted_run::{Change, SortedRun};
+use std::ops::Range;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+use tidegate_engine::error::Result;
+
+/// The records of a log up to one position. A background job ingests them.
+pub(in crate::state_backend) struct Backlog {
+    pub(super) segments: Segments,
+    /// RocksDB has all changes before this position.
+    pub(super) ingested: Arc<AtomicU64>,
+    pub(super) end: u64,
+    /// The number of keys that the records add to RocksDB's, at least.
+    pub(super) new_keys: u64,
+}
+
+/// The changes of some key groups.
+#[derive(Clone, Default)]
+struct Changes {
+    groups: Range<u32>,
+    count: usize,
+    /// The size of their keys and values.
+    bytes: usize,
+}
+
+impl Changes {
+    fn memory(&self) -> u64 {
+        (self.count * SortedRun::ENTRY_BYTES + self.bytes) as u64
+    }
+}
+
+impl Backlog {
+    /// Returns the positions of the records. Earlier jobs must have ended.
+    fn positions(&self) -> Range<u64> {
+        self.ingested.load(Ordering::Acquire)..self.end
+    }
+
+    /// Returns the size of the records, which their sorted files hardly exceed.
+    pub fn bytes(&self) -> u64 {
+        self.end - self.positions().start
+    }
+
+    /// Ingests the records. After an error, the next backlog includes all of them again.
+    pub fn ingest(&self, shards: &Shards) -> Result {
+        let memory = &shards.database.backend.common.memory;
+        // A larger buffer than that of RocksDB would be of no use.
+        let buffer = shards.database.backend.common.settings.write_buffer_size;
+        let rounds = self.plan_rounds(SORT_BYTES.min(buffer))?;
+        let bytes = rounds.iter().map(|round| round.bytes).sum();
+        let mut written = Written::default();
+        if !rounds.is_empty() {
+            shards.divide_if_large(bytes);
+            written = ingest(shards, bytes, |files| {
+                rounds.iter().try_for_each(|round| {
+                    memory.with_sort_memory(round.memory(), || self.write_round(round, files))
+                })
+            })?;
+        }
+        self.ingested.store(self.end, Ordering::Release);
+        written.added = self.new_keys;
+        shards.growth.count_written(shards, written);
+        Ok(())
+    }
+
+    /// Divides the key groups into ranges whose changes fit into `max_memory`. A single key group may exceed it.
+    fn plan_rounds(&self, max_memory: u64) -> Result<Vec<Changes>> {
+        let (mut reader, mut groups) = (LogReader::new(self.positions()), Vec::new());
+        while let Some((record, _)) = reader.next(&self.segments)? {
+            let bytes = match record.change() {
+                None => continue,
+                Some(Change::Put(value)) => record.key.len() + value.len(),
+                Some(_) => record.key.len(),
+            };
+            let group = group_of(record.key) as usize;
+            if group >= groups.len() {
+                groups.resize(group + 1, Changes::default());
+            }
+            groups[group].count += 1;
+            groups[group].bytes += bytes;
+        }
+        let mut rounds: Vec<Changes> = Vec::new();
+        for (group, changes) in (0..).zip(groups).filter(|(_, c)| c.count > 0) {
+            match rounds.last_mut() {
+                Some(round) if round.memory() + changes.memory() <= max_memory => {
+                    round.groups.end = group + 1;
+                    round.count += changes.count;
+                    round.bytes += changes.bytes;
+                }
+                _ => rounds.push(Changes { groups: group..group + 1, ..changes }),
+            }
+        }
+        Ok(rounds)
+    }
+
+    fn write_round(&self, round: &Changes, files: &mut SortedFiles<'_>) -> Result {
+        let mut run = SortedRun::with_capacity(round.count, round.bytes);
+        let mut reader = LogReader::new(self.positions());
+        // `plan_rounds` has checked all records, so those that this round skips need no second check.
+        while let (position, Some((header, bytes))) =
+            (reader.position, reader.next_unchecked(&self.segments)?)
+        {
+            if round.groups.contains(&group_of(header.unchecked_key(bytes))) {
+                let record = header.record(bytes);
+                let record = record.ok_or_else(|| self.segments.damaged(position))?;
+                if let Some(change) = record.change() {
+                    run.push(record.key, change);
+                }
+            }
+        }
+        run.sort();
+        files.add(&run)
+    }
+}

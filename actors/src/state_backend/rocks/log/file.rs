@@ -1,0 +1,289 @@
+//! The bytes of the state log: a sequence of files of equal size, and a tail in memory. A record may span files.
+
+use super::block_cache::{BlockCache, MAX_READ_BYTES};
+use super::record::{Header, MAX_HEADER_BYTES, Record};
+use crate::state_backend::rocks::error::failed;
+use std::collections::VecDeque;
+use std::fs::{self, File};
+use std::ops::Range;
+use std::os::unix::fs::FileExt;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use tidegate_engine::error::{Error, Result};
+
+/// Size at which the tail is written to the files.
+const TAIL_BYTES: usize = 128 << 10;
+/// Size up to which the tail keeps records that can't be written, so that a job outlasts a briefly full disk.
+const MAX_TAIL_BYTES: usize = 8 << 20;
+/// Bytes that a [`LogReader`] reads at a time.
+const CHUNK_BYTES: u64 = 64 << 10;
+/// Bytes that the first read of a single record gets at most.
+const MAX_FIRST_READ_BYTES: usize = 16 << 10;
+/// Divisor of a file's size for the memory of cached blocks.
+const BLOCKS_DIVISOR: u64 = 16;
+
+/// One file, deleted on drop.
+struct Segment {
+    file: File,
+    path: PathBuf,
+}
+
+impl Drop for Segment {
+    fn drop(&mut self) {
+        // If this fails, the file is deleted with the database's folder.
+        drop(fs::remove_file(&self.path));
+    }
+}
+
+/// The files of a log. A clone keeps them readable.
+#[derive(Clone)]
+pub(super) struct Segments {
+    folder: PathBuf,
+    segment_bytes: u64,
+    /// The number of the first file.
+    first: u64,
+    files: VecDeque<Arc<Segment>>,
+}
+
+impl Segments {
+    /// Splits `length` bytes from `position` at the borders of files. Returns the number of each file, the offset in
+    /// it, and its range of the bytes.
+    fn pieces(
+        &self,
+        position: u64,
+        length: usize,
+    ) -> impl Iterator<Item = (u64, u64, Range<usize>)> + use<> {
+        let (size, mut done) = (self.segment_bytes, 0);
+        std::iter::from_fn(move || {
+            let (start, at) = (done, position + done as u64);
+            done = length.min(start + (size - at % size) as usize);
+            (start < length).then_some((at / size, at % size, start..done))
+        })
+    }
+
+    fn file(&self, number: u64) -> Option<&File> {
+        let segment = self.files.get(number.checked_sub(self.first)? as usize)?;
+        Some(&segment.file)
+    }
+
+    fn read(&self, position: u64, into: &mut [u8]) -> Result {
+        for (number, offset, range) in self.pieces(position, into.len()) {
+            let file = self.file(number).ok_or_else(|| self.damaged(position))?;
+            let read = file.read_exact_at(&mut into[range], offset);
+            read.map_err(|error| failed("read the state log", &self.folder, error))?;
+        }
+        Ok(())
+    }
+
+    fn write(&mut self, position: u64, bytes: &[u8]) -> std::io::Result<()> {
+        for (number, offset, range) in self.pieces(position, bytes.len()) {
+            let index = (number - self.first) as usize;
+            if index == self.files.len() {
+                let path = self.folder.join(format!("state-log-{number}"));
+                let file = File::create_new(&path)?;
+                // Otherwise each read would check if the time of access is due for an update. Only the owner may set the
+                // flag, and some volumes give all files to another user.
+                #[cfg(target_os = "linux")]
+                let _ = rustix::fs::fcntl_setfl(&file, rustix::fs::OFlags::NOATIME);
+                self.files.push_back(Arc::new(Segment { file, path }));
+            }
+            self.files[index].file.write_all_at(&bytes[range], offset)?;
+        }
+        Ok(())
+    }
+
+    pub fn damaged(&self, position: u64) -> Error {
+        let reason = format!("the record at {position} is damaged; check the disk");
+        failed("read the state log", &self.folder, reason)
+    }
+}
+
+/// A log to which records are appended.
+pub(super) struct LogFile {
+    pub segments: Segments,
+    pub blocks: BlockCache,
+    /// The position of the oldest record.
+    start: u64,
+    /// The position of the first record in `tail`.
+    written: u64,
+    tail: Vec<u8>,
+    /// The last record that was read from a file.
+    buffer: Vec<u8>,
+    /// Bytes of the first read of a record. Most records fit, so that they need no second one.
+    first_read: usize,
+}
+
+impl LogFile {
+    /// Creates an empty log. Its files are created in `folder` when they are needed.
+    pub fn new(folder: &Path, segment_bytes: u64) -> Self {
+        LogFile {
+            segments: Segments {
+                folder: folder.to_owned(),
+                segment_bytes,
+                first: 0,
+                files: VecDeque::new(),
+            },
+            blocks: BlockCache::new(segment_bytes / BLOCKS_DIVISOR),
+            start: 0,
+            written: 0,
+            tail: Vec::new(),
+            buffer: Vec::new(),
+            first_read: 0,
+        }
+    }
+
+    pub fn start(&self) -> u64 {
+        self.start
+    }
+
+    /// Returns the end of the records in files.
+    pub fn written(&self) -> u64 {
+        self.written
+    }
+
+    pub fn end(&self) -> u64 {
+        self.written + self.tail.len() as u64
+    }
+
+    pub fn segment_bytes(&self) -> u64 {
+        self.segments.segment_bytes
+    }
+
+    /// Appends a record to the tail, and returns its positions.
+    pub fn append(&mut self, record: &Record<'_>) -> Range<u64> {
+        let start = self.end();
+        record.encode(&mut self.tail);
+        start..self.end()
+    }
+
+    /// Writes the tail to the files. After an error, the tail still has all its records.
+    pub fn flush(&mut self) -> Result {
+        let written = self.segments.write(self.written, &self.tail);
+        written.map_err(|error| failed("write the state log", &self.segments.folder, error))?;
+        self.written = self.end();
+        self.tail.clear();
+        self.tail.shrink_to(2 * TAIL_BYTES);
+        Ok(())
+    }
+
+    /// Writes the tail if it is large.
+    pub fn flush_if_full(&mut self) -> Result {
+        if self.tail.len() < TAIL_BYTES {
+            return Ok(());
+        }
+        match self.flush() {
+            Err(_) if self.tail.len() < MAX_TAIL_BYTES => Ok(()),
+            flushed => flushed,
+        }
+    }
+
+    /// Drops the records before `position`, which are all in files.
+    pub fn truncate(&mut self, position: u64) {
+        self.start = position;
+        let segments = &mut self.segments;
+        while segments.first < position / segments.segment_bytes {
+            segments.files.pop_front();
+            segments.first += 1;
+        }
+    }
+
+    /// Returns the record at `position`, and its size.
+    pub fn read(&mut self, position: u64) -> Result<(Record<'_>, u64)> {
+        let bytes = match position.checked_sub(self.written) {
+            Some(offset) => &self.tail[offset as usize..],
+            None => {
+                self.read_file(position)?;
+                &self.buffer
+            }
+        };
+        let header = Header::decode(bytes);
+        let record = header.and_then(|h| Some((h.record(bytes)?, h.record_bytes() as u64)));
+        record.ok_or_else(|| self.segments.damaged(position))
+    }
+
+    /// Reads the record at `position` into the buffer.
+    fn read_file(&mut self, position: u64) -> Result {
+        let available = (self.written - position) as usize;
+        let first = self.first_read.max(MAX_HEADER_BYTES).min(available);
+        self.buffer.resize(first, 0);
+        self.buffer.shrink_to(2 * MAX_FIRST_READ_BYTES);
+        let read = |position, into: &mut [u8]| self.segments.read(position, into);
+        let cached = match first <= MAX_READ_BYTES {
+            true => self.blocks.get(position, self.start..self.written, read)?,
+            false => None,
+        };
+        match cached {
+            Some(bytes) => self.buffer.copy_from_slice(&bytes[..first]),
+            None => read(position, &mut self.buffer)?,
+        }
+        let size = Header::decode(&self.buffer).map(|header| header.record_bytes());
+        let size = size.filter(|size| *size <= available);
+        let size = size.ok_or_else(|| self.segments.damaged(position))?;
+        let slightly_less = self.first_read - self.first_read / 64;
+        self.first_read = slightly_less.max(2 * size).min(MAX_FIRST_READ_BYTES);
+        if size > first {
+            self.buffer.resize(size, 0);
+            let rest = &mut self.buffer[first..];
+            self.segments.read(position + first as u64, rest)?;
+        }
+        Ok(())
+    }
+}
+
+/// Reads the records in a range of the files in order.
+pub(super) struct LogReader {
+    /// The position of the next record.
+    pub position: u64,
+    end: u64,
+    buffer: Vec<u8>,
+    /// The offset of the next record in `buffer`.
+    offset: usize,
+}
+
+impl LogReader {
+    pub fn new(positions: Range<u64>) -> Self {
+        LogReader { position: positions.start, end: positions.end, buffer: Vec::new(), offset: 0 }
+    }
+
+    /// Returns the next record with its positions.
+    pub fn next(&mut self, segments: &Segments) -> Result<Option<(Record<'_>, Range<u64>)>> {
+        let start = self.position;
+        let Some((header, bytes)) = self.next_unchecked(segments)? else {
+            return Ok(None);
+        };
+        let record = header.record(bytes);
+        let record = record.ok_or_else(|| segments.damaged(start))?;
+        Ok(Some((record, start..start + bytes.len() as u64)))
+    }
+
+    /// Returns the header and the bytes of the next record, without comparing its checksum.
+    #[inline]
+    pub fn next_unchecked(&mut self, segments: &Segments) -> Result<Option<(Header, &[u8])>> {
+        let position = self.position;
+        if position >= self.end {
+            return Ok(None);
+        }
+        let available = (self.end - position) as usize;
+        self.fill(segments, MAX_HEADER_BYTES.min(available))?;
+        let header = Header::decode(&self.buffer[self.offset..]);
+        let header = header.filter(|header| header.record_bytes() <= available);
+        let header = header.ok_or_else(|| segments.damaged(position))?;
+        let size = header.record_bytes();
+        self.fill(segments, size)?;
+        self.offset += size;
+        self.position += size as u64;
+        Ok(Some((header, &self.buffer[self.offset - size..self.offset])))
+    }
+
+    /// Makes sure that the buffer has the next `bytes` bytes.
+    #[inline]
+    fn fill(&mut self, segments: &Segments, bytes: usize) -> Result {
+        if self.buffer.len() - self.offset >= bytes {
+            return Ok(());
+        }
+        let chunk = CHUNK_BYTES.min(self.end - self.position) as usize;
+        self.buffer.resize(chunk.max(bytes), 0);
+        self.offset = 0;
+        segments.read(self.position, &mut self.buffer)
+    }
+}

@@ -1,0 +1,185 @@
+//! Scans all entries of a state as of one moment. A thread reads them, so that no actor waits for the disk.
+
+use super::error::failed;
+use super::jobs::Jobs;
+use super::log::Backlog;
+use super::shards::{Shards, visit_snapshot};
+use std::sync::Arc;
+use std::sync::mpsc::{Receiver, SyncSender, TryRecvError, sync_channel};
+use std::thread::{self, JoinHandle};
+use tidegate_engine::checkpoint::backing_store::{Scan, WriteBatch, WriteOp};
+use tidegate_engine::error::{Error, Result};
+
+/// Approximate size of a chunk in bytes.
+const CHUNK_SIZE: usize = 256 << 10;
+/// Chunks that are read ahead.
+const CHUNKS_AHEAD: usize = 4;
+
+type Received = Result<WriteBatch>;
+
+/// Lets the thread of a scan take its snapshot.
+struct Trigger {
+    start: SyncSender<Result>,
+    fixed: Receiver<()>,
+}
+
+impl Trigger {
+    /// Returns once the snapshot is taken. If `ready` is an error, the scan fails with it instead.
+    fn fire(self, ready: Result) {
+        // If the thread has ended, the scan reports why.
+        drop(self.start.send(ready));
+        let _ = self.fixed.recv();
+    }
+}
+
+/// A running scan of one state.
+pub(super) struct ThreadScan {
+    chunks: Option<Receiver<Received>>,
+    /// Current chunk, and the number of its entries that were visited.
+    current: (WriteBatch, usize),
+    thread: Option<JoinHandle<()>>,
+}
+
+impl ThreadScan {
+    /// Starts the scan. Returns once its snapshot is taken, so that later writes do not affect it.
+    pub fn begin(shards: &Arc<Shards>) -> Result<Self> {
+        let (scan, trigger) = ThreadScan::prepare(shards)?;
+        trigger.fire(Ok(()));
+        Ok(scan)
+    }
+
+    /// Starts a scan whose snapshot a background job takes, after it has ingested `backlog`.
+    pub fn begin_after(
+        shards: &Arc<Shards>,
+        backlog: Option<Backlog>,
+        jobs: &mut Jobs,
+    ) -> Result<Self> {
+        let (scan, trigger) = ThreadScan::prepare(shards)?;
+        let scanned = shards.clone();
+        let work = move || {
+            trigger.fire(backlog.map_or(Ok(()), |backlog| backlog.ingest(&scanned)));
+            // A failed ingestion only fails this scan: the log still has the records.
+            Ok(())
+        };
+        jobs.start(shards.database.path(), work, || {})?;
+        Ok(scan)
+    }
+
+    /// Starts the thread, which waits for the trigger.
+    fn prepare(shards: &Arc<Shards>) -> Result<(Self, Trigger)> {
+        let (send, chunks) = sync_channel(CHUNKS_AHEAD);
+        let ((start, started), (begun, fixed)) = (sync_channel(1), sync_channel(1));
+        let scanned = shards.clone();
+        let run = move || {
+            let never = |_| failed("read", scanned.database.path(), "an earlier write has failed");
+            let started = started.recv().map_err(never).and_then(|ready| ready);
+            if let Err(error) = started.and_then(|()| read(&scanned, begun, &send)) {
+                drop(send.send(Err(error)));
+            }
+        };
+        let thread = thread::Builder::new().name("state-scan".to_owned());
+        let thread = thread.spawn(run);
+        let folder = shards.database.path();
+        let scan = ThreadScan {
+            chunks: Some(chunks),
+            current: Default::default(),
+            thread: Some(thread.map_err(|error| failed("start a thread", folder, error))?),
+        };
+        Ok((scan, Trigger { start, fixed }))
+    }
+
+    /// Removes the next entries. They are empty if none are ready, and `None` at the end.
+    pub fn take_chunk(&mut self, wait: bool) -> Result<Option<WriteBatch>> {
+        let received = self.receive(wait)?;
+        Ok(received.map(|_| std::mem::take(&mut self.current.0)))
+    }
+
+    /// Returns `true` if a chunk was received, `false` if none is ready, and `None` at the end.
+    fn receive(&mut self, wait: bool) -> Result<Option<bool>> {
+        let Some(chunks) = &self.chunks else {
+            return Ok(None);
+        };
+        let received = if wait {
+            chunks.recv().map_err(|_| TryRecvError::Disconnected)
+        } else {
+            chunks.try_recv()
+        };
+        match received {
+            Ok(Ok(chunk)) => {
+                self.current = (chunk, 0);
+                Ok(Some(true))
+            }
+            Ok(Err(error)) => Err(error),
+            Err(TryRecvError::Empty) => Ok(Some(false)),
+            // A panic closes the channel, too, and must not look like the end of the entries.
+            Err(TryRecvError::Disconnected) => match self.thread.take().map(JoinHandle::join) {
+                Some(Err(_)) => Err(Error::internal("the thread that reads state panicked")),
+                _ => Ok(None),
+            },
+        }
+    }
+}
+
+impl Scan for ThreadScan {
+    fn wait(&mut self) -> Result {
+        if self.current.1 == self.current.0.len() {
+            self.receive(true)?;
+        }
+        Ok(())
+    }
+
+    fn next(
+        &mut self,
+        budget: usize,
+        visit: &mut dyn FnMut(&[u8], &[u8]) -> Result,
+    ) -> Result<bool> {
+        let mut left = budget;
+        while left > 0 {
+            let (chunk, visited) = &mut self.current;
+            if *visited == chunk.len() {
+                // A caller without a limit expects all entries, so it waits for them.
+                match self.receive(budget == usize::MAX)? {
+                    Some(true) => continue,
+                    Some(false) => return Ok(false),
+                    None => return Ok(true),
+                }
+            }
+            let step = left.min(chunk.len() - *visited);
+            for change in chunk.iter().skip(*visited).take(step) {
+                if let WriteOp::Put(key, value) = change {
+                    visit(key, value)?;
+                }
+            }
+            *visited += step;
+            left -= step;
+        }
+        Ok(false)
+    }
+}
+
+impl Drop for ThreadScan {
+    fn drop(&mut self) {
+        // Closes the channel, so that the thread ends with its next chunk.
+        self.chunks = None;
+        if let Some(thread) = self.thread.take() {
+            drop(thread.join());
+        }
+    }
+}
+
+/// Sends all entries in chunks, until the receiver is dropped.
+fn read(shards: &Shards, begun: SyncSender<()>, send: &SyncSender<Received>) -> Result {
+    let mut changes = WriteBatch::default();
+    visit_snapshot(shards, || drop(begun), &mut |key, value| {
+        let put = changes.put(|bytes| {
+            bytes.extend_from_slice(key);
+            let key_end = bytes.len();
+            bytes.extend_from_slice(value);
+            Ok(key_end)
+        });
+        put.is_ok()
+            && (changes.bytes() < CHUNK_SIZE || send.send(Ok(std::mem::take(&mut changes))).is_ok())
+    })?;
+    drop(send.send(Ok(changes)));
+    Ok(())
+}

@@ -1,0 +1,17 @@
+//! The operating system: memory limits, files, streams and the program of this process.
+
+pub(crate) mod blocking;
+pub mod dns;
+pub(crate) mod exit;
+pub mod failpoints;
+pub mod hex;
+#[cfg(any(feature = "otel", feature = "s3"))]
+pub(crate) mod local_url;
+pub mod memory_use;
+pub mod open_files;
+pub mod pause;
+pub mod ports;
+pub mod private_file;
+pub(crate) mod program;
+pub mod stderr;
+pub mod threads;
