@@ -15,7 +15,7 @@ pub use settings::AutoscalerSettings;
 use job_rules::JobTrend;
 use pool_rules::PoolTrend;
 use std::collections::BTreeMap;
-use tidegate_actors::jobmanager::ScalingDecision;
+use tidegate_actors::cluster_client::ScalingDecision;
 
 /// The leader's view of the cluster.
 #[derive(Clone, Debug, Default)]
@@ -82,7 +82,5 @@ pub(crate) fn decide_scaling(now: i64, view: &ClusterView, trends: &mut Trends) 
     plan
 }
 
-#[cfg(test)]
-mod simulation_tests;
 #[cfg(test)]
 mod tests;

@@ -9,8 +9,8 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 use tidegate_actors::checkpoint_storage::Storage;
+use tidegate_actors::cluster_client::{CheckpointEntry, FetchTask};
 use tidegate_actors::failpoints;
-use tidegate_actors::jobmanager::{CheckpointEntry, FetchTask};
 use tidegate_actors::pause::pause;
 use tidegate_engine::checkpoint::retention::{self, Retention, StorageRegistry};
 use tidegate_engine::checkpoint::storage::{
@@ -365,5 +365,4 @@ pub(crate) fn delete_folder(storage: &Storage, only_copies: bool) -> Result<(), 
 }
 
 #[cfg(test)]
-#[path = "copier_tests.rs"]
 mod tests;

@@ -7,7 +7,7 @@ use std::fs;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
-use tidegate_actors::jobmanager::JobManagers;
+use tidegate_actors::cluster_client::JobManagers;
 
 /// The path at which JobManagers receive logs.
 pub(crate) const PATH: &str = "/tidegate/v1/internal/logs";

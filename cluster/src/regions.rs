@@ -13,8 +13,6 @@
 
 mod copies;
 mod planner;
-#[cfg(test)]
-mod simulation_tests;
 mod status;
 mod switch;
 #[cfg(test)]
@@ -28,7 +26,7 @@ pub(crate) use switch::Switch;
 use crate::registry::{JobRecord, Region, Registry};
 use std::collections::BTreeMap;
 use std::time::Duration;
-use tidegate_actors::jobmanager::RegionEndpoint;
+use tidegate_actors::cluster_client::RegionEndpoint;
 use tidegate_engine::checkpoint::Checksum;
 
 /// The reason why a cluster rejects everything about regions.

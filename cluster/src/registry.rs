@@ -34,7 +34,7 @@ pub use tokens::{Role, Token};
 
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
-use tidegate_actors::jobmanager::{MasterReport, ScalingDecision};
+use tidegate_actors::cluster_client::{MasterReport, ScalingDecision};
 
 /// The first version of the record that counts crashes.
 const CRASHES_VERSION: u32 = 2;
@@ -172,7 +172,5 @@ impl Registry {
     }
 }
 
-#[cfg(test)]
-mod stored_tests;
 #[cfg(test)]
 mod tests;

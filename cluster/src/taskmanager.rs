@@ -35,7 +35,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::mpsc::channel;
 use std::time::{Duration, Instant, UNIX_EPOCH};
-use tidegate_actors::jobmanager::{
+use tidegate_actors::cluster_client::{
     CallError, JobManagers, ProcessOrder, ProcessReport, TaskManagerOrders, TaskManagerReport,
     Usage,
 };

@@ -3,7 +3,7 @@
 use super::sentences::{self, count, rate};
 use super::{AutoscalerSettings, Verdict};
 use std::time::Duration;
-use tidegate_actors::jobmanager::{JobLoad, ScalingAction, ScalingDecision};
+use tidegate_actors::cluster_client::{JobLoad, ScalingAction, ScalingDecision};
 
 /// Checks in a row that must find a job overloaded.
 const OVERLOADED_CHECKS: u32 = 3;

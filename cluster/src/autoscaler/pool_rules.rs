@@ -4,7 +4,7 @@ use super::AutoscalerSettings;
 use super::job_rules::is_within;
 use super::sentences::{self, count};
 use std::collections::BTreeMap;
-use tidegate_actors::jobmanager::{ScalingAction, ScalingDecision};
+use tidegate_actors::cluster_client::{ScalingAction, ScalingDecision};
 
 /// The leader's view of the TaskManagers that it may start and stop.
 #[derive(Clone, Debug)]

@@ -1,7 +1,7 @@
 //! Numbers and times in the sentences of decisions.
 
 use std::time::Duration;
-use tidegate_actors::jobmanager::JobLoad;
+use tidegate_actors::cluster_client::JobLoad;
 use tidegate_actors::progress::grouped;
 
 /// Returns a number with its noun, such as `1 slot`.

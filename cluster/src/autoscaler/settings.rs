@@ -1,7 +1,7 @@
 //! The thresholds and times of the autoscaler, and those that a job overrides.
 
 use std::time::Duration;
-use tidegate_actors::jobmanager::JobSpec;
+use tidegate_actors::cluster_client::JobSpec;
 
 /// The checks within one window of metrics.
 const CHECKS_PER_WINDOW: u32 = 6;

@@ -1,9 +1,11 @@
 //! Each rule of the autoscaler, with a job whose load stays as it is.
 
+mod simulation;
+
 use super::job_rules::size_for;
 use super::*;
 use std::time::Duration;
-use tidegate_actors::jobmanager::{JobLoad, JobSpec, SETTINGS_VARIABLE, ScalingAction};
+use tidegate_actors::cluster_client::{JobLoad, JobSpec, SETTINGS_VARIABLE, ScalingAction};
 use tidegate_actors::pressure::PartitionLimit;
 
 pub(super) const CHECK_MS: i64 = 5000;

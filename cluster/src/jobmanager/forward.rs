@@ -1,8 +1,8 @@
 //! Forwards requests to the leader.
 
-use super::manager::Manager;
-use super::permission::{Permission, Refusal};
-use super::route::{Entry, FORWARDED, IGNORED_SETTINGS};
+use super::http::permission::{Permission, Refusal};
+use super::http::route::{Entry, FORWARDED, IGNORED_SETTINGS};
+use super::state::manager::Manager;
 use actix_web::dev::{Payload, ServiceRequest};
 use actix_web::http::{StatusCode, header};
 use actix_web::web::Bytes;

@@ -1,8 +1,8 @@
 //! Health checks for load balancers and probes: `/health` for the cluster, `/ready` for this JobManager.
 
-use super::manager::Manager;
-use super::permission::Permission::Nothing;
-use super::route::{Entry, get_as};
+use super::http::permission::Permission::Nothing;
+use super::http::route::{Entry, get_as};
+use super::state::manager::Manager;
 use actix_web::http::StatusCode;
 use actix_web::web::Data;
 use actix_web::{HttpRequest, HttpResponse};

@@ -1,7 +1,7 @@
 //! The history of the cluster's processes: changes of the leader, and lost TaskManagers.
 
-use super::manager::Manager;
-use super::route::{Entry, get};
+use super::http::route::{Entry, get};
+use super::state::manager::Manager;
 use crate::registry::{Member, Registry};
 use actix_web::HttpResponse;
 use actix_web::web::Data;

@@ -4,9 +4,9 @@
 mod families;
 mod regions;
 
-use super::manager::Manager;
+use super::http::route::{Entry, get};
 use super::relay::Master;
-use super::route::{Entry, get};
+use super::state::manager::Manager;
 use super::taskmanagers::taskmanager_statuses;
 use crate::registry::{JobRecord, Registry};
 use actix_web::HttpResponse;
@@ -108,7 +108,9 @@ fn samples_of_cluster(manager: &Manager) -> Vec<MetricSample> {
         jobs.entry(status.to_string()).or_default();
     }
     let taskmanagers = taskmanager_statuses(manager);
-    let count = |of: fn(&super::TaskManagerStatus) -> u32| taskmanagers.iter().map(of).sum::<u32>();
+    let count = |of: fn(&super::taskmanagers::TaskManagerStatus) -> u32| {
+        taskmanagers.iter().map(of).sum::<u32>()
+    };
     let cluster = |name: &str, value| sample("cluster", name, &[], value);
     let mut samples = vec![
         cluster("jobmanagers", members as f64),

@@ -1,8 +1,8 @@
 //! The description of all routes in the format of OpenAPI, for readers and for client generators.
 
 use super::flink::shape_of;
-use super::permission::Permission;
-use super::route::{Answers, Content, Entry};
+use super::http::permission::Permission;
+use super::http::route::{Answers, Content, Entry};
 use schemars::SchemaGenerator;
 use schemars::generate::SchemaSettings;
 use serde_json::{Map, Value, json};

@@ -4,10 +4,10 @@ pub(super) mod draining;
 mod plan;
 pub(super) mod reconciler;
 
-use super::failure::{Answer, Failure};
-use super::manager::{Manager, PoolProblem};
-use super::permission::Permission::Manage;
-use super::route::{Entry, get, post};
+use super::http::failure::{Answer, Failure};
+use super::http::permission::Permission::Manage;
+use super::http::route::{Entry, get, post};
+use super::state::manager::{Manager, PoolProblem};
 use super::taskmanagers::taskmanager_statuses;
 use crate::registry::{Command, Refused, Registry};
 use actix_web::HttpResponse;

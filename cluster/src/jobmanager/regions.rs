@@ -3,19 +3,19 @@
 pub(super) mod copies;
 pub(super) mod endpoints;
 
-use super::failure::{Answer, Failure};
-use super::manager::Manager;
-use super::permission::Permission::Manage;
-use super::region_watch::Lead;
-use super::route::{Entry, get, post, put};
+use super::http::failure::{Answer, Failure};
+use super::http::permission::Permission::Manage;
+use super::http::route::{Entry, get, post, put};
 use super::scheduler::log_decision;
+use super::state::manager::Manager;
+use super::state::region_watch::Lead;
 use crate::raft::Unconfirmed;
 use crate::regions::{NO_REGIONS, RegionView, StatusDetails, Switch, status_without_regions};
 use crate::registry::{Command, RegionChange, Registry};
 use actix_web::HttpResponse;
 use actix_web::web::{Data, Json, Path};
 use std::time::{Duration, Instant};
-use tidegate_actors::jobmanager::{RegionEndpoint, RegionsStatus, check_region_name};
+use tidegate_actors::cluster_client::{RegionEndpoint, RegionsStatus, check_region_name};
 use tidegate_engine::clock::Clock;
 
 /// The longest wait until the processes of all regions have reported to a new leader.

@@ -1,11 +1,11 @@
 //! Reaches the masters of jobs. They listen at ports that the system chooses, which no firewall between regions opens. So
 //! requests to another region go to one of its JobManagers, which relays them.
 
-use super::failure::{Answer, Failure};
 use super::forward::relay;
-use super::manager::Manager;
-use super::permission::Permission::{Internal, JobManager};
-use super::route::{Entry, get_as, post};
+use super::http::failure::{Answer, Failure};
+use super::http::permission::Permission::{Internal, JobManager};
+use super::http::route::{Entry, get_as, post};
+use super::state::manager::Manager;
 use crate::registry::Registry;
 use crate::root_cause::root_cause;
 use actix_web::HttpRequest;

@@ -1,22 +1,22 @@
 //! The reports of the cluster's processes. Each reports its actual state, and the answer has the desired one.
 
-use super::certificates::may_come_from;
-use super::failure::{Answer, Failure};
-use super::handovers;
-use super::manager::Manager;
-use super::peers;
-use super::permission::Permission::{Internal, JobManager};
+use super::http::certificates::may_come_from;
+use super::http::failure::{Answer, Failure};
+use super::http::permission::Permission::{Internal, JobManager};
+use super::http::route::{Entry, post};
+use super::jobs::handovers;
+use super::members::peers;
 use super::pool::draining::must_exit;
-use super::process_key::{master_key, worker_key};
 use super::regions::copies;
-use super::route::{Entry, post};
 use super::scheduler::{log_decision, orders_for};
+use super::state::manager::Manager;
+use super::state::process_key::{master_key, worker_key};
 use crate::raft::WireMessage;
 use crate::registry::{Command, Handover, JobRecord, Refused, Registry, WorkerSite};
 use actix_web::web::{Bytes, Data, Json, Path};
 use actix_web::{HttpRequest, HttpResponse};
 use std::sync::PoisonError;
-use tidegate_actors::jobmanager::{
+use tidegate_actors::cluster_client::{
     CheckpointNotice, MasterOrders, MasterReport, OrderAction, ScalingOrder, TaskManagerOrders,
     TaskManagerReport,
 };

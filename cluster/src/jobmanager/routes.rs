@@ -1,13 +1,15 @@
 //! All routes in one table. The server, the permission checks and the description of the API use it, so they have the same
 //! routes.
 
-use super::admission::JOIN_PATH;
-use super::manager::Manager;
-use super::permission::{ANONYMOUS, Permission, Refusal};
-use super::route::{Content, Entry, FORWARDED, get};
+use super::http::permission::{ANONYMOUS, Permission, Refusal};
+use super::http::route::{Content, Entry, FORWARDED, get};
+use super::jobs::{self, job_info, logs, rescale, upgrade};
+use super::members::admission::JOIN_PATH;
+use super::programs::{self, program_keeper};
+use super::state::manager::Manager;
 use super::{
-    artifacts, flink, forward, health, history, job_info, jobs, logs, members, metrics, openapi,
-    pool, program_keeper, regions, relay, reports, rescale, scaling, taskmanagers, tokens, upgrade,
+    flink, forward, health, history, members, metrics, openapi, pool, regions, relay, reports,
+    scaling, taskmanagers, tokens,
 };
 use actix_web::body::BoxBody;
 use actix_web::dev::{ServiceRequest, ServiceResponse};
@@ -34,14 +36,14 @@ async fn describe() -> HttpResponse {
 pub(super) fn ours() -> impl Iterator<Item = &'static Entry> {
     let tables = [
         reports::ROUTES,
-        members::ROUTES,
+        members::routes::ROUTES,
         taskmanagers::ROUTES,
         health::ROUTES,
         metrics::ROUTES,
-        artifacts::ROUTES,
+        programs::routes::ROUTES,
         DESCRIPTION,
         tokens::ROUTES,
-        jobs::ROUTES,
+        jobs::routes::ROUTES,
         job_info::ROUTES,
         logs::ROUTES,
         history::ROUTES,
@@ -135,7 +137,7 @@ async fn answer(
         }
     };
     let content = match entry.content {
-        Content::Program => match artifacts::check_length(&request) {
+        Content::Program => match programs::routes::check_length(&request) {
             Ok(()) => None,
             Err(error) => return Ok(request.into_response(error.error_response())),
         },
@@ -149,7 +151,7 @@ async fn answer(
     // Only the JobManager that receives the request directly sees the certificate.
     if entry.path == JOIN_PATH
         && !request.headers().contains_key(FORWARDED)
-        && !members::asks_for_itself(&manager, request.request(), content.as_deref())
+        && !members::routes::asks_for_itself(&manager, request.request(), content.as_deref())
     {
         let reason = "the certificate is not valid for the URL that it gives";
         let refusal = Refusal::new(StatusCode::FORBIDDEN, reason);

@@ -6,13 +6,13 @@ mod view;
 
 pub(super) use status::ROUTES;
 
-use super::manager::Manager;
+use super::state::manager::Manager;
 use crate::autoscaler::{PoolChange, Trends, decide_scaling};
 use crate::registry::{Command, Registry};
 use std::collections::HashMap;
 use std::sync::{Arc, PoisonError};
 use std::time::{Duration, Instant};
-use tidegate_actors::jobmanager::ScalingDecision;
+use tidegate_actors::cluster_client::ScalingDecision;
 use tidegate_engine::clock::Clock;
 use tokio::task::JoinHandle;
 use view::Observer;

@@ -12,8 +12,8 @@ pub(super) use decision_log::log_decision;
 pub(super) use masters::has_live_master;
 pub(super) use orders::{environment, orders_for};
 
-use super::manager::Manager;
-use super::sessions::Sessions;
+use super::state::manager::Manager;
+use super::state::sessions::Sessions;
 use crate::raft::{Replica, Unconfirmed};
 use crate::registry::{Command, JobRecord, Registry, TaskManagerRecord, WorkerSite};
 use decision_log::ChangeLog;

@@ -10,7 +10,7 @@ use std::io;
 use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::time::Duration;
-use tidegate_actors::jobmanager::RegionEndpoint;
+use tidegate_actors::cluster_client::RegionEndpoint;
 use tidegate_actors::tls::{TlsError, TlsSettings};
 
 /// The settings of a JobManager.

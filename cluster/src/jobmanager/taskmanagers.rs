@@ -1,8 +1,8 @@
 //! The TaskManagers with their free slots.
 
-use super::manager::Manager;
-use super::route::{Entry, get};
+use super::http::route::{Entry, get};
 use super::scheduler::has_live_master;
+use super::state::manager::Manager;
 use actix_web::HttpResponse;
 use actix_web::web::Data;
 use schemars::JsonSchema;
@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 use std::collections::HashMap;
 use std::net::IpAddr;
 use std::time::Duration;
-use tidegate_actors::jobmanager::TaskManagerReport;
+use tidegate_actors::cluster_client::TaskManagerReport;
 use tidegate_actors::memory_use::MemoryParts;
 
 pub(super) const ROUTES: &[Entry] =

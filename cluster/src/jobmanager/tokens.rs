@@ -1,16 +1,16 @@
 //! The tokens of users and programs. The record only has their hashes.
 
-use super::failure::{Answer, Failure};
-use super::guard::hash_of;
-use super::manager::Manager;
-use super::permission::Permission::Manage;
-use super::route::{Entry, delete, get_as, post};
+use super::http::failure::{Answer, Failure};
+use super::http::guard::hash_of;
+use super::http::permission::Permission::Manage;
+use super::http::route::{Entry, delete, get_as, post};
+use super::state::manager::Manager;
 use crate::registry::{Command, Role, Token};
 use actix_web::HttpResponse;
 use actix_web::web::{Data, Json, Path};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
-use tidegate_actors::jobmanager::new_secret;
+use tidegate_actors::cluster_client::new_secret;
 use tidegate_engine::clock::Clock;
 
 /// The longest name of a token.

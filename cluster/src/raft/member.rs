@@ -1,5 +1,8 @@
 //! The thread of a member, which runs the algorithm.
 
+#[cfg(test)]
+mod tests;
+
 use super::config::{TICK_INTERVAL, config_of};
 use super::elections::{choose_tick, election_timeout};
 use super::library_log;
@@ -463,7 +466,3 @@ fn log_leadership(member: u64, now: Leadership) {
 fn end_process() -> ! {
     std::process::exit(1)
 }
-
-#[cfg(test)]
-#[path = "simulation_tests.rs"]
-mod simulation_tests;

@@ -249,5 +249,4 @@ impl Replica {
 }
 
 #[cfg(test)]
-#[path = "node_tests.rs"]
 mod tests;

@@ -114,7 +114,7 @@ mod tests {
     use crate::registry::Command;
     use std::collections::BTreeMap;
     use std::time::{Duration, Instant};
-    use tidegate_actors::jobmanager::JobSpec;
+    use tidegate_actors::cluster_client::JobSpec;
 
     fn member(id: u64) -> (u64, Member) {
         let (url, region) = (format!("http://127.0.0.1:{id}"), String::new());

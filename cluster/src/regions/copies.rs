@@ -5,7 +5,7 @@ use super::{RegionView, millis};
 use crate::registry::{Command, JobRecord, Leftover};
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
-use tidegate_actors::jobmanager::{
+use tidegate_actors::cluster_client::{
     CopyEnd, CopyOrder, CopyReport, CopyTask, FetchTask, epoch_folder, storage_in,
 };
 use tidegate_actors::journal::shortened;

@@ -4,7 +4,7 @@ use super::{RegionView, Switch, failover_obstacle, lasting_obstacle, slot_obstac
 use crate::registry::{Activation, Command, JobRecord, MoveTarget, RegionChange};
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
-use tidegate_actors::jobmanager::{JobOrder, OrderAction, RegionMove};
+use tidegate_actors::cluster_client::{JobOrder, OrderAction, RegionMove};
 use tidegate_actors::journal::JobStatus;
 
 /// The copies that newer checkpoints may overtake, before a planned move holds checkpoints back.

@@ -5,7 +5,7 @@ use super::{
 };
 use crate::registry::JobRecord;
 use std::collections::{BTreeMap, BTreeSet};
-use tidegate_actors::jobmanager::{JobRegionStatus, RegionStatus, RegionsStatus};
+use tidegate_actors::cluster_client::{JobRegionStatus, RegionStatus, RegionsStatus};
 
 /// The leader's knowledge that decisions don't depend on.
 pub(crate) struct StatusDetails<'a> {

@@ -3,7 +3,7 @@
 use super::*;
 use crate::registry::{Command, Refused, WorkerSite};
 use std::collections::BTreeSet;
-use tidegate_actors::jobmanager::{
+use tidegate_actors::cluster_client::{
     CheckpointEntry, CopyEnd, CopyOrder, CopyReport, CopyTask, JOB_REGION_VARIABLE, JobEnd,
     JobSpec, JobTraits, OrderAnswer, RegionMove, RegionsStatus, epoch_folder,
 };
@@ -259,3 +259,4 @@ impl Leader {
 
 mod copying;
 mod moving;
+mod simulation;

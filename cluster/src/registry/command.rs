@@ -7,7 +7,7 @@ use super::{
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr};
-use tidegate_actors::jobmanager::{
+use tidegate_actors::cluster_client::{
     CheckpointEntry, JobEnd, JobOrder, JobSpec, JobTraits, OrderAnswer, RegionMove, ScalingDecision,
 };
 use tidegate_actors::journal::{JobRestart, JobStatus};

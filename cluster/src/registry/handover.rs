@@ -7,7 +7,7 @@ use super::{JobRecord, Refused, Registry, WorkerSite};
 use serde::{Deserialize, Serialize};
 use std::mem::take;
 use std::net::SocketAddr;
-use tidegate_actors::jobmanager::{
+use tidegate_actors::cluster_client::{
     HandoverOptions, HandoverOrder, HandoverStatus, HandoverStep, JobEnd, JobSpec,
 };
 use tidegate_actors::journal::JobStatus;

@@ -4,7 +4,7 @@ use super::{Handovers, Placement, Refused};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
-use tidegate_actors::jobmanager::{
+use tidegate_actors::cluster_client::{
     CheckpointEntry, JobEnd, JobOrder, JobSpec, MasterReport, OrderAction, ScalingDecision,
 };
 use tidegate_actors::journal::{JobRestart, JobStatus};

@@ -4,7 +4,7 @@
 use super::{JobRecord, Refused, Registry, WorkerSite};
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
-use tidegate_actors::jobmanager::{CheckpointEntry, JobEnd, JobOrder, JobSpec, MasterReport};
+use tidegate_actors::cluster_client::{CheckpointEntry, JobEnd, JobOrder, JobSpec, MasterReport};
 use tidegate_actors::journal::{JobStatus, shortened};
 
 /// The ended jobs that the record keeps.

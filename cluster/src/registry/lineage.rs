@@ -13,7 +13,7 @@ use super::job::{JobRecord, Lineage};
 use super::saved_state::NoState;
 use std::path::{Path, PathBuf};
 use tidegate_actors::checkpoint_storage::Location;
-use tidegate_actors::jobmanager::JobSpec;
+use tidegate_actors::cluster_client::JobSpec;
 
 type Job<'a> = (&'a String, &'a JobRecord);
 

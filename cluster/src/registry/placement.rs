@@ -3,7 +3,7 @@
 use super::{Activation, JobRecord, Leftover, Refused, Registry};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
-use tidegate_actors::jobmanager::{
+use tidegate_actors::cluster_client::{
     CheckpointEntry, JobTraits, RegionMove, epoch_folder, storage_in,
 };
 

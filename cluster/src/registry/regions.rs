@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
-use tidegate_actors::jobmanager::RegionEndpoint;
+use tidegate_actors::cluster_client::RegionEndpoint;
 
 /// The folders that the record keeps until their deletion. A region that is lost for good never deletes its own.
 const MAX_LEFTOVERS: usize = 5000;

@@ -2,7 +2,7 @@
 
 use super::arguments::restore_location;
 use super::job::JobRecord;
-use tidegate_actors::jobmanager::OrderAction;
+use tidegate_actors::cluster_client::OrderAction;
 use tidegate_actors::journal::JobStatus;
 
 const RETENTION: &str = "execution.checkpointing.externalized-checkpoint-retention";

@@ -1,7 +1,7 @@
 //! The latest decisions of the autoscaler. Its cooldowns follow from them, so they survive a change of leader.
 
 use super::{Refused, Registry};
-use tidegate_actors::jobmanager::ScalingDecision;
+use tidegate_actors::cluster_client::ScalingDecision;
 
 /// The latest decisions that are kept for each job, and for the TaskManagers.
 const MAX_DECISIONS: usize = 20;

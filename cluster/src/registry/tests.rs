@@ -1,8 +1,10 @@
 //! Commands that arrive late, twice, or from a run that was replaced.
 
+mod stored;
+
 use super::jobs::MAX_ENDED_JOBS;
 use super::*;
-use tidegate_actors::jobmanager::{CheckpointEntry, JobEnd, JobOrder, JobSpec, OrderAction};
+use tidegate_actors::cluster_client::{CheckpointEntry, JobEnd, JobOrder, JobSpec, OrderAction};
 use tidegate_actors::journal::JobStatus;
 
 fn submitted() -> Registry {

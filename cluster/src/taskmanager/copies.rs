@@ -10,7 +10,7 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::thread::{self, JoinHandle};
 use std::time::{Duration, Instant};
 use tidegate_actors::checkpoint_storage::{Location, open_below};
-use tidegate_actors::jobmanager::{
+use tidegate_actors::cluster_client::{
     CallError, CopyEnd, CopyOrder, CopyReport, CopyTask, JobManagers,
 };
 

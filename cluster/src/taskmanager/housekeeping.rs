@@ -12,7 +12,7 @@ use std::path::Path;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::thread;
 use std::time::Instant;
-use tidegate_actors::jobmanager::JobManagers;
+use tidegate_actors::cluster_client::JobManagers;
 use tidegate_actors::pause::pause;
 
 /// The logs of the processes that the TaskManager reports.

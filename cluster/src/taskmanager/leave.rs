@@ -4,7 +4,7 @@ use super::process::Process;
 use super::{Event, POLL_INTERVAL, TaskManager};
 use std::sync::mpsc::Receiver;
 use std::time::{Duration, Instant};
-use tidegate_actors::jobmanager::CallError;
+use tidegate_actors::cluster_client::CallError;
 
 /// The longest wait until a JobManager has received the end of all processes. The grace period of containers, from SIGTERM to
 /// SIGKILL, is 10 s or more.

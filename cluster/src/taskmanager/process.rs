@@ -13,7 +13,7 @@ use std::path::{Path, PathBuf};
 use std::process::{Child, Command, ExitStatus, Stdio};
 use std::thread::{self, JoinHandle};
 use std::time::{Duration, Instant};
-use tidegate_actors::jobmanager::{ProcessEnd, ProcessOrder};
+use tidegate_actors::cluster_client::{ProcessEnd, ProcessOrder};
 use tidegate_actors::private_file::create_private_dir_all;
 use tidegate_actors::remote::last_words;
 

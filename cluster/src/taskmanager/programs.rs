@@ -6,7 +6,7 @@ use std::fs::{self, File};
 use std::path::{Path, PathBuf};
 use std::thread::{self, JoinHandle};
 use std::time::{Duration, Instant};
-use tidegate_actors::jobmanager::{JobManagers, artifact_hash};
+use tidegate_actors::cluster_client::{JobManagers, artifact_hash};
 use tidegate_actors::pause::pause;
 
 /// The longest time for which a download is retried.

@@ -1,6 +1,6 @@
 //! Keeps the variables with which a TaskManager leads jobs to the stores and brokers of its region.
 
-use tidegate_actors::jobmanager::ProcessOrder;
+use tidegate_actors::cluster_client::ProcessOrder;
 
 /// The starts of the variables for buckets.
 const STORE_PREFIXES: [&str; 3] = ["AWS_", "AZURE_", "GOOGLE_"];

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::sync::mpsc::{Sender, channel};
 use std::thread;
 use std::time::Instant;
-use tidegate_actors::jobmanager::{JobManagers, TaskManagerReport};
+use tidegate_actors::cluster_client::{JobManagers, TaskManagerReport};
 
 /// The handle of the thread that sends reports. At most one report is unanswered.
 pub(super) struct Reporter {

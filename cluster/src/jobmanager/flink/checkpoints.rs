@@ -2,8 +2,8 @@
 
 use super::view::{JobView, view};
 use super::{Answer, FlinkError, ok};
-use crate::jobmanager::manager::Manager;
-use crate::jobmanager::route::{self, get};
+use crate::jobmanager::http::route::{self, get};
+use crate::jobmanager::state::manager::Manager;
 use crate::registry::arguments::restore_location;
 use actix_web::HttpResponse;
 use actix_web::web::{Data, Path};

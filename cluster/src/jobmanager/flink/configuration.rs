@@ -3,7 +3,7 @@
 use super::{FlinkError, local_path};
 use serde_json::Value;
 use std::collections::BTreeMap;
-use tidegate_actors::jobmanager::SETTINGS_VARIABLE;
+use tidegate_actors::cluster_client::SETTINGS_VARIABLE;
 
 /// The format of a setting's value.
 #[derive(Clone, Copy)]

@@ -3,10 +3,10 @@
 use super::query::Options;
 use super::view::{JobView, now, view};
 use super::{Answer, FlinkError, ok};
-use crate::jobmanager::manager::Manager;
-use crate::jobmanager::masters::query_master;
+use crate::jobmanager::http::route::{Entry, get};
+use crate::jobmanager::jobs::masters::query_master;
 use crate::jobmanager::relay::Master;
-use crate::jobmanager::route::{Entry, get};
+use crate::jobmanager::state::manager::Manager;
 use actix_web::web::{Data, Path};
 use serde::Deserialize;
 use serde_json::{Value, json};

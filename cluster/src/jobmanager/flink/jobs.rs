@@ -8,8 +8,8 @@ use super::view::{
     JobView, Overview, counts, duration, job_state, now, record, task_state, timestamps, view,
 };
 use super::{Answer, ok};
-use crate::jobmanager::manager::Manager;
-use crate::jobmanager::route::{Entry, get};
+use crate::jobmanager::http::route::{Entry, get};
+use crate::jobmanager::state::manager::Manager;
 use crate::registry::{JobRecord, Registry};
 use actix_web::HttpResponse;
 use actix_web::web::{Data, Path};

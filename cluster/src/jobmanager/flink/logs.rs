@@ -2,9 +2,9 @@
 
 use super::cluster::find;
 use super::{Answer, FlinkError, ok};
-use crate::jobmanager::logs::process_log;
-use crate::jobmanager::manager::Manager;
-use crate::jobmanager::route::{Entry, get};
+use crate::jobmanager::http::route::{Entry, get};
+use crate::jobmanager::jobs::logs::process_log;
+use crate::jobmanager::state::manager::Manager;
 use crate::log_file::{own_file, read_own_end};
 use crate::taskmanager::MAX_SHOWN_LOG_BYTES;
 use actix_web::HttpResponse;

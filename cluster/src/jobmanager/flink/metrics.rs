@@ -2,7 +2,7 @@
 
 use super::FlinkError;
 use super::query::invalid_option;
-use crate::jobmanager::orders::is_id;
+use crate::jobmanager::jobs::orders::is_id;
 use serde::Deserialize;
 use serde_json::{Map, Value, json};
 use std::collections::{BTreeMap, BTreeSet};

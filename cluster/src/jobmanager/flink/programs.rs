@@ -4,14 +4,14 @@ use super::configuration::JobConfiguration;
 use super::query::Options;
 use super::view::now;
 use super::{Answer, FlinkError, body, local_path, ok};
-use crate::jobmanager::artifact_store::ArtifactError;
-use crate::jobmanager::artifacts::check_accepts_programs;
-use crate::jobmanager::manager::Manager;
-use crate::jobmanager::orders::is_id;
-use crate::jobmanager::permission::Permission::{Manage, Start};
-use crate::jobmanager::plans::plan_of;
-use crate::jobmanager::route::{Entry, IGNORED_SETTINGS, delete, get, get_as, post};
-use crate::jobmanager::start::add_job;
+use crate::jobmanager::http::permission::Permission::{Manage, Start};
+use crate::jobmanager::http::route::{Entry, IGNORED_SETTINGS, delete, get, get_as, post};
+use crate::jobmanager::jobs::orders::is_id;
+use crate::jobmanager::jobs::plans::plan_of;
+use crate::jobmanager::jobs::start::add_job;
+use crate::jobmanager::programs::routes::check_accepts_programs;
+use crate::jobmanager::state::manager::Manager;
+use crate::jobmanager::state::program_store::ArtifactError;
 use crate::registry::{Command, Origin, Program, Registry};
 use actix_multipart::Multipart;
 use actix_web::http::header::HeaderValue;
@@ -22,7 +22,7 @@ use schemars::JsonSchema;
 use serde::Deserialize;
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
-use tidegate_actors::jobmanager::JobSpec;
+use tidegate_actors::cluster_client::JobSpec;
 use tidegate_actors::runner::random_id;
 
 /// The longest list of ignored settings in the header of an answer.
@@ -77,7 +77,7 @@ async fn upload(mut form: Multipart, manager: Data<Manager>) -> Answer {
         let name = file_name(disposition.and_then(|d| d.get_filename()));
         let stored = manager.artifacts.store(None, field.map_err(|error| error.to_string()));
         let artifact = stored.await.map_err(|error| FlinkError::bad(error.to_string()))?;
-        crate::jobmanager::artifacts::share(&manager, &artifact).await;
+        crate::jobmanager::programs::routes::share(&manager, &artifact).await;
         // Two programs may have the same name.
         let id = format!("{}_{name}", random_id());
         let program = Program { name, artifact, uploaded: now() };

@@ -1,18 +1,18 @@
 //! A job with Flink's names and statuses, from the record and the report of its master.
 
 use super::FlinkError;
-use crate::jobmanager::manager::Manager;
-use crate::jobmanager::masters::latest_report;
-use crate::jobmanager::orders::is_id;
+use crate::jobmanager::jobs::masters::latest_report;
+use crate::jobmanager::jobs::orders::is_id;
+use crate::jobmanager::state::manager::Manager;
 use crate::jobmanager::taskmanagers::taskmanager_statuses;
 use crate::registry::{JobRecord, Registry};
 use serde::ser::SerializeMap;
 use serde::{Serialize, Serializer};
 use serde_json::{Value, json};
 use std::sync::Arc;
+use tidegate_actors::cluster_client::JobReport;
 use tidegate_actors::figures::SubtaskFigures;
 use tidegate_actors::flink_metrics::flink_vertex_id;
-use tidegate_actors::jobmanager::JobReport;
 use tidegate_actors::journal::JobStatus;
 use tidegate_actors::remote::SubtaskRanges;
 use tidegate_engine::clock::Clock;

@@ -1,12 +1,12 @@
 //! The metrics of regions, of the copies between them, and of moves.
 
 use super::sample;
-use crate::jobmanager::manager::Manager;
-use crate::jobmanager::region_watch::Lead;
 use crate::jobmanager::regions::status_of;
+use crate::jobmanager::state::manager::Manager;
+use crate::jobmanager::state::region_watch::Lead;
 use crate::raft::generation_of;
 use crate::regions::RegionView;
-use tidegate_actors::jobmanager::{JobRegionStatus, RegionStatus};
+use tidegate_actors::cluster_client::{JobRegionStatus, RegionStatus};
 use tidegate_engine::metrics::{Histogram, MetricSample, MetricValue, render_prometheus};
 
 /// Returns the leader's series in the format of Prometheus; `None` on a cluster without regions.

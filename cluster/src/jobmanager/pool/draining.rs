@@ -1,13 +1,13 @@
 //! Moves jobs off TaskManagers that are about to stop. A job never stops in order to move: it waits for room elsewhere.
 
-use crate::jobmanager::manager::Manager;
-use crate::jobmanager::rescale::restart_elsewhere;
+use crate::jobmanager::jobs::rescale::restart_elsewhere;
+use crate::jobmanager::state::manager::Manager;
 use crate::jobmanager::taskmanagers::taskmanager_statuses;
 use crate::registry::{JobRecord, Registry};
 use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
-use tidegate_actors::jobmanager::TaskManagerReport;
+use tidegate_actors::cluster_client::TaskManagerReport;
 use tidegate_actors::journal::JobStatus;
 use tokio::task::JoinHandle;
 

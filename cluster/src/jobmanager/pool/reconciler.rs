@@ -3,8 +3,8 @@
 use super::draining::runs_on;
 use super::plan::{MAX_ATTEMPTS, Step, View};
 use super::{now, used_slots};
-use crate::jobmanager::manager::{Manager, PoolProblem};
-use crate::jobmanager::member_status::statuses;
+use crate::jobmanager::members::member_status::statuses;
+use crate::jobmanager::state::manager::{Manager, PoolProblem};
 use crate::orchestrator::{
     InstancePhase, InstanceSpec, InstanceStatus, Orchestrator, OrchestratorError,
     OrchestratorSettings,

@@ -1,13 +1,13 @@
 //! The part of reports that concerns regions: copies of TaskManagers, and checkpoints of jobs that may move.
 
-use crate::jobmanager::failure::Failure;
-use crate::jobmanager::manager::Manager;
+use crate::jobmanager::http::failure::Failure;
+use crate::jobmanager::state::manager::Manager;
 use crate::regions::Copier;
 use crate::registry::{Command, JobRecord, Registry};
 use actix_web::web::Data;
 use std::time::{Duration, Instant};
+use tidegate_actors::cluster_client::{CopyOrder, CopyReport, JobTraits, MasterReport, storage_in};
 use tidegate_actors::failpoints;
-use tidegate_actors::jobmanager::{CopyOrder, CopyReport, JobTraits, MasterReport, storage_in};
 use tidegate_actors::journal::{JobStatus, shortened};
 
 /// The longest wait of a request to record a checkpoint that is held back. Its master repeats it.

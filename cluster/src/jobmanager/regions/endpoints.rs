@@ -2,8 +2,8 @@
 //! status and for alerts: only reports decide that a region is lost.
 
 use super::set_endpoint;
-use crate::jobmanager::certificates::endpoint_clients;
-use crate::jobmanager::manager::Manager;
+use crate::jobmanager::http::certificates::endpoint_clients;
+use crate::jobmanager::state::manager::Manager;
 use crate::regions::RegionSettings;
 use crate::registry::Registry;
 use crate::root_cause::root_cause;
@@ -11,7 +11,7 @@ use futures_util::future::{join, join_all};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
-use tidegate_actors::jobmanager::RegionEndpoint;
+use tidegate_actors::cluster_client::RegionEndpoint;
 
 /// The path of a check, unless the settings name another one.
 const DEFAULT_PATH: &str = "/health";

@@ -1,14 +1,14 @@
 //! Carries out a decision about a job: waits for the slots, and rescales the job.
 
 use super::record;
-use crate::jobmanager::failure::Failure;
-use crate::jobmanager::handovers::taskmanagers_of;
-use crate::jobmanager::manager::Manager;
-use crate::jobmanager::orders::find;
-use crate::jobmanager::rescale::{Way, rescale_job};
+use crate::jobmanager::http::failure::Failure;
+use crate::jobmanager::jobs::handovers::taskmanagers_of;
+use crate::jobmanager::jobs::orders::find;
+use crate::jobmanager::jobs::rescale::{Way, rescale_job};
+use crate::jobmanager::state::manager::Manager;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
-use tidegate_actors::jobmanager::{Rescaled, ScalingAction, ScalingDecision};
+use tidegate_actors::cluster_client::{Rescaled, ScalingAction, ScalingDecision};
 use tidegate_actors::journal::shortened;
 use tidegate_engine::clock::Clock;
 

@@ -1,13 +1,13 @@
 //! The route that shows the load of all jobs, and the decisions of the autoscaler.
 
-use crate::jobmanager::manager::Manager;
-use crate::jobmanager::process_key::master_key;
-use crate::jobmanager::route::{Entry, get};
+use crate::jobmanager::http::route::{Entry, get};
+use crate::jobmanager::state::manager::Manager;
+use crate::jobmanager::state::process_key::master_key;
 use crate::registry::{JobRecord, Registry};
 use actix_web::HttpResponse;
 use actix_web::web::Data;
 use std::sync::PoisonError;
-use tidegate_actors::jobmanager::{JobScaling, ScalingStatus};
+use tidegate_actors::cluster_client::{JobScaling, ScalingStatus};
 
 pub(in crate::jobmanager) const ROUTES: &[Entry] = &[get(
     "/tidegate/v1/scaling",

@@ -2,8 +2,8 @@
 
 use super::Change;
 use crate::autoscaler::{AutoscalerSettings, ClusterView, InstanceView, JobView, PoolView};
-use crate::jobmanager::manager::Manager;
-use crate::jobmanager::process_key::master_key;
+use crate::jobmanager::state::manager::Manager;
+use crate::jobmanager::state::process_key::master_key;
 use crate::jobmanager::taskmanagers::{TaskManagerStatus, taskmanager_statuses};
 use crate::registry::{JobRecord, Registry, TaskManagerPool};
 use std::cmp::Reverse;

@@ -3,7 +3,7 @@
 use crate::registry::{Command, Registry};
 use std::collections::HashMap;
 use std::time::Duration;
-use tidegate_actors::jobmanager::TaskManagerReport;
+use tidegate_actors::cluster_client::TaskManagerReport;
 
 /// The most jobs that one command removes from the record.
 const MAX_FORGOTTEN: usize = 100;
@@ -85,7 +85,7 @@ impl ClusterView<'_> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use tidegate_actors::jobmanager::{JobOrder, JobSpec, OrderAction, Usage};
+    use tidegate_actors::cluster_client::{JobOrder, JobSpec, OrderAction, Usage};
 
     const RETENTION: Duration = Duration::from_secs(1);
 

@@ -1,14 +1,14 @@
 //! Failover: detects masters that were killed, crashed, frozen, or lost with their machine, and decides what follows.
 
 use super::{View, wait};
-use crate::jobmanager::process_key::{master_key, worker_key};
-use crate::jobmanager::sessions::Sessions;
+use crate::jobmanager::state::process_key::{master_key, worker_key};
+use crate::jobmanager::state::sessions::Sessions;
 use crate::registry::{Command, JobRecord, OrderRecord};
 use std::fmt;
 use std::net::IpAddr;
 use std::ops::ControlFlow;
 use std::time::Duration;
-use tidegate_actors::jobmanager::{JobEnd, OrderAction, ProcessEnd, is_crash};
+use tidegate_actors::cluster_client::{JobEnd, OrderAction, ProcessEnd, is_crash};
 use tidegate_actors::journal::{JobStatus, shortened};
 use tidegate_actors::remote::was_killed;
 use tidegate_engine::checkpoint::restart::MAX_CRASHES;

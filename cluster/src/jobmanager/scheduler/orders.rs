@@ -1,9 +1,9 @@
 //! The desired state of TaskManagers: the processes that each one must run, according to the record.
 
-use crate::jobmanager::process_key::{master_key, worker_key};
+use crate::jobmanager::state::process_key::{master_key, worker_key};
 use crate::registry::{JobRecord, Registry, WorkerSite};
 use std::time::Duration;
-use tidegate_actors::jobmanager::{
+use tidegate_actors::cluster_client::{
     JobSpec, MasterRegion, MasterRole, PARALLELISM_VARIABLE, ProcessOrder, TaskManagerReport,
 };
 use tidegate_actors::journal::JobRestart;

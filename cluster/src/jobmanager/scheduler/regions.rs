@@ -2,12 +2,12 @@
 
 use super::history::ClusterView;
 use super::{View, place_workers, running_jobs, wait};
-use crate::jobmanager::manager::Manager;
+use crate::jobmanager::state::manager::Manager;
 use crate::regions::{Contacts, Plan, Planner, RegionSettings, RegionView};
 use crate::registry::{Command, JobRecord, Registry};
 use std::collections::{BTreeMap, HashMap};
 use std::time::Instant;
-use tidegate_actors::jobmanager::RegionMove;
+use tidegate_actors::cluster_client::RegionMove;
 
 /// The state that the passes of one leader share.
 #[derive(Default)]
@@ -193,10 +193,10 @@ impl<'a> Round<'a> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::jobmanager::sessions::Sessions;
+    use crate::jobmanager::state::sessions::Sessions;
     use crate::regions::tests::Leader;
     use std::time::Duration;
-    use tidegate_actors::jobmanager::{JOB_REGION_VARIABLE, JobSpec};
+    use tidegate_actors::cluster_client::{JOB_REGION_VARIABLE, JobSpec};
 
     /// Applies the decisions of one pass. A TaskManager's name is that of its region, or that and a number.
     fn schedule(leader: &mut Leader, slots: &[(&str, u32)]) {

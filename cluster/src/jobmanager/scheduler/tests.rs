@@ -2,14 +2,14 @@
 
 use super::*;
 use crate::captured_log::capture;
-use crate::jobmanager::process_key::master_key;
+use crate::jobmanager::state::process_key::master_key;
 use crate::raft::{Birth, RaftSettings, WireMessage};
 use crate::registry::Member;
 use std::collections::BTreeMap;
 use std::sync::mpsc::channel;
 use std::sync::{Mutex, PoisonError};
 use std::thread;
-use tidegate_actors::jobmanager::{
+use tidegate_actors::cluster_client::{
     CheckpointEntry, JobOrder, JobSpec, OrderAction, ProcessEnd, ProcessReport, TaskManagerReport,
     Usage,
 };

@@ -2,7 +2,7 @@
 
 use super::*;
 use crate::registry::Command;
-use tidegate_actors::jobmanager::CheckpointEntry;
+use tidegate_actors::cluster_client::CheckpointEntry;
 
 fn program(artifact: &str) -> JobSpec {
     let artifact = artifact.to_owned();

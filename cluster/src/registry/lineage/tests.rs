@@ -1,7 +1,7 @@
 //! Starts of jobs after others with the same state or name.
 
 use super::*;
-use tidegate_actors::jobmanager::{CheckpointEntry, JobEnd, SETTINGS_VARIABLE};
+use tidegate_actors::cluster_client::{CheckpointEntry, JobEnd, SETTINGS_VARIABLE};
 use tidegate_actors::journal::JobStatus;
 
 fn orders(arguments: &str) -> JobSpec {

@@ -1,0 +1,241 @@
+//! A JobManager: one of the processes that keep the record of a cluster, schedule its jobs, and answer over HTTP.
+//!
+//! Each of them answers all requests: followers forward them to the leader. The modules form layers, which are listed in
+//! `integration-tests/tests/house_rules/layers.rs`.
+
+mod flink;
+mod forward;
+mod health;
+mod history;
+mod http;
+mod jobs;
+mod members;
+mod metrics;
+mod openapi;
+mod pool;
+mod programs;
+mod regions;
+mod relay;
+mod reports;
+mod routes;
+mod scaling;
+mod scheduler;
+mod settings;
+mod state;
+mod taskmanagers;
+mod tokens;
+
+pub use flink::job_settings;
+pub use history::{ClusterHistory, LostTaskManager, PastLeader};
+pub use jobs::job_info::JobInfo;
+pub use jobs::routes::JobSummary;
+pub use members::member_status::MemberStatus;
+pub use pool::PoolSize;
+pub use routes::routes;
+pub use settings::{AvailabilitySettings, JobManagerError, JobManagerSettings};
+pub use taskmanagers::TaskManagerStatus;
+
+use crate::raft::{Birth, RaftSettings, Replica, WireMessage};
+use crate::registry::Member;
+use actix_web::dev::Server;
+use actix_web::{App, HttpServer, web};
+use futures_util::FutureExt;
+use futures_util::future::LocalBoxFuture;
+use http::certificates::Clients;
+use members::outside::Signals;
+use state::manager::Manager;
+use std::collections::BTreeMap;
+use std::io;
+use std::net::TcpListener;
+use std::sync::Arc;
+use std::time::Duration;
+use tidegate_actors::cluster_client::KnownCluster;
+use tidegate_actors::open_files::raise_file_limit;
+use tidegate_actors::ports;
+use tidegate_actors::tls::TlsFiles;
+use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
+use tokio::task::{JoinError, JoinSet};
+
+/// The size limit of authenticated requests.
+const MAX_REQUEST_BYTES: usize = 256 << 20;
+
+/// The most open connections, and the most TLS handshakes at a time, of each server thread.
+const MAX_CONNECTIONS: usize = 2000;
+
+/// The longest wait for the record to be closed before the process exits.
+const CLOSING_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// Runs a JobManager until a signal ends it.
+pub fn serve(settings: JobManagerSettings) -> Result<(), JobManagerError> {
+    actix_rt::System::new().block_on(run(settings))
+}
+
+async fn run(settings: JobManagerSettings) -> Result<(), JobManagerError> {
+    raise_file_limit();
+    let mut signals = Signals::new()?;
+    let address = settings.listen;
+    // All servers share this socket, so it accepts connections from start to exit.
+    let listener = ports::listen(address);
+    let listener = listener.map_err(|cause| JobManagerError::Listen { address, cause })?;
+    // An error means that a provider is installed already, and any is good.
+    drop(rustls::crypto::ring::default_provider().install_default());
+    let mut closed = None;
+    let ended = join_and_serve(&settings, &listener, &mut signals, &mut closed).await;
+    if let Some(closed) = closed {
+        // The database's library must not be unloaded while a thread still uses it. Requests to others may take longer.
+        let _ = tokio::time::timeout(CLOSING_TIMEOUT, closed).await;
+    }
+    match ended {
+        Err(error @ (JobManagerError::Removed | JobManagerError::Moved(_)))
+            if members::outside::is_container() =>
+        {
+            members::outside::stay(&settings, &listener, &error, &mut signals).await
+        }
+        ended => ended,
+    }
+}
+
+/// Opens the record, or founds or joins a cluster, and serves requests until a signal ends this JobManager. `closed` becomes
+/// the wait for the record to be closed.
+async fn join_and_serve(
+    settings: &JobManagerSettings,
+    listener: &TcpListener,
+    signals: &mut Signals,
+    closed: &mut Option<LocalBoxFuture<'static, ()>>,
+) -> Result<(), JobManagerError> {
+    let clients = Clients::new(settings)?;
+    std::fs::create_dir_all(&settings.folder)?;
+    let (sender, outgoing) = unbounded_channel();
+    let (replica, contacts) = tokio::select! {
+        opened = open_record(settings, listener, &clients.jobmanagers, sender) => opened?,
+        () = signals.next() => return Ok(()),
+    };
+    *closed = Some(replica.closed().boxed_local());
+    settings.check_recorded(&replica)?;
+    remember_cluster(settings);
+    let manager = Arc::new(Manager::new(settings, clients, replica, contacts)?);
+    run_tasks(&manager, listener, signals, outgoing).await
+}
+
+/// Opens the record of this JobManager. Without one, it founds or joins a cluster first. Returns the members that it met there,
+/// too. All Raft messages go to `sender`.
+async fn open_record(
+    settings: &JobManagerSettings,
+    listener: &TcpListener,
+    client: &reqwest::Client,
+    sender: UnboundedSender<WireMessage>,
+) -> Result<(Replica, BTreeMap<u64, Member>), JobManagerError> {
+    let start = |birth: Option<Birth>| {
+        let sender = sender.clone();
+        let folder = settings.folder.join("record");
+        let spans_regions = settings.regions.is_some();
+        Replica::start(RaftSettings { folder, birth, spans_regions }, move |message| {
+            drop(sender.send(message));
+        })
+    };
+    if let Some(replica) = start(None)? {
+        return Ok((replica, BTreeMap::new()));
+    }
+    let (birth, contacts) = members::founding::birth(settings, listener, client).await?;
+    let replica = start(Some(birth))?;
+    Ok((replica.ok_or(JobManagerError::Vanished)?, contacts))
+}
+
+/// Serves requests and does the work of a member, until a signal or the cluster ends it.
+async fn run_tasks(
+    manager: &Arc<Manager>,
+    listener: &TcpListener,
+    signals: &mut Signals,
+    outgoing: UnboundedReceiver<WireMessage>,
+) -> Result<(), JobManagerError> {
+    // Dropping the set at the end of this function ends its tasks.
+    let mut tasks = JoinSet::new();
+    tasks.spawn_local(members::peers::send_all(manager.clone(), outgoing));
+    tasks.spawn_local(programs::program_keeper::run(manager.clone()));
+    jobs::logs::start_sender(manager)?;
+    tasks.spawn_local(members::availability::run(manager.clone()));
+    // These only act while this JobManager leads.
+    tasks.spawn_local(scheduler::run(manager.clone()));
+    tasks.spawn_local(members::membership::run(manager.clone()));
+    tasks.spawn_local(scaling::run(manager.clone()));
+    if let Some(settings) = manager.settings.regions.clone() {
+        tasks.spawn_local(regions::endpoints::run(manager.clone(), settings));
+    }
+    if let Some(settings) = manager.settings.orchestrator.clone() {
+        let orchestrator = settings.open(&manager.settings.token)?;
+        tasks.spawn_local(pool::reconciler::run(manager.clone(), settings, orchestrator));
+        tasks.spawn_local(pool::draining::run(manager.clone()));
+    }
+    let server = serve_api(manager, listener.try_clone()?)?;
+    let handle = server.handle();
+    let mut server = actix_rt::spawn(server);
+    let ended = tokio::select! {
+        ended = &mut server => return Ok(ended.map_err(io::Error::other)??),
+        () = signals.next() => {
+            members::member_status::resign(manager).await;
+            Ok(())
+        }
+        () = manager.removed.notified() => Err(JobManagerError::Removed),
+        // A JobManager without one of its tasks would answer requests and not do its work.
+        ended = tasks.join_next() => Err(task_error(ended)),
+    };
+    handle.stop(true).await;
+    ended
+}
+
+/// Returns the error of a JobManager whose task has ended.
+fn task_error(ended: Option<Result<(), JoinError>>) -> JobManagerError {
+    let reason = match ended {
+        Some(Err(error)) => error.to_string(),
+        _ => "it returned early".to_owned(),
+    };
+    JobManagerError::Stopped(reason)
+}
+
+/// Stores the address and the token of the cluster, so that commands of this user find it.
+fn remember_cluster(settings: &JobManagerSettings) {
+    let known = KnownCluster {
+        jobmanagers: if settings.members.is_empty() {
+            vec![settings.url.clone()]
+        } else {
+            settings.members.clone()
+        },
+        token: settings.token.clone(),
+        tls: settings.tls.as_ref().map(|tls| {
+            // `tidegate cluster init` has stored a client certificate there.
+            let left = KnownCluster::find(&settings.url);
+            let left = left.filter(|left| left.token == settings.token);
+            left.and_then(|left| left.tls)
+                .unwrap_or(TlsFiles { keystore: None, truststore: tls.rest.truststore.clone() })
+        }),
+    };
+    if let Err(error) = known.remember(&settings.url) {
+        tracing::warn!(
+            "could not store the token for commands of this user: {error}; set TIDEGATE_TOKEN for them"
+        );
+    }
+}
+
+/// Creates the server of a JobManager that is a member of its cluster.
+fn serve_api(manager: &Arc<Manager>, listener: TcpListener) -> Result<Server, JobManagerError> {
+    let tls = http::certificates::server(&manager.settings)?;
+    let manager = manager.clone();
+    let flame_graphs = web::Data::new(flink::FlameGraphs::default());
+    let app = move || {
+        App::new()
+            .app_data(web::Data::from(manager.clone()))
+            .app_data(flame_graphs.clone())
+            .app_data(web::PayloadConfig::new(MAX_REQUEST_BYTES))
+            .app_data(web::JsonConfig::default().limit(MAX_REQUEST_BYTES))
+            .configure(tidegate_actors::http::page_routes)
+            .configure(routes::configure)
+    };
+    let server = HttpServer::new(app).workers(2).shutdown_timeout(1);
+    // Slow handshakes must not delay other connections.
+    let server = server.max_connections(MAX_CONNECTIONS).max_connection_rate(MAX_CONNECTIONS);
+    let server = server.on_connect(http::certificates::keep_certificate).disable_signals();
+    Ok(match tls {
+        Some(tls) => server.listen_rustls_0_23(listener, tls)?.run(),
+        None => server.listen(listener)?.run(),
+    })
+}

@@ -1,0 +1,178 @@
+//! Starts the handover of a job to another program or parallelism, and records the steps that its masters report.
+
+use super::orders::is_id;
+use crate::jobmanager::http::failure::Failure;
+use crate::jobmanager::scheduler::log_decision;
+use crate::jobmanager::state::manager::Manager;
+use crate::jobmanager::state::process_key::master_key;
+use crate::jobmanager::taskmanagers::{TaskManagerStatus, taskmanager_statuses};
+use crate::registry::{Command, Handover, HandoverChange, JobRecord, NextRun, Registry};
+use std::time::Duration;
+use tidegate_actors::cluster_client::{
+    HandoverOptions, HandoverReport, HandoverSupport, JobSpec, MasterReport,
+};
+use tidegate_actors::journal::JobStatus;
+use tidegate_engine::clock::Clock;
+
+/// The longest wait for the first heartbeat of a master, after a change of leader.
+const HEARTBEAT_TIMEOUT: Duration = Duration::from_secs(1);
+
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
+
+/// The longest reason for an abort that the record keeps. A check may have many findings.
+const MAX_REASON_BYTES: usize = 16 << 10;
+
+/// Rejects an invalid id of a handover.
+pub(crate) fn check_id(id: &str) -> Result<(), Failure> {
+    let invalid =
+        || Failure::Invalid(format!("invalid handover id '{id}': expected 32 hexadecimal digits"));
+    is_id(id).then_some(()).ok_or_else(invalid)
+}
+
+/// Returns the TaskManagers on which a job can run: those of its region.
+pub(crate) fn taskmanagers_of(manager: &Manager, record: &JobRecord) -> Vec<TaskManagerStatus> {
+    let mut taskmanagers = taskmanager_statuses(manager);
+    if let Some(settings) = &manager.settings.regions {
+        let region = |registry: &Registry| settings.of_job(registry, record).to_owned();
+        let region = manager.replica.read(region);
+        taskmanagers.retain(|one| settings.of_taskmanager(&one.region) == region);
+    }
+    taskmanagers
+}
+
+/// Returns the reason why a job can't be handed over to `spec` now.
+pub(crate) async fn find_obstacle(
+    manager: &Manager,
+    id: &str,
+    record: &JobRecord,
+    spec: &JobSpec,
+    options: HandoverOptions,
+) -> Option<String> {
+    let support = support_of(manager, id, record).await;
+    let forgetful = support.iter().flatten().flat_map(|support| &support.forgetful);
+    let forgetful: Vec<String> = forgetful.map(|name| format!("'{name}'")).collect();
+    let free: u32 = taskmanagers_of(manager, record).iter().map(|one| one.free).sum();
+    // The slots of a handover that is replaced become free.
+    let free = free + record.handovers.next_workers().iter().map(|site| site.slots).sum::<u32>();
+    Some(if !record.spec.checkpoints {
+        "the job takes no checkpoints, so it has nothing to resume from; submit it with --checkpoint-dir".to_owned()
+    } else if !spec.checkpoints {
+        "the new program takes no checkpoints; give it the job's --checkpoint-dir".to_owned()
+    } else if record.status != JobStatus::Running {
+        format!(
+            "the job is not running now, but {}; wait, or cancel it and submit the new program with --restore",
+            record.status
+        )
+    } else if record.is_replaced || support.is_none() {
+        "the job is not running now, as its master is being replaced or has not reported; try again in a moment".to_owned()
+    } else if !manager.replica.read(Registry::knows_handovers) {
+        "a JobManager has an older version; update all of them first".to_owned()
+    } else if support == Some(None) {
+        "the job's program was built before handovers; use `tidegate stop`, and --restore"
+            .to_owned()
+    } else if record.placement.target.is_some() {
+        "the job is moving to another region; wait until it has".to_owned()
+    } else if options.check {
+        return None;
+    } else if !forgetful.is_empty() && !options.not_replayable {
+        format!(
+            "source {} can't be replayed, and loses the records that arrive during the switch; accept that with --not-replayable",
+            forgetful.join(" and ")
+        )
+    } else if spec.slots > free {
+        format!(
+            "the next run needs {} slots beside the present one, and {free} are free; start another TaskManager",
+            spec.slots
+        )
+    } else {
+        return None;
+    })
+}
+
+/// Returns the master's support of handovers; `None` if it doesn't report.
+async fn support_of(
+    manager: &Manager,
+    id: &str,
+    record: &JobRecord,
+) -> Option<Option<HandoverSupport>> {
+    let key = master_key(id, record.run);
+    let heard = async {
+        loop {
+            match manager.sessions.support_of(&key) {
+                None if record.status == JobStatus::Running => {
+                    tokio::time::sleep(POLL_INTERVAL).await
+                }
+                support => return support,
+            }
+        }
+    };
+    tokio::time::timeout(HEARTBEAT_TIMEOUT, heard).await.ok()?
+}
+
+/// Starts a handover with this id.
+pub(crate) async fn prepare(
+    manager: &Manager,
+    job: &str,
+    record: &JobRecord,
+    (id, spec, options): (String, JobSpec, HandoverOptions),
+) -> Result<(), Failure> {
+    let (run, spec) = (record.run, Box::new(spec));
+    change(manager, job, HandoverChange::Prepare { id, run, spec, options }).await
+}
+
+/// Records a change of a job's handover.
+pub(crate) async fn change(
+    manager: &Manager,
+    job: &str,
+    change: HandoverChange,
+) -> Result<(), Failure> {
+    let (job, at) = (job.to_owned(), Clock::System.now().0);
+    let command = Command::Handover { job, change, at };
+    log_decision(&command);
+    manager.change(command).await
+}
+
+/// Records the news in the report of a master that waits for the switch.
+pub(crate) async fn hear_next_master(
+    manager: &Manager,
+    job: &str,
+    (record, handover): (&JobRecord, &Handover),
+    report: &mut MasterReport,
+) -> Result<(), Failure> {
+    let run = handover.run;
+    manager.sessions.record_heartbeat(master_key(job, run), None, report.support.take(), None);
+    if let Some(end) = report.end.take() {
+        return change(manager, job, abort(run, record.describe_end_of_run(end))).await;
+    }
+    let is_outdated =
+        |next: &&NextRun| (&next.call, next.address) != (&report.call, report.address);
+    if let Some(next) = handover.next.as_ref().filter(is_outdated) {
+        let (call, address) = (report.call.clone(), report.address);
+        let next = NextRun { call, address, ..next.clone() };
+        change(manager, job, HandoverChange::Assign(run, next)).await?;
+    }
+    record_step(manager, job, handover, report.handover.take()).await
+}
+
+/// Records the result of the present step, if a master has reported it.
+pub(crate) async fn record_step(
+    manager: &Manager,
+    job: &str,
+    handover: &Handover,
+    report: Option<HandoverReport>,
+) -> Result<(), Failure> {
+    match report.filter(|report| report.run == handover.run && report.step == handover.step) {
+        Some(HandoverReport { run, step, next: Ok(next) }) => {
+            change(manager, job, HandoverChange::Advance(run, step, next)).await
+        }
+        Some(HandoverReport { run, next: Err(reason), .. }) => {
+            change(manager, job, abort(run, reason)).await
+        }
+        None => Ok(()),
+    }
+}
+
+fn abort(run: u64, mut reason: String) -> HandoverChange {
+    reason.truncate(reason.floor_char_boundary(MAX_REASON_BYTES));
+    HandoverChange::Abort(run, reason)
+}

@@ -1,0 +1,103 @@
+//! The program, the settings and the savepoints of a job, and its start after it has ended.
+
+use super::orders::find;
+use super::routes::{JobSummary, check_id};
+use super::secrets::{HIDDEN, hide_in_arguments, hide_in_text, is_secret};
+use super::start::add_job;
+use crate::jobmanager::http::failure::Answer;
+use crate::jobmanager::http::permission::Permission::Change;
+use crate::jobmanager::http::route::{Entry, get, post};
+use crate::jobmanager::state::manager::Manager;
+use crate::jobmanager::state::timelines::TimelinePoint;
+use crate::registry::Origin;
+use actix_web::HttpResponse;
+use actix_web::web::{Data, Path, Query};
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
+use tidegate_actors::cluster_client::{JobSpec, SETTINGS_VARIABLE};
+use tidegate_actors::journal::JobRestart;
+use tidegate_actors::runner::random_id;
+
+pub(crate) const ROUTES: &[Entry] = &[
+    get(
+        "/tidegate/v1/jobs/{job}/info",
+        "Returns the program, arguments and configuration of a job, its savepoints and its restarts",
+        |r| r.to(info),
+    )
+    .answers::<JobInfo>(), get("/tidegate/v1/jobs/{job}/timeline", "Returns the pace of a job's last ten minutes over all runs, with its rescales, upgrades and restarts", |r| r.to(timeline)).answers::<Vec<TimelinePoint>>(),
+    post(
+        Change,
+        "/tidegate/v1/jobs/{job}/resume",
+        "Submits a job that has ended again, from its newest checkpoint or savepoint; returns the id of the new job",
+        |r| r.to(resume),
+    )
+    .answers::<String>(),
+];
+
+/// The program and the settings of a job, and its history. Secrets are hidden.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct JobInfo {
+    /// Its entry in the list of jobs.
+    pub summary: JobSummary,
+    /// SHA-256 of its program.
+    pub program: String,
+    /// The arguments of its program.
+    pub arguments: Vec<String>,
+    /// The names of the environment variables that it got from its user.
+    pub environment: Vec<String>,
+    /// The settings that its user had configured.
+    pub configuration: BTreeMap<String, String>,
+    /// The working directory of its program.
+    pub folder: String,
+    /// The location of its newest checkpoint.
+    pub checkpoint: Option<String>,
+    /// The locations of its savepoints, oldest first.
+    pub savepoints: Vec<String>,
+    /// Its latest restarts with their causes, oldest first.
+    pub restarts: Vec<JobRestart>,
+}
+
+async fn info(job: Path<String>, manager: Data<Manager>) -> Answer {
+    let (id, record) = find(&manager, &job)?;
+    let environment = record.spec.environment.iter().map(|(name, _)| name.clone());
+    Ok(HttpResponse::Ok().json(JobInfo {
+        summary: JobSummary::new(&id, &record, &manager.sessions),
+        program: record.spec.artifact.clone(),
+        arguments: hide_in_arguments(&record.spec.arguments),
+        environment: environment.filter(|name| name != SETTINGS_VARIABLE).collect(),
+        configuration: configuration(&record.spec),
+        folder: record.spec.folder.clone(),
+        checkpoint: record.checkpoint_location().map(str::to_owned),
+        savepoints: record.savepoints().map(|(_, path)| path.to_owned()).collect(),
+        restarts: record.restarts.clone(),
+    }))
+}
+
+async fn timeline(job: Path<String>, manager: Data<Manager>) -> Answer {
+    let (id, _) = find(&manager, &job)?;
+    Ok(HttpResponse::Ok().json(manager.timelines.of(&id)))
+}
+
+/// Returns the configuration of the user who submitted a job.
+fn configuration(spec: &JobSpec) -> BTreeMap<String, String> {
+    let shown = spec.settings().into_iter().map(|(name, value)| {
+        let value = if is_secret(&name) { HIDDEN.to_owned() } else { hide_in_text(&value) };
+        (name, value)
+    });
+    shown.collect()
+}
+
+#[derive(Deserialize)]
+struct NewJob {
+    id: Option<String>,
+}
+
+async fn resume(job: Path<String>, new: Query<NewJob>, manager: Data<Manager>) -> Answer {
+    let (id, record) = find(&manager, &job)?;
+    let new_id = new.into_inner().id.unwrap_or_else(random_id);
+    check_id(&new_id)?;
+
+    add_job(&manager, &new_id, record.spec, Origin::Job(&id)).await?;
+    Ok(HttpResponse::Ok().json(new_id))
+}

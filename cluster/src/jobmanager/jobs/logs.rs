@@ -1,0 +1,203 @@
+//! The logs of jobs, TaskManagers and JobManagers: from running processes, and otherwise what the JobManagers have stored.
+
+use super::orders::find;
+use crate::jobmanager::http::failure::{Answer, Failure};
+use crate::jobmanager::http::permission::Permission::{Internal, JobManager};
+use crate::jobmanager::http::route::{Entry, get, get_as, post};
+use crate::jobmanager::state::manager::Manager;
+use crate::log_retention::CHECK_INTERVAL;
+use crate::log_sender::{self, LogPiece, LogSender, LogSource, SEND_INTERVAL};
+use crate::registry::JobRecord;
+use crate::taskmanager::MAX_SHOWN_LOG_BYTES;
+use actix_web::HttpResponse;
+use actix_web::web::{Data, Json, Path};
+use futures_util::future::join_all;
+use std::collections::BTreeSet;
+use std::io;
+use std::sync::{Arc, Weak};
+use std::thread;
+use std::time::{Duration, Instant};
+use tidegate_actors::cluster_client::JobManagers;
+use tidegate_actors::pause::pause;
+use tidegate_actors::tls::TlsSettings;
+
+/// The longest wait for the log of a running process.
+const LOG_TIMEOUT: Duration = Duration::from_secs(3);
+
+/// The longest wait for the logs that another JobManager has stored.
+const STORED_TIMEOUT: Duration = Duration::from_secs(2);
+
+pub(crate) const ROUTES: &[Entry] = &[
+    get(
+        "/tidegate/v1/jobs/{job}/logs",
+        "Returns the ends of the logs of all processes of a job, also after its end",
+        |r| r.to(logs_of_job),
+    )
+    .answers_with("text/plain"),
+    get(
+        "/tidegate/v1/logs/{name}",
+        "Returns the end of the log of a JobManager, by its number, or of a TaskManager, by its id",
+        |r| r.to(log_of_process),
+    )
+    .answers_with("text/plain"),
+    post(Internal, log_sender::PATH, "Stores new lines of logs", |r| r.to(store))
+        .takes::<Vec<LogPiece>>()
+        .local(),
+    get_as(
+        JobManager,
+        "/tidegate/v1/internal/logs/{name:.*}",
+        "Returns the logs with this name that this JobManager has stored",
+        |r| r.to(stored),
+    )
+    .answers::<Vec<(String, String)>>()
+    .local(),
+];
+
+async fn store(pieces: Json<Vec<LogPiece>>, manager: Data<Manager>) -> Answer {
+    let stored = tokio::task::spawn_blocking(move || {
+        let mut pieces = pieces.iter();
+        pieces.try_for_each(|piece| manager.logs.add(&piece.log, &piece.text))
+    });
+    let stored: io::Result<()> = stored.await.map_err(io::Error::other).flatten();
+    stored.map_err(|error| Failure::Invalid(format!("could not store logs: {error}")))?;
+    Ok(HttpResponse::Ok().finish())
+}
+
+async fn stored(name: Path<String>, manager: Data<Manager>) -> HttpResponse {
+    HttpResponse::Ok().json(manager.logs.read(&name, MAX_SHOWN_LOG_BYTES))
+}
+
+/// Returns the stored logs with this name. If this JobManager has none, it asks the others: it may have lost its disk.
+async fn stored_logs(manager: &Manager, name: &str) -> Vec<(String, String)> {
+    let own = manager.logs.read(name, MAX_SHOWN_LOG_BYTES);
+    if !own.is_empty() {
+        return own;
+    }
+    let urls = manager.urls().into_iter();
+    let others = urls.filter(|url| *url != manager.settings.url);
+    let requests = others.map(|url| async move {
+        let url = format!("{url}/tidegate/v1/internal/logs/{name}");
+        let request = manager.clients.jobmanagers.get(url).timeout(STORED_TIMEOUT);
+        let answer = request.bearer_auth(&manager.settings.token).send().await;
+        let text = answer.ok()?.text().await.ok()?;
+        serde_json::from_str::<Vec<(String, String)>>(&text).ok()
+    });
+    let found = join_all(requests).await.into_iter().flatten();
+    found.max_by_key(Vec::len).unwrap_or_default()
+}
+
+/// Returns the end of a process's log. Its TaskManager sends it with the next report.
+pub(crate) async fn process_log(manager: &Manager, key: &str) -> String {
+    if manager.sessions.has_log(key) {
+        manager.sessions.request_log(key);
+        let began = Instant::now();
+        while began.elapsed() < LOG_TIMEOUT {
+            if let Some(log) = manager.sessions.take_log(key) {
+                return log;
+            }
+            tokio::time::sleep(Duration::from_millis(10)).await;
+        }
+    }
+    let stored = stored_logs(manager, key).await;
+    let stored = stored.into_iter().find(|(name, _)| name == key);
+    stored.map_or_else(
+        || "(its TaskManager does not answer, and no log is stored)\n".to_owned(),
+        |(_, text)| text,
+    )
+}
+
+fn text_response(text: String) -> HttpResponse {
+    let mut response = HttpResponse::Ok();
+    response.content_type("text/plain; charset=utf-8").body(text)
+}
+
+/// Collects the ends of the logs of all processes of a job.
+async fn logs_of_job(job: Path<String>, manager: Data<Manager>) -> Answer {
+    let (id, record) = find(&manager, &job)?;
+    Ok(text_response(job_logs(&manager, &id, &record).await))
+}
+
+async fn job_logs(manager: &Manager, id: &str, record: &JobRecord) -> String {
+    let live: BTreeSet<String> = manager.sessions.processes_of(id).into_iter().collect();
+    // Request all logs together: each TaskManager that does not answer costs some seconds.
+    let texts = join_all(live.iter().map(|key| process_log(manager, key))).await;
+    let mut logs: Vec<(String, String)> = live.iter().cloned().zip(texts).collect();
+    let stored = stored_logs(manager, id).await;
+    logs.extend(stored.into_iter().filter(|(name, _)| !live.contains(name)));
+    logs.sort();
+    let mut text = String::new();
+    if let Some(error) = record.end.as_ref().and_then(|end| end.error.as_ref()) {
+        text.push_str(&format!("==> failure <==\n{error}\n\n"));
+    }
+    for (key, log) in logs {
+        let name = key.trim_start_matches(id).trim_start_matches('/');
+        text.push_str(&format!("==> {name} <==\n{log}\n"));
+    }
+    text
+}
+
+async fn log_of_process(name: Path<String>, manager: Data<Manager>) -> Answer {
+    let name = name.into_inner();
+    if let Ok(member) = name.parse::<u64>()
+        && manager.url(member).is_some()
+    {
+        let stored = stored_logs(&manager, &jobmanager_log(member)).await;
+        let text = stored.into_iter().map(|(_, text)| text).collect();
+        return Ok(text_response(text));
+    }
+    let is_known = |id: &str| id.starts_with(&name) && name.len() >= MIN_ID_CHARS;
+    let mut known: BTreeSet<String> = manager.replica.read(|registry| {
+        let listed = registry.taskmanagers.keys();
+        listed.filter(|id| is_known(id)).cloned().collect()
+    });
+    let alive = manager.sessions.alive();
+    known.extend(alive.into_keys().filter(|id| is_known(id)));
+    match known.first() {
+        Some(id) if known.len() == 1 => Ok(text_response(process_log(&manager, id).await)),
+        Some(_) => Err(Failure::Missing(format!(
+            "the ids of several TaskManagers begin with {name}: give more of it"
+        ))),
+        None => Err(Failure::Missing(format!(
+            "JobManager or TaskManager {name} not found; `tidegate members` lists them"
+        ))),
+    }
+}
+
+/// The fewest characters of a shortened TaskManager id.
+const MIN_ID_CHARS: usize = 4;
+
+/// Returns the name under which the log of a JobManager is stored.
+fn jobmanager_log(member: u64) -> String {
+    format!("jobmanager-{member}")
+}
+
+/// Starts a thread that sends the log of this JobManager to all, and deletes old logs. It ends with the JobManager.
+pub(crate) fn start_sender(manager: &Arc<Manager>) -> io::Result<()> {
+    let settings = &manager.settings;
+    let urls = vec![settings.url.clone()];
+    let managers = JobManagers::new(urls, Some(settings.token.clone()));
+    let tls = settings.tls.as_ref().map(TlsSettings::to_jobmanager);
+    let managers = Arc::new(managers.with_tls(tls));
+    let manager = Arc::downgrade(manager);
+    let run = move || send_log(&manager, &managers);
+    let thread = thread::Builder::new().name("tidegate-logs".into());
+    thread.spawn(run).map(drop)
+}
+
+fn send_log(manager: &Weak<Manager>, managers: &Arc<JobManagers>) {
+    let mut sender = LogSender::new(managers.clone());
+    let mut checked = None::<Instant>;
+    // The thread must not keep the record open after the end of this JobManager.
+    while let Some(manager) = manager.upgrade() {
+        managers.update_urls(manager.urls());
+        let own = crate::log_file::own_file()
+            .map(|path| LogSource { name: jobmanager_log(manager.replica.id()), path });
+        if checked.is_none_or(|at| at.elapsed() > CHECK_INTERVAL) {
+            manager.logs.delete_old(manager.settings.log_retention);
+            checked = Some(Instant::now());
+        }
+        drop(manager);
+        sender.send(own.as_slice());
+        pause(SEND_INTERVAL);
+    }
+}

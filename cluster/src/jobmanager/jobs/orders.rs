@@ -1,0 +1,97 @@
+//! Finds jobs, and gives them orders.
+
+use crate::jobmanager::http::failure::Failure;
+use crate::jobmanager::scheduler::has_live_master;
+use crate::jobmanager::state::manager::Manager;
+use crate::registry::{Command, JobRecord};
+use tidegate_actors::checkpoint_storage::Location;
+use tidegate_actors::cluster_client::{JobOrder, OrderAction};
+use tidegate_actors::runner::random_id;
+use tidegate_engine::clock::Clock;
+
+/// The fewest characters of a shortened job id.
+const MIN_ID_CHARS: usize = 4;
+
+/// The longest id of an order.
+const MAX_ORDER_ID_BYTES: usize = 64;
+
+/// Returns `true` for 32 hexadecimal digits.
+pub(crate) fn is_id(text: &str) -> bool {
+    text.len() == 32 && text.bytes().all(|byte| byte.is_ascii_hexdigit())
+}
+
+/// Returns a job by its id, or by the first characters of it if no other job has them.
+pub(crate) fn find(manager: &Manager, id: &str) -> Result<(String, JobRecord), Failure> {
+    manager.replica.read(|registry| {
+        if let Some(job) = registry.jobs.get(id) {
+            return Ok((id.to_owned(), job.clone()));
+        }
+        let jobs = registry.jobs.iter().filter(|(known, job)| match id {
+            // If only one job runs, its id is not needed.
+            "current" => job.end.is_none(),
+            id => id.len() >= MIN_ID_CHARS && known.starts_with(id),
+        });
+        let found: Vec<_> = jobs.take(2).collect();
+        let missing = match (id, &found[..]) {
+            (_, [(id, job)]) => return Ok(((*id).clone(), (*job).clone())),
+            ("current", []) => "no job runs".to_owned(),
+            ("current", _) => "several jobs run: name one by its id".to_owned(),
+            (id, []) if id.len() < MIN_ID_CHARS => {
+                format!(
+                    "'{id}' is too short for a job's id: give {MIN_ID_CHARS} characters or more"
+                )
+            }
+            (id, []) => format!("job {id} not found"),
+            (id, _) => format!("the ids of several jobs begin with {id}: give more of it"),
+        };
+        let hint = "`tidegate list --all` lists the jobs";
+        Err(Failure::Missing(format!("{missing}; {hint}")))
+    })
+}
+
+/// Records an order to a job, and returns the order's id. A repeated order with the same id has no second effect.
+///
+/// Only a master can carry out orders, except for `Cancel`: the scheduler cancels jobs that wait without one.
+pub(crate) async fn give_order(
+    manager: &Manager,
+    job: &str,
+    id: Option<String>,
+    mut action: OrderAction,
+) -> Result<String, Failure> {
+    resolve_folder(&mut action)?;
+    let (job, record) = find(manager, job)?;
+    let id = id.unwrap_or_else(random_id);
+    if record.orders.iter().any(|known| known.order.id == id) {
+        return Ok(id);
+    }
+    if id.len() > MAX_ORDER_ID_BYTES {
+        let reason = format!("the id of an order has {MAX_ORDER_ID_BYTES} characters at most");
+        return Err(Failure::Invalid(reason));
+    }
+    if let Some(reason) = &record.waits
+        && action != OrderAction::Cancel
+        && !has_live_master(&manager.sessions, &job, &record)
+    {
+        return Err(Failure::Invalid(format!("the job does not run now: {reason}")));
+    }
+    tracing::debug!(job, run = record.run, order = id, ?action, "recording an order");
+    let order = JobOrder { id: id.clone(), action };
+    let at = Clock::System.now().0;
+    manager.change(Command::Order { job, order, at }).await?;
+    Ok(id)
+}
+
+/// Rejects or rewrites the URL of a savepoint. The job's program may be an older one, which takes it for a local folder.
+fn resolve_folder(action: &mut OrderAction) -> Result<(), Failure> {
+    if let OrderAction::Savepoint { folder: Some(folder) }
+    | OrderAction::Stop { folder: Some(folder), .. } = action
+    {
+        let location = Location::parse(folder.as_ref())
+            .map_err(|error| Failure::Invalid(error.to_string()))?;
+        *folder = match location {
+            Location::Bucket(url) => url,
+            Location::Local(path) => path.to_string_lossy().into_owned(),
+        };
+    }
+    Ok(())
+}

@@ -1,0 +1,72 @@
+//! Gets the plan of a program. JobManagers run no user code, so a TaskManager runs the program for it.
+
+use super::logs::process_log;
+use crate::jobmanager::http::failure::Failure;
+use crate::jobmanager::scheduler::environment;
+use crate::jobmanager::state::manager::Manager;
+use std::time::{Duration, Instant};
+use tidegate_actors::cluster_client::{JobSpec, ProcessOrder};
+use tidegate_actors::runner::random_id;
+use tidegate_engine::graph::Plan;
+
+/// The longest wait for a plan, including the copy of the program to the TaskManager.
+const PLAN_TIMEOUT: Duration = Duration::from_secs(30);
+
+/// The time between two checks for the end of the process.
+const POLL_INTERVAL: Duration = Duration::from_millis(10);
+
+/// The most characters of a program's output in an error message.
+const MAX_QUOTED_CHARS: usize = 2_000;
+
+/// Returns the plan of a job.
+pub(crate) async fn plan_of(manager: &Manager, spec: &JobSpec) -> Result<Plan, Failure> {
+    let alive = manager.sessions.alive();
+    let taskmanager = alive.keys().min().cloned();
+    let taskmanager = taskmanager.ok_or_else(|| {
+        let reason = "could not get the plan of the program: no TaskManager runs; start one first";
+        Failure::Invalid(reason.to_owned())
+    })?;
+    let mut arguments = spec.arguments.clone();
+    arguments.push("--plan=json".to_owned());
+    let key = format!("plan/{}", random_id());
+    let errand = ProcessOrder {
+        key: key.clone(),
+        job: String::new(),
+        artifact: spec.artifact.clone(),
+        arguments,
+        environment: environment(spec).collect(),
+        folder: spec.folder.clone(),
+    };
+    manager.sessions.add_errand(&taskmanager, errand);
+    let began = Instant::now();
+    let ended = loop {
+        match manager.sessions.end_of(&key) {
+            Some(end) => break Some(end),
+            None if began.elapsed() > PLAN_TIMEOUT => break None,
+            None => tokio::time::sleep(POLL_INTERVAL).await,
+        }
+    };
+    let text = process_log(manager, &key).await;
+    manager.sessions.remove_errand(&key);
+    let Some(ended) = ended else {
+        let reason = format!(
+            "could not get the plan of the program within {PLAN_TIMEOUT:?}; see the logs of the TaskManagers"
+        );
+        return Err(Failure::Invalid(reason));
+    };
+    // The log has other messages, too.
+    let beginnings = text.match_indices('{').map(|(at, _)| &text[at..]);
+    let mut plans = beginnings.filter_map(|text| {
+        // The program may print more after its plan.
+        let mut values = serde_json::Deserializer::from_str(text).into_iter::<Plan>();
+        values.next()?.ok()
+    });
+    let plan = plans.next();
+    plan.ok_or_else(|| {
+        // Programs print an invalid argument first, and then their usage. A program that could not start has printed nothing.
+        let printed: String = text.trim().chars().take(MAX_QUOTED_CHARS).collect();
+        let (status, last) = (ended.status, ended.last_words);
+        let printed = if printed.is_empty() { last } else { printed };
+        Failure::Invalid(format!("the program printed no plan and ended with {status}:\n{printed}"))
+    })
+}

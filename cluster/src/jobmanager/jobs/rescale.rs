@@ -1,0 +1,256 @@
+//! Changes the parallelism of a job: by a handover if possible, or else in place, by a restart from a fresh checkpoint.
+
+use super::handovers::{self, find_obstacle, taskmanagers_of};
+use super::masters::plan_vertices;
+use super::orders::{find, give_order};
+use crate::jobmanager::http::failure::{Answer, Failure};
+use crate::jobmanager::http::permission::Permission::Change;
+use crate::jobmanager::http::route::{Entry, post};
+use crate::jobmanager::scheduler::has_live_master;
+use crate::jobmanager::state::manager::Manager;
+use crate::registry::{Command, HandoverChange, JobRecord, Refused, WorkerSite};
+use actix_web::HttpResponse;
+use actix_web::web::{Data, Json, Path, Query};
+use serde::Deserialize;
+use std::collections::BTreeMap;
+use tidegate_actors::cluster_client::{
+    HandoverOptions, HandoverStatus, JobSpec, OrderAction, Rescaled,
+};
+use tidegate_actors::journal::JobStatus;
+use tidegate_actors::runner::random_id;
+use tidegate_engine::graph::PlanVertex;
+
+pub(crate) const ROUTES: &[Entry] = &[post(
+    Change,
+    "/tidegate/v1/jobs/{job}/parallelism",
+    "Changes the parallelism of a job. The option in-place=true restarts it; with handover=ID, the answer doesn't wait for the handover",
+    |r| r.to(set_parallelism),
+)
+.takes::<u32>()];
+
+/// The way in which a job is rescaled.
+#[derive(Default, Deserialize)]
+#[serde(default, rename_all = "kebab-case")]
+pub(crate) struct Way {
+    /// `true` if the job restarts even if a handover is possible.
+    in_place: bool,
+    /// The id of a handover that the client follows itself. Without it, one that fails is followed by a restart.
+    handover: Option<String>,
+}
+
+async fn set_parallelism(
+    job: Path<String>,
+    wanted: Json<u32>,
+    way: Query<Way>,
+    manager: Data<Manager>,
+) -> Answer {
+    way.handover.as_deref().map_or(Ok(()), handovers::check_id)?;
+    let (id, record) = find(&manager, &job)?;
+    if way.handover.as_ref().is_some_and(|id| record.handovers.status(id).is_some()) {
+        return Ok(HttpResponse::Ok().json(Rescaled::Handover));
+    }
+    let rescaled = rescale_job(&manager, &id, *wanted, &way).await?;
+    Ok(match way.handover {
+        Some(_) => HttpResponse::Ok().json(rescaled),
+        None => HttpResponse::Ok().finish(),
+    })
+}
+
+/// Changes the parallelism of all vertices that use that of the job.
+pub(crate) async fn rescale_job(
+    manager: &Manager,
+    id: &str,
+    wanted: u32,
+    way: &Way,
+) -> Result<Rescaled, Failure> {
+    let (vertices, default) = plan_vertices(manager, id).await?;
+    // Vertices that were rescaled before no longer have the parallelism of the job.
+    let changed = find(manager, id)?.1.spec.parallelism;
+    let same = vertices.iter().filter(|vertex| {
+        vertex.parallelism == default && !vertex.is_fixed || changed.contains_key(&vertex.id)
+    });
+    let same: Vec<&PlanVertex> = same.collect();
+    let Some(most) = same.iter().map(|vertex| vertex.max_parallelism).max() else {
+        let reason = "all operators of this job name their own parallelism";
+        return Err(Failure::Invalid(reason.to_owned()));
+    };
+    if wanted > most {
+        return Err(Failure::Invalid(format!(
+            "the job can have a parallelism of {most} at most, its number of key groups"
+        )));
+    }
+    // Some sources and sinks can only have one subtask.
+    let same = same.into_iter();
+    let wanted = same.map(|vertex| (vertex.id, wanted.min(vertex.max_parallelism)));
+    rescale(manager, id, &vertices, wanted.collect(), way).await
+}
+
+/// Changes the parallelism of some vertices, given by number.
+pub(crate) async fn rescale(
+    manager: &Manager,
+    id: &str,
+    vertices: &[PlanVertex],
+    wanted: BTreeMap<u32, u32>,
+    way: &Way,
+) -> Result<Rescaled, Failure> {
+    let parallelism =
+        |vertex: &PlanVertex| wanted.get(&vertex.id).copied().unwrap_or(vertex.parallelism);
+    for vertex in vertices {
+        if !(1..=vertex.max_parallelism).contains(&parallelism(vertex)) {
+            return Err(Failure::Invalid(format!(
+                "a parallelism of {} is not in 1..={}, the number of key groups",
+                parallelism(vertex),
+                vertex.max_parallelism
+            )));
+        }
+    }
+    let (id, record) = end_earlier_handover(manager, id).await?;
+    let present = |vertex: &PlanVertex| {
+        *record.spec.parallelism.get(&vertex.id).unwrap_or(&vertex.parallelism)
+    };
+    if vertices.iter().all(|vertex| parallelism(vertex) == present(vertex)) {
+        return Ok(Rescaled::Unchanged);
+    }
+    let mut spec = record.spec.clone();
+    spec.parallelism.extend(&wanted);
+    spec.slots = vertices.iter().map(parallelism).max().unwrap_or(1);
+    spec.subtasks = vertices.iter().map(parallelism).sum();
+    let obstacle = match way.in_place {
+        true => Some("this was requested".to_owned()),
+        false => hand_over(manager, &id, &record, &spec, way.handover.clone()).await?,
+    };
+    let Some(reason) = obstacle else {
+        return Ok(Rescaled::Handover);
+    };
+    restart_with(manager, &id, spec).await?;
+    Ok(Rescaled::InPlace(reason))
+}
+
+/// Ends the handover in progress: aborts another rescale, and completes one that has switched. An upgrade must end first.
+async fn end_earlier_handover(manager: &Manager, id: &str) -> Result<(String, JobRecord), Failure> {
+    let (id, record) = find(manager, id)?;
+    match &record.handovers.current {
+        None => return Ok((id, record)),
+        Some(other) if !other.spec.has_program_of(&record.spec) => {
+            return Err(Refused::HandingOver.into());
+        }
+        Some(_) if record.handovers.can_go_back() => take_checkpoint(manager, &id).await?,
+        Some(other) => {
+            let reason = "another request has replaced this one".to_owned();
+            handovers::change(manager, &id, HandoverChange::Abort(other.run, reason)).await?;
+        }
+    }
+    find(manager, &id)
+}
+
+/// Hands a job over to `spec`, or returns the reason why that is not possible. Without an id, waits for the switch.
+async fn hand_over(
+    manager: &Manager,
+    job: &str,
+    record: &JobRecord,
+    spec: &JobSpec,
+    id: Option<String>,
+) -> Result<Option<String>, Failure> {
+    // The program has proved itself.
+    let options = HandoverOptions { trial: Some(false), ..HandoverOptions::default() };
+    if let Some(obstacle) = find_obstacle(manager, job, record, spec, options).await {
+        return Ok(Some(obstacle));
+    }
+    let (waits, id) = (id.is_none(), id.unwrap_or_else(random_id));
+    handovers::prepare(manager, job, record, (id.clone(), spec.clone(), options)).await?;
+    if !waits {
+        return Ok(None);
+    }
+    wait_for(manager, job, |now| match now.handovers.status(&id) {
+        Some(HandoverStatus::Running(_)) if !now.handovers.can_go_back() => None,
+        // Unless a later request has replaced it.
+        Some(HandoverStatus::Failed(reason)) if now.handovers.current.is_none() => {
+            Some(Some(reason))
+        }
+        _ => Some(None),
+    })
+    .await
+}
+
+/// Restarts a job with the parallelism of `spec`.
+async fn restart_with(manager: &Manager, id: &str, spec: JobSpec) -> Result<(), Failure> {
+    let (id, record) = find(manager, id)?;
+    let (slots, taskmanagers) = (spec.slots, taskmanagers_of(manager, &record));
+    let free: u32 = taskmanagers.iter().map(|one| one.free).sum();
+    // The job returns its current slots before it resumes.
+    let is_alive = |site: &&WorkerSite| taskmanagers.iter().any(|one| one.id == site.taskmanager);
+    let held: u32 = if has_live_master(&manager.sessions, &id, &record) {
+        let sites = record.workers.iter().filter(is_alive);
+        sites.map(|site| site.slots).sum()
+    } else {
+        0
+    };
+    if slots > free + held {
+        return Err(Failure::Invalid(format!(
+            "the job would need {slots} slots, and {} are free or its own; start another TaskManager first",
+            free + held
+        )));
+    }
+    // A waiting job resumes from its newest checkpoint. It may wait for slots, and a lower parallelism lets it run.
+    let waits = record.status != JobStatus::Running;
+    if !waits || !record.spec.checkpoints && record.earlier_attempts + record.attempt > 0 {
+        take_checkpoint(manager, &id).await?;
+    }
+    tracing::debug!(job = id, run = record.run, slots, "rescaling a job");
+    let command = Command::Rescale {
+        job: id,
+        run: record.run,
+        parallelism: spec.parallelism,
+        slots,
+        subtasks: spec.subtasks,
+    };
+    manager.change(command).await
+}
+
+/// Starts another run of a job from a fresh checkpoint. The scheduler places it anew.
+pub(crate) async fn restart_elsewhere(manager: &Manager, id: &str) -> Result<(), Failure> {
+    take_checkpoint(manager, id).await?;
+    let (id, record) = find(manager, id)?;
+    let command = Command::Rescale {
+        job: id,
+        run: record.run,
+        parallelism: record.spec.parallelism,
+        slots: record.spec.slots,
+        subtasks: record.spec.subtasks,
+    };
+    manager.change(command).await
+}
+
+/// Takes a checkpoint, so that no work is repeated after the restart.
+async fn take_checkpoint(manager: &Manager, id: &str) -> Result<(), Failure> {
+    let order = give_order(manager, id, None, OrderAction::Checkpoint).await?;
+    let taken = wait_for(manager, id, |now| {
+        let asked = now.orders.iter().find(|known| known.order.id == order);
+        let ended = now.end.as_ref().map(|_| Err("the job has ended".to_owned()));
+        asked.and_then(|known| known.answer.clone()).or(ended)
+    });
+    let taken = taken.await?;
+    let refused = |reason| {
+        Failure::Invalid(format!("the job can't be restarted without a checkpoint: {reason}"))
+    };
+    taken.map(drop).map_err(refused)
+}
+
+/// Waits until `result` finds one in the record of a job.
+async fn wait_for<T>(
+    manager: &Manager,
+    id: &str,
+    result: impl Fn(&JobRecord) -> Option<T>,
+) -> Result<T, Failure> {
+    let mut changes = manager.replica.changes();
+    loop {
+        changes.borrow_and_update();
+        if let Some(result) = result(&find(manager, id)?.1) {
+            return Ok(result);
+        }
+        let stopping = |_| {
+            Failure::Invalid("could not rescale the job: this JobManager is stopping".to_owned())
+        };
+        changes.changed().await.map_err(stopping)?;
+    }
+}

@@ -1,0 +1,388 @@
+//! The routes of jobs. Requests for details are forwarded to the job's master.
+
+use super::masters::start_response;
+use super::orders::{find, give_order, is_id};
+use super::start::add_job;
+use crate::jobmanager::forward::relay;
+use crate::jobmanager::http::failure::{Answer, Failure};
+use crate::jobmanager::http::permission::Permission::{Change, Start};
+use crate::jobmanager::http::route::{Entry, get, post};
+use crate::jobmanager::relay::Master;
+use crate::jobmanager::state::manager::Manager;
+use crate::jobmanager::state::process_key::master_key;
+use crate::jobmanager::state::sessions::Sessions;
+use crate::registry::{JobRecord, Origin};
+use actix_web::http::header;
+use actix_web::web::{Bytes, Data, Json, Path, Query};
+use actix_web::{HttpRequest, HttpResponse};
+use futures_util::stream;
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+use std::convert::Infallible;
+use std::time::Duration;
+use tidegate_actors::cluster_client::{JobEnd, JobReport, JobSpec, OrderAction};
+use tidegate_actors::figures::JobFigures;
+use tidegate_actors::flame_graph::FlameGraph;
+use tidegate_actors::http::{ChosenSubtasks, JobDescription, RecordSample};
+use tidegate_actors::journal::{JobEvent, JobRestart, JobStatus};
+use tidegate_actors::telemetry::Observation;
+use tidegate_engine::checkpoint::CheckpointHistory;
+
+/// The time between two checks for changes in the list of jobs. The list of a thousand jobs has 500 kB.
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
+
+/// The longest time without a message on an event stream.
+const KEEP_ALIVE_INTERVAL: Duration = Duration::from_secs(10);
+
+/// The longest wait until a master starts its response.
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// The longest wait for a flame graph: up to 30 s of samples, and as long for the names of functions.
+const FLAME_GRAPH_TIMEOUT: Duration = Duration::from_secs(65);
+
+pub(crate) const ROUTES: &[Entry] = &[
+    get("/tidegate/v1/jobs", "Lists the jobs", |r| r.to(jobs)).answers::<Vec<JobSummary>>(),
+    get(
+        "/tidegate/v1/live",
+        "Sends the list of jobs whenever it changes, as server-sent events",
+        |r| r.to(live),
+    )
+    .answers_with("text/event-stream"),
+    post(
+        Start,
+        "/tidegate/v1/jobs/{job}/submit",
+        "Starts a stored program as a job with this id, and with by-name=true from the state of the latest job with its name, unless without-state=true; a repeated request has no second effect",
+        |r| r.to(submit),
+    )
+    .idempotent()
+    .takes::<JobSpec>(),
+    get(
+        "/tidegate/v1/jobs/{job}/end",
+        "Returns the end of a job; null while it runs",
+        |r| r.to(end),
+    )
+    .answers::<Option<JobEnd>>(),
+    get(
+        "/tidegate/v1/jobs/{job}/summary",
+        "Returns the entry of a job in the list",
+        |r| r.to(summary),
+    )
+    .answers::<JobSummary>(),
+    post(
+        Change,
+        "/tidegate/v1/jobs/{job}/orders",
+        "Orders a job to take a checkpoint or savepoint, to stop or to cancel; a repeated request with the same id has no second effect",
+        |r| r.to(order),
+    )
+    .takes::<OrderAction>()
+    .answers::<String>(),
+    get(
+        "/tidegate/v1/jobs/{job}/orders/{order}",
+        "Returns the answer to an order; null until it has one",
+        |r| r.to(answer),
+    )
+    .answers::<Option<Result<String, String>>>(),
+    get(
+        "/tidegate/v1/jobs/{job}",
+        "Describes the graph and the settings of a job",
+        |r| r.to(forward_to_master),
+    )
+    .answers::<JobDescription>(),
+    get(
+        "/tidegate/v1/jobs/{job}/live",
+        "Sends the metrics of each second, as server-sent events",
+        |r| r.to(forward_to_master),
+    )
+    .answers_with("text/event-stream"),
+    get(
+        "/tidegate/v1/jobs/{job}/figures",
+        "Returns the latest metrics, and the bottleneck of the job",
+        |r| r.to(forward_to_master),
+    )
+    .answers::<JobFigures>(),
+    get(
+        "/tidegate/v1/jobs/{job}/history",
+        "Returns the metrics of the last ten minutes",
+        |r| r.to(forward_to_master),
+    )
+    .answers::<Vec<JobFigures>>(),
+    get(
+        "/tidegate/v1/jobs/{job}/subtasks",
+        "Returns subtasks, chosen by vertex, filter, sort and limit",
+        |r| r.to(forward_to_master),
+    )
+    .answers::<ChosenSubtasks<'static>>(),
+    get(
+        "/tidegate/v1/jobs/{job}/subtasks/{subtask}/flame-graph",
+        "Returns the functions in which the thread of some subtasks spends the next seconds",
+        |r| r.to(forward_to_master),
+    )
+    .answers::<FlameGraph>(),
+    get(
+        "/tidegate/v1/jobs/{job}/events",
+        "Returns the events after the number in the option after",
+        |r| r.to(forward_to_master),
+    )
+    .answers::<Vec<JobEvent>>(),
+    get(
+        "/tidegate/v1/jobs/{job}/checkpoints",
+        "Returns the latest checkpoints with the times of each subtask",
+        |r| r.to(forward_to_master),
+    )
+    .answers::<CheckpointHistory>(),
+    get(
+        "/tidegate/v1/jobs/{job}/report",
+        "Returns all of this at once",
+        |r| r.to(forward_to_master),
+    )
+    .answers::<JobReport>(),
+    get(
+        "/tidegate/v1/jobs/{job}/observe",
+        "Returns the raw counters of all subtasks",
+        |r| r.to(forward_to_master),
+    )
+    .answers::<Observation>(),
+    get(
+        "/tidegate/v1/jobs/{job}/edges/{edge}/records",
+        "Returns records that pass an edge, if the job allows it",
+        |r| r.to(forward_to_master),
+    )
+    .answers::<RecordSample>(),
+];
+
+/// A job in the list of jobs.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct JobSummary {
+    /// The id of the job, 32 hexadecimal digits.
+    pub id: String,
+    /// The name that its program gave it.
+    pub name: String,
+    /// Its latest status.
+    pub status: JobStatus,
+    /// The number of its attempts in all runs.
+    pub attempt: u32,
+    /// The number of starts of its master; 0 before the first.
+    pub run: u64,
+    /// The slots that it needs.
+    pub slots: u32,
+    /// Time of its submission, in milliseconds since 1970.
+    pub started: i64,
+    /// Time of its end; `None` while it runs.
+    pub ended: Option<i64>,
+    /// The reason why it waits, such as missing slots.
+    pub waits: Option<String>,
+    /// The error with which it failed.
+    pub error: Option<String>,
+    /// The reason why it needs attention while it runs, such as failing checkpoints.
+    #[serde(default)]
+    pub problem: Option<String>,
+    /// Its latest restart, with the cause.
+    #[serde(default)]
+    pub loss: Option<JobRestart>,
+    /// Its region, on a cluster with regions.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub region: String,
+    /// The step of the rescale or upgrade in progress.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub handover: Option<String>,
+}
+
+impl JobSummary {
+    pub(crate) fn new(id: &str, job: &JobRecord, sessions: &Sessions) -> Self {
+        let problem = || sessions.problem_of(&master_key(id, job.run));
+        let error = job.end.as_ref().and_then(|end| end.error.as_ref());
+        JobSummary {
+            id: id.to_owned(),
+            name: job.spec.name.clone(),
+            status: job.status,
+            attempt: job.attempts(),
+            run: job.run,
+            slots: job.spec.slots,
+            started: job.submitted,
+            ended: job.ended,
+            waits: job.waits.clone(),
+            error: error.map(ToString::to_string),
+            problem: job.end.is_none().then(problem).flatten(),
+            loss: job.restarts.last().cloned(),
+            region: job.placement.region.clone(),
+            handover: job.handovers.current.as_ref().map(|current| current.step.to_string()),
+        }
+    }
+}
+
+/// Returns all jobs: the running ones first, and the newest first among them.
+fn summaries(manager: &Manager) -> Vec<JobSummary> {
+    let mut jobs: Vec<JobSummary> = manager.replica.read(|registry| {
+        let jobs = registry.jobs.iter();
+        let summary =
+            |(id, job): (&String, &JobRecord)| JobSummary::new(id, job, &manager.sessions);
+        jobs.map(summary).collect()
+    });
+    jobs.sort_by_key(|job| (job.ended.is_some(), std::cmp::Reverse(job.started)));
+    jobs
+}
+
+async fn jobs(manager: Data<Manager>) -> HttpResponse {
+    HttpResponse::Ok().json(summaries(&manager))
+}
+
+/// Sends the list of jobs immediately, and again after each change.
+async fn live(manager: Data<Manager>) -> HttpResponse {
+    let events = stream::unfold((manager, None), |(manager, sent)| async move {
+        let mut quiet = Duration::ZERO;
+        // After a change of leader, the stream ends: the page reconnects, and reaches the new leader.
+        while manager.replica.leadership().leads {
+            let jobs = summaries(&manager);
+            if sent.as_ref() != Some(&jobs) {
+                let text = serde_json::to_string(&jobs).unwrap_or_default();
+                let event = Bytes::from(format!("event: jobs\ndata: {text}\n\n"));
+                return Some((Ok::<_, Infallible>(event), (manager, Some(jobs))));
+            }
+            // Regular comments show both ends that the connection is alive.
+            if quiet >= KEEP_ALIVE_INTERVAL {
+                return Some((Ok(Bytes::from_static(b":\n\n")), (manager, sent)));
+            }
+            tokio::time::sleep(POLL_INTERVAL).await;
+            quiet += POLL_INTERVAL;
+        }
+        None
+    });
+    let mut response = HttpResponse::Ok();
+    response.content_type("text/event-stream");
+    response.insert_header((header::CACHE_CONTROL, "no-store"));
+    response.streaming(events)
+}
+
+/// Rejects an invalid id of a new job, because it is used in file names.
+pub(crate) fn check_id(job: &str) -> Result<(), Failure> {
+    if is_id(job) {
+        return Ok(());
+    }
+    let reason = format!("invalid job id '{job}': expected 32 hexadecimal digits");
+    Err(Failure::Invalid(reason))
+}
+
+/// Rejects variables that load code. Users who may start stored programs must not be able to run other code.
+pub(crate) fn check_environment(spec: &JobSpec) -> Result<(), Failure> {
+    let loads_code = |name: &str| name.starts_with("LD_") || name == "GCONV_PATH";
+    if let Some((name, _)) = spec.environment.iter().find(|(name, _)| loads_code(name)) {
+        return Err(Failure::Invalid(format!(
+            "{name} can load other code into the program; set it where the TaskManagers start"
+        )));
+    }
+    Ok(())
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default, rename_all = "kebab-case")]
+struct SubmitOptions {
+    by_name: bool,
+    without_state: bool,
+}
+
+async fn submit(
+    job: Path<String>,
+    options: Query<SubmitOptions>,
+    spec: Json<JobSpec>,
+    manager: Data<Manager>,
+) -> Answer {
+    check_id(&job)?;
+    check_environment(&spec)?;
+
+    let origin = match (options.by_name, options.without_state) {
+        (false, _) => Origin::Arguments,
+        (true, false) => Origin::Name,
+        (true, true) => Origin::NameWithoutState,
+    };
+    add_job(&manager, &job, spec.into_inner(), origin).await?;
+    Ok(HttpResponse::Ok().finish())
+}
+
+async fn end(job: Path<String>, manager: Data<Manager>) -> Answer {
+    let (_, record) = find(&manager, &job)?;
+    let mut end = record.end;
+    // The last report may be large, and other routes return it.
+    if let Some(end) = &mut end {
+        end.last = None;
+    }
+    Ok(HttpResponse::Ok().json(end))
+}
+
+async fn summary(job: Path<String>, manager: Data<Manager>) -> Answer {
+    let (id, record) = find(&manager, &job)?;
+    Ok(HttpResponse::Ok().json(JobSummary::new(&id, &record, &manager.sessions)))
+}
+
+#[derive(Deserialize)]
+struct OrderId {
+    id: Option<String>,
+}
+
+async fn order(
+    job: Path<String>,
+    order: Query<OrderId>,
+    action: Json<OrderAction>,
+    manager: Data<Manager>,
+) -> Answer {
+    let id = give_order(&manager, &job, order.into_inner().id, action.into_inner()).await?;
+    Ok(HttpResponse::Ok().json(id))
+}
+
+async fn answer(path: Path<(String, String)>, manager: Data<Manager>) -> Answer {
+    let (job, order) = path.into_inner();
+    let (_, record) = find(&manager, &job)?;
+    let found = record.orders.into_iter().find(|known| known.order.id == order);
+    let found = found.ok_or_else(|| Failure::Missing(format!("job {job} has no order {order}")))?;
+    // A job that has ended answers no more orders.
+    let gone = record.end.is_some().then(|| Err("the job ended before that".to_owned()));
+    Ok(HttpResponse::Ok().json(found.answer.or(gone)))
+}
+
+/// Forwards a request to the job's master. After the end of the job, its last report has the answer.
+async fn forward_to_master(request: HttpRequest, manager: Data<Manager>) -> Answer {
+    let job = request.match_info().get("job").unwrap_or_default();
+    // Behind the job's id, the path is the same at the master.
+    let path = request.path().splitn(6, '/').nth(5).unwrap_or_default();
+    let (id, record) = find(&manager, job)?;
+    if let Some(end) = &record.end {
+        let answer = end.last.as_deref().and_then(|last| last_answer(last, path));
+        return answer.ok_or_else(|| {
+            let reason = format!("job {id} has ended, and '{path}' is not stored after the end");
+            Failure::Missing(reason)
+        });
+    }
+    let Some(master) = manager.replica.read(|registry| Master::of(registry, &id)) else {
+        let reason = record.waits.unwrap_or_else(|| "its processes are starting".to_owned());
+        return Err(Failure::Missing(format!("job {id} does not run yet: {reason}")));
+    };
+    let mut path_at_master = String::new();
+    if !path.is_empty() {
+        path_at_master.push_str(&format!("/{path}"));
+    }
+    if !request.query_string().is_empty() {
+        path_at_master.push_str(&format!("?{}", request.query_string()));
+    }
+    let request = master.request_job(&manager, &path_at_master);
+    let timeout =
+        if path.ends_with("/flame-graph") { FLAME_GRAPH_TIMEOUT } else { RESPONSE_TIMEOUT };
+    Ok(relay(start_response(request, &id, timeout).await?))
+}
+
+/// Returns the answer to a request from the last report of a job; `None` if the report doesn't have it.
+fn last_answer(last: &JobReport, path: &str) -> Option<HttpResponse> {
+    let mut response = HttpResponse::Ok();
+    Some(match path {
+        "" => response.json(&last.description),
+        "report" => response.json(last),
+        "figures" => response.json(&last.figures),
+        "history" => response.json([&last.figures]),
+        "subtasks" => response.json(ChosenSubtasks {
+            count: last.subtasks.len(),
+            subtasks: last.subtasks.iter().collect(),
+            spread: None,
+        }),
+        "events" => response.json(&last.events),
+        "checkpoints" => response.json(&last.checkpoints),
+        _ => return None,
+    })
+}

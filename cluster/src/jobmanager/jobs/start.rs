@@ -1,0 +1,95 @@
+//! Adds a job to the record, with the state of the job that it continues.
+
+use crate::jobmanager::http::failure::Failure;
+use crate::jobmanager::regions::check_region;
+use crate::jobmanager::state::manager::Manager;
+use crate::registry::arguments::{restore_location, without_restore};
+use crate::registry::{Command, Origin, Refused, Registry};
+use tidegate_actors::cluster_client::{JOB_REGION_VARIABLE, JobSpec};
+use tidegate_engine::clock::Clock;
+
+/// The plans for one start. Each further one means that another request was faster.
+const MAX_PLANS: usize = 20;
+
+/// Adds a job to the record. A repeated request has no second effect. Fails if another job has the same id.
+pub(crate) async fn add_job(
+    manager: &Manager,
+    id: &str,
+    spec: JobSpec,
+    origin: Origin<'_>,
+) -> Result<(), Failure> {
+    for _ in 0..MAX_PLANS {
+        let planned = manager.replica.read(|registry| plan(manager, registry, id, &spec, origin));
+        let Some(command) = planned? else {
+            return Ok(());
+        };
+
+        if let Command::Submit { spec, .. } | Command::Continue { spec, .. } = &command {
+            check_chosen_region(manager, spec)?;
+            tracing::debug!(job = id, from = restore_location(&spec.arguments), "submitted a job");
+        }
+        match manager.change(command).await {
+            // The next plan sees which job the record has.
+            Ok(()) | Err(Failure::Refused(Refused::Outdated(_))) => {}
+            Err(failure) => return Err(failure),
+        }
+    }
+    Err(Failure::Conflict(format!(
+        "could not submit the job: others with the name '{}' keep starting; try again",
+        spec.name
+    )))
+}
+
+/// Returns `true` if two jobs differ at most in the state and the region in which they have started.
+pub(crate) fn is_same_submission(one: &JobSpec, other: &JobSpec) -> bool {
+    let [one, other] = [one, other].map(|spec| {
+        let mut spec = JobSpec { arguments: without_restore(&spec.arguments), ..spec.clone() };
+        spec.environment.retain(|(name, _)| name != JOB_REGION_VARIABLE);
+        spec
+    });
+    one.has_program_of(&other)
+}
+
+/// Returns the command that adds the job; `None` if the record has it.
+fn plan(
+    manager: &Manager,
+    registry: &Registry,
+    id: &str,
+    spec: &JobSpec,
+    origin: Origin<'_>,
+) -> Result<Option<Command>, Failure> {
+    match registry.jobs.get(id) {
+        Some(known) if is_same_submission(&known.spec, spec) => return Ok(None),
+        Some(_) => {
+            return Err(Failure::Conflict(format!(
+                "could not submit the job: {id} is the id of another one; choose a new id"
+            )));
+        }
+        None => {}
+    }
+
+    let mut start = registry.plan_start(spec.clone(), origin).map_err(Failure::Conflict)?;
+    if let Some(region) = &start.region {
+        let active = manager.settings.regions.as_ref().map(|settings| settings.active(registry));
+        start_in(&mut start.spec, region, active);
+    }
+    Ok(Some(registry.start_command(id.to_owned(), start, Clock::System.now().0)))
+}
+
+fn check_chosen_region(manager: &Manager, spec: &JobSpec) -> Result<(), Failure> {
+    let checked = spec.region().map(|region| check_region(manager, region));
+    checked.transpose().map(drop).map_err(|error| Failure::Invalid(error.to_string()))
+}
+
+/// Lets a job start in the region that has its checkpoint. `active` is `None` on a cluster without regions.
+fn start_in(spec: &mut JobSpec, region: &str, active: Option<&str>) {
+    let keeps_choice = spec.region().or(active) == Some(region) || region.is_empty();
+    if keeps_choice && active.is_some() {
+        return;
+    }
+
+    spec.environment.retain(|(name, _)| name != JOB_REGION_VARIABLE);
+    if active.is_some() {
+        spec.environment.push((JOB_REGION_VARIABLE.to_owned(), region.to_owned()));
+    }
+}

@@ -1,0 +1,75 @@
+//! The routes that hand a job over to another program, and show the progress of a handover.
+
+use super::handovers::{check_id, find_obstacle, prepare};
+use super::orders::find;
+use super::routes::check_environment;
+use super::start::is_same_submission;
+use crate::jobmanager::http::failure::{Answer, Failure};
+use crate::jobmanager::http::permission::Permission::Start;
+use crate::jobmanager::http::route::{Entry, get, post};
+use crate::jobmanager::state::manager::Manager;
+use crate::registry::arguments::allowing_non_restored_state;
+use actix_web::HttpResponse;
+use actix_web::web::{Data, Json, Path, Query};
+use serde::Deserialize;
+use tidegate_actors::cluster_client::{HandoverStatus, UpgradeRequest};
+
+const PATH: &str = "/tidegate/v1/jobs/{job}/handovers/{handover}";
+
+pub(crate) const ROUTES: &[Entry] = &[
+    post(
+        Start,
+        PATH,
+        "Hands a job over to a stored program; a repeated request with the same id has no second effect",
+        |r| r.to(upgrade),
+    )
+    .idempotent()
+    .takes::<UpgradeRequest>(),
+    get(PATH, "Returns the step or the result of a rescale or upgrade; null if it is unknown", |r| r.to(status))
+        .answers::<Option<HandoverStatus>>(),
+];
+
+async fn status(path: Path<(String, String)>, manager: Data<Manager>) -> Answer {
+    let (_, record) = find(&manager, &path.0)?;
+    Ok(HttpResponse::Ok().json(record.handovers.status(&path.1)))
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default, rename_all = "kebab-case")]
+struct UpgradeOptions {
+    allow_non_restored_state: bool,
+}
+
+async fn upgrade(
+    path: Path<(String, String)>,
+    query: Query<UpgradeOptions>,
+    request: Json<UpgradeRequest>,
+    manager: Data<Manager>,
+) -> Answer {
+    let ((job, handover), UpgradeRequest { spec, options }) =
+        (path.into_inner(), request.into_inner());
+    check_id(&handover)?;
+    let (id, record) = find(&manager, &job)?;
+    if record.handovers.status(&handover).is_some() {
+        return Ok(HttpResponse::Ok().finish());
+    }
+    let refuse = |reason: &str| Failure::Invalid(format!("could not upgrade job {id}: {reason}"));
+    let spec = spec.or_else(|| record.handovers.previous.as_deref().cloned());
+    let mut spec = spec.ok_or_else(|| refuse("it has had no upgrade that could be rolled back"))?;
+    check_environment(&spec)?;
+    if query.allow_non_restored_state {
+        spec.arguments = allowing_non_restored_state(&spec.arguments);
+    }
+
+    let keeps_region = spec.region().is_none() || spec.region() == record.spec.region();
+    if is_same_submission(&spec, &record.spec) && keeps_region {
+        // The job may have been resumed or rescaled since.
+        spec = record.spec.clone();
+    }
+    let changes = spec != record.spec || options.check;
+    if changes && let Some(reason) = find_obstacle(&manager, &id, &record, &spec, options).await {
+        return Err(refuse(&reason));
+    }
+    prepare(&manager, &id, &record, (handover, spec, options)).await?;
+    Ok(HttpResponse::Ok().finish())
+}

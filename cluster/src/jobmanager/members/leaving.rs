@@ -1,0 +1,163 @@
+//! Removes JobManagers from the cluster.
+//!
+//! A majority of the old members must store the removal, and the leaving member may be needed for that. So it leaves the
+//! Raft group first and the record afterwards: a member that is missing in the record has to exit.
+
+use super::member_status::{MemberStatus, statuses, transfer_leadership};
+use crate::jobmanager::forward;
+use crate::jobmanager::http::failure::{Answer, Failure};
+use crate::jobmanager::state::manager::Manager;
+use crate::raft::{Group, MemberChange, Unconfirmed};
+use crate::registry::Command;
+use actix_web::HttpResponse;
+use actix_web::web::{Data, Path};
+use std::time::{Duration, Instant};
+
+/// The longest wait for a majority to agree to a removal.
+const REMOVAL_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// The longest wait for the list of members from another JobManager.
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// The time between two checks of the group.
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
+
+/// Removes a JobManager. A repeated request has no second effect.
+pub(super) async fn leave(id: Path<u64>, manager: Data<Manager>) -> Answer {
+    let id = id.into_inner();
+    // Two removals at the same time could remove the majority.
+    let _guard = manager.membership.lock().await;
+    let members = manager.replica.read(|registry| registry.members.clone());
+    if !members.contains_key(&id) {
+        let has_left = id > 0 && manager.replica.read(|registry| registry.has_left(id));
+        return if has_left {
+            Ok(HttpResponse::Ok().finish())
+        } else {
+            Err(Failure::Missing(format!(
+                "JobManager {id} not found; `tidegate members` lists them all"
+            )))
+        };
+    }
+    if members.len() == 1 {
+        let reason = "the last JobManager can't leave; `tidegate cluster stop` stops a cluster";
+        return Err(Failure::Invalid(reason.to_owned()));
+    }
+    let known = statuses(&manager).await;
+    if let Some(reason) = refusal(&known, &manager.replica.group(), id) {
+        return Err(Failure::Invalid(reason));
+    }
+    tracing::debug!(member = id, "removing a JobManager");
+    let deadline = Instant::now() + REMOVAL_TIMEOUT;
+    if id == manager.replica.id() {
+        return leave_as_leader(&manager, id, deadline).await;
+    }
+    while manager.replica.group().contains(id) {
+        if !manager.replica.leadership().leads {
+            return Err(Unconfirmed::NotLeader.into());
+        }
+        if Instant::now() > deadline {
+            return Err(Failure::Late(format!(
+                "could not remove JobManager {id}: too few JobManagers have agreed within {} s; `tidegate members` shows \
+                 which of them answer",
+                REMOVAL_TIMEOUT.as_secs()
+            )));
+        }
+        manager.replica.change_member(MemberChange::Leave(id));
+        tokio::time::sleep(POLL_INTERVAL).await;
+    }
+    manager.change(Command::Leave { id }).await?;
+    Ok(HttpResponse::Ok().finish())
+}
+
+/// Returns the reason why a JobManager can't leave: without it, or already now, no majority answers.
+fn refusal(members: &[MemberStatus], group: &Group, id: u64) -> Option<String> {
+    let answers = |voter: &&u64| members.iter().any(|m| m.id == **voter && m.alive);
+    let (all, alive) = (group.voters.len(), group.voters.iter().filter(answers).count());
+    if 2 * alive <= all {
+        return Some(format!(
+            "could not remove JobManager {id}: a majority of all {all} must agree, and {alive} answer; start the others first"
+        ));
+    }
+    let others = group.voters.iter().filter(|voter| **voter != id);
+    let (all, alive) = (others.clone().count(), others.filter(answers).count());
+    (2 * alive <= all).then(|| {
+        format!(
+            "without JobManager {id}, only {alive} of {all} would answer, and they decide by majority; start another one first, \
+             or remove one that does not answer"
+        )
+    })
+}
+
+/// Transfers the leadership, and lets the new leader remove this JobManager.
+async fn leave_as_leader(manager: &Manager, id: u64, deadline: Instant) -> Answer {
+    let path = format!("/tidegate/v1/members/{id}");
+    while Instant::now() < deadline {
+        if manager.replica.leadership().leads {
+            transfer_leadership(manager).await;
+        } else if let Some(answer) =
+            forward::request_leader(manager, reqwest::Method::DELETE, &path).await
+        {
+            return Ok(answer);
+        }
+        tokio::time::sleep(POLL_INTERVAL).await;
+    }
+    let reason = "could not remove the leader: no other JobManager takes the lead; `tidegate members` shows which of them answer";
+    Err(Failure::Late(reason.to_owned()))
+}
+
+/// Returns `true` if another JobManager no longer lists this one. A removed member receives no messages, so it has to ask.
+pub(super) async fn was_removed(manager: &Manager) -> bool {
+    let (me, group) = (manager.replica.id(), manager.replica.group());
+    // A joining member knows no group at first.
+    if group.voters.is_empty() || group.contains(me) {
+        return false;
+    }
+    for url in manager.urls().iter().filter(|url| **url != manager.settings.url) {
+        let request = manager.clients.jobmanagers.get(format!("{url}/tidegate/v1/members"));
+        let request = request.timeout(REQUEST_TIMEOUT).bearer_auth(&manager.settings.token);
+        let answer = async { request.send().await?.error_for_status()?.text().await };
+        let members = answer.await.ok().map(|text| serde_json::from_str(&text));
+        if let Some(Ok(members)) = members {
+            let members: Vec<MemberStatus> = members;
+            return members.iter().all(|member| member.id != me);
+        }
+    }
+    false
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Checks the removal of a member of a group, in which only some answer.
+    fn check(all: u64, alive: &[u64], id: u64) -> Option<String> {
+        let status =
+            |id| MemberStatus { id, alive: alive.contains(&id), ..MemberStatus::default() };
+        let members: Vec<MemberStatus> = (1..=all).map(status).collect();
+        let group = Group { voters: (1..=all).collect(), ..Group::default() };
+        refusal(&members, &group, id)
+    }
+
+    #[test]
+    fn a_member_leaves_only_if_majorities_answer_before_and_afterwards() {
+        for (all, alive, id) in [
+            (2, &[1, 2][..], 2),
+            (3, &[1, 2], 3),
+            (3, &[1, 2, 3], 1),
+            (4, &[1, 2, 3], 3),
+            (4, &[1, 2, 3], 4),
+            (5, &[1, 2, 3], 4),
+        ] {
+            assert_eq!(check(all, alive, id), None, "{all}, {alive:?}, {id}");
+        }
+        for (all, alive, id, words) in [
+            (2, &[1][..], 2, "a majority of all 2 must agree, and 1 answer"),
+            (4, &[1, 2], 4, "a majority of all 4 must agree, and 2 answer"),
+            (3, &[1, 2], 2, "only 1 of 2 would answer"),
+            (5, &[1, 2, 3], 3, "only 2 of 4 would answer"),
+        ] {
+            let reason = check(all, alive, id).expect("it is refused");
+            assert!(reason.contains(words), "{reason}");
+        }
+    }
+}

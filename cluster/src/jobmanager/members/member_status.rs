@@ -1,0 +1,183 @@
+//! The status of each JobManager, and the transfer of leadership to a healthy one.
+
+use crate::jobmanager::health;
+use crate::jobmanager::state::manager::Manager;
+use crate::regions::RegionSettings;
+use crate::registry::Registry;
+use crate::root_cause::root_cause;
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+use std::time::Duration;
+
+/// The longest wait for the status of another JobManager.
+const REQUEST_TIMEOUT: Duration = Duration::from_millis(500);
+
+/// The longest delay of an exit by the transfer of the leadership, and the time between two checks of it.
+const RESIGNATION_TIMEOUT: Duration = Duration::from_millis(1500);
+const POLL_INTERVAL: Duration = Duration::from_millis(10);
+
+/// The remaining validity of a certificate at which it must be renewed.
+const RENEWAL_NOTICE_TIME: Duration = Duration::from_secs(30 * 24 * 60 * 60);
+
+/// The status of a JobManager.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct MemberStatus {
+    /// Its number, which the cluster assigned when it joined.
+    pub id: u64,
+    /// The URL at which the others reach it.
+    pub url: String,
+    /// The region of the cluster to which its machine belongs.
+    pub region: String,
+    /// `true` if it answers.
+    pub alive: bool,
+    /// `true` if it leads.
+    pub leader: bool,
+    /// `true` if it is a voter. New members are learners first.
+    #[serde(default)]
+    pub votes: bool,
+    /// The latest term of Raft that it knows.
+    pub term: u64,
+    /// The version of its record, which all JobManagers support.
+    #[serde(default)]
+    pub version: u32,
+    /// Its process id, if it answers.
+    pub pid: Option<u32>,
+    /// The reason why it doesn't answer, or can't take requests yet.
+    #[serde(default)]
+    pub obstacle: Option<String>,
+    /// A problem that will stop it soon, such as a certificate that must be renewed.
+    #[serde(default)]
+    pub warning: Option<String>,
+    /// `true` if it leads only while no primary can.
+    #[serde(default)]
+    pub standby: bool,
+    /// The hash of the image and the settings that it gives new TaskManagers.
+    #[serde(default)]
+    pub template_hash: Option<String>,
+    /// The hash of its settings for regions, if it has any.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub regions_hash: Option<String>,
+}
+
+impl MemberStatus {
+    /// Returns `true` for a follower that can take over. The leader accepts no changes during a transfer.
+    pub(crate) fn can_lead(&self) -> bool {
+        !self.leader && self.votes && self.alive && self.obstacle.is_none()
+    }
+}
+
+/// Returns the status of this JobManager.
+pub(crate) fn own_status(manager: &Manager) -> MemberStatus {
+    let leadership = manager.replica.leadership();
+    let id = manager.replica.id();
+    let known = manager.replica.read(|registry| registry.members.get(&id).cloned());
+    let (url, region) =
+        known.map(|member| (manager.settings.url_of(&member), member.region)).unwrap_or_default();
+    MemberStatus {
+        id,
+        url,
+        region,
+        alive: true,
+        leader: leadership.leads,
+        // Only the leader knows the voters, and it is always one.
+        votes: leadership.leads,
+        term: leadership.term,
+        version: manager.replica.read(|registry| registry.version),
+        pid: Some(std::process::id()),
+        obstacle: health::obstacle(manager).map(str::to_owned),
+        warning: certificate_warning(manager),
+        standby: manager.settings.availability.is_standby,
+        template_hash: manager.template_hash.get().cloned(),
+        regions_hash: manager.settings.regions.as_ref().map(RegionSettings::hash),
+    }
+}
+
+/// Returns a warning if a certificate of this JobManager must be renewed.
+fn certificate_warning(manager: &Manager) -> Option<String> {
+    let tls = manager.settings.tls.as_ref()?;
+    let problem = tls.check_in(RENEWAL_NOTICE_TIME).err()?;
+    Some(format!("{problem}; `tidegate cluster init --renew` creates new certificates"))
+}
+
+/// Requests the status of all JobManagers. Only the leader calls this, because it knows the voters.
+pub(crate) async fn statuses(manager: &Manager) -> Vec<MemberStatus> {
+    let known = manager.replica.read(|registry| registry.members.clone());
+    let mut found = Vec::new();
+    let group = manager.replica.group();
+    for (id, member) in known {
+        if id == manager.replica.id() {
+            found.push(own_status(manager));
+            continue;
+        }
+        let url = manager.settings.url_of(&member);
+        let request = manager.clients.jobmanagers.get(format!("{url}/tidegate/v1/members/self"));
+        let request = request.timeout(REQUEST_TIMEOUT);
+        let answer = request.bearer_auth(&manager.settings.token).send().await;
+        let (text, problem) = match answer {
+            Ok(answer) => (answer.text().await.unwrap_or_default(), None),
+            Err(error) => (String::new(), Some(root_cause(&error))),
+        };
+        let status: Option<MemberStatus> = serde_json::from_str(&text).ok();
+        // After the loss of a disk, a JobManager with a new number may answer at the same address.
+        let alive = status.as_ref().filter(|status| status.id == id);
+        found.push(MemberStatus {
+            id,
+            url,
+            region: member.region,
+            alive: alive.is_some(),
+            // This JobManager leads.
+            leader: false,
+            votes: group.voters.contains(&id),
+            term: alive.map_or(0, |status| status.term),
+            version: alive.map_or(0, |status| status.version),
+            pid: alive.and_then(|status| status.pid),
+            obstacle: problem.or_else(|| alive.and_then(|status| status.obstacle.clone())),
+            warning: alive.and_then(|status| status.warning.clone()),
+            standby: alive.is_some_and(|status| status.standby),
+            template_hash: alive.and_then(|status| status.template_hash.clone()),
+            regions_hash: alive.and_then(|status| status.regions_hash.clone()),
+        });
+    }
+    found
+}
+
+/// Returns the rank of a JobManager as a leader, the lowest first: those of the active region, and among them primaries.
+pub(crate) fn leader_rank(manager: &Manager, region: &str, is_standby: bool) -> (bool, bool) {
+    let is_far = manager.settings.regions.as_ref().is_some_and(|settings| {
+        let is_far =
+            |registry: &Registry| settings.of_member(registry, region) != settings.active(registry);
+        manager.replica.read(is_far)
+    });
+    (is_far, is_standby)
+}
+
+/// Transfers the leadership to a voter that answers, if possible to a primary in the active region. Returns `false` if
+/// there is none.
+pub(crate) async fn transfer_leadership(manager: &Manager) -> bool {
+    let candidates = statuses(manager).await.into_iter().filter(MemberStatus::can_lead);
+    let rank = |member: &MemberStatus| leader_rank(manager, &member.region, member.standby);
+    let Some(next) = candidates.min_by_key(rank) else {
+        return false;
+    };
+    tracing::debug!(member = next.id, "transferring the leadership");
+    manager.replica.transfer(next.id);
+    true
+}
+
+/// Hands the leadership over before this process exits, so that the others don't wait for an election timeout.
+pub(crate) async fn resign(manager: &Manager) {
+    let replica = &manager.replica;
+    let transfer = async {
+        if replica.leadership().leads && transfer_leadership(manager).await {
+            // The successor may need this JobManager's vote.
+            while [0, replica.id()].contains(&replica.leadership().leader) {
+                tokio::time::sleep(POLL_INTERVAL).await;
+            }
+            tracing::info!(
+                "JobManager {} has taken over the leadership",
+                replica.leadership().leader
+            );
+        }
+    };
+    let _ = tokio::time::timeout(RESIGNATION_TIMEOUT, transfer).await;
+}

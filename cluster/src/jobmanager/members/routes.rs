@@ -1,0 +1,88 @@
+//! The routes of members: JobManagers join, are listed, lead and leave.
+
+use super::admission::{Admission, FOUNDING_PATH, Founding, JOIN_PATH};
+use super::leaving;
+use super::member_status::{MemberStatus, own_status, statuses};
+use crate::jobmanager::http::certificates::may_come_from;
+use crate::jobmanager::http::failure::{Answer, Failure};
+use crate::jobmanager::http::permission::Permission::{JobManager, Manage};
+use crate::jobmanager::http::route::{Entry, delete, get, get_as, post};
+use crate::jobmanager::state::manager::Manager;
+use crate::registry::{Command, Member};
+use actix_web::web::{Data, Json, Path};
+use actix_web::{HttpRequest, HttpResponse};
+
+pub(crate) const ROUTES: &[Entry] = &[
+    get_as(JobManager, FOUNDING_PATH, "Returns whether this JobManager has a record", |r| {
+        r.to(has_record)
+    })
+    .local(),
+    post(JobManager, JOIN_PATH, "Adds a JobManager to the cluster", |r| r.to(join)),
+    get("/tidegate/v1/members", "Lists the JobManagers", |r| r.to(members))
+        .answers::<Vec<MemberStatus>>(),
+    get("/tidegate/v1/members/self", "Describes the JobManager that answers", |r| {
+        r.to(this_member)
+    })
+    .answers::<MemberStatus>()
+    .local(),
+    delete(Manage, "/tidegate/v1/members/{id}", "Removes a JobManager from the cluster", |r| {
+        r.to(leaving::leave)
+    })
+    .idempotent(),
+    post(
+        Manage,
+        "/tidegate/v1/members/{id}/lead",
+        "Transfers the leadership to a JobManager",
+        |r| r.to(lead),
+    ),
+];
+
+async fn has_record() -> HttpResponse {
+    HttpResponse::Ok().json(Founding::Member)
+}
+
+/// Returns `true` if a JobManager that wants to join has a certificate for its own URL.
+pub(crate) fn asks_for_itself(
+    manager: &Manager,
+    request: &HttpRequest,
+    content: Option<&[u8]>,
+) -> bool {
+    let member = serde_json::from_slice::<Member>(content.unwrap_or_default());
+    // The handler rejects an invalid member with a reason.
+    member.map_or(true, |member| may_come_from(&manager.settings, request, &member.url))
+}
+
+/// Adds a JobManager to the record, and returns its number.
+async fn join(member: Json<Member>, manager: Data<Manager>) -> Answer {
+    let member = member.into_inner();
+    let join = Command::Join { member: member.clone() };
+    manager.change(join).await?;
+    let members = manager.replica.read(|registry| registry.members.clone());
+    // A repeated request may have added this URL twice. The newest number is valid.
+    let mut mine = members.iter().filter(|(_, known)| **known == member);
+    let id = mine.next_back().map(|(id, _)| *id);
+    let id = id.ok_or_else(|| {
+        Failure::Missing("this JobManager was removed while it joined; start it again".to_owned())
+    })?;
+    tracing::debug!(member = id, url = member.url, "admitted a JobManager");
+    Ok(HttpResponse::Ok().json(Admission { id, members }))
+}
+
+async fn this_member(manager: Data<Manager>) -> HttpResponse {
+    HttpResponse::Ok().json(own_status(&manager))
+}
+
+async fn members(manager: Data<Manager>) -> HttpResponse {
+    HttpResponse::Ok().json(statuses(&manager).await)
+}
+
+/// Transfers the leadership to a member.
+async fn lead(id: Path<u64>, manager: Data<Manager>) -> Answer {
+    if manager.url(*id).is_none() {
+        return Err(Failure::Missing(format!(
+            "JobManager {id} not found; `tidegate members` lists them all"
+        )));
+    }
+    manager.replica.transfer(*id);
+    Ok(HttpResponse::Ok().finish())
+}

@@ -1,0 +1,203 @@
+//! The routes of programs, and their copies at other JobManagers.
+
+use crate::jobmanager::forward::relay;
+use crate::jobmanager::http::permission::Permission::{Internal, JobManager, Manage, Start};
+use crate::jobmanager::http::route::{Entry, get_as, put};
+use crate::jobmanager::state::manager::Manager;
+use crate::jobmanager::state::program_store::{ArtifactError, MAX_PROGRAM_BYTES};
+use crate::program_files;
+use actix_web::HttpResponse;
+use actix_web::dev::ServiceRequest;
+use actix_web::http::header;
+use actix_web::web::{Bytes, Data, Path, Payload};
+use futures_util::future::join_all;
+use futures_util::{TryStreamExt, stream};
+use std::io;
+use std::time::Duration;
+use tokio::io::AsyncReadExt;
+
+/// The size of the pieces in which a program is sent.
+const CHUNK_BYTES: usize = 256 << 10;
+
+/// The longest wait until the other JobManagers have a new program.
+const COPY_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// The longest wait for a JobManager to answer whether it has a program.
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(2);
+
+pub(crate) const ROUTES: &[Entry] = &[
+    get_as(
+        Start,
+        "/tidegate/v1/artifacts/{hash}",
+        "Returns whether the program with this SHA-256 is stored",
+        |r| r.to(is_known),
+    )
+    .answers_with("application/octet-stream")
+    .local(),
+    put(Manage, "/tidegate/v1/artifacts/{hash}", "Stores a program under its SHA-256", |r| {
+        r.to(store)
+    })
+    .local()
+    .takes_program(),
+    put(
+        JobManager,
+        "/tidegate/v1/internal/artifacts/{hash}",
+        "Stores the copy of a program",
+        |r| r.to(store_copy),
+    )
+    .local()
+    .takes_program(),
+    get_as(Internal, "/tidegate/v1/internal/artifacts/{hash}", "Sends a program", |r| {
+        r.to(content)
+    })
+    .local(),
+];
+
+async fn is_known(
+    hash: Path<String>,
+    manager: Data<Manager>,
+) -> Result<HttpResponse, ArtifactError> {
+    let path = manager.artifacts.path(&hash)?;
+    // The client submits a job with the program if it is known.
+    let is_known = path.is_file() && program_files::keep(&path).is_ok();
+    Ok(HttpResponse::Ok().json(is_known))
+}
+
+async fn store(
+    hash: Path<String>,
+    payload: Payload,
+    manager: Data<Manager>,
+) -> Result<HttpResponse, ArtifactError> {
+    if !manager.artifacts.path(&hash)?.is_file() {
+        check_accepts_programs(&manager)?;
+        let payload = payload.map_err(|error| error.to_string());
+        let hash = manager.artifacts.store(Some(&hash), payload).await?;
+        share(&manager, &hash).await;
+    }
+    Ok(HttpResponse::Ok().finish())
+}
+
+/// Rejects a program that is too large before any of it is read.
+pub(crate) fn check_length(request: &ServiceRequest) -> Result<(), ArtifactError> {
+    let length = request.headers().get(header::CONTENT_LENGTH);
+    let length = length.and_then(|value| value.to_str().ok()?.parse::<u64>().ok());
+    if length.is_some_and(|length| length > MAX_PROGRAM_BYTES) {
+        return Err(ArtifactError::TooLarge);
+    }
+    Ok(())
+}
+
+/// Rejects new programs where other machines can send them, unless the settings allow it.
+pub(crate) fn check_accepts_programs(manager: &Manager) -> Result<(), ArtifactError> {
+    let settings = &manager.settings;
+    if settings.listen.ip().is_loopback() || settings.accept_programs {
+        Ok(())
+    } else {
+        Err(ArtifactError::Closed)
+    }
+}
+
+/// Stores the copy of a program that another JobManager has received.
+async fn store_copy(
+    hash: Path<String>,
+    payload: Payload,
+    manager: Data<Manager>,
+) -> Result<HttpResponse, ArtifactError> {
+    let payload = payload.map_err(|error| error.to_string());
+    manager.artifacts.store(Some(&hash), payload).await?;
+    Ok(HttpResponse::Ok().finish())
+}
+
+/// Copies a program to the other JobManagers, so that it survives the loss of this one.
+pub(crate) async fn share(manager: &Data<Manager>, hash: &str) {
+    let (manager, hash) = (manager.clone().into_inner(), hash.to_owned());
+    let copies = actix_rt::spawn(async move {
+        let others = others(&manager);
+        join_all(others.iter().map(|url| copy_to(&manager, url, &hash))).await;
+    });
+    // The copies continue in the background. A JobManager that hangs must not delay the job.
+    let _ = tokio::time::timeout(COPY_TIMEOUT, copies).await;
+}
+
+/// Returns the URLs of the other JobManagers.
+fn others(manager: &Manager) -> Vec<String> {
+    let members = manager.replica.read(|registry| registry.members.clone());
+    let others = members.iter().filter(|(id, _)| **id != manager.replica.id());
+    others.map(|(_, member)| manager.settings.url_of(member)).collect()
+}
+
+/// Returns `true` if a JobManager has a program, and `None` if it does not answer.
+async fn has(manager: &Manager, jobmanager: &str, hash: &str) -> Option<bool> {
+    let url = format!("{jobmanager}/tidegate/v1/artifacts/{hash}");
+    let asked = manager.clients.jobmanagers.get(url).timeout(REQUEST_TIMEOUT);
+    let asked = asked.bearer_auth(&manager.settings.token);
+    let answer = asked.send().await.ok()?;
+    answer.text().await.ok().map(|text| text == "true")
+}
+
+/// Copies a program to a JobManager that doesn't have it.
+async fn copy_to(manager: &Manager, jobmanager: &str, hash: &str) {
+    // A JobManager that does not answer fetches the program itself later.
+    if has(manager, jobmanager, hash).await != Some(false) {
+        return;
+    }
+    let Ok(path) = manager.artifacts.path(hash) else {
+        return;
+    };
+    if let Ok(file) = tokio::fs::File::open(&path).await {
+        let copy = manager
+            .clients
+            .jobmanagers
+            .put(format!("{jobmanager}/tidegate/v1/internal/artifacts/{hash}"));
+        let copy = copy.body(reqwest::Body::wrap_stream(chunks(file)));
+        if let Err(error) = copy.bearer_auth(&manager.settings.token).send().await {
+            tracing::warn!("could not copy a program to {jobmanager}: {error}");
+        }
+    }
+}
+
+/// Requests a program from the other JobManagers, until one sends it.
+pub(crate) async fn fetch_from_others(manager: &Manager, hash: &str) -> Option<reqwest::Response> {
+    for jobmanager in others(manager) {
+        if has(manager, &jobmanager, hash).await == Some(true) {
+            let asked = manager
+                .clients
+                .jobmanagers
+                .get(format!("{jobmanager}/tidegate/v1/internal/artifacts/{hash}"));
+            let answer = asked.bearer_auth(&manager.settings.token).send().await;
+            if let Some(answer) = answer.ok().filter(|answer| answer.status().is_success()) {
+                return Some(answer);
+            }
+        }
+    }
+    None
+}
+
+/// Sends a program. If this JobManager doesn't have it, it fetches the program from another one.
+async fn content(
+    hash: Path<String>,
+    manager: Data<Manager>,
+) -> Result<HttpResponse, ArtifactError> {
+    let path = manager.artifacts.path(&hash)?;
+    if let Ok(file) = tokio::fs::File::open(&path).await {
+        return Ok(HttpResponse::Ok().streaming(chunks(file)));
+    }
+    Ok(match fetch_from_others(&manager, &hash).await {
+        Some(answer) => relay(answer),
+        None => HttpResponse::NotFound().body(format!("no JobManager has the program {}\n", *hash)),
+    })
+}
+
+fn chunks(file: tokio::fs::File) -> impl stream::Stream<Item = io::Result<Bytes>> {
+    stream::unfold(file, |mut file| async move {
+        let mut chunk = vec![0; CHUNK_BYTES];
+        match file.read(&mut chunk).await {
+            Ok(0) => None,
+            Ok(length) => {
+                chunk.truncate(length);
+                Some((Ok(Bytes::from(chunk)), file))
+            }
+            Err(error) => Some((Err(error), file)),
+        }
+    })
+}

@@ -1,0 +1,153 @@
+//! Members on threads: changes survive the loss of the leader, members join and leave, and a panic ends the process.
+
+use super::*;
+use crate::registry::Member as JobManager;
+use std::sync::Mutex;
+use std::thread;
+use std::time::Instant;
+use tidegate_actors::cluster_client::JobSpec;
+
+type Running = Arc<Mutex<Vec<Option<Replica>>>>;
+
+/// Starts member `id` of three. Its messages reach all running members.
+fn start(id: u64, folder: &std::path::Path, group: &Running) {
+    let members = (1..=3).map(|id| {
+        let url = format!("http://127.0.0.1:{id}");
+        let region = String::new();
+        (id, JobManager { url, region })
+    });
+    let first = match id {
+        1..=3 => members.collect(),
+        _ => BTreeMap::new(),
+    };
+    let birth = Birth { id, first: Registry { members: first, ..Registry::default() } };
+    let settings = RaftSettings {
+        spans_regions: false,
+        folder: folder.join(id.to_string()),
+        birth: Some(birth),
+    };
+    let others = group.clone();
+    let replica = Replica::start(settings, move |message| {
+        let group = others.lock().expect("no thread panics");
+        if let Some(Some(to)) = group.get(message.to as usize - 1) {
+            to.receive(message);
+        }
+    });
+    let replica = replica.expect("it starts").expect("it has a beginning");
+    group.lock().expect("no thread panics")[id as usize - 1] = Some(replica);
+}
+
+fn leader(group: &Running, term: u64) -> Replica {
+    let began = Instant::now();
+    loop {
+        let running = group.lock().expect("no thread panics").clone();
+        let leads = |r: &&Replica| r.leadership().leads && r.leadership().term > term;
+        if let Some(leader) = running.iter().flatten().find(leads) {
+            return leader.clone();
+        }
+        assert!(began.elapsed() < Duration::from_secs(30), "no member leads");
+        thread::park_timeout(Duration::from_millis(5));
+    }
+}
+
+#[test]
+fn a_change_survives_the_loss_of_the_leader_and_reaches_all_members() {
+    let folder = tempfile::tempdir().expect("a folder");
+    let group: Running = Arc::new(Mutex::new(vec![None, None, None]));
+    for id in 1..=3 {
+        start(id, folder.path(), &group);
+    }
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
+    let runtime = runtime.expect("a runtime");
+    let submit =
+        |job: &str| Command::Submit { job: job.to_owned(), spec: JobSpec::default(), at: 1 };
+    let first = leader(&group, 0);
+    let made = runtime.block_on(first.propose(submit("a")));
+    assert_eq!(made, Ok(Ok(())));
+    assert_eq!(runtime.block_on(first.confirm()), Ok(()));
+    let Leadership { leader: id, term, .. } = first.leadership();
+    group.lock().expect("no thread panics")[id as usize - 1] = None;
+    drop(first);
+    let second = leader(&group, term);
+    assert!(second.read(|registry| registry.jobs.contains_key("a")));
+    let made = runtime.block_on(second.propose(submit("b")));
+    assert_eq!(made, Ok(Ok(())));
+    let began = Instant::now();
+    let others = group.lock().expect("no thread panics").clone();
+    for replica in others.iter().flatten() {
+        while !replica.read(|registry| registry.jobs.contains_key("b")) {
+            assert!(
+                began.elapsed() < Duration::from_secs(30),
+                "a member does not receive the change"
+            );
+            thread::park_timeout(Duration::from_millis(5));
+        }
+    }
+}
+
+fn until(what: &str, mut holds: impl FnMut() -> bool) {
+    let began = Instant::now();
+    while !holds() {
+        assert!(began.elapsed() < Duration::from_secs(30), "timed out waiting until {what}");
+        thread::park_timeout(Duration::from_millis(5));
+    }
+}
+
+#[test]
+fn a_new_member_receives_the_record_and_votes_and_an_old_one_leaves() {
+    let folder = tempfile::tempdir().expect("a folder");
+    let group: Running = Arc::new(Mutex::new(vec![None; 4]));
+    for id in 1..=3 {
+        start(id, folder.path(), &group);
+    }
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
+    let runtime = runtime.expect("a runtime");
+    let first = leader(&group, 0);
+    let (job, spec) = ("a".to_owned(), JobSpec::default());
+    let made = runtime.block_on(first.propose(Command::Submit { job, spec, at: 1 }));
+    assert_eq!(made, Ok(Ok(())));
+    first.change_member(MemberChange::Listen(4));
+    until("it is known", || first.group().learners.contains_key(&4));
+    start(4, folder.path(), &group);
+    until("it has caught up", || first.group().learners.get(&4) == Some(&true));
+    first.change_member(MemberChange::Vote(4));
+    until("it votes", || first.group().voters.contains(&4));
+    let gone = (1..=3).find(|id| *id != first.id()).expect("two follow");
+    first.change_member(MemberChange::Leave(gone));
+    until("one has left", || !first.group().voters.contains(&gone));
+    let new = group.lock().expect("no thread panics")[3].clone();
+    let new = new.expect("it runs");
+    until("it has the record", || new.read(|registry| registry.jobs.contains_key("a")));
+}
+
+/// Set for the child process of the test below, whose thread panics.
+const VICTIM: &str = "TIDEGATE_TEST_PANIC";
+
+#[test]
+fn a_panic_of_the_thread_ends_the_process() {
+    if std::env::var_os(VICTIM).is_some() {
+        let folder = tempfile::tempdir().expect("a folder");
+        let members = (1..=3).map(|id| {
+            let (url, region) = (format!("http://127.0.0.1:{id}"), String::new());
+            (id, JobManager { url, region })
+        });
+        let first = Registry { members: members.collect(), ..Registry::default() };
+        let settings = RaftSettings {
+            spans_regions: false,
+            folder: folder.path().to_owned(),
+            birth: Some(Birth { id: 1, first }),
+        };
+        // A member sends its first message when it campaigns.
+        let _replica =
+            Replica::start(settings, |_| panic!("a test wants this")).expect("it starts");
+        thread::park_timeout(Duration::from_secs(60));
+        panic!("the process keeps running without the thread");
+    }
+    let name = "raft::node::tests::a_panic_of_the_thread_ends_the_process";
+    let mut again = std::process::Command::new(std::env::current_exe().expect("Linux knows it"));
+    let again = again.args(["--exact", name, "--nocapture"]).env(VICTIM, "1");
+    let ended = again.output().expect("it starts");
+    let said = String::from_utf8_lossy(&ended.stderr);
+    assert_eq!(ended.status.code(), Some(1), "{said}");
+    assert!(said.contains("a test wants this"), "{said}");
+}
