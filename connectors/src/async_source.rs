@@ -289,5 +289,4 @@ impl<T> Drop for AsyncReader<T> {
 }
 
 #[cfg(test)]
-#[path = "async_source_tests.rs"]
 mod tests;

@@ -497,5 +497,4 @@ where
 }
 
 #[cfg(test)]
-#[path = "function_tests.rs"]
 mod tests;

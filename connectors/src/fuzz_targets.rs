@@ -3,8 +3,8 @@
 //! An input with a schema has it on its first line.
 
 use crate::files::blocks::BlockFormat;
-use crate::files::cutter::{Cutter, Rules, trimmed};
-use crate::files::line_end::LineEnd;
+use crate::files::source::text::cutter::{Cutter, Rules, trimmed};
+use crate::files::source::text::line_end::LineEnd;
 use crate::files::{AvroFile, Csv, Format, Framing};
 use crate::format::{
     Avro, Decoded, Decoder, Encoder, FormatContext, JsonSchema, Message, MessagePack, Protobuf,

@@ -307,5 +307,4 @@ impl<T: Send + 'static> FillBuffer<T, T> for Batches {
 }
 
 #[cfg(test)]
-#[path = "transactional_tests.rs"]
 mod tests;

@@ -5,8 +5,8 @@ mod thread;
 
 pub use reader::BlockReader;
 
-use super::plan::{Inputs, unreadable};
 use super::source::Paths;
+use super::source::plan::{Inputs, unreadable};
 use crate::dead_letters::OnError;
 use crate::format::Decoded;
 use serde::{Deserialize, Serialize};

@@ -1,11 +1,11 @@
 //! Recognizes a file by its first bytes. Names and inodes change when logs are rotated, copied and compressed.
 
-use super::form::Form;
-use super::header;
-use super::input::Input;
-use super::line_end::{LineEnd, LineEndSearch};
-use super::plan::Split;
-use super::read_options::ReadOptions;
+use super::source::input::Input;
+use super::source::plan::Split;
+use super::source::read_options::ReadOptions;
+use super::source::text::form::Form;
+use super::source::text::header;
+use super::source::text::line_end::{LineEnd, LineEndSearch};
 use serde::{Deserialize, Serialize};
 use std::fs::{self, File, Metadata};
 use std::io::{self, Read};

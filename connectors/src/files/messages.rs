@@ -1,8 +1,8 @@
 //! Files in a message format, and Avro files.
 
 use super::blocks::{Block, BlockFileSource, BlockFormat, MAX_BLOCK_BYTES, Parsed};
-use super::compression::expect_plain;
-use super::cutter::BOM;
+use super::source::compression::expect_plain;
+use super::source::text::cutter::BOM;
 use super::{Encode, FileSink, FileSource, Paths};
 #[cfg(feature = "avro")]
 use crate::format::avro::{AvroFile, AvroFileOut};

@@ -1,10 +1,10 @@
 //! The read position in each split of a reader, and its format in checkpoints.
 
-use super::fetch::FileMark;
-use super::form::Form;
 use super::identity::Identity;
-use super::line_end::LineEnd;
-use super::plan::Split;
+use super::source::fetch::FileMark;
+use super::source::plan::Split;
+use super::source::text::form::Form;
+use super::source::text::line_end::LineEnd;
 use encoding_rs::Encoding;
 use std::collections::{BTreeMap, HashSet};
 use std::ffi::OsStr;

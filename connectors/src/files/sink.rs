@@ -1,19 +1,18 @@
 //! A sink that writes a folder of part files, or a single file.
 
 use super::format::Encode;
-use super::lock::FileLock;
-use super::part_files::{
-    PartFiles, Target, file_error, folder_of, hidden, is_checkpointed, is_hidden, is_part_name,
-    remove, sync_folder,
-};
-use super::plan::path_parameter;
+use super::source::plan::path_parameter;
 use super::staged::{
     Committable, SingleFileState, StagedFile, StagedParts, commit_part_files, wrong_output_kind,
 };
-use super::writer::{FileWriter, Rolling, RollingEncoder};
 use crate::buffered_writer::BufferedWriter;
 use crate::failpoints::failpoint;
 use crate::writer_thread::WriterThread;
+use lock::FileLock;
+use part_files::{
+    PartFiles, Target, file_error, folder_of, hidden, is_checkpointed, is_hidden, is_part_name,
+    remove, sync_folder,
+};
 use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
@@ -25,8 +24,12 @@ use tidegate_engine::checkpoint::codec::{decode, encode};
 use tidegate_engine::error::{Error, Result};
 use tidegate_engine::location::{local_path, without_file_scheme};
 use tidegate_engine::sink::{LockContext, OutputLock, RecoveryContext, Sink};
+use writer::{FileWriter, Rolling, RollingEncoder};
 
 mod encodings;
+mod lock;
+pub(crate) mod part_files;
+pub(crate) mod writer;
 
 /// The lock file in a folder of parts. Readers skip hidden files.
 const FOLDER_LOCK: &str = ".tidegate.lock";

@@ -1,11 +1,25 @@
 //! A source that reads files, and its options.
 
+pub(crate) mod compression;
+mod csv_options;
+pub(crate) mod fetch;
+mod follow;
+mod good_rows;
+pub(crate) mod input;
+mod line_numbers;
+mod open_file;
 mod opening;
+mod pattern;
+pub(crate) mod plan;
+mod range;
+pub(crate) mod read_options;
+pub(crate) mod reader;
+pub(crate) mod text;
 
 use super::format::{Csv, Format, JsonLines, Lines};
-use super::plan::{Inputs, Split};
 use crate::dead_letters::{OnError, SkippedInputs};
 use crate::mapping;
+use plan::{Inputs, Split};
 use serde::de::DeserializeOwned;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex};

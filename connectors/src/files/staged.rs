@@ -1,7 +1,7 @@
 //! Two-phase commit for files. Before a checkpoint is complete, its output is on the disk under a hidden name. The
 //! commit renames it; repeating a commit is harmless.
 
-use super::part_files::{PartFile, file_error, folder_of, hidden, remove, sync_folder};
+use super::sink::part_files::{PartFile, file_error, folder_of, hidden, remove, sync_folder};
 use crate::failpoints::failpoint;
 use crate::writer_thread::BlockingWriter;
 use serde::{Deserialize, Serialize};

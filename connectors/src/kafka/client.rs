@@ -460,5 +460,4 @@ impl ClientSettings {
 }
 
 #[cfg(test)]
-#[path = "tests/client.rs"]
 mod tests;

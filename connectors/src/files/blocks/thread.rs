@@ -1,7 +1,7 @@
 //! The thread that reads and decompresses blocks for one subtask.
 
 use super::{Block, BlockFormat, Split};
-use crate::files::plan::unreadable;
+use crate::files::source::plan::unreadable;
 use crossbeam_channel::{Receiver, bounded};
 use std::fs::File;
 use std::io::{self, BufRead, BufReader, Seek, SeekFrom};

@@ -10,7 +10,7 @@ use super::separator::{self, NeededColumns};
 use super::split::Dialect;
 use super::time_rules::TimeRules;
 use super::{Bad, Format, Framing, utf8};
-use crate::files::header::split_declaration;
+use crate::files::source::text::header::split_declaration;
 use crate::mapping::names::{self, FieldNames};
 use options::Options;
 use serde::de::DeserializeOwned;

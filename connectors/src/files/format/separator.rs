@@ -4,7 +4,7 @@
 use super::notation::Notation;
 use super::row::{Asked, Row};
 use super::split::Dialect;
-use crate::files::header::split_declaration;
+use crate::files::source::text::header::split_declaration;
 use crate::mapping::names::is_similar;
 use crate::mapping::type_fields::fields_of;
 use serde::de::DeserializeOwned;

@@ -1,16 +1,16 @@
 //! Finds the files before the job starts, divides them among the subtasks and opens their readers.
 
-use super::super::cutter::Rules;
-use super::super::fetch::{Fetcher, Work, is_stream};
-use super::super::follow::{self, Follow};
 use super::super::format::{Format, Framing};
-use super::super::line_end::LineEnd;
-use super::super::pattern;
-use super::super::plan::{self, Split, unreadable};
-use super::super::read_options::ReadOptions;
 use super::super::read_positions::{self, ReadPositions};
-use super::super::reader::FileReader;
 use super::FileSource;
+use super::fetch::{Fetcher, Work, is_stream};
+use super::follow::{self, Follow};
+use super::pattern;
+use super::plan::{self, Split, unreadable};
+use super::read_options::ReadOptions;
+use super::reader::FileReader;
+use super::text::cutter::Rules;
+use super::text::line_end::LineEnd;
 use encoding_rs::Encoding;
 use std::fs::File;
 use std::sync::{Arc, PoisonError};

@@ -1,7 +1,7 @@
 //! Two-phase commits: whatever fails between two checkpoints, the output is exactly what complete checkpoints cover.
 
 use super::{Row, folder, names, row};
-use crate::files::part_files::remove;
+use crate::files::sink::part_files::remove;
 use crate::files::{FileSink, FileSource, FileWriter};
 use crate::testing::{Attempt, Writing, read_all, recover};
 use proptest::prelude::*;

@@ -440,5 +440,4 @@ impl<T: 'static> KafkaSinkBuilder<T> {
 }
 
 #[cfg(test)]
-#[path = "tests/builder.rs"]
 mod tests;

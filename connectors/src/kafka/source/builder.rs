@@ -418,5 +418,4 @@ fn selected_topics(topics: Vec<String>, pattern: Option<String>) -> Result<Topic
 }
 
 #[cfg(test)]
-#[path = "tests/builder.rs"]
 mod tests;

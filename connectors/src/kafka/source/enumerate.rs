@@ -445,5 +445,4 @@ fn rest(stopped: &Receiver<Vec<Arc<Consumer>>>, pause: Duration) -> bool {
 }
 
 #[cfg(test)]
-#[path = "tests/enumerate.rs"]
 mod tests;

@@ -466,5 +466,4 @@ impl<D: Deserializer> Drop for KafkaReader<D> {
 }
 
 #[cfg(test)]
-#[path = "tests/reader.rs"]
 mod tests;

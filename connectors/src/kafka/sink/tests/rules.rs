@@ -1,11 +1,11 @@
 //! Tests of single rules of exactly-once output: what a takeover refuses, and that an old run is fenced.
 
-use super::committable::{About, Committable, Owner};
-use super::committer::Committer;
-use super::protocol::Marker;
-use super::record::KafkaRecord;
 use super::simulation::{Disk, Process, World, simulate};
-use super::takeover::Takeover;
+use crate::kafka::sink::committable::{About, Committable, Owner};
+use crate::kafka::sink::committer::Committer;
+use crate::kafka::sink::protocol::Marker;
+use crate::kafka::sink::record::KafkaRecord;
+use crate::kafka::sink::takeover::Takeover;
 use std::cell::Cell;
 use std::rc::Rc;
 use tidegate_engine::error::ErrorKind;

@@ -1,11 +1,11 @@
 //! Simulates exactly-once output with a broker that kills processes between any two requests, loses answers,
 //! applies requests late and revives old processes. The seed determines everything.
 
-use super::committable::{About, Committable, HEADER, Owner, Segment, Segments};
-use super::committer::Committer;
-use super::protocol::{Broker, CommitError, Instance, Marker, Markers};
-use super::record::{Frames, KafkaRecord};
-use super::takeover::Takeover;
+use crate::kafka::sink::committable::{About, Committable, HEADER, Owner, Segment, Segments};
+use crate::kafka::sink::committer::Committer;
+use crate::kafka::sink::protocol::{Broker, CommitError, Instance, Marker, Markers};
+use crate::kafka::sink::record::{Frames, KafkaRecord};
+use crate::kafka::sink::takeover::Takeover;
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;

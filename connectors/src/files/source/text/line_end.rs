@@ -153,8 +153,8 @@ impl LineEndSearch {
 
 #[cfg(test)]
 mod tests {
-    use super::super::format::Framing;
     use super::*;
+    use crate::files::format::Framing;
 
     fn line_end(text: &str, framing: Framing, has_header: bool) -> LineEnd {
         let rules = Rules { framing, line_end: LineEnd::default(), max_record_bytes: 100 };

@@ -1,12 +1,12 @@
 //! Lists files and divides them into splits.
 
 use super::compression::Compression;
-use super::form::Form;
-use super::identity::Identity;
-use super::line_end::LineEnd;
 use super::pattern;
 use super::read_options::ReadOptions;
-use super::read_positions::ReadPosition;
+use super::text::form::Form;
+use super::text::line_end::LineEnd;
+use crate::files::identity::Identity;
+use crate::files::read_positions::ReadPosition;
 use std::collections::{BTreeSet, HashMap, HashSet};
 use std::ffi::OsStr;
 use std::fs::File;
@@ -53,7 +53,7 @@ impl Split {
     }
 
     /// Returns the conversion of the file. Fails if it needs one and an earlier attempt has divided it into ranges.
-    pub(super) fn form(&self, options: ReadOptions) -> Result<Form> {
+    pub(crate) fn form(&self, options: ReadOptions) -> Result<Form> {
         let form = || Form::of(&self.path, options).map_err(|error| unreadable(&self.path, &error));
         if self.range.is_none() {
             let mut form = form()?;
@@ -157,7 +157,7 @@ impl Inputs {
 
 /// Returns a path as the value of a parameter, which is the same for `out`, `out/` and `./out`. It stays relative, as
 /// another machine may have another working folder.
-pub(super) fn path_parameter(path: &Path) -> String {
+pub(crate) fn path_parameter(path: &Path) -> String {
     let parts = path.components().filter(|part| *part != Component::CurDir);
     parts.collect::<PathBuf>().display().to_string()
 }
@@ -311,7 +311,7 @@ pub(crate) fn unreadable(path: &Path, error: &io::Error) -> Error {
 
 /// Returns the error of a split whose file can't be opened.
 #[cold]
-pub(super) fn missing(split: &Split, error: &io::Error) -> Error {
+pub(crate) fn missing(split: &Split, error: &io::Error) -> Error {
     let Some(at) = split.at.as_ref().filter(|_| error.kind() == io::ErrorKind::NotFound) else {
         return unreadable(&split.path, error);
     };
@@ -324,7 +324,7 @@ pub(super) fn missing(split: &Split, error: &io::Error) -> Error {
 }
 
 #[cold]
-pub(super) fn shorter(path: &Path, read: u64, length: u64) -> Error {
+pub(crate) fn shorter(path: &Path, read: u64, length: u64) -> Error {
     Error::external(format_args!(
         "{} has only {length} bytes, and the job resumes from a checkpoint that has read {read} bytes of \
          it; put back the file that it was, or start without the checkpoint",

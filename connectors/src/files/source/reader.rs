@@ -1,15 +1,15 @@
 //! Parses records from the blocks that the reading thread hands over.
 
-use super::cutter::{Cutter, Rules, trimmed};
 use super::fetch::{Block, Event, Extent, Fetcher, FileMark, Oversized};
-use super::form::Form;
-use super::format::{Bad, Format, Framing};
 use super::good_rows::{Rows, Search};
-use super::header;
 use super::line_numbers::LineNumbers;
 use super::read_options::ReadOptions;
-use super::read_positions::ReadPositions;
+use super::text::cutter::{Cutter, Rules, trimmed};
+use super::text::form::Form;
+use super::text::header;
 use crate::dead_letters::BadRecords;
+use crate::files::format::{Bad, Format, Framing};
+use crate::files::read_positions::ReadPositions;
 use std::collections::HashSet;
 use std::sync::Arc;
 use std::time::Duration;

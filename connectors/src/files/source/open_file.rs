@@ -1,17 +1,17 @@
 //! An open file whose bytes are decompressed and split into blocks of whole records.
 
 use super::compression::check_readable;
-use super::cutter::{BOM, Cutter, trimmed};
 use super::fetch::{Block, FileMark, Oversized};
-use super::form::Form;
-use super::header;
-use super::identity::{Head, Identity, Stamp};
 use super::input::Input;
-use super::line_end::{LineEnd, LineEndSearch};
 use super::plan::{Split, missing, shorter, unreadable};
 use super::range;
 use super::read_options::ReadOptions;
-use super::read_positions::ReadPosition;
+use super::text::cutter::{BOM, Cutter, trimmed};
+use super::text::form::Form;
+use super::text::header;
+use super::text::line_end::{LineEnd, LineEndSearch};
+use crate::files::identity::{Head, Identity, Stamp};
+use crate::files::read_positions::ReadPosition;
 use std::fs::File;
 use std::io::{self, Read};
 use std::os::unix::fs::MetadataExt;

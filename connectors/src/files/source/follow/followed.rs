@@ -1,11 +1,11 @@
 //! A followed file, which may be renamed, copied or compressed.
 
-use super::identity::{Head, Identity, Stamp};
-use super::line_end::LineEnd;
-use super::open_file::OpenFile;
-use super::plan::Split;
-use super::read_positions::ReadPosition;
 use super::rotation::{is_copied_name, is_rotated_name};
+use crate::files::identity::{Head, Identity, Stamp};
+use crate::files::read_positions::ReadPosition;
+use crate::files::source::open_file::OpenFile;
+use crate::files::source::plan::Split;
+use crate::files::source::text::line_end::LineEnd;
 use std::path::Path;
 use std::sync::Arc;
 use std::time::{Duration, Instant};

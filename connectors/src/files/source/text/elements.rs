@@ -1,7 +1,7 @@
 //! Reads the elements of a JSON array as if each was on its own line. Many programs save records in this way.
 
 use super::cutter::BOM;
-use super::input::Input;
+use crate::files::source::input::Input;
 use std::io::{self, Read};
 
 /// The state after a byte of an array.
@@ -100,7 +100,7 @@ impl Separator {
 
 /// The elements of a JSON array, one per line.
 pub(crate) struct Elements {
-    pub(super) input: Input,
+    pub(crate) input: Input,
     separator: Separator,
     /// `true` if more elements may follow the present end.
     can_grow: bool,
@@ -109,7 +109,7 @@ pub(crate) struct Elements {
 }
 
 impl Elements {
-    pub(super) fn new(input: Input, can_grow: bool) -> Self {
+    pub(crate) fn new(input: Input, can_grow: bool) -> Self {
         Elements { input, separator: Separator::new(), can_grow, rest: None }
     }
 }
@@ -136,7 +136,7 @@ impl Read for Elements {
 
 /// Returns `true` if a file is an array of records. A file of JSON lines may also begin with an array, which is a record
 /// then. `is_record` returns `true` for the JSON of a record.
-pub(super) fn is_array(
+pub(crate) fn is_array(
     mut text: impl Read,
     is_record: fn(&[u8]) -> bool,
     max_record_bytes: usize,

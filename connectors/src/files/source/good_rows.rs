@@ -5,12 +5,12 @@
 //! range either. So only the reader of that range searches the rest, and only then.
 
 use super::fetch::{Fetcher, Work};
-use super::format::Format;
 use super::plan::Split;
 use super::read_options::ReadOptions;
-use super::read_positions::ReadPositions;
 use super::reader::FileReader;
 use crate::dead_letters::OnError;
+use crate::files::format::Format;
+use crate::files::read_positions::ReadPositions;
 use tidegate_engine::channel::Signal;
 use tidegate_engine::error::{Error, Result};
 use tidegate_engine::origin::RecordOrigin;

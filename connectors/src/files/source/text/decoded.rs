@@ -1,6 +1,6 @@
 //! Decodes text in other encodings, such as the UTF-16 that Excel saves as "Unicode text".
 
-use super::input::Input;
+use crate::files::source::input::Input;
 use encoding_rs::{Decoder, DecoderResult, Encoding};
 use std::io::{self, Read};
 
@@ -10,7 +10,7 @@ const PIECE_BYTES: usize = 16 << 10;
 
 /// The text of a file as UTF-8, without a byte order mark.
 pub(crate) struct Decoded {
-    pub(super) input: Input,
+    pub(crate) input: Input,
     decoder: Decoder,
     /// `true` if more bytes may follow the present end.
     can_grow: bool,
@@ -25,7 +25,7 @@ pub(crate) struct Decoded {
 }
 
 impl Decoded {
-    pub(super) fn new(input: Input, encoding: &'static Encoding, can_grow: bool) -> Self {
+    pub(crate) fn new(input: Input, encoding: &'static Encoding, can_grow: bool) -> Self {
         Decoded {
             input,
             decoder: encoding.new_decoder(),

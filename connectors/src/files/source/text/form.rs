@@ -6,9 +6,9 @@
 
 use super::decoded::Decoded;
 use super::elements::{self, Elements};
-use super::input::Input;
 use super::line_end::LineEnd;
-use super::read_options::ReadOptions;
+use crate::files::source::input::Input;
+use crate::files::source::read_options::ReadOptions;
 use encoding_rs::{Encoding, UTF_8};
 use std::fs::{self, File};
 use std::io::{self, Read};

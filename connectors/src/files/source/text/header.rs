@@ -1,13 +1,13 @@
 //! Finds the header of a file below the lines that people and spreadsheets write above it.
 
 use super::cutter::{BOM, Cutter, trimmed};
-use super::format::Framing;
-use super::read_options::ReadOptions;
+use crate::files::format::Framing;
+use crate::files::source::read_options::ReadOptions;
 use std::ops::Range;
 
 /// Returns the beginning and end of the header in `bytes`, which begin with line `line` of a file. Returns `None` if all
 /// lines are above the header. A format without headers has an empty one.
-pub(super) fn find(bytes: &[u8], options: ReadOptions, mut line: u64) -> Option<Range<usize>> {
+pub(crate) fn find(bytes: &[u8], options: ReadOptions, mut line: u64) -> Option<Range<usize>> {
     let mut begin = 0;
     while begin < bytes.len() {
         let rest = &bytes[begin..];
@@ -24,7 +24,7 @@ pub(super) fn find(bytes: &[u8], options: ReadOptions, mut line: u64) -> Option<
 }
 
 /// Returns how to cut the records of a file with this header.
-pub(super) fn framing(header: &[u8], options: ReadOptions) -> Framing {
+pub(crate) fn framing(header: &[u8], options: ReadOptions) -> Framing {
     match (options.rules.framing, options.find_separator) {
         (Framing::Quoted { .. }, Some(find)) => Framing::Quoted { delimiter: find(header) },
         (framing, _) => framing,
@@ -33,7 +33,7 @@ pub(super) fn framing(header: &[u8], options: ReadOptions) -> Framing {
 
 /// Returns `true` for a line that isn't the header: a blank one, the separator that Excel writes, or one of the lines that
 /// the source skips.
-pub(super) fn is_above(text: &[u8], options: ReadOptions, line: u64) -> bool {
+pub(crate) fn is_above(text: &[u8], options: ReadOptions, line: u64) -> bool {
     let Some(skipped) = options.skip_lines else {
         return false;
     };
@@ -56,7 +56,7 @@ fn declared_separator(line: &[u8]) -> Option<u8> {
 
 /// Returns the bytes that a format gets before the header of a file with this start: a line such as `sep=;`, or nothing.
 /// So the separator is saved with the header.
-pub(super) fn declaration(start: &[u8], options: ReadOptions) -> Vec<u8> {
+pub(crate) fn declaration(start: &[u8], options: ReadOptions) -> Vec<u8> {
     let start = start.strip_prefix(BOM).unwrap_or(start);
     let end = options.rules.line_end.find(start).unwrap_or(start.len());
     match declared_separator(trimmed(&start[..end])) {
@@ -68,7 +68,7 @@ pub(super) fn declaration(start: &[u8], options: ReadOptions) -> Vec<u8> {
 }
 
 /// Returns the separator of a [`declaration`], and the header after it.
-pub(super) fn split_declaration(header: &[u8]) -> (Option<u8>, &[u8]) {
+pub(crate) fn split_declaration(header: &[u8]) -> (Option<u8>, &[u8]) {
     match header.strip_prefix(b"sep=") {
         Some([separator, b'\n', rest @ ..]) => (Some(*separator), rest),
         _ => (None, header),

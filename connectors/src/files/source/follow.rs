@@ -3,15 +3,20 @@
 //! Each scan compares the present files with the known ones (`search`). Then the changed files are read, the one that
 //! was changed longest ago first. While a long file is read, further scans make sure that no rotation is missed.
 
+mod followed;
+mod returns;
+mod rotation;
+mod search;
+
 use super::fetch::{Event, Gone, Thread, Work};
-use super::followed::{Arrival, Followed};
-use super::identity::{self, Identity, Stamp};
-use super::line_end::LineEnd;
 use super::open_file::OpenFile;
 use super::plan::{Inputs, Split};
 use super::read_options::ReadOptions;
-use super::read_positions::{self, ReadPosition};
-use super::search::Search;
+use super::text::line_end::LineEnd;
+use crate::files::identity::{self, Identity, Stamp};
+use crate::files::read_positions::{self, ReadPosition};
+use followed::{Arrival, Followed};
+use search::Search;
 use std::collections::{BTreeMap, HashMap, VecDeque};
 use std::time::{Duration, Instant};
 use tidegate_engine::error::{Error, Result};
@@ -108,11 +113,11 @@ pub(super) struct Follower<'a> {
     pub(super) options: ReadOptions,
     pub(super) follow: &'a Follow,
     /// The known files, by the numbers of their splits.
-    pub(super) known: BTreeMap<usize, Followed>,
+    known: BTreeMap<usize, Followed>,
     next: usize,
     /// The open files. The last one was read most recently.
     open: VecDeque<usize>,
-    pub(super) search: Search,
+    search: Search,
 }
 
 impl<'a> Follower<'a> {
@@ -146,7 +151,7 @@ impl<'a> Follower<'a> {
     }
 
     /// Adds an unknown file.
-    pub(super) fn begin(&mut self, found: &Arrival) -> Result<(), Stop> {
+    fn begin(&mut self, found: &Arrival) -> Result<(), Stop> {
         let mut split = Split::new(found.path.clone(), None);
         (split.identity, split.line_end) = (Some(found.identity), found.line_end);
         // The subtask must know the split before its first block, or a checkpoint would miss it.

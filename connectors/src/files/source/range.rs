@@ -1,10 +1,10 @@
 //! Finds the header of a split, and the first record of a range.
 
-use super::cutter::{BOM, trimmed};
-use super::header;
-use super::line_end::LineEnd;
 use super::plan::{Split, shorter, unreadable};
 use super::read_options::ReadOptions;
+use super::text::cutter::{BOM, trimmed};
+use super::text::header;
+use super::text::line_end::LineEnd;
 use std::fs::File;
 use std::io::{self, BufRead, BufReader, Read, Seek, SeekFrom};
 use std::path::Path;

@@ -5,9 +5,9 @@
 //! same first record, which decides who reads the file.
 
 use super::followed::Followed;
-use super::identity::{Head, Identity, Stamp};
-use super::line_end::LineEnd;
-use super::read_options::ReadOptions;
+use crate::files::identity::{Head, Identity, Stamp};
+use crate::files::source::read_options::ReadOptions;
+use crate::files::source::text::line_end::LineEnd;
 use std::collections::HashMap;
 use std::path::Path;
 use std::sync::Arc;

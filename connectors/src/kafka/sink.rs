@@ -18,17 +18,13 @@ mod progress;
 mod protocol;
 mod record;
 mod requests;
-#[cfg(test)]
-#[path = "tests/rules.rs"]
-mod rules;
 mod serializer;
 mod settings;
-#[cfg(test)]
-#[path = "tests/simulation.rs"]
-mod simulation;
 mod spill;
 mod staged;
 mod takeover;
+#[cfg(test)]
+mod tests;
 mod topic;
 mod writer;
 

@@ -65,7 +65,7 @@ impl Compression {
 }
 
 /// Fails if a file of text has a compression that can't be read.
-pub(super) fn check_readable(file: &mut File, path: &Path, options: ReadOptions) -> Result {
+pub(crate) fn check_readable(file: &mut File, path: &Path, options: ReadOptions) -> Result {
     let Ok(Some(other @ Compression::Other(_))) = Compression::of_file(file) else {
         return Ok(());
     };
@@ -90,7 +90,7 @@ pub(crate) fn expect_plain(input: &mut impl BufRead) -> io::Result<()> {
 
 /// Decompresses all frames of zstd as one stream.
 pub(crate) struct ZstdFrames<R> {
-    pub(super) input: R,
+    pub(crate) input: R,
     frame: FrameDecoder,
 }
 

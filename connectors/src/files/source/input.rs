@@ -1,8 +1,8 @@
 //! Reads plain, compressed and converted files alike.
 
 use super::compression::{Compression, ZstdFrames};
-use super::decoded::Decoded;
-use super::elements::Elements;
+use super::text::decoded::Decoded;
+use super::text::elements::Elements;
 use flate2::bufread::GzDecoder;
 use std::fs::File;
 use std::io::{self, BufRead, BufReader, Read, Seek};

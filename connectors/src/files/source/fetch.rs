@@ -2,13 +2,13 @@
 //! or follows all of them.
 
 use super::follow::{Follow, Follower};
-use super::form::Form;
-use super::identity::Identity;
-use super::line_end::LineEnd;
 use super::open_file::{OpenFile, Piece};
 use super::pattern;
 use super::plan::Split;
 use super::read_options::ReadOptions;
+use super::text::form::Form;
+use super::text::line_end::LineEnd;
+use crate::files::identity::Identity;
 use crossbeam_channel::{Receiver, RecvTimeoutError, Sender, TryRecvError, bounded};
 use std::path::Path;
 use std::sync::Arc;
@@ -229,7 +229,7 @@ impl Drop for Fetcher {
 }
 
 /// The reading thread.
-pub(super) struct Thread {
+pub(crate) struct Thread {
     read: Arc<AtomicU64>,
     events: Sender<Event>,
     emptied: Receiver<Vec<u8>>,
@@ -238,7 +238,7 @@ pub(super) struct Thread {
 }
 
 /// The subtask was dropped.
-pub(super) struct Gone;
+pub(crate) struct Gone;
 
 impl Thread {
     fn run(self, work: Work) {
@@ -254,7 +254,7 @@ impl Thread {
         let _ = self.send(last);
     }
 
-    pub(super) fn send(&self, event: Event) -> Result<(), Gone> {
+    pub(crate) fn send(&self, event: Event) -> Result<(), Gone> {
         self.events.send(event).map_err(|_| Gone)?;
         // `next` sets the flag before it looks again, so one of the two threads notices the other.
         if self.is_awaited.swap(false, SeqCst) {
@@ -293,7 +293,7 @@ impl Thread {
     }
 
     /// Opens a split at the position that an earlier attempt reached.
-    pub(super) fn open(
+    pub(crate) fn open(
         &self,
         split: &Split,
         number: usize,
@@ -329,7 +329,7 @@ impl Thread {
     }
 
     /// Returns the next piece of a file; `None` if there is none now.
-    pub(super) fn next_piece(&self, file: &mut OpenFile, complete: bool) -> Result<Option<Event>> {
+    pub(crate) fn next_piece(&self, file: &mut OpenFile, complete: bool) -> Result<Option<Event>> {
         Ok(match file.next(complete, &mut || self.spare())? {
             Piece::Block(block) => Some(Event::Block(block)),
             Piece::Oversized(oversized) => Some(Event::Oversized(oversized)),
@@ -338,7 +338,7 @@ impl Thread {
     }
 
     /// Waits for a while. Fails immediately if the subtask is dropped, which closes the channel of empty buffers.
-    pub(super) fn pause(&self, pause: Duration) -> Result<(), Gone> {
+    pub(crate) fn pause(&self, pause: Duration) -> Result<(), Gone> {
         let until = std::time::Instant::now() + pause;
         loop {
             match self.emptied.recv_deadline(until) {

@@ -1,6 +1,6 @@
 //! The options of a source and its format, as the reading thread needs them.
 
-use super::cutter::Rules;
+use super::text::cutter::Rules;
 use encoding_rs::Encoding;
 
 /// The options for reading files.

@@ -1,6 +1,6 @@
 //! Options for files that people and spreadsheets save in different forms.
 
-use super::{Csv, FileSource, JsonLines};
+use crate::files::{Csv, FileSource, JsonLines};
 
 impl<T> FileSource<Csv<T>> {
     /// Sets the character between fields, such as a tab. By default, the header of each file decides.

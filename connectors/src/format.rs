@@ -1,6 +1,6 @@
 //! Message formats: each encodes one record, and works in Kafka, files and sockets.
 //!
-#![cfg_attr(all(feature = "avro", feature = "kafka"), doc = include_str!("README.md"))]
+#![cfg_attr(all(feature = "avro", feature = "kafka"), doc = include_str!("format/README.md"))]
 
 #[cfg(feature = "avro")]
 pub(crate) mod avro;

@@ -1,14 +1,14 @@
 //! Matches the present files with the known ones. When logs are rotated, names and inodes change, but not the first
 //! bytes.
 
-use super::fetch::Event;
-use super::follow::{Follow, Follower, Stop, is_mine};
 use super::followed::{Arrival, Followed, MAX_MISSED_SCANS, Relation, Role};
-use super::identity::{Head, Identity, Stamp};
-use super::pattern;
-use super::plan::{self, unreadable};
 use super::returns::Returns;
 use super::rotation::is_numbered;
+use super::{Follow, Follower, Stop, is_mine};
+use crate::files::identity::{Head, Identity, Stamp};
+use crate::files::source::fetch::Event;
+use crate::files::source::pattern;
+use crate::files::source::plan::{self, unreadable};
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 use std::fs;
 use std::io::ErrorKind;

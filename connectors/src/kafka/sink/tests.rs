@@ -1,0 +1,4 @@
+//! Tests of the commit protocol, without a broker.
+
+mod rules;
+mod simulation;
