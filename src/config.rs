@@ -29,7 +29,7 @@ mod variables;
 pub use errors::ConfigError;
 pub use key::{Key, Kind};
 pub use keys::KEYS;
-pub use tidegate_actors::jobmanager::{
+pub use tidegate_actors::cluster_client::{
     JobManagers, JobRegionStatus, RegionEndpoint, RegionMove, RegionStatus, RegionsStatus,
 };
 pub use tidegate_actors::tls::{TlsFiles, TlsSettings};
@@ -42,7 +42,7 @@ use std::fmt::Write as _;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 use text::find_missing_space;
-use tidegate_actors::jobmanager::SETTINGS_VARIABLE;
+use tidegate_actors::cluster_client::SETTINGS_VARIABLE;
 use values::{bytes, check, flatten, time};
 use variables::{find_misspelled, region_setting};
 

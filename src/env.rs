@@ -16,7 +16,7 @@ use settings::{configure, discard_after, job_settings, run_settings};
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::time::Duration;
 use submission::end_process;
-use tidegate_actors::jobmanager::MasterRole;
+use tidegate_actors::cluster_client::MasterRole;
 use tidegate_actors::remote::{Assignment, WorkerSettings, serve};
 use tidegate_actors::runner::{JobResult, LocalRunner, RunSettings, RunningJob};
 use tidegate_engine::api::{ActorGraph, DataStream, Upstream, from_source};

@@ -6,7 +6,7 @@ use std::fmt::Display;
 /// Adds a default to the help of an option that stays `None` unless the user sets it.
 ///
 /// clap's `default_value` would set the option, which would then override the configuration.
-pub(crate) trait ShowDefault {
+pub trait ShowDefault {
     /// Appends the default to the help.
     fn show_default(self, default: impl Display) -> Self;
 }

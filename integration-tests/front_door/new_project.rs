@@ -1,7 +1,7 @@
 //! `tidegate new`, the built binary: names, folders and workspaces, and the new crate as a first user builds it.
 
 /// The first job of a new crate. So clippy checks it, and its test runs here, too.
-#[path = "../../src/new_project/template/main.rs"]
+#[path = "../../src/bin/tidegate/new/template/main.rs"]
 #[allow(dead_code, reason = "its `main` is not called")]
 mod first_job;
 

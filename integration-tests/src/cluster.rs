@@ -13,7 +13,7 @@ use std::process::Command;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 use tempfile::TempDir;
-use tidegate::actors::jobmanager::{CallError, JobManagers};
+use tidegate::actors::cluster_client::{CallError, JobManagers};
 use tidegate::actors::tls::TlsFiles;
 
 /// The number of lines that a failed test prints from the end of each log.

@@ -13,7 +13,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::thread;
 use std::time::{Duration, Instant, SystemTime};
-use tidegate::actors::jobmanager::JobManagers;
+use tidegate::actors::cluster_client::JobManagers;
 
 /// The time between two requests while a test waits for a cluster.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);

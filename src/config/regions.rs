@@ -2,7 +2,7 @@
 
 use super::{Config, ConfigError, RegionEndpoint, Setting};
 use std::collections::BTreeMap;
-use tidegate_actors::jobmanager::check_region_name;
+use tidegate_actors::cluster_client::check_region_name;
 
 /// The start of their names. A file may leave out its first word.
 const PREFIX: &str = "cross-region.regions.";

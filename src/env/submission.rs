@@ -5,7 +5,7 @@ use crate::{eprintln, logging, stdout};
 use std::path::Path;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use tidegate_actors::checkpoint_storage::{Location, check_not_stored_locally};
-use tidegate_actors::jobmanager::{
+use tidegate_actors::cluster_client::{
     HandoverOptions, JOB_REGION_VARIABLE, JobManagers, MasterRole, Submission, Upgrade,
     epoch_folder, find_running_job, follow, follow_handover, lead, storage_in, submit,
     submit_by_name, wait_for_start,

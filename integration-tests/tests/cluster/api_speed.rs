@@ -6,7 +6,7 @@ use integration_tests::cluster::Cluster;
 use integration_tests::dice::number;
 use serde_json::Value;
 use std::time::{Duration, Instant};
-use tidegate::actors::jobmanager::{JobEnd, JobManagers, JobReport, JobSpec, MasterReport};
+use tidegate::actors::cluster_client::{JobEnd, JobManagers, JobReport, JobSpec, MasterReport};
 use tidegate::actors::journal::JobStatus;
 
 /// The registered jobs. All but one have ended.

@@ -17,7 +17,7 @@ use std::process::Command;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::thread;
 use std::time::{Duration, Instant};
-use tidegate::actors::jobmanager::JobManagers;
+use tidegate::actors::cluster_client::JobManagers;
 
 /// Returns the time below which this share of all times is.
 pub(super) fn quantile(times: &mut [Duration], share: f64) -> Duration {

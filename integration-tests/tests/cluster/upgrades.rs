@@ -6,7 +6,7 @@ use integration_tests::cluster::{Cluster, signal};
 use integration_tests::processes::{Ended, has_ended, run_command};
 use integration_tests::until;
 use rustix::process::Signal;
-use tidegate::actors::jobmanager::JobReport;
+use tidegate::actors::cluster_client::JobReport;
 
 /// The version that this program understands, and a later one.
 pub(super) const PRESENT: &str = "5";

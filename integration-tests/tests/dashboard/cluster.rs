@@ -8,7 +8,7 @@ use rustix::process::Signal;
 use serde_json::Value;
 use std::net::SocketAddr;
 use std::process::Command;
-use tidegate::actors::jobmanager::JobSpec;
+use tidegate::actors::cluster_client::JobSpec;
 
 /// The width of a phone.
 const PHONE: u32 = 420;

@@ -16,7 +16,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 use tidegate::actors::checkpoint_storage::load_path;
-use tidegate::actors::jobmanager::find_losses;
+use tidegate::actors::cluster_client::find_losses;
 use tidegate::connectors::{BlackHole, Generator};
 use tidegate::engine::checkpoint::index::StateIndex;
 use tidegate::engine::checkpoint::{Checksum, SavepointKind, StateKind};

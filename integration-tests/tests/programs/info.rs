@@ -10,6 +10,6 @@ fn info_shows_defaults_and_ports() {
     for value in [DEFAULT_MAX_PARALLELISM, JOB_MANAGER_HTTP_PORT.into()] {
         assert!(info.contains(&format!(" {value}")), "{value}: {info}");
     }
-    let url = tidegate::actors::jobmanager::DEFAULT_URL;
+    let url = tidegate::actors::cluster_client::DEFAULT_URL;
     assert_eq!(url, format!("http://127.0.0.1:{JOB_MANAGER_HTTP_PORT}"));
 }

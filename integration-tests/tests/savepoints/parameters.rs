@@ -10,7 +10,7 @@ use integration_tests::rationed::Rationed;
 use std::fmt::Debug;
 use std::path::{Path, PathBuf};
 use tidegate::actors::checkpoint_storage::load_path;
-use tidegate::actors::jobmanager::find_losses;
+use tidegate::actors::cluster_client::find_losses;
 use tidegate::engine::checkpoint::SavepointKind;
 use tidegate::prelude::*;
 use tidegate::window::*;

@@ -9,7 +9,7 @@ use std::sync::atomic::{AtomicI64, Ordering::SeqCst};
 use tempfile::TempDir;
 use tidegate::RunningJob;
 use tidegate::actors::checkpoint_storage::load_path;
-use tidegate::actors::jobmanager::find_losses;
+use tidegate::actors::cluster_client::find_losses;
 use tidegate::checkpoint::{Checkpointing, LocalStorage, Restore};
 use tidegate::connectors::kafka::StartingOffsets;
 use tidegate::connectors::kafka::source::{KafkaSourceBuilder, Text};

@@ -1,6 +1,6 @@
 //! The command `tidegate checkpoint sweep`: deletes orphans, the files that belong to no checkpoint.
 
-use crate::checkpoint_command::{Report, pretty};
+use crate::checkpoint::{Report, pretty};
 use crate::table::{Table, bytes};
 use clap::Args;
 use serde_json::json;

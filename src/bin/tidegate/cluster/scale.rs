@@ -5,7 +5,7 @@ use super::{Outcome, POLL_INTERVAL, failed};
 use serde::Deserialize;
 use std::fmt;
 use std::time::{Duration, Instant};
-use tidegate::actors::jobmanager::JobManagers;
+use tidegate::actors::cluster_client::JobManagers;
 use tidegate::actors::pause::pause;
 
 /// Timeout for the change. After it, jobs may still keep TaskManagers from stopping.

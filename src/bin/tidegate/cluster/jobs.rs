@@ -6,7 +6,7 @@ use crate::table::Table;
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use std::time::{Duration, Instant};
-use tidegate::actors::jobmanager::{CallError, JobManagers, OrderAction};
+use tidegate::actors::cluster_client::{CallError, JobManagers, OrderAction};
 use tidegate::actors::journal::JobStatus;
 use tidegate::actors::pause::pause;
 use tidegate::actors::runner::random_id;

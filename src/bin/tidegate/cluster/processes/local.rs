@@ -10,7 +10,7 @@ use std::net::TcpListener;
 use std::path::{Path, PathBuf};
 use std::process::Child;
 use std::time::{Duration, Instant};
-use tidegate::actors::jobmanager::{JobManagers, KnownCluster};
+use tidegate::actors::cluster_client::{JobManagers, KnownCluster};
 use tidegate::actors::pause::pause;
 use tidegate::actors::private_file;
 use tidegate_cluster::jobmanager::JobManagerError;

@@ -8,7 +8,7 @@ use std::io::{self, IsTerminal};
 use std::path::Path;
 use std::process::Command;
 use std::time::Duration;
-use tidegate::actors::jobmanager::{
+use tidegate::actors::cluster_client::{
     HandoverOptions, JobManagers, ListedJob, Rescaled, Upgrade, follow_handover,
 };
 use tidegate::actors::runner::random_id;

@@ -4,7 +4,7 @@ use super::args::ScalingArgs;
 use super::jobs::{duration_text, find_job};
 use super::{Outcome, failed};
 use crate::table::{Table, percent, short_id};
-use tidegate::actors::jobmanager::{JobScaling, ScalingStatus};
+use tidegate::actors::cluster_client::{JobScaling, ScalingStatus};
 use tidegate::actors::progress::grouped;
 use tidegate::engine::clock::Clock;
 

@@ -1,21 +1,18 @@
 //! The `tidegate` command.
 
-mod checkpoint_command;
+mod checkpoint;
 mod cluster;
 mod completions;
-mod config_command;
-mod dead_letters_command;
+mod config;
+mod dead_letters;
 mod info;
-mod inspect;
 mod local_path;
-mod new_project;
-mod rocksdb_command;
-mod show_default;
-mod sweep;
+mod new;
+mod rocksdb;
 mod table;
 mod top;
 
-use checkpoint_command::CheckpointCommand;
+use checkpoint::CheckpointCommand;
 use clap::{Args, CommandFactory, Parser, Subcommand};
 use std::process::ExitCode;
 use tidegate::{eprintln, logging, stdout};
@@ -31,7 +28,7 @@ struct Arguments {
 #[derive(Subcommand)]
 enum Command {
     /// Create a crate with a first job, its data and its test
-    New(new_project::NewArgs),
+    New(new::NewArgs),
     /// Show this build and machine, and the defaults of jobs; or the plan of a program, or a job on a cluster
     Info(cluster::InfoArgs),
     /// Take a checkpoint of a job on a cluster, or inspect stored checkpoints and savepoints
@@ -39,7 +36,7 @@ enum Command {
     Checkpoint(CheckpointArgs),
     /// List, show and retry the records that a job could not process
     #[command(subcommand)]
-    DeadLetters(dead_letters_command::DeadLettersCommand),
+    DeadLetters(dead_letters::DeadLettersCommand),
     /// Watch a running job: its load, and the operator that limits it
     Top(top::TopArgs),
     /// Submit a program as a job to a cluster
@@ -74,10 +71,10 @@ enum Command {
     Token(cluster::TokenCommand),
     /// Show or check the configuration of jobs and clusters
     #[command(subcommand)]
-    Config(config_command::ConfigCommand),
+    Config(config::ConfigCommand),
     /// Provide RocksDB as a shared library for a crate, so that cargo doesn't compile it
     #[command(name = "rocksdb")]
-    RocksDb(rocksdb_command::RocksDbArgs),
+    RocksDb(rocksdb::RocksDbArgs),
     /// Print completions for a shell; `source <(tidegate completions bash)` loads them
     Completions(completions::CompletionsArgs),
     /// Start or stop a cluster on this machine
@@ -123,7 +120,7 @@ fn main() -> ExitCode {
         logging::install();
     }
     match command {
-        Command::New(arguments) => end(new_project::run(&arguments)),
+        Command::New(arguments) => end(new::run(&arguments)),
         Command::Info(arguments) => match cluster::info(&arguments) {
             Some(shown) => end(shown),
             None => end::<String>(Ok(info::text())),
@@ -135,7 +132,7 @@ fn main() -> ExitCode {
                 end::<String>(Err("no job given; `tidegate list` shows their ids".to_owned()))
             }
         },
-        Command::DeadLetters(command) => end(dead_letters_command::run(&command)),
+        Command::DeadLetters(command) => end(dead_letters::run(&command)),
         Command::Top(arguments) => end(top::run(&arguments).map(|()| String::new())),
         Command::Run(arguments) => match cluster::run(&arguments) {
             Ok(code) => code,
@@ -152,8 +149,8 @@ fn main() -> ExitCode {
         Command::Scaling(arguments) => end(cluster::scaling(&arguments)),
         Command::Region(command) => end(cluster::region(&command)),
         Command::Token(command) => end(cluster::token(&command)),
-        Command::Config(command) => end(config_command::run(&command)),
-        Command::RocksDb(arguments) => end(rocksdb_command::run(&arguments)),
+        Command::Config(command) => end(config::run(&command)),
+        Command::RocksDb(arguments) => end(rocksdb::run(&arguments)),
         Command::Completions(arguments) => {
             let script = completions::script(&arguments, Arguments::command());
             end::<String>(Ok(script))
@@ -193,7 +190,7 @@ fn end<E: std::fmt::Display>(outcome: Result<String, E>) -> ExitCode {
 }
 
 fn checkpoint(command: &CheckpointCommand) -> ExitCode {
-    let report = match checkpoint_command::run(command) {
+    let report = match checkpoint::run(command) {
         Ok(report) => report,
         Err(error) => {
             eprintln!("error: {error}");

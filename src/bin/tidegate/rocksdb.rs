@@ -10,10 +10,10 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 /// Fetches the published library.
-const FETCH: &str = include_str!("rocksdb_command/fetch.sh");
+const FETCH: &str = include_str!("rocksdb/fetch.sh");
 
 /// The settings with which cargo links the library. All paths are relative, so programs also run on other machines.
-const CONFIG: &str = include_str!("rocksdb_command/config.toml");
+const CONFIG: &str = include_str!("rocksdb/config.toml");
 
 /// The settings of cargo, in the folder of the workspace.
 const CONFIG_FILE: &str = ".cargo/config.toml";

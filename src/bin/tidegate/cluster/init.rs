@@ -9,7 +9,7 @@ use std::fs;
 use std::io;
 use std::net::{IpAddr, Ipv6Addr};
 use std::path::{Path, PathBuf};
-use tidegate::actors::jobmanager::KnownCluster;
+use tidegate::actors::cluster_client::KnownCluster;
 use tidegate::actors::private_file;
 use tidegate::actors::tls::{CertificateRole, TlsFiles};
 use tidegate::engine::constants::JOB_MANAGER_HTTP_PORT;

@@ -1,13 +1,15 @@
 //! The command `tidegate checkpoint`: lists, shows and verifies stored checkpoints.
 
+mod inspect;
+mod sweep;
 mod unknown_types;
 
-use crate::inspect::{self, kind_name};
-use crate::sweep::{self, Sweep};
 use crate::table::{Table, bytes};
 use clap::{Args, Subcommand};
+use inspect::kind_name;
 use serde_json::{Value, json};
 use std::path::{Path, PathBuf};
+use sweep::Sweep;
 use tidegate::actors::checkpoint_storage::{Storage, folders, is_checkpoint, of_checkpoint, open};
 use tidegate::engine::checkpoint::incremental::verify_shared;
 use tidegate::engine::checkpoint::load::read_snapshot;

@@ -2,7 +2,7 @@
 
 use super::{HEAD, INTERNAL_SETTINGS, LOCAL, check_host, url};
 use crate::cluster::processes::kubernetes;
-use tidegate::actors::jobmanager::new_secret;
+use tidegate::actors::cluster_client::new_secret;
 use tidegate::actors::tls::CertificateRole;
 use tidegate::config::Config;
 use tidegate_cluster::authority::CertificateAuthority;

@@ -1,9 +1,9 @@
 //! `tidegate config`: shows and checks the configuration.
 
-use crate::show_default::ShowDefault;
 use clap::Subcommand;
 use std::path::PathBuf;
 use tidegate::config::{Config, FILE_VARIABLE};
+use tidegate::show_default::ShowDefault;
 
 /// The subcommands of `tidegate config`.
 #[derive(Subcommand)]

@@ -10,7 +10,7 @@ use std::os::unix::process::ExitStatusExt;
 use std::process::{Child, Command, ExitCode, ExitStatus};
 use std::thread;
 use std::time::{Duration, Instant};
-use tidegate::actors::jobmanager::{CallError, JOB_REGION_VARIABLE, JobManagers};
+use tidegate::actors::cluster_client::{CallError, JOB_REGION_VARIABLE, JobManagers};
 use tidegate::actors::pause::pause;
 use tidegate::actors::runner::random_id;
 use tidegate::{JOB_ID_VARIABLE, JOB_NAME_VARIABLE};

@@ -6,7 +6,7 @@ use super::{Outcome, POLL_INTERVAL, failed};
 use crate::table::Table;
 use serde::Deserialize;
 use std::time::{Duration, Instant};
-use tidegate::actors::jobmanager::{CallError, JobManagers};
+use tidegate::actors::cluster_client::{CallError, JobManagers};
 use tidegate::actors::pause::pause;
 use tidegate::engine::clock::Clock;
 

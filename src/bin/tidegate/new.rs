@@ -10,14 +10,14 @@ use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
-const MANIFEST: &str = include_str!("template/manifest.toml");
+const MANIFEST: &str = include_str!("new/template/manifest.toml");
 
 /// The other files of the crate. `{name}` stands for the crate's name.
 const FILES: &[(&str, &str)] = &[
-    (".gitignore", include_str!("template/gitignore")),
-    ("README.md", include_str!("template/README.md")),
-    ("data/flights.csv", include_str!("template/flights.csv")),
-    ("src/main.rs", include_str!("template/main.rs")),
+    (".gitignore", include_str!("new/template/gitignore")),
+    ("README.md", include_str!("new/template/README.md")),
+    ("data/flights.csv", include_str!("new/template/flights.csv")),
+    ("src/main.rs", include_str!("new/template/main.rs")),
 ];
 
 /// The end of a manifest that cargo treats as a workspace root.

@@ -4,7 +4,7 @@ use super::{Outcome, failed};
 use serde::Deserialize;
 use std::path::Path;
 use std::time::Duration;
-use tidegate::actors::jobmanager::CallError;
+use tidegate::actors::cluster_client::CallError;
 use tidegate::config::Config;
 use tidegate_cluster::raft::{Survivor, revive};
 

@@ -9,7 +9,7 @@ use std::io::ErrorKind;
 use std::os::unix::process::CommandExt;
 use std::path::Path;
 use std::process::Command;
-use tidegate::actors::jobmanager::CallError;
+use tidegate::actors::cluster_client::CallError;
 use tidegate::actors::journal::{JobRestart, JobStatus};
 use tidegate::engine::clock::Clock;
 use tidegate::engine::time::Timestamp;

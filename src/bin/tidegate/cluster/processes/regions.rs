@@ -1,7 +1,7 @@
 //! The settings of JobManagers and TaskManagers in a cluster with regions.
 
 use super::list;
-use tidegate::actors::jobmanager::check_region_name;
+use tidegate::actors::cluster_client::check_region_name;
 use tidegate::config::{Config, RegionEndpoint};
 use tidegate_cluster::jobmanager::JobManagerSettings;
 use tidegate_cluster::regions::RegionSettings;

@@ -11,7 +11,6 @@ mod regions;
 
 use super::init::{self, InitArgs};
 use crate::local_path::local_path;
-use crate::show_default::ShowDefault;
 use clap::{Args, Subcommand};
 use host::Host;
 use instances::InstanceOptions;
@@ -22,7 +21,7 @@ use std::path::{Path, PathBuf};
 use std::str::FromStr;
 use std::thread;
 use std::time::Duration;
-use tidegate::actors::jobmanager::{DEFAULT_URL, KnownCluster, new_secret};
+use tidegate::actors::cluster_client::{DEFAULT_URL, KnownCluster, new_secret};
 use tidegate::actors::memory_use::MemoryFractions;
 use tidegate::actors::pause::pause;
 use tidegate::actors::ports::PortRange;
@@ -32,6 +31,7 @@ use tidegate::config::Config;
 use tidegate::engine::constants::{
     DEFAULT_JOB_RETENTION, DEFAULT_TASK_MANAGER_TIMEOUT, JOB_MANAGER_HTTP_PORT,
 };
+use tidegate::show_default::ShowDefault;
 use tidegate_cluster::jobmanager::{self, JobManagerSettings};
 use tidegate_cluster::taskmanager::{self, TaskManagerSettings};
 

@@ -1,20 +1,20 @@
 //! `tidegate top`: the dashboard in a terminal.
 
 use crate::cluster::default_url;
-use crate::show_default::ShowDefault;
 use crate::table::{Table, bytes, percent};
 use clap::Args;
 use serde::de::DeserializeOwned;
 use std::io::{IsTerminal, stdout};
 use std::time::{Duration, Instant};
+use tidegate::actors::cluster_client::{CallError, DEFAULT_URL, JobManagers};
 use tidegate::actors::figures::{CheckpointSummary, JobFigures, SubtaskFigures};
 use tidegate::actors::http::{JobDescription, TOKEN_VARIABLE};
-use tidegate::actors::jobmanager::{CallError, DEFAULT_URL, JobManagers};
 use tidegate::actors::pause::pause;
 use tidegate::config::Config;
 use tidegate::engine::flow::StageStatus;
 use tidegate::engine::observe::BlockedBy;
 use tidegate::engine::time::Timestamp;
+use tidegate::show_default::ShowDefault;
 
 /// Moves to the first line and clears the terminal.
 const CLEAR: &str = "\x1b[H\x1b[2J";

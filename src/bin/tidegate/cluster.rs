@@ -35,7 +35,7 @@ pub(crate) use scaling::scaling;
 pub(crate) use tokens::token;
 
 use std::time::Duration;
-use tidegate::actors::jobmanager::CallError;
+use tidegate::actors::cluster_client::CallError;
 
 /// Interval between two requests for a result.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);

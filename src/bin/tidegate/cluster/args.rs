@@ -1,11 +1,11 @@
 //! The options of the commands that manage a cluster.
 
-use crate::show_default::ShowDefault;
 use clap::builder::NonEmptyStringValueParser;
 use clap::{Args, Subcommand};
 use std::path::PathBuf;
-use tidegate::actors::jobmanager::{CallError, DEFAULT_URL, JobManagers, check_region_name};
+use tidegate::actors::cluster_client::{CallError, DEFAULT_URL, JobManagers, check_region_name};
 use tidegate::config::{Config, RegionEndpoint};
+use tidegate::show_default::ShowDefault;
 
 /// Environment variable that contains the URL of the cluster.
 const VARIABLE: &str = "TIDEGATE_JOBMANAGER";
