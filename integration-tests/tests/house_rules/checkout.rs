@@ -54,15 +54,10 @@ impl File {
         self.is_in("integration-tests") || self.path.split('/').any(|part| part == "tests")
     }
 
-    /// Returns `true` for `tests.rs` and names like `table_tests.rs`, which a module includes.
-    fn is_tests_of_a_module(&self) -> bool {
-        self.path.ends_with("/tests.rs") || self.path.ends_with("_tests.rs")
-    }
-
     /// The number of the line from which on the file is test code: a `#[cfg(test)]` at the margin
     /// that opens a block. `#[cfg(test)] mod tests;` only names another file.
     pub fn tests_from(&self) -> usize {
-        if self.is_in_test_folder() || self.is_tests_of_a_module() {
+        if self.is_in_test_folder() || self.path.ends_with("/tests.rs") {
             return 1;
         }
         let lines: Vec<&str> = self.text.lines().collect();

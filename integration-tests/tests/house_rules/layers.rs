@@ -1,4 +1,4 @@
-//! The layers of the engine and of the JobManager: a module uses those below it, so each can be read and moved without
+//! The layers within crates: a module uses those below it, so each can be read and moved without
 //! the ones above.
 
 use super::checkout::{Checkout, File};
@@ -11,6 +11,8 @@ struct Layers {
     root: &'static str,
     /// All modules, the lowest first.
     modules: &'static [&'static str],
+    /// Imports that may point up: the start of a file's path, and the module that it uses.
+    exceptions: &'static [(&'static str, &'static str)],
 }
 
 const ENGINE: Layers = Layers {
@@ -57,69 +59,104 @@ const ENGINE: Layers = Layers {
         "api",
         "pipeline",
     ],
+    exceptions: &[],
+};
+
+const ACTORS: Layers = Layers {
+    folder: "actors/src/",
+    root: "crate::",
+    modules: &[
+        "system",
+        "tls",
+        "checkpoint_storage",
+        "state_backend",
+        "protocol",
+        "flame_graph",
+        "network",
+        "subtask",
+        "pressure",
+        "monitoring",
+        "checkpoints",
+        "remote",
+        "http",
+        "execution",
+        "cluster_client",
+    ],
+    exceptions: &[
+        // `MemoryUse::workers` is a public field, whose type can't change.
+        ("system/memory_use.rs", "monitoring"),
+        // A diagnosis is computed from the metrics of a second, and is then one of them.
+        ("pressure/", "monitoring"),
+        // The HTTP server finds all that it serves in the telemetry, also the checkpoints for other regions.
+        ("monitoring/telemetry.rs", "checkpoints"),
+        // The coordinator and the supervisor are actors that send messages to each other.
+        ("checkpoints/coordinator.rs", "execution"),
+        // An attempt starts workers. They take its settings, and report to its supervisor.
+        ("remote/worker.rs", "execution"),
+        ("remote/master/receivers.rs", "execution"),
+    ],
+};
+
+const STATE_BACKEND: Layers = Layers {
+    folder: "actors/src/state_backend/rocks/",
+    root: "crate::state_backend::rocks::",
+    modules: &[
+        "error",
+        "layout",
+        "memory",
+        "disk_space",
+        "process_folder",
+        "sorted_run",
+        "jobs",
+        "resources",
+        "options",
+        "database",
+        "batch",
+        "shards",
+        "ingest",
+        "key_filter",
+        "scan",
+        "log",
+        "queue",
+        "export",
+        "import",
+        "store",
+        "factory",
+        "coordinator",
+    ],
+    exceptions: &[
+        // A scan waits for the backlog of the state log, and the state log warms up with a scan.
+        ("scan.rs", "log"),
+    ],
 };
 
 const JOBMANAGER: Layers = Layers {
     folder: "cluster/src/jobmanager/",
     root: "crate::jobmanager::",
     modules: &[
-        // Settings, permissions and the description of a route.
         "settings",
-        "certificates",
-        "permission",
-        "route",
-        "failure",
-        // The parts of a JobManager.
-        "guard",
-        "audit",
-        "process_key",
-        "sessions",
-        "artifact_store",
-        "log_store",
-        "report_cache",
-        "timelines",
-        "region_watch",
-        "manager",
-        // The duties of a JobManager.
+        "http",
+        "state",
         "scheduler",
         "forward",
         "relay",
         "health",
-        "admission",
-        "outside",
-        "founding",
-        "peers",
-        "member_status",
-        "availability",
-        "leaving",
-        "membership",
         "taskmanagers",
-        "orders",
-        "logs",
-        "plans",
-        "masters",
-        "regions",
-        "handovers",
-        "start",
-        // The routes.
-        "metrics",
+        "history",
+        "tokens",
         "members",
-        "rescale",
+        "programs",
+        "regions",
+        "jobs",
+        "metrics",
         "pool",
         "scaling",
-        "reports",
-        "tokens",
-        "artifacts",
-        "program_keeper",
-        "history",
-        "jobs",
-        "upgrade",
-        "secrets",
-        "job_info",
         "flink",
+        "reports",
         "openapi",
         "routes",
     ],
+    exceptions: &[],
 };
 
 impl Layers {
@@ -132,7 +169,7 @@ impl Layers {
         let (module, rest) = path_in_folder.split_once('/').unwrap_or((path_in_folder, ""));
         let module = module.trim_end_matches(".rs");
         // Tests may build on everything.
-        if ["lib", "mod"].contains(&module) || path_in_folder.ends_with("tests.rs") {
+        if module == "lib" || file.tests_from() == 1 {
             return Vec::new();
         }
         let Some(rank) = self.rank(module) else {
@@ -143,14 +180,18 @@ impl Layers {
         };
         let code = code_of(&file.text);
         let mut used = modules_below(&code, self.root);
-        // In `module.rs` and `module/mod.rs`, `super` is the folder. Deeper files name their siblings with it.
-        if ["", "mod.rs"].contains(&rest) {
+        // In `module.rs`, `super` is the folder. Deeper files name their siblings with it.
+        if rest.is_empty() {
             used.extend(modules_below(&code, "super::"));
         }
         let tests_from = file.tests_from();
         used.retain(|(line, used)| {
             let points_up = self.rank(used).is_some_and(|used| used > rank);
-            *line < tests_from && points_up
+            let is_allowed = self
+                .exceptions
+                .iter()
+                .any(|(start, module)| path_in_folder.starts_with(start) && module == used);
+            *line < tests_from && points_up && !is_allowed
         });
         let complaint = |(line, used): (usize, &str)| {
             format!(
@@ -197,7 +238,7 @@ fn modules_below<'a>(code: &'a str, root: &str) -> Vec<(usize, &'a str)> {
 /// Complains about imports that point up.
 pub fn layers_point_down(checkout: &Checkout) -> Vec<String> {
     let complaints = checkout.sources().flat_map(|file| {
-        let layers = [ENGINE, JOBMANAGER].into_iter();
+        let layers = [ENGINE, ACTORS, STATE_BACKEND, JOBMANAGER].into_iter();
         layers.flat_map(|layers| match file.path.strip_prefix(layers.folder) {
             Some(path_in_folder) => layers.check(file, path_in_folder),
             None => Vec::new(),
@@ -213,21 +254,33 @@ fn the_jobmanager_imports_one_way() {
         layers_point_down(&Checkout { files: vec![file] })
     };
     for (path, text) in [
-        ("settings.rs", "use super::manager::Manager;\n"),
-        ("manager.rs", "use super::{failure::Failure, routes};\n"),
-        ("manager.rs", "use super::{\n    failure::{Answer, Failure},\n    routes,\n};\n"),
+        ("settings.rs", "use super::state::Manager;\n"),
+        ("state.rs", "use super::{failure::Failure, routes};\n"),
+        ("state.rs", "use super::{\n    failure::{Answer, Failure},\n    routes,\n};\n"),
         ("scheduler/masters.rs", "use crate::jobmanager::jobs::find;\n"),
-        ("flink/mod.rs", "fn f() { super::routes::configure() }\n"),
+        ("flink.rs", "fn f() { super::routes::configure() }\n"),
         ("unlisted.rs", "fn f() {}\n"),
     ] {
         assert_eq!(check(path, text).len(), 1, "{path}: {text}");
     }
     for (path, text) in [
-        ("manager.rs", "use super::settings::{JobManagerSettings, routes};\n"),
-        ("manager.rs", "use super::super::routes;\n"),
+        ("state.rs", "use super::settings::{JobManagerSettings, routes};\n"),
+        ("state.rs", "use super::super::routes;\n"),
         ("scheduler/masters.rs", "use super::orders::master_key;\n"),
         ("jobs.rs", "#[cfg(test)]\nmod tests {\n    use super::routes;\n}\n"),
     ] {
         assert_eq!(check(path, text), Vec::<String>::new(), "{path}: {text}");
     }
+}
+
+#[test]
+fn an_exception_holds_for_one_file_and_one_module() {
+    let check = |path: &str, module: &str| {
+        let file = File { path: path.to_owned(), text: format!("use crate::{module}::Item;\n") };
+        ACTORS.check(&file, path).len()
+    };
+
+    assert_eq!(check("system/memory_use.rs", "monitoring"), 0);
+    assert_eq!(check("system/memory_use.rs", "remote"), 1);
+    assert_eq!(check("system/threads.rs", "monitoring"), 1);
 }

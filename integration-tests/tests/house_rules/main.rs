@@ -42,10 +42,10 @@ const RULES: &[Rule] = &[
         broken_by: ("connectors/src/file.rs", "//! Files.\nuse tidegate_actors::Mailbox;\n"),
     },
     Rule {
-        name: "layers of the engine import one way",
+        name: "layers import one way",
         check: layers::layers_point_down,
         broken_by: (
-            "engine/src/checkpoint/mod.rs",
+            "engine/src/checkpoint.rs",
             "//! Checkpoints.\nuse crate::window::TimeWindow;\n",
         ),
     },
@@ -84,6 +84,11 @@ const RULES: &[Rule] = &[
         name: "unsafe code says why it is sound",
         check: unsafe_is_explained,
         broken_by: ("engine/src/memory/pool.rs", "//! A pool.\nunsafe impl Send for Pool {}\n"),
+    },
+    Rule {
+        name: "modules have one layout",
+        check: modules_have_one_layout,
+        broken_by: ("engine/src/window/mod.rs", "//! Windows.\n"),
     },
     Rule {
         name: "files stay small",
@@ -347,6 +352,16 @@ fn unsafe_is_explained(checkout: &Checkout) -> Vec<String> {
         }
     }
     complaints
+}
+
+fn modules_have_one_layout(checkout: &Checkout) -> Vec<String> {
+    checkout
+        .sources()
+        .map(|file| &file.path)
+        .filter(|path| path.contains("src/"))
+        .filter(|path| path.ends_with("/mod.rs") || path.ends_with("_tests.rs"))
+        .map(|path| format!("{path}: put a module into `x.rs`, and its tests into `x/tests.rs`"))
+        .collect()
 }
 
 fn files_stay_small(checkout: &Checkout) -> Vec<String> {
