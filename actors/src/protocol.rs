@@ -176,12 +176,16 @@ pub struct PressureReport {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::network::received_frame::Parcel;
+    use crate::network::received_frame::ReceivedFrame;
 
     #[test]
     fn messages_to_subtasks_share_no_cache_line() {
-        let alignments =
-            [align_of::<Deliver>(), align_of::<Order>(), align_of::<Parcel>(), align_of::<Wake>()];
+        let alignments = [
+            align_of::<Deliver>(),
+            align_of::<Order>(),
+            align_of::<ReceivedFrame>(),
+            align_of::<Wake>(),
+        ];
         assert_eq!(alignments, [64; 4]);
     }
 }

@@ -33,10 +33,14 @@ pub use crate::monitoring::ranges::SubtaskRanges;
 pub use crate::monitoring::worker_board::WorkerBoard;
 pub use crate::network::frame::RemoteSubtask;
 pub use crate::network::network_memory::{NetworkMemory, SEGMENT_BYTES};
-pub use crate::network::received_frame::Parcel;
+pub use crate::network::received_frame::ReceivedFrame;
 pub use crate::system::exit::{last_words, was_killed};
 pub use assignment::{Assignment, worker_environment, worker_slots};
 pub use calls::{WorkerCall, WorkerCalls, WorkerEnd};
 pub(crate) use master::{AttemptPlan, Receivers, Workers};
 pub use settings::{WorkerCommand, WorkerSettings};
 pub use worker::serve;
+
+/// The earlier name of [`ReceivedFrame`].
+#[deprecated(note = "use `ReceivedFrame`")]
+pub type Parcel = ReceivedFrame;

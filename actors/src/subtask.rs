@@ -11,7 +11,7 @@ mod rest;
 pub mod snapshots;
 
 use crate::network::network_memory::NetworkMemory;
-use crate::network::received_frame::Parcel;
+use crate::network::received_frame::ReceivedFrame;
 use crate::protocol::{Deliver, ExitStatus, Exited, Opened, Order, Wake};
 use crate::state_backend::StateCoordinator;
 use crate::subtask::addresses::{Reports, SubtaskAddresses};
@@ -389,10 +389,10 @@ impl Handler<Deliver> for SubtaskActor {
     }
 }
 
-impl Handler<Parcel> for SubtaskActor {
+impl Handler<ReceivedFrame> for SubtaskActor {
     type Result = ();
 
-    fn handle(&mut self, parcel: Parcel, ctx: &mut Self::Context) {
+    fn handle(&mut self, parcel: ReceivedFrame, ctx: &mut Self::Context) {
         let edge = parcel.edge();
         match catch(|| self.outbox.border.receive(parcel)) {
             Ok(Some(message)) => self.receive(edge, message, ctx),

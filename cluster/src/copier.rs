@@ -295,7 +295,7 @@ impl CheckpointCopy<'_> {
     /// Deletes all but the last whole copies, and those that the record may name.
     fn delete_older(&self) -> Result<(), CheckpointError> {
         let (storage, now) = (&**self.storage, Clock::System.now());
-        let registry = StorageRegistry::new(self.storage.clone());
+        let state = StorageRegistry::new(self.storage.clone());
         let kept: Vec<CheckpointId> = self.task.kept.iter().copied().map(CheckpointId).collect();
         // One damaged metadata file would keep all copies from being deleted.
         for listed in checkpoints(storage)? {
@@ -309,8 +309,8 @@ impl CheckpointCopy<'_> {
         }
         let retention =
             Retention { retain: KEPT_COPIES, grace: Duration::ZERO, ..Retention::default() };
-        retention::delete_subsumed_except(storage, &registry, &retention, Timestamp::MAX, &kept)?;
-        retention::delete_orphans(storage, &registry, &retention, now, false).map(drop)
+        retention::delete_subsumed_except(storage, &state, &retention, Timestamp::MAX, &kept)?;
+        retention::delete_orphans(storage, &state, &retention, now, false).map(drop)
     }
 }
 

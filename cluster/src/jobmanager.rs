@@ -43,7 +43,7 @@ use futures_util::FutureExt;
 use futures_util::future::LocalBoxFuture;
 use http::certificates::Clients;
 use members::outside::Signals;
-use state::manager::Manager;
+use state::manager::JobManager;
 use std::collections::BTreeMap;
 use std::io;
 use std::net::TcpListener;
@@ -113,7 +113,7 @@ async fn join_and_serve(
     *closed = Some(replica.closed().boxed_local());
     settings.check_recorded(&replica)?;
     remember_cluster(settings);
-    let manager = Arc::new(Manager::new(settings, clients, replica, contacts)?);
+    let manager = Arc::new(JobManager::new(settings, clients, replica, contacts)?);
     run_tasks(&manager, listener, signals, outgoing).await
 }
 
@@ -143,7 +143,7 @@ async fn open_record(
 
 /// Serves requests and does the work of a member, until a signal or the cluster ends it.
 async fn run_tasks(
-    manager: &Arc<Manager>,
+    manager: &Arc<JobManager>,
     listener: &TcpListener,
     signals: &mut Signals,
     outgoing: UnboundedReceiver<WireMessage>,
@@ -217,7 +217,7 @@ fn remember_cluster(settings: &JobManagerSettings) {
 }
 
 /// Creates the server of a JobManager that is a member of its cluster.
-fn serve_api(manager: &Arc<Manager>, listener: TcpListener) -> Result<Server, JobManagerError> {
+fn serve_api(manager: &Arc<JobManager>, listener: TcpListener) -> Result<Server, JobManagerError> {
     let tls = http::certificates::server(&manager.settings)?;
     let manager = manager.clone();
     let flame_graphs = web::Data::new(flink::FlameGraphs::default());

@@ -23,7 +23,7 @@ pub(crate) use planner::{Plan, Planner};
 pub(crate) use status::{StatusDetails, status_without_regions};
 pub(crate) use switch::Switch;
 
-use crate::registry::{JobRecord, Region, Registry};
+use crate::registry::{ClusterState, JobRecord, Region};
 use std::collections::BTreeMap;
 use std::time::Duration;
 use tidegate_actors::cluster_client::RegionEndpoint;
@@ -75,16 +75,19 @@ impl RegionSettings {
     }
 
     /// Returns the active region. Until the record has regions, it is the primary one.
-    pub(crate) fn active<'a>(&'a self, registry: &'a Registry) -> &'a str {
-        match registry.regions.active.as_str() {
+    pub(crate) fn active<'a>(&'a self, cluster_state: &'a ClusterState) -> &'a str {
+        match cluster_state.regions.active.as_str() {
             "" => &self.primary,
             active => active,
         }
     }
 
     /// Returns all regions, in the order in which they take over.
-    pub(crate) fn names<'a>(&'a self, registry: &'a Registry) -> impl Iterator<Item = &'a str> {
-        let registered = registry.regions.registered(&self.known);
+    pub(crate) fn names<'a>(
+        &'a self,
+        cluster_state: &'a ClusterState,
+    ) -> impl Iterator<Item = &'a str> {
+        let registered = cluster_state.regions.registered(&self.known);
         self.known.iter().chain(registered).map(String::as_str)
     }
 
@@ -98,28 +101,36 @@ impl RegionSettings {
     }
 
     /// Returns the region of a JobManager that has joined with this one.
-    pub(crate) fn of_member<'a>(&'a self, registry: &'a Registry, joined: &'a str) -> &'a str {
+    pub(crate) fn of_member<'a>(
+        &'a self,
+        cluster_state: &'a ClusterState,
+        joined: &'a str,
+    ) -> &'a str {
         match joined {
-            "" => self.active(registry),
+            "" => self.active(cluster_state),
             region => region,
         }
     }
 
     /// Returns the region in which a job runs, or would start now.
-    pub(crate) fn of_job<'a>(&'a self, registry: &'a Registry, job: &'a JobRecord) -> &'a str {
+    pub(crate) fn of_job<'a>(
+        &'a self,
+        cluster_state: &'a ClusterState,
+        job: &'a JobRecord,
+    ) -> &'a str {
         if job.run > 0 && !job.placement.region.is_empty() {
             return &job.placement.region;
         }
-        job.spec.region().unwrap_or_else(|| self.active(registry))
+        job.spec.region().unwrap_or_else(|| self.active(cluster_state))
     }
 
     /// Returns the endpoint of a region.
     pub(crate) fn endpoint<'a>(
         &'a self,
-        registry: &'a Registry,
+        cluster_state: &'a ClusterState,
         region: &str,
     ) -> Option<&'a RegionEndpoint> {
-        let state = registry.regions.states.get(region);
+        let state = cluster_state.regions.states.get(region);
         let registered = state.and_then(|state| state.endpoint.as_ref());
         registered.or_else(|| self.endpoints.get(region))
     }
@@ -156,18 +167,18 @@ pub(crate) struct Contacts {
 #[derive(Clone, Copy)]
 pub(crate) struct RegionView<'a> {
     pub settings: &'a RegionSettings,
-    pub registry: &'a Registry,
+    pub cluster_state: &'a ClusterState,
     pub contacts: &'a Contacts,
     pub now: i64,
 }
 
 impl<'a> RegionView<'a> {
     fn active(&self) -> &'a str {
-        self.settings.active(self.registry)
+        self.settings.active(self.cluster_state)
     }
 
     fn names(&self) -> impl Iterator<Item = &'a str> + use<'a> {
-        self.settings.names(self.registry)
+        self.settings.names(self.cluster_state)
     }
 
     fn contact(&self, region: &str) -> Option<&'a Contact> {
@@ -175,7 +186,7 @@ impl<'a> RegionView<'a> {
     }
 
     fn state(&self, region: &str) -> Option<&'a Region> {
-        self.registry.regions.states.get(region)
+        self.cluster_state.regions.states.get(region)
     }
 
     fn free_slots(&self) -> BTreeMap<&'a str, u32> {
@@ -185,7 +196,7 @@ impl<'a> RegionView<'a> {
 
     /// Returns the jobs that have not ended, those that were submitted first at the start.
     fn jobs(&self) -> Vec<(&'a String, &'a JobRecord)> {
-        let jobs = self.registry.jobs.iter();
+        let jobs = self.cluster_state.jobs.iter();
         let mut jobs: Vec<_> = jobs.filter(|(_, job)| job.end.is_none()).collect();
         jobs.sort_by_key(|(_, job)| job.submitted);
         jobs
@@ -237,7 +248,7 @@ impl<'a> RegionView<'a> {
     /// Returns the region that gets the copies of a job.
     fn standby_for(&self, job: &'a JobRecord) -> Option<&'a str> {
         let target = job.placement.target.as_ref().map(|to| to.region.as_str());
-        let region = self.settings.of_job(self.registry, job);
+        let region = self.settings.of_job(self.cluster_state, job);
         let target = target.filter(|target| self.is_live(target));
         target.or_else(|| self.standby_of(region))
     }

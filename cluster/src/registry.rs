@@ -50,7 +50,7 @@ const LINEAGE_VERSION: u32 = 5;
 
 /// The record of a cluster.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
-pub struct Registry {
+pub struct ClusterState {
     /// The version that all JobManagers understand; 0 until they have reported theirs.
     #[serde(default)]
     pub version: u32,
@@ -87,7 +87,11 @@ pub struct Registry {
     pub job_events: u64,
 }
 
-impl Registry {
+/// The earlier name of [`ClusterState`].
+#[deprecated(note = "use `ClusterState`")]
+pub type Registry = ClusterState;
+
+impl ClusterState {
     /// Applies a command, or returns the reason why the record rejects it. Each command has one method, in the file of its
     /// subject.
     #[rustfmt::skip] // One line for each command.

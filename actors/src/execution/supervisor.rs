@@ -88,7 +88,7 @@ impl Default for SupervisionTimeouts {
 
 /// An event of a region that may restart alone.
 #[derive(Debug)]
-pub(crate) enum RegionEvent {
+pub(crate) enum PipelinedRegionEvent {
     /// All subtasks of a region have ended after a failure. The supervisor waits for a [`RegionAnswer`].
     Ended {
         /// The tasks of the region.
@@ -100,7 +100,7 @@ pub(crate) enum RegionEvent {
     Stopping,
 }
 
-/// The answer to [`RegionEvent::Ended`].
+/// The answer to [`PipelinedRegionEvent::Ended`].
 #[derive(Debug, Message)]
 #[rtype(result = "()")]
 pub(crate) enum RegionAnswer {
@@ -121,7 +121,7 @@ pub(crate) struct AttemptNumber {
 }
 
 /// A region whose subtasks are stopped after a failure.
-struct FailedRegion {
+struct FailedPipelinedRegion {
     tasks: Vec<TaskId>,
     cause: (Error, String),
     /// The time at which the supervisor stops waiting for its subtasks; `None` once all have ended, and a [`RegionAnswer`] is due.
@@ -141,8 +141,8 @@ pub struct Supervisor {
     starting: Vec<TaskId>,
     regions: Vec<Vec<TaskId>>,
     /// Receives events of regions; `None` if none may restart alone.
-    region_events: Option<UnboundedSender<RegionEvent>>,
-    failed_region: Option<FailedRegion>,
+    region_events: Option<UnboundedSender<PipelinedRegionEvent>>,
+    failed_region: Option<FailedPipelinedRegion>,
     alive: Vec<Vec<bool>>,
     cause: Option<(Error, String)>,
     cancelled: bool,
@@ -209,8 +209,11 @@ impl Supervisor {
         self
     }
 
-    /// Also lets a region restart alone. The receiver of the events must answer each [`RegionEvent::Ended`].
-    pub(crate) fn with_regions(mut self, events: Option<UnboundedSender<RegionEvent>>) -> Self {
+    /// Also lets a region restart alone. The receiver of the events must answer each [`PipelinedRegionEvent::Ended`].
+    pub(crate) fn with_regions(
+        mut self,
+        events: Option<UnboundedSender<PipelinedRegionEvent>>,
+    ) -> Self {
         self.region_events = events;
         self
     }
@@ -249,11 +252,11 @@ impl Supervisor {
         if self.awaits_answer()
             && let Some(events) = &self.region_events
         {
-            let _ = events.send(RegionEvent::Stopping);
+            let _ = events.send(PipelinedRegionEvent::Stopping);
         }
     }
 
-    /// Returns `true` between [`RegionEvent::Ended`] and its answer. New subtasks may start at any time until then.
+    /// Returns `true` between [`PipelinedRegionEvent::Ended`] and its answer. New subtasks may start at any time until then.
     fn awaits_answer(&self) -> bool {
         let failed = self.failed_region.as_ref();
         failed.is_some_and(|region| region.give_up_at.is_none())
@@ -261,8 +264,9 @@ impl Supervisor {
 
     /// Handles the failure of a subtask: stops its region, if that can restart alone, or all subtasks.
     fn fail_subtask(&mut self, task: TaskId, error: Error, name: String) {
-        let stops =
-            |region: &FailedRegion| region.tasks.contains(&task) && region.give_up_at.is_some();
+        let stops = |region: &FailedPipelinedRegion| {
+            region.tasks.contains(&task) && region.give_up_at.is_some()
+        };
         if self.failed_region.as_ref().is_some_and(stops) {
             // The first failure of the region has caused this one.
             return;
@@ -293,7 +297,7 @@ impl Supervisor {
         for task in &tasks {
             self.directory.order(*task, usize::MAX, &Order::Kill);
         }
-        self.failed_region = Some(FailedRegion {
+        self.failed_region = Some(FailedPipelinedRegion {
             tasks,
             cause: (error, name),
             give_up_at: Some(Instant::now() + self.patience.stop),
@@ -321,7 +325,7 @@ impl Supervisor {
             region.give_up_at = None;
             let (tasks, error) = (region.tasks.clone(), region.cause.0.clone());
             if let Some(events) = &self.region_events {
-                let _ = events.send(RegionEvent::Ended { tasks, error });
+                let _ = events.send(PipelinedRegionEvent::Ended { tasks, error });
             }
         }
         if !self.awaits_answer() && !self.alive.iter().flatten().any(|alive| *alive) {

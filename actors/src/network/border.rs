@@ -2,7 +2,7 @@
 
 use super::frame::RemoteSubtask;
 use super::network_memory::{NetworkMemory, SegmentWindow};
-use super::received_frame::{Content, Header, Parcel, Received};
+use super::received_frame::{Content, Header, Received, ReceivedFrame};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use tidegate_engine::channel::{AnyBatch, EdgeId, EncodedBatch, FRAME_BYTES, FrameBuffer, Message};
@@ -89,7 +89,10 @@ impl Border {
     }
 
     /// Reads a message; `None` if it only has released segments. The records of a batch stay encoded.
-    pub fn receive(&mut self, Parcel { header, records }: Parcel) -> Result<Option<Message>> {
+    pub fn receive(
+        &mut self,
+        ReceivedFrame { header, records }: ReceivedFrame,
+    ) -> Result<Option<Message>> {
         let Header { edge, from, .. } = header;
         Ok(Some(match header.content {
             Content::Batch { .. } => {
@@ -121,7 +124,7 @@ impl Border {
             let header =
                 Header { attempt: 0, edge, from: encoded.from, to, content: encoded.content };
             let records = encoded.records.map(Received::from);
-            Ok((self.receive(Parcel { header, records })?, encoded.rest))
+            Ok((self.receive(ReceivedFrame { header, records })?, encoded.rest))
         });
         self.keep_error(received).unwrap_or_default()
     }

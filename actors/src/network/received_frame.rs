@@ -51,13 +51,13 @@ impl Header {
 #[derive(Debug, Message)]
 #[rtype(result = "()")]
 #[repr(align(64))]
-pub struct Parcel {
+pub struct ReceivedFrame {
     pub(crate) header: Header,
     /// The records of a batch.
     pub(crate) records: Option<Received>,
 }
 
-impl Parcel {
+impl ReceivedFrame {
     /// Reads the next frame. `link` leads back to its sender.
     pub(crate) async fn read(
         from: &mut (impl AsyncRead + Unpin),
@@ -71,7 +71,7 @@ impl Parcel {
         let header: Header = decode_control(header)?;
         let Content::Batch { bytes, releases } = header.content else {
             let records = None;
-            return Ok(Parcel { header, records });
+            return Ok(ReceivedFrame { header, records });
         };
         let frame = read_records(from, bytes as usize, network).await?;
         let release = Header {
@@ -82,7 +82,7 @@ impl Parcel {
         };
         let _release = (releases > 0).then(|| Release(release, link.clone()));
         let records = Some(Received { frame, _release });
-        Ok(Parcel { header, records })
+        Ok(ReceivedFrame { header, records })
     }
 
     /// Returns the edge of the two subtasks.
@@ -183,7 +183,8 @@ mod tests {
             let (back, mut answers) = Link::without_connection();
             let mut parcels = Vec::new();
             for size in sizes {
-                let parcel = Parcel::read(&mut far, &receiver, &back).await.expect("is sound");
+                let parcel =
+                    ReceivedFrame::read(&mut far, &receiver, &back).await.expect("is sound");
                 let frame = parcel.records.as_ref().expect("it is a batch").as_ref();
                 assert!(frame.segments().flatten().eq(&bytes(size)));
                 parcels.push(parcel);
@@ -194,7 +195,7 @@ mod tests {
             assert_eq!(receiver.stats().in_use, 0);
             let answer = answers.try_recv().expect("the last frame asks for it");
             let answer: Vec<u8> = answer.parts().flatten().copied().collect();
-            let answer = Parcel::read(&mut &answer[..], &sender, &link).await;
+            let answer = ReceivedFrame::read(&mut &answer[..], &sender, &link).await;
             let Header { attempt, from, to, content, .. } = answer.expect("is sound").header;
             assert_eq!((attempt, from, to), (3, 2, 1));
             assert!(matches!(content, Content::Release { segments: 7, window: 8 }));
@@ -210,7 +211,8 @@ mod tests {
         let batch = sent.try_recv().expect("was sent").parts().flatten().copied().collect();
         let network = NetworkMemory::new(1 << 20, 1);
         for bytes in [batch, vec![0xff; 4]] {
-            let read = System::new().block_on(Parcel::read(&mut &bytes[..], &network, &link));
+            let read =
+                System::new().block_on(ReceivedFrame::read(&mut &bytes[..], &network, &link));
             assert!(read.expect_err("it lies").to_string().contains("too long"));
         }
         assert_eq!(network.stats().peak_in_use, 0);

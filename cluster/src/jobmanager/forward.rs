@@ -2,7 +2,7 @@
 
 use super::http::permission::{Permission, Refusal};
 use super::http::route::{Entry, FORWARDED, IGNORED_SETTINGS};
-use super::state::manager::Manager;
+use super::state::manager::JobManager;
 use actix_web::dev::{Payload, ServiceRequest};
 use actix_web::http::{StatusCode, header};
 use actix_web::web::Bytes;
@@ -70,7 +70,7 @@ pub(super) fn payload_of(content: Bytes) -> Payload {
 /// Forwards a request to the leader, and returns its answer; `None` if this JobManager leads. Without a `body`, it streams that
 /// of the request.
 pub(super) async fn forward_to_leader(
-    manager: &Manager,
+    manager: &JobManager,
     entry: &Entry,
     request: &mut ServiceRequest,
     body: Option<&Bytes>,
@@ -132,7 +132,7 @@ pub(super) async fn forward_to_leader(
 /// Sends a request without a body to the leader. Returns `None` if this JobManager leads, or the other one doesn't answer as
 /// leader.
 pub(super) async fn request_leader(
-    manager: &Manager,
+    manager: &JobManager,
     method: reqwest::Method,
     path: &str,
 ) -> Option<HttpResponse> {
@@ -171,7 +171,7 @@ enum Sent {
 }
 
 async fn send(
-    manager: &Manager,
+    manager: &JobManager,
     leader: &str,
     request: &ServiceRequest,
     body: reqwest::Body,

@@ -2,7 +2,7 @@
 
 use super::http::permission::Permission::Nothing;
 use super::http::route::{Entry, get_as};
-use super::state::manager::Manager;
+use super::state::manager::JobManager;
 use actix_web::http::StatusCode;
 use actix_web::web::Data;
 use actix_web::{HttpRequest, HttpResponse};
@@ -78,7 +78,7 @@ pub(super) fn readiness(reason: Option<String>) -> HttpResponse {
 }
 
 /// Returns the reason why this JobManager can't take requests; `None` if it can.
-pub(super) fn obstacle(manager: &Manager) -> Option<&'static str> {
+pub(super) fn obstacle(manager: &JobManager) -> Option<&'static str> {
     let replica = &manager.replica;
     if replica.leadership().leader == 0 {
         return Some("no JobManager leads: too few of them answer");
@@ -90,14 +90,14 @@ pub(super) fn obstacle(manager: &Manager) -> Option<&'static str> {
     (!votes).then_some("it has joined the cluster, and does not vote yet")
 }
 
-async fn health(request: HttpRequest, manager: Data<Manager>) -> HttpResponse {
+async fn health(request: HttpRequest, manager: Data<JobManager>) -> HttpResponse {
     let leader = manager.replica.leadership().leader;
     let Some(settings) = manager.settings.regions.as_ref().filter(|_| leader > 0) else {
         return health_of(leader);
     };
-    let (region, active) = manager.replica.read(|registry| {
-        let region = settings.of_member(registry, &manager.settings.region);
-        (region.to_owned(), settings.active(registry).to_owned())
+    let (region, active) = manager.replica.read(|state| {
+        let region = settings.of_member(state, &manager.settings.region);
+        (region.to_owned(), settings.active(state).to_owned())
     });
     let mut options = request.query_string().split('&');
     let needs_active = options.any(|option| ["active", "active=", "active=true"].contains(&option));
@@ -111,6 +111,6 @@ async fn health(request: HttpRequest, manager: Data<Manager>) -> HttpResponse {
     })
 }
 
-async fn ready(manager: Data<Manager>) -> HttpResponse {
+async fn ready(manager: Data<JobManager>) -> HttpResponse {
     readiness(obstacle(&manager).map(str::to_owned))
 }

@@ -1,8 +1,8 @@
 //! The history of the cluster's processes: changes of the leader, and lost TaskManagers.
 
 use super::http::route::{Entry, get};
-use super::state::manager::Manager;
-use crate::registry::{Member, Registry};
+use super::state::manager::JobManager;
+use crate::registry::{ClusterState, Member};
 use actix_web::HttpResponse;
 use actix_web::web::Data;
 use schemars::JsonSchema;
@@ -55,26 +55,26 @@ pub struct LostTaskManager {
     pub reason: String,
 }
 
-async fn history(manager: Data<Manager>) -> HttpResponse {
+async fn history(manager: Data<JobManager>) -> HttpResponse {
     let url = |member: &Member| manager.settings.url_of(member);
-    let history = manager.replica.read(|registry| ClusterHistory {
-        leaders: registry
+    let history = manager.replica.read(|state| ClusterHistory {
+        leaders: state
             .leaders
             .iter()
             .map(|change| PastLeader {
                 at: change.at,
                 member: change.member,
-                url: registry.members.get(&change.member).map(url).unwrap_or_default(),
+                url: state.members.get(&change.member).map(url).unwrap_or_default(),
                 term: change.term,
             })
             .collect(),
-        lost: lost_taskmanagers(registry),
+        lost: lost_taskmanagers(state),
     });
     HttpResponse::Ok().json(history)
 }
 
-fn lost_taskmanagers(registry: &Registry) -> Vec<LostTaskManager> {
-    let lost = registry.taskmanagers.iter().filter_map(|(id, known)| {
+fn lost_taskmanagers(state: &ClusterState) -> Vec<LostTaskManager> {
+    let lost = state.taskmanagers.iter().filter_map(|(id, known)| {
         let loss = known.lost.as_ref()?;
         Some(LostTaskManager {
             id: id.clone(),

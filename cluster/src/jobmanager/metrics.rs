@@ -5,10 +5,10 @@ mod families;
 mod regions;
 
 use super::http::route::{Entry, get};
-use super::relay::Master;
-use super::state::manager::Manager;
+use super::relay::MasterAddress;
+use super::state::manager::JobManager;
 use super::taskmanagers::taskmanager_statuses;
-use crate::registry::{JobRecord, Registry};
+use crate::registry::{ClusterState, JobRecord};
 use actix_web::HttpResponse;
 use actix_web::web::Data;
 use families::Families;
@@ -30,7 +30,7 @@ pub(super) const ROUTES: &[Entry] = &[get(
 .answers_with("text/plain")
 .local()];
 
-async fn metrics(manager: Data<Manager>) -> HttpResponse {
+async fn metrics(manager: Data<JobManager>) -> HttpResponse {
     let mut samples = samples_of_process(&manager);
     let (mut jobs, mut of_regions) = (Vec::new(), String::new());
     if manager.replica.leadership().leads {
@@ -60,7 +60,7 @@ async fn metrics(manager: Data<Manager>) -> HttpResponse {
 }
 
 /// Returns the metrics that the master of a job serves; `None` if it doesn't answer.
-async fn metrics_of_job(manager: &Manager, master: Option<&Master>) -> Option<String> {
+async fn metrics_of_job(manager: &JobManager, master: Option<&MasterAddress>) -> Option<String> {
     let request = master?.request(manager, "/metrics", None);
     let text = async { request.await?.error_for_status()?.text().await };
     tokio::time::timeout(MASTER_TIMEOUT, text).await.ok()?.ok()
@@ -77,7 +77,7 @@ fn sample(group: &str, name: &str, labels: &[(&str, &str)], value: f64) -> Metri
 }
 
 /// Returns the metrics of this JobManager.
-fn samples_of_process(manager: &Manager) -> Vec<MetricSample> {
+fn samples_of_process(manager: &JobManager) -> Vec<MetricSample> {
     let leadership = manager.replica.leadership();
     let id = manager.replica.id().to_string();
     let metric = |name: &str, value| sample("jobmanager", name, &[("jobmanager", &id)], value);
@@ -93,13 +93,13 @@ fn samples_of_process(manager: &Manager) -> Vec<MetricSample> {
 }
 
 /// Returns the metrics of the cluster that no single process has.
-fn samples_of_cluster(manager: &Manager) -> Vec<MetricSample> {
-    let (members, mut jobs) = manager.replica.read(|registry| {
+fn samples_of_cluster(manager: &JobManager) -> Vec<MetricSample> {
+    let (members, mut jobs) = manager.replica.read(|state| {
         let mut jobs = BTreeMap::<String, u32>::new();
-        for job in registry.jobs.values() {
+        for job in state.jobs.values() {
             *jobs.entry(job.status.to_string()).or_default() += 1;
         }
-        (registry.members.len(), jobs)
+        (state.members.len(), jobs)
     });
     // An alert on a status needs its series before the first job has it.
     for status in
@@ -138,17 +138,15 @@ fn samples_of_cluster(manager: &Manager) -> Vec<MetricSample> {
 }
 
 /// Returns a series for each job that has failed, until another one with its name is submitted.
-fn failed_jobs(registry: &Registry) -> Vec<MetricSample> {
+fn failed_jobs(state: &ClusterState) -> Vec<MetricSample> {
     let is_replaced = |job: &JobRecord| {
-        registry
+        state
             .jobs
             .values()
             .any(|other| other.spec.name == job.spec.name && Some(other.submitted) > job.ended)
     };
-    let failed = registry
-        .jobs
-        .iter()
-        .filter(|(_, job)| job.status == JobStatus::Failed && !is_replaced(job));
+    let failed =
+        state.jobs.iter().filter(|(_, job)| job.status == JobStatus::Failed && !is_replaced(job));
     failed
         .map(|(id, job)| {
             sample("cluster", "job.failed", &[("job_id", id), ("job_name", &job.spec.name)], 1.0)
@@ -161,16 +159,16 @@ struct RunningJob {
     id: String,
     name: String,
     /// Its master, once that has an address.
-    master: Option<Master>,
+    master: Option<MasterAddress>,
 }
 
-fn running_jobs(manager: &Manager) -> Vec<RunningJob> {
-    manager.replica.read(|registry| {
-        let running = registry.jobs.iter().filter(|(_, job)| job.end.is_none());
+fn running_jobs(manager: &JobManager) -> Vec<RunningJob> {
+    manager.replica.read(|state| {
+        let running = state.jobs.iter().filter(|(_, job)| job.end.is_none());
         let running = running.map(|(id, job)| RunningJob {
             id: id.clone(),
             name: job.spec.name.clone(),
-            master: Master::of(registry, id),
+            master: MasterAddress::of(state, id),
         });
         running.collect()
     })

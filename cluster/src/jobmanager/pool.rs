@@ -7,9 +7,9 @@ pub(super) mod reconciler;
 use super::http::failure::{Answer, Failure};
 use super::http::permission::Permission::Manage;
 use super::http::route::{Entry, get, post};
-use super::state::manager::{Manager, PoolProblem};
+use super::state::manager::{JobManager, PoolProblem};
 use super::taskmanagers::taskmanager_statuses;
-use crate::registry::{Command, Refused, Registry};
+use crate::registry::{ClusterState, Command, Refused};
 use actix_web::HttpResponse;
 use actix_web::web::{Data, Json};
 use schemars::JsonSchema;
@@ -48,11 +48,11 @@ pub struct PoolSize {
     pub others: u32,
 }
 
-async fn problems(manager: Data<Manager>) -> HttpResponse {
+async fn problems(manager: Data<JobManager>) -> HttpResponse {
     HttpResponse::Ok().json(manager.pool_problems())
 }
 
-async fn resize(count: Json<u32>, manager: Data<Manager>) -> Answer {
+async fn resize(count: Json<u32>, manager: Data<JobManager>) -> Answer {
     let Some(settings) = &manager.settings.orchestrator else {
         let reason = "this cluster can't start TaskManagers; set taskmanager.orchestrator for its JobManagers";
         return Err(Failure::Invalid(reason.to_owned()));
@@ -74,13 +74,13 @@ async fn resize(count: Json<u32>, manager: Data<Manager>) -> Answer {
             min + others
         )));
     }
-    if !manager.replica.read(Registry::keeps_history) {
+    if !manager.replica.read(ClusterState::keeps_history) {
         let reason = "some JobManagers run an older version; upgrade them first";
         return Err(Failure::Invalid(reason.to_owned()));
     }
     tracing::info!(own, others, "changing the number of TaskManagers");
     loop {
-        let pool = manager.replica.read(|registry| registry.pool.clone());
+        let pool = manager.replica.read(|state| state.pool.clone());
         let present = pool.kept().count() as u32;
         let surplus = present.saturating_sub(own) as usize;
         let command = Command::Resize {
@@ -99,13 +99,13 @@ async fn resize(count: Json<u32>, manager: Data<Manager>) -> Answer {
 }
 
 /// Waits until all TaskManagers have reported or are lost. A new leader would count too few, and take busy ones for idle.
-async fn wait_for_reports(manager: &Manager) {
+async fn wait_for_reports(manager: &JobManager) {
     let began = Instant::now();
     while began.elapsed() < REPORT_TIMEOUT {
         let alive = manager.sessions.alive();
-        let is_complete = manager.replica.read(|registry| {
-            let mut known = registry.taskmanagers.iter();
-            registry.keeps_history()
+        let is_complete = manager.replica.read(|state| {
+            let mut known = state.taskmanagers.iter();
+            state.keeps_history()
                 && known.all(|(id, one)| one.lost.is_some() || alive.contains_key(id))
         });
         if is_complete {
@@ -116,7 +116,7 @@ async fn wait_for_reports(manager: &Manager) {
 }
 
 /// Returns the used slots of each instance that reports.
-fn used_slots(manager: &Manager) -> BTreeMap<String, u32> {
+fn used_slots(manager: &JobManager) -> BTreeMap<String, u32> {
     let statuses = taskmanager_statuses(manager).into_iter();
     statuses.map(|one| (one.instance, one.slots - one.free)).collect()
 }

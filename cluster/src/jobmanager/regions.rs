@@ -7,11 +7,11 @@ use super::http::failure::{Answer, Failure};
 use super::http::permission::Permission::Manage;
 use super::http::route::{Entry, get, post, put};
 use super::scheduler::log_decision;
-use super::state::manager::Manager;
+use super::state::manager::JobManager;
 use super::state::region_watch::Lead;
 use crate::raft::Unconfirmed;
 use crate::regions::{NO_REGIONS, RegionView, StatusDetails, Switch, status_without_regions};
-use crate::registry::{Command, RegionChange, Registry};
+use crate::registry::{ClusterState, Command, RegionChange};
 use actix_web::HttpResponse;
 use actix_web::web::{Data, Json, Path};
 use std::time::{Duration, Instant};
@@ -71,7 +71,7 @@ pub(super) fn status_of(view: &RegionView<'_>, lead: &Lead) -> RegionsStatus {
 /// Calls `read` until its result is good, or all processes have had the time to report. A new leader would otherwise take
 /// regions for silent.
 async fn read_with_reports<R>(
-    manager: &Manager,
+    manager: &JobManager,
     read: impl Fn(&RegionView<'_>, &Lead) -> R,
     is_good: impl Fn(&R) -> bool,
 ) -> Result<R, Failure> {
@@ -88,7 +88,7 @@ async fn read_with_reports<R>(
     }
 }
 
-async fn status(manager: Data<Manager>) -> Answer {
+async fn status(manager: Data<JobManager>) -> Answer {
     if manager.settings.regions.is_none() {
         return Ok(HttpResponse::Ok().json(status_without_regions()));
     }
@@ -100,15 +100,15 @@ async fn status(manager: Data<Manager>) -> Answer {
 }
 
 /// Returns the names of all regions. Fails if the cluster has none.
-fn region_names(manager: &Manager) -> Result<Vec<String>, Failure> {
+fn region_names(manager: &JobManager) -> Result<Vec<String>, Failure> {
     let settings = manager.settings.regions.as_ref();
     let settings = settings.ok_or_else(|| Failure::Conflict(NO_REGIONS.to_owned()))?;
-    let names = |registry: &Registry| settings.names(registry).map(str::to_owned).collect();
+    let names = |state: &ClusterState| settings.names(state).map(str::to_owned).collect();
     Ok(manager.replica.read(names))
 }
 
 /// Fails unless the cluster has this region.
-pub(super) fn check_region(manager: &Manager, region: &str) -> Result<(), Failure> {
+pub(super) fn check_region(manager: &JobManager, region: &str) -> Result<(), Failure> {
     let names = region_names(manager)?;
     if names.iter().any(|name| name == region) {
         return Ok(());
@@ -118,8 +118,8 @@ pub(super) fn check_region(manager: &Manager, region: &str) -> Result<(), Failur
 }
 
 /// Fails if a JobManager could not read commands about regions.
-fn check_version(manager: &Manager) -> Result<(), Failure> {
-    if manager.replica.read(Registry::knows_regions) {
+fn check_version(manager: &JobManager) -> Result<(), Failure> {
+    if manager.replica.read(ClusterState::knows_regions) {
         return Ok(());
     }
     let reason = "regions need all JobManagers to run this version; upgrade the others first";
@@ -128,7 +128,7 @@ fn check_version(manager: &Manager) -> Result<(), Failure> {
 
 /// Records the endpoint of a region. Only the leader can.
 async fn set_endpoint(
-    manager: &Manager,
+    manager: &JobManager,
     region: String,
     endpoint: &RegionEndpoint,
 ) -> Result<(), Failure> {
@@ -159,13 +159,13 @@ async fn set_endpoint(
 async fn register(
     region: Path<String>,
     endpoint: Json<RegionEndpoint>,
-    manager: Data<Manager>,
+    manager: Data<JobManager>,
 ) -> Answer {
     set_endpoint(&manager, region.into_inner(), &endpoint).await?;
     Ok(HttpResponse::Ok().finish())
 }
 
-async fn switch(manager: &Manager, switch: Switch, region: &str) -> Answer {
+async fn switch(manager: &JobManager, switch: Switch, region: &str) -> Answer {
     check_region(manager, region)?;
     check_version(manager)?;
     let decide = |view: &RegionView<'_>, _: &Lead| view.switch(switch, region);
@@ -176,10 +176,10 @@ async fn switch(manager: &Manager, switch: Switch, region: &str) -> Answer {
     Ok(HttpResponse::Ok().json(true))
 }
 
-async fn failover(region: Path<String>, manager: Data<Manager>) -> Answer {
+async fn failover(region: Path<String>, manager: Data<JobManager>) -> Answer {
     switch(&manager, Switch::Failover, &region).await
 }
 
-async fn fail_back(region: Path<String>, manager: Data<Manager>) -> Answer {
+async fn fail_back(region: Path<String>, manager: Data<JobManager>) -> Answer {
     switch(&manager, Switch::FailBack, &region).await
 }

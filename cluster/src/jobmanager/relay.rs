@@ -3,10 +3,10 @@
 
 use super::forward::relay;
 use super::http::failure::{Answer, Failure};
-use super::http::permission::Permission::{Internal, JobManager};
+use super::http::permission::Permission::{self, Internal};
 use super::http::route::{Entry, get_as, post};
-use super::state::manager::Manager;
-use crate::registry::Registry;
+use super::state::manager::JobManager;
+use crate::registry::ClusterState;
 use crate::root_cause::root_cause;
 use actix_web::HttpRequest;
 use actix_web::http::Method;
@@ -21,12 +21,15 @@ const PATH: &str = "/tidegate/v1/internal/relay/{job}/{path:.*}";
 
 // All are local: the leader may be far away.
 pub(super) const ROUTES: &[Entry] = &[
-    get_as(JobManager, PATH, "Relays a request from another region to the master of a job", |r| {
-        r.to(relay_request)
-    })
+    get_as(
+        Permission::JobManager,
+        PATH,
+        "Relays a request from another region to the master of a job",
+        |r| r.to(relay_request),
+    )
     .local(),
     post(
-        JobManager,
+        Permission::JobManager,
         PATH,
         "Relays a request with a body from another region to the master of a job",
         |r| r.to(relay_request),
@@ -50,21 +53,21 @@ pub(super) const ROUTES: &[Entry] = &[
 
 /// The master of a job.
 #[derive(Clone)]
-pub(super) struct Master {
+pub(super) struct MasterAddress {
     pub job: String,
     address: SocketAddr,
     /// Its region; empty on a cluster without regions.
     region: String,
 }
 
-impl Master {
+impl MasterAddress {
     /// Returns the master of a job, once it has reported its address. In a lost region, requests would wait in vain.
-    pub fn of(registry: &Registry, id: &str) -> Option<Self> {
-        let job = registry.jobs.get(id)?;
-        if registry.regions.is_lost(&job.placement.region) {
+    pub fn of(state: &ClusterState, id: &str) -> Option<Self> {
+        let job = state.jobs.get(id)?;
+        if state.regions.is_lost(&job.placement.region) {
             return None;
         }
-        Some(Master {
+        Some(MasterAddress {
             job: id.to_owned(),
             address: job.address?,
             region: job.placement.region.clone(),
@@ -74,7 +77,7 @@ impl Master {
     /// Sends a request about the job. `path` follows the job's id.
     pub async fn request_job(
         &self,
-        manager: &Manager,
+        manager: &JobManager,
         path: &str,
     ) -> reqwest::Result<reqwest::Response> {
         let path = format!("/tidegate/v1/jobs/{}{path}", self.job);
@@ -84,7 +87,7 @@ impl Master {
     /// Sends a GET request, or a POST request with a body.
     pub async fn request(
         &self,
-        manager: &Manager,
+        manager: &JobManager,
         path: &str,
         body: Option<Bytes>,
     ) -> reqwest::Result<reqwest::Response> {
@@ -101,7 +104,7 @@ impl Master {
 
     async fn request_directly(
         &self,
-        manager: &Manager,
+        manager: &JobManager,
         path: &str,
         body: Option<Bytes>,
     ) -> reqwest::Result<reqwest::Response> {
@@ -112,14 +115,14 @@ impl Master {
 
     /// Returns the URLs of the JobManagers in the master's region, those that were heard last at the start. There are none
     /// if this JobManager is one of them.
-    fn relays(&self, manager: &Manager) -> Vec<String> {
+    fn relays(&self, manager: &JobManager) -> Vec<String> {
         let Some(settings) = &manager.settings.regions else {
             return Vec::new();
         };
-        let mut relays = manager.replica.read(|registry| {
-            let members = registry.members.iter();
+        let mut relays = manager.replica.read(|state| {
+            let members = state.members.iter();
             let near =
-                members.filter(|(_, one)| settings.of_member(registry, &one.region) == self.region);
+                members.filter(|(_, one)| settings.of_member(state, &one.region) == self.region);
             let near = near.map(|(id, member)| (*id, manager.settings.url_of(member)));
             near.collect::<Vec<_>>()
         });
@@ -132,7 +135,7 @@ impl Master {
 }
 
 async fn send(
-    manager: &Manager,
+    manager: &JobManager,
     client: &reqwest::Client,
     url: String,
     body: Option<Bytes>,
@@ -148,16 +151,16 @@ async fn send(
 fn read_request(
     request: &HttpRequest,
     body: Bytes,
-    manager: &Manager,
-) -> Result<(Master, Option<Bytes>), Failure> {
+    manager: &JobManager,
+) -> Result<(MasterAddress, Option<Bytes>), Failure> {
     failpoints::reach("relay::before_request");
     let id = request.match_info().get("job").unwrap_or_default();
-    let master = manager.replica.read(|registry| Master::of(registry, id));
+    let master = manager.replica.read(|state| MasterAddress::of(state, id));
     let master = master.ok_or_else(|| Failure::Missing(format!("job {id} has no master now")))?;
     Ok((master, (request.method() == Method::POST).then_some(body)))
 }
 
-fn answer_of(master: &Master, answer: reqwest::Result<reqwest::Response>) -> Answer {
+fn answer_of(master: &MasterAddress, answer: reqwest::Result<reqwest::Response>) -> Answer {
     let silent = |error| {
         let (job, cause) = (&master.job, root_cause(&error));
         Failure::Missing(format!("job {job} does not answer: {cause}"))
@@ -165,7 +168,7 @@ fn answer_of(master: &Master, answer: reqwest::Result<reqwest::Response>) -> Ans
     answer.map(relay).map_err(silent)
 }
 
-async fn relay_request(request: HttpRequest, body: Bytes, manager: Data<Manager>) -> Answer {
+async fn relay_request(request: HttpRequest, body: Bytes, manager: Data<JobManager>) -> Answer {
     let (master, body) = read_request(&request, body, &manager)?;
     let path = request.uri().path_and_query().map(|path| path.as_str());
     let path = path.and_then(|path| path.strip_prefix(PREFIX));
@@ -175,7 +178,7 @@ async fn relay_request(request: HttpRequest, body: Bytes, manager: Data<Manager>
     answer_of(&master, answer.await)
 }
 
-async fn relay_checkpoint(request: HttpRequest, body: Bytes, manager: Data<Manager>) -> Answer {
+async fn relay_checkpoint(request: HttpRequest, body: Bytes, manager: Data<JobManager>) -> Answer {
     let (master, body) = read_request(&request, body, &manager)?;
     answer_of(&master, master.request(&manager, request.path(), body).await)
 }

@@ -2,17 +2,17 @@
 
 use super::http::certificates::may_come_from;
 use super::http::failure::{Answer, Failure};
-use super::http::permission::Permission::{Internal, JobManager};
+use super::http::permission::Permission::{self, Internal};
 use super::http::route::{Entry, post};
 use super::jobs::handovers;
 use super::members::peers;
 use super::pool::draining::must_exit;
 use super::regions::copies;
 use super::scheduler::{log_decision, orders_for};
-use super::state::manager::Manager;
+use super::state::manager::JobManager;
 use super::state::process_key::{master_key, worker_key};
 use crate::raft::WireMessage;
-use crate::registry::{Command, Handover, JobRecord, Refused, Registry, WorkerSite};
+use crate::registry::{ClusterState, Command, Handover, JobRecord, Refused, WorkerSite};
 use actix_web::web::{Bytes, Data, Json, Path};
 use actix_web::{HttpRequest, HttpResponse};
 use std::sync::PoisonError;
@@ -26,9 +26,12 @@ use tidegate_engine::checkpoint::{CheckpointId, codec};
 use tidegate_engine::clock::Clock;
 
 pub(super) const ROUTES: &[Entry] = &[
-    post(JobManager, peers::PATH, "Receives Raft messages, which replicate the record", |r| {
-        r.to(raft)
-    })
+    post(
+        Permission::JobManager,
+        peers::PATH,
+        "Receives Raft messages, which replicate the record",
+        |r| r.to(raft),
+    )
     .local(),
     post(
         Internal,
@@ -55,7 +58,7 @@ fn now() -> i64 {
 }
 
 /// Receives Raft messages of another JobManager.
-async fn raft(request: HttpRequest, body: Bytes, manager: Data<Manager>) -> Answer {
+async fn raft(request: HttpRequest, body: Bytes, manager: Data<JobManager>) -> Answer {
     let messages: Vec<WireMessage> = codec::decode(&body)
         .map_err(|error| Failure::Invalid(format!("could not decode Raft messages: {error}")))?;
     let version = request.headers().get(peers::VERSION);
@@ -68,7 +71,7 @@ async fn raft(request: HttpRequest, body: Bytes, manager: Data<Manager>) -> Answ
     for message in messages {
         // A removed member receives no more log entries, so this answer tells it. Until the group has removed it, its vote may
         // still be needed for that.
-        let has_left = |registry: &Registry| registry.has_left(message.from);
+        let has_left = |state: &ClusterState| state.has_left(message.from);
         if manager.replica.read(has_left) && !manager.replica.group().contains(message.from) {
             tracing::debug!(member = message.from, "rejected messages of a removed member");
             return Ok(HttpResponse::Gone().finish());
@@ -92,7 +95,7 @@ async fn raft(request: HttpRequest, body: Bytes, manager: Data<Manager>) -> Answ
 async fn taskmanager(
     id: Path<String>,
     report: Json<TaskManagerReport>,
-    manager: Data<Manager>,
+    manager: Data<JobManager>,
 ) -> HttpResponse {
     let report = report.into_inner();
     // Read the term first: an outdated record must not be sent with the term of a newer leader.
@@ -103,9 +106,9 @@ async fn taskmanager(
     let regions = manager.settings.regions.as_ref();
     let region = regions.map(|settings| settings.of_taskmanager(&report.region));
     let token = manager.settings.token.as_str();
-    let (urls, mut processes) = manager.replica.read(|registry| {
-        let urls = manager.urls_for(registry, region.unwrap_or_default());
-        let processes = orders_for((&id, region), &report, registry, (&urls, token));
+    let (urls, mut processes) = manager.replica.read(|state| {
+        let urls = manager.urls_for(state, region.unwrap_or_default());
+        let processes = orders_for((&id, region), &report, state, (&urls, token));
         (urls, processes)
     });
     let (copies, programs) = region
@@ -129,7 +132,7 @@ async fn taskmanager(
 async fn checkpoint(
     job: Path<String>,
     notice: Json<CheckpointNotice>,
-    manager: Data<Manager>,
+    manager: Data<JobManager>,
 ) -> Answer {
     let (job, CheckpointNotice { checkpoint, traits }) = (job.into_inner(), notice.into_inner());
     let (id, run) = (checkpoint.id, checkpoint.run);
@@ -156,10 +159,14 @@ async fn checkpoint(
 }
 
 /// Records the news in a master's report, and answers with the orders for that master.
-async fn master(job: Path<String>, report: Json<MasterReport>, manager: Data<Manager>) -> Answer {
+async fn master(
+    job: Path<String>,
+    report: Json<MasterReport>,
+    manager: Data<JobManager>,
+) -> Answer {
     let (job, mut report) = (job.into_inner(), report.into_inner());
     let run = report.run;
-    let known = manager.replica.read(|registry| registry.jobs.get(&job).cloned());
+    let known = manager.replica.read(|state| state.jobs.get(&job).cloned());
     if let Some(record) = &known
         && let Some(handover) = waiting_handover(record, run)
     {
@@ -207,9 +214,9 @@ fn waiting_handover(record: &JobRecord, run: u64) -> Option<&Handover> {
 }
 
 /// Answers with the desired state of the run that has sent this report.
-fn orders_for_master(manager: &Manager, job: &str, report: &MasterReport) -> HttpResponse {
-    let orders = manager.replica.read(|registry| {
-        let record = registry.jobs.get(job)?;
+fn orders_for_master(manager: &JobManager, job: &str, report: &MasterReport) -> HttpResponse {
+    let orders = manager.replica.read(|state| {
+        let record = state.jobs.get(job)?;
         let is_present = record.run == report.run;
         if !is_present {
             waiting_handover(record, report.run)?;
@@ -230,8 +237,8 @@ fn orders_for_master(manager: &Manager, job: &str, report: &MasterReport) -> Htt
             ended: record.end.is_some(),
             orders: open.map(|asked| asked.order.clone()).collect(),
             ends: worker_ends(manager, job, report),
-            unreachable: unreachable_workers(registry, workers),
-            jobmanagers: manager.urls_for(registry, &record.placement.region),
+            unreachable: unreachable_workers(state, workers),
+            jobmanagers: manager.urls_for(state, &record.placement.region),
             held: copies::shared_checkpoints(record),
             handover: record.handovers.current.as_deref().map(Handover::order),
             scaling: Some(ScalingOrder {
@@ -247,7 +254,7 @@ fn orders_for_master(manager: &Manager, job: &str, report: &MasterReport) -> Htt
 /// Records a master's report if it differs from the record. Each change is synced to the disks of a majority, and most reports
 /// have no news.
 async fn record_news(
-    manager: &Manager,
+    manager: &JobManager,
     job: &str,
     record: &JobRecord,
     report: &MasterReport,
@@ -286,7 +293,7 @@ async fn record_news(
 }
 
 /// Returns the ends of a master's workers, as far as their TaskManagers have reported them.
-fn worker_ends(manager: &Manager, job: &str, report: &MasterReport) -> Vec<WorkerEnd> {
+fn worker_ends(manager: &JobManager, job: &str, report: &MasterReport) -> Vec<WorkerEnd> {
     let lives = report.call.iter().flat_map(|call| &call.lives);
     let ends = lives.filter_map(|(worker, life)| {
         let key = worker_key(job, report.run, *worker, *life);
@@ -302,8 +309,8 @@ fn worker_ends(manager: &Manager, job: &str, report: &MasterReport) -> Vec<Worke
 }
 
 /// Returns the workers whose TaskManager is lost.
-fn unreachable_workers(registry: &Registry, workers: &[WorkerSite]) -> Vec<u32> {
-    let is_lost = |id| registry.taskmanagers.get(id).is_some_and(|one| one.lost.is_some());
+fn unreachable_workers(state: &ClusterState, workers: &[WorkerSite]) -> Vec<u32> {
+    let is_lost = |id| state.taskmanagers.get(id).is_some_and(|one| one.lost.is_some());
     let workers = (0..).zip(workers);
     workers.filter_map(|(worker, site)| is_lost(&site.taskmanager).then_some(worker)).collect()
 }

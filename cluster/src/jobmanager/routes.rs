@@ -6,7 +6,7 @@ use super::http::route::{Content, Entry, FORWARDED, get};
 use super::jobs::{self, job_info, logs, rescale, upgrade};
 use super::members::admission::JOIN_PATH;
 use super::programs::{self, program_keeper};
-use super::state::manager::Manager;
+use super::state::manager::JobManager;
 use super::{
     flink, forward, health, history, members, metrics, openapi, pool, regions, relay, reports,
     scaling, taskmanagers, tokens,
@@ -118,7 +118,7 @@ async fn answer(
     mut request: ServiceRequest,
     next: Next<BoxBody>,
 ) -> Result<ServiceResponse<BoxBody>, Error> {
-    let manager = request.app_data::<Data<Manager>>().cloned();
+    let manager = request.app_data::<Data<JobManager>>().cloned();
     let manager = manager.expect("every server of a JobManager has its parts");
     let find = |hash: &str| tokens::find(&manager, hash);
     let admitted = manager.guard.admit(&request, entry.needs, find);

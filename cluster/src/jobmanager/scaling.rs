@@ -6,9 +6,9 @@ mod view;
 
 pub(super) use status::ROUTES;
 
-use super::state::manager::Manager;
+use super::state::manager::JobManager;
 use crate::autoscaler::{PoolChange, Trends, decide_scaling};
-use crate::registry::{Command, Registry};
+use crate::registry::{ClusterState, Command};
 use std::collections::HashMap;
 use std::sync::{Arc, PoisonError};
 use std::time::{Duration, Instant};
@@ -45,17 +45,17 @@ struct Lead {
 }
 
 /// Sizes jobs and TaskManagers while this JobManager leads.
-pub(super) async fn run(manager: Arc<Manager>) {
+pub(super) async fn run(manager: Arc<JobManager>) {
     let mut lead = None::<Lead>;
     loop {
         tokio::time::sleep(POLL_INTERVAL).await;
         let leadership = manager.replica.leadership();
         lead.take_if(|lead| !leadership.leads || lead.term != leadership.term);
-        if !leadership.leads || !manager.replica.read(Registry::knows_handovers) {
+        if !leadership.leads || !manager.replica.read(ClusterState::knows_handovers) {
             continue;
         }
         let lead = lead.get_or_insert_with(|| Lead::new(leadership.term));
-        let lacks_slots = manager.replica.read(Registry::lacks_slots);
+        let lacks_slots = manager.replica.read(ClusterState::lacks_slots);
         let interval = manager.settings.autoscaler.check_interval();
         let is_due =
             |(at, lacked): (Instant, bool)| at.elapsed() >= interval || lacks_slots && !lacked;
@@ -79,10 +79,10 @@ impl Lead {
         }
     }
 
-    async fn check(&mut self, manager: &Arc<Manager>) {
+    async fn check(&mut self, manager: &Arc<JobManager>) {
         self.changes.retain(|_, change| !change.task.is_finished());
         let is_new = self.since.elapsed() < manager.settings.autoscaler.stabilization;
-        let last_instance = manager.replica.read(|registry| registry.pool.last_instance);
+        let last_instance = manager.replica.read(|state| state.pool.last_instance);
         let view = self.observer.observe(manager, &self.changes, is_new);
         let plan = decide_scaling(Clock::System.now().0, &view, &mut self.trends);
         let ids = view.jobs.iter().map(|job| job.id.clone());
@@ -112,7 +112,7 @@ impl Lead {
 
 /// Adds or drains TaskManagers. If the record rejects that, the next check sees the reason.
 async fn resize_pool(
-    manager: &Manager,
+    manager: &JobManager,
     last_instance: u64,
     PoolChange { add, drain, decision }: PoolChange,
 ) {
@@ -123,7 +123,7 @@ async fn resize_pool(
 }
 
 /// Records and logs a decision. Returns `false` if the record has not accepted it.
-async fn record(manager: &Manager, job: Option<&str>, decision: ScalingDecision) -> bool {
+async fn record(manager: &JobManager, job: Option<&str>, decision: ScalingDecision) -> bool {
     let text = decision.text.clone();
     let command = Command::Decide { job: job.map(str::to_owned), decision: Box::new(decision) };
     let recorded = manager.change(command).await;

@@ -12,11 +12,11 @@ pub(super) use decision_log::log_decision;
 pub(super) use masters::has_live_master;
 pub(super) use orders::{environment, orders_for};
 
-use super::state::manager::Manager;
+use super::state::manager::JobManager;
 use super::state::sessions::Sessions;
 use crate::raft::{Replica, Unconfirmed};
-use crate::registry::{Command, JobRecord, Registry, TaskManagerRecord, WorkerSite};
-use decision_log::ChangeLog;
+use crate::registry::{ClusterState, Command, JobRecord, TaskManagerRecord, WorkerSite};
+use decision_log::DecisionLog;
 use futures_util::future::join_all;
 use history::ClusterView;
 use regions::RegionScheduler;
@@ -36,11 +36,11 @@ const SHORT_ID_CHARS: usize = 8;
 const MAX_EXPECTED_RUN_MS: i64 = 60 * 60 * 1000;
 
 /// Schedules jobs until the process ends.
-pub(super) async fn run(manager: Arc<Manager>) {
+pub(super) async fn run(manager: Arc<JobManager>) {
     let mut leads_since = None;
     let mut last_pass = Instant::now();
     let mut is_confirmed = true;
-    let mut changes = ChangeLog::default();
+    let mut changes = DecisionLog::default();
     let mut regions = RegionScheduler::default();
     loop {
         tokio::time::sleep(SCHEDULE_INTERVAL).await;
@@ -61,11 +61,11 @@ pub(super) async fn run(manager: Arc<Manager>) {
         }
         let since = *leads_since.get_or_insert_with(Instant::now);
         let alive = manager.sessions.alive();
-        let commands = manager.replica.read(|registry| {
+        let commands = manager.replica.read(|state| {
             let slots = alive
                 .iter()
                 // One that is to stop gets no new work.
-                .filter(|(_, (_, report))| !registry.pool.is_leaving(&report.instance))
+                .filter(|(_, (_, report))| !state.pool.is_leaving(&report.instance))
                 .map(|(id, (_, report))| (id.as_str(), report.slots))
                 // A TaskManager without slots is leaving, so its workers move immediately.
                 .filter(|(_, slots)| *slots > 0);
@@ -74,12 +74,12 @@ pub(super) async fn run(manager: Arc<Manager>) {
                 has_all_reports: since.elapsed() > manager.sessions.timeout(),
                 sessions: &manager.sessions,
                 crashed: manager.sessions.crashed(),
-                counts_crashes: registry.counts_crashes(),
-                taskmanagers: &registry.taskmanagers,
+                counts_crashes: state.counts_crashes(),
+                taskmanagers: &state.taskmanagers,
                 region: None,
                 now: Clock::System.now().0,
             };
-            changes.log_changes(&view, registry);
+            changes.log_changes(&view, state);
             let cluster = ClusterView {
                 leader: (leadership.leader, leadership.term),
                 alive: &alive,
@@ -90,11 +90,11 @@ pub(super) async fn run(manager: Arc<Manager>) {
             };
             let mut commands = match &manager.settings.regions {
                 Some(settings) => {
-                    regions.decide(&manager, settings, (&view, &cluster), registry, since)
+                    regions.decide(&manager, settings, (&view, &cluster), state, since)
                 }
-                None => view.decide(registry),
+                None => view.decide(state),
             };
-            commands.extend(cluster.missing_history(registry));
+            commands.extend(cluster.missing_history(state));
             commands
         });
         is_confirmed = propose_all(&manager.replica, commands).await;
@@ -144,8 +144,8 @@ impl<'a> View<'a> {
     }
 
     /// Returns the commands that bring desired and actual state together. If nothing differs, there are none.
-    fn decide(&self, registry: &Registry) -> Vec<Command> {
-        let running = running_jobs(registry);
+    fn decide(&self, state: &ClusterState) -> Vec<Command> {
+        let running = running_jobs(state);
         let mut free = self.free_slots(&running);
         let mut commands = Vec::new();
         self.resume_jobs(&running, &mut free, &mut commands);
@@ -354,8 +354,8 @@ impl<'a> View<'a> {
 
 /// Returns the jobs that have not ended, in the order in which they get free slots: those that ran before, and then those that
 /// were submitted first.
-fn running_jobs(registry: &Registry) -> Vec<(&String, &JobRecord)> {
-    let mut running: Vec<(&String, &JobRecord)> = registry.jobs.iter().collect();
+fn running_jobs(state: &ClusterState) -> Vec<(&String, &JobRecord)> {
+    let mut running: Vec<(&String, &JobRecord)> = state.jobs.iter().collect();
     running.retain(|(_, job)| job.end.is_none());
     running.sort_by_key(|(_, job)| (job.run == 0, !job.is_replaced, job.submitted));
     running

@@ -130,7 +130,7 @@ impl JobManagerSettings {
     pub(super) fn check_recorded(&self, replica: &Replica) -> Result<(), JobManagerError> {
         let id = replica.id();
         let url = |member: &Member| self.url_of(member);
-        let recorded = replica.read(|registry| registry.members.get(&id).map(url));
+        let recorded = replica.read(|state| state.members.get(&id).map(url));
         match recorded.filter(|url| *url != self.url) {
             Some(url) => Err(JobManagerError::Moved(url)),
             None => Ok(()),

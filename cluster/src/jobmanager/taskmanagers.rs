@@ -2,7 +2,7 @@
 
 use super::http::route::{Entry, get};
 use super::scheduler::has_live_master;
-use super::state::manager::Manager;
+use super::state::manager::JobManager;
 use actix_web::HttpResponse;
 use actix_web::web::Data;
 use schemars::JsonSchema;
@@ -55,11 +55,11 @@ pub struct TaskManagerStatus {
 }
 
 /// Returns the TaskManagers that report, sorted by id.
-pub(super) fn taskmanager_statuses(manager: &Manager) -> Vec<TaskManagerStatus> {
+pub(super) fn taskmanager_statuses(manager: &JobManager) -> Vec<TaskManagerStatus> {
     let mut used = HashMap::<String, u32>::new();
-    manager.replica.read(|registry| {
+    manager.replica.read(|state| {
         // A job without a master uses no slots.
-        let running = registry.jobs.iter().filter(|(id, job)| {
+        let running = state.jobs.iter().filter(|(id, job)| {
             job.end.is_none() && job.run > 0 && has_live_master(&manager.sessions, id, job)
         });
         for site in
@@ -91,6 +91,6 @@ pub(super) fn taskmanager_statuses(manager: &Manager) -> Vec<TaskManagerStatus> 
     all
 }
 
-async fn taskmanagers(manager: Data<Manager>) -> HttpResponse {
+async fn taskmanagers(manager: Data<JobManager>) -> HttpResponse {
     HttpResponse::Ok().json(taskmanager_statuses(&manager))
 }

@@ -4,7 +4,7 @@ use super::http::failure::{Answer, Failure};
 use super::http::guard::hash_of;
 use super::http::permission::Permission::Manage;
 use super::http::route::{Entry, delete, get_as, post};
-use super::state::manager::Manager;
+use super::state::manager::JobManager;
 use crate::registry::{Command, Role, Token};
 use actix_web::HttpResponse;
 use actix_web::web::{Data, Json, Path};
@@ -43,27 +43,27 @@ pub struct TokenEntry {
 }
 
 /// Returns the name and the role of the token with this hash.
-pub(super) fn find(manager: &Manager, hash: &str) -> Option<(String, Role)> {
-    manager.replica.read(|registry| {
-        let mut tokens = registry.tokens.iter();
+pub(super) fn find(manager: &JobManager, hash: &str) -> Option<(String, Role)> {
+    manager.replica.read(|state| {
+        let mut tokens = state.tokens.iter();
         let (name, token) = tokens.find(|(_, token)| token.hash == hash)?;
         Some((name.clone(), token.role))
     })
 }
 
-async fn list(manager: Data<Manager>) -> HttpResponse {
-    let entries: Vec<TokenEntry> = manager.replica.read(|registry| {
+async fn list(manager: Data<JobManager>) -> HttpResponse {
+    let entries: Vec<TokenEntry> = manager.replica.read(|state| {
         let entry = |(name, token): (&String, &Token)| TokenEntry {
             name: name.clone(),
             role: token.role,
             created: token.created,
         };
-        registry.tokens.iter().map(entry).collect()
+        state.tokens.iter().map(entry).collect()
     });
     HttpResponse::Ok().json(entries)
 }
 
-async fn create(entry: Json<TokenEntry>, manager: Data<Manager>) -> Answer {
+async fn create(entry: Json<TokenEntry>, manager: Data<JobManager>) -> Answer {
     let TokenEntry { name, role, .. } = entry.into_inner();
     let is_name = |c: char| c.is_ascii_alphanumeric() || "-_.@".contains(c);
     if name.is_empty() || name.len() > MAX_NAME_BYTES || !name.chars().all(is_name) {
@@ -79,9 +79,9 @@ async fn create(entry: Json<TokenEntry>, manager: Data<Manager>) -> Answer {
     Ok(HttpResponse::Ok().json(secret))
 }
 
-async fn remove(name: Path<String>, manager: Data<Manager>) -> Answer {
+async fn remove(name: Path<String>, manager: Data<JobManager>) -> Answer {
     let name = name.into_inner();
-    let is_known = manager.replica.read(|registry| registry.tokens.contains_key(&name));
+    let is_known = manager.replica.read(|state| state.tokens.contains_key(&name));
     if !is_known {
         return Err(Failure::Missing(format!(
             "token '{name}' not found; `tidegate token list` lists them all"

@@ -4,7 +4,7 @@
 //! The ranks follow from the record, so they change with it. Members of the active region come first: a leader in another
 //! region would add a round trip between regions to each change.
 
-use crate::registry::Registry;
+use crate::registry::ClusterState;
 use std::ops::RangeInclusive;
 
 /// The highest rank with its own timeout in the active region.
@@ -15,12 +15,12 @@ const MAX_STANDBY_RANK: usize = 10;
 
 /// Returns the ticks without a leader after which a member campaigns. `leader` led last: it is lost then, so it has no rank.
 pub(super) fn election_timeout(
-    registry: &Registry,
+    state: &ClusterState,
     election_tick: usize,
     me: u64,
     leader: u64,
 ) -> RangeInclusive<usize> {
-    let (members, recorded) = (&registry.members, &registry.regions);
+    let (members, recorded) = (&state.members, &state.regions);
     // Without regions in the record, that of the first member is the active one, and the others follow with their members.
     let active = recorded.is_enabled().then_some(&recorded.active);
     let of_members = members.values().map(|member| &member.region);
@@ -61,12 +61,15 @@ mod tests {
     use super::*;
     use crate::registry::Member;
 
-    fn record(regions: &[&str]) -> Registry {
+    fn record(regions: &[&str]) -> ClusterState {
         let member = |(region, id): (&&str, u64)| {
             let (url, region) = (format!("http://{id}"), (*region).to_owned());
             (id, Member { url, region })
         };
-        Registry { members: regions.iter().zip(1..).map(member).collect(), ..Registry::default() }
+        ClusterState {
+            members: regions.iter().zip(1..).map(member).collect(),
+            ..ClusterState::default()
+        }
     }
 
     #[test]

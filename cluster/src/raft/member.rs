@@ -10,7 +10,7 @@ use super::log::{Changes, Log, LogError};
 use super::node::{Applied, Group, Input, Leadership, MemberChange, Replica};
 use super::record::{Proposal, check_version, read_registry};
 use super::wire::WireMessage;
-use crate::registry::Registry;
+use crate::registry::ClusterState;
 use raft::eraftpb::{ConfChangeV2, Entry, EntryType, Message, MessageType, Snapshot};
 use raft::{RawNode, ReadState, Ready, SnapshotStatus, StateRole};
 use std::collections::HashMap;
@@ -38,7 +38,7 @@ const KEPT_ENTRIES: u64 = if cfg!(test) { 5 } else { 200 };
 pub(super) struct Member {
     node: RawNode<Log>,
     received: Receiver<Input>,
-    registry: Arc<RwLock<Registry>>,
+    cluster_state: Arc<RwLock<ClusterState>>,
     send: Box<dyn Fn(WireMessage) + Send>,
     /// Proposers that wait for their change to be applied, by number.
     proposers: HashMap<u64, oneshot::Sender<Applied>>,
@@ -70,8 +70,8 @@ impl Member {
         send: Box<dyn Fn(WireMessage) + Send>,
     ) -> Result<(Self, Replica), LogError> {
         let id = log.member;
-        let registry = read_registry(log.first_snapshot())?;
-        let registry = Arc::new(RwLock::new(registry));
+        let cluster_state = read_registry(log.first_snapshot())?;
+        let cluster_state = Arc::new(RwLock::new(cluster_state));
         // The record in memory starts with the snapshot, so later entries are applied again.
         let applied = log.first_snapshot().get_metadata().index;
         let config = config_of(id, applied, election_tick);
@@ -81,7 +81,7 @@ impl Member {
         let member = Member {
             node,
             received,
-            registry: registry.clone(),
+            cluster_state: cluster_state.clone(),
             send,
             proposers: HashMap::new(),
             unconfirmed_reads: HashMap::new(),
@@ -101,7 +101,7 @@ impl Member {
         member.update_group(false);
         let replica = Replica {
             inputs,
-            registry,
+            cluster_state,
             leadership: member.leadership.subscribe(),
             applied: member.applied_index.subscribe(),
             group: member.group.subscribe(),
@@ -166,8 +166,8 @@ impl Member {
             self.last_leader = leader;
         }
         let ticks = {
-            let registry = self.registry.read().unwrap_or_else(PoisonError::into_inner);
-            election_timeout(&registry, raft.election_timeout(), me, self.last_leader)
+            let cluster_state = self.cluster_state.read().unwrap_or_else(PoisonError::into_inner);
+            election_timeout(&cluster_state, raft.election_timeout(), me, self.last_leader)
         };
         raft.set_randomized_election_timeout(choose_tick(&ticks, me, raft.term));
         self.node.tick();
@@ -283,10 +283,10 @@ impl Member {
         snapshot: Snapshot,
         changes: &mut Changes,
     ) -> Result<(), LogError> {
-        let registry = read_registry(&snapshot)?;
+        let cluster_state = read_registry(&snapshot)?;
         self.applied = snapshot.get_metadata().index;
         self.node.mut_store().install(snapshot, changes)?;
-        *self.registry.write().unwrap_or_else(PoisonError::into_inner) = registry;
+        *self.cluster_state.write().unwrap_or_else(PoisonError::into_inner) = cluster_state;
         Ok(())
     }
 
@@ -335,8 +335,8 @@ impl Member {
     /// Replaces old entries by a snapshot of the record.
     fn compact(&mut self, changes: &mut Changes) -> Result<(), LogError> {
         let data = {
-            let registry = self.registry.read().unwrap_or_else(PoisonError::into_inner);
-            serde_json::to_vec(&*registry)
+            let cluster_state = self.cluster_state.read().unwrap_or_else(PoisonError::into_inner);
+            serde_json::to_vec(&*cluster_state)
         };
         let data = data.map_err(|error| LogError::Damaged(error.to_string()))?;
         let log = self.node.mut_store();
@@ -376,11 +376,12 @@ impl Member {
             }
             let proposal = Proposal::read(&entry)?;
             let applied = {
-                let mut registry = self.registry.write().unwrap_or_else(PoisonError::into_inner);
-                let version = registry.version;
-                let applied = registry.apply(proposal.command);
-                if registry.version != version {
-                    check_version(registry.version)?;
+                let mut cluster_state =
+                    self.cluster_state.write().unwrap_or_else(PoisonError::into_inner);
+                let version = cluster_state.version;
+                let applied = cluster_state.apply(proposal.command);
+                if cluster_state.version != version {
+                    check_version(cluster_state.version)?;
                     // An older program reads the snapshot first. With the new version there, it can report what is wrong.
                     self.node.store().wants_snapshot.set(true);
                 }

@@ -5,7 +5,7 @@ use super::log::{Log, LogError};
 use super::member::Member;
 use super::record::first_snapshot;
 use super::wire::WireMessage;
-use crate::registry::{Command, Refused, Registry};
+use crate::registry::{ClusterState, Command, Refused};
 use raft::eraftpb::{ConfChangeSingle, ConfChangeType, ConfChangeV2};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
@@ -37,7 +37,7 @@ pub struct Birth {
     pub id: u64,
     /// The record with which a new group starts, including all of its first members. Empty for a member that joins a group: the
     /// leader sends it the record.
-    pub first: Registry,
+    pub first: ClusterState,
 }
 
 /// The members of the group after all committed changes that this member has applied. The record may list others, which are
@@ -125,7 +125,7 @@ impl MemberChange {
 #[derive(Clone)]
 pub struct Replica {
     pub(super) inputs: Sender<Input>,
-    pub(super) registry: Arc<RwLock<Registry>>,
+    pub(super) cluster_state: Arc<RwLock<ClusterState>>,
     pub(super) leadership: watch::Receiver<Leadership>,
     pub(super) applied: watch::Receiver<u64>,
     pub(super) group: watch::Receiver<Group>,
@@ -176,8 +176,8 @@ impl Replica {
     }
 
     /// Reads this member's copy of the record, which may be outdated. Call [`Replica::confirm`] first for a linearizable read.
-    pub fn read<R>(&self, read: impl FnOnce(&Registry) -> R) -> R {
-        read(&self.registry.read().unwrap_or_else(PoisonError::into_inner))
+    pub fn read<R>(&self, read: impl FnOnce(&ClusterState) -> R) -> R {
+        read(&self.cluster_state.read().unwrap_or_else(PoisonError::into_inner))
     }
 
     /// Returns the present leader.

@@ -1,7 +1,7 @@
 //! The stored forms of the record and its changes, in snapshots and in entries of the log.
 
 use super::log::LogError;
-use crate::registry::{Command, Registry};
+use crate::registry::{ClusterState, Command};
 use crate::version;
 use raft::eraftpb::{Entry, Snapshot};
 use serde::{Deserialize, Serialize};
@@ -22,25 +22,25 @@ impl Proposal {
 }
 
 /// Returns the snapshot with which all first members start.
-pub(super) fn first_snapshot(registry: &Registry) -> Snapshot {
+pub(super) fn first_snapshot(state: &ClusterState) -> Snapshot {
     let mut snapshot = Snapshot::default();
-    if registry.members.is_empty() {
+    if state.members.is_empty() {
         return snapshot;
     }
-    let data = serde_json::to_vec(registry).expect("a record has only strings and numbers as keys");
+    let data = serde_json::to_vec(state).expect("a record has only strings and numbers as keys");
     snapshot.set_data(data.into());
     let metadata = snapshot.mut_metadata();
     // With index 0, a new group would look like a member that has lost its disk.
     (metadata.index, metadata.term) = (1, 1);
-    let voters = registry.members.keys().copied().collect();
+    let voters = state.members.keys().copied().collect();
     metadata.mut_conf_state().set_voters(voters);
     snapshot
 }
 
 /// Reads the record of a snapshot.
-pub(super) fn read_registry(snapshot: &Snapshot) -> Result<Registry, LogError> {
+pub(super) fn read_registry(snapshot: &Snapshot) -> Result<ClusterState, LogError> {
     if snapshot.get_data().is_empty() {
-        return Ok(Registry::default());
+        return Ok(ClusterState::default());
     }
     // A newer record may have other fields, so its version is checked before they are read.
     let version: RecordVersion = serde_json::from_slice(snapshot.get_data()).unwrap_or_default();

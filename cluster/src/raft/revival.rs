@@ -2,7 +2,7 @@
 
 use super::log::{Changes, Log, LogError};
 use super::record::{Proposal, first_snapshot, read_registry};
-use crate::registry::{Member, Registry};
+use crate::registry::{ClusterState, Member};
 use raft::eraftpb::EntryType;
 use raft::{GetEntriesContext, Storage};
 use std::path::{Path, PathBuf};
@@ -22,7 +22,7 @@ pub struct Survivor {
     /// Term and index of its last change. The survivor with the highest has the newest record.
     pub last: (u64, u64),
     /// The record with all changes, including those that the old group may not have committed.
-    pub registry: Registry,
+    pub registry: ClusterState,
 }
 
 /// The reasons why a record can't be read, or can't found a group.
@@ -121,7 +121,7 @@ mod tests {
         (id, Member { url, region })
     }
 
-    fn lead(folder: &Path, first: Option<Registry>) -> Replica {
+    fn lead(folder: &Path, first: Option<ClusterState>) -> Replica {
         let settings = RaftSettings {
             spans_regions: false,
             folder: folder.join("record"),
@@ -154,10 +154,10 @@ mod tests {
         let folder = tempfile::tempdir().expect("a folder");
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
         let runtime = runtime.expect("a runtime");
-        let first = Registry {
+        let first = ClusterState {
             members: BTreeMap::from([member(1)]),
             last_member: 1,
-            ..Registry::default()
+            ..ClusterState::default()
         };
         let replica = lead(folder.path(), Some(first));
         let submit =

@@ -171,7 +171,7 @@ impl Copies {
 
     /// Cancels the copies of jobs that have ended, have moved, or have another standby, and those of silent TaskManagers.
     fn follow_record(&mut self, view: &RegionView<'_>) {
-        let running = |id: &String| view.registry.jobs.get(id).filter(|job| job.end.is_none());
+        let running = |id: &String| view.cluster_state.jobs.get(id).filter(|job| job.end.is_none());
         self.completions.retain(|id, _| running(id).is_some());
         self.jobs.retain(|id, copies| {
             running(id).is_some_and(|job| {
@@ -289,7 +289,7 @@ impl Copies {
             return;
         }
         let limit = view.now.saturating_sub(millis(view.settings.copy_retention));
-        let leftovers = view.registry.regions.leftovers.iter();
+        let leftovers = view.cluster_state.regions.leftovers.iter();
         let mut due = leftovers.filter(|one| one.region == copier.region && one.since <= limit);
         let found =
             due.find(|one| !deletions.failed.contains_key(&one.folder) && !is_needed(view, one));
@@ -385,7 +385,7 @@ fn needs_copy(view: &RegionView<'_>, job: &JobRecord, region: &str) -> bool {
 
 /// Returns `true` if a job may still resume from a checkpoint in this folder.
 fn is_needed(view: &RegionView<'_>, leftover: &Leftover) -> bool {
-    let Some(job) = view.registry.jobs.get(&leftover.job) else {
+    let Some(job) = view.cluster_state.jobs.get(&leftover.job) else {
         return false;
     };
     let copies = job.placement.copies.values().filter(|_| job.end.is_none());

@@ -49,8 +49,8 @@ impl Planner {
     /// Returns the decisions that follow from this view. If nothing has changed, there are none.
     pub fn plan(&mut self, view: &RegionView<'_>) -> Plan {
         let mut plan = Plan::default();
-        let (settings, recorded) = (view.settings, &view.registry.regions);
-        if !view.registry.knows_regions() {
+        let (settings, recorded) = (view.settings, &view.cluster_state.regions);
+        if !view.cluster_state.knows_regions() {
             return plan;
         }
         if (&recorded.primary, &recorded.known) != (&settings.primary, &settings.known) {
@@ -130,7 +130,7 @@ impl<'a> RegionView<'a> {
             });
         }
         // A region that a user has chosen stays active.
-        let was_forced = self.registry.regions.activation == Some(Activation::Loss);
+        let was_forced = self.cluster_state.regions.activation == Some(Activation::Loss);
         let returns = settings.auto_fail_back && was_forced && active != settings.primary;
         returns.then(|| self.switch(Switch::FailBack, &settings.primary).ok())?
     }

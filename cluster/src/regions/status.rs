@@ -79,7 +79,7 @@ impl<'a> RegionView<'a> {
         let copy = standby.and_then(|standby| placement.copies.get(standby));
         let mut shown = JobRegionStatus::default();
         (shown.id, shown.name) = (id.to_owned(), job.spec.name.clone());
-        shown.region = self.settings.of_job(self.registry, job).to_owned();
+        shown.region = self.settings.of_job(self.cluster_state, job).to_owned();
         shown.standby = standby.map(str::to_owned);
         shown.target_region = placement.target.as_ref().map(|to| to.region.clone());
         shown.checkpoint = Some(job.newest_checkpoint()).filter(|id| *id > 0);
@@ -106,9 +106,9 @@ impl<'a> RegionView<'a> {
     fn region_status(&self, name: &str, jobs: &[JobRegionStatus]) -> RegionStatus {
         let contact = self.contact(name).cloned().unwrap_or_default();
         let state = self.state(name).cloned().unwrap_or_default();
-        let members = self.registry.members.values();
+        let members = self.cluster_state.members.values();
         let members =
-            members.filter(|one| self.settings.of_member(self.registry, &one.region) == name);
+            members.filter(|one| self.settings.of_member(self.cluster_state, &one.region) == name);
         let mut shown = RegionStatus::default();
         name.clone_into(&mut shown.name);
         let role = match self.active() {
@@ -130,7 +130,7 @@ impl<'a> RegionView<'a> {
         shown.taskmanagers = contact.taskmanagers.len() as u32;
         (shown.slots, shown.free_slots) = (contact.slots, contact.free);
         shown.jobs = jobs.iter().filter(|job| job.region == name).count() as u32;
-        let endpoint = self.settings.endpoint(self.registry, name);
+        let endpoint = self.settings.endpoint(self.cluster_state, name);
         shown.endpoint = endpoint.map(ToString::to_string);
         let copied = jobs.iter().filter(|job| job.copy_checkpoint.is_some());
         let copied = copied.filter(|job| job.standby.as_deref() == Some(name));
@@ -171,7 +171,7 @@ impl<'a> RegionView<'a> {
 
     fn warnings(&self, details: &StatusDetails<'_>) -> Vec<String> {
         let mut warnings = Vec::new();
-        if !self.registry.knows_regions() {
+        if !self.cluster_state.knows_regions() {
             let text = "nothing is copied or moved until all JobManagers run this version";
             warnings.push(text.to_owned());
         }

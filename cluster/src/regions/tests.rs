@@ -18,7 +18,7 @@ pub(super) const SLOTS: u32 = 4;
 /// A leader with its record. Its clock and its contacts are set by hand.
 pub(crate) struct Leader {
     pub settings: RegionSettings,
-    pub registry: Registry,
+    pub cluster_state: ClusterState,
     pub contacts: Contacts,
     pub planner: Planner,
     pub copies: Copies,
@@ -42,10 +42,10 @@ impl Leader {
             endpoints: BTreeMap::new(),
             health_check_paths: BTreeMap::new(),
         };
-        let registry = Registry { version: 4, ..Registry::default() };
+        let cluster_state = ClusterState { version: 4, ..ClusterState::default() };
         Leader {
             settings,
-            registry,
+            cluster_state,
             contacts: Contacts::default(),
             planner: Planner::default(),
             copies: Copies::new(1, Duration::from_secs(2)),
@@ -69,7 +69,7 @@ impl Leader {
     pub fn view(&self) -> RegionView<'_> {
         RegionView {
             settings: &self.settings,
-            registry: &self.registry,
+            cluster_state: &self.cluster_state,
             contacts: &self.contacts,
             now: self.now,
         }
@@ -98,7 +98,7 @@ impl Leader {
 
     /// Returns the command that starts the next run of a job in a region.
     pub fn begin(&self, job: &str, region: &str, change: Option<RegionMove>) -> Command {
-        let record = &self.registry.jobs[job];
+        let record = &self.cluster_state.jobs[job];
         Command::Begin {
             job: job.to_owned(),
             run: record.run + 1,
@@ -112,7 +112,7 @@ impl Leader {
 
     /// Returns the report of a master that runs, and has carried out all orders.
     pub fn report(&self, job: &str) -> Command {
-        let record = &self.registry.jobs[job];
+        let record = &self.cluster_state.jobs[job];
         let answers = record
             .orders
             .iter()
@@ -133,7 +133,7 @@ impl Leader {
 
     /// Returns the entry of a checkpoint of a job's present epoch, in a region.
     pub fn entry(&self, job: &str, region: &str, id: u64) -> CheckpointEntry {
-        let record = &self.registry.jobs[job];
+        let record = &self.cluster_state.jobs[job];
         let folder = epoch_folder(job, record.placement.epoch);
         CheckpointEntry {
             run: record.run,
@@ -167,7 +167,7 @@ impl Leader {
     }
 
     fn apply(&mut self, command: Command) {
-        let applied = self.registry.apply(command.clone());
+        let applied = self.cluster_state.apply(command.clone());
         assert_eq!(applied, Ok(()), "{command:?}");
         self.copies.note_answer(&command, true, self.now);
     }
@@ -201,7 +201,7 @@ impl Leader {
     }
 
     fn checkpoint(&mut self, job: &str, id: u64) {
-        let checkpoint = self.entry(job, &self.registry.jobs[job].placement.region, id);
+        let checkpoint = self.entry(job, &self.cluster_state.jobs[job].placement.region, id);
         let job = job.to_owned();
         self.apply(Command::Complete { job, checkpoint });
     }
@@ -209,7 +209,7 @@ impl Leader {
     fn copy(&mut self, job: &str, region: &str, id: u64) {
         self.apply(Command::RecordCopy {
             job: job.to_owned(),
-            epoch: self.registry.jobs[job].placement.epoch,
+            epoch: self.cluster_state.jobs[job].placement.epoch,
             region: region.to_owned(),
             checkpoint: self.entry(job, region, id),
         });
@@ -222,7 +222,7 @@ impl Leader {
     }
 
     fn region_of(&self, job: &str) -> &str {
-        &self.registry.jobs[job].placement.region
+        &self.cluster_state.jobs[job].placement.region
     }
 
     fn status(&self) -> RegionsStatus {

@@ -3,7 +3,7 @@
 //! The record switches runs only from its newest checkpoint, and rejects the previous run's checkpoints from then on. Output of
 //! the new run is invisible until the record has its first checkpoint, so until then the job can go back.
 
-use super::{JobRecord, Refused, Registry, WorkerSite};
+use super::{ClusterState, JobRecord, Refused, WorkerSite};
 use serde::{Deserialize, Serialize};
 use std::mem::take;
 use std::net::SocketAddr;
@@ -271,7 +271,7 @@ impl JobRecord {
     }
 }
 
-impl Registry {
+impl ClusterState {
     pub(super) fn change_handover(
         &mut self,
         job: &str,

@@ -1,7 +1,7 @@
 //! The commands that change jobs. Each checks that the job and the run are the present ones, and then changes the job's
 //! record.
 
-use super::{JobRecord, Refused, Registry, WorkerSite};
+use super::{ClusterState, JobRecord, Refused, WorkerSite};
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
 use tidegate_actors::cluster_client::{CheckpointEntry, JobEnd, JobOrder, JobSpec, MasterReport};
@@ -12,7 +12,7 @@ pub(super) const MAX_ENDED_JOBS: usize = 1000;
 /// The ended jobs that keep their last metrics, too.
 const MAX_ENDED_WITH_METRICS: usize = 20;
 
-impl Registry {
+impl ClusterState {
     pub(super) fn submit_job(&mut self, job: String, spec: JobSpec, at: i64) {
         if let Entry::Vacant(entry) = self.jobs.entry(job.clone()) {
             entry.insert(JobRecord::new(spec, at));

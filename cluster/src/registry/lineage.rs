@@ -6,7 +6,7 @@
 #[cfg(test)]
 mod tests;
 
-use super::Registry;
+use super::ClusterState;
 use super::arguments::{restore_location, restoring};
 use super::command::{Command, Refused};
 use super::job::{JobRecord, Lineage};
@@ -39,7 +39,7 @@ pub(crate) struct Start {
     lineage: Option<Lineage>,
 }
 
-impl Registry {
+impl ClusterState {
     /// Plans the start of a job, or returns the reason why it must not start.
     pub(crate) fn plan_start(&self, spec: JobSpec, origin: Origin<'_>) -> Result<Start, String> {
         match origin {

@@ -1,6 +1,6 @@
 //! The JobManagers of a cluster, and the commands that add and remove them.
 
-use super::Registry;
+use super::ClusterState;
 use serde::{Deserialize, Serialize};
 
 /// The latest leaders that the record keeps.
@@ -34,7 +34,7 @@ pub struct LeaderChange {
     pub at: i64,
 }
 
-impl Registry {
+impl ClusterState {
     /// Adds a leader. It repeats the command if it gets no answer.
     pub(super) fn add_leader(&mut self, change: LeaderChange) {
         if self.leaders.iter().all(|known| known.term < change.term) {

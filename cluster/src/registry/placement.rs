@@ -1,6 +1,6 @@
 //! The region of a job and its copies in others, and the commands that move it.
 
-use super::{Activation, JobRecord, Leftover, Refused, Registry};
+use super::{Activation, ClusterState, JobRecord, Leftover, Refused};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use tidegate_actors::cluster_client::{
@@ -123,7 +123,7 @@ impl JobRecord {
     }
 }
 
-impl Registry {
+impl ClusterState {
     pub(super) fn place_job(&mut self, job: &str, region: String) -> Result<(), Refused> {
         let record = self.running_job(job)?;
         if record.run == 0 || record.placement.region.is_empty() {

@@ -1,7 +1,7 @@
 //! The TaskManagers that the cluster starts and stops itself, and the commands that change their number.
 
 use super::job::EVICTION;
-use super::{Refused, Registry};
+use super::{ClusterState, Refused};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use tidegate_actors::journal::JobRestart;
@@ -86,7 +86,7 @@ impl TaskManagerPool {
 /// The names of instances are this and a number.
 const PREFIX: &str = "tm-";
 
-impl Registry {
+impl ClusterState {
     /// Returns `true` if a job waits, as it does without enough slots.
     pub fn lacks_slots(&self) -> bool {
         self.jobs.values().any(|job| job.end.is_none() && job.waits.is_some())

@@ -1,6 +1,6 @@
 //! Uploaded programs, and the commands that add and remove them.
 
-use super::Registry;
+use super::ClusterState;
 use serde::{Deserialize, Serialize};
 
 /// A program that a client has uploaded, to start jobs from it later.
@@ -14,7 +14,7 @@ pub struct Program {
     pub uploaded: i64,
 }
 
-impl Registry {
+impl ClusterState {
     pub(super) fn add_program(&mut self, id: String, program: Program) {
         self.programs.insert(id, program);
     }

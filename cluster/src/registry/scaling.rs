@@ -1,12 +1,12 @@
 //! The latest decisions of the autoscaler. Its cooldowns follow from them, so they survive a change of leader.
 
-use super::{Refused, Registry};
+use super::{ClusterState, Refused};
 use tidegate_actors::cluster_client::ScalingDecision;
 
 /// The latest decisions that are kept for each job, and for the TaskManagers.
 const MAX_DECISIONS: usize = 20;
 
-impl Registry {
+impl ClusterState {
     /// Adds a decision about a job, or about the TaskManagers.
     pub(super) fn add_decision(
         &mut self,

@@ -1,6 +1,6 @@
 //! The TaskManagers of a cluster, so that users see which ones were lost, also after the loss of the leader.
 
-use super::Registry;
+use super::ClusterState;
 use serde::{Deserialize, Serialize};
 use std::net::IpAddr;
 
@@ -40,7 +40,7 @@ pub struct TaskManagerLoss {
     pub reason: String,
 }
 
-impl Registry {
+impl ClusterState {
     pub(super) fn add_taskmanager(
         &mut self,
         id: String,

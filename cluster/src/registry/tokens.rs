@@ -1,6 +1,6 @@
 //! Tokens for the REST API, and the commands that create and remove them.
 
-use super::{Refused, Registry};
+use super::{ClusterState, Refused};
 use serde::{Deserialize, Serialize};
 
 /// The permissions of a token. Each role has those of the roles before it, too.
@@ -28,7 +28,7 @@ pub struct Token {
     pub created: i64,
 }
 
-impl Registry {
+impl ClusterState {
     /// Adds a token. A different one with the same name is kept.
     pub(super) fn add_token(&mut self, name: String, token: Token) -> Result<(), Refused> {
         if self.tokens.get(&name).is_some_and(|known| *known != token) {

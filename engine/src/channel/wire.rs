@@ -43,7 +43,7 @@ const LEAST_RECORD: usize = 16;
 const TRAILER_BYTES: usize = 128;
 
 /// The most bytes that the runs of one segment add to the trailer.
-const RUN_BYTES_PER_SEGMENT: usize = 2 * size_of::<Run>();
+const RUN_BYTES_PER_SEGMENT: usize = 2 * size_of::<RecordSpan>();
 
 /// The first size of the buffer for a value that is encoded outside of a segment.
 const MIN_SCRATCH_BYTES: usize = 256;
@@ -114,7 +114,7 @@ impl From<WireSignal> for Signal {
 
 /// Records that follow each other in a frame.
 #[derive(Clone, Copy, Serialize, Deserialize)]
-struct Run {
+struct RecordSpan {
     records: u32,
     bytes: u32,
 }
@@ -122,7 +122,7 @@ struct Run {
 /// The end of a frame.
 #[derive(Serialize, Deserialize)]
 struct Trailer {
-    runs: Vec<Run>,
+    runs: Vec<RecordSpan>,
     starved: bool,
     cost: u32,
     signals: Vec<WireSignal>,
@@ -177,13 +177,13 @@ fn fill_frame(
     put: &dyn Fn(Range<usize>, &mut [u8]) -> Written,
     frame: &mut FrameBuffer,
     max_bytes: usize,
-) -> Result<Vec<Run>> {
+) -> Result<Vec<RecordSpan>> {
     let segments = max_bytes.div_ceil(frame.segment_bytes());
     let limit = max_bytes.saturating_sub(TRAILER_BYTES + segments * RUN_BYTES_PER_SEGMENT);
     let (mut runs, mut scratch, mut next) = (Vec::new(), Vec::new(), 0);
     let mut add_run = |records: usize, bytes: usize| {
         let (records, bytes) = (records as u32, bytes as u32);
-        runs.extend((records > 0).then_some(Run { records, bytes }));
+        runs.extend((records > 0).then_some(RecordSpan { records, bytes }));
     };
     while next < count && (next == 0 || frame.len() < limit) {
         let allowed = limit - frame.len();

@@ -22,7 +22,7 @@ use crate::error::Result;
 use crate::observe::{Obstacle, Sampling};
 use crate::stage::Turn;
 use crate::time::Timestamp;
-use channel::{Channel, Filling, Spare, always_granted, cost, full_batch};
+use channel::{Channel, OpenBatch, Spare, always_granted, cost, full_batch};
 use std::collections::VecDeque;
 
 /// For each channel but one, a batch divided by this number may wait for credit while the chain reads on.
@@ -40,7 +40,7 @@ pub struct Outputs<T> {
     edge: EdgeId,
     me: u32,
     /// Buffers by consumer subtask.
-    filling: Vec<Filling<T>>,
+    filling: Vec<OpenBatch<T>>,
     channels: Vec<Channel<T>>,
     /// Index into `channels` by consumer subtask.
     index: Vec<u32>,
@@ -92,7 +92,7 @@ impl<T: Record> Outputs<T> {
         } else {
             (full_batch(settings, settings.initial_credits) / cost as usize).max(1)
         };
-        let filling = || Filling { records: Vec::new(), full };
+        let filling = || OpenBatch { records: Vec::new(), full };
         for to in to {
             index[to as usize] = channels.len() as u32;
             channels.push(Channel {
@@ -138,7 +138,7 @@ impl<T: Record> Outputs<T> {
 
     /// Buffers records for this subtask too, until [`Outputs::swap_local_buffer`] takes them.
     pub fn enable_local_buffer(&mut self) {
-        self.filling[self.me as usize] = Filling {
+        self.filling[self.me as usize] = OpenBatch {
             records: Vec::with_capacity(LOCAL_BUFFER_RECORDS),
             full: LOCAL_BUFFER_RECORDS,
         };

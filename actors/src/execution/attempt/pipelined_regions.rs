@@ -3,7 +3,7 @@
 use super::recovery::{InitialState, Ownership};
 use super::running::{PUBLICATION_TIMEOUT, RunningAttempt};
 use super::{AttemptHistory, Attempts};
-use crate::execution::supervisor::{RegionAnswer, RegionEvent};
+use crate::execution::supervisor::{PipelinedRegionEvent, RegionAnswer};
 use crate::monitoring::telemetry::Telemetry;
 use crate::protocol::CheckpointEvent;
 use crate::system::blocking::blocking;
@@ -45,7 +45,7 @@ impl Attempts<'_> {
         history: &mut AttemptHistory,
     ) {
         while let Some(event) = attempt.region_events.recv().await {
-            let RegionEvent::Ended { tasks, error } = event else {
+            let PipelinedRegionEvent::Ended { tasks, error } = event else {
                 continue;
             };
             let policy = history.policy.clone();

@@ -3,7 +3,9 @@
 use super::Attempts;
 use super::recovery::{CheckpointSetup, InitialState};
 use crate::checkpoints::coordinator::CheckpointCoordinator;
-use crate::execution::supervisor::{AttemptNumber, Coordinated, Outcome, RegionEvent, Supervisor};
+use crate::execution::supervisor::{
+    AttemptNumber, Coordinated, Outcome, PipelinedRegionEvent, Supervisor,
+};
 use crate::monitoring::telemetry::Telemetry;
 use crate::pressure::BackPressureController;
 use crate::protocol::Kill;
@@ -38,7 +40,7 @@ pub(super) struct RunningAttempt {
     pub coordinator: Option<Addr<CheckpointCoordinator>>,
     outcome: oneshot::Receiver<Outcome>,
     /// Closed if no region may restart alone, and once the attempt has ended.
-    pub region_events: UnboundedReceiver<RegionEvent>,
+    pub region_events: UnboundedReceiver<PipelinedRegionEvent>,
     /// Receives a message after each failure, as soon as no publication is pending: `true` if a savepoint has stopped the job.
     pub publications: UnboundedReceiver<bool>,
     /// The last message of `publications`, until a region has restarted.

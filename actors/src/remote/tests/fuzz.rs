@@ -9,7 +9,7 @@ use crate::network::protocol::{
     AttemptOrder, Hello, ToMaster, ToWorker, WireOrder, WorkerReport, decode_control,
     encode_control,
 };
-use crate::network::received_frame::Parcel;
+use crate::network::received_frame::ReceivedFrame;
 use crate::protocol::ExitStatus;
 use futures_util::FutureExt;
 use std::sync::Arc;
@@ -187,7 +187,7 @@ fn damaged_frames_are_errors_or_values() {
         let mut frame = valid[which].clone();
         random.damage(&mut frame);
         let sound = match which {
-            0..3 => Parcel::read(&mut &frame[..], &network, &link)
+            0..3 => ReceivedFrame::read(&mut &frame[..], &network, &link)
                 .now_or_never()
                 .expect("all bytes are there")
                 .and_then(|parcel| border.receive(parcel))

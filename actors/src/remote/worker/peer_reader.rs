@@ -5,7 +5,7 @@ use super::send;
 use crate::network::frame::Link;
 use crate::network::network_memory::NetworkMemory;
 use crate::network::protocol::ToMaster;
-use crate::network::received_frame::{Content, Parcel};
+use crate::network::received_frame::{Content, ReceivedFrame};
 use crate::remote::connection::{Frames, Greeting};
 use crate::subtask::addresses::SubtaskAddresses;
 use std::cell::RefCell;
@@ -39,7 +39,7 @@ impl PeerReader {
         let bytes = Cursor::new(frames.read_buf).chain(frames.io);
         let mut bytes = BufReader::with_capacity(PeerHello::READ_BUFFER_BYTES, bytes);
         let reason = loop {
-            let parcel = Parcel::read(&mut bytes, &self.network, &self.link).await;
+            let parcel = ReceivedFrame::read(&mut bytes, &self.network, &self.link).await;
             if let Err(error) = parcel.and_then(|parcel| self.deliver(parcel)) {
                 break error;
             }
@@ -51,7 +51,7 @@ impl PeerReader {
         send(&self.master, &ToMaster::Failed { attempt, error });
     }
 
-    fn deliver(&self, parcel: Parcel) -> Result {
+    fn deliver(&self, parcel: ReceivedFrame) -> Result {
         let header = parcel.header;
         // A damaged frame may name an unknown edge, for which `tasks_of` would panic.
         if header.edge.0 as usize >= self.job.edges.len() {

@@ -3,7 +3,7 @@
 use super::database::Database;
 use super::database::backend::Backend;
 use super::factory::RocksStoreFactory;
-use super::resources::Common;
+use super::resources::SharedResources;
 use crate::state_backend::report::{BackendId, BackendReport, PRESSURE, SCOPE, StateReport};
 use rocksdb::statistics::Ticker;
 use std::collections::HashMap;
@@ -25,7 +25,7 @@ struct Tracked {
 /// The state backends of one job in this process. Coordinators with the same settings share the memory for tables and
 /// the block cache.
 pub struct StateCoordinator {
-    common: Arc<Common>,
+    resources: Arc<SharedResources>,
     /// Part of the names of its folders. Other coordinators of the process have folders beside them.
     number: u64,
     tracked: Mutex<(u64, HashMap<BackendId, Tracked>)>,
@@ -35,7 +35,7 @@ impl StateCoordinator {
     /// Creates a coordinator. The process's folder in `state_dir` is created with the first state.
     pub fn new(settings: RocksDbSettings) -> Self {
         StateCoordinator {
-            common: Common::shared(settings),
+            resources: SharedResources::shared(settings),
             number: random(),
             tracked: Mutex::default(),
         }
@@ -53,7 +53,7 @@ impl StateCoordinator {
 
     /// Creates the process's folder, so that an unusable `state_dir` is reported before the job starts.
     pub fn prepare(&self) -> Result {
-        self.common.folder().map(drop)
+        self.resources.folder().map(drop)
     }
 
     /// Creates an empty backend for a subtask of a job, and the factory of its stores. The backend lives as long as
@@ -66,7 +66,7 @@ impl StateCoordinator {
         };
         let id = BackendId(format!("state-{number}"));
         let name = format!("{}-{:016x}", id.0, self.number);
-        let backend = Arc::new(Backend::new(self.common.clone(), name));
+        let backend = Arc::new(Backend::new(self.resources.clone(), name));
         let tracked = Tracked {
             task_manager: task_manager.to_owned(),
             job: job.to_owned(),
@@ -87,7 +87,7 @@ impl StateCoordinator {
 
     /// Returns the memory budget of the tables in front of all backends.
     pub fn memory(&self) -> &StateMemory {
-        &self.common.memory.tables
+        &self.resources.memory.tables
     }
 
     /// Returns the sizes of all backends in use.
@@ -110,12 +110,12 @@ impl StateCoordinator {
         });
         let mut backends: Vec<BackendReport> = alive.collect();
         backends.sort_by(|a, b| a.id.cmp(&b.id));
-        let memory = &self.common.memory.tables;
+        let memory = &self.resources.memory.tables;
         StateReport {
             backends,
             table_bytes: memory.used(),
             table_limit: memory.limit(),
-            cache_bytes: self.common.memory.blocks.get_usage() as u64,
+            cache_bytes: self.resources.memory.blocks.get_usage() as u64,
             pressure: memory.pressure(),
         }
     }
@@ -127,7 +127,7 @@ impl StateCoordinator {
             ("table_bytes", report.table_bytes as f64),
             ("table_limit_bytes", report.table_limit as f64),
             ("cache_bytes", report.cache_bytes as f64),
-            ("index_bytes", self.common.memory.lookup_bytes() as f64),
+            ("index_bytes", self.resources.memory.lookup_bytes() as f64),
             (PRESSURE, report.pressure),
             ("backends", report.backends.len() as f64),
         ];

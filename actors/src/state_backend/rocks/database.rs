@@ -53,7 +53,7 @@ pub struct Database {
     pub(super) failing_file: AtomicU64,
     /// Keeps the parent folder.
     pub(super) backend: Arc<Backend>,
-    /// Counts this database in [`Common`](super::resources::Common).
+    /// Counts this database in [`SharedResources`](super::resources::SharedResources).
     _open: Arc<()>,
 }
 
@@ -66,13 +66,13 @@ impl Database {
         is_filtered: bool,
     ) -> Result<Arc<Self>> {
         fs::create_dir_all(&path).map_err(|error| failed("create the folder", &path, error))?;
-        let common = &backend.common;
-        let open = common.databases.clone();
-        let mut options = common.database_options();
-        if common.settings.statistics {
+        let resources = &backend.resources;
+        let open = resources.databases.clone();
+        let mut options = resources.database_options();
+        if resources.settings.statistics {
             options.enable_statistics();
         }
-        let configured = common.settings.column_families.iter().cloned();
+        let configured = resources.settings.column_families.iter().cloned();
         let mut families: BTreeSet<String> = configured.collect();
         // RocksDB opens a database only if all its column families are named.
         if path.join("CURRENT").exists() {
@@ -80,7 +80,7 @@ impl Database {
             families.extend(existing.map_err(|error| failed("read the families", &path, error))?);
         }
         families.extend([RECORD.0.to_owned(), state.to_owned()]);
-        let options_of = |name: &str| common.family_options(name, state, is_filtered);
+        let options_of = |name: &str| resources.family_options(name, state, is_filtered);
         let descriptors = families.iter();
         let descriptors = descriptors.map(|n| ColumnFamilyDescriptor::new(n, options_of(n)));
         let db = Db::open_cf_descriptors(&options, &path, descriptors);
@@ -153,8 +153,8 @@ impl Database {
         // A background job may need the same column family at the same time.
         let mut families = self.families();
         if !families.contains(name) {
-            let common = &self.backend.common;
-            let options = common.family_options(name, &self.state, self.is_filtered());
+            let resources = &self.backend.resources;
+            let options = resources.family_options(name, &self.state, self.is_filtered());
             let created = self.db.create_cf(name, &options);
             created.map_err(|error| failed("create a family", &self.path, error))?;
             families.insert(name.to_owned());

@@ -31,7 +31,7 @@ impl BackingStoreFactory for RocksStoreFactory {
     }
 
     fn memory(&self) -> &StateMemory {
-        &self.backend.common.memory.tables
+        &self.backend.resources.memory.tables
     }
 
     fn notify_checkpoint(&self, notice: Notice) {

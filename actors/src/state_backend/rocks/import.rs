@@ -142,7 +142,7 @@ fn copy(shards: &Shards, files: &RestoredFiles<'_>, image: &IncrementalSnapshot)
     let _cleanup = TemporaryFolder(&folder);
     fetch(files, image, &folder)?;
     let error = |error: rocksdb::Error| failed("read what was saved", &folder, error);
-    let options = database.backend.common.database_options();
+    let options = database.backend.resources.database_options();
     let families = Db::list_cf(&options, &folder).map_err(error)?;
     let old = Db::open_cf_for_read_only(&options, &folder, families, false).map_err(error)?;
     let undivided = ShardLayout::new(database.state(), shards.layout().groups);

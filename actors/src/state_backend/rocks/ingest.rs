@@ -46,7 +46,7 @@ pub(super) fn ingest(
     wait_for_compaction(shards);
     shards.move_entries(bytes)?;
     let layout = shards.layout().clone();
-    let options = database.backend.common.file_options();
+    let options = database.backend.resources.file_options();
     let mut files = SortedFiles {
         database,
         layout: &layout,

@@ -84,7 +84,7 @@ impl KeyFilter {
     /// Creates a filter. `is_restored` is `true` if RocksDB already has keys.
     pub fn new(shards: Arc<Shards>, is_restored: bool) -> Self {
         KeyFilter {
-            share: shards.database.backend.common.memory.filter_share(),
+            share: shards.database.backend.resources.memory.filter_share(),
             shards,
             set: None,
             is_incomplete: is_restored,
@@ -168,7 +168,7 @@ impl KeyFilter {
     }
 
     fn memory(&self) -> &BackendMemory {
-        &self.shards.database.backend.common.memory
+        &self.shards.database.backend.resources.memory
     }
 
     /// Returns the size of a new filter with room for about `keys` keys, as far as memory allows.

@@ -10,10 +10,10 @@
 mod backlog;
 mod block_cache;
 mod cleaning;
+mod entry;
 mod file;
 mod index;
 mod read_ahead;
-mod record;
 mod streak;
 mod warm_up;
 
@@ -22,7 +22,6 @@ pub(super) use self::backlog::Backlog;
 use self::file::LogFile;
 use self::index::{Index, MAX_SPAN_BYTES};
 use self::read_ahead::ReadAhead;
-use self::record::{Record, Stored, record_bytes};
 use self::warm_up::WarmUp;
 use super::error::failed;
 use super::jobs::Jobs;
@@ -31,6 +30,7 @@ use super::layout::PREFETCH_KEYS;
 use super::layout::group_of;
 use super::memory::MemoryShare;
 use super::shards::Shards;
+use entry::{Entry, Stored, record_bytes};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use tidegate_engine::checkpoint::backing_store::{WriteBatch, WriteOp};
@@ -89,7 +89,7 @@ pub(super) struct StateLog {
 impl StateLog {
     /// Creates an empty log. `is_restored` is `true` if RocksDB already has entries.
     pub fn new(shards: Arc<Shards>, is_restored: bool) -> Self {
-        let memory = &shards.database.backend.common.memory;
+        let memory = &shards.database.backend.resources.memory;
         let limit = memory.tables.limit();
         let segment_bytes = limit.clamp(MIN_SEGMENT_BYTES, MAX_SEGMENT_BYTES);
         StateLog {
@@ -147,7 +147,7 @@ impl StateLog {
             self.warm_up.count_lookup();
             // The key is in use again, so its next read should be cheap, too.
             let (value, stored) = (Some(into.as_slice()), Stored::Same);
-            self.append(hash, None, &Record { key, value, stored })?;
+            self.append(hash, None, &Entry { key, value, stored })?;
         }
         Ok(found)
     }
@@ -270,11 +270,11 @@ impl StateLog {
             self.unsealed_keys -= u64::from(has_value);
             Stored::Never
         };
-        self.append(hash, old, &Record { key, value, stored })
+        self.append(hash, old, &Entry { key, value, stored })
     }
 
     /// Appends the new record of a key whose newest one was `old`.
-    fn append(&mut self, hash: u64, old: Option<Located>, record: &Record<'_>) -> Result {
+    fn append(&mut self, hash: u64, old: Option<Located>, record: &Entry<'_>) -> Result {
         if self.file.end() - self.file.start() >= MAX_SPAN_BYTES {
             let reason = "one turn changes several gigabytes; divide the largest values";
             let folder = self.shards.database.path();

@@ -1,7 +1,7 @@
 //! RocksDB's options for databases, column families and ingested files.
 
 use super::layout::{SHARDS, shard_number};
-use super::resources::Common;
+use super::resources::SharedResources;
 use rocksdb::{
     BlockBasedIndexType, BlockBasedOptions, DBCompactionStyle, DBCompressionType, Options,
 };
@@ -51,7 +51,7 @@ pub(super) fn shard_compaction_trigger(shard: u32) -> u32 {
     SHARD_COMPACTION_TRIGGER + shard % SHARD_TRIGGER_RANGE
 }
 
-impl Common {
+impl SharedResources {
     /// Returns the options of a database, and of its column families without entries of the state.
     pub(super) fn database_options(&self) -> Options {
         self.options(self.settings.write_buffer_size, COMPACTION_TRIGGER, false)

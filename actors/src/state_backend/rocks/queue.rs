@@ -77,7 +77,7 @@ impl QueueStore {
     }
 
     pub fn write(&mut self, changes: &WriteBatch, jobs: &mut Jobs) -> Result {
-        let buffer = self.shards.database.backend.common.settings.write_buffer_size;
+        let buffer = self.shards.database.backend.resources.settings.write_buffer_size;
         let is_file = changes.len() as u64 >= MIN_FILE_ENTRIES.min(buffer / BUFFERED_ENTRY_BYTES)
             && changes.iter().all(|op| matches!(op, WriteOp::Put(..)));
         if is_file || self.is_sealed || changes.iter().any(|op| self.touches_pending(op)) {

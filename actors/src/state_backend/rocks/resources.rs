@@ -11,7 +11,7 @@ use tidegate_engine::location::without_file_scheme;
 use tidegate_engine::state::RocksDbSettings;
 
 /// Settings and memory that databases of a process share.
-pub(super) struct Common {
+pub(super) struct SharedResources {
     pub settings: RocksDbSettings,
     pub memory: BackendMemory,
     /// Created with the first database, in `state_dir`.
@@ -20,24 +20,24 @@ pub(super) struct Common {
     pub databases: Arc<()>,
 }
 
-static IN_USE: Mutex<Vec<Weak<Common>>> = Mutex::new(Vec::new());
+static IN_USE: Mutex<Vec<Weak<SharedResources>>> = Mutex::new(Vec::new());
 
-impl Common {
+impl SharedResources {
     /// Returns the memory that all jobs of this process with the same settings share as one budget.
     pub fn shared(settings: RocksDbSettings) -> Arc<Self> {
         let mut all = IN_USE.lock().unwrap_or_else(PoisonError::into_inner);
-        all.retain(|common| common.strong_count() > 0);
+        all.retain(|resources| resources.strong_count() > 0);
         let mut used = all.iter().filter_map(Weak::upgrade);
-        if let Some(common) = used.find(|common| common.settings == settings) {
-            return common;
+        if let Some(resources) = used.find(|resources| resources.settings == settings) {
+            return resources;
         }
-        let common = Arc::new(Common::new(settings));
-        all.push(Arc::downgrade(&common));
-        common
+        let resources = Arc::new(SharedResources::new(settings));
+        all.push(Arc::downgrade(&resources));
+        resources
     }
 
     fn new(settings: RocksDbSettings) -> Self {
-        Common {
+        SharedResources {
             memory: BackendMemory::new(&settings),
             settings,
             folder: Mutex::default(),

@@ -176,7 +176,7 @@ impl Shards {
     /// Starts to divide the state if it is large. Called before `bytes` bytes are written.
     pub fn divide_if_large(&self, bytes: usize) {
         let unchecked = self.unchecked.fetch_add(bytes as u64, Relaxed) + bytes as u64;
-        let buffer = self.database.backend.common.settings.write_buffer_size;
+        let buffer = self.database.backend.resources.settings.write_buffer_size;
         if unchecked < buffer / SIZE_CHECKS_PER_BUFFER || self.layout().is_divided() {
             return;
         }

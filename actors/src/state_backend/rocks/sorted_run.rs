@@ -172,12 +172,12 @@ mod tests {
     proptest! {
         #[test]
         fn a_run_has_the_last_change_of_each_key_in_order(
-            common in 1usize..30,
+            resources in 1usize..30,
             ends in prop::collection::vec(prop::collection::vec(0u8..2, 0..4), 0..60),
         ) {
             let (mut run, mut model) = (SortedRun::default(), BTreeMap::new());
             for (end, value) in ends.iter().zip(0u8..) {
-                let key = [&vec![0; common], &end[..]].concat();
+                let key = [&vec![0; resources], &end[..]].concat();
                 run.push(&key, Change::Put(&[value]));
                 model.insert(key, [value]);
             }

@@ -73,7 +73,7 @@ impl BackingStore for RocksStore {
     }
 
     fn maintain(&mut self) -> Result {
-        self.shards.database.backend.common.memory.rebalance();
+        self.shards.database.backend.resources.memory.rebalance();
         match &mut self.front {
             Front::Buffers => self.jobs.is_busy().map(drop),
             Front::Log(log) => log.maintain(&mut self.jobs),
@@ -208,6 +208,6 @@ impl Drop for RocksStore {
         let database = &self.shards.database;
         database.compactor.stop(database);
         self.front = Front::Buffers;
-        database.backend.common.memory.rebalance();
+        database.backend.resources.memory.rebalance();
     }
 }

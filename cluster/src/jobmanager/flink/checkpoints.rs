@@ -3,7 +3,7 @@
 use super::view::{JobView, view};
 use super::{Answer, FlinkError, ok};
 use crate::jobmanager::http::route::{self, get};
-use crate::jobmanager::state::manager::Manager;
+use crate::jobmanager::state::manager::JobManager;
 use crate::registry::arguments::restore_location;
 use actix_web::HttpResponse;
 use actix_web::web::{Data, Path};
@@ -140,7 +140,7 @@ struct Checkpoints<'a> {
     history: Vec<Entry<'a>>,
 }
 
-async fn checkpoints(id: Path<String>, manager: Data<Manager>) -> Answer {
+async fn checkpoints(id: Path<String>, manager: Data<JobManager>) -> Answer {
     let view = view(&manager, &id).await?;
     let none = CheckpointHistory::default();
     let shown = view.report.as_ref();
@@ -191,7 +191,7 @@ async fn checkpoints(id: Path<String>, manager: Data<Manager>) -> Answer {
     Ok(HttpResponse::Ok().json(answer))
 }
 
-async fn settings(id: Path<String>, manager: Data<Manager>) -> Answer {
+async fn settings(id: Path<String>, manager: Data<JobManager>) -> Answer {
     let view = view(&manager, &id).await?;
     let description = view.report.as_ref().map(|report| &report.description);
     let description =
@@ -274,7 +274,7 @@ fn task(view: &JobView, checkpoint: &CheckpointFigures, vertex: &PlanVertex) -> 
     })
 }
 
-async fn details(path: Path<(String, u64)>, manager: Data<Manager>) -> Answer {
+async fn details(path: Path<(String, u64)>, manager: Data<JobManager>) -> Answer {
     let view = view(&manager, &path.0).await?;
     let checkpoint = find(&view, path.1)?;
     let vertices = view.vertices().iter();
@@ -284,7 +284,7 @@ async fn details(path: Path<(String, u64)>, manager: Data<Manager>) -> Answer {
     Ok(HttpResponse::Ok().json(answer))
 }
 
-async fn subtasks(path: Path<(String, u64, String)>, manager: Data<Manager>) -> Answer {
+async fn subtasks(path: Path<(String, u64, String)>, manager: Data<JobManager>) -> Answer {
     let view = view(&manager, &path.0).await?;
     let checkpoint = find(&view, path.1)?;
     let vertex = view.vertex(&path.2)?;

@@ -5,7 +5,7 @@ use super::query::Options;
 use super::view::{jobs_in, now, slots};
 use super::{Answer, FlinkError, VERSION, ok};
 use crate::jobmanager::http::route::{Entry, get};
-use crate::jobmanager::state::manager::Manager;
+use crate::jobmanager::state::manager::JobManager;
 use crate::jobmanager::taskmanagers::{TaskManagerStatus, taskmanager_statuses};
 use actix_web::web::{Data, Path};
 use serde_json::{Value, json};
@@ -56,14 +56,14 @@ async fn config_info() -> Answer {
     }))
 }
 
-async fn overview(manager: Data<Manager>) -> Answer {
+async fn overview(manager: Data<JobManager>) -> Answer {
     let (total, free) = slots(&manager);
     let taskmanagers = manager.sessions.alive().len();
-    let counts = manager.replica.read(|registry| {
+    let counts = manager.replica.read(|cluster_state| {
         let running = ["CREATED", "INITIALIZING", "RUNNING", "RESTARTING"];
-        let running: usize = running.iter().map(|state| jobs_in(registry, state)).sum();
+        let running: usize = running.iter().map(|state| jobs_in(cluster_state, state)).sum();
         let ended = ["FINISHED", "CANCELED", "FAILED"];
-        (running, ended.map(|state| jobs_in(registry, state)))
+        (running, ended.map(|state| jobs_in(cluster_state, state)))
     });
     let (running, [finished, cancelled, failed]) = counts;
     ok(json!({
@@ -84,7 +84,7 @@ async fn datasets() -> Answer {
 }
 
 /// Returns the settings of this JobManager, except its token.
-pub(super) async fn jobmanager_config(manager: Data<Manager>) -> Answer {
+pub(super) async fn jobmanager_config(manager: Data<JobManager>) -> Answer {
     let (settings, memory) = (&manager.settings, total_memory().unwrap_or(0));
     let all = [
         ("rest.address", settings.url.clone()),
@@ -115,9 +115,9 @@ pub(super) async fn environment() -> Answer {
     }))
 }
 
-fn values_of_jobmanager(manager: &Manager) -> Vec<(String, f64)> {
+fn values_of_jobmanager(manager: &JobManager) -> Vec<(String, f64)> {
     let (total, free) = slots(manager);
-    let running = manager.replica.read(|registry| jobs_in(registry, "RUNNING"));
+    let running = manager.replica.read(|cluster_state| jobs_in(cluster_state, "RUNNING"));
     let mut values = vec![
         ("taskSlotsTotal".to_owned(), f64::from(total)),
         ("taskSlotsAvailable".to_owned(), f64::from(free)),
@@ -130,7 +130,7 @@ fn values_of_jobmanager(manager: &Manager) -> Vec<(String, f64)> {
     values
 }
 
-async fn jobmanager_metrics(Options(choice): Options<Choice>, manager: Data<Manager>) -> Answer {
+async fn jobmanager_metrics(Options(choice): Options<Choice>, manager: Data<JobManager>) -> Answer {
     ok(metrics::list(&choice, &values_of_jobmanager(&manager)))
 }
 
@@ -173,7 +173,7 @@ fn program_memory(of: &TaskManagerStatus) -> u64 {
     of.memory_total.saturating_sub(state).saturating_sub(network)
 }
 
-async fn all_metrics(Options(choice): Options<Choice>, manager: Data<Manager>) -> Answer {
+async fn all_metrics(Options(choice): Options<Choice>, manager: Data<JobManager>) -> Answer {
     let all = taskmanager_statuses(&manager);
     let chosen = all.iter().filter(|one| choice.has_taskmanager(&one.id));
     let values: Vec<_> = chosen.map(values_of).collect();
@@ -183,12 +183,12 @@ async fn all_metrics(Options(choice): Options<Choice>, manager: Data<Manager>) -
 async fn own_metrics(
     id: Path<String>,
     Options(choice): Options<Choice>,
-    manager: Data<Manager>,
+    manager: Data<JobManager>,
 ) -> Answer {
     ok(metrics::list(&choice, &values_of(&find(&manager, &id)?)))
 }
 
-pub(super) fn find(manager: &Manager, id: &str) -> Result<TaskManagerStatus, FlinkError> {
+pub(super) fn find(manager: &JobManager, id: &str) -> Result<TaskManagerStatus, FlinkError> {
     let all = taskmanager_statuses(manager);
     let found = all.into_iter().find(|one| one.id == id);
     found.ok_or_else(|| FlinkError::missing(format!("TaskManager {id} not found")))
@@ -208,9 +208,9 @@ fn resources(slots: u32, of: &TaskManagerStatus) -> Value {
     })
 }
 
-fn describe(one: &TaskManagerStatus, manager: &Manager) -> Value {
-    let assigned = manager.replica.read(|registry| {
-        let running = registry.jobs.values().filter(|job| job.end.is_none());
+fn describe(one: &TaskManagerStatus, manager: &JobManager) -> Value {
+    let assigned = manager.replica.read(|cluster_state| {
+        let running = cluster_state.jobs.values().filter(|job| job.end.is_none());
         let mine = running.filter(|job| job.workers.iter().any(|p| p.taskmanager == one.id));
         mine.map(|job| job.spec.subtasks).sum::<u32>()
     });
@@ -247,17 +247,17 @@ fn describe(one: &TaskManagerStatus, manager: &Manager) -> Value {
     })
 }
 
-async fn taskmanagers(manager: Data<Manager>) -> Answer {
+async fn taskmanagers(manager: Data<JobManager>) -> Answer {
     let all = taskmanager_statuses(&manager);
     let all: Vec<Value> = all.iter().map(|one| describe(one, &manager)).collect();
     ok(json!({ "taskmanagers": all }))
 }
 
-async fn taskmanager(id: Path<String>, manager: Data<Manager>) -> Answer {
+async fn taskmanager(id: Path<String>, manager: Data<JobManager>) -> Answer {
     let one = find(&manager, &id)?;
     let mut answer = describe(&one, &manager);
-    let slots = manager.replica.read(|registry| {
-        let running = registry.jobs.iter().filter(|(_, job)| job.end.is_none());
+    let slots = manager.replica.read(|cluster_state| {
+        let running = cluster_state.jobs.iter().filter(|(_, job)| job.end.is_none());
         let sites = running.flat_map(|(id, job)| job.workers.iter().map(move |p| (id, job, p)));
         let mine = sites.filter(|(_, _, site)| site.taskmanager == one.id);
         let slots = mine.flat_map(|(id, job, site)| {

@@ -5,8 +5,8 @@ use super::view::{JobView, now, view};
 use super::{Answer, FlinkError, ok};
 use crate::jobmanager::http::route::{Entry, get};
 use crate::jobmanager::jobs::masters::query_master;
-use crate::jobmanager::relay::Master;
-use crate::jobmanager::state::manager::Manager;
+use crate::jobmanager::relay::MasterAddress;
+use crate::jobmanager::state::manager::JobManager;
 use actix_web::web::{Data, Path};
 use serde::Deserialize;
 use serde_json::{Value, json};
@@ -84,7 +84,7 @@ fn busiest(view: &JobView, vertex: &PlanVertex) -> u32 {
 async fn flame_graph(
     path: Path<(String, String)>,
     Options(choice): Options<Choice>,
-    manager: Data<Manager>,
+    manager: Data<JobManager>,
     graphs: Data<FlameGraphs>,
 ) -> Answer {
     let view = view(&manager, &path.0).await?;
@@ -93,7 +93,7 @@ async fn flame_graph(
     if subtask >= vertex.parallelism {
         return Err(FlinkError::missing(format!("vertex {} has no subtask {subtask}", path.1)));
     }
-    let Some(master) = manager.replica.read(|registry| Master::of(registry, &view.id)) else {
+    let Some(master) = manager.replica.read(|state| MasterAddress::of(state, &view.id)) else {
         return ok(without_graph(JOB_ENDED));
     };
     // Only running threads are sampled, so there are no graphs of waiting ones.

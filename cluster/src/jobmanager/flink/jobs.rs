@@ -9,8 +9,8 @@ use super::view::{
 };
 use super::{Answer, ok};
 use crate::jobmanager::http::route::{Entry, get};
-use crate::jobmanager::state::manager::Manager;
-use crate::registry::{JobRecord, Registry};
+use crate::jobmanager::state::manager::JobManager;
+use crate::registry::{ClusterState, JobRecord};
 use actix_web::HttpResponse;
 use actix_web::web::{Data, Path};
 use futures_util::future::try_join_all;
@@ -56,25 +56,25 @@ pub(super) const ROUTES: &[Entry] = &[
     }),
 ];
 
-async fn jobs(manager: Data<Manager>) -> Answer {
-    let jobs: Vec<Value> = manager.replica.read(|registry| {
-        let jobs = registry.jobs.iter();
+async fn jobs(manager: Data<JobManager>) -> Answer {
+    let jobs: Vec<Value> = manager.replica.read(|cluster_state| {
+        let jobs = cluster_state.jobs.iter();
         jobs.map(|(id, job)| json!({ "id": id, "status": job_state(job) })).collect()
     });
     ok(json!({ "jobs": jobs }))
 }
 
 /// Returns all jobs, the newest first.
-fn newest_first(registry: &Registry) -> Vec<(&str, &JobRecord)> {
-    let jobs = registry.jobs.iter();
+fn newest_first(cluster_state: &ClusterState) -> Vec<(&str, &JobRecord)> {
+    let jobs = cluster_state.jobs.iter();
     let mut jobs: Vec<_> = jobs.map(|(id, job)| (id.as_str(), job)).collect();
     jobs.sort_by_key(|(_, job)| Reverse(job.submitted));
     jobs
 }
 
-async fn jobs_overview(manager: Data<Manager>) -> Answer {
-    Ok(manager.replica.read(|registry| {
-        let jobs = newest_first(registry).into_iter();
+async fn jobs_overview(manager: Data<JobManager>) -> Answer {
+    Ok(manager.replica.read(|cluster_state| {
+        let jobs = newest_first(cluster_state).into_iter();
         let jobs: Vec<_> = jobs.map(|(id, job)| Overview::of(id, job)).collect();
         HttpResponse::Ok().json(BTreeMap::from([("jobs", jobs)]))
     }))
@@ -94,9 +94,9 @@ struct Application<'a> {
 }
 
 /// Lists applications: each job is one.
-async fn applications(manager: Data<Manager>) -> Answer {
-    Ok(manager.replica.read(|registry| {
-        let all = newest_first(registry).into_iter();
+async fn applications(manager: Data<JobManager>) -> Answer {
+    Ok(manager.replica.read(|cluster_state| {
+        let all = newest_first(cluster_state).into_iter();
         let all = all.map(|(id, job)| Application {
             id,
             name: &job.spec.name,
@@ -111,7 +111,7 @@ async fn applications(manager: Data<Manager>) -> Answer {
     }))
 }
 
-async fn application(id: Path<String>, manager: Data<Manager>) -> Answer {
+async fn application(id: Path<String>, manager: Data<JobManager>) -> Answer {
     let record = record(&manager, &id)?;
     let time = |state: &str| record.times.get(state).copied().unwrap_or(0);
     ok(json!({
@@ -134,7 +134,7 @@ async fn application(id: Path<String>, manager: Data<Manager>) -> Answer {
     }))
 }
 
-async fn details(id: Path<String>, manager: Data<Manager>) -> Answer {
+async fn details(id: Path<String>, manager: Data<JobManager>) -> Answer {
     let view = view(&manager, &id).await?;
     let record = &view.record;
     let vertices: Vec<Value> = view.vertices().iter().map(|v| vertex_entry(&view, v)).collect();
@@ -160,7 +160,7 @@ async fn details(id: Path<String>, manager: Data<Manager>) -> Answer {
     }))
 }
 
-async fn status(id: Path<String>, manager: Data<Manager>) -> Answer {
+async fn status(id: Path<String>, manager: Data<JobManager>) -> Answer {
     ok(json!({ "status": job_state(&record(&manager, &id)?) }))
 }
 
@@ -212,11 +212,11 @@ pub(super) fn plan_nodes(id: &str, name: &str, vertices: &[PlanVertex]) -> Value
     })
 }
 
-async fn plan(id: Path<String>, manager: Data<Manager>) -> Answer {
+async fn plan(id: Path<String>, manager: Data<JobManager>) -> Answer {
     ok(json!({ "plan": plan_of(&view(&manager, &id).await?) }))
 }
 
-async fn config_of(id: Path<String>, manager: Data<Manager>) -> Answer {
+async fn config_of(id: Path<String>, manager: Data<JobManager>) -> Answer {
     let view = view(&manager, &id).await?;
     let description = view.report.as_ref().map(|report| &report.description);
     let recovery = description.and_then(|description| description.recovery.as_ref());
@@ -294,7 +294,7 @@ fn failures(view: &JobView) -> Vec<Value> {
 async fn exceptions(
     id: Path<String>,
     Options(most): Options<Most>,
-    manager: Data<Manager>,
+    manager: Data<JobManager>,
 ) -> Answer {
     let view = view(&manager, &id).await?;
     let mut entries = failures(&view);
@@ -304,13 +304,13 @@ async fn exceptions(
     ok(json!({ "exceptionHistory": { "entries": entries, "truncated": truncated } }))
 }
 
-async fn application_exceptions(id: Path<String>, manager: Data<Manager>) -> Answer {
+async fn application_exceptions(id: Path<String>, manager: Data<JobManager>) -> Answer {
     let view = view(&manager, &id).await?;
     ok(json!({ "exceptionHistory": { "entries": failures(&view) } }))
 }
 
 /// Returns empty lists: Tidegate has no accumulators, and user code reports metrics instead.
-async fn accumulators(id: Path<String>, manager: Data<Manager>) -> Answer {
+async fn accumulators(id: Path<String>, manager: Data<JobManager>) -> Answer {
     record(&manager, &id)?;
     ok(json!({
         "job-accumulators": [],
@@ -319,7 +319,7 @@ async fn accumulators(id: Path<String>, manager: Data<Manager>) -> Answer {
     }))
 }
 
-async fn result(id: Path<String>, manager: Data<Manager>) -> Answer {
+async fn result(id: Path<String>, manager: Data<JobManager>) -> Answer {
     let record = record(&manager, &id)?;
     let Some(ended) = record.ended else {
         return ok(json!({ "status": { "id": "IN_PROGRESS" } }));
@@ -379,21 +379,21 @@ fn values(view: &JobView) -> Vec<(String, String)> {
 async fn job_metrics(
     id: Path<String>,
     Options(choice): Options<Choice>,
-    manager: Data<Manager>,
+    manager: Data<JobManager>,
 ) -> Answer {
     ok(metrics::list_texts(&choice, &values(&view(&manager, &id).await?)))
 }
 
-async fn all_metrics(Options(choice): Options<Choice>, manager: Data<Manager>) -> Answer {
+async fn all_metrics(Options(choice): Options<Choice>, manager: Data<JobManager>) -> Answer {
     let chosen = choice.jobs()?;
-    let ids: Vec<String> = manager.replica.read(|registry| match chosen {
+    let ids: Vec<String> = manager.replica.read(|cluster_state| match chosen {
         // As in Flink, a job that is gone is left out.
         Some(chosen) => {
             let known = chosen.into_iter();
-            known.filter(|id| registry.jobs.contains_key(id)).collect()
+            known.filter(|id| cluster_state.jobs.contains_key(id)).collect()
         }
         None => {
-            let running = registry.jobs.iter().filter(|(_, job)| job.end.is_none());
+            let running = cluster_state.jobs.iter().filter(|(_, job)| job.end.is_none());
             running.map(|(id, _)| id.clone()).collect()
         }
     });

@@ -4,7 +4,7 @@ use super::cluster::find;
 use super::{Answer, FlinkError, ok};
 use crate::jobmanager::http::route::{Entry, get};
 use crate::jobmanager::jobs::logs::process_log;
-use crate::jobmanager::state::manager::Manager;
+use crate::jobmanager::state::manager::JobManager;
 use crate::log_file::{own_file, read_own_end};
 use crate::taskmanager::MAX_SHOWN_LOG_BYTES;
 use actix_web::HttpResponse;
@@ -86,7 +86,7 @@ async fn threads() -> Answer {
 }
 
 /// Lists the processes of a TaskManager instead of threads, which it does not report.
-async fn processes(id: Path<String>, manager: Data<Manager>) -> Answer {
+async fn processes(id: Path<String>, manager: Data<JobManager>) -> Answer {
     find(&manager, &id)?;
     let processes = manager.sessions.processes_on(&id);
     let processes = processes.iter().map(|process| {
@@ -101,7 +101,7 @@ async fn processes(id: Path<String>, manager: Data<Manager>) -> Answer {
 }
 
 /// Lists the logs of a TaskManager: one for each of its processes.
-async fn logs(id: Path<String>, manager: Data<Manager>) -> Answer {
+async fn logs(id: Path<String>, manager: Data<JobManager>) -> Answer {
     find(&manager, &id)?;
     let processes = manager.sessions.processes_on(&id);
     let logs = processes.iter().map(|process| {
@@ -110,7 +110,7 @@ async fn logs(id: Path<String>, manager: Data<Manager>) -> Answer {
     ok(json!({ "logs": logs.collect::<Vec<_>>() }))
 }
 
-async fn log(path: Path<(String, String)>, manager: Data<Manager>) -> Answer {
+async fn log(path: Path<(String, String)>, manager: Data<JobManager>) -> Answer {
     let (id, name) = path.into_inner();
     let processes = manager.sessions.processes_on(&id);
     if !processes.iter().any(|process| process.key == name) {
@@ -119,7 +119,7 @@ async fn log(path: Path<(String, String)>, manager: Data<Manager>) -> Answer {
     text(process_log(&manager, &name).await)
 }
 
-async fn all_logs(id: Path<String>, manager: Data<Manager>) -> Answer {
+async fn all_logs(id: Path<String>, manager: Data<JobManager>) -> Answer {
     find(&manager, &id)?;
     let mut all = process_log(&manager, &id).await;
     for process in manager.sessions.processes_on(&id) {

@@ -7,8 +7,8 @@ use crate::jobmanager::http::permission::Permission::Change;
 use crate::jobmanager::http::route::{Entry, get, get_as, patch, post, put};
 use crate::jobmanager::jobs::masters::plan_vertices;
 use crate::jobmanager::jobs::orders::{give_order, is_id};
-use crate::jobmanager::jobs::rescale::{Way, rescale};
-use crate::jobmanager::state::manager::Manager;
+use crate::jobmanager::jobs::rescale::{RescaleOptions, rescale};
+use crate::jobmanager::state::manager::JobManager;
 use crate::registry::OrderRecord;
 use actix_web::http::Method;
 use actix_web::web::{Bytes, Data, Json, Path};
@@ -62,7 +62,11 @@ struct Mode {
     mode: Option<String>,
 }
 
-async fn cancel(id: Path<String>, Options(mode): Options<Mode>, manager: Data<Manager>) -> Answer {
+async fn cancel(
+    id: Path<String>,
+    Options(mode): Options<Mode>,
+    manager: Data<JobManager>,
+) -> Answer {
     match mode.mode.as_deref() {
         None | Some("cancel") => {}
         Some(other) => {
@@ -88,7 +92,11 @@ async fn cancel(id: Path<String>, Options(mode): Options<Mode>, manager: Data<Ma
 }
 
 /// Cancels a job for clients that only send GET, such as Flink's dashboard.
-async fn cancel_by_link(request: HttpRequest, id: Path<String>, manager: Data<Manager>) -> Answer {
+async fn cancel_by_link(
+    request: HttpRequest,
+    id: Path<String>,
+    manager: Data<JobManager>,
+) -> Answer {
     // Programs that check links send HEAD, which must not change anything.
     if request.method() == Method::HEAD {
         record(&manager, &id)?;
@@ -123,13 +131,18 @@ struct CheckpointRequest {
     order: Option<String>,
 }
 
-async fn begin(manager: &Manager, id: &str, order: Option<String>, action: OrderAction) -> Answer {
+async fn begin(
+    manager: &JobManager,
+    id: &str,
+    order: Option<String>,
+    action: OrderAction,
+) -> Answer {
     record(manager, id)?;
     let order = give_order(manager, id, order, action).await?;
     Ok(HttpResponse::Accepted().json(json!({ "request-id": order })))
 }
 
-async fn savepoint(id: Path<String>, bytes: Bytes, manager: Data<Manager>) -> Answer {
+async fn savepoint(id: Path<String>, bytes: Bytes, manager: Data<JobManager>) -> Answer {
     let request: SavepointRequest = body(&bytes)?;
     let folder = request.folder.map(local_path);
     let action = if request.cancel.unwrap_or(false) {
@@ -140,7 +153,7 @@ async fn savepoint(id: Path<String>, bytes: Bytes, manager: Data<Manager>) -> An
     begin(&manager, &id, request.order, action).await
 }
 
-async fn stop(id: Path<String>, bytes: Bytes, manager: Data<Manager>) -> Answer {
+async fn stop(id: Path<String>, bytes: Bytes, manager: Data<JobManager>) -> Answer {
     let request: StopRequest = body(&bytes)?;
     let action = OrderAction::Stop {
         folder: request.folder.map(local_path),
@@ -149,7 +162,7 @@ async fn stop(id: Path<String>, bytes: Bytes, manager: Data<Manager>) -> Answer 
     begin(&manager, &id, request.order, action).await
 }
 
-async fn checkpoint(id: Path<String>, bytes: Bytes, manager: Data<Manager>) -> Answer {
+async fn checkpoint(id: Path<String>, bytes: Bytes, manager: Data<JobManager>) -> Answer {
     let request: CheckpointRequest = body(&bytes)?;
     // With another id, the path of the outcome would be that of a statistic.
     if let Some(order) = request.order.as_ref().filter(|order| !is_id(order)) {
@@ -160,7 +173,7 @@ async fn checkpoint(id: Path<String>, bytes: Bytes, manager: Data<Manager>) -> A
     begin(&manager, &id, order, OrderAction::Checkpoint).await
 }
 
-fn find(manager: &Manager, id: &str, order: &str) -> Result<(OrderRecord, bool), FlinkError> {
+fn find(manager: &JobManager, id: &str, order: &str) -> Result<(OrderRecord, bool), FlinkError> {
     let job = record(manager, id)?;
     let mut orders = job.orders.iter();
     let found = orders.find(|known| known.order.id.eq_ignore_ascii_case(order));
@@ -192,7 +205,7 @@ fn outcome(
     }
 }
 
-async fn savepoint_status(ids: Path<(String, String)>, manager: Data<Manager>) -> Answer {
+async fn savepoint_status(ids: Path<(String, String)>, manager: Data<JobManager>) -> Answer {
     let found = find(&manager, &ids.0, &ids.1)?;
     outcome(found, |location| {
         let is_path = location.starts_with('/');
@@ -201,7 +214,7 @@ async fn savepoint_status(ids: Path<(String, String)>, manager: Data<Manager>) -
     })
 }
 
-async fn checkpoint_status(ids: Path<(String, String)>, manager: Data<Manager>) -> Answer {
+async fn checkpoint_status(ids: Path<(String, String)>, manager: Data<JobManager>) -> Answer {
     let found = find(&manager, &ids.0, &ids.1)?;
     outcome(found, |number| json!({ "checkpointId": number.parse::<u64>().unwrap_or(0) }))
 }
@@ -213,7 +226,7 @@ struct Disposal {
 }
 
 /// Deletes a savepoint, and nothing else.
-async fn dispose(bytes: Bytes, manager: Data<Manager>) -> Answer {
+async fn dispose(bytes: Bytes, manager: Data<JobManager>) -> Answer {
     let disposal: Disposal = body(&bytes)?;
     let location = local_path(disposal.path);
     let deleted = web::block(move || {
@@ -234,7 +247,7 @@ async fn dispose(bytes: Bytes, manager: Data<Manager>) -> Answer {
     ok(json!({ "request-id": order }))
 }
 
-async fn disposal_status(order: Path<String>, manager: Data<Manager>) -> Answer {
+async fn disposal_status(order: Path<String>, manager: Data<JobManager>) -> Answer {
     match manager.sessions.disposal(&order) {
         Some(Ok(())) => ok(json!({ "status": { "id": "COMPLETED" }, "operation": {} })),
         Some(Err(reason)) => Err(FlinkError::bad(reason)),
@@ -256,7 +269,7 @@ struct Bounds {
     upper: u32,
 }
 
-async fn requirements(id: Path<String>, manager: Data<Manager>) -> Answer {
+async fn requirements(id: Path<String>, manager: Data<JobManager>) -> Answer {
     let view = view(&manager, &id).await?;
     let vertices = view.vertices().iter().map(|vertex| {
         let bounds = json!({ "lowerBound": 1, "upperBound": vertex.parallelism });
@@ -269,7 +282,7 @@ async fn requirements(id: Path<String>, manager: Data<Manager>) -> Answer {
 async fn require(
     id: Path<String>,
     wanted: Json<BTreeMap<String, Requirement>>,
-    manager: Data<Manager>,
+    manager: Data<JobManager>,
 ) -> Answer {
     let view = view(&manager, &id).await?;
     let mut vertices = BTreeMap::new();
@@ -277,6 +290,6 @@ async fn require(
         vertices.insert(view.vertex(vertex)?.id, requirement.parallelism.upper);
     }
     let (plan, _) = plan_vertices(&manager, &id).await?;
-    rescale(&manager, &id, &plan, vertices, &Way::default()).await?;
+    rescale(&manager, &id, &plan, vertices, &RescaleOptions::default()).await?;
     ok(json!({}))
 }

@@ -10,9 +10,9 @@ use crate::jobmanager::jobs::orders::is_id;
 use crate::jobmanager::jobs::plans::plan_of;
 use crate::jobmanager::jobs::start::add_job;
 use crate::jobmanager::programs::routes::check_accepts_programs;
-use crate::jobmanager::state::manager::Manager;
+use crate::jobmanager::state::manager::JobManager;
 use crate::jobmanager::state::program_store::ArtifactError;
-use crate::registry::{Command, Origin, Program, Registry};
+use crate::registry::{ClusterState, Command, Origin, Program};
 use actix_multipart::Multipart;
 use actix_web::http::header::HeaderValue;
 use actix_web::web::{Bytes, Data, Path};
@@ -42,9 +42,9 @@ pub(super) const ROUTES: &[Entry] = &[
         .takes::<StartOptions>(),
 ];
 
-async fn list(manager: Data<Manager>) -> Answer {
-    let files: Vec<Value> = manager.replica.read(|registry| {
-        let programs = registry.programs.iter();
+async fn list(manager: Data<JobManager>) -> Answer {
+    let files: Vec<Value> = manager.replica.read(|state| {
+        let programs = state.programs.iter();
         let entry = |(id, program): (&String, &Program)| {
             json!({ "id": id, "name": program.name, "uploaded": program.uploaded, "entry": [] })
         };
@@ -66,7 +66,7 @@ fn closed(error: ArtifactError) -> FlinkError {
     FlinkError { status: error.status_code(), text: error.to_string() }
 }
 
-async fn upload(mut form: Multipart, manager: Data<Manager>) -> Answer {
+async fn upload(mut form: Multipart, manager: Data<JobManager>) -> Answer {
     let broken = |error: actix_multipart::MultipartError| FlinkError::bad(error.to_string());
     check_accepts_programs(&manager).map_err(closed)?;
     while let Some(field) = form.try_next().await.map_err(broken)? {
@@ -75,7 +75,7 @@ async fn upload(mut form: Multipart, manager: Data<Manager>) -> Answer {
             continue;
         }
         let name = file_name(disposition.and_then(|d| d.get_filename()));
-        let stored = manager.artifacts.store(None, field.map_err(|error| error.to_string()));
+        let stored = manager.programs.store(None, field.map_err(|error| error.to_string()));
         let artifact = stored.await.map_err(|error| FlinkError::bad(error.to_string()))?;
         crate::jobmanager::programs::routes::share(&manager, &artifact).await;
         // Two programs may have the same name.
@@ -88,14 +88,14 @@ async fn upload(mut form: Multipart, manager: Data<Manager>) -> Answer {
     Err(FlinkError::bad("Exactly 1 file must be sent, received 0: name the field 'jarfile'."))
 }
 
-fn find(manager: &Manager, id: &str) -> Result<Program, FlinkError> {
-    let found = manager.replica.read(|registry| registry.programs.get(id).cloned());
+fn find(manager: &JobManager, id: &str) -> Result<Program, FlinkError> {
+    let found = manager.replica.read(|state| state.programs.get(id).cloned());
     found.ok_or_else(|| {
         FlinkError::missing(format!("File {id} does not exist in the upload folder."))
     })
 }
 
-async fn delete_program(id: Path<String>, manager: Data<Manager>) -> Answer {
+async fn delete_program(id: Path<String>, manager: Data<JobManager>) -> Answer {
     find(&manager, &id)?;
     let id = id.into_inner();
     manager.change(Command::Discard { id }).await?;
@@ -170,7 +170,7 @@ struct StartRequest {
 
 impl StartRequest {
     fn new(
-        manager: &Manager,
+        manager: &JobManager,
         program: &str,
         query: StartOptions,
         bytes: &Bytes,
@@ -200,7 +200,7 @@ async fn plan(
     id: Path<String>,
     Options(query): Options<StartOptions>,
     bytes: Bytes,
-    manager: Data<Manager>,
+    manager: Data<JobManager>,
 ) -> Answer {
     let start = StartRequest::new(&manager, &id, query, &bytes)?;
     let plan = plan_of(&manager, &start.spec).await?;
@@ -209,8 +209,8 @@ async fn plan(
 }
 
 /// Rejects the id of an existing job. As in Flink, this tells a client that its earlier request has arrived.
-fn check_is_new(manager: &Manager, job: &str) -> Result<(), FlinkError> {
-    let known = |registry: &Registry| registry.jobs.get(job).map(|job| job.end.is_some());
+fn check_is_new(manager: &JobManager, job: &str) -> Result<(), FlinkError> {
+    let known = |state: &ClusterState| state.jobs.get(job).map(|job| job.end.is_some());
     let has_ended = match manager.replica.read(known) {
         None => return Ok(()),
         Some(true) => " and has ended",
@@ -225,7 +225,7 @@ async fn run(
     id: Path<String>,
     Options(query): Options<StartOptions>,
     bytes: Bytes,
-    manager: Data<Manager>,
+    manager: Data<JobManager>,
 ) -> Answer {
     let start = StartRequest::new(&manager, &id, query, &bytes)?;
     let mut spec = start.spec;

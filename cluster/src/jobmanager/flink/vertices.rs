@@ -5,7 +5,7 @@ use super::query::{Options, read_ranges};
 use super::view::{JobView, counts, duration, now, task_state, vertex_name, view};
 use super::{Answer, FlinkError, ok};
 use crate::jobmanager::http::route::{Entry, get};
-use crate::jobmanager::state::manager::Manager;
+use crate::jobmanager::state::manager::JobManager;
 use actix_web::web::{Data, Path};
 use serde_json::{Map, Value, json};
 use std::collections::BTreeMap;
@@ -154,7 +154,7 @@ fn aggregated(view: &JobView, subtasks: &[&SubtaskFigures]) -> Value {
 }
 
 /// Returns a subtask with its TaskManager.
-fn entry(view: &JobView, manager: &Manager, subtask: &SubtaskFigures) -> Value {
+fn entry(view: &JobView, manager: &JobManager, subtask: &SubtaskFigures) -> Value {
     let (began, state) = (view.began(), task_state(&view.record));
     let (taskmanager, host) = view.site(manager, subtask.subtask);
     json!({
@@ -176,7 +176,7 @@ fn entry(view: &JobView, manager: &Manager, subtask: &SubtaskFigures) -> Value {
 type VertexPath = Path<(String, String)>;
 type SubtaskPath = Path<(String, String, u32)>;
 
-async fn details(path: VertexPath, manager: Data<Manager>) -> Answer {
+async fn details(path: VertexPath, manager: Data<JobManager>) -> Answer {
     let view = view(&manager, &path.0).await?;
     let vertex = view.vertex(&path.1)?;
     let subtasks = view.subtasks(vertex);
@@ -202,12 +202,12 @@ fn find<'a>(
     found.ok_or_else(|| FlinkError::missing(format!("Invalid subtask index for vertex {vertex}")))
 }
 
-async fn subtask(path: SubtaskPath, manager: Data<Manager>) -> Answer {
+async fn subtask(path: SubtaskPath, manager: Data<JobManager>) -> Answer {
     let view = view(&manager, &path.0).await?;
     ok(entry(&view, &manager, find(&view, &path.1, path.2)?))
 }
 
-async fn attempt(path: Path<(String, String, u32, u32)>, manager: Data<Manager>) -> Answer {
+async fn attempt(path: Path<(String, String, u32, u32)>, manager: Data<JobManager>) -> Answer {
     let view = view(&manager, &path.0).await?;
     let entry = entry(&view, &manager, find(&view, &path.1, path.2)?);
     if entry["attempt"] != path.3 {
@@ -222,7 +222,7 @@ fn level(ratio: f64) -> &'static str {
     level.map_or("ok", |(_, name)| *name)
 }
 
-async fn pressure(path: VertexPath, manager: Data<Manager>) -> Answer {
+async fn pressure(path: VertexPath, manager: Data<JobManager>) -> Answer {
     let view = view(&manager, &path.0).await?;
     let subtasks = view.subtasks(view.vertex(&path.1)?);
     let worst = subtasks.iter().map(|subtask| subtask.blocked).fold(0.0, f64::max);
@@ -247,12 +247,12 @@ async fn pressure(path: VertexPath, manager: Data<Manager>) -> Answer {
     }))
 }
 
-async fn accumulators(path: VertexPath, manager: Data<Manager>) -> Answer {
+async fn accumulators(path: VertexPath, manager: Data<JobManager>) -> Answer {
     view(&manager, &path.0).await?.vertex(&path.1)?;
     ok(json!({ "id": path.1, "user-accumulators": [] }))
 }
 
-async fn subtask_accumulators(path: VertexPath, manager: Data<Manager>) -> Answer {
+async fn subtask_accumulators(path: VertexPath, manager: Data<JobManager>) -> Answer {
     let view = view(&manager, &path.0).await?;
     let vertex = view.vertex(&path.1)?;
     let subtasks = (0..vertex.parallelism).map(|subtask| {
@@ -293,7 +293,7 @@ fn values(vertex: &PlanVertex, subtask: &SubtaskFigures) -> Vec<(String, f64)> {
 async fn vertex_metrics(
     path: VertexPath,
     Options(choice): Options<Choice>,
-    manager: Data<Manager>,
+    manager: Data<JobManager>,
 ) -> Answer {
     let view = view(&manager, &path.0).await?;
     let vertex = view.vertex(&path.1)?;
@@ -308,7 +308,7 @@ async fn vertex_metrics(
 async fn subtask_metrics(
     path: SubtaskPath,
     Options(choice): Options<Choice>,
-    manager: Data<Manager>,
+    manager: Data<JobManager>,
 ) -> Answer {
     let view = view(&manager, &path.0).await?;
     let vertex = view.vertex(&path.1)?;
@@ -318,7 +318,7 @@ async fn subtask_metrics(
 async fn all_metrics(
     path: VertexPath,
     Options(choice): Options<Choice>,
-    manager: Data<Manager>,
+    manager: Data<JobManager>,
 ) -> Answer {
     let view = view(&manager, &path.0).await?;
     let vertex = view.vertex(&path.1)?;
@@ -333,7 +333,7 @@ async fn all_metrics(
     ok(metrics::aggregate(&choice, &all)?)
 }
 
-async fn watermarks(path: VertexPath, manager: Data<Manager>) -> Answer {
+async fn watermarks(path: VertexPath, manager: Data<JobManager>) -> Answer {
     let view = view(&manager, &path.0).await?;
     let subtasks = view.subtasks(view.vertex(&path.1)?);
     let known = subtasks.iter().filter_map(|subtask| {
@@ -344,7 +344,7 @@ async fn watermarks(path: VertexPath, manager: Data<Manager>) -> Answer {
     ok(known.collect())
 }
 
-async fn times(path: VertexPath, manager: Data<Manager>) -> Answer {
+async fn times(path: VertexPath, manager: Data<JobManager>) -> Answer {
     let view = view(&manager, &path.0).await?;
     let vertex = view.vertex(&path.1)?;
     let record = &view.record;
@@ -372,7 +372,7 @@ async fn times(path: VertexPath, manager: Data<Manager>) -> Answer {
     }))
 }
 
-async fn taskmanagers(path: VertexPath, manager: Data<Manager>) -> Answer {
+async fn taskmanagers(path: VertexPath, manager: Data<JobManager>) -> Answer {
     let view = view(&manager, &path.0).await?;
     let vertex = view.vertex(&path.1)?;
     let mut sites: BTreeMap<(String, String), Vec<&SubtaskFigures>> = BTreeMap::new();

@@ -3,9 +3,9 @@
 use super::FlinkError;
 use crate::jobmanager::jobs::masters::latest_report;
 use crate::jobmanager::jobs::orders::is_id;
-use crate::jobmanager::state::manager::Manager;
+use crate::jobmanager::state::manager::JobManager;
 use crate::jobmanager::taskmanagers::taskmanager_statuses;
-use crate::registry::{JobRecord, Registry};
+use crate::registry::{ClusterState, JobRecord};
 use serde::ser::SerializeMap;
 use serde::{Serialize, Serializer};
 use serde_json::{Value, json};
@@ -71,18 +71,18 @@ pub(super) struct JobView {
 }
 
 /// Returns the record of a job by its whole id.
-pub(super) fn record(manager: &Manager, id: &str) -> Result<JobRecord, FlinkError> {
+pub(super) fn record(manager: &JobManager, id: &str) -> Result<JobRecord, FlinkError> {
     if !is_id(id) {
         return Err(FlinkError::bad(format!(
             "Bad request, could not parse parameters: Cannot resolve path parameter (jobid) from value \"{id}\"."
         )));
     }
-    let found = manager.replica.read(|registry| registry.jobs.get(id).cloned());
+    let found = manager.replica.read(|cluster_state| cluster_state.jobs.get(id).cloned());
     found.ok_or_else(|| FlinkError::missing(format!("Job {id} not found")))
 }
 
 /// Returns a job with the latest report of its master.
-pub(super) async fn view(manager: &Manager, id: &str) -> Result<JobView, FlinkError> {
+pub(super) async fn view(manager: &JobManager, id: &str) -> Result<JobView, FlinkError> {
     let record = record(manager, id)?;
     let latest = latest_report(manager, id, &record).await;
     let (report, subtasks) = match latest {
@@ -252,7 +252,7 @@ impl JobView {
     }
 
     /// Returns the TaskManager that runs a subtask, and its address.
-    pub fn site(&self, manager: &Manager, subtask: u32) -> (String, String) {
+    pub fn site(&self, manager: &JobManager, subtask: u32) -> (String, String) {
         let workers = &self.record.workers;
         let slots: Vec<u32> = workers.iter().map(|site| site.slots).collect();
         let worker = SubtaskRanges::of_slots(&slots).worker_of(subtask);
@@ -274,14 +274,14 @@ pub(super) fn vertex_name(vertex: &PlanVertex) -> String {
 }
 
 /// Returns the number of slots of all TaskManagers, and of the free ones.
-pub(super) fn slots(manager: &Manager) -> (u32, u32) {
+pub(super) fn slots(manager: &JobManager) -> (u32, u32) {
     let all = taskmanager_statuses(manager);
     let total = all.iter().map(|one| one.slots).sum();
     (total, all.iter().map(|one| one.free).sum())
 }
 
 /// Returns the number of jobs in a status.
-pub(super) fn jobs_in(registry: &Registry, state: &str) -> usize {
-    let jobs = registry.jobs.values();
+pub(super) fn jobs_in(cluster_state: &ClusterState, state: &str) -> usize {
+    let jobs = cluster_state.jobs.values();
     jobs.filter(|job| job_state(job) == state).count()
 }

@@ -3,10 +3,10 @@
 use super::orders::is_id;
 use crate::jobmanager::http::failure::Failure;
 use crate::jobmanager::scheduler::log_decision;
-use crate::jobmanager::state::manager::Manager;
+use crate::jobmanager::state::manager::JobManager;
 use crate::jobmanager::state::process_key::master_key;
 use crate::jobmanager::taskmanagers::{TaskManagerStatus, taskmanager_statuses};
-use crate::registry::{Command, Handover, HandoverChange, JobRecord, NextRun, Registry};
+use crate::registry::{ClusterState, Command, Handover, HandoverChange, JobRecord, NextRun};
 use std::time::Duration;
 use tidegate_actors::cluster_client::{
     HandoverOptions, HandoverReport, HandoverSupport, JobSpec, MasterReport,
@@ -30,10 +30,10 @@ pub(crate) fn check_id(id: &str) -> Result<(), Failure> {
 }
 
 /// Returns the TaskManagers on which a job can run: those of its region.
-pub(crate) fn taskmanagers_of(manager: &Manager, record: &JobRecord) -> Vec<TaskManagerStatus> {
+pub(crate) fn taskmanagers_of(manager: &JobManager, record: &JobRecord) -> Vec<TaskManagerStatus> {
     let mut taskmanagers = taskmanager_statuses(manager);
     if let Some(settings) = &manager.settings.regions {
-        let region = |registry: &Registry| settings.of_job(registry, record).to_owned();
+        let region = |state: &ClusterState| settings.of_job(state, record).to_owned();
         let region = manager.replica.read(region);
         taskmanagers.retain(|one| settings.of_taskmanager(&one.region) == region);
     }
@@ -42,7 +42,7 @@ pub(crate) fn taskmanagers_of(manager: &Manager, record: &JobRecord) -> Vec<Task
 
 /// Returns the reason why a job can't be handed over to `spec` now.
 pub(crate) async fn find_obstacle(
-    manager: &Manager,
+    manager: &JobManager,
     id: &str,
     record: &JobRecord,
     spec: &JobSpec,
@@ -65,7 +65,7 @@ pub(crate) async fn find_obstacle(
         )
     } else if record.is_replaced || support.is_none() {
         "the job is not running now, as its master is being replaced or has not reported; try again in a moment".to_owned()
-    } else if !manager.replica.read(Registry::knows_handovers) {
+    } else if !manager.replica.read(ClusterState::knows_handovers) {
         "a JobManager has an older version; update all of them first".to_owned()
     } else if support == Some(None) {
         "the job's program was built before handovers; use `tidegate stop`, and --restore"
@@ -91,7 +91,7 @@ pub(crate) async fn find_obstacle(
 
 /// Returns the master's support of handovers; `None` if it doesn't report.
 async fn support_of(
-    manager: &Manager,
+    manager: &JobManager,
     id: &str,
     record: &JobRecord,
 ) -> Option<Option<HandoverSupport>> {
@@ -111,7 +111,7 @@ async fn support_of(
 
 /// Starts a handover with this id.
 pub(crate) async fn prepare(
-    manager: &Manager,
+    manager: &JobManager,
     job: &str,
     record: &JobRecord,
     (id, spec, options): (String, JobSpec, HandoverOptions),
@@ -122,7 +122,7 @@ pub(crate) async fn prepare(
 
 /// Records a change of a job's handover.
 pub(crate) async fn change(
-    manager: &Manager,
+    manager: &JobManager,
     job: &str,
     change: HandoverChange,
 ) -> Result<(), Failure> {
@@ -134,7 +134,7 @@ pub(crate) async fn change(
 
 /// Records the news in the report of a master that waits for the switch.
 pub(crate) async fn hear_next_master(
-    manager: &Manager,
+    manager: &JobManager,
     job: &str,
     (record, handover): (&JobRecord, &Handover),
     report: &mut MasterReport,
@@ -156,7 +156,7 @@ pub(crate) async fn hear_next_master(
 
 /// Records the result of the present step, if a master has reported it.
 pub(crate) async fn record_step(
-    manager: &Manager,
+    manager: &JobManager,
     job: &str,
     handover: &Handover,
     report: Option<HandoverReport>,

@@ -7,7 +7,7 @@ use super::start::add_job;
 use crate::jobmanager::http::failure::Answer;
 use crate::jobmanager::http::permission::Permission::Change;
 use crate::jobmanager::http::route::{Entry, get, post};
-use crate::jobmanager::state::manager::Manager;
+use crate::jobmanager::state::manager::JobManager;
 use crate::jobmanager::state::timelines::TimelinePoint;
 use crate::registry::Origin;
 use actix_web::HttpResponse;
@@ -58,7 +58,7 @@ pub struct JobInfo {
     pub restarts: Vec<JobRestart>,
 }
 
-async fn info(job: Path<String>, manager: Data<Manager>) -> Answer {
+async fn info(job: Path<String>, manager: Data<JobManager>) -> Answer {
     let (id, record) = find(&manager, &job)?;
     let environment = record.spec.environment.iter().map(|(name, _)| name.clone());
     Ok(HttpResponse::Ok().json(JobInfo {
@@ -74,7 +74,7 @@ async fn info(job: Path<String>, manager: Data<Manager>) -> Answer {
     }))
 }
 
-async fn timeline(job: Path<String>, manager: Data<Manager>) -> Answer {
+async fn timeline(job: Path<String>, manager: Data<JobManager>) -> Answer {
     let (id, _) = find(&manager, &job)?;
     Ok(HttpResponse::Ok().json(manager.timelines.of(&id)))
 }
@@ -93,7 +93,7 @@ struct NewJob {
     id: Option<String>,
 }
 
-async fn resume(job: Path<String>, new: Query<NewJob>, manager: Data<Manager>) -> Answer {
+async fn resume(job: Path<String>, new: Query<NewJob>, manager: Data<JobManager>) -> Answer {
     let (id, record) = find(&manager, &job)?;
     let new_id = new.into_inner().id.unwrap_or_else(random_id);
     check_id(&new_id)?;

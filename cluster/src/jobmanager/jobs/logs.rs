@@ -2,9 +2,9 @@
 
 use super::orders::find;
 use crate::jobmanager::http::failure::{Answer, Failure};
-use crate::jobmanager::http::permission::Permission::{Internal, JobManager};
+use crate::jobmanager::http::permission::Permission::{self, Internal};
 use crate::jobmanager::http::route::{Entry, get, get_as, post};
-use crate::jobmanager::state::manager::Manager;
+use crate::jobmanager::state::manager::JobManager;
 use crate::log_retention::CHECK_INTERVAL;
 use crate::log_sender::{self, LogPiece, LogSender, LogSource, SEND_INTERVAL};
 use crate::registry::JobRecord;
@@ -44,7 +44,7 @@ pub(crate) const ROUTES: &[Entry] = &[
         .takes::<Vec<LogPiece>>()
         .local(),
     get_as(
-        JobManager,
+        Permission::JobManager,
         "/tidegate/v1/internal/logs/{name:.*}",
         "Returns the logs with this name that this JobManager has stored",
         |r| r.to(stored),
@@ -53,7 +53,7 @@ pub(crate) const ROUTES: &[Entry] = &[
     .local(),
 ];
 
-async fn store(pieces: Json<Vec<LogPiece>>, manager: Data<Manager>) -> Answer {
+async fn store(pieces: Json<Vec<LogPiece>>, manager: Data<JobManager>) -> Answer {
     let stored = tokio::task::spawn_blocking(move || {
         let mut pieces = pieces.iter();
         pieces.try_for_each(|piece| manager.logs.add(&piece.log, &piece.text))
@@ -63,12 +63,12 @@ async fn store(pieces: Json<Vec<LogPiece>>, manager: Data<Manager>) -> Answer {
     Ok(HttpResponse::Ok().finish())
 }
 
-async fn stored(name: Path<String>, manager: Data<Manager>) -> HttpResponse {
+async fn stored(name: Path<String>, manager: Data<JobManager>) -> HttpResponse {
     HttpResponse::Ok().json(manager.logs.read(&name, MAX_SHOWN_LOG_BYTES))
 }
 
 /// Returns the stored logs with this name. If this JobManager has none, it asks the others: it may have lost its disk.
-async fn stored_logs(manager: &Manager, name: &str) -> Vec<(String, String)> {
+async fn stored_logs(manager: &JobManager, name: &str) -> Vec<(String, String)> {
     let own = manager.logs.read(name, MAX_SHOWN_LOG_BYTES);
     if !own.is_empty() {
         return own;
@@ -87,7 +87,7 @@ async fn stored_logs(manager: &Manager, name: &str) -> Vec<(String, String)> {
 }
 
 /// Returns the end of a process's log. Its TaskManager sends it with the next report.
-pub(crate) async fn process_log(manager: &Manager, key: &str) -> String {
+pub(crate) async fn process_log(manager: &JobManager, key: &str) -> String {
     if manager.sessions.has_log(key) {
         manager.sessions.request_log(key);
         let began = Instant::now();
@@ -112,12 +112,12 @@ fn text_response(text: String) -> HttpResponse {
 }
 
 /// Collects the ends of the logs of all processes of a job.
-async fn logs_of_job(job: Path<String>, manager: Data<Manager>) -> Answer {
+async fn logs_of_job(job: Path<String>, manager: Data<JobManager>) -> Answer {
     let (id, record) = find(&manager, &job)?;
     Ok(text_response(job_logs(&manager, &id, &record).await))
 }
 
-async fn job_logs(manager: &Manager, id: &str, record: &JobRecord) -> String {
+async fn job_logs(manager: &JobManager, id: &str, record: &JobRecord) -> String {
     let live: BTreeSet<String> = manager.sessions.processes_of(id).into_iter().collect();
     // Request all logs together: each TaskManager that does not answer costs some seconds.
     let texts = join_all(live.iter().map(|key| process_log(manager, key))).await;
@@ -136,7 +136,7 @@ async fn job_logs(manager: &Manager, id: &str, record: &JobRecord) -> String {
     text
 }
 
-async fn log_of_process(name: Path<String>, manager: Data<Manager>) -> Answer {
+async fn log_of_process(name: Path<String>, manager: Data<JobManager>) -> Answer {
     let name = name.into_inner();
     if let Ok(member) = name.parse::<u64>()
         && manager.url(member).is_some()
@@ -146,8 +146,8 @@ async fn log_of_process(name: Path<String>, manager: Data<Manager>) -> Answer {
         return Ok(text_response(text));
     }
     let is_known = |id: &str| id.starts_with(&name) && name.len() >= MIN_ID_CHARS;
-    let mut known: BTreeSet<String> = manager.replica.read(|registry| {
-        let listed = registry.taskmanagers.keys();
+    let mut known: BTreeSet<String> = manager.replica.read(|state| {
+        let listed = state.taskmanagers.keys();
         listed.filter(|id| is_known(id)).cloned().collect()
     });
     let alive = manager.sessions.alive();
@@ -172,7 +172,7 @@ fn jobmanager_log(member: u64) -> String {
 }
 
 /// Starts a thread that sends the log of this JobManager to all, and deletes old logs. It ends with the JobManager.
-pub(crate) fn start_sender(manager: &Arc<Manager>) -> io::Result<()> {
+pub(crate) fn start_sender(manager: &Arc<JobManager>) -> io::Result<()> {
     let settings = &manager.settings;
     let urls = vec![settings.url.clone()];
     let managers = JobManagers::new(urls, Some(settings.token.clone()));
@@ -184,7 +184,7 @@ pub(crate) fn start_sender(manager: &Arc<Manager>) -> io::Result<()> {
     thread.spawn(run).map(drop)
 }
 
-fn send_log(manager: &Weak<Manager>, managers: &Arc<JobManagers>) {
+fn send_log(manager: &Weak<JobManager>, managers: &Arc<JobManagers>) {
     let mut sender = LogSender::new(managers.clone());
     let mut checked = None::<Instant>;
     // The thread must not keep the record open after the end of this JobManager.

@@ -3,8 +3,8 @@
 use super::orders::find;
 use super::plans::plan_of;
 use crate::jobmanager::http::failure::Failure;
-use crate::jobmanager::relay::Master;
-use crate::jobmanager::state::manager::Manager;
+use crate::jobmanager::relay::MasterAddress;
+use crate::jobmanager::state::manager::JobManager;
 use crate::jobmanager::state::report_cache::CachedReport;
 use crate::registry::JobRecord;
 use std::collections::BTreeMap;
@@ -18,14 +18,14 @@ const REPORT_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Returns the latest report of a job's master; `None` if it has none yet, or does not answer.
 pub(crate) async fn latest_report(
-    manager: &Manager,
+    manager: &JobManager,
     id: &str,
     record: &JobRecord,
 ) -> Option<CachedReport> {
     if let Some(end) = &record.end {
         return end.last.clone().map(CachedReport::new);
     }
-    let master = manager.replica.read(|registry| Master::of(registry, id))?;
+    let master = manager.replica.read(|state| MasterAddress::of(state, id))?;
     if let Some(report) = manager.reports.fresh(id) {
         return Some(report);
     }
@@ -38,8 +38,8 @@ pub(crate) async fn latest_report(
 
 /// Returns the answer of a job's master, or an empty text if it does not answer.
 pub(crate) async fn query_master(
-    manager: &Manager,
-    master: &Master,
+    manager: &JobManager,
+    master: &MasterAddress,
     path: &str,
     timeout: Duration,
 ) -> String {
@@ -66,7 +66,7 @@ pub(crate) async fn start_response(
 
 /// Returns the vertices of a job, and the parallelism that it sets for all of them.
 pub(crate) async fn plan_vertices(
-    manager: &Manager,
+    manager: &JobManager,
     id: &str,
 ) -> Result<(Vec<PlanVertex>, u32), Failure> {
     let (id, record) = find(manager, id)?;

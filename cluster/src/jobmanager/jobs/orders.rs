@@ -2,7 +2,7 @@
 
 use crate::jobmanager::http::failure::Failure;
 use crate::jobmanager::scheduler::has_live_master;
-use crate::jobmanager::state::manager::Manager;
+use crate::jobmanager::state::manager::JobManager;
 use crate::registry::{Command, JobRecord};
 use tidegate_actors::checkpoint_storage::Location;
 use tidegate_actors::cluster_client::{JobOrder, OrderAction};
@@ -21,12 +21,12 @@ pub(crate) fn is_id(text: &str) -> bool {
 }
 
 /// Returns a job by its id, or by the first characters of it if no other job has them.
-pub(crate) fn find(manager: &Manager, id: &str) -> Result<(String, JobRecord), Failure> {
-    manager.replica.read(|registry| {
-        if let Some(job) = registry.jobs.get(id) {
+pub(crate) fn find(manager: &JobManager, id: &str) -> Result<(String, JobRecord), Failure> {
+    manager.replica.read(|state| {
+        if let Some(job) = state.jobs.get(id) {
             return Ok((id.to_owned(), job.clone()));
         }
-        let jobs = registry.jobs.iter().filter(|(known, job)| match id {
+        let jobs = state.jobs.iter().filter(|(known, job)| match id {
             // If only one job runs, its id is not needed.
             "current" => job.end.is_none(),
             id => id.len() >= MIN_ID_CHARS && known.starts_with(id),
@@ -53,7 +53,7 @@ pub(crate) fn find(manager: &Manager, id: &str) -> Result<(String, JobRecord), F
 ///
 /// Only a master can carry out orders, except for `Cancel`: the scheduler cancels jobs that wait without one.
 pub(crate) async fn give_order(
-    manager: &Manager,
+    manager: &JobManager,
     job: &str,
     id: Option<String>,
     mut action: OrderAction,

@@ -3,7 +3,7 @@
 use super::logs::process_log;
 use crate::jobmanager::http::failure::Failure;
 use crate::jobmanager::scheduler::environment;
-use crate::jobmanager::state::manager::Manager;
+use crate::jobmanager::state::manager::JobManager;
 use std::time::{Duration, Instant};
 use tidegate_actors::cluster_client::{JobSpec, ProcessOrder};
 use tidegate_actors::runner::random_id;
@@ -19,7 +19,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(10);
 const MAX_QUOTED_CHARS: usize = 2_000;
 
 /// Returns the plan of a job.
-pub(crate) async fn plan_of(manager: &Manager, spec: &JobSpec) -> Result<Plan, Failure> {
+pub(crate) async fn plan_of(manager: &JobManager, spec: &JobSpec) -> Result<Plan, Failure> {
     let alive = manager.sessions.alive();
     let taskmanager = alive.keys().min().cloned();
     let taskmanager = taskmanager.ok_or_else(|| {

@@ -7,7 +7,7 @@ use crate::jobmanager::http::failure::{Answer, Failure};
 use crate::jobmanager::http::permission::Permission::Change;
 use crate::jobmanager::http::route::{Entry, post};
 use crate::jobmanager::scheduler::has_live_master;
-use crate::jobmanager::state::manager::Manager;
+use crate::jobmanager::state::manager::JobManager;
 use crate::registry::{Command, HandoverChange, JobRecord, Refused, WorkerSite};
 use actix_web::HttpResponse;
 use actix_web::web::{Data, Json, Path, Query};
@@ -31,7 +31,7 @@ pub(crate) const ROUTES: &[Entry] = &[post(
 /// The way in which a job is rescaled.
 #[derive(Default, Deserialize)]
 #[serde(default, rename_all = "kebab-case")]
-pub(crate) struct Way {
+pub(crate) struct RescaleOptions {
     /// `true` if the job restarts even if a handover is possible.
     in_place: bool,
     /// The id of a handover that the client follows itself. Without it, one that fails is followed by a restart.
@@ -41,8 +41,8 @@ pub(crate) struct Way {
 async fn set_parallelism(
     job: Path<String>,
     wanted: Json<u32>,
-    way: Query<Way>,
-    manager: Data<Manager>,
+    way: Query<RescaleOptions>,
+    manager: Data<JobManager>,
 ) -> Answer {
     way.handover.as_deref().map_or(Ok(()), handovers::check_id)?;
     let (id, record) = find(&manager, &job)?;
@@ -58,10 +58,10 @@ async fn set_parallelism(
 
 /// Changes the parallelism of all vertices that use that of the job.
 pub(crate) async fn rescale_job(
-    manager: &Manager,
+    manager: &JobManager,
     id: &str,
     wanted: u32,
-    way: &Way,
+    way: &RescaleOptions,
 ) -> Result<Rescaled, Failure> {
     let (vertices, default) = plan_vertices(manager, id).await?;
     // Vertices that were rescaled before no longer have the parallelism of the job.
@@ -87,11 +87,11 @@ pub(crate) async fn rescale_job(
 
 /// Changes the parallelism of some vertices, given by number.
 pub(crate) async fn rescale(
-    manager: &Manager,
+    manager: &JobManager,
     id: &str,
     vertices: &[PlanVertex],
     wanted: BTreeMap<u32, u32>,
-    way: &Way,
+    way: &RescaleOptions,
 ) -> Result<Rescaled, Failure> {
     let parallelism =
         |vertex: &PlanVertex| wanted.get(&vertex.id).copied().unwrap_or(vertex.parallelism);
@@ -127,7 +127,10 @@ pub(crate) async fn rescale(
 }
 
 /// Ends the handover in progress: aborts another rescale, and completes one that has switched. An upgrade must end first.
-async fn end_earlier_handover(manager: &Manager, id: &str) -> Result<(String, JobRecord), Failure> {
+async fn end_earlier_handover(
+    manager: &JobManager,
+    id: &str,
+) -> Result<(String, JobRecord), Failure> {
     let (id, record) = find(manager, id)?;
     match &record.handovers.current {
         None => return Ok((id, record)),
@@ -145,7 +148,7 @@ async fn end_earlier_handover(manager: &Manager, id: &str) -> Result<(String, Jo
 
 /// Hands a job over to `spec`, or returns the reason why that is not possible. Without an id, waits for the switch.
 async fn hand_over(
-    manager: &Manager,
+    manager: &JobManager,
     job: &str,
     record: &JobRecord,
     spec: &JobSpec,
@@ -173,7 +176,7 @@ async fn hand_over(
 }
 
 /// Restarts a job with the parallelism of `spec`.
-async fn restart_with(manager: &Manager, id: &str, spec: JobSpec) -> Result<(), Failure> {
+async fn restart_with(manager: &JobManager, id: &str, spec: JobSpec) -> Result<(), Failure> {
     let (id, record) = find(manager, id)?;
     let (slots, taskmanagers) = (spec.slots, taskmanagers_of(manager, &record));
     let free: u32 = taskmanagers.iter().map(|one| one.free).sum();
@@ -208,7 +211,7 @@ async fn restart_with(manager: &Manager, id: &str, spec: JobSpec) -> Result<(), 
 }
 
 /// Starts another run of a job from a fresh checkpoint. The scheduler places it anew.
-pub(crate) async fn restart_elsewhere(manager: &Manager, id: &str) -> Result<(), Failure> {
+pub(crate) async fn restart_elsewhere(manager: &JobManager, id: &str) -> Result<(), Failure> {
     take_checkpoint(manager, id).await?;
     let (id, record) = find(manager, id)?;
     let command = Command::Rescale {
@@ -222,7 +225,7 @@ pub(crate) async fn restart_elsewhere(manager: &Manager, id: &str) -> Result<(),
 }
 
 /// Takes a checkpoint, so that no work is repeated after the restart.
-async fn take_checkpoint(manager: &Manager, id: &str) -> Result<(), Failure> {
+async fn take_checkpoint(manager: &JobManager, id: &str) -> Result<(), Failure> {
     let order = give_order(manager, id, None, OrderAction::Checkpoint).await?;
     let taken = wait_for(manager, id, |now| {
         let asked = now.orders.iter().find(|known| known.order.id == order);
@@ -238,7 +241,7 @@ async fn take_checkpoint(manager: &Manager, id: &str) -> Result<(), Failure> {
 
 /// Waits until `result` finds one in the record of a job.
 async fn wait_for<T>(
-    manager: &Manager,
+    manager: &JobManager,
     id: &str,
     result: impl Fn(&JobRecord) -> Option<T>,
 ) -> Result<T, Failure> {

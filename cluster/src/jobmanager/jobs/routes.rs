@@ -7,8 +7,8 @@ use crate::jobmanager::forward::relay;
 use crate::jobmanager::http::failure::{Answer, Failure};
 use crate::jobmanager::http::permission::Permission::{Change, Start};
 use crate::jobmanager::http::route::{Entry, get, post};
-use crate::jobmanager::relay::Master;
-use crate::jobmanager::state::manager::Manager;
+use crate::jobmanager::relay::MasterAddress;
+use crate::jobmanager::state::manager::JobManager;
 use crate::jobmanager::state::process_key::master_key;
 use crate::jobmanager::state::sessions::Sessions;
 use crate::registry::{JobRecord, Origin};
@@ -211,9 +211,9 @@ impl JobSummary {
 }
 
 /// Returns all jobs: the running ones first, and the newest first among them.
-fn summaries(manager: &Manager) -> Vec<JobSummary> {
-    let mut jobs: Vec<JobSummary> = manager.replica.read(|registry| {
-        let jobs = registry.jobs.iter();
+fn summaries(manager: &JobManager) -> Vec<JobSummary> {
+    let mut jobs: Vec<JobSummary> = manager.replica.read(|state| {
+        let jobs = state.jobs.iter();
         let summary =
             |(id, job): (&String, &JobRecord)| JobSummary::new(id, job, &manager.sessions);
         jobs.map(summary).collect()
@@ -222,12 +222,12 @@ fn summaries(manager: &Manager) -> Vec<JobSummary> {
     jobs
 }
 
-async fn jobs(manager: Data<Manager>) -> HttpResponse {
+async fn jobs(manager: Data<JobManager>) -> HttpResponse {
     HttpResponse::Ok().json(summaries(&manager))
 }
 
 /// Sends the list of jobs immediately, and again after each change.
-async fn live(manager: Data<Manager>) -> HttpResponse {
+async fn live(manager: Data<JobManager>) -> HttpResponse {
     let events = stream::unfold((manager, None), |(manager, sent)| async move {
         let mut quiet = Duration::ZERO;
         // After a change of leader, the stream ends: the page reconnects, and reaches the new leader.
@@ -284,7 +284,7 @@ async fn submit(
     job: Path<String>,
     options: Query<SubmitOptions>,
     spec: Json<JobSpec>,
-    manager: Data<Manager>,
+    manager: Data<JobManager>,
 ) -> Answer {
     check_id(&job)?;
     check_environment(&spec)?;
@@ -298,7 +298,7 @@ async fn submit(
     Ok(HttpResponse::Ok().finish())
 }
 
-async fn end(job: Path<String>, manager: Data<Manager>) -> Answer {
+async fn end(job: Path<String>, manager: Data<JobManager>) -> Answer {
     let (_, record) = find(&manager, &job)?;
     let mut end = record.end;
     // The last report may be large, and other routes return it.
@@ -308,7 +308,7 @@ async fn end(job: Path<String>, manager: Data<Manager>) -> Answer {
     Ok(HttpResponse::Ok().json(end))
 }
 
-async fn summary(job: Path<String>, manager: Data<Manager>) -> Answer {
+async fn summary(job: Path<String>, manager: Data<JobManager>) -> Answer {
     let (id, record) = find(&manager, &job)?;
     Ok(HttpResponse::Ok().json(JobSummary::new(&id, &record, &manager.sessions)))
 }
@@ -322,13 +322,13 @@ async fn order(
     job: Path<String>,
     order: Query<OrderId>,
     action: Json<OrderAction>,
-    manager: Data<Manager>,
+    manager: Data<JobManager>,
 ) -> Answer {
     let id = give_order(&manager, &job, order.into_inner().id, action.into_inner()).await?;
     Ok(HttpResponse::Ok().json(id))
 }
 
-async fn answer(path: Path<(String, String)>, manager: Data<Manager>) -> Answer {
+async fn answer(path: Path<(String, String)>, manager: Data<JobManager>) -> Answer {
     let (job, order) = path.into_inner();
     let (_, record) = find(&manager, &job)?;
     let found = record.orders.into_iter().find(|known| known.order.id == order);
@@ -339,7 +339,7 @@ async fn answer(path: Path<(String, String)>, manager: Data<Manager>) -> Answer 
 }
 
 /// Forwards a request to the job's master. After the end of the job, its last report has the answer.
-async fn forward_to_master(request: HttpRequest, manager: Data<Manager>) -> Answer {
+async fn forward_to_master(request: HttpRequest, manager: Data<JobManager>) -> Answer {
     let job = request.match_info().get("job").unwrap_or_default();
     // Behind the job's id, the path is the same at the master.
     let path = request.path().splitn(6, '/').nth(5).unwrap_or_default();
@@ -351,7 +351,7 @@ async fn forward_to_master(request: HttpRequest, manager: Data<Manager>) -> Answ
             Failure::Missing(reason)
         });
     }
-    let Some(master) = manager.replica.read(|registry| Master::of(registry, &id)) else {
+    let Some(master) = manager.replica.read(|state| MasterAddress::of(state, &id)) else {
         let reason = record.waits.unwrap_or_else(|| "its processes are starting".to_owned());
         return Err(Failure::Missing(format!("job {id} does not run yet: {reason}")));
     };

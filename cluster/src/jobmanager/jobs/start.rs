@@ -2,9 +2,9 @@
 
 use crate::jobmanager::http::failure::Failure;
 use crate::jobmanager::regions::check_region;
-use crate::jobmanager::state::manager::Manager;
+use crate::jobmanager::state::manager::JobManager;
 use crate::registry::arguments::{restore_location, without_restore};
-use crate::registry::{Command, Origin, Refused, Registry};
+use crate::registry::{ClusterState, Command, Origin, Refused};
 use tidegate_actors::cluster_client::{JOB_REGION_VARIABLE, JobSpec};
 use tidegate_engine::clock::Clock;
 
@@ -13,13 +13,13 @@ const MAX_PLANS: usize = 20;
 
 /// Adds a job to the record. A repeated request has no second effect. Fails if another job has the same id.
 pub(crate) async fn add_job(
-    manager: &Manager,
+    manager: &JobManager,
     id: &str,
     spec: JobSpec,
     origin: Origin<'_>,
 ) -> Result<(), Failure> {
     for _ in 0..MAX_PLANS {
-        let planned = manager.replica.read(|registry| plan(manager, registry, id, &spec, origin));
+        let planned = manager.replica.read(|state| plan(manager, state, id, &spec, origin));
         let Some(command) = planned? else {
             return Ok(());
         };
@@ -52,13 +52,13 @@ pub(crate) fn is_same_submission(one: &JobSpec, other: &JobSpec) -> bool {
 
 /// Returns the command that adds the job; `None` if the record has it.
 fn plan(
-    manager: &Manager,
-    registry: &Registry,
+    manager: &JobManager,
+    state: &ClusterState,
     id: &str,
     spec: &JobSpec,
     origin: Origin<'_>,
 ) -> Result<Option<Command>, Failure> {
-    match registry.jobs.get(id) {
+    match state.jobs.get(id) {
         Some(known) if is_same_submission(&known.spec, spec) => return Ok(None),
         Some(_) => {
             return Err(Failure::Conflict(format!(
@@ -68,15 +68,15 @@ fn plan(
         None => {}
     }
 
-    let mut start = registry.plan_start(spec.clone(), origin).map_err(Failure::Conflict)?;
+    let mut start = state.plan_start(spec.clone(), origin).map_err(Failure::Conflict)?;
     if let Some(region) = &start.region {
-        let active = manager.settings.regions.as_ref().map(|settings| settings.active(registry));
+        let active = manager.settings.regions.as_ref().map(|settings| settings.active(state));
         start_in(&mut start.spec, region, active);
     }
-    Ok(Some(registry.start_command(id.to_owned(), start, Clock::System.now().0)))
+    Ok(Some(state.start_command(id.to_owned(), start, Clock::System.now().0)))
 }
 
-fn check_chosen_region(manager: &Manager, spec: &JobSpec) -> Result<(), Failure> {
+fn check_chosen_region(manager: &JobManager, spec: &JobSpec) -> Result<(), Failure> {
     let checked = spec.region().map(|region| check_region(manager, region));
     checked.transpose().map(drop).map_err(|error| Failure::Invalid(error.to_string()))
 }

@@ -7,7 +7,7 @@ use super::start::is_same_submission;
 use crate::jobmanager::http::failure::{Answer, Failure};
 use crate::jobmanager::http::permission::Permission::Start;
 use crate::jobmanager::http::route::{Entry, get, post};
-use crate::jobmanager::state::manager::Manager;
+use crate::jobmanager::state::manager::JobManager;
 use crate::registry::arguments::allowing_non_restored_state;
 use actix_web::HttpResponse;
 use actix_web::web::{Data, Json, Path, Query};
@@ -29,7 +29,7 @@ pub(crate) const ROUTES: &[Entry] = &[
         .answers::<Option<HandoverStatus>>(),
 ];
 
-async fn status(path: Path<(String, String)>, manager: Data<Manager>) -> Answer {
+async fn status(path: Path<(String, String)>, manager: Data<JobManager>) -> Answer {
     let (_, record) = find(&manager, &path.0)?;
     Ok(HttpResponse::Ok().json(record.handovers.status(&path.1)))
 }
@@ -44,7 +44,7 @@ async fn upgrade(
     path: Path<(String, String)>,
     query: Query<UpgradeOptions>,
     request: Json<UpgradeRequest>,
-    manager: Data<Manager>,
+    manager: Data<JobManager>,
 ) -> Answer {
     let ((job, handover), UpgradeRequest { spec, options }) =
         (path.into_inner(), request.into_inner());

@@ -4,7 +4,7 @@
 //! Elections don't depend on this: Raft replaces a leader within a second.
 
 use super::member_status::{MemberStatus, leader_rank, statuses};
-use crate::jobmanager::state::manager::Manager;
+use crate::jobmanager::state::manager::JobManager;
 use crate::regions::RegionSettings;
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -39,7 +39,7 @@ impl Streak {
 }
 
 /// Checks the JobManagers for as long as this process runs.
-pub(crate) async fn run(manager: Arc<Manager>) {
+pub(crate) async fn run(manager: Arc<JobManager>) {
     let settings = manager.settings.availability;
     let (alarm_delay, timeout) = (settings.leader_alarm_delay, settings.instance_timeout);
     let mut has_leader = Streak::new(true);
@@ -115,7 +115,7 @@ impl Transfers {
 }
 
 /// Notes the members whose settings for regions differ from this leader's, for the status.
-fn note_differences(manager: &Manager, members: &[MemberStatus]) {
+fn note_differences(manager: &JobManager, members: &[MemberStatus]) {
     let hash = manager.settings.regions.as_ref().map(RegionSettings::hash);
     let differing = members.iter().filter(|one| one.alive && one.regions_hash != hash);
     let differing = differing.map(|member| member.id).collect();

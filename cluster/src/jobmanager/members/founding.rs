@@ -7,7 +7,7 @@ use super::admission::{Admission, FOUNDING_PATH, Founding, JOIN_PATH};
 use super::outside::Outside;
 use crate::jobmanager::settings::{JobManagerError, JobManagerSettings};
 use crate::raft::Birth;
-use crate::registry::{Member, Registry};
+use crate::registry::{ClusterState, Member};
 use actix_web::http::Uri;
 use std::collections::BTreeMap;
 use std::net::{IpAddr, TcpListener};
@@ -82,7 +82,7 @@ async fn decide(
                     if let Some(admission) = join(other, &me, settings, client).await {
                         let id = admission.id;
                         tracing::info!("joining the cluster of {other} as JobManager {id}");
-                        let first = Registry::default();
+                        let first = ClusterState::default();
                         return Ok((Birth { id, first }, admission.members));
                     }
                 }
@@ -96,10 +96,10 @@ async fn decide(
         }
         // A silent member may have a record, so all must answer before a cluster is founded.
         if silent.is_empty() && !has_cluster && is_first {
-            let first = Registry {
+            let first = ClusterState {
                 members: BTreeMap::from([(1, me.clone())]),
                 last_member: 1,
-                ..Registry::default()
+                ..ClusterState::default()
             };
             tracing::debug!(url = me.url, "founding a cluster");
             return Ok((Birth { id: 1, first }, BTreeMap::new()));

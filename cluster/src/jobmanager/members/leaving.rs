@@ -6,7 +6,7 @@
 use super::member_status::{MemberStatus, statuses, transfer_leadership};
 use crate::jobmanager::forward;
 use crate::jobmanager::http::failure::{Answer, Failure};
-use crate::jobmanager::state::manager::Manager;
+use crate::jobmanager::state::manager::JobManager;
 use crate::raft::{Group, MemberChange, Unconfirmed};
 use crate::registry::Command;
 use actix_web::HttpResponse;
@@ -23,13 +23,13 @@ const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 /// Removes a JobManager. A repeated request has no second effect.
-pub(super) async fn leave(id: Path<u64>, manager: Data<Manager>) -> Answer {
+pub(super) async fn leave(id: Path<u64>, manager: Data<JobManager>) -> Answer {
     let id = id.into_inner();
     // Two removals at the same time could remove the majority.
     let _guard = manager.membership.lock().await;
-    let members = manager.replica.read(|registry| registry.members.clone());
+    let members = manager.replica.read(|state| state.members.clone());
     if !members.contains_key(&id) {
-        let has_left = id > 0 && manager.replica.read(|registry| registry.has_left(id));
+        let has_left = id > 0 && manager.replica.read(|state| state.has_left(id));
         return if has_left {
             Ok(HttpResponse::Ok().finish())
         } else {
@@ -89,7 +89,7 @@ fn refusal(members: &[MemberStatus], group: &Group, id: u64) -> Option<String> {
 }
 
 /// Transfers the leadership, and lets the new leader remove this JobManager.
-async fn leave_as_leader(manager: &Manager, id: u64, deadline: Instant) -> Answer {
+async fn leave_as_leader(manager: &JobManager, id: u64, deadline: Instant) -> Answer {
     let path = format!("/tidegate/v1/members/{id}");
     while Instant::now() < deadline {
         if manager.replica.leadership().leads {
@@ -106,7 +106,7 @@ async fn leave_as_leader(manager: &Manager, id: u64, deadline: Instant) -> Answe
 }
 
 /// Returns `true` if another JobManager no longer lists this one. A removed member receives no messages, so it has to ask.
-pub(super) async fn was_removed(manager: &Manager) -> bool {
+pub(super) async fn was_removed(manager: &JobManager) -> bool {
     let (me, group) = (manager.replica.id(), manager.replica.group());
     // A joining member knows no group at first.
     if group.voters.is_empty() || group.contains(me) {

@@ -1,9 +1,9 @@
 //! The status of each JobManager, and the transfer of leadership to a healthy one.
 
 use crate::jobmanager::health;
-use crate::jobmanager::state::manager::Manager;
+use crate::jobmanager::state::manager::JobManager;
 use crate::regions::RegionSettings;
-use crate::registry::Registry;
+use crate::registry::ClusterState;
 use crate::root_cause::root_cause;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -67,10 +67,10 @@ impl MemberStatus {
 }
 
 /// Returns the status of this JobManager.
-pub(crate) fn own_status(manager: &Manager) -> MemberStatus {
+pub(crate) fn own_status(manager: &JobManager) -> MemberStatus {
     let leadership = manager.replica.leadership();
     let id = manager.replica.id();
-    let known = manager.replica.read(|registry| registry.members.get(&id).cloned());
+    let known = manager.replica.read(|state| state.members.get(&id).cloned());
     let (url, region) =
         known.map(|member| (manager.settings.url_of(&member), member.region)).unwrap_or_default();
     MemberStatus {
@@ -82,7 +82,7 @@ pub(crate) fn own_status(manager: &Manager) -> MemberStatus {
         // Only the leader knows the voters, and it is always one.
         votes: leadership.leads,
         term: leadership.term,
-        version: manager.replica.read(|registry| registry.version),
+        version: manager.replica.read(|state| state.version),
         pid: Some(std::process::id()),
         obstacle: health::obstacle(manager).map(str::to_owned),
         warning: certificate_warning(manager),
@@ -93,15 +93,15 @@ pub(crate) fn own_status(manager: &Manager) -> MemberStatus {
 }
 
 /// Returns a warning if a certificate of this JobManager must be renewed.
-fn certificate_warning(manager: &Manager) -> Option<String> {
+fn certificate_warning(manager: &JobManager) -> Option<String> {
     let tls = manager.settings.tls.as_ref()?;
     let problem = tls.check_in(RENEWAL_NOTICE_TIME).err()?;
     Some(format!("{problem}; `tidegate cluster init --renew` creates new certificates"))
 }
 
 /// Requests the status of all JobManagers. Only the leader calls this, because it knows the voters.
-pub(crate) async fn statuses(manager: &Manager) -> Vec<MemberStatus> {
-    let known = manager.replica.read(|registry| registry.members.clone());
+pub(crate) async fn statuses(manager: &JobManager) -> Vec<MemberStatus> {
+    let known = manager.replica.read(|state| state.members.clone());
     let mut found = Vec::new();
     let group = manager.replica.group();
     for (id, member) in known {
@@ -142,10 +142,10 @@ pub(crate) async fn statuses(manager: &Manager) -> Vec<MemberStatus> {
 }
 
 /// Returns the rank of a JobManager as a leader, the lowest first: those of the active region, and among them primaries.
-pub(crate) fn leader_rank(manager: &Manager, region: &str, is_standby: bool) -> (bool, bool) {
+pub(crate) fn leader_rank(manager: &JobManager, region: &str, is_standby: bool) -> (bool, bool) {
     let is_far = manager.settings.regions.as_ref().is_some_and(|settings| {
         let is_far =
-            |registry: &Registry| settings.of_member(registry, region) != settings.active(registry);
+            |state: &ClusterState| settings.of_member(state, region) != settings.active(state);
         manager.replica.read(is_far)
     });
     (is_far, is_standby)
@@ -153,7 +153,7 @@ pub(crate) fn leader_rank(manager: &Manager, region: &str, is_standby: bool) -> 
 
 /// Transfers the leadership to a voter that answers, if possible to a primary in the active region. Returns `false` if
 /// there is none.
-pub(crate) async fn transfer_leadership(manager: &Manager) -> bool {
+pub(crate) async fn transfer_leadership(manager: &JobManager) -> bool {
     let candidates = statuses(manager).await.into_iter().filter(MemberStatus::can_lead);
     let rank = |member: &MemberStatus| leader_rank(manager, &member.region, member.standby);
     let Some(next) = candidates.min_by_key(rank) else {
@@ -165,7 +165,7 @@ pub(crate) async fn transfer_leadership(manager: &Manager) -> bool {
 }
 
 /// Hands the leadership over before this process exits, so that the others don't wait for an election timeout.
-pub(crate) async fn resign(manager: &Manager) {
+pub(crate) async fn resign(manager: &JobManager) {
     let replica = &manager.replica;
     let transfer = async {
         if replica.leadership().leads && transfer_leadership(manager).await {

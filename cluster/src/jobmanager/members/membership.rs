@@ -2,9 +2,9 @@
 
 use super::leaving::was_removed;
 use super::member_status::transfer_leadership;
-use crate::jobmanager::state::manager::Manager;
+use crate::jobmanager::state::manager::JobManager;
 use crate::raft::{Group, MemberChange};
-use crate::registry::{Command, Member, Registry};
+use crate::registry::{ClusterState, Command, Member};
 use crate::version;
 use std::collections::BTreeMap;
 use std::sync::{Arc, PoisonError};
@@ -27,7 +27,7 @@ enum Step {
 }
 
 /// Reconciles the voters with the record for as long as this process runs.
-pub(crate) async fn run(manager: Arc<Manager>) {
+pub(crate) async fn run(manager: Arc<JobManager>) {
     loop {
         tokio::time::sleep(POLL_INTERVAL).await;
         // During a removal, the member is in the record and not in the group, and would be added again.
@@ -46,7 +46,7 @@ pub(crate) async fn run(manager: Arc<Manager>) {
         let me = manager.replica.id();
         let next = manager
             .replica
-            .read(|registry| next_step(&registry.members, &excluded_members(registry), &group, me));
+            .read(|state| next_step(&state.members, &excluded_members(state), &group, me));
         if let Some(step) = &next {
             tracing::debug!(?step, "changing the members");
         }
@@ -69,7 +69,7 @@ pub(crate) async fn run(manager: Arc<Manager>) {
 }
 
 /// Returns the next version of the record, if all members support it.
-fn next_version(manager: &Manager) -> Option<u32> {
+fn next_version(manager: &JobManager) -> Option<u32> {
     let known = manager.versions.lock();
     let known = known.unwrap_or_else(PoisonError::into_inner);
     let version_of = |id| {
@@ -79,16 +79,16 @@ fn next_version(manager: &Manager) -> Option<u32> {
             known.get(&id).copied()
         }
     };
-    manager.replica.read(|registry| {
-        let members = registry.members.keys().copied();
-        version::next(registry.version, members, version_of)
+    manager.replica.read(|state| {
+        let members = state.members.keys().copied();
+        version::next(state.version, members, version_of)
     })
 }
 
 /// Returns the members in excluded regions.
-fn excluded_members(registry: &Registry) -> Vec<u64> {
-    let members = registry.members.iter();
-    let excluded = members.filter(|(_, member)| registry.regions.is_excluded(&member.region));
+fn excluded_members(state: &ClusterState) -> Vec<u64> {
+    let members = state.members.iter();
+    let excluded = members.filter(|(_, member)| state.regions.is_excluded(&member.region));
     excluded.map(|(id, _)| *id).collect()
 }
 

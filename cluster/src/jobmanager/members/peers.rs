@@ -1,6 +1,6 @@
 //! Sends Raft messages to the other JobManagers.
 
-use crate::jobmanager::state::manager::Manager;
+use crate::jobmanager::state::manager::JobManager;
 use crate::raft::WireMessage;
 use crate::version;
 use std::collections::HashMap;
@@ -22,7 +22,10 @@ const MAX_BATCH: usize = 1000;
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Sends each message to its receiver. Each member has its own task, so a slow one doesn't delay the others.
-pub(crate) async fn send_all(manager: Arc<Manager>, mut outgoing: UnboundedReceiver<WireMessage>) {
+pub(crate) async fn send_all(
+    manager: Arc<JobManager>,
+    mut outgoing: UnboundedReceiver<WireMessage>,
+) {
     let mut peers: HashMap<u64, UnboundedSender<WireMessage>> = HashMap::new();
     while let Some(message) = outgoing.recv().await {
         let to = message.to;
@@ -36,7 +39,7 @@ pub(crate) async fn send_all(manager: Arc<Manager>, mut outgoing: UnboundedRecei
     }
 }
 
-async fn send_to(manager: Arc<Manager>, to: u64, mut messages: UnboundedReceiver<WireMessage>) {
+async fn send_to(manager: Arc<JobManager>, to: u64, mut messages: UnboundedReceiver<WireMessage>) {
     while let Some(first) = messages.recv().await {
         let mut batch = vec![first];
         // One request has all waiting messages, so a slow member receives fewer and larger ones.

@@ -5,19 +5,22 @@ use super::leaving;
 use super::member_status::{MemberStatus, own_status, statuses};
 use crate::jobmanager::http::certificates::may_come_from;
 use crate::jobmanager::http::failure::{Answer, Failure};
-use crate::jobmanager::http::permission::Permission::{JobManager, Manage};
+use crate::jobmanager::http::permission::Permission::{self, Manage};
 use crate::jobmanager::http::route::{Entry, delete, get, get_as, post};
-use crate::jobmanager::state::manager::Manager;
+use crate::jobmanager::state::manager::JobManager;
 use crate::registry::{Command, Member};
 use actix_web::web::{Data, Json, Path};
 use actix_web::{HttpRequest, HttpResponse};
 
 pub(crate) const ROUTES: &[Entry] = &[
-    get_as(JobManager, FOUNDING_PATH, "Returns whether this JobManager has a record", |r| {
-        r.to(has_record)
-    })
+    get_as(
+        Permission::JobManager,
+        FOUNDING_PATH,
+        "Returns whether this JobManager has a record",
+        |r| r.to(has_record),
+    )
     .local(),
-    post(JobManager, JOIN_PATH, "Adds a JobManager to the cluster", |r| r.to(join)),
+    post(Permission::JobManager, JOIN_PATH, "Adds a JobManager to the cluster", |r| r.to(join)),
     get("/tidegate/v1/members", "Lists the JobManagers", |r| r.to(members))
         .answers::<Vec<MemberStatus>>(),
     get("/tidegate/v1/members/self", "Describes the JobManager that answers", |r| {
@@ -43,7 +46,7 @@ async fn has_record() -> HttpResponse {
 
 /// Returns `true` if a JobManager that wants to join has a certificate for its own URL.
 pub(crate) fn asks_for_itself(
-    manager: &Manager,
+    manager: &JobManager,
     request: &HttpRequest,
     content: Option<&[u8]>,
 ) -> bool {
@@ -53,11 +56,11 @@ pub(crate) fn asks_for_itself(
 }
 
 /// Adds a JobManager to the record, and returns its number.
-async fn join(member: Json<Member>, manager: Data<Manager>) -> Answer {
+async fn join(member: Json<Member>, manager: Data<JobManager>) -> Answer {
     let member = member.into_inner();
     let join = Command::Join { member: member.clone() };
     manager.change(join).await?;
-    let members = manager.replica.read(|registry| registry.members.clone());
+    let members = manager.replica.read(|state| state.members.clone());
     // A repeated request may have added this URL twice. The newest number is valid.
     let mut mine = members.iter().filter(|(_, known)| **known == member);
     let id = mine.next_back().map(|(id, _)| *id);
@@ -68,16 +71,16 @@ async fn join(member: Json<Member>, manager: Data<Manager>) -> Answer {
     Ok(HttpResponse::Ok().json(Admission { id, members }))
 }
 
-async fn this_member(manager: Data<Manager>) -> HttpResponse {
+async fn this_member(manager: Data<JobManager>) -> HttpResponse {
     HttpResponse::Ok().json(own_status(&manager))
 }
 
-async fn members(manager: Data<Manager>) -> HttpResponse {
+async fn members(manager: Data<JobManager>) -> HttpResponse {
     HttpResponse::Ok().json(statuses(&manager).await)
 }
 
 /// Transfers the leadership to a member.
-async fn lead(id: Path<u64>, manager: Data<Manager>) -> Answer {
+async fn lead(id: Path<u64>, manager: Data<JobManager>) -> Answer {
     if manager.url(*id).is_none() {
         return Err(Failure::Missing(format!(
             "JobManager {id} not found; `tidegate members` lists them all"

@@ -2,7 +2,7 @@
 
 use super::sample;
 use crate::jobmanager::regions::status_of;
-use crate::jobmanager::state::manager::Manager;
+use crate::jobmanager::state::manager::JobManager;
 use crate::jobmanager::state::region_watch::Lead;
 use crate::raft::generation_of;
 use crate::regions::RegionView;
@@ -10,7 +10,7 @@ use tidegate_actors::cluster_client::{JobRegionStatus, RegionStatus};
 use tidegate_engine::metrics::{Histogram, MetricSample, MetricValue, render_prometheus};
 
 /// Returns the leader's series in the format of Prometheus; `None` on a cluster without regions.
-pub(super) fn render(manager: &Manager) -> Option<String> {
+pub(super) fn render(manager: &JobManager) -> Option<String> {
     let generation = generation_of(manager.replica.leadership().term);
     let mut samples = vec![MetricSample {
         scope: Vec::new(),
@@ -25,7 +25,7 @@ pub(super) fn render(manager: &Manager) -> Option<String> {
         samples.extend(status.jobs.iter().filter_map(|job| lag_of(view, job)));
         let interval = view.settings.replication_interval.as_secs_f64();
         samples.push(sample("replication", "interval.seconds", &[], interval));
-        let recorded = &view.registry.regions;
+        let recorded = &view.cluster_state.regions;
         for (kind, count, of_kind) in [
             ("planned", recorded.planned_moves, &lead.move_times),
             ("failover", recorded.failovers, &lead.failover_times),
@@ -65,7 +65,7 @@ fn add_region(
 
 /// Returns the work that a job with checkpoints would repeat. Without a copy, that is all of it.
 fn lag_of(view: &RegionView<'_>, job: &JobRegionStatus) -> Option<MetricSample> {
-    let record = view.registry.jobs.get(&job.id);
+    let record = view.cluster_state.jobs.get(&job.id);
     let record = record.filter(|record| record.spec.checkpoints && record.run > 0)?;
     let all = (view.now - record.submitted).max(0) as u64;
     let seconds = job.copy_age_ms.unwrap_or(all) as f64 / 1000.0;

@@ -1,9 +1,9 @@
 //! Moves jobs off TaskManagers that are about to stop. A job never stops in order to move: it waits for room elsewhere.
 
 use crate::jobmanager::jobs::rescale::restart_elsewhere;
-use crate::jobmanager::state::manager::Manager;
+use crate::jobmanager::state::manager::JobManager;
 use crate::jobmanager::taskmanagers::taskmanager_statuses;
-use crate::registry::{JobRecord, Registry};
+use crate::registry::{ClusterState, JobRecord};
 use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
@@ -15,7 +15,7 @@ use tokio::task::JoinHandle;
 const CHECK_INTERVAL: Duration = Duration::from_millis(200);
 
 /// Restarts jobs on other TaskManagers, from a fresh checkpoint, while this JobManager leads.
-pub(in crate::jobmanager) async fn run(manager: Arc<Manager>) {
+pub(in crate::jobmanager) async fn run(manager: Arc<JobManager>) {
     let mut moves = HashMap::<String, JoinHandle<()>>::new();
     loop {
         tokio::time::sleep(CHECK_INTERVAL).await;
@@ -38,8 +38,8 @@ pub(in crate::jobmanager) async fn run(manager: Arc<Manager>) {
 }
 
 /// Returns jobs on draining TaskManagers that fit on the others together.
-fn find_movable_jobs(manager: &Manager) -> Vec<String> {
-    let pool = manager.replica.read(|registry| registry.pool.clone());
+fn find_movable_jobs(manager: &JobManager) -> Vec<String> {
+    let pool = manager.replica.read(|state| state.pool.clone());
     if pool.kept().count() == pool.instances.len() {
         return Vec::new();
     }
@@ -48,8 +48,8 @@ fn find_movable_jobs(manager: &Manager) -> Vec<String> {
         statuses.partition(|one| pool.is_leaving(&one.instance));
     let mut free: u32 = others.iter().map(|one| one.free).sum();
     let mut movable = Vec::new();
-    manager.replica.read(|registry| {
-        for (id, job) in &registry.jobs {
+    manager.replica.read(|state| {
+        for (id, job) in &state.jobs {
             let is_affected = draining.iter().any(|one| runs_on(job, &one.id));
             let stays = job
                 .workers
@@ -74,12 +74,12 @@ pub(super) fn runs_on(job: &JobRecord, taskmanager: &str) -> bool {
 
 /// Returns `true` if a TaskManager is to exit now. It waits for jobs that have no checkpoints or no room elsewhere.
 pub(in crate::jobmanager) fn must_exit(
-    manager: &Manager,
+    manager: &JobManager,
     id: &str,
     report: &TaskManagerReport,
 ) -> bool {
     let max = manager.settings.orchestrator.as_ref().map_or(0, |settings| settings.max_instances);
-    manager.replica.read(|Registry { pool, jobs, .. }| {
+    manager.replica.read(|ClusterState { pool, jobs, .. }| {
         // After SIGTERM, it would wait in vain for a replacement that the maximum forbids.
         let waits_in_vain = report.is_stopping && pool.kept().count() >= max as usize;
         pool.is_leaving(&report.instance)

@@ -4,7 +4,7 @@ use super::draining::runs_on;
 use super::plan::{MAX_ATTEMPTS, Step, View};
 use super::{now, used_slots};
 use crate::jobmanager::members::member_status::statuses;
-use crate::jobmanager::state::manager::{Manager, PoolProblem};
+use crate::jobmanager::state::manager::{JobManager, PoolProblem};
 use crate::orchestrator::{
     InstancePhase, InstanceSpec, InstanceStatus, Orchestrator, OrchestratorError,
     OrchestratorSettings,
@@ -28,7 +28,7 @@ const AVOIDANCE_TIME: Duration = Duration::from_secs(120);
 
 /// Starts and stops TaskManagers while this JobManager leads.
 pub(in crate::jobmanager) async fn run(
-    manager: Arc<Manager>,
+    manager: Arc<JobManager>,
     settings: OrchestratorSettings,
     orchestrator: Box<dyn Orchestrator>,
 ) {
@@ -36,7 +36,7 @@ pub(in crate::jobmanager) async fn run(
         Reconciler { manager: &manager, settings, orchestrator, memory: Memory::default() };
     let inputs = || {
         let leads = manager.replica.leadership().leads;
-        manager.replica.read(|registry| (leads, registry.pool.clone(), registry.lacks_slots()))
+        manager.replica.read(|state| (leads, state.pool.clone(), state.lacks_slots()))
     };
     loop {
         let before = inputs();
@@ -79,7 +79,7 @@ struct Memory {
 }
 
 struct Reconciler<'a> {
-    manager: &'a Manager,
+    manager: &'a JobManager,
     settings: OrchestratorSettings,
     orchestrator: Box<dyn Orchestrator>,
     memory: Memory,
@@ -93,8 +93,7 @@ impl Reconciler<'_> {
         if self.manager.template_hash.get().is_none() {
             let _ = self.manager.template_hash.set(self.orchestrator.template_hash().await?);
         }
-        let may_act =
-            replica.leadership().leads && replica.read(|registry| registry.keeps_history());
+        let may_act = replica.leadership().leads && replica.read(|state| state.keeps_history());
         if !may_act || replica.confirm().await.is_err() {
             self.memory = Memory::default();
             return Ok(Vec::new());
@@ -119,13 +118,13 @@ impl Reconciler<'_> {
 
     fn observe(&mut self, actual: Vec<InstanceStatus>) -> View {
         let reporting = used_slots(self.manager);
-        let (pool, lacks_slots, lost) = self.manager.replica.read(|registry| {
-            let lost = registry
+        let (pool, lacks_slots, lost) = self.manager.replica.read(|state| {
+            let lost = state
                 .taskmanagers
                 .values()
                 .filter(|one| one.lost.is_some() && !reporting.contains_key(&one.instance));
             let lost: BTreeSet<String> = lost.map(|one| one.instance.clone()).collect();
-            (registry.pool.clone(), registry.lacks_slots(), lost)
+            (state.pool.clone(), state.lacks_slots(), lost)
         });
         let memory = &mut self.memory;
         let silent_before = std::mem::take(&mut memory.silent);
@@ -210,10 +209,10 @@ impl Reconciler<'_> {
 
     /// Remembers the work of each instance. It has moved on by the time that the platform names the reason for an eviction.
     fn note_attempts(&mut self, view: &View) {
-        self.manager.replica.read(|registry| {
-            for (taskmanager, TaskManagerRecord { instance, .. }) in &registry.taskmanagers {
-                if view.reporting.contains_key(instance) && !registry.pool.is_leaving(instance) {
-                    let jobs = registry.jobs.iter().filter(|(_, job)| runs_on(job, taskmanager));
+        self.manager.replica.read(|state| {
+            for (taskmanager, TaskManagerRecord { instance, .. }) in &state.taskmanagers {
+                if view.reporting.contains_key(instance) && !state.pool.is_leaving(instance) {
+                    let jobs = state.jobs.iter().filter(|(_, job)| runs_on(job, taskmanager));
                     let attempts = jobs.map(|(id, job)| JobAttempt {
                         job: id.clone(),
                         run: job.run,

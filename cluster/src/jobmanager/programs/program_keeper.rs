@@ -3,9 +3,9 @@
 use super::routes::fetch_from_others;
 use crate::jobmanager::http::permission::Permission::Internal;
 use crate::jobmanager::http::route::{Entry, get_as};
-use crate::jobmanager::state::manager::Manager;
+use crate::jobmanager::state::manager::JobManager;
 use crate::program_files;
-use crate::registry::{JobRecord, Registry};
+use crate::registry::{ClusterState, JobRecord};
 use actix_web::HttpResponse;
 use actix_web::web::Data;
 use futures_util::TryStreamExt;
@@ -27,19 +27,19 @@ pub(crate) const ROUTES: &[Entry] = &[get_as(
 )
 .answers::<BTreeSet<String>>()];
 
-async fn needed(manager: Data<Manager>) -> HttpResponse {
+async fn needed(manager: Data<JobManager>) -> HttpResponse {
     HttpResponse::Ok().json(manager.replica.read(needed_programs))
 }
 
-fn needed_programs(registry: &Registry) -> BTreeSet<String> {
-    let of_jobs = registry.jobs.values().flat_map(JobRecord::artifacts);
-    let stored = registry.programs.values().map(|program| &program.artifact);
+fn needed_programs(state: &ClusterState) -> BTreeSet<String> {
+    let of_jobs = state.jobs.values().flat_map(JobRecord::artifacts);
+    let stored = state.programs.values().map(|program| &program.artifact);
     let all = of_jobs.chain(stored);
     all.map(|hash| hash.to_lowercase()).collect()
 }
 
 /// Checks the programs for as long as this process runs.
-pub(crate) async fn run(manager: Arc<Manager>) {
+pub(crate) async fn run(manager: Arc<JobManager>) {
     loop {
         tokio::time::sleep(CHECK_INTERVAL).await;
         fetch_missing(&manager).await;
@@ -49,26 +49,26 @@ pub(crate) async fn run(manager: Arc<Manager>) {
 
 /// Fetches missing programs of running jobs and of users. This JobManager may have joined after their upload, or have lost its
 /// disk.
-async fn fetch_missing(manager: &Manager) {
-    let named: BTreeSet<String> = manager.replica.read(|registry| {
-        let jobs = registry.jobs.values().filter(|job| job.end.is_none());
+async fn fetch_missing(manager: &JobManager) {
+    let named: BTreeSet<String> = manager.replica.read(|state| {
+        let jobs = state.jobs.values().filter(|job| job.end.is_none());
         let of_jobs = jobs.flat_map(JobRecord::artifacts);
-        let stored = registry.programs.values().map(|program| &program.artifact);
+        let stored = state.programs.values().map(|program| &program.artifact);
         of_jobs.chain(stored).cloned().collect()
     });
     for hash in named {
-        let path = manager.artifacts.path(&hash);
+        let path = manager.programs.path(&hash);
         let is_here = path.map_or(true, |path| path.is_file());
         if !is_here && let Some(answer) = fetch_from_others(manager, &hash).await {
             let pieces = answer.bytes_stream().map_err(|error| error.to_string());
-            if let Err(error) = manager.artifacts.store(Some(&hash), pieces).await {
+            if let Err(error) = manager.programs.store(Some(&hash), pieces).await {
                 tracing::warn!("could not keep a copy of the program {hash}: {error}");
             }
         }
     }
 }
 
-async fn delete_unneeded(manager: &Manager) {
+async fn delete_unneeded(manager: &JobManager) {
     let folder = &manager.settings.artifacts;
     let known = manager.replica.read(needed_programs);
     if program_files::find_unneeded(folder, &known).is_empty() {
@@ -81,7 +81,7 @@ async fn delete_unneeded(manager: &Manager) {
 }
 
 /// Returns the needed programs in the view of the leader; `None` if it doesn't answer.
-async fn leaders_list(manager: &Manager) -> Option<BTreeSet<String>> {
+async fn leaders_list(manager: &JobManager) -> Option<BTreeSet<String>> {
     let leader = manager.url(manager.replica.leadership().leader)?;
     let url = format!("{leader}{}", program_files::PATH);
     let request = manager.clients.jobmanagers.get(url).timeout(REQUEST_TIMEOUT);

@@ -1,9 +1,9 @@
 //! The routes of programs, and their copies at other JobManagers.
 
 use crate::jobmanager::forward::relay;
-use crate::jobmanager::http::permission::Permission::{Internal, JobManager, Manage, Start};
+use crate::jobmanager::http::permission::Permission::{self, Internal, Manage, Start};
 use crate::jobmanager::http::route::{Entry, get_as, put};
-use crate::jobmanager::state::manager::Manager;
+use crate::jobmanager::state::manager::JobManager;
 use crate::jobmanager::state::program_store::{ArtifactError, MAX_PROGRAM_BYTES};
 use crate::program_files;
 use actix_web::HttpResponse;
@@ -40,7 +40,7 @@ pub(crate) const ROUTES: &[Entry] = &[
     .local()
     .takes_program(),
     put(
-        JobManager,
+        Permission::JobManager,
         "/tidegate/v1/internal/artifacts/{hash}",
         "Stores the copy of a program",
         |r| r.to(store_copy),
@@ -55,9 +55,9 @@ pub(crate) const ROUTES: &[Entry] = &[
 
 async fn is_known(
     hash: Path<String>,
-    manager: Data<Manager>,
+    manager: Data<JobManager>,
 ) -> Result<HttpResponse, ArtifactError> {
-    let path = manager.artifacts.path(&hash)?;
+    let path = manager.programs.path(&hash)?;
     // The client submits a job with the program if it is known.
     let is_known = path.is_file() && program_files::keep(&path).is_ok();
     Ok(HttpResponse::Ok().json(is_known))
@@ -66,12 +66,12 @@ async fn is_known(
 async fn store(
     hash: Path<String>,
     payload: Payload,
-    manager: Data<Manager>,
+    manager: Data<JobManager>,
 ) -> Result<HttpResponse, ArtifactError> {
-    if !manager.artifacts.path(&hash)?.is_file() {
+    if !manager.programs.path(&hash)?.is_file() {
         check_accepts_programs(&manager)?;
         let payload = payload.map_err(|error| error.to_string());
-        let hash = manager.artifacts.store(Some(&hash), payload).await?;
+        let hash = manager.programs.store(Some(&hash), payload).await?;
         share(&manager, &hash).await;
     }
     Ok(HttpResponse::Ok().finish())
@@ -88,7 +88,7 @@ pub(crate) fn check_length(request: &ServiceRequest) -> Result<(), ArtifactError
 }
 
 /// Rejects new programs where other machines can send them, unless the settings allow it.
-pub(crate) fn check_accepts_programs(manager: &Manager) -> Result<(), ArtifactError> {
+pub(crate) fn check_accepts_programs(manager: &JobManager) -> Result<(), ArtifactError> {
     let settings = &manager.settings;
     if settings.listen.ip().is_loopback() || settings.accept_programs {
         Ok(())
@@ -101,15 +101,15 @@ pub(crate) fn check_accepts_programs(manager: &Manager) -> Result<(), ArtifactEr
 async fn store_copy(
     hash: Path<String>,
     payload: Payload,
-    manager: Data<Manager>,
+    manager: Data<JobManager>,
 ) -> Result<HttpResponse, ArtifactError> {
     let payload = payload.map_err(|error| error.to_string());
-    manager.artifacts.store(Some(&hash), payload).await?;
+    manager.programs.store(Some(&hash), payload).await?;
     Ok(HttpResponse::Ok().finish())
 }
 
 /// Copies a program to the other JobManagers, so that it survives the loss of this one.
-pub(crate) async fn share(manager: &Data<Manager>, hash: &str) {
+pub(crate) async fn share(manager: &Data<JobManager>, hash: &str) {
     let (manager, hash) = (manager.clone().into_inner(), hash.to_owned());
     let copies = actix_rt::spawn(async move {
         let others = others(&manager);
@@ -120,14 +120,14 @@ pub(crate) async fn share(manager: &Data<Manager>, hash: &str) {
 }
 
 /// Returns the URLs of the other JobManagers.
-fn others(manager: &Manager) -> Vec<String> {
-    let members = manager.replica.read(|registry| registry.members.clone());
+fn others(manager: &JobManager) -> Vec<String> {
+    let members = manager.replica.read(|state| state.members.clone());
     let others = members.iter().filter(|(id, _)| **id != manager.replica.id());
     others.map(|(_, member)| manager.settings.url_of(member)).collect()
 }
 
 /// Returns `true` if a JobManager has a program, and `None` if it does not answer.
-async fn has(manager: &Manager, jobmanager: &str, hash: &str) -> Option<bool> {
+async fn has(manager: &JobManager, jobmanager: &str, hash: &str) -> Option<bool> {
     let url = format!("{jobmanager}/tidegate/v1/artifacts/{hash}");
     let asked = manager.clients.jobmanagers.get(url).timeout(REQUEST_TIMEOUT);
     let asked = asked.bearer_auth(&manager.settings.token);
@@ -136,12 +136,12 @@ async fn has(manager: &Manager, jobmanager: &str, hash: &str) -> Option<bool> {
 }
 
 /// Copies a program to a JobManager that doesn't have it.
-async fn copy_to(manager: &Manager, jobmanager: &str, hash: &str) {
+async fn copy_to(manager: &JobManager, jobmanager: &str, hash: &str) {
     // A JobManager that does not answer fetches the program itself later.
     if has(manager, jobmanager, hash).await != Some(false) {
         return;
     }
-    let Ok(path) = manager.artifacts.path(hash) else {
+    let Ok(path) = manager.programs.path(hash) else {
         return;
     };
     if let Ok(file) = tokio::fs::File::open(&path).await {
@@ -157,7 +157,10 @@ async fn copy_to(manager: &Manager, jobmanager: &str, hash: &str) {
 }
 
 /// Requests a program from the other JobManagers, until one sends it.
-pub(crate) async fn fetch_from_others(manager: &Manager, hash: &str) -> Option<reqwest::Response> {
+pub(crate) async fn fetch_from_others(
+    manager: &JobManager,
+    hash: &str,
+) -> Option<reqwest::Response> {
     for jobmanager in others(manager) {
         if has(manager, &jobmanager, hash).await == Some(true) {
             let asked = manager
@@ -176,9 +179,9 @@ pub(crate) async fn fetch_from_others(manager: &Manager, hash: &str) -> Option<r
 /// Sends a program. If this JobManager doesn't have it, it fetches the program from another one.
 async fn content(
     hash: Path<String>,
-    manager: Data<Manager>,
+    manager: Data<JobManager>,
 ) -> Result<HttpResponse, ArtifactError> {
-    let path = manager.artifacts.path(&hash)?;
+    let path = manager.programs.path(&hash)?;
     if let Ok(file) = tokio::fs::File::open(&path).await {
         return Ok(HttpResponse::Ok().streaming(chunks(file)));
     }

@@ -1,9 +1,9 @@
 //! The part of reports that concerns regions: copies of TaskManagers, and checkpoints of jobs that may move.
 
 use crate::jobmanager::http::failure::Failure;
-use crate::jobmanager::state::manager::Manager;
+use crate::jobmanager::state::manager::JobManager;
 use crate::regions::Copier;
-use crate::registry::{Command, JobRecord, Registry};
+use crate::registry::{ClusterState, Command, JobRecord};
 use actix_web::web::Data;
 use std::time::{Duration, Instant};
 use tidegate_actors::cluster_client::{CopyOrder, CopyReport, JobTraits, MasterReport, storage_in};
@@ -18,7 +18,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 /// Handles the report of a TaskManager. Returns its orders for copies, and the programs that it should have.
 pub(in crate::jobmanager) fn exchange(
-    manager: &Data<Manager>,
+    manager: &Data<JobManager>,
     id: &str,
     region: &str,
     reports: &[CopyReport],
@@ -29,7 +29,7 @@ pub(in crate::jobmanager) fn exchange(
             id,
             region,
             reports,
-            urls_for: &|region| manager.urls_for(view.registry, region),
+            urls_for: &|region| manager.urls_for(view.cluster_state, region),
         };
         let (orders, commands) = lead.copies.exchange(view, copier);
         (orders, commands, view.standby_programs(region))
@@ -42,7 +42,7 @@ pub(in crate::jobmanager) fn exchange(
     (orders, programs)
 }
 
-async fn record(manager: Data<Manager>, command: Command) {
+async fn record(manager: Data<JobManager>, command: Command) {
     failpoints::reach("regions::before_record_copy");
     let recorded = manager.change(command.clone()).await;
     failpoints::reach("regions::after_record_copy");
@@ -58,16 +58,16 @@ async fn record(manager: Data<Manager>, command: Command) {
 
 /// Records the properties of a job, if they are news on a cluster with regions.
 pub(in crate::jobmanager) async fn describe_job(
-    manager: &Manager,
+    manager: &JobManager,
     job: &str,
     run: u64,
     mut traits: JobTraits,
 ) -> Result<(), Failure> {
     traits.bound = traits.bound.map(shortened);
-    let is_news = |registry: &Registry| {
-        let record = registry.jobs.get(job).filter(|record| record.run == run);
+    let is_news = |cluster_state: &ClusterState| {
+        let record = cluster_state.jobs.get(job).filter(|record| record.run == run);
         let differs = record.is_some_and(|one| one.placement.traits.as_ref() != Some(&traits));
-        differs && registry.knows_regions() && manager.settings.regions.is_some()
+        differs && cluster_state.knows_regions() && manager.settings.regions.is_some()
     };
     if manager.replica.read(is_news) {
         let job = job.to_owned();
@@ -78,11 +78,11 @@ pub(in crate::jobmanager) async fn describe_job(
 }
 
 /// Waits while a new checkpoint of a job is held back for a move. Returns `true` if it still is.
-pub(in crate::jobmanager) async fn stays_held(manager: &Manager, job: &str, id: u64) -> bool {
+pub(in crate::jobmanager) async fn stays_held(manager: &JobManager, job: &str, id: u64) -> bool {
     let began = Instant::now();
     loop {
         let is_held = manager.view_regions(|view, lead| {
-            let record = view.registry.jobs.get(job);
+            let record = view.cluster_state.jobs.get(job);
             // A run that resumes records the newest checkpoint again.
             lead.held.contains(job) && record.is_some_and(|one| id > one.newest_checkpoint())
         });
@@ -98,7 +98,7 @@ pub(in crate::jobmanager) async fn stays_held(manager: &Manager, job: &str, id: 
 
 /// Measures the move of a job, if this report says that it runs in its new region. `record` is from before the report.
 pub(in crate::jobmanager) fn note_arrival(
-    manager: &Manager,
+    manager: &JobManager,
     record: &JobRecord,
     report: &MasterReport,
 ) {

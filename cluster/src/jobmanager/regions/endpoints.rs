@@ -3,9 +3,9 @@
 
 use super::set_endpoint;
 use crate::jobmanager::http::certificates::endpoint_clients;
-use crate::jobmanager::state::manager::Manager;
+use crate::jobmanager::state::manager::JobManager;
 use crate::regions::RegionSettings;
-use crate::registry::Registry;
+use crate::registry::ClusterState;
 use crate::root_cause::root_cause;
 use futures_util::future::{join, join_all};
 use std::collections::BTreeMap;
@@ -24,12 +24,12 @@ const POLL_INTERVAL: Duration = Duration::from_millis(100);
 const RETRY_DELAY: Duration = Duration::from_secs(1);
 
 /// Runs for as long as this process does.
-pub(in crate::jobmanager) async fn run(manager: Arc<Manager>, settings: RegionSettings) {
+pub(in crate::jobmanager) async fn run(manager: Arc<JobManager>, settings: RegionSettings) {
     join(register(&manager), check_all(&manager, &settings)).await;
 }
 
 /// Registers the endpoint in this JobManager's settings, once after its start.
-async fn register(manager: &Manager) {
+async fn register(manager: &JobManager) {
     let Some(endpoint) = &manager.settings.region_endpoint else {
         return;
     };
@@ -39,7 +39,7 @@ async fn register(manager: &Manager) {
     }
 }
 
-async fn send_registration(manager: &Manager, endpoint: &RegionEndpoint) -> Result<(), String> {
+async fn send_registration(manager: &JobManager, endpoint: &RegionEndpoint) -> Result<(), String> {
     let (region, leadership) = (&manager.settings.region, manager.replica.leadership());
     if leadership.leads {
         let set = set_endpoint(manager, region.clone(), endpoint).await;
@@ -57,7 +57,7 @@ async fn send_registration(manager: &Manager, endpoint: &RegionEndpoint) -> Resu
 }
 
 /// Checks all endpoints while this JobManager leads: once in each interval, and when one has changed.
-async fn check_all(manager: &Manager, settings: &RegionSettings) {
+async fn check_all(manager: &JobManager, settings: &RegionSettings) {
     let clients = endpoint_clients(&manager.settings);
     let mut last = None::<(Instant, u64, BTreeMap<String, String>)>;
     loop {
@@ -66,7 +66,7 @@ async fn check_all(manager: &Manager, settings: &RegionSettings) {
         if !leadership.leads || manager.view_regions(|_, _| ()).is_none() {
             continue;
         }
-        let urls = manager.replica.read(|registry| check_urls(settings, registry));
+        let urls = manager.replica.read(|state| check_urls(settings, state));
         let is_fresh = last.as_ref().is_some_and(|(at, term, checked)| {
             at.elapsed() < settings.health_check_interval
                 && (*term, checked) == (leadership.term, &urls)
@@ -94,9 +94,9 @@ async fn check_all(manager: &Manager, settings: &RegionSettings) {
 }
 
 /// Returns the URL of each region's check.
-fn check_urls(settings: &RegionSettings, registry: &Registry) -> BTreeMap<String, String> {
-    let urls = settings.names(registry).filter_map(|region| {
-        let endpoint = settings.endpoint(registry, region)?;
+fn check_urls(settings: &RegionSettings, state: &ClusterState) -> BTreeMap<String, String> {
+    let urls = settings.names(state).filter_map(|region| {
+        let endpoint = settings.endpoint(state, region)?;
         let path = settings.health_check_paths.get(region);
         let path = path.map_or(DEFAULT_PATH, String::as_str);
         Some((region.to_owned(), format!("{endpoint}{path}")))

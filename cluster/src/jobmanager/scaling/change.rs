@@ -4,8 +4,8 @@ use super::record;
 use crate::jobmanager::http::failure::Failure;
 use crate::jobmanager::jobs::handovers::taskmanagers_of;
 use crate::jobmanager::jobs::orders::find;
-use crate::jobmanager::jobs::rescale::{Way, rescale_job};
-use crate::jobmanager::state::manager::Manager;
+use crate::jobmanager::jobs::rescale::{RescaleOptions, rescale_job};
+use crate::jobmanager::state::manager::JobManager;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 use tidegate_actors::cluster_client::{Rescaled, ScalingAction, ScalingDecision};
@@ -19,7 +19,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Rescales a job once `extra_slots` are free, and records a failure.
 pub(super) async fn carry_out(
-    manager: Arc<Manager>,
+    manager: Arc<JobManager>,
     job: String,
     decision: ScalingDecision,
     extra_slots: u32,
@@ -45,7 +45,7 @@ pub(super) async fn carry_out(
 }
 
 async fn rescale(
-    manager: &Manager,
+    manager: &JobManager,
     job: &str,
     decision: &ScalingDecision,
     extra_slots: u32,
@@ -57,7 +57,7 @@ async fn rescale(
         if record.spec != spec || record.handovers.current.is_some() || record.end.is_some() {
             return Ok(Rescaled::Unchanged);
         }
-        let pool = manager.replica.read(|registry| registry.pool.clone());
+        let pool = manager.replica.read(|state| state.pool.clone());
         let staying = taskmanagers_of(manager, &record)
             .into_iter()
             .filter(|one| !pool.is_leaving(&one.instance));
@@ -75,5 +75,5 @@ async fn rescale(
         let reason = problem.unwrap_or_else(|| "no slot has become free within 5 min".to_owned());
         return Err(Failure::Late(reason));
     }
-    rescale_job(manager, job, to, &Way::default()).await
+    rescale_job(manager, job, to, &RescaleOptions::default()).await
 }

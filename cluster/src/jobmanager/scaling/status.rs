@@ -1,9 +1,9 @@
 //! The route that shows the load of all jobs, and the decisions of the autoscaler.
 
 use crate::jobmanager::http::route::{Entry, get};
-use crate::jobmanager::state::manager::Manager;
+use crate::jobmanager::state::manager::JobManager;
 use crate::jobmanager::state::process_key::master_key;
-use crate::registry::{JobRecord, Registry};
+use crate::registry::{ClusterState, JobRecord};
 use actix_web::HttpResponse;
 use actix_web::web::Data;
 use std::sync::PoisonError;
@@ -16,7 +16,7 @@ pub(in crate::jobmanager) const ROUTES: &[Entry] = &[get(
 )
 .answers::<ScalingStatus>()];
 
-async fn status(manager: Data<Manager>) -> HttpResponse {
+async fn status(manager: Data<JobManager>) -> HttpResponse {
     let verdicts = manager.verdicts.lock().unwrap_or_else(PoisonError::into_inner).clone();
     let describe = |(id, job): (&String, &JobRecord)| {
         let verdict = verdicts.get(id);
@@ -34,14 +34,14 @@ async fn status(manager: Data<Manager>) -> HttpResponse {
             decisions: job.decisions.clone(),
         }
     };
-    HttpResponse::Ok().json(manager.replica.read(|registry| ScalingStatus {
-        text: describe_pool(&manager, registry),
-        decisions: registry.decisions.clone(),
-        jobs: registry.jobs.iter().filter(|(_, job)| job.end.is_none()).map(describe).collect(),
+    HttpResponse::Ok().json(manager.replica.read(|state| ScalingStatus {
+        text: describe_pool(&manager, state),
+        decisions: state.decisions.clone(),
+        jobs: state.jobs.iter().filter(|(_, job)| job.end.is_none()).map(describe).collect(),
     }))
 }
 
-fn describe_pool(manager: &Manager, registry: &Registry) -> String {
+fn describe_pool(manager: &JobManager, state: &ClusterState) -> String {
     let autoscaler = &manager.settings.autoscaler;
     let Some(orchestrator) =
         manager.settings.orchestrator.as_ref().filter(|_| autoscaler.is_enabled)
@@ -50,6 +50,6 @@ fn describe_pool(manager: &Manager, registry: &Registry) -> String {
     };
     let (min, max) = (orchestrator.min_instances, orchestrator.max_instances);
     let verb = if autoscaler.is_dry_run { "only advises on" } else { "keeps" };
-    let present = registry.pool.kept().count();
+    let present = state.pool.kept().count();
     format!("The autoscaler {verb} {min} to {max} TaskManagers; now {present}.")
 }

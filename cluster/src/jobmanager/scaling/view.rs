@@ -2,10 +2,10 @@
 
 use super::Change;
 use crate::autoscaler::{AutoscalerSettings, ClusterView, InstanceView, JobView, PoolView};
-use crate::jobmanager::state::manager::Manager;
+use crate::jobmanager::state::manager::JobManager;
 use crate::jobmanager::state::process_key::master_key;
 use crate::jobmanager::taskmanagers::{TaskManagerStatus, taskmanager_statuses};
-use crate::registry::{JobRecord, Registry, TaskManagerPool};
+use crate::registry::{ClusterState, JobRecord, TaskManagerPool};
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, HashMap};
 use std::time::Instant;
@@ -19,8 +19,8 @@ pub(super) struct Observer {
 
 /// The cluster at one moment.
 struct Moment<'a> {
-    manager: &'a Manager,
-    registry: &'a Registry,
+    manager: &'a JobManager,
+    cluster_state: &'a ClusterState,
     taskmanagers: &'a [TaskManagerStatus],
     changes: &'a HashMap<String, Change>,
     /// `true` if the leader has just been elected.
@@ -35,7 +35,7 @@ impl Observer {
     /// Returns the view. `changes` are the rescales in progress, and `is_new` is `true` for a leader that has just been elected.
     pub fn observe(
         &mut self,
-        manager: &Manager,
+        manager: &JobManager,
         changes: &HashMap<String, Change>,
         is_new: bool,
     ) -> ClusterView {
@@ -50,16 +50,16 @@ impl Observer {
                 cpu.insert(one.id.as_str(), share(one.cpu_ms.saturating_sub(*used), available));
             }
         }
-        manager
-            .replica
-            .read(|registry| Moment { manager, registry, taskmanagers, changes, is_new }.view(&cpu))
+        manager.replica.read(|cluster_state| {
+            Moment { manager, cluster_state, taskmanagers, changes, is_new }.view(&cpu)
+        })
     }
 }
 
 impl Moment<'_> {
     fn region_of_job(&self, job: &JobRecord) -> String {
         let regions = self.manager.settings.regions.as_ref();
-        regions.map_or("", |regions| regions.of_job(self.registry, job)).to_owned()
+        regions.map_or("", |regions| regions.of_job(self.cluster_state, job)).to_owned()
     }
 
     fn region_of_taskmanager(&self, reported: &str) -> String {
@@ -68,7 +68,7 @@ impl Moment<'_> {
     }
 
     fn jobs(&self) -> impl Iterator<Item = (&String, &JobRecord)> {
-        self.registry.jobs.iter().filter(|(_, job)| job.end.is_none())
+        self.cluster_state.jobs.iter().filter(|(_, job)| job.end.is_none())
     }
 
     fn view(&self, cpu: &HashMap<&str, f64>) -> ClusterView {
@@ -76,8 +76,10 @@ impl Moment<'_> {
         // In a dry run, only the TaskManagers that exist can help a job that overrides it.
         let grows = pool.as_ref().filter(|pool| !pool.settings.is_dry_run);
         let mut capacity = BTreeMap::<String, u32>::new();
-        for one in
-            self.taskmanagers.iter().filter(|one| !self.registry.pool.is_leaving(&one.instance))
+        for one in self
+            .taskmanagers
+            .iter()
+            .filter(|one| !self.cluster_state.pool.is_leaving(&one.instance))
         {
             if grows.is_none() || one.instance.is_empty() {
                 *capacity.entry(self.region_of_taskmanager(&one.region)).or_default() += one.slots;
@@ -125,7 +127,7 @@ impl Moment<'_> {
             one.instance.is_empty() && self.region_of_taskmanager(&one.region) == region
         };
         let mut instances: Vec<_> =
-            self.registry.pool.kept().map(|name| self.instance(name, cpu)).collect();
+            self.cluster_state.pool.kept().map(|name| self.instance(name, cpu)).collect();
         instances.sort_by_key(|one| Reverse(TaskManagerPool::number_of(&one.name)));
         Some(PoolView {
             settings,
@@ -135,7 +137,7 @@ impl Moment<'_> {
             demand: 0,
             other_slots: self.taskmanagers.iter().filter(is_other).map(|one| one.slots).sum(),
             instances,
-            last_decision: self.registry.decisions.last().cloned(),
+            last_decision: self.cluster_state.decisions.last().cloned(),
             region,
         })
     }

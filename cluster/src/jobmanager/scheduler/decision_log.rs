@@ -2,7 +2,7 @@
 //! do logs nothing.
 
 use super::View;
-use crate::registry::{Activation, Command, HandoverChange, RegionChange, Registry};
+use crate::registry::{Activation, ClusterState, Command, HandoverChange, RegionChange};
 use std::collections::HashMap;
 
 /// Logs a decision about a job.
@@ -116,16 +116,16 @@ struct Logged {
 
 /// Logs the changes of jobs that masters cause, not the scheduler.
 #[derive(Default)]
-pub(super) struct ChangeLog(HashMap<String, Logged>);
+pub(super) struct DecisionLog(HashMap<String, Logged>);
 
-impl ChangeLog {
+impl DecisionLog {
     /// Logs each attempt that has started, and each master that is considered lost, since the last call.
-    pub fn log_changes(&mut self, view: &View<'_>, registry: &Registry) {
+    pub fn log_changes(&mut self, view: &View<'_>, state: &ClusterState) {
         if !tracing::enabled!(tracing::Level::DEBUG) {
             return;
         }
         let mut logged = HashMap::new();
-        let jobs = registry.jobs.iter();
+        let jobs = state.jobs.iter();
         for (id, job) in jobs.filter(|(_, job)| job.end.is_none() && job.run > 0) {
             let (run, attempt, loss) = (job.run, job.attempt, view.find_loss(id, job));
             let before = self.0.get(id).filter(|before| before.run == run);

@@ -1,6 +1,6 @@
 //! Keeps the history of the cluster in the record: its leaders, its TaskManagers, and the jobs that have ended.
 
-use crate::registry::{Command, Registry};
+use crate::registry::{ClusterState, Command};
 use std::collections::HashMap;
 use std::time::Duration;
 use tidegate_actors::cluster_client::TaskManagerReport;
@@ -27,25 +27,25 @@ pub(super) struct ClusterView<'a> {
 
 impl ClusterView<'_> {
     /// Returns the commands that complete the history in the record. If nothing is missing, there are none.
-    pub fn missing_history(&self, registry: &Registry) -> Vec<Command> {
-        if !registry.keeps_history() {
+    pub fn missing_history(&self, state: &ClusterState) -> Vec<Command> {
+        if !state.keeps_history() {
             return Vec::new();
         }
         let (member, term) = self.leader;
         let mut commands = Vec::new();
-        let latest = registry.leaders.last();
+        let latest = state.leaders.last();
         if latest.is_none_or(|latest| latest.term < term) {
             let at = self.now;
             commands.push(Command::Lead { member, term, at });
         }
-        self.list_taskmanagers(registry, &mut commands);
-        self.forget_old_jobs(registry, &mut commands);
+        self.list_taskmanagers(state, &mut commands);
+        self.forget_old_jobs(state, &mut commands);
         commands
     }
 
-    fn list_taskmanagers(&self, registry: &Registry, commands: &mut Vec<Command>) {
+    fn list_taskmanagers(&self, state: &ClusterState, commands: &mut Vec<Command>) {
         let is_listed = |id: &String| {
-            let known = registry.taskmanagers.get(id);
+            let known = state.taskmanagers.get(id);
             known.is_some_and(|known| known.lost.is_none())
         };
         let new = self.alive.iter();
@@ -58,7 +58,7 @@ impl ClusterView<'_> {
             instance: report.instance.clone(),
             at: self.now,
         }));
-        for id in registry.taskmanagers.keys().filter(|id| is_listed(id)) {
+        for id in state.taskmanagers.keys().filter(|id| is_listed(id)) {
             let loss = match self.alive.get(id) {
                 Some((_, report)) if report.slots > 0 => continue,
                 Some(_) => None,
@@ -69,12 +69,12 @@ impl ClusterView<'_> {
         }
     }
 
-    fn forget_old_jobs(&self, registry: &Registry, commands: &mut Vec<Command>) {
+    fn forget_old_jobs(&self, state: &ClusterState, commands: &mut Vec<Command>) {
         let retention = i64::try_from(self.job_retention.as_millis()).unwrap_or(i64::MAX);
         let limit = self.now.saturating_sub(retention);
-        let old = registry.jobs.iter();
+        let old = state.jobs.iter();
         let old = old.filter(|(_, job)| job.ended.is_some_and(|ended| ended < limit));
-        let old = old.filter(|(id, job)| !registry.is_awaited(id, job));
+        let old = old.filter(|(id, job)| !state.is_awaited(id, job));
         let jobs: Vec<String> = old.take(MAX_FORGOTTEN).map(|(id, _)| id.clone()).collect();
         if !jobs.is_empty() {
             commands.push(Command::Forget { jobs });
@@ -89,15 +89,15 @@ mod tests {
 
     const RETENTION: Duration = Duration::from_secs(1);
 
-    fn registry() -> Registry {
-        let mut registry = Registry::default();
-        let upgraded = registry.apply(Command::Upgrade { version: 3 });
+    fn state() -> ClusterState {
+        let mut state = ClusterState::default();
+        let upgraded = state.apply(Command::Upgrade { version: 3 });
         assert_eq!(upgraded, Ok(()));
-        registry
+        state
     }
 
     /// Applies what is missing for TaskManagers with these slots. Each uses the folder of its first letter.
-    fn update(registry: &mut Registry, alive: &[(&str, u32)], now: i64) -> usize {
+    fn update(state: &mut ClusterState, alive: &[(&str, u32)], now: i64) -> usize {
         let report = |(id, slots): &(&str, u32)| {
             let report = TaskManagerReport {
                 host: [127, 0, 0, 1].into(),
@@ -122,49 +122,49 @@ mod tests {
             job_retention: RETENTION,
             now,
         };
-        let commands = view.missing_history(registry);
+        let commands = view.missing_history(state);
         let count = commands.len();
         for command in commands {
-            assert_eq!(registry.apply(command), Ok(()));
+            assert_eq!(state.apply(command), Ok(()));
         }
         count
     }
 
-    fn lost(registry: &Registry) -> Vec<&str> {
-        let all = registry.taskmanagers.iter();
+    fn lost(state: &ClusterState) -> Vec<&str> {
+        let all = state.taskmanagers.iter();
         let lost = all.filter(|(_, known)| known.lost.is_some());
         lost.map(|(id, _)| id.as_str()).collect()
     }
 
     #[test]
     fn lost_taskmanagers_stay_in_the_record_until_they_return() {
-        let mut registry = registry();
-        update(&mut registry, &[("a1", 1), ("b1", 1), ("c1", 1)], 1);
-        assert_eq!(registry.leaders.len(), 1);
+        let mut state = state();
+        update(&mut state, &[("a1", 1), ("b1", 1), ("c1", 1)], 1);
+        assert_eq!(state.leaders.len(), 1);
         let same = [("a1", 1), ("b1", 1), ("c1", 1)];
-        assert_eq!(update(&mut registry, &same, 2), 0, "nothing has changed");
-        update(&mut registry, &[("a1", 1), ("c1", 0)], 3);
-        assert_eq!(lost(&registry), ["b1"], "somebody stopped c1");
-        update(&mut registry, &[("a1", 1), ("b2", 1)], 4);
-        assert_eq!(lost(&registry), Vec::<&str>::new(), "b1 was started again");
-        update(&mut registry, &[("a2", 1), ("b2", 1)], 5);
-        assert_eq!(lost(&registry), Vec::<&str>::new(), "a1 was replaced at once");
-        assert_eq!(registry.taskmanagers.len(), 2);
+        assert_eq!(update(&mut state, &same, 2), 0, "nothing has changed");
+        update(&mut state, &[("a1", 1), ("c1", 0)], 3);
+        assert_eq!(lost(&state), ["b1"], "somebody stopped c1");
+        update(&mut state, &[("a1", 1), ("b2", 1)], 4);
+        assert_eq!(lost(&state), Vec::<&str>::new(), "b1 was started again");
+        update(&mut state, &[("a2", 1), ("b2", 1)], 5);
+        assert_eq!(lost(&state), Vec::<&str>::new(), "a1 was replaced at once");
+        assert_eq!(state.taskmanagers.len(), 2);
     }
 
     #[test]
     fn jobs_are_forgotten_some_time_after_their_end() {
-        let mut registry = registry();
+        let mut state = state();
         for (job, at) in [("a", 10), ("b", 900)] {
             let (job, spec) = (job.to_owned(), JobSpec::default());
             let submit = Command::Submit { job: job.clone(), spec, at };
-            assert_eq!(registry.apply(submit), Ok(()));
+            assert_eq!(state.apply(submit), Ok(()));
             let order = JobOrder { id: "1".to_owned(), action: OrderAction::Cancel };
-            assert_eq!(registry.apply(Command::Order { job, order, at }), Ok(()));
+            assert_eq!(state.apply(Command::Order { job, order, at }), Ok(()));
         }
-        update(&mut registry, &[], 1_010);
-        assert_eq!(registry.jobs.len(), 2, "not yet");
-        update(&mut registry, &[], 1_011);
-        assert_eq!(registry.jobs.keys().collect::<Vec<_>>(), ["b"]);
+        update(&mut state, &[], 1_010);
+        assert_eq!(state.jobs.len(), 2, "not yet");
+        update(&mut state, &[], 1_011);
+        assert_eq!(state.jobs.keys().collect::<Vec<_>>(), ["b"]);
     }
 }

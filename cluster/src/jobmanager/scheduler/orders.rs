@@ -1,7 +1,7 @@
 //! The desired state of TaskManagers: the processes that each one must run, according to the record.
 
 use crate::jobmanager::state::process_key::{master_key, worker_key};
-use crate::registry::{JobRecord, Registry, WorkerSite};
+use crate::registry::{ClusterState, JobRecord, WorkerSite};
 use std::time::Duration;
 use tidegate_actors::cluster_client::{
     JobSpec, MasterRegion, MasterRole, PARALLELISM_VARIABLE, ProcessOrder, TaskManagerReport,
@@ -68,11 +68,11 @@ fn master_region(job: &JobRecord, run: u64, fallback: Option<&str>) -> Option<Ma
 pub(in crate::jobmanager) fn orders_for(
     (taskmanager, region): (&str, Option<&str>),
     report: &TaskManagerReport,
-    registry: &Registry,
+    state: &ClusterState,
     (urls, token): (&[String], &str),
 ) -> Vec<ProcessOrder> {
     let mut orders = Vec::new();
-    let jobs = registry.jobs.iter();
+    let jobs = state.jobs.iter();
     for (id, job) in jobs.filter(|(id, job)| job.end.is_none() || is_cleaning_up(id, job, report)) {
         for run in runs_of(job) {
             if run.master == Some(taskmanager) {

@@ -2,9 +2,9 @@
 
 use super::history::ClusterView;
 use super::{View, place_workers, running_jobs, wait};
-use crate::jobmanager::state::manager::Manager;
+use crate::jobmanager::state::manager::JobManager;
 use crate::regions::{Contacts, Plan, Planner, RegionSettings, RegionView};
-use crate::registry::{Command, JobRecord, Registry};
+use crate::registry::{ClusterState, Command, JobRecord};
 use std::collections::{BTreeMap, HashMap};
 use std::time::Instant;
 use tidegate_actors::cluster_client::RegionMove;
@@ -21,10 +21,10 @@ impl RegionScheduler {
     /// Returns the commands of one pass, and publishes its view for the requests until the next one.
     pub fn decide(
         &mut self,
-        manager: &Manager,
+        manager: &JobManager,
         settings: &RegionSettings,
         (view, cluster): (&View<'_>, &ClusterView<'_>),
-        registry: &Registry,
+        cluster_state: &ClusterState,
         leads_since: Instant,
     ) -> Vec<Command> {
         let ((me, term), watch) = (cluster.leader, &manager.regions);
@@ -34,13 +34,13 @@ impl RegionScheduler {
         };
         self.start = Some((leads_since, start));
         let mut contacts = Contacts {
-            regions: watch.contacts(settings, registry, me, start),
+            regions: watch.contacts(settings, cluster_state, me, start),
             has_all_reports: view.has_all_reports,
         };
         let alive = cluster.alive.iter();
         let regions =
             alive.map(|(id, (_, report))| (&**id, settings.of_taskmanager(&report.region)));
-        let round = Round { view, settings, registry, regions: regions.collect() };
+        let round = Round { view, settings, cluster_state, regions: regions.collect() };
         let plan = round.decide(&mut self.planner, &mut contacts);
         watch.publish(term, cluster.timeout, contacts);
         watch.with_lead(term, |_, lead| {
@@ -55,7 +55,7 @@ struct Round<'a> {
     /// The view of all TaskManagers.
     view: &'a View<'a>,
     settings: &'a RegionSettings,
-    registry: &'a Registry,
+    cluster_state: &'a ClusterState,
     /// The region of each TaskManager that reports.
     regions: HashMap<&'a str, &'a str>,
 }
@@ -83,13 +83,13 @@ impl<'a> Round<'a> {
         }
         let mut plan = planner.plan(&RegionView {
             settings: self.settings,
-            registry: self.registry,
+            cluster_state: self.cluster_state,
             contacts,
             now: self.view.now,
         });
         for (id, reason) in std::mem::take(&mut plan.waits) {
             commands.retain(|command| !matches!(command, Command::Wait { job, .. } if *job == id));
-            wait(&id, &self.registry.jobs[&id], Some(reason), &mut commands);
+            wait(&id, &self.cluster_state.jobs[&id], Some(reason), &mut commands);
         }
         for (id, change) in std::mem::take(&mut plan.moves) {
             if let Some(site) = sites.get_mut(change.to.as_str()) {
@@ -105,7 +105,7 @@ impl<'a> Round<'a> {
 
     /// Divides TaskManagers and jobs into their regions.
     fn sites(&self) -> BTreeMap<&'a str, Site<'a>> {
-        let running = running_jobs(self.registry);
+        let running = running_jobs(self.cluster_state);
         let free = self.view.free_slots(&running);
         let create = |region: &'a str| {
             let is_here = |id: &str| self.regions.get(id) == Some(&region);
@@ -122,7 +122,7 @@ impl<'a> Round<'a> {
         }
         for (id, job) in running {
             let region = self.region_of_master(job).filter(|_| job.placement.region.is_empty());
-            let region = region.unwrap_or_else(|| self.settings.of_job(self.registry, job));
+            let region = region.unwrap_or_else(|| self.settings.of_job(self.cluster_state, job));
             let site = sites.entry(region).or_insert_with(|| create(region));
             site.jobs.push((id, job));
         }
@@ -145,7 +145,7 @@ impl<'a> Round<'a> {
 
     fn record_region(&self, job: &str, region: &str) -> Option<Command> {
         let (job, region) = (job.to_owned(), region.to_owned());
-        let knows_regions = self.registry.knows_regions();
+        let knows_regions = self.cluster_state.knows_regions();
         knows_regions.then_some(Command::PlaceJob { job, region })
     }
 
@@ -161,7 +161,7 @@ impl<'a> Round<'a> {
         if commands.iter().any(is_decided) {
             return;
         }
-        let workers = place_workers(self.registry.jobs[&id].spec.slots.max(1), &mut site.free);
+        let workers = place_workers(self.cluster_state.jobs[&id].spec.slots.max(1), &mut site.free);
         let Some(master) = workers.first().map(|site| site.taskmanager.clone()) else {
             return;
         };
@@ -207,7 +207,7 @@ mod tests {
             sessions: &sessions,
             crashed: sessions.crashed(),
             counts_crashes: true,
-            taskmanagers: &leader.registry.taskmanagers,
+            taskmanagers: &leader.cluster_state.taskmanagers,
             region: None,
             now: leader.now,
         };
@@ -215,12 +215,12 @@ mod tests {
         let round = Round {
             view: &view,
             settings: &leader.settings,
-            registry: &leader.registry,
+            cluster_state: &leader.cluster_state,
             regions: regions.collect(),
         };
         let plan = round.decide(&mut leader.planner, &mut leader.contacts.clone());
         for command in plan.commands {
-            assert_eq!(leader.registry.apply(command), Ok(()));
+            assert_eq!(leader.cluster_state.apply(command), Ok(()));
         }
     }
 
@@ -231,7 +231,7 @@ mod tests {
             ..JobSpec::default()
         };
         let (job, at) = (job.to_owned(), leader.now);
-        assert_eq!(leader.registry.apply(Command::Submit { job, spec, at }), Ok(()));
+        assert_eq!(leader.cluster_state.apply(Command::Submit { job, spec, at }), Ok(()));
     }
 
     #[test]
@@ -240,7 +240,7 @@ mod tests {
         submit(&mut leader, "b", "", 3);
         submit(&mut leader, "c", "west", 5);
         schedule(&mut leader, &[("east", 3), ("west", 4), ("west2", 4)]);
-        let jobs = &leader.registry.jobs;
+        let jobs = &leader.cluster_state.jobs;
         let reason = "it needs 3 slots, and 2 are free on 1 TaskManagers in east";
         assert_eq!(jobs["b"].waits.as_deref(), Some(reason));
         assert_eq!((&*jobs["c"].placement.region, jobs["c"].workers.len()), ("west", 2));
@@ -252,7 +252,7 @@ mod tests {
         submit(&mut leader, "b", "west", 1);
         leader.silence("east", 5);
         schedule(&mut leader, &[("west", 1)]);
-        let (moved, new) = (&leader.registry.jobs["a"], &leader.registry.jobs["b"]);
+        let (moved, new) = (&leader.cluster_state.jobs["a"], &leader.cluster_state.jobs["b"]);
         assert_eq!((moved.run, moved.master.as_deref(), new.run), (2, Some("west"), 0));
         assert!(moved.restarts[0].reason.contains("from checkpoint 1"));
     }
@@ -260,11 +260,11 @@ mod tests {
     #[test]
     fn a_job_that_has_started_without_a_region_belongs_to_that_of_its_master() {
         let mut leader = Leader::with_job();
-        let job = leader.registry.jobs.get_mut("a").expect("it runs");
+        let job = leader.cluster_state.jobs.get_mut("a").expect("it runs");
         (job.placement, job.master) = (Default::default(), Some("west".to_owned()));
         job.workers[0].taskmanager = "west".to_owned();
         schedule(&mut leader, &[("east", 4), ("west", 4)]);
-        let job = &leader.registry.jobs["a"];
+        let job = &leader.cluster_state.jobs["a"];
         assert_eq!((job.run, &*job.placement.region), (1, "west"));
     }
 }

@@ -20,36 +20,36 @@ static NO_TASKMANAGERS: BTreeMap<String, TaskManagerRecord> = BTreeMap::new();
 /// The silence after which a TaskManager is lost.
 const REPORT_TIMEOUT: Duration = Duration::from_secs(1);
 
-fn registry(slots: &[u32]) -> Registry {
-    let mut registry = Registry::default();
+fn state(slots: &[u32]) -> ClusterState {
+    let mut state = ClusterState::default();
     for (n, slots) in slots.iter().enumerate() {
         let spec = JobSpec { slots: *slots, checkpoints: true, ..JobSpec::default() };
         let job = format!("job{n}");
         let submit = Command::Submit { job, spec, at: n as i64 };
-        registry.apply(submit).expect("it is new");
+        state.apply(submit).expect("it is new");
     }
-    registry
+    state
 }
 
-fn decide(registry: &mut Registry, slots: &[(&str, u32)]) {
-    decide_after(&Sessions::new(REPORT_TIMEOUT), registry, slots);
+fn decide(state: &mut ClusterState, slots: &[(&str, u32)]) {
+    decide_after(&Sessions::new(REPORT_TIMEOUT), state, slots);
 }
 
 /// Applies the decisions that follow from these sessions and slots.
-fn decide_after(sessions: &Sessions, registry: &mut Registry, slots: &[(&str, u32)]) {
-    for command in view(sessions, registry, slots).decide(registry) {
+fn decide_after(sessions: &Sessions, state: &mut ClusterState, slots: &[(&str, u32)]) {
+    for command in view(sessions, state, slots).decide(state) {
         log_decision(&command);
-        registry.apply(command).expect("it fits the record");
+        state.apply(command).expect("it fits the record");
     }
 }
 
-fn view<'a>(sessions: &'a Sessions, registry: &Registry, slots: &[(&'a str, u32)]) -> View<'a> {
+fn view<'a>(sessions: &'a Sessions, state: &ClusterState, slots: &[(&'a str, u32)]) -> View<'a> {
     View {
         slots: slots.iter().copied().collect(),
         has_all_reports: true,
         sessions,
         crashed: sessions.crashed(),
-        counts_crashes: registry.counts_crashes(),
+        counts_crashes: state.counts_crashes(),
         taskmanagers: &NO_TASKMANAGERS,
         region: None,
         now: 9,
@@ -58,104 +58,104 @@ fn view<'a>(sessions: &'a Sessions, registry: &Registry, slots: &[(&'a str, u32)
 
 #[test]
 fn a_job_that_needs_more_slots_waits_with_the_reason() {
-    let mut registry = registry(&[3, 2]);
-    decide(&mut registry, &[("a", 2), ("b", 2)]);
+    let mut state = state(&[3, 2]);
+    decide(&mut state, &[("a", 2), ("b", 2)]);
     let sites = |job: &str| -> Vec<(String, u32)> {
-        let workers = registry.jobs[job].workers.iter();
+        let workers = state.jobs[job].workers.iter();
         workers.map(|site| (site.taskmanager.clone(), site.slots)).collect()
     };
     assert_eq!(sites("job0").iter().map(|(_, slots)| slots).sum::<u32>(), 3);
     assert_eq!(sites("job1"), []);
-    let waits = registry.jobs["job1"].waits.clone().unwrap_or_default();
+    let waits = state.jobs["job1"].waits.clone().unwrap_or_default();
     assert_eq!(waits, "it needs 2 slots, and 1 are free on 2 TaskManagers");
 }
 
 #[test]
 fn small_jobs_do_not_overtake_a_large_one_that_may_soon_fit() {
-    let mut registry = registry(&[1, 4, 1]);
+    let mut state = state(&[1, 4, 1]);
     let slots = [("a", 4)];
-    decide(&mut registry, &slots);
-    let runs = |registry: &Registry, job: &str| registry.jobs[job].run > 0;
-    assert!(runs(&registry, "job0") && !runs(&registry, "job1") && !runs(&registry, "job2"));
-    let reason = registry.jobs["job2"].waits.clone().unwrap_or_default();
+    decide(&mut state, &slots);
+    let runs = |state: &ClusterState, job: &str| state.jobs[job].run > 0;
+    assert!(runs(&state, "job0") && !runs(&state, "job1") && !runs(&state, "job2"));
+    let reason = state.jobs["job2"].waits.clone().unwrap_or_default();
     assert_eq!(reason, "job job1 was submitted earlier, and waits for 4 slots");
     // The first job seems to run forever, so the second one must not block the third.
     let sessions = Sessions::new(REPORT_TIMEOUT);
-    let mut later = view(&sessions, &registry, &slots);
+    let mut later = view(&sessions, &state, &slots);
     later.now = MAX_EXPECTED_RUN_MS + 10;
-    for command in later.decide(&registry) {
-        registry.apply(command).expect("it fits the record");
+    for command in later.decide(&state) {
+        state.apply(command).expect("it fits the record");
     }
-    assert!(!runs(&registry, "job1") && runs(&registry, "job2"));
+    assert!(!runs(&state, "job1") && runs(&state, "job2"));
 }
 
 #[test]
 fn a_job_stopped_with_a_savepoint_does_not_resume_after_the_loss_of_its_master() {
-    let mut registry = registry(&[1]);
+    let mut state = state(&[1]);
     let id = "stop".to_owned();
     let order =
         JobOrder { id: id.clone(), action: OrderAction::Stop { folder: None, drain: false } };
     let asked = Command::Order { job: "job0".to_owned(), order, at: 1 };
-    registry.apply(asked).expect("the job runs");
-    assert!(!registry.jobs["job0"].has_stopped(), "the order has no answer");
-    for order in &mut registry.jobs.get_mut("job0").expect("is there").orders {
+    state.apply(asked).expect("the job runs");
+    assert!(!state.jobs["job0"].has_stopped(), "the order has no answer");
+    for order in &mut state.jobs.get_mut("job0").expect("is there").orders {
         order.answer = Some(Ok("/savepoints/1".to_owned()));
     }
-    assert!(registry.jobs["job0"].has_stopped());
+    assert!(state.jobs["job0"].has_stopped());
 }
 
 #[test]
 fn a_job_with_a_cancel_order_ends_when_its_master_is_lost() {
-    let mut registry = registry(&[1]);
-    decide(&mut registry, &[("a", 1)]);
+    let mut state = state(&[1]);
+    decide(&mut state, &[("a", 1)]);
     let order = JobOrder { id: "cancel".to_owned(), action: OrderAction::Cancel };
     let asked = Command::Order { job: "job0".to_owned(), order, at: 1 };
-    registry.apply(asked).expect("the job runs");
-    decide(&mut registry, &[("a", 1)]);
-    assert!(registry.jobs["job0"].end.is_none(), "its master does that");
-    decide(&mut registry, &[("b", 1)]);
-    assert_eq!(registry.jobs["job0"].status, JobStatus::Canceled);
+    state.apply(asked).expect("the job runs");
+    decide(&mut state, &[("a", 1)]);
+    assert!(state.jobs["job0"].end.is_none(), "its master does that");
+    decide(&mut state, &[("b", 1)]);
+    assert_eq!(state.jobs["job0"].status, JobStatus::Canceled);
 }
 
 #[test]
 fn slots_are_assigned_once_after_the_loss_of_a_taskmanager() {
-    let mut registry = registry(&[6, 2, 2]);
-    decide(&mut registry, &[("a", 4), ("b", 4)]);
-    let master = registry.jobs["job0"].master.clone();
+    let mut state = state(&[6, 2, 2]);
+    decide(&mut state, &[("a", 4), ("b", 4)]);
+    let master = state.jobs["job0"].master.clone();
     let left = if master.as_deref() == Some("a") { "b" } else { "a" };
     for _ in 0..3 {
-        decide(&mut registry, &[(left, 3)]);
+        decide(&mut state, &[(left, 3)]);
     }
-    let runs = |job: &str| registry.jobs[job].waits.is_none();
+    let runs = |job: &str| state.jobs[job].waits.is_none();
     assert_eq!((runs("job0"), runs("job1"), runs("job2")), (false, true, false));
 }
 
 #[test]
 fn a_lost_worker_that_fits_on_no_taskmanager_starts_another_run() {
-    let mut registry = registry(&[4]);
-    decide(&mut registry, &[("a", 2), ("b", 2)]);
-    let master = registry.jobs["job0"].master.clone();
+    let mut state = state(&[4]);
+    decide(&mut state, &[("a", 2), ("b", 2)]);
+    let master = state.jobs["job0"].master.clone();
     let master = master.expect("it has a place");
     let now = [(master.as_str(), 2), ("c", 1), ("d", 1)];
-    decide(&mut registry, &now);
-    assert!(registry.jobs["job0"].is_replaced);
-    decide(&mut registry, &now);
-    let job = &registry.jobs["job0"];
+    decide(&mut state, &now);
+    assert!(state.jobs["job0"].is_replaced);
+    decide(&mut state, &now);
+    let job = &state.jobs["job0"];
     assert_eq!((job.run, job.workers.len()), (2, 3));
 }
 
 #[test]
 fn a_lost_master_starts_another_run_and_a_lost_worker_moves() {
-    let mut registry = registry(&[2]);
-    decide(&mut registry, &[("a", 1), ("b", 1)]);
-    let master = registry.jobs["job0"].master.clone().expect("it has a place");
+    let mut state = state(&[2]);
+    decide(&mut state, &[("a", 1), ("b", 1)]);
+    let master = state.jobs["job0"].master.clone().expect("it has a place");
     let other = if master == "a" { "b" } else { "a" };
-    decide(&mut registry, &[(master.as_str(), 1), ("c", 1)]);
-    let job = &registry.jobs["job0"];
+    decide(&mut state, &[(master.as_str(), 1), ("c", 1)]);
+    let job = &state.jobs["job0"];
     assert_eq!(job.run, 1);
     assert!(job.workers.iter().all(|site| site.taskmanager != other), "{:?}", job.workers);
-    decide(&mut registry, &[("c", 2)]);
-    let job = &registry.jobs["job0"];
+    decide(&mut state, &[("c", 2)]);
+    let job = &state.jobs["job0"];
     assert_eq!((job.run, job.master.as_deref()), (2, Some("c")));
 }
 
@@ -187,41 +187,41 @@ fn report(sessions: &Sessions, processes: &[(String, Option<&str>)]) {
 }
 
 /// A master reports that its job runs.
-fn run(registry: &mut Registry, job: &str, attempt: u32) {
+fn run(state: &mut ClusterState, job: &str, attempt: u32) {
     let report = Command::Report {
         job: job.to_owned(),
-        run: registry.jobs[job].run,
+        run: state.jobs[job].run,
         status: JobStatus::Running,
         attempt,
-        checkpoints: registry.jobs[job].spec.checkpoints,
+        checkpoints: state.jobs[job].spec.checkpoints,
         address: Some(([127, 0, 0, 1], 7000).into()),
         call: None,
         answers: Vec::new(),
         restart: None,
         at: 9,
     };
-    registry.apply(report).expect("it runs");
+    state.apply(report).expect("it runs");
 }
 
 #[test]
 fn each_decision_and_each_change_is_logged_once() {
     let sessions = Sessions::new(REPORT_TIMEOUT);
-    let mut registry = registry(&[1]);
-    let mut changes = ChangeLog::default();
-    let mut schedule = |registry: &mut Registry, slots: &[(&str, u32)]| {
+    let mut state = state(&[1]);
+    let mut changes = DecisionLog::default();
+    let mut schedule = |state: &mut ClusterState, slots: &[(&str, u32)]| {
         for _ in 0..5 {
-            changes.log_changes(&view(&sessions, registry, slots), registry);
-            decide_after(&sessions, registry, slots);
+            changes.log_changes(&view(&sessions, state, slots), state);
+            decide_after(&sessions, state, slots);
         }
     };
     let messages = capture(tracing::Level::DEBUG, || {
-        schedule(&mut registry, &[]);
-        schedule(&mut registry, &[("a", 4)]);
-        run(&mut registry, "job0", 1);
-        schedule(&mut registry, &[("a", 4)]);
+        schedule(&mut state, &[]);
+        schedule(&mut state, &[("a", 4)]);
+        run(&mut state, "job0", 1);
+        schedule(&mut state, &[("a", 4)]);
         let killed = Some("signal: 9 (SIGKILL)");
         report(&sessions, &[(master_key("job0", 1), killed)]);
-        schedule(&mut registry, &[("a", 4)]);
+        schedule(&mut state, &[("a", 4)]);
     });
     let expected = [
         "WARN the job is waiting: it needs 1 slots, and 0 are free on 0 TaskManagers job=\"job0\"",
@@ -233,7 +233,7 @@ fn each_decision_and_each_change_is_logged_once() {
     ];
     assert_eq!(messages, expected);
     // Users see the reason, too.
-    let losses = &registry.jobs["job0"].restarts;
+    let losses = &state.jobs["job0"].restarts;
     let reasons: Vec<_> = losses.iter().map(|lost| (lost.run, &*lost.reason)).collect();
     let reason = "the job's master on TaskManager a at 127.0.0.1 ended with signal: 9 (SIGKILL): stack overflow";
     assert_eq!(reasons, [(1, reason)]);
@@ -249,19 +249,19 @@ fn a_frozen_master_is_replaced_after_its_timeout() {
         (false, false, Duration::from_secs(60)),
     ] {
         let sessions = Sessions::new(REPORT_TIMEOUT);
-        let mut registry = registry(&[1]);
-        registry.jobs.get_mut("job0").expect("is there").spec.checkpoints = checkpoints;
-        decide_after(&sessions, &mut registry, &slots);
+        let mut state = state(&[1]);
+        state.jobs.get_mut("job0").expect("is there").spec.checkpoints = checkpoints;
+        decide_after(&sessions, &mut state, &slots);
         if has_reported {
-            run(&mut registry, "job0", 1);
+            run(&mut state, "job0", 1);
         }
         report(&sessions, &[(master_key("job0", 1), None)]);
         sessions.extend_silence(silence);
-        decide_after(&sessions, &mut registry, &slots);
-        assert_eq!(registry.jobs["job0"].run, 1, "it may only be slow");
+        decide_after(&sessions, &mut state, &slots);
+        assert_eq!(state.jobs["job0"].run, 1, "it may only be slow");
         sessions.extend_silence(Duration::from_millis(1));
-        decide_after(&sessions, &mut registry, &slots);
-        let job = &registry.jobs["job0"];
+        decide_after(&sessions, &mut state, &slots);
+        let job = &state.jobs["job0"];
         if checkpoints || !has_reported {
             assert_eq!((job.run, job.status), (2, JobStatus::Initializing));
             continue;
@@ -276,23 +276,23 @@ fn a_frozen_master_is_replaced_after_its_timeout() {
 #[test]
 fn a_program_that_starts_slowly_gets_more_time_in_each_run() {
     let sessions = Sessions::new(REPORT_TIMEOUT);
-    let mut registry = registry(&[1]);
-    decide_after(&sessions, &mut registry, &[("a", 4)]);
-    let job = registry.jobs.get_mut("job0").expect("is there");
+    let mut state = state(&[1]);
+    decide_after(&sessions, &mut state, &[("a", 4)]);
+    let job = state.jobs.get_mut("job0").expect("is there");
     (job.run, job.began) = (3, 9 + 180_000);
     job.times.insert(job.status.to_string(), 9);
     report(&sessions, &[(master_key("job0", 3), None)]);
     sessions.extend_silence(Duration::from_secs(180));
-    decide_after(&sessions, &mut registry, &[("a", 4)]);
-    assert_eq!(registry.jobs["job0"].run, 3);
+    decide_after(&sessions, &mut state, &[("a", 4)]);
+    assert_eq!(state.jobs["job0"].run, 3);
 }
 
 #[test]
 fn a_silent_master_is_kept_by_a_new_leader_and_by_one_without_its_taskmanager() {
     let sessions = Sessions::new(REPORT_TIMEOUT);
-    let mut registry = registry(&[1]);
-    decide_after(&sessions, &mut registry, &[("a", 4)]);
-    run(&mut registry, "job0", 1);
+    let mut state = state(&[1]);
+    decide_after(&sessions, &mut state, &[("a", 4)]);
+    run(&mut state, "job0", 1);
     report(&sessions, &[(master_key("job0", 1), None)]);
     sessions.extend_silence(100 * REPORT_TIMEOUT);
     let mut view = View {
@@ -305,11 +305,11 @@ fn a_silent_master_is_kept_by_a_new_leader_and_by_one_without_its_taskmanager() 
         region: None,
         now: 9,
     };
-    assert_eq!(view.decide(&registry), [], "it may report to the new leader soon");
+    assert_eq!(view.decide(&state), [], "it may report to the new leader soon");
     sessions.record_heartbeat(master_key("job0", 1), None, None, None);
     (view.slots, view.has_all_reports) = (HashMap::new(), true);
     report(&sessions, &[(master_key("job0", 1), None)]);
-    let decisions = view.decide(&registry);
+    let decisions = view.decide(&state);
     let begins = |command: &Command| matches!(command, Command::Begin { .. });
     assert!(!decisions.iter().any(begins), "it lives on: {decisions:?}");
 }
@@ -317,15 +317,15 @@ fn a_silent_master_is_kept_by_a_new_leader_and_by_one_without_its_taskmanager() 
 /// Lets each master of a job end in the same way, up to 10 times. Returns the end of the job.
 fn lose_masters(version: u32, status: &str, checkpoints: bool) -> (u64, Option<String>) {
     let sessions = Sessions::new(REPORT_TIMEOUT);
-    let mut registry = registry(&[1]);
-    registry.version = version;
-    decide_after(&sessions, &mut registry, &[("a", 4)]);
+    let mut state = state(&[1]);
+    state.version = version;
+    decide_after(&sessions, &mut state, &[("a", 4)]);
     for id in 1..=10 {
-        let run_number = registry.jobs["job0"].run;
-        if registry.jobs["job0"].end.is_some() {
+        let run_number = state.jobs["job0"].run;
+        if state.jobs["job0"].end.is_some() {
             break;
         }
-        run(&mut registry, "job0", 1);
+        run(&mut state, "job0", 1);
         if checkpoints {
             let checkpoint = CheckpointEntry {
                 run: run_number,
@@ -335,16 +335,16 @@ fn lose_masters(version: u32, status: &str, checkpoints: bool) -> (u64, Option<S
             };
             let job = "job0".to_owned();
             let complete = Command::Complete { job, checkpoint };
-            registry.apply(complete).expect("it is newer");
+            state.apply(complete).expect("it is newer");
         }
         report(&sessions, &[(master_key("job0", run_number), Some(status))]);
-        while registry.jobs["job0"].run == run_number && registry.jobs["job0"].end.is_none() {
+        while state.jobs["job0"].run == run_number && state.jobs["job0"].end.is_none() {
             // No pause holds up the next run.
-            registry.jobs.get_mut("job0").expect("is there").quick_losses = 0;
-            decide_after(&sessions, &mut registry, &[("a", 4)]);
+            state.jobs.get_mut("job0").expect("is there").quick_losses = 0;
+            decide_after(&sessions, &mut state, &[("a", 4)]);
         }
     }
-    let job = &registry.jobs["job0"];
+    let job = &state.jobs["job0"];
     let error = job.end.as_ref().and_then(|end| end.error.as_ref());
     (job.run, error.map(ToString::to_string))
 }
@@ -375,7 +375,7 @@ fn distant_group(folder: &std::path::Path, delay: Duration) -> Replica {
         let region = String::new();
         (id, Member { url, region })
     });
-    let first = Registry { members: members.collect(), ..Registry::default() };
+    let first = ClusterState { members: members.collect(), ..ClusterState::default() };
     let (sender, sent) = channel::<(Instant, WireMessage)>();
     let start = |id: u64| {
         let sender = Mutex::new(sender.clone());
@@ -425,7 +425,7 @@ fn decisions_about_many_jobs_share_one_round_trip_to_a_distant_quorum() {
     };
     let one_by_one: Duration = (0..10).map(|n| decide(n..n + 1)).sum();
     let together = decide(10..110);
-    assert_eq!(leader.read(|registry| registry.jobs.len()), 110);
+    assert_eq!(leader.read(|state| state.jobs.len()), 110);
     println!("10 decisions one by one: {one_by_one:?}, 100 together: {together:?}");
     assert!(together < one_by_one, "{together:?}, {one_by_one:?}");
 }

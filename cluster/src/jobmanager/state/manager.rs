@@ -1,7 +1,7 @@
 //! The state that the requests and the tasks of a JobManager share.
 
 use super::log_store::LogStore;
-use super::program_store::Artifacts;
+use super::program_store::ProgramStore;
 use super::region_watch::{Lead, RegionWatch};
 use super::report_cache::Reports;
 use super::sessions::Sessions;
@@ -14,7 +14,7 @@ use crate::jobmanager::http::guard::Guard;
 use crate::jobmanager::settings::JobManagerSettings;
 use crate::raft::Replica;
 use crate::regions::RegionView;
-use crate::registry::{Command, Member, Registry};
+use crate::registry::{ClusterState, Command, Member};
 use schemars::JsonSchema;
 use serde::Serialize;
 use std::collections::{BTreeMap, HashMap};
@@ -24,11 +24,11 @@ use tidegate_engine::clock::Clock;
 use tokio::sync::{Mutex as AsyncMutex, Notify};
 
 /// The shared state of a JobManager that is a member of its cluster.
-pub(crate) struct Manager {
+pub(crate) struct JobManager {
     pub settings: JobManagerSettings,
     pub replica: Replica,
     pub sessions: Sessions,
-    pub artifacts: Artifacts,
+    pub programs: ProgramStore,
     pub logs: LogStore,
     pub clients: Clients,
     pub guard: Guard,
@@ -62,18 +62,18 @@ pub(crate) struct PoolProblem {
     pub is_lasting: bool,
 }
 
-impl Manager {
+impl JobManager {
     pub fn new(
         settings: &JobManagerSettings,
         clients: Clients,
         replica: Replica,
         contacts: BTreeMap<u64, Member>,
     ) -> io::Result<Self> {
-        Ok(Manager {
+        Ok(JobManager {
             guard: Guard::new(settings),
             audit: Audit::open(&settings.folder)?,
             sessions: Sessions::new(settings.taskmanager_timeout),
-            artifacts: Artifacts::new(settings.artifacts.clone())?,
+            programs: ProgramStore::new(settings.artifacts.clone())?,
             logs: LogStore::new(&settings.folder),
             settings: settings.clone(),
             replica,
@@ -93,7 +93,7 @@ impl Manager {
 
     /// Returns the URL of a member.
     pub fn url(&self, id: u64) -> Option<String> {
-        let known = |registry: &Registry| registry.members.get(&id).cloned();
+        let known = |state: &ClusterState| state.members.get(&id).cloned();
         let member = self.replica.read(known);
         let member = member.or_else(|| self.contacts.get(&id).cloned());
         member.map(|member| self.settings.url_of(&member))
@@ -108,23 +108,23 @@ impl Manager {
     pub fn urls(&self) -> Vec<String> {
         let url = |member: &Member| self.settings.url_of(member);
         let mut urls: Vec<String> =
-            self.replica.read(|registry| registry.members.values().map(url).collect());
+            self.replica.read(|state| state.members.values().map(url).collect());
         urls.sort_by_key(|url| *url != self.settings.url);
         urls
     }
 
     /// Returns the URLs of all members, in the order in which the processes of a region try them: their own region first,
     /// and that of this JobManager last. If their own can't reach the leader, a third region may.
-    pub fn urls_for(&self, registry: &Registry, region: &str) -> Vec<String> {
+    pub fn urls_for(&self, state: &ClusterState, region: &str) -> Vec<String> {
         let mut seen = HashMap::<&str, u32>::new();
         let mut urls = Vec::new();
-        for (id, member) in &registry.members {
+        for (id, member) in &state.members {
             let url = self.settings.url_of(member);
             let is_other = url != self.settings.url;
             let mut rank = (false, 0, false);
             if let Some(settings) = &self.settings.regions {
-                let of_member = settings.of_member(registry, &member.region);
-                let is_here = of_member == settings.of_member(registry, &self.settings.region);
+                let of_member = settings.of_member(state, &member.region);
+                let is_here = of_member == settings.of_member(state, &self.settings.region);
                 // A region that is lost takes all of its members with it, so the others alternate.
                 let earlier = seen.entry(of_member).or_default();
                 *earlier += 1;
@@ -143,10 +143,10 @@ impl Manager {
     pub fn view_regions<R>(&self, read: impl FnOnce(&RegionView<'_>, &mut Lead) -> R) -> Option<R> {
         let settings = self.settings.regions.as_ref()?;
         let term = self.replica.leadership().term;
-        self.replica.read(|registry| {
+        self.replica.read(|state| {
             self.regions.with_lead(term, |contacts, lead| {
                 let now = Clock::System.now().0;
-                let view = RegionView { settings, registry, contacts, now };
+                let view = RegionView { settings, cluster_state: state, contacts, now };
                 read(&view, lead)
             })
         })
@@ -156,8 +156,7 @@ impl Manager {
     pub fn pool_problems(&self) -> Vec<PoolProblem> {
         let mut problems =
             self.pool_problems.lock().unwrap_or_else(PoisonError::into_inner).clone();
-        self.replica
-            .read(|registry| problems.retain(|one| !registry.pool.is_leaving(&one.instance)));
+        self.replica.read(|state| problems.retain(|one| !state.pool.is_leaving(&one.instance)));
         problems
     }
 

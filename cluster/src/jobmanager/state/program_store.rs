@@ -15,7 +15,7 @@ use tokio::io::AsyncWriteExt;
 pub(crate) const MAX_PROGRAM_BYTES: u64 = 1 << 30;
 
 /// The folder of programs.
-pub(crate) struct Artifacts(PathBuf);
+pub(crate) struct ProgramStore(PathBuf);
 
 /// The reasons why a program was rejected.
 #[derive(Debug, thiserror::Error)]
@@ -49,11 +49,11 @@ impl ResponseError for ArtifactError {
     }
 }
 
-impl Artifacts {
+impl ProgramStore {
     pub fn new(folder: PathBuf) -> io::Result<Self> {
         private_file::create_private_dir_all(&folder)?;
         private_file::restrict_all(&folder);
-        Ok(Artifacts(folder))
+        Ok(ProgramStore(folder))
     }
 
     /// Returns the path of a program, even if it isn't stored. Only hashes are valid names, so no other file is reachable.

@@ -2,7 +2,7 @@
 //! new leader has its own within seconds.
 
 use crate::regions::{Contact, Contacts, Copies, RegionSettings};
-use crate::registry::Registry;
+use crate::registry::ClusterState;
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
@@ -82,22 +82,22 @@ impl RegionWatch {
     pub fn contacts(
         &self,
         settings: &RegionSettings,
-        registry: &Registry,
+        cluster_state: &ClusterState,
         me: u64,
         start: Instant,
     ) -> BTreeMap<String, Contact> {
         let (mut state, now) = (self.lock(), Instant::now());
         state.leader_heard = Some(now);
-        state.heard.retain(|id, _| !registry.has_left(*id));
+        state.heard.retain(|id, _| !cluster_state.has_left(*id));
         state.heard.insert(me, now);
         let silence = |at: Option<&Instant>| now - at.map_or(start, |at| start.max(*at));
         let mut contacts = BTreeMap::new();
         let reporting = state.reported.keys().map(String::as_str);
-        for region in settings.names(registry).chain(reporting) {
+        for region in settings.names(cluster_state).chain(reporting) {
             let reported = state.reported.get(region);
-            let members = registry.members.iter();
+            let members = cluster_state.members.iter();
             let members =
-                members.filter(|(_, one)| settings.of_member(registry, &one.region) == region);
+                members.filter(|(_, one)| settings.of_member(cluster_state, &one.region) == region);
             let heard: Vec<&Instant> = members.filter_map(|(id, _)| state.heard.get(id)).collect();
             let live = heard.iter().filter(|at| now - ***at < MEMBER_TIMEOUT);
             let contact = Contact {

@@ -70,9 +70,9 @@ struct World {
 /// The regions of five members. Groups of three use the first ones.
 const REGIONS: [&[&str]; 3] = [&["a"; 5], &["a", "b", "c", "a", "b"], &["b", "a", "a", "b", "c"]];
 
-fn digest(registry: &Registry) -> u64 {
+fn digest(cluster_state: &ClusterState) -> u64 {
     let mut hasher = DefaultHasher::new();
-    serde_json::to_string(registry).expect("it is JSON").hash(&mut hasher);
+    serde_json::to_string(cluster_state).expect("it is JSON").hash(&mut hasher);
     hasher.finish()
 }
 
@@ -114,7 +114,7 @@ impl World {
             let url = format!("http://{id}");
             (id, JobManager { url, region })
         });
-        let first = Registry { members: members.collect(), ..Registry::default() };
+        let first = ClusterState { members: members.collect(), ..ClusterState::default() };
         let machine = &mut self.machines[index];
         let mut options = Options::default();
         options.set_env(&machine.disk);
@@ -251,8 +251,9 @@ impl World {
                 (confirmed.try_recv(), &self.machines[reading.member].running)
             {
                 let must_see = &self.confirmed[..reading.must_see];
-                replica.read(|registry| {
-                    let missing = must_see.iter().find(|job| !registry.jobs.contains_key(*job));
+                replica.read(|cluster_state| {
+                    let missing =
+                        must_see.iter().find(|job| !cluster_state.jobs.contains_key(*job));
                     assert_eq!(missing, None, "a confirmed read misses a confirmed change");
                 });
             }
@@ -274,8 +275,8 @@ impl World {
             self.step(false);
         }
         let running = self.machines.iter().flat_map(|machine| &machine.running);
-        let records: Vec<Registry> =
-            running.map(|(_, replica)| replica.read(Registry::clone)).collect();
+        let records: Vec<ClusterState> =
+            running.map(|(_, replica)| replica.read(ClusterState::clone)).collect();
         assert!(records.windows(2).all(|pair| pair[0] == pair[1]), "members don't agree again");
         let lost = self.confirmed.iter().find(|job| !records[0].jobs.contains_key(*job));
         assert_eq!(lost, None, "a confirmed change is lost");
@@ -312,7 +313,7 @@ fn a_member_from_another_region_campaigns_late_as_soon_as_it_has_joined() {
     let mut options = Options::default();
     options.set_env(&disk);
     // The member starts with an empty record, which the leader replaces.
-    let birth = || Some((4, first_snapshot(&Registry::default())));
+    let birth = || Some((4, first_snapshot(&ClusterState::default())));
     let log = Log::open_with(options, Path::new("/record"), birth).expect("the disk is good");
     let log = log.expect("it has a beginning");
     let (mut member, replica) =
@@ -321,7 +322,7 @@ fn a_member_from_another_region_campaigns_late_as_soon_as_it_has_joined() {
         let (url, region) = (format!("http://{id}"), region.to_owned());
         (id, JobManager { url, region })
     });
-    replica.registry.write().expect("no thread panics").members = members.collect();
+    replica.cluster_state.write().expect("no thread panics").members = members.collect();
     member.tick();
     let time = member.node.raft.randomized_election_timeout();
     let near = |id| replica.read(|r| election_timeout(r, ELECTION_TICK, id, 0));
@@ -334,8 +335,10 @@ fn the_debug_log_shows_an_election() {
     let mut options = Options::default();
     options.set_env(&disk);
     let (url, region) = ("http://1".to_owned(), String::new());
-    let first =
-        Registry { members: [(1, JobManager { url, region })].into(), ..Registry::default() };
+    let first = ClusterState {
+        members: [(1, JobManager { url, region })].into(),
+        ..ClusterState::default()
+    };
     let birth = || Some((1, first_snapshot(&first)));
     let log = Log::open_with(options, Path::new("/record"), birth).expect("the disk is good");
     let messages = capture(tracing::Level::DEBUG, || {

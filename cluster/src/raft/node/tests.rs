@@ -20,7 +20,7 @@ fn start(id: u64, folder: &std::path::Path, group: &Running) {
         1..=3 => members.collect(),
         _ => BTreeMap::new(),
     };
-    let birth = Birth { id, first: Registry { members: first, ..Registry::default() } };
+    let birth = Birth { id, first: ClusterState { members: first, ..ClusterState::default() } };
     let settings = RaftSettings {
         spans_regions: false,
         folder: folder.join(id.to_string()),
@@ -69,13 +69,13 @@ fn a_change_survives_the_loss_of_the_leader_and_reaches_all_members() {
     group.lock().expect("no thread panics")[id as usize - 1] = None;
     drop(first);
     let second = leader(&group, term);
-    assert!(second.read(|registry| registry.jobs.contains_key("a")));
+    assert!(second.read(|state| state.jobs.contains_key("a")));
     let made = runtime.block_on(second.propose(submit("b")));
     assert_eq!(made, Ok(Ok(())));
     let began = Instant::now();
     let others = group.lock().expect("no thread panics").clone();
     for replica in others.iter().flatten() {
-        while !replica.read(|registry| registry.jobs.contains_key("b")) {
+        while !replica.read(|state| state.jobs.contains_key("b")) {
             assert!(
                 began.elapsed() < Duration::from_secs(30),
                 "a member does not receive the change"
@@ -117,7 +117,7 @@ fn a_new_member_receives_the_record_and_votes_and_an_old_one_leaves() {
     until("one has left", || !first.group().voters.contains(&gone));
     let new = group.lock().expect("no thread panics")[3].clone();
     let new = new.expect("it runs");
-    until("it has the record", || new.read(|registry| registry.jobs.contains_key("a")));
+    until("it has the record", || new.read(|state| state.jobs.contains_key("a")));
 }
 
 /// Set for the child process of the test below, whose thread panics.
@@ -131,7 +131,7 @@ fn a_panic_of_the_thread_ends_the_process() {
             let (url, region) = (format!("http://127.0.0.1:{id}"), String::new());
             (id, JobManager { url, region })
         });
-        let first = Registry { members: members.collect(), ..Registry::default() };
+        let first = ClusterState { members: members.collect(), ..ClusterState::default() };
         let settings = RaftSettings {
             spans_regions: false,
             folder: folder.path().to_owned(),

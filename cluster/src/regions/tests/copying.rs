@@ -77,7 +77,7 @@ fn a_copy_from_before_a_move_is_not_recorded() {
     };
     leader.silence("east", 5);
     leader.decide();
-    assert_eq!(leader.registry.apply(late), Err(Refused::Outdated("a".to_owned())));
+    assert_eq!(leader.cluster_state.apply(late), Err(Refused::Outdated("a".to_owned())));
 }
 
 #[test]
@@ -95,7 +95,7 @@ fn the_folders_of_an_earlier_epoch_are_deleted_when_the_job_needs_them_no_longer
         assert_eq!((&*order.folder, order.task), ("a", CopyTask::Delete { only_copies }));
         assert_eq!(leader.end_order(region, CopyEnd::Deleted), []);
     }
-    assert_eq!(leader.registry.regions.leftovers, []);
+    assert_eq!(leader.cluster_state.regions.leftovers, []);
 }
 
 #[test]
@@ -119,7 +119,7 @@ fn an_upgrade_makes_a_copy_due_and_no_copy_outlives_two_programs() {
     let mut leader = Leader::with_job();
     let upgrade = |leader: &mut Leader, checkpoint| {
         leader.checkpoint("a", checkpoint);
-        let job = leader.registry.jobs.get_mut("a").expect("it runs");
+        let job = leader.cluster_state.jobs.get_mut("a").expect("it runs");
         job.placement.upgrade_after(checkpoint);
         leader.checkpoint("a", checkpoint + 1);
     };

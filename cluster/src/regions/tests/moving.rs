@@ -15,7 +15,7 @@ fn a_job_fails_over_from_its_copy_and_its_event_says_what_is_repeated() {
     let expected = "region east was lost; the job resumes in west from checkpoint 1, and repeats 3.4 s of work; the output of \
                     checkpoints 2 to 4 may appear twice";
     assert_eq!(change.text, expected);
-    let job = &leader.registry.jobs["a"];
+    let job = &leader.cluster_state.jobs["a"];
     let from = job.placement.restore_from.as_ref().expect("the copy");
     assert_eq!(from.location, "/west/a/chk-1");
     assert_eq!((job.newest_checkpoint(), job.highest_checkpoint()), (1, 4));
@@ -41,7 +41,7 @@ fn a_new_leader_moves_nothing_before_all_have_had_the_time_to_report() {
 #[test]
 fn an_older_record_gets_no_command_about_regions() {
     let mut leader = Leader::without_reports();
-    leader.registry.version = 3;
+    leader.cluster_state.version = 3;
     leader.silence("east", 0);
     assert_eq!(leader.decide(), Plan::default());
 }
@@ -55,7 +55,7 @@ fn each_job_that_cannot_move_waits_with_its_own_reason() {
         leader.checkpoint(job, 1);
     }
     leader.copy("large", "west", 1);
-    let jobs = &mut leader.registry.jobs;
+    let jobs = &mut leader.cluster_state.jobs;
     jobs.get_mut("large").expect("it runs").spec.slots = 4;
     jobs.get_mut("old").expect("it runs").placement.traits = Some(JobTraits::default());
     let summary = "west can take over 1 of 5 jobs; it lacks 2 slots";
@@ -94,16 +94,16 @@ fn a_planned_move_starts_from_the_newest_checkpoint_only() {
     let (_, change) = leader.plan().moves.remove(0);
     leader.checkpoint("a", 2);
     let late = leader.begin("a", "west", Some(change));
-    let before = leader.registry.clone();
-    assert_eq!(leader.registry.apply(late), Err(Refused::Outdated("a".to_owned())));
-    assert_eq!(leader.registry, before);
+    let before = leader.cluster_state.clone();
+    assert_eq!(leader.cluster_state.apply(late), Err(Refused::Outdated("a".to_owned())));
+    assert_eq!(leader.cluster_state, before);
     leader.copy("a", "west", 2);
     let (_, change) = leader.decide().moves.remove(0);
     assert_eq!((change.is_failover, change.checkpoint), (false, 2));
     // Until its first checkpoint there, the job could go back to the original.
     leader.silence("west", 5);
     leader.decide();
-    let from = leader.registry.jobs["a"].placement.restore_from.clone();
+    let from = leader.cluster_state.jobs["a"].placement.restore_from.clone();
     assert_eq!(from.expect("the original").location, "/east/a/chk-2");
 }
 
@@ -131,7 +131,7 @@ fn a_job_stays_if_its_target_is_lost() {
     assert_eq!(leader.switch(Switch::Failover, "west"), Ok(()));
     leader.silence("west", 5);
     leader.decide();
-    assert_eq!(leader.registry.jobs["a"].placement.target, None);
+    assert_eq!(leader.cluster_state.jobs["a"].placement.target, None);
     assert_eq!((leader.region_of("a"), leader.view().active()), ("east", "east"));
 }
 
@@ -199,7 +199,7 @@ fn a_region_is_excluded_after_the_timeout_until_it_answers() {
         for (seconds, is_excluded) in [(299, false), (300, true), (0, false)] {
             leader.silence(region, seconds);
             leader.decide();
-            assert_eq!(leader.registry.regions.is_excluded(region), is_excluded);
+            assert_eq!(leader.cluster_state.regions.is_excluded(region), is_excluded);
         }
     }
 }

@@ -161,7 +161,7 @@ impl World {
     }
 
     fn update_contacts(&mut self) {
-        let Leader { contacts, registry, now, .. } = &mut self.leader;
+        let Leader { contacts, cluster_state, now, .. } = &mut self.leader;
         contacts.has_all_reports = *now - self.leads_since > TIMEOUT_MS;
         for (name, site) in &mut self.sites {
             site.away = site.away.saturating_sub(1);
@@ -172,7 +172,7 @@ impl World {
                 Duration::from_millis((*now - site.reported.max(self.leads_since)) as u64);
             let has_reported = site.reported >= self.leads_since;
             let is_live = has_reported && *now - site.reported < TIMEOUT_MS;
-            let jobs = registry.jobs.values().filter(|job| job.placement.region == *name);
+            let jobs = cluster_state.jobs.values().filter(|job| job.placement.region == *name);
             let contact = Contact {
                 silence,
                 has_reported,
@@ -189,7 +189,7 @@ impl World {
     /// Starts and kills masters as the record says, and lets them take checkpoints.
     fn run_masters(&mut self) {
         let mut masters = std::mem::take(&mut self.masters);
-        let jobs = &self.leader.registry.jobs;
+        let jobs = &self.leader.cluster_state.jobs;
         masters.retain(|master| !self.is_up(&master.region) || jobs[master.job].run == master.run);
         for (id, job) in JOBS.iter().filter_map(|(id, ..)| Some((*id, jobs.get(*id)?))) {
             let region = job.placement.region.clone();
@@ -213,7 +213,7 @@ impl World {
     }
 
     fn start_master(&self, job: &'static str) -> Master {
-        let record = &self.leader.registry.jobs[job];
+        let record = &self.leader.cluster_state.jobs[job];
         let region = record.placement.region.clone();
         if let Some(newest) = record.checkpoints.last() {
             let is_here = newest.location.starts_with(&format!("/{region}/"));
@@ -250,7 +250,7 @@ impl World {
     }
 
     fn take_checkpoint(&mut self, master: &mut Master) {
-        let job = &self.leader.registry.jobs[master.job];
+        let job = &self.leader.cluster_state.jobs[master.job];
         master.waits &= job.run != master.run || job.newest_checkpoint() < master.last;
         if !master.waits && self.dice.below(2) == 0 {
             (master.last, master.waits) = (master.last + 1, true);
@@ -321,14 +321,15 @@ impl World {
 
     fn apply_first(&mut self, count: usize) {
         for command in self.proposed.drain(..count).collect::<Vec<_>>() {
-            let newest = |leader: &Leader, job: &str| leader.registry.jobs[job].newest_checkpoint();
+            let newest =
+                |leader: &Leader, job: &str| leader.cluster_state.jobs[job].newest_checkpoint();
             let before = match &command {
                 Command::Complete { job, .. } | Command::Begin { job, .. } => {
                     newest(&self.leader, job)
                 }
                 _ => 0,
             };
-            let is_applied = self.leader.registry.apply(command.clone()).is_ok();
+            let is_applied = self.leader.cluster_state.apply(command.clone()).is_ok();
             self.leader.copies.note_answer(&command, is_applied, self.leader.now);
             match command {
                 Command::Complete { job, checkpoint } if is_applied && checkpoint.id > before => {
@@ -353,7 +354,7 @@ impl World {
 
     /// Checks that the record names no copy that can't be restored.
     fn check_copies(&self) {
-        for job in self.leader.registry.jobs.values() {
+        for job in self.leader.cluster_state.jobs.values() {
             let placement = &job.placement;
             for copy in placement.copies.values().chain(&placement.restore_from) {
                 assert!(self.stored.contains(&copy.location), "{copy:?} is gone");
@@ -368,13 +369,13 @@ impl World {
         let before = self.committed.clone();
         (0..HEALTHY_TICKS).for_each(|_| self.step(false));
         let view = self.leader.view();
-        for (id, job) in &view.registry.jobs {
+        for (id, job) in &view.cluster_state.jobs {
             let standby = view.standby_for(job).expect("all regions are live");
             let copy = job.placement.copies.get(standby).map(|copy| copy.id);
             assert!(copy > before.get(id).copied(), "{id} has no new copy: {job:#?}");
             assert!(id == "bound" || job.placement.target.is_none(), "{job:#?}");
         }
-        let regions = &view.registry.regions;
+        let regions = &view.cluster_state.regions;
         let mut states = regions.states.values();
         assert!(states.all(|region| region.lost.is_none() && !region.is_excluded));
         (regions.planned_moves, regions.failovers)

@@ -13,15 +13,15 @@ fn orders(arguments: &str) -> JobSpec {
 }
 
 /// Returns a record in which the job `a` was started by its name, and has failed after a checkpoint.
-fn after_a_failure(spec: JobSpec) -> Registry {
-    let mut registry = Registry { version: 5, ..Registry::default() };
-    registry.start("a", spec, Origin::Name).unwrap();
-    registry.checkpoint("a");
-    registry.end("a", JobStatus::Failed);
-    registry
+fn after_a_failure(spec: JobSpec) -> ClusterState {
+    let mut state = ClusterState { version: 5, ..ClusterState::default() };
+    state.start("a", spec, Origin::Name).unwrap();
+    state.checkpoint("a");
+    state.end("a", JobStatus::Failed);
+    state
 }
 
-impl Registry {
+impl ClusterState {
     fn command(&self, id: &str, spec: JobSpec, origin: Origin<'_>) -> Result<Command, String> {
         Ok(self.start_command(id.to_owned(), self.plan_start(spec, origin)?, 0))
     }
@@ -56,15 +56,15 @@ fn of_two_starts_at_the_same_time_one_wins_and_the_other_names_it() {
     ];
     for (arguments, origin) in ways {
         for (other_arguments, other_origin) in ways {
-            let mut registry = after_a_failure(orders(""));
-            let first = registry.command("b", orders(arguments), origin).unwrap();
-            let second = registry.command("c", orders(other_arguments), other_origin).unwrap();
+            let mut state = after_a_failure(orders(""));
+            let first = state.command("b", orders(arguments), origin).unwrap();
+            let second = state.command("c", orders(other_arguments), other_origin).unwrap();
 
-            assert_eq!(registry.apply(first.clone()), Ok(()));
-            assert_eq!(registry.apply(first), Ok(()), "a repetition is harmless");
-            assert_eq!(registry.apply(second), Err(Refused::Outdated("b".to_owned())));
+            assert_eq!(state.apply(first.clone()), Ok(()));
+            assert_eq!(state.apply(first), Ok(()), "a repetition is harmless");
+            assert_eq!(state.apply(second), Err(Refused::Outdated("b".to_owned())));
 
-            let refusal = registry.start("c", orders(other_arguments), other_origin).unwrap_err();
+            let refusal = state.start("c", orders(other_arguments), other_origin).unwrap_err();
             assert!(refusal.starts_with("job b "), "{refusal}");
         }
     }
@@ -72,17 +72,17 @@ fn of_two_starts_at_the_same_time_one_wins_and_the_other_names_it() {
 
 #[test]
 fn a_job_without_a_checkpoint_of_its_own_resumes_where_it_started() {
-    let mut registry = after_a_failure(orders(""));
+    let mut state = after_a_failure(orders(""));
     for (id, earlier) in [("b", "a"), ("c", "b"), ("d", "a")] {
-        assert_eq!(registry.resume(id, earlier).unwrap(), "--restore /a/chk-7");
+        assert_eq!(state.resume(id, earlier).unwrap(), "--restore /a/chk-7");
         if id == "d" {
-            registry.checkpoint(id);
+            state.checkpoint(id);
         }
-        registry.end(id, JobStatus::Failed);
+        state.end(id, JobStatus::Failed);
     }
 
     for earlier in ["a", "b", "c"] {
-        assert!(registry.resume("e", earlier).unwrap_err().starts_with("job d has continued"));
+        assert!(state.resume("e", earlier).unwrap_err().starts_with("job d has continued"));
     }
 }
 
@@ -94,12 +94,12 @@ fn a_start_by_name_keeps_the_newest_state_unless_the_user_asks_for_other_state()
         ("--restore /other", Origin::Name, "--restore /other"),
         ("--fixed", Origin::NameWithoutState, "--fixed"),
     ] {
-        let mut registry = after_a_failure(orders("--restore /first"));
-        assert!(registry.is_awaited("a", &registry.jobs["a"]));
+        let mut state = after_a_failure(orders("--restore /first"));
+        assert!(state.is_awaited("a", &state.jobs["a"]));
 
-        assert_eq!(registry.start("b", orders(arguments), origin).unwrap(), expected);
-        registry.checkpoint("b");
-        assert!(!registry.is_awaited("a", &registry.jobs["a"]));
+        assert_eq!(state.start("b", orders(arguments), origin).unwrap(), expected);
+        state.checkpoint("b");
+        assert!(!state.is_awaited("a", &state.jobs["a"]));
     }
 }
 
@@ -108,17 +108,17 @@ fn deleted_checkpoints_are_refused_with_the_setting() {
     let settings =
         r#"{"execution.checkpointing.externalized-checkpoint-retention":"DELETE_ON_CANCELLATION"}"#;
     let environment = vec![(SETTINGS_VARIABLE.to_owned(), settings.to_owned())];
-    let mut registry = after_a_failure(JobSpec { environment, ..orders("") });
-    registry.resume("b", "a").unwrap();
-    registry.checkpoint("b");
-    registry.end("b", JobStatus::Canceled);
+    let mut state = after_a_failure(JobSpec { environment, ..orders("") });
+    state.resume("b", "a").unwrap();
+    state.checkpoint("b");
+    state.end("b", JobStatus::Canceled);
 
-    let refusal = registry.resume("c", "b").unwrap_err();
+    let refusal = state.resume("c", "b").unwrap_err();
     assert!(
         refusal.ends_with("externalized-checkpoint-retention is DELETE_ON_CANCELLATION"),
         "{refusal}"
     );
-    let refusal = registry.start("c", orders(""), Origin::Name).unwrap_err();
+    let refusal = state.start("c", orders(""), Origin::Name).unwrap_err();
     assert!(
         refusal.contains("--restore PATH") && refusal.contains("--job-without-state"),
         "{refusal}"
@@ -127,38 +127,38 @@ fn deleted_checkpoints_are_refused_with_the_setting() {
 
 #[test]
 fn a_copy_with_another_name_runs_beside_the_line() {
-    let mut registry = after_a_failure(orders(""));
-    registry.resume("b", "a").unwrap();
+    let mut state = after_a_failure(orders(""));
+    state.resume("b", "a").unwrap();
 
     let copy = JobSpec { name: "trial".to_owned(), ..orders("--restore /a/chk-7") };
-    registry.start("c", copy, Origin::Arguments).unwrap();
-    registry.end("b", JobStatus::Canceled);
-    assert!(registry.resume("d", "b").is_ok());
+    state.start("c", copy, Origin::Arguments).unwrap();
+    state.end("b", JobStatus::Canceled);
+    assert!(state.resume("d", "b").is_ok());
 }
 
 /// The released JobManager wrote this log for a job that was upgraded and stopped.
 #[test]
 fn a_job_in_a_record_of_version_4_is_resumed_once() {
     for version in [4, 5] {
-        let mut registry = Registry::default();
+        let mut state = ClusterState::default();
         for line in include_str!("../version-4.jsonl").lines() {
-            assert_eq!(registry.apply(serde_json::from_str(line).unwrap()), Ok(()), "{line}");
+            assert_eq!(state.apply(serde_json::from_str(line).unwrap()), Ok(()), "{line}");
         }
-        let stopped = registry.jobs.keys().next().unwrap().clone();
-        registry.apply(Command::Upgrade { version }).unwrap();
+        let stopped = state.jobs.keys().next().unwrap().clone();
+        state.apply(Command::Upgrade { version }).unwrap();
 
-        assert!(registry.start("b", orders(""), Origin::Name).unwrap().contains("/savepoint-8-"));
-        assert!(registry.resume("c", &stopped).unwrap_err().starts_with("job b "));
+        assert!(state.start("b", orders(""), Origin::Name).unwrap().contains("/savepoint-8-"));
+        assert!(state.resume("c", &stopped).unwrap_err().starts_with("job b "));
 
-        let stored = serde_json::to_string(&registry).unwrap();
+        let stored = serde_json::to_string(&state).unwrap();
         assert_eq!(
             stored.contains("lineage"),
             version == 5,
             "older JobManagers have the same record"
         );
         assert_eq!(
-            serde_json::from_str::<Registry>(&stored).unwrap().jobs["b"],
-            registry.jobs["b"]
+            serde_json::from_str::<ClusterState>(&stored).unwrap().jobs["b"],
+            state.jobs["b"]
         );
     }
 }

@@ -54,14 +54,14 @@ const RECORD: &str = r#"
 
 #[test]
 fn commands_and_the_record_keep_their_stored_form() {
-    let mut registry = Registry::default();
+    let mut state = ClusterState::default();
     for line in COMMANDS.lines().filter(|line| !line.is_empty()) {
         let command: Command = serde_json::from_str(line).expect(line);
         assert_eq!(serde_json::to_string(&command).expect("it is JSON"), line);
-        assert_eq!(registry.apply(command), Ok(()), "{line}");
+        assert_eq!(state.apply(command), Ok(()), "{line}");
     }
     let expected: Value = serde_json::from_str(RECORD).expect("it is JSON");
-    let stored = serde_json::to_value(&registry).expect("it is JSON");
+    let stored = serde_json::to_value(&state).expect("it is JSON");
     assert_eq!(stored, expected, "{stored}");
 }
 
@@ -72,17 +72,17 @@ fn the_reason_of_a_lost_run_is_stored_with_the_next_one() {
             r#"{{"Begin":{{"job":"a","run":{run},"master":"tm1","workers":[],{loss}"at":20}}}}"#
         )
     };
-    let mut registry = Registry::default();
+    let mut state = ClusterState::default();
     let job = "a".to_owned();
     let spec = tidegate_actors::cluster_client::JobSpec::default();
-    let submitted = registry.apply(Command::Submit { job, spec, at: 10 });
+    let submitted = state.apply(Command::Submit { job, spec, at: 10 });
     assert_eq!(submitted, Ok(()));
     for line in [begin(1, ""), begin(2, r#""loss":"it was killed","#)] {
         let command: Command = serde_json::from_str(&line).expect(&line);
         assert_eq!(serde_json::to_string(&command).expect("it is JSON"), line);
-        assert_eq!(registry.apply(command), Ok(()), "{line}");
+        assert_eq!(state.apply(command), Ok(()), "{line}");
     }
-    let stored = serde_json::to_value(&registry.jobs["a"].restarts).expect("it is JSON");
+    let stored = serde_json::to_value(&state.jobs["a"].restarts).expect("it is JSON");
     let expected =
         serde_json::json!([{ "run": 1, "attempt": 0, "at": 20, "reason": "it was killed" }]);
     assert_eq!(stored, expected);
@@ -104,13 +104,13 @@ const HISTORY: &str = r#"
 
 #[test]
 fn the_history_of_the_cluster_keeps_its_stored_form() {
-    let mut registry = Registry::default();
+    let mut state = ClusterState::default();
     for line in HISTORY.lines().filter(|line| !line.is_empty()) {
         let command: Command = serde_json::from_str(line).expect(line);
         assert_eq!(serde_json::to_string(&command).expect("it is JSON"), line);
-        assert_eq!(registry.apply(command), Ok(()), "{line}");
+        assert_eq!(state.apply(command), Ok(()), "{line}");
     }
-    let stored = serde_json::to_value(&registry).expect("it is JSON");
+    let stored = serde_json::to_value(&state).expect("it is JSON");
     let expected = serde_json::json!([{ "member": 1, "term": 2, "at": 5 }]);
     assert_eq!(stored["leaders"], expected);
     let loss = serde_json::json!({ "at": 8, "reason": "it has not reported for 5 s" });
@@ -122,25 +122,25 @@ fn the_history_of_the_cluster_keeps_its_stored_form() {
     assert_eq!(stored["pool"], pool);
     let repeated = r#"{"Resize":{"last_instance":0,"add":2,"drain":[],"at":10}}"#;
     let repeated: Command = serde_json::from_str(repeated).expect("it is a command");
-    assert_eq!(registry.apply(repeated), Err(Refused::Resized));
+    assert_eq!(state.apply(repeated), Err(Refused::Resized));
 }
 
 #[test]
 fn a_restart_is_recorded_once() {
-    let mut registry = Registry::default();
+    let mut state = ClusterState::default();
     let report = r#"{"Report":{"job":"a","run":1,"status":"RUNNING","attempt":2,"checkpoints":true,"address":null,"call":null,"answers":[],"restart":{"run":1,"attempt":1,"at":30,"reason":"no space"},"at":31}}"#;
     let begin = r#"{"Begin":{"job":"a","run":1,"master":"tm1","workers":[],"at":20}}"#;
     let job = "a".to_owned();
     let spec = tidegate_actors::cluster_client::JobSpec::default();
-    let submitted = registry.apply(Command::Submit { job, spec, at: 10 });
+    let submitted = state.apply(Command::Submit { job, spec, at: 10 });
     assert_eq!(submitted, Ok(()));
     for line in [begin, report, report] {
         let command: Command = serde_json::from_str(line).expect(line);
         assert_eq!(serde_json::to_string(&command).expect("it is JSON"), line);
-        assert_eq!(registry.apply(command), Ok(()), "{line}");
+        assert_eq!(state.apply(command), Ok(()), "{line}");
     }
-    let [restart] = &registry.jobs["a"].restarts[..] else {
-        panic!("{:?}", registry.jobs["a"].restarts);
+    let [restart] = &state.jobs["a"].restarts[..] else {
+        panic!("{:?}", state.jobs["a"].restarts);
     };
     assert_eq!((restart.attempt, restart.reason.as_str()), (1, "no space"));
 }
@@ -176,17 +176,17 @@ const REGION_RECORD: &str = r#"[
 
 #[test]
 fn commands_and_the_record_of_regions_keep_their_stored_form() {
-    let mut registry = Registry::default();
+    let mut state = ClusterState::default();
     for line in REGION_COMMANDS.lines().filter(|line| !line.is_empty()) {
         let command: Command = serde_json::from_str(line).expect(line);
         assert_eq!(serde_json::to_string(&command).expect("it is JSON"), line);
-        assert_eq!(registry.apply(command), Ok(()), "{line}");
+        assert_eq!(state.apply(command), Ok(()), "{line}");
     }
     let expected: Value = serde_json::from_str(REGION_RECORD).expect("it is JSON");
-    let stored = serde_json::to_value(&registry).expect("it is JSON");
+    let stored = serde_json::to_value(&state).expect("it is JSON");
     let fields = [&stored["regions"], &stored["jobs"]["a"]["placement"]];
     assert_eq!(serde_json::json!(fields), expected);
-    assert_eq!(serde_json::from_value::<Registry>(stored).ok(), Some(registry));
+    assert_eq!(serde_json::from_value::<ClusterState>(stored).ok(), Some(state));
 }
 
 #[test]
@@ -194,16 +194,16 @@ fn decisions_keep_their_stored_form_and_are_recorded_once() {
     let load = r#"{"parallelism":2,"key_groups":128,"arriving":30.0,"processed":20.0,"backlog":7,"busy":2.0,"cpu":1.5,"busiest":1.0,"needed_cores":3.0,"obstacle":null,"has_failing_checkpoints":false,"is_bounded":false}"#;
     let decision =
         format!(r#"{{"at":5,"action":"scale_up","from":2,"to":6,"load":{load},"text":"a"}}"#);
-    let mut registry = Registry::default();
+    let mut state = ClusterState::default();
     let (job, spec) = ("a".to_owned(), Default::default());
-    assert_eq!(registry.apply(Command::Submit { job, spec, at: 1 }), Ok(()));
+    assert_eq!(state.apply(Command::Submit { job, spec, at: 1 }), Ok(()));
     for job in ["null", r#""a""#, r#""a""#] {
         let line = format!(r#"{{"Decide":{{"job":{job},"decision":{decision}}}}}"#);
         let command: Command = serde_json::from_str(&line).expect(&line);
         assert_eq!(serde_json::to_string(&command).expect("it is JSON"), line);
-        assert_eq!(registry.apply(command), Ok(()));
+        assert_eq!(state.apply(command), Ok(()));
     }
-    let stored = serde_json::to_value(&registry).expect("it is JSON");
+    let stored = serde_json::to_value(&state).expect("it is JSON");
     let expected: Value = serde_json::from_str(&format!("[{decision}]")).expect("it is JSON");
     assert_eq!([&stored["decisions"], &stored["jobs"]["a"]["decisions"]], [&expected; 2]);
 }
@@ -216,16 +216,16 @@ fn an_eviction_replaces_the_loss_that_it_has_caused() {
     let eviction = r#"{"Dismiss":{"instance":"tm-1","eviction":{"message":"no room","attempts":[{"job":"a","run":1,"attempt":0}],"at":31}}}"#;
 
     for lines in [[first, loss, eviction], [first, eviction, loss]] {
-        let mut registry = Registry::default();
-        registry
+        let mut state = ClusterState::default();
+        state
             .apply(Command::Submit { job: "a".to_owned(), spec: Default::default(), at: 10 })
             .unwrap();
         for line in lines {
-            registry.apply(serde_json::from_str(line).unwrap()).unwrap();
+            state.apply(serde_json::from_str(line).unwrap()).unwrap();
         }
 
         let reasons: Vec<_> =
-            registry.jobs["a"].restarts.iter().map(|restart| &restart.reason).collect();
+            state.jobs["a"].restarts.iter().map(|restart| &restart.reason).collect();
         assert_eq!(reasons, ["the platform has ended TaskManager tm-1: no room"]);
     }
 }

@@ -1,7 +1,7 @@
 //! Batches that have arrived from another process.
 
 use super::reader::{Reader, Unreadable};
-use super::{FrameBuffer, LEAST_RECORD, Run, Trailer, damaged, read_value, unreadable};
+use super::{FrameBuffer, LEAST_RECORD, RecordSpan, Trailer, damaged, read_value, unreadable};
 use crate::channel::batch::{barrier_of, credits_of};
 use crate::channel::{Batch, Record, Signal, StreamRecord};
 use crate::checkpoint::Barrier;
@@ -11,7 +11,7 @@ use crate::time::Timestamp;
 /// A batch as its bytes. Each record is decoded when it is processed: it does not go through memory first.
 pub struct EncodedBatch {
     frame: Box<dyn AsRef<FrameBuffer> + Send>,
-    runs: Vec<Run>,
+    runs: Vec<RecordSpan>,
     count: usize,
     cost: u32,
     /// `true` if the producer had to wait for credit since its last batch.
@@ -106,7 +106,7 @@ fn read_trailer(frame: &FrameBuffer) -> Result<Trailer> {
         return Err(damaged("its parts don't add up to its length"));
     }
     // A damaged count must not decide how much memory is reserved.
-    let is_short = |run: &Run| run.records as usize > run.bytes as usize / LEAST_RECORD;
+    let is_short = |run: &RecordSpan| run.records as usize > run.bytes as usize / LEAST_RECORD;
     if runs.clone().any(is_short) {
         return Err(damaged("it has fewer records than it says"));
     }

@@ -8,7 +8,7 @@ use crate::time::Timestamp;
 use std::collections::VecDeque;
 
 /// The records that are buffered for one subtask. Kept apart from [`Channel`], because every record touches it.
-pub struct Filling<T> {
+pub struct OpenBatch<T> {
     pub records: Vec<StreamRecord<T>>,
     /// Number of records that make a full batch. It grows with the credit.
     pub full: usize,
@@ -73,14 +73,14 @@ impl<T> Channel<T> {
         (full_batch(settings, self.credit) / self.cost as usize).max(1)
     }
 
-    pub fn holds_something(&self, filling: &Filling<T>) -> bool {
+    pub fn holds_something(&self, filling: &OpenBatch<T>) -> bool {
         !filling.records.is_empty() || self.watermark.is_some() || self.idle || self.last_watermark
     }
 
     /// Seals a partly filled batch once its oldest item has waited for `interval` milliseconds.
     pub fn seal_if_due(
         &mut self,
-        filling: &mut Filling<T>,
+        filling: &mut OpenBatch<T>,
         interval: i64,
         turn: &mut Turn<'_>,
         spare: &mut Spare<T>,
@@ -128,7 +128,7 @@ impl<T> Channel<T> {
     /// `capacity` records.
     pub fn seal(
         &mut self,
-        filling: &mut Filling<T>,
+        filling: &mut OpenBatch<T>,
         last: Option<Signal>,
         capacity: usize,
         spare: &mut Spare<T>,

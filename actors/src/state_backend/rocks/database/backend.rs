@@ -1,7 +1,7 @@
 //! The RocksDB stores of one subtask: a folder with a database for each state.
 
 use super::Database;
-use crate::state_backend::rocks::resources::Common;
+use crate::state_backend::rocks::resources::SharedResources;
 use std::fs;
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -10,7 +10,7 @@ use tidegate_engine::error::Result;
 
 /// The databases of one subtask. Deletes its folder when dropped.
 pub struct Backend {
-    pub(crate) common: Arc<Common>,
+    pub(crate) resources: Arc<SharedResources>,
     /// Name of its folder in that of the process.
     name: String,
     folders: AtomicU64,
@@ -19,14 +19,14 @@ pub struct Backend {
 
 impl Backend {
     /// Creates a backend. Its folder is created with the first database.
-    pub(crate) fn new(common: Arc<Common>, name: String) -> Self {
-        Backend { common, name, folders: AtomicU64::new(0), databases: Mutex::default() }
+    pub(crate) fn new(resources: Arc<SharedResources>, name: String) -> Self {
+        Backend { resources, name, folders: AtomicU64::new(0), databases: Mutex::default() }
     }
 
     /// Returns the path of a new folder in this backend; the caller creates it.
     pub(crate) fn fresh_folder(&self, prefix: &str) -> Result<PathBuf> {
         let number = self.folders.fetch_add(1, Ordering::Relaxed);
-        let folder = self.common.folder()?.join(&self.name);
+        let folder = self.resources.folder()?.join(&self.name);
         Ok(folder.join(format!("{prefix}-{number}")))
     }
 
@@ -49,7 +49,7 @@ impl Backend {
 impl Drop for Backend {
     fn drop(&mut self) {
         // A failed restore may have left many files. If this fails, they are deleted with the process's folder.
-        if let (1.., Ok(folder)) = (self.folders.get_mut(), self.common.folder()) {
+        if let (1.., Ok(folder)) = (self.folders.get_mut(), self.resources.folder()) {
             drop(fs::remove_dir_all(folder.join(&self.name)));
         }
     }

@@ -52,9 +52,9 @@ impl Backlog {
 
     /// Ingests the records. After an error, the next backlog includes all of them again.
     pub fn ingest(&self, shards: &Shards) -> Result {
-        let memory = &shards.database.backend.common.memory;
+        let memory = &shards.database.backend.resources.memory;
         // A larger buffer than that of RocksDB would be of no use.
-        let buffer = shards.database.backend.common.settings.write_buffer_size;
+        let buffer = shards.database.backend.resources.settings.write_buffer_size;
         let rounds = self.plan_rounds(SORT_BYTES.min(buffer))?;
         let bytes = rounds.iter().map(|round| round.bytes).sum();
         let mut written = Written::default();

@@ -4,9 +4,9 @@
 //! values to the end. When the index or the log is too large, it drops them instead, and their keys become cold.
 
 use super::StateLog;
+use super::entry::{Entry, Stored};
 use super::file::LogReader;
 use super::index::{BYTES_PER_KEY, MAX_SPAN_BYTES};
-use super::record::{Record, Stored};
 use crate::state_backend::rocks::jobs::Jobs;
 use crate::state_backend::rocks::key_filter::hash_of;
 use crate::state_backend::rocks::layout::PREFETCH_KEYS;
@@ -37,12 +37,12 @@ struct Limits {
 
 impl StateLog {
     fn limits(&self) -> Limits {
-        let common = &self.shards.database.backend.common;
-        let keys = common.memory.index_limit(&self.share) / BYTES_PER_KEY;
+        let resources = &self.shards.database.backend.resources;
+        let keys = resources.memory.index_limit(&self.share) / BYTES_PER_KEY;
         let log_bytes = (MAX_SEGMENTS * self.file.segment_bytes()).min(MAX_SPAN_BYTES / 4 * 3);
         // Each ingestion adds a file to each shard, so a divided state collects more.
         let buffers = 1 + u64::from(self.shards.layout().is_divided());
-        let backlog_bytes = common.settings.write_buffer_size.saturating_mul(buffers);
+        let backlog_bytes = resources.settings.write_buffer_size.saturating_mul(buffers);
         Limits {
             keys: keys.max(MIN_INDEX_KEYS),
             log_bytes,
@@ -179,7 +179,7 @@ impl StateLog {
                 }
             } else if self.index.contains(hash, positions.start) {
                 let stored = Stored::Same;
-                let copy = self.file.append(&Record { stored, ..record });
+                let copy = self.file.append(&Entry { stored, ..record });
                 self.index.replace(hash, positions.start, Some(copy.start));
                 self.records += 1;
                 self.unsealed_records += 1;

@@ -1,7 +1,7 @@
 //! The bytes of the state log: a sequence of files of equal size, and a tail in memory. A record may span files.
 
 use super::block_cache::{BlockCache, MAX_READ_BYTES};
-use super::record::{Header, MAX_HEADER_BYTES, Record};
+use super::entry::{Entry, Header, MAX_HEADER_BYTES};
 use crate::state_backend::rocks::error::failed;
 use std::collections::VecDeque;
 use std::fs::{self, File};
@@ -150,7 +150,7 @@ impl LogFile {
     }
 
     /// Appends a record to the tail, and returns its positions.
-    pub fn append(&mut self, record: &Record<'_>) -> Range<u64> {
+    pub fn append(&mut self, record: &Entry<'_>) -> Range<u64> {
         let start = self.end();
         record.encode(&mut self.tail);
         start..self.end()
@@ -188,7 +188,7 @@ impl LogFile {
     }
 
     /// Returns the record at `position`, and its size.
-    pub fn read(&mut self, position: u64) -> Result<(Record<'_>, u64)> {
+    pub fn read(&mut self, position: u64) -> Result<(Entry<'_>, u64)> {
         let bytes = match position.checked_sub(self.written) {
             Some(offset) => &self.tail[offset as usize..],
             None => {
@@ -246,7 +246,7 @@ impl LogReader {
     }
 
     /// Returns the next record with its positions.
-    pub fn next(&mut self, segments: &Segments) -> Result<Option<(Record<'_>, Range<u64>)>> {
+    pub fn next(&mut self, segments: &Segments) -> Result<Option<(Entry<'_>, Range<u64>)>> {
         let start = self.position;
         let Some((header, bytes)) = self.next_unchecked(segments)? else {
             return Ok(None);

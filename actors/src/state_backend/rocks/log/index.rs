@@ -3,7 +3,7 @@
 //! A bucket has 32 bits of the hash and 32 bits of the position. So the index grows without reading the log, and few
 //! lookups read the record of another key. Its 64 partitions grow one at a time, so that no turn waits long.
 
-use super::record::ALIGNMENT;
+use super::entry::ALIGNMENT;
 
 const PARTITIONS: usize = 64;
 /// Distance between the oldest and the newest record from which their positions can't be told apart: 32 GiB.

@@ -4,7 +4,7 @@
 //! current as long as no record leaves the log, so cleaning waits meanwhile. A state that doesn't fit is copied in part.
 
 use super::StateLog;
-use super::record::{Record, Stored};
+use super::entry::{Entry, Stored};
 use crate::state_backend::rocks::jobs::Jobs;
 use crate::state_backend::rocks::key_filter::{KeyFilter, hash_of};
 use crate::state_backend::rocks::layout::PREFETCH_KEYS;
@@ -155,7 +155,7 @@ impl StateLog {
             for ((key, value), hash) in entries.iter().zip(hashes.drain(..)) {
                 if self.locate(hash, key)?.is_none() {
                     let (value, stored) = (Some(*value), Stored::Same);
-                    self.append(hash, None, &Record { key, value, stored })?;
+                    self.append(hash, None, &Entry { key, value, stored })?;
                 }
             }
         }

@@ -33,7 +33,7 @@ type Found = BTreeMap<Arc<Path>, (Stamp, Role)>;
 /// The state of the search between two scans.
 pub(super) struct Search {
     folders: Vec<PathBuf>,
-    logs: Vec<Log>,
+    logs: Vec<FollowedFile>,
     patterns: Vec<PathBuf>,
     /// `true` after the first search for the patterns' files.
     has_matched: bool,
@@ -51,7 +51,7 @@ pub(super) struct Search {
 }
 
 /// A single file that is followed.
-struct Log {
+struct FollowedFile {
     path: PathBuf,
     /// The file in the last scan: `None` before the first scan, `Some(None)` if it was missing.
     last: Option<Option<Stamp>>,
@@ -73,7 +73,7 @@ impl Search {
             folders,
             logs: logs
                 .into_iter()
-                .map(|path| Log { path, last: None, is_matched: false })
+                .map(|path| FollowedFile { path, last: None, is_matched: false })
                 .collect(),
             patterns,
             has_matched: false,
@@ -116,7 +116,11 @@ impl Search {
         });
         let last = self.has_matched.then_some(None);
         self.has_matched = true;
-        self.logs.extend(files.into_iter().map(|path| Log { path, last, is_matched: true }));
+        self.logs.extend(files.into_iter().map(|path| FollowedFile {
+            path,
+            last,
+            is_matched: true,
+        }));
         Ok(folders.into_iter().collect())
     }
 

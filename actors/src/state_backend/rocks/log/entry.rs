@@ -24,7 +24,7 @@ pub(super) enum Stored {
 
 /// A record. A deletion has no value.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Record<'a> {
+pub(super) struct Entry<'a> {
     pub key: &'a [u8],
     pub value: Option<&'a [u8]>,
     pub stored: Stored,
@@ -77,7 +77,7 @@ pub(super) fn record_bytes(key_length: usize, value_length: usize) -> u64 {
     header.record_bytes() as u64
 }
 
-impl<'a> Record<'a> {
+impl<'a> Entry<'a> {
     /// Appends the record to `into`, whose length is a multiple of [`ALIGNMENT`].
     pub fn encode(&self, into: &mut Vec<u8>) {
         let start = into.len();
@@ -131,10 +131,10 @@ impl Header {
 
     /// Decodes the record at the start of `bytes`. Returns `None` if it is incomplete or damaged.
     #[inline]
-    pub fn record<'a>(&self, bytes: &'a [u8]) -> Option<Record<'a>> {
+    pub fn record<'a>(&self, bytes: &'a [u8]) -> Option<Entry<'a>> {
         let (checked, rest) = bytes.split_at_checked(self.checked_bytes())?;
         let (key, value) = checked[self.length..].split_at(self.key_length);
-        (*rest.first_chunk()? == checksum(checked)).then_some(Record {
+        (*rest.first_chunk()? == checksum(checked)).then_some(Entry {
             key,
             value: self.value_length.map(|_| value),
             stored: self.stored,
@@ -151,7 +151,7 @@ mod tests {
         let (bytes, mut encoded) = ([7; 20_000], Vec::new());
         for key in (0..40).chain(4090..4100) {
             for value in (0..135).chain(16_378..16_390) {
-                let record = Record {
+                let record = Entry {
                     key: &bytes[..key],
                     value: Some(&bytes[..value]),
                     stored: Stored::Same,
