@@ -1,7 +1,8 @@
 //! Captures log messages for tests.
 
+use parking_lot::Mutex;
 use std::fmt::{self, Write};
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use tracing::field::{Field, Visit};
 use tracing::span::{Attributes, Id, Record};
 use tracing::{Event, Level, Metadata, Subscriber};
@@ -11,7 +12,7 @@ pub(crate) fn capture(level: Level, log: impl FnOnce()) -> Vec<String> {
     let messages = Arc::default();
     let capture = Capture(level, Arc::clone(&messages));
     tracing::subscriber::with_default(capture, log);
-    let messages = messages.lock().expect("no thread panics");
+    let messages = messages.lock();
     messages.clone()
 }
 
@@ -25,7 +26,7 @@ impl Subscriber for Capture {
     fn event(&self, event: &Event<'_>) {
         let mut message = Message(event.metadata().level().to_string());
         event.record(&mut message);
-        self.1.lock().expect("no thread panics").push(message.0);
+        self.1.lock().push(message.0);
     }
 
     fn new_span(&self, _: &Attributes<'_>) -> Id {

@@ -3,10 +3,10 @@
 //! Files never change, and the metadata comes last. So a copy fetches what is missing or damaged, and an interrupted one
 //! resumes.
 
+use parking_lot::{Mutex, MutexGuard};
 use std::collections::BTreeMap;
 use std::io::{self, Read};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 use tidegate_actors::checkpoint_storage::Storage;
 use tidegate_actors::cluster_client::{CheckpointEntry, FetchTask};
@@ -80,7 +80,7 @@ pub(crate) struct Verified(Mutex<BTreeMap<String, (Timestamp, Instant)>>);
 
 impl Verified {
     fn lock(&self) -> MutexGuard<'_, BTreeMap<String, (Timestamp, Instant)>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 }
 

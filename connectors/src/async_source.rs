@@ -3,11 +3,12 @@
 use crate::emitted::{Emitter, RestoredFunction};
 use context::{Shared, State};
 use crossbeam_channel::{Receiver, RecvTimeoutError, bounded};
+use parking_lot::Mutex;
 use std::fmt::Display;
 use std::future::{Future, poll_fn};
 use std::marker::PhantomData;
 use std::pin::pin;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::task::Poll as Ready;
 use std::thread::{self, JoinHandle};
 use std::time::Duration;

@@ -1,6 +1,7 @@
 //! A sink that keeps all records in memory, for tests and small results.
 
-use std::sync::{Arc, Mutex, PoisonError};
+use parking_lot::Mutex;
+use std::sync::Arc;
 use tidegate_engine::build::OpenContext;
 use tidegate_engine::error::Result;
 use tidegate_engine::sink::{Sink, SinkWriter};
@@ -59,7 +60,7 @@ impl<T> Collect<T> {
     /// # Ok::<(), Error>(())
     /// ```
     pub fn take(&self) -> Vec<(Timestamp, T)> {
-        std::mem::take(&mut self.records.lock().unwrap_or_else(PoisonError::into_inner))
+        std::mem::take(&mut self.records.lock())
     }
 
     /// Takes the records so far, without their timestamps.
@@ -107,7 +108,7 @@ impl<T: Send + 'static> SinkWriter<T> for CollectWriter<T> {
     fn turn(&mut self, _now: Timestamp) -> Result<Timestamp> {
         // One lock per turn, not one per record.
         if !self.kept.is_empty() {
-            let mut records = self.into.records.lock().unwrap_or_else(PoisonError::into_inner);
+            let mut records = self.into.records.lock();
             records.append(&mut self.kept);
         }
         Ok(Timestamp::MAX)

@@ -6,12 +6,13 @@ mod skipped;
 use crate::failpoints::failpoint;
 use crate::letter_line::{LetterLine, RawRecord};
 use crate::writer_thread::{BlockingWriter, WriterThread};
+use parking_lot::{Mutex, MutexGuard};
 use skipped::SkippedInput;
 pub(crate) use skipped::SkippedInputs;
 use std::fs::{self, File};
 use std::io::{ErrorKind, Write as _};
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::sync::{Arc, Weak};
 use tidegate_engine::build::OpenContext;
 use tidegate_engine::error::{Error, Result};
 use tidegate_engine::location::{local_path, without_file_scheme};
@@ -116,7 +117,7 @@ impl DeadLetters {
 }
 
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+    mutex.lock()
 }
 
 fn open(path: &Path) -> Result<File> {
@@ -219,7 +220,7 @@ impl Appender {
 
 impl Drop for Appender {
     fn drop(&mut self) {
-        let (thread, buffer) = self.0.get_mut().unwrap_or_else(PoisonError::into_inner);
+        let (thread, buffer) = self.0.get_mut();
         // A failed attempt doesn't flush, so its last bad records may still be here.
         let rest = std::mem::take(buffer);
         let written = if rest.is_empty() { Ok(()) } else { thread.write(rest) };

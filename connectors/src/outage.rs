@@ -1,9 +1,10 @@
 //! Measures for how long an external system has not answered. Reports it in the log, in a metric and on the dashboard,
 //! and decides when the job has waited long enough.
 
+use parking_lot::Mutex;
 use std::fmt;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
-use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 use tidegate_engine::error::Error;
 use tidegate_engine::metrics::Gauge;
@@ -131,7 +132,7 @@ impl Outage {
         change: impl FnOnce(&mut OutageTimer, Duration) -> OutageReport,
     ) -> OutageReport {
         let Shared { gauge, stats, epoch, silence, millis, .. } = &*self.0;
-        let mut silence = silence.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut silence = silence.lock();
         let now = epoch.elapsed();
         let report = change(&mut silence, now);
         let length = silence.length(now);
@@ -193,7 +194,7 @@ impl Outage {
         if lasts <= *timeout {
             return None;
         }
-        let silence = silence.lock().unwrap_or_else(PoisonError::into_inner);
+        let silence = silence.lock();
         Some(Error::external(format_args!(
             "{} {servers} has answered for {} s ({} is how long the job waits){}",
             system.no_server,

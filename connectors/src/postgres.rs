@@ -27,6 +27,7 @@ use crate::transactional::{Transactional, TransactionalWriter};
 use budget::RowBudget;
 use connection::Connection;
 use crossbeam_channel::bounded;
+use parking_lot::{Mutex, MutexGuard};
 use postgres::Config;
 use recovery::{Attempt, Begun, commit_restored, decode};
 use serde::Serialize;
@@ -34,7 +35,6 @@ use serde::de::DeserializeOwned;
 use server::Server;
 use siblings::{Sibling, siblings_of};
 use std::marker::PhantomData;
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::thread;
 use std::time::Duration;
 use tidegate_engine::build::OpenContext;
@@ -208,7 +208,7 @@ impl<T: Serialize + DeserializeOwned> PostgresSink<T> {
     }
 
     fn run(&self) -> MutexGuard<'_, Option<JobRun>> {
-        self.run.lock().unwrap_or_else(PoisonError::into_inner)
+        self.run.lock()
     }
 }
 

@@ -1,9 +1,10 @@
 //! A thread that does a sink's blocking work, so that the subtask's turns never block. A bounded channel connects them.
 
 use crossbeam_channel::{Receiver, Sender, TrySendError, bounded};
+use parking_lot::{Mutex, MutexGuard};
 use std::collections::VecDeque;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::SeqCst};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::thread::{self, JoinHandle};
 use tidegate_engine::error::{Error, Result, catch};
 use tidegate_engine::waker::Waker;
@@ -97,7 +98,7 @@ impl<T: Send + 'static> WriterThread<T> {
             if let Err(error) = catch(|| run(&mut writer, &orders_out, &emptied_in, &state, &waker))
             {
                 // Before the flag, because `pump` reads the error as soon as it sees that.
-                *state.error.lock().unwrap_or_else(PoisonError::into_inner) = Some(error);
+                *state.error.lock() = Some(error);
                 state.failed.store(true, SeqCst);
             }
             // Dropping the writer may panic, but its result is already known.
@@ -205,7 +206,7 @@ impl<T: Send + 'static> WriterThread<T> {
     /// Sends waiting orders as long as the channel has room. Returns the thread's error if it has failed.
     pub(crate) fn pump(&mut self) -> Result {
         if self.shared.failed.load(SeqCst) {
-            let error = self.shared.error.lock().unwrap_or_else(PoisonError::into_inner).clone();
+            let error = self.shared.error.lock().clone();
             return Err(error.unwrap_or_else(|| Error::internal("the writing thread is gone")));
         }
         let Some(orders) = &self.orders else {
@@ -268,7 +269,7 @@ impl<T> WriterThread<T> {
 }
 
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+    mutex.lock()
 }
 
 impl<T> Drop for WriterThread<T> {

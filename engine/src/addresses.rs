@@ -4,10 +4,10 @@
 
 use crate::clock::Clock;
 use crate::time::Timestamp;
+use parking_lot::{Condvar, Mutex, MutexGuard};
 use std::collections::BTreeMap;
 use std::io;
 use std::net::{IpAddr, SocketAddr};
-use std::sync::{Condvar, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 /// The age from which on the use of a name starts another lookup.
@@ -58,7 +58,7 @@ impl AddressCache {
     }
 
     fn lock(&self) -> MutexGuard<'_, BTreeMap<String, Name>> {
-        self.names.lock().unwrap_or_else(PoisonError::into_inner)
+        self.names.lock()
     }
 
     /// Returns at least one address of a host. A lookup that exceeds `timeout` continues, and serves later calls.
@@ -80,12 +80,11 @@ impl AddressCache {
         };
 
         let lookups = name.lookups;
-        let (names, _) = self
-            .answered
-            .wait_timeout_while(names, timeout, |names| {
-                names[host].is_pending && names[host].lookups == lookups
-            })
-            .unwrap_or_else(PoisonError::into_inner);
+        self.answered.wait_while_for(
+            &mut names,
+            |names| names[host].is_pending && names[host].lookups == lookups,
+            timeout,
+        );
 
         let name = &names[host];
         if name.addresses.is_empty() {

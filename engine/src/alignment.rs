@@ -8,9 +8,10 @@
 //! too, it also knows the lowest watermark of those.
 
 use crate::time::{Timestamp, millis};
+use parking_lot::{Mutex, RwLock};
 use std::collections::HashMap;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicI64, Ordering::Relaxed};
-use std::sync::{Arc, Mutex, PoisonError, RwLock};
 use std::time::Duration;
 
 /// Interval at which a paused member checks the others.
@@ -43,7 +44,7 @@ struct Group {
 impl AlignmentBoard {
     /// Adds a member without a watermark. The others wait for it until it has one, is idle, or ends.
     pub fn join(&self, alignment: &WatermarkAlignment) -> AlignmentMember {
-        let mut groups = self.groups.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut groups = self.groups.lock();
         let group = groups.entry(alignment.group.clone()).or_insert_with(|| {
             // No member may run ahead of those in other processes before their watermark is known.
             let others =
@@ -52,7 +53,7 @@ impl AlignmentBoard {
         });
         let group = group.clone();
         let mine = Arc::new(AtomicI64::new(Timestamp::MIN.0));
-        let mut members = group.members.write().unwrap_or_else(PoisonError::into_inner);
+        let mut members = group.members.write();
         // If the count is 1, the member was dropped, and only the group still refers to it.
         members.retain(|member| Arc::strong_count(member) > 1);
         members.push(mine.clone());
@@ -64,19 +65,19 @@ impl AlignmentBoard {
     pub fn distribute(&self) {
         // The flag comes first. Otherwise a member that joins in between would not wait for other processes.
         self.distributed.store(true, Relaxed);
-        self.groups.lock().unwrap_or_else(PoisonError::into_inner).clear();
+        self.groups.lock().clear();
     }
 
     /// Returns the lowest watermark of each group's members in this process.
     pub fn least(&self) -> Vec<(String, Timestamp)> {
-        let groups = self.groups.lock().unwrap_or_else(PoisonError::into_inner);
+        let groups = self.groups.lock();
         let groups = groups.iter();
         groups.map(|(name, group)| (name.clone(), group.least())).collect()
     }
 
     /// Sets the lowest watermark of a group's members in other processes.
     pub fn set_others(&self, group: &str, least: Timestamp) {
-        let groups = self.groups.lock().unwrap_or_else(PoisonError::into_inner);
+        let groups = self.groups.lock();
         if let Some(group) = groups.get(group) {
             group.others.store(least.0, Relaxed);
         }
@@ -85,7 +86,7 @@ impl AlignmentBoard {
 
 impl Group {
     fn least(&self) -> Timestamp {
-        let members = self.members.read().unwrap_or_else(PoisonError::into_inner);
+        let members = self.members.read();
         let least = members.iter().map(|member| member.load(Relaxed)).min();
         Timestamp(least.unwrap_or(Timestamp::MAX.0))
     }

@@ -18,13 +18,14 @@ use crate::side::{SideBuffer, SideOutput};
 use crate::splits::SplitTracker;
 use crate::state::OperatorStates;
 use crate::waker::Waker;
+use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use std::any::Any;
 use std::cell::{Cell, RefCell};
 use std::collections::HashMap;
 use std::marker::PhantomData;
 use std::rc::Rc;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
 /// The environment of one subtask while its chain is built, from its sink to its source.
 pub struct BuildContext {
@@ -430,6 +431,6 @@ impl<T: Clone> Prototype<T> {
     /// Returns a clone of the prototype.
     pub fn get(&self) -> T {
         // The lock makes a prototype `Sync` even if its closures are only `Send`.
-        self.0.lock().unwrap_or_else(PoisonError::into_inner).clone()
+        self.0.lock().clone()
     }
 }

@@ -3,9 +3,10 @@
 //! A source sets a position before it emits a record, which costs three stores. It becomes text only on request, such
 //! as by an operator that gives a record up.
 
+use parking_lot::{Mutex, MutexGuard};
 use std::fmt;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 /// The origin of the current record of one subtask. Clones share it.
 ///
@@ -66,7 +67,7 @@ struct Current {
 }
 
 fn lock<T>(value: &Mutex<T>) -> MutexGuard<'_, T> {
-    value.lock().unwrap_or_else(PoisonError::into_inner)
+    value.lock()
 }
 
 impl RecordOrigin {

@@ -7,9 +7,10 @@ use crate::channel::{EdgeId, Signal};
 use crate::error::Result;
 use crate::stage::{Collector, Delivery, Stage, Turn};
 use crate::time::Timestamp;
+use parking_lot::Mutex;
 use std::marker::PhantomData;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
-use std::sync::{Arc, Mutex, PoisonError};
 
 /// The typed name of a side output.
 #[derive(Debug)]
@@ -75,7 +76,7 @@ impl<S> SideBuffer<S> {
     /// Adds a record.
     pub fn collect(&self, at: Timestamp, value: S) {
         if let Some(buffer) = &self.0 {
-            buffer.lock().unwrap_or_else(PoisonError::into_inner).push((at, value));
+            buffer.lock().push((at, value));
         }
     }
 
@@ -89,7 +90,7 @@ impl<S> SideBuffer<S> {
     /// Swaps the collected records with the contents of `into`.
     pub fn take(&self, into: &mut Vec<(Timestamp, S)>) {
         if let Some(buffer) = &self.0 {
-            std::mem::swap(&mut *buffer.lock().unwrap_or_else(PoisonError::into_inner), into);
+            std::mem::swap(&mut *buffer.lock(), into);
         }
     }
 }

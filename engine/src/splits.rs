@@ -5,8 +5,9 @@
 //! split. With watermark alignment, the strategy marks splits that are too far ahead, and the source reads the others
 //! meanwhile.
 
+use parking_lot::Mutex;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering::Relaxed};
-use std::sync::{Arc, Mutex, PoisonError};
 
 /// The splits of one subtask of a source. Clones share them.
 #[derive(Clone, Debug, Default)]
@@ -83,7 +84,7 @@ impl SplitTracker {
 
     /// Returns the name of the split that the current records belong to; empty without splits.
     pub fn current_name(&self) -> String {
-        let known = self.0.known.lock().unwrap_or_else(PoisonError::into_inner);
+        let known = self.0.known.lock();
         known.names.get(self.current()).cloned().unwrap_or_default()
     }
 
@@ -98,21 +99,21 @@ impl SplitTracker {
     pub fn is_held(&self, split: usize) -> bool {
         // Sources ask often, and the flag saves them the lock while no split is ahead.
         self.holds() && {
-            let held = self.0.held.lock().unwrap_or_else(PoisonError::into_inner);
+            let held = self.0.held.lock();
             held.get(split).copied().unwrap_or(false)
         }
     }
 
     /// Sets which splits are too far ahead, in order of their numbers.
     pub(crate) fn hold(&self, splits: impl Iterator<Item = bool>) {
-        let mut held = self.0.held.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut held = self.0.held.lock();
         held.clear();
         held.extend(splits);
         self.0.holds.store(held.contains(&true), Relaxed);
     }
 
     fn change<R>(&self, change: impl FnOnce(&mut SplitList) -> R) -> R {
-        let result = change(&mut self.0.known.lock().unwrap_or_else(PoisonError::into_inner));
+        let result = change(&mut self.0.known.lock());
         // After the change: a reader that sees the new version must find the new list.
         self.0.version.fetch_add(1, Relaxed);
         result
@@ -133,6 +134,6 @@ impl SplitTracker {
     }
 
     pub(crate) fn known(&self) -> SplitList {
-        self.0.known.lock().unwrap_or_else(PoisonError::into_inner).clone()
+        self.0.known.lock().clone()
     }
 }

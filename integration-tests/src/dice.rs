@@ -1,12 +1,13 @@
-//! Moments that a seed tells.
+//! Seeds for tests with random faults.
 
+use fastrand::Rng;
 use std::time::SystemTime;
 
-/// Moments: xorshift (Marsaglia), so that a seed tells them all.
+/// Random numbers that keep their seed, so that a failed test can name it.
 pub struct Dice {
     /// The seed of all throws.
     pub seed: u64,
-    last: u64,
+    numbers: Rng,
 }
 
 impl Dice {
@@ -15,15 +16,12 @@ impl Dice {
         let now = SystemTime::UNIX_EPOCH.elapsed().map_or(1, |now| now.as_nanos() as u64);
         let seed = number("TIDEGATE_CHAOS_SEED").filter(|seed| *seed > 0).unwrap_or(now);
         println!("{what}: seed {seed}");
-        Dice { seed, last: seed }
+        Dice { seed, numbers: Rng::with_seed(seed) }
     }
 
     /// The next number, below `n`.
     pub fn below(&mut self, n: u64) -> u64 {
-        self.last ^= self.last << 13;
-        self.last ^= self.last >> 7;
-        self.last ^= self.last << 17;
-        self.last % n
+        self.numbers.u64(..n)
     }
 }
 

@@ -2,11 +2,12 @@
 
 use crate::network::Network;
 use crate::processes::{children, command};
+use parking_lot::{Mutex, MutexGuard};
 use rustix::process::{Pid, Signal, kill_process};
 use std::fs::File;
 use std::path::PathBuf;
 use std::process::{Child, Command, Stdio};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
 /// Mounts the folder `$0` at `$1`, and runs the other arguments.
 const MOUNT_AND_RUN: &str = r#"mount --bind "$0" "$1" && shift && exec "$@""#;
@@ -71,7 +72,7 @@ impl Machines {
 
     pub fn processes(&self) -> MutexGuard<'_, Vec<Process>> {
         let processes = self.processes.lock();
-        processes.unwrap_or_else(PoisonError::into_inner)
+        processes
     }
 
     /// Returns the file with all that a process has printed.

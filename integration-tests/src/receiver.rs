@@ -5,11 +5,12 @@
 
 use crate::network::{TEST, address};
 use crate::until;
+use parking_lot::{Mutex, MutexGuard};
 use std::collections::{BTreeMap, HashSet};
 use std::io::{BufRead, BufReader, Write};
 use std::net::{IpAddr, TcpListener, TcpStream};
 use std::ops::Range;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::thread;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
@@ -163,7 +164,7 @@ impl Receiver {
 
     /// Returns what has arrived. The server waits until the result is dropped.
     pub fn output(&self) -> MutexGuard<'_, Output> {
-        self.output.lock().unwrap_or_else(PoisonError::into_inner)
+        self.output.lock()
     }
 
     /// Waits until a machine has committed new numbers, and none before them is missing. Returns all repetitions so far.

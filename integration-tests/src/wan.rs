@@ -6,12 +6,13 @@
 use crate::dice::Dice;
 use crate::network::{Network, TEST, address, is_inside, must, run_inside};
 use crate::this_test::skip;
+use parking_lot::{Mutex, MutexGuard};
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::net::Ipv4Addr;
 use std::process::Command;
+use std::sync::Arc;
 use std::sync::mpsc::{Receiver, SyncSender, sync_channel};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::thread;
 use std::time::{Duration, Instant};
 use tappers::Tun;
@@ -104,7 +105,7 @@ fn is_possible() -> bool {
 }
 
 fn lock(links: &Mutex<Links>) -> MutexGuard<'_, Links> {
-    links.lock().unwrap_or_else(PoisonError::into_inner)
+    links.lock()
 }
 
 impl Wan {

@@ -18,8 +18,9 @@ use crate::checkpoints::ledger::{CheckpointLedger, LedgerProgress};
 use crate::monitoring::journal::JobStatus;
 use crate::system::failpoints::failpoint;
 use export::Holds;
+use parking_lot::Mutex;
 use std::fmt;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 use tidegate_engine::checkpoint::retention::{
     self, CheckpointRegistry, Retention, StorageRegistry,

@@ -3,9 +3,9 @@
 //! The record of the JobManagers has the step, and both masters receive it with their orders. The master whose turn it is
 //! carries it out, and reports the step that follows. A [`HandoverBoard`] connects a master's session with its job's thread.
 
+use parking_lot::{Mutex, MutexGuard};
 use serde::{Deserialize, Serialize};
 use std::fmt;
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Instant;
 use tidegate_engine::checkpoint::{CheckpointId, Rehearsal};
 use tokio::sync::watch;
@@ -125,7 +125,7 @@ struct State {
 
 impl HandoverBoard {
     fn state(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        self.state.lock()
     }
 
     /// Publishes the order of the JobManagers.

@@ -6,9 +6,9 @@
 
 use crate::checkpoints::fencing;
 use crate::system::pause::pause;
+use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
-use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 use tidegate_engine::checkpoint::{CheckpointId, CheckpointStorage};
 use tidegate_engine::error::Error;
@@ -50,12 +50,12 @@ pub(crate) struct LedgerProgress {
 impl LedgerProgress {
     /// Remembers a checkpoint that the ledger has recorded.
     pub fn set_recorded(&self, id: CheckpointId) {
-        *self.recorded.lock().unwrap_or_else(PoisonError::into_inner) = Some(id);
+        *self.recorded.lock() = Some(id);
     }
 
     /// Returns `true` if the newest checkpoint that was confirmed to this run is this one.
     pub fn has_recorded(&self, id: CheckpointId) -> bool {
-        *self.recorded.lock().unwrap_or_else(PoisonError::into_inner) == Some(id)
+        *self.recorded.lock() == Some(id)
     }
 
     /// Ends [`LedgerProgress::confirm`], now and later.

@@ -5,13 +5,14 @@ use crate::http::TOKEN_VARIABLE;
 use crate::system::pause::pause;
 use crate::system::{dns, private_file};
 use crate::tls::TlsFiles;
+use parking_lot::Mutex;
 use serde::Serialize;
 use serde::de::{DeserializeOwned, IgnoredAny};
 use std::fs::{File, OpenOptions};
 use std::io;
 use std::path::Path;
+use std::sync::OnceLock;
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
-use std::sync::{Mutex, OnceLock, PoisonError};
 use std::time::{Duration, Instant};
 use ureq::http::Method;
 use ureq::{Agent, Body};
@@ -188,12 +189,12 @@ impl JobManagers {
 
     /// Returns the URLs of all known JobManagers.
     pub fn urls(&self) -> Vec<String> {
-        self.urls.lock().unwrap_or_else(PoisonError::into_inner).clone()
+        self.urls.lock().clone()
     }
 
     /// Returns the URL of the JobManager that answered last.
     pub(super) fn preferred_url(&self) -> Option<String> {
-        let urls = self.urls.lock().unwrap_or_else(PoisonError::into_inner);
+        let urls = self.urls.lock();
         urls.get(self.preferred.load(Relaxed)).cloned()
     }
 
@@ -201,7 +202,7 @@ impl JobManagers {
     pub fn update_urls(&self, urls: Vec<String>) {
         dns::prefetch(&urls);
 
-        let mut known = self.urls.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut known = self.urls.lock();
         if !urls.is_empty() && *known != urls {
             *known = urls;
             // The index belongs to the old list.

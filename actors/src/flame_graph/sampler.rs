@@ -3,8 +3,8 @@
 use super::{IN_USE, Stack};
 use crate::system::pause::pause;
 use nix::sys::signal::{Signal, raise};
+use parking_lot::Mutex;
 use pprof::{Frames, ProfilerGuard, ProfilerGuardBuilder};
-use std::sync::Mutex;
 use std::time::{Duration, Instant};
 
 /// Samples per second of processor time.
@@ -15,7 +15,7 @@ static PROFILER: Mutex<()> = Mutex::new(());
 
 /// Samples the stacks of a thread for some time.
 pub(super) fn sample(thread: &str, time: Duration) -> Result<Vec<Stack>, String> {
-    let Ok(_profiler) = PROFILER.try_lock() else {
+    let Some(_profiler) = PROFILER.try_lock() else {
         return Err(IN_USE.to_owned());
     };
     warm_up()?;

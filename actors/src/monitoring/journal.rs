@@ -1,9 +1,10 @@
 //! The journal of a job: its status, and its events such as attempts, failures, checkpoints and bottlenecks.
 
+use parking_lot::{Mutex, MutexGuard};
 use serde::{Deserialize, Serialize};
 use std::collections::VecDeque;
 use std::fmt;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use tidegate_engine::clock::Clock;
 use tidegate_engine::error::Error;
 
@@ -139,7 +140,7 @@ impl Journal {
     }
 
     fn lock(&self) -> MutexGuard<'_, Entries> {
-        self.entries.lock().unwrap_or_else(PoisonError::into_inner)
+        self.entries.lock()
     }
 
     /// Returns the job's status, the number of its latest attempt, and the time of the last change in milliseconds.

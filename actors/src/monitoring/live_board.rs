@@ -1,8 +1,9 @@
 //! Keeps the metrics of the last ten minutes, and publishes those of each second.
 
 use crate::monitoring::figures::{JobFigures, SubtaskFigures};
+use parking_lot::{Mutex, MutexGuard};
 use std::collections::VecDeque;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use tokio::sync::watch;
 
 /// The number of intervals that are kept: ten minutes.
@@ -32,7 +33,7 @@ impl Default for LiveBoard {
 
 impl LiveBoard {
     fn lock(&self) -> MutexGuard<'_, Kept> {
-        self.kept.lock().unwrap_or_else(PoisonError::into_inner)
+        self.kept.lock()
     }
 
     /// Returns the latest metrics; empty before the first interval has ended.

@@ -10,8 +10,9 @@ use crate::protocol::PressureReport;
 use crate::state_backend::{StateBoard, StateReport, add_up_totals};
 use crate::system::memory_use::resident_bytes;
 use crate::system::threads::SubtaskThreads;
+use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Instant;
 use tidegate_engine::checkpoint::{CheckpointHistory, RestartStrategy};
 use tidegate_engine::clock::Clock;
@@ -37,24 +38,24 @@ struct Shown {
 impl CheckpointBoard {
     /// Returns the present history. It is empty if the job takes no checkpoints.
     pub fn latest(&self) -> CheckpointHistory {
-        let shown = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let shown = self.0.lock();
         shown.history.clone()
     }
 
     /// Returns the checkpoints that other regions may copy.
     pub(crate) fn export(&self) -> Option<CheckpointExport> {
-        let shown = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let shown = self.0.lock();
         shown.export.clone()
     }
 
     /// Lets other regions copy these checkpoints.
     pub(crate) fn set_export(&self, export: CheckpointExport) {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner).export = Some(export);
+        self.0.lock().export = Some(export);
     }
 
     /// Publishes the history of an attempt. Late updates of earlier attempts are ignored.
     pub(crate) fn publish(&self, attempt: u32, history: &CheckpointHistory) {
-        let mut shown = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut shown = self.0.lock();
         if attempt >= shown.attempt {
             shown.attempt = attempt;
             shown.history.catch_up(history);

@@ -1,8 +1,9 @@
 //! The metrics that workers report to the master, for readers outside of actors.
 
 use crate::flame_graph::{FlameGraph, FlameGraphRequest, IN_USE};
+use parking_lot::{Mutex, MutexGuard};
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 use tidegate_engine::metrics::MetricSample;
 use tokio::sync::oneshot;
@@ -33,7 +34,7 @@ struct PendingFlameGraph {
 
 impl WorkerBoard {
     fn lock(&self) -> MutexGuard<'_, BTreeMap<u32, Reported>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 
     /// Returns the metrics of user code and state, from all workers.

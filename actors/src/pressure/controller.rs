@@ -7,9 +7,10 @@ use crate::subtask::addresses::SubtaskAddresses;
 use crate::system::memory_use::{MemoryUse, cpu_time};
 use crate::system::threads::available_cores;
 use actix::prelude::*;
+use parking_lot::Mutex;
 use std::collections::HashMap;
+use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
-use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 use tidegate_engine::constants::PIPELINE_MONITORING_INTERVAL;
 use tidegate_engine::flow::{PressureLevel, StageControl, Surroundings};
@@ -27,7 +28,7 @@ pub struct PressureBoard(Arc<Mutex<Vec<PressureReport>>>);
 impl PressureBoard {
     /// Returns the newest report of each vertex; empty before the first interval has passed.
     pub fn latest(&self) -> Vec<PressureReport> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner).clone()
+        self.0.lock().clone()
     }
 
     /// Returns the report of the vertex with the highest pressure.
@@ -37,7 +38,7 @@ impl PressureBoard {
     }
 
     fn publish(&self, reports: Vec<PressureReport>) {
-        *self.0.lock().unwrap_or_else(PoisonError::into_inner) = reports;
+        *self.0.lock() = reports;
     }
 }
 

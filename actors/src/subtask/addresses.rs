@@ -4,7 +4,8 @@ use crate::network::frame::RemoteSubtask;
 use crate::protocol::{CheckpointEvent, Exited, Opened, Order};
 use crate::subtask::SubtaskActor;
 use actix::prelude::*;
-use std::sync::{Arc, PoisonError, RwLock};
+use parking_lot::RwLock;
+use std::sync::Arc;
 use tidegate_engine::graph::TaskId;
 
 /// The address of a subtask.
@@ -36,7 +37,7 @@ pub struct SubtaskAddresses(Arc<RwLock<Arc<Mailboxes>>>);
 impl SubtaskAddresses {
     /// Sets the addresses of the subtasks of some tasks. Must be called before any of them starts.
     pub(crate) fn set(&self, tasks: impl IntoIterator<Item = (TaskId, Vec<Mailbox>)>) {
-        let mut mailboxes = self.0.write().unwrap_or_else(PoisonError::into_inner);
+        let mut mailboxes = self.0.write();
         let changed = Arc::make_mut(&mut mailboxes);
         for (TaskId(task), subtasks) in tasks {
             let task = task as usize;
@@ -47,7 +48,7 @@ impl SubtaskAddresses {
 
     /// Returns the current addresses. Those of a subtask's own region don't change while it runs.
     pub(crate) fn now(&self) -> Arc<Mailboxes> {
-        let mailboxes = self.0.read().unwrap_or_else(PoisonError::into_inner);
+        let mailboxes = self.0.read();
         mailboxes.clone()
     }
 

@@ -1,6 +1,7 @@
 //! Creates the configuration of rustls from PEM files.
 
 use super::{Callers, CertificateRole, Channel, TlsError, TlsFiles};
+use parking_lot::Mutex;
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::client::{
     ResolvesClientCert, WebPkiServerVerifier, verify_server_cert_signed_by_trust_anchor,
@@ -21,7 +22,7 @@ use rustls::{
 };
 use std::io;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 use tidegate_engine::clock::Clock;
 use tidegate_engine::time::Timestamp;
@@ -91,7 +92,7 @@ impl Keystore {
     }
 
     fn current(&self) -> Arc<CertifiedKey> {
-        let mut last = self.last.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut last = self.last.lock();
         // The file may be incomplete while it is renewed. Until then, the last certificate is used.
         if let Ok(current) = read_keystore(&self.path) {
             *last = Arc::new(current);

@@ -15,7 +15,6 @@ use crate::raft::WireMessage;
 use crate::registry::{ClusterState, Command, Handover, JobRecord, Refused, WorkerSite};
 use actix_web::web::{Bytes, Data, Json, Path};
 use actix_web::{HttpRequest, HttpResponse};
-use std::sync::PoisonError;
 use tidegate_actors::cluster_client::{
     CheckpointNotice, MasterOrders, MasterReport, OrderAction, ScalingOrder, TaskManagerOrders,
     TaskManagerReport,
@@ -65,7 +64,7 @@ async fn raft(request: HttpRequest, body: Bytes, manager: Data<JobManager>) -> A
     let version = version.and_then(|value| value.to_str().ok()?.parse().ok());
     if let (Some(version), Some(first)) = (version, messages.first()) {
         let versions = manager.versions.lock();
-        let mut versions = versions.unwrap_or_else(PoisonError::into_inner);
+        let mut versions = versions;
         versions.insert(first.from, version);
     }
     for message in messages {

@@ -10,7 +10,7 @@ use super::state::manager::JobManager;
 use crate::autoscaler::{PoolChange, Trends, decide_scaling};
 use crate::registry::{ClusterState, Command};
 use std::collections::HashMap;
-use std::sync::{Arc, PoisonError};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 use tidegate_actors::cluster_client::ScalingDecision;
 use tidegate_engine::clock::Clock;
@@ -86,8 +86,7 @@ impl Lead {
         let view = self.observer.observe(manager, &self.changes, is_new);
         let plan = decide_scaling(Clock::System.now().0, &view, &mut self.trends);
         let ids = view.jobs.iter().map(|job| job.id.clone());
-        *manager.verdicts.lock().unwrap_or_else(PoisonError::into_inner) =
-            ids.zip(plan.verdicts.clone()).collect();
+        *manager.verdicts.lock() = ids.zip(plan.verdicts.clone()).collect();
         if let Some(change) = plan.pool {
             resize_pool(manager, last_instance, change).await;
         }

@@ -11,13 +11,14 @@ use super::node::{Applied, Group, Input, Leadership, MemberChange, Replica};
 use super::record::{Proposal, check_version, read_registry};
 use super::wire::WireMessage;
 use crate::registry::ClusterState;
+use parking_lot::RwLock;
 use raft::eraftpb::{ConfChangeV2, Entry, EntryType, Message, MessageType, Snapshot};
 use raft::{RawNode, ReadState, Ready, SnapshotStatus, StateRole};
 use std::collections::HashMap;
 use std::io;
 use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::sync::Arc;
 use std::sync::mpsc::{Receiver, RecvTimeoutError, channel};
-use std::sync::{Arc, PoisonError, RwLock};
 use std::thread;
 use std::time::Instant;
 use tidegate_engine::error::Error;
@@ -166,7 +167,7 @@ impl Member {
             self.last_leader = leader;
         }
         let ticks = {
-            let cluster_state = self.cluster_state.read().unwrap_or_else(PoisonError::into_inner);
+            let cluster_state = self.cluster_state.read();
             election_timeout(&cluster_state, raft.election_timeout(), me, self.last_leader)
         };
         raft.set_randomized_election_timeout(choose_tick(&ticks, me, raft.term));
@@ -286,7 +287,7 @@ impl Member {
         let cluster_state = read_registry(&snapshot)?;
         self.applied = snapshot.get_metadata().index;
         self.node.mut_store().install(snapshot, changes)?;
-        *self.cluster_state.write().unwrap_or_else(PoisonError::into_inner) = cluster_state;
+        *self.cluster_state.write() = cluster_state;
         Ok(())
     }
 
@@ -335,7 +336,7 @@ impl Member {
     /// Replaces old entries by a snapshot of the record.
     fn compact(&mut self, changes: &mut Changes) -> Result<(), LogError> {
         let data = {
-            let cluster_state = self.cluster_state.read().unwrap_or_else(PoisonError::into_inner);
+            let cluster_state = self.cluster_state.read();
             serde_json::to_vec(&*cluster_state)
         };
         let data = data.map_err(|error| LogError::Damaged(error.to_string()))?;
@@ -376,8 +377,7 @@ impl Member {
             }
             let proposal = Proposal::read(&entry)?;
             let applied = {
-                let mut cluster_state =
-                    self.cluster_state.write().unwrap_or_else(PoisonError::into_inner);
+                let mut cluster_state = self.cluster_state.write();
                 let version = cluster_state.version;
                 let applied = cluster_state.apply(proposal.command);
                 if cluster_state.version != version {

@@ -6,12 +6,13 @@ use super::member::Member;
 use super::record::first_snapshot;
 use super::wire::WireMessage;
 use crate::registry::{ClusterState, Command, Refused};
+use parking_lot::RwLock;
 use raft::eraftpb::{ConfChangeSingle, ConfChangeType, ConfChangeV2};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
+use std::sync::Arc;
 use std::sync::mpsc::Sender;
-use std::sync::{Arc, PoisonError, RwLock};
 use std::time::Duration;
 use tokio::sync::{oneshot, watch};
 
@@ -177,7 +178,7 @@ impl Replica {
 
     /// Reads this member's copy of the record, which may be outdated. Call [`Replica::confirm`] first for a linearizable read.
     pub fn read<R>(&self, read: impl FnOnce(&ClusterState) -> R) -> R {
-        read(&self.cluster_state.read().unwrap_or_else(PoisonError::into_inner))
+        read(&self.cluster_state.read())
     }
 
     /// Returns the present leader.

@@ -6,10 +6,11 @@ use crate::log_file;
 use crate::log_retention::{CHECK_INTERVAL, delete_old};
 use crate::log_sender::{LogSender, LogSource, SEND_INTERVAL};
 use crate::program_files;
+use parking_lot::Mutex;
 use std::collections::BTreeSet;
 use std::io;
 use std::path::Path;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::thread;
 use std::time::Instant;
 use tidegate_actors::cluster_client::JobManagers;
@@ -22,11 +23,11 @@ pub(super) struct ProcessLogs(Arc<Mutex<Vec<LogSource>>>);
 impl ProcessLogs {
     /// Replaces the logs.
     pub fn set(&self, logs: Vec<LogSource>) {
-        *self.0.lock().unwrap_or_else(PoisonError::into_inner) = logs;
+        *self.0.lock() = logs;
     }
 
     fn get(&self) -> Vec<LogSource> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner).clone()
+        self.0.lock().clone()
     }
 }
 

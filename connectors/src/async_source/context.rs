@@ -1,9 +1,10 @@
 //! The context through which a future emits, and the queue that it shares with its subtask.
 
 use crate::emitted::{Emitted, position_of};
+use parking_lot::{Mutex, MutexGuard};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use tidegate_engine::checkpoint::codec;
 use tidegate_engine::clock::Clock;
 use tidegate_engine::error::Result;
@@ -29,7 +30,7 @@ pub(super) struct State<T> {
 
 impl<T> Shared<T> {
     pub(super) fn lock(&self) -> MutexGuard<'_, State<T>> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        self.state.lock()
     }
 
     /// Changes the state and wakes the subtask if it waits for that.

@@ -1,8 +1,9 @@
 //! Logs skipped records: the first reason of each input, such as a file, and their number at its end.
 
+use parking_lot::Mutex;
 use std::collections::HashMap;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
-use std::sync::{Arc, Mutex, PoisonError, Weak};
+use std::sync::{Arc, Weak};
 
 /// The inputs in which the subtasks of this process skip records. Clones share them.
 #[derive(Clone, Debug, Default)]
@@ -11,7 +12,7 @@ pub(crate) struct SkippedInputs(Arc<Mutex<HashMap<String, Weak<SkippedInput>>>>)
 impl SkippedInputs {
     /// Returns the input of this name, which other subtasks may read too.
     pub(super) fn enter(&self, name: &str) -> Arc<SkippedInput> {
-        let mut inputs = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut inputs = self.0.lock();
         if let Some(input) = inputs.get(name).and_then(Weak::upgrade) {
             return input;
         }

@@ -1,7 +1,7 @@
 //! Remembers the idempotency keys of requests without a final answer, because the service may still process them.
 
+use parking_lot::{Mutex, MutexGuard};
 use std::collections::HashSet;
-use std::sync::{Mutex, MutexGuard, PoisonError};
 
 /// Limit for the remembered keys. Requests that were given up leave theirs.
 const MAX_KEYS: usize = 10_000;
@@ -12,7 +12,7 @@ pub(super) struct UnansweredKeys(Mutex<HashSet<String>>);
 
 impl UnansweredKeys {
     fn lock(&self) -> MutexGuard<'_, HashSet<String>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 
     /// Adds the key of a request. Returns `true` if an earlier request with this key has no final answer.

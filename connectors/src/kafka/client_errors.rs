@@ -1,10 +1,11 @@
 //! Remembers the errors that librdkafka reports in the background, so that a call that times out can say why.
 
+use parking_lot::Mutex;
 use rdkafka::client::ClientContext;
 use rdkafka::config::RDKafkaLogLevel;
 use rdkafka::consumer::ConsumerContext;
 use rdkafka::error::{KafkaError, RDKafkaErrorCode};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
 /// Context of a client: it remembers the last error. Clones share it.
 #[derive(Clone, Debug, Default)]
@@ -23,20 +24,20 @@ struct Heard {
 impl ClientErrors {
     /// Returns the last error as the end of a message: `: ` and its text, or nothing.
     pub(crate) fn error_suffix(&self) -> String {
-        let heard = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let heard = self.0.lock();
         let last_error = heard.last_error.as_ref();
         last_error.map(|error| format!(": {error}")).unwrap_or_default()
     }
 
     /// Returns the last error if waiting can't help: wrong credentials, or a fatal error of the client.
     pub(crate) fn permanent_error(&self) -> Option<String> {
-        let heard = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let heard = self.0.lock();
         heard.last_error.clone().filter(|_| heard.is_permanent)
     }
 
     /// Forgets the last error after a successful call, unless it is fatal.
     pub(crate) fn well(&self) {
-        let mut heard = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut heard = self.0.lock();
         // A broker may refuse the right credentials too, for example while it starts.
         if !heard.is_fatal {
             *heard = Heard::default();
@@ -57,7 +58,7 @@ impl ClientErrors {
         if code == Some(RDKafkaErrorCode::PartitionEOF) {
             return;
         }
-        let mut heard = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut heard = self.0.lock();
         // librdkafka reports "all brokers down" after the reason for it; keep the reason.
         let is_vaguer =
             code == Some(RDKafkaErrorCode::AllBrokersDown) && heard.last_error.is_some();

@@ -42,6 +42,7 @@ use committable::{Committable, Owner, Segments};
 use committer::Committer;
 use delivery::Delivery;
 use formats::FieldFormat;
+use parking_lot::Mutex;
 use plain::PlainProducer;
 use progress::Progress;
 use rdkafka::producer::{BaseProducer, ThreadedProducer};
@@ -51,7 +52,7 @@ use settings::SinkSettings;
 use staged::Staged;
 use std::collections::hash_map::RandomState;
 use std::hash::BuildHasher;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use takeover::Takeover;
 use tidegate_engine::build::OpenContext;
 use tidegate_engine::checkpoint::codec::{decode, encode};
@@ -196,7 +197,7 @@ impl<T: 'static> KafkaSink<T> {
 
     /// Returns the broker of an attempt. The first call in each process connects.
     fn broker(&self, settings: SinkSettings, id: &str, owner: Owner) -> Result<KafkaBroker> {
-        let mut shared = self.broker.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut shared = self.broker.lock();
         if let Some((_, broker)) = shared.as_ref().filter(|(known, _)| *known == owner) {
             return Ok(broker.clone());
         }

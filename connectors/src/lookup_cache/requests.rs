@@ -1,10 +1,10 @@
 //! Requests of a cache that have no answer yet. Records that need the same answer wait for one request, and share its
 //! error.
 
+use parking_lot::{Mutex, MutexGuard};
 use std::any::Any;
 use std::collections::HashMap;
 use std::hash::Hash;
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use tidegate_engine::error::Error;
 use tokio::sync::watch;
 
@@ -49,7 +49,7 @@ impl<K: Hash + Eq + Clone, V: Clone> OpenRequests<K, V> {
 
 impl<K, V> OpenRequests<K, V> {
     fn lock(&self) -> MutexGuard<'_, HashMap<K, WaitingRecord<V>>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 }
 

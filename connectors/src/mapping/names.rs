@@ -2,9 +2,9 @@
 //! serde would read an optional field as missing then.
 
 use super::type_fields::{TypeFields, fields_of};
+use parking_lot::Mutex;
 use serde::de::DeserializeOwned;
 use std::collections::BTreeSet;
-use std::sync::{Mutex, PoisonError};
 
 /// The most warnings of a process. Each file of a folder may have other columns.
 const MAX_WARNINGS: usize = 100;
@@ -154,7 +154,7 @@ pub(crate) fn warn_once(warning: Option<String>) {
         return;
     };
 
-    let mut logged = LOGGED.lock().unwrap_or_else(PoisonError::into_inner);
+    let mut logged = LOGGED.lock();
     if logged.len() < MAX_WARNINGS && !logged.contains(&warning) {
         tracing::warn!("{warning}");
         logged.insert(warning);
@@ -163,7 +163,7 @@ pub(crate) fn warn_once(warning: Option<String>) {
 
 #[cfg(test)]
 pub(crate) fn has_warned(words: &str) -> bool {
-    LOGGED.lock().unwrap().iter().any(|warning| warning.contains(words))
+    LOGGED.lock().iter().any(|warning| warning.contains(words))
 }
 
 #[cfg(test)]

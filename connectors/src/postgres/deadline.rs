@@ -3,8 +3,9 @@
 use super::failure::Failure;
 use crate::outage::Outage;
 use crossbeam_channel::{Receiver, bounded, never, select};
+use parking_lot::{Mutex, MutexGuard};
 use std::convert::Infallible;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::sync::{Arc, Weak};
 use std::thread;
 use std::time::{Duration, Instant};
 use tidegate_engine::error::{Error, catch};
@@ -26,14 +27,14 @@ static ABANDONED: Mutex<Vec<(String, Weak<()>)>> = Mutex::new(Vec::new());
 
 /// Returns the number of threads that still wait for a server after their callers have given up.
 fn count_abandoned(server: &str) -> usize {
-    let mut abandoned = ABANDONED.lock().unwrap_or_else(PoisonError::into_inner);
+    let mut abandoned = ABANDONED.lock();
     abandoned.retain(|(_, thread)| thread.strong_count() > 0);
     let waiting = abandoned.iter().filter(|(other, _)| other == server);
     waiting.count()
 }
 
 fn abandon(server: &str, thread: Weak<()>) {
-    let mut abandoned = ABANDONED.lock().unwrap_or_else(PoisonError::into_inner);
+    let mut abandoned = ABANDONED.lock();
     abandoned.push((server.to_owned(), thread));
 }
 
@@ -47,7 +48,7 @@ impl StatementTimer {
     }
 
     fn lock(&self) -> MutexGuard<'_, Option<Instant>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 
     /// Restarts the timer for the next statement. Fails if the caller has given up: a late `COMMIT` would surprise it.

@@ -3,7 +3,7 @@
 
 use super::server::Server;
 use super::transactions::Target;
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use parking_lot::{Mutex, MutexGuard};
 
 /// The sinks of all jobs that this process leads.
 static SINKS: Mutex<Vec<Sibling>> = Mutex::new(Vec::new());
@@ -46,5 +46,5 @@ pub(super) fn siblings_of(run: u64, uid: &str) -> Vec<Sibling> {
 }
 
 fn sinks() -> MutexGuard<'static, Vec<Sibling>> {
-    SINKS.lock().unwrap_or_else(PoisonError::into_inner)
+    SINKS.lock()
 }

@@ -5,11 +5,12 @@ use super::source::Reconnect;
 use crate::dns;
 use crate::format::frames;
 use crossbeam_channel::{Receiver, Sender};
+use parking_lot::Mutex;
 use socket2::{SockRef, TcpKeepalive};
 use std::io::{self, Read};
 use std::net::{Shutdown, SocketAddr, TcpStream};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
-use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 use tidegate_engine::error::{Error, Result};
 use tidegate_engine::waker::Waker;
@@ -49,13 +50,13 @@ impl Shared {
     pub(crate) fn stop(&self) -> bool {
         // Before the lock: `keep` either sees the flag, or leaves its connection for this call.
         self.stopped.store(true, SeqCst);
-        let connection = self.connection.lock().unwrap_or_else(PoisonError::into_inner).take();
+        let connection = self.connection.lock().take();
         connection.is_some_and(|connection| connection.shutdown(Shutdown::Both).is_ok())
     }
 
     /// Keeps a handle to the connection for [`Shared::stop`]. Returns `false` if the thread must stop.
     fn keep(&self, stream: &TcpStream) -> io::Result<bool> {
-        let mut connection = self.connection.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut connection = self.connection.lock();
         *connection = Some(stream.try_clone()?);
         Ok(!self.stopped.load(SeqCst))
     }
@@ -139,7 +140,7 @@ impl Thread {
 
     /// Forgets a connection that has ended. Returns `true` if `stop` has closed it, which must not look like the end of the input.
     fn release_connection(&self) -> bool {
-        *self.shared.connection.lock().unwrap_or_else(PoisonError::into_inner) = None;
+        *self.shared.connection.lock() = None;
         self.shared.stopped.load(SeqCst)
     }
 

@@ -2,8 +2,9 @@
 
 use super::*;
 use crate::testing::{Attempt, Writing, write_all};
+use parking_lot::{Mutex, MutexGuard};
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::Arc;
 use tidegate_engine::error::Error;
 
 #[derive(Default)]
@@ -18,7 +19,7 @@ struct Table(Arc<Mutex<Database>>);
 
 impl Table {
     fn database(&self) -> MutexGuard<'_, Database> {
-        self.0.lock().unwrap()
+        self.0.lock()
     }
 
     fn rows(&self) -> Vec<u32> {
@@ -123,7 +124,7 @@ impl TransactionalSink<u32> for Commits {
     }
 
     fn commit(&mut self, _: ()) -> Result {
-        *self.0.lock().unwrap() += 1;
+        *self.0.lock() += 1;
         Ok(())
     }
 
@@ -142,7 +143,7 @@ fn a_transaction_without_content_is_committed_too() {
     assert!(!committable.is_empty(), "the engine would ignore it");
     writing.commit::<u32>(committable.clone(), true).unwrap();
     Sink::<u32>::recover(&sink, Some(vec![committable])).unwrap();
-    assert_eq!(*commits.0.lock().unwrap(), 2);
+    assert_eq!(*commits.0.lock(), 2);
 }
 
 #[test]

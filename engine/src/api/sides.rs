@@ -7,8 +7,9 @@ use crate::graph::OperatorId;
 use crate::job::GraphRef;
 use crate::side::{BranchHead, NoMainStream, SideBuffer, SideOutput, SideStage, WithSides};
 use crate::stage::Stage;
+use parking_lot::{Mutex, MutexGuard};
 use std::any::Any;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
 type SideFactory = Box<dyn Fn(&mut BuildContext) -> Result<Box<dyn Stage>> + Send + Sync>;
 
@@ -26,7 +27,7 @@ pub(super) struct Sides(Arc<Mutex<Vec<Side>>>);
 
 impl Sides {
     fn all(&self) -> MutexGuard<'_, Vec<Side>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 
     /// Returns the branches of a side output: the same ones for every call with this tag.

@@ -9,7 +9,8 @@ use crate::graph::OperatorId;
 use crate::job::GraphRef;
 use crate::side::{Branch, BranchHead, Fork, SideBuffer, SideOutput, SideStage};
 use crate::stage::{Collector, Stage};
-use std::sync::{Arc, Mutex, PoisonError};
+use parking_lot::Mutex;
+use std::sync::Arc;
 
 type BranchFactory<T> = Box<dyn Fn(&mut BuildContext) -> Result<Box<dyn Branch<T>>> + Send + Sync>;
 
@@ -31,12 +32,12 @@ impl<T> Default for Branches<T> {
 impl<T: 'static> Branches<T> {
     /// Adds a branch.
     pub(super) fn add(&self, branch: BranchFactory<T>) {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner).push(branch);
+        self.0.lock().push(branch);
     }
 
     /// Returns the number of branches.
     pub(super) fn len(&self) -> usize {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner).len()
+        self.0.lock().len()
     }
 
     /// Returns `true` if there is no branch.
@@ -46,7 +47,7 @@ impl<T: 'static> Branches<T> {
 
     /// Makes the stage that feeds all branches in one subtask.
     pub(super) fn build(&self, cx: &mut BuildContext, copy: fn(&T) -> T) -> Result<Fork<T>> {
-        let factories = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let factories = self.0.lock();
         // Branches get their records in batches, when the source is already at a later one.
         let origin = std::mem::take(&mut cx.origin);
         let branches: Result<Vec<_>> = factories.iter().map(|make| make(cx)).collect();

@@ -14,12 +14,13 @@ use super::metadata::FileRef;
 use super::snapshot::{StateData, TaskStateSnapshot};
 use super::storage::{CheckpointStorage, SHARED, join};
 use crate::error::{Error, Result};
+use parking_lot::{Mutex, MutexGuard};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, HashMap};
 use std::fmt;
 use std::io::{Cursor, Read};
 use std::ops::Range;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
 /// The number of bytes that an upload reads at a time.
 const UPLOAD_CHUNK_SIZE: u64 = 1 << 20;
@@ -121,7 +122,7 @@ fn by_name(files: &[SharedFile]) -> ByName {
 
 impl UploadedFiles {
     fn known(&self) -> MutexGuard<'_, UploadedIndex> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 
     /// Sets the files that the store begins with. A complete checkpoint of the same job holds them.

@@ -25,8 +25,9 @@ use super::storage::{
     parse_folder, publish_to, read_metadata,
 };
 use crate::time::Timestamp;
+use parking_lot::Mutex;
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 /// A complete checkpoint in the registry.
@@ -98,7 +99,7 @@ impl CheckpointRegistry for StorageRegistry {
     }
 
     fn recorded(&self) -> Result<Vec<Recorded>, CheckpointError> {
-        let mut known = self.known.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut known = self.known.lock();
         let mut all = Vec::new();
         for listed in checkpoints(&*self.storage)? {
             // A savepoint belongs to its user. If it is damaged or too new, that must not disturb the job.

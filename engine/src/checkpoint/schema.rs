@@ -17,11 +17,12 @@ pub(crate) use compare::{compare, is_compatible, of_any_path};
 pub use compare::{has_same_schema, unknown_fields};
 
 use crate::error::{Error, Result};
+use parking_lot::{Mutex, MutexGuard};
 use serde::de::DeserializeOwned;
 use std::any::{TypeId, type_name};
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet, HashMap};
-use std::sync::{Mutex, MutexGuard, OnceLock, PoisonError};
+use std::sync::OnceLock;
 use trace::{Rules, trace};
 
 /// Separates a path from its schema.
@@ -62,7 +63,7 @@ pub fn stored_name<T: DeserializeOwned + 'static>() -> &'static str {
 }
 
 fn lock<T>(shared: &Mutex<T>) -> MutexGuard<'_, T> {
-    shared.lock().unwrap_or_else(PoisonError::into_inner)
+    shared.lock()
 }
 
 /// The names of types that bincode writes and can't read.

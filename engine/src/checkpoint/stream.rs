@@ -13,9 +13,10 @@ use super::metadata::SubtaskFile;
 use super::snapshot::{KeyGroupSnapshot, StateData, TaskStateSnapshot};
 use super::storage::{CheckpointStorage, join};
 use crate::error::{Error, Result};
+use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use std::fmt;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
 /// The number of entries that are read at once.
 pub(super) const ENTRIES: usize = if cfg!(test) { 5 } else { 4096 };
@@ -43,7 +44,7 @@ impl Streamed {
 
     /// Takes the entries out. Fails if they have been taken before.
     pub fn take(&self) -> Result<Unread> {
-        let mut unread = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut unread = self.0.lock();
         let taken = unread.take();
         taken.ok_or_else(|| Error::internal("a state was read twice"))
     }

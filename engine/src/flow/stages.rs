@@ -10,10 +10,11 @@ use super::{
     combine,
 };
 use crate::constants::{CRITICAL_PRESSURE, HIGH_PRESSURE, MODERATE_PRESSURE};
+use parking_lot::{Mutex, MutexGuard};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::fmt;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 /// Weight of a new measurement in a smoothed value.
@@ -293,7 +294,7 @@ impl Stages {
 
 impl StageControl {
     fn lock(&self) -> MutexGuard<'_, Stages> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 
     /// Adds a subtask of a stage.

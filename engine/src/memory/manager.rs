@@ -6,10 +6,11 @@
 
 use super::segment::{Block, SEGMENT_ALIGNMENT, Segment};
 use super::{MemoryError, NetworkBufferPool};
+use parking_lot::{Mutex, MutexGuard};
 use serde::Serialize;
 use std::collections::BTreeMap;
 use std::fmt;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
 pub use crate::constants::DEFAULT_MAX_MEMORY;
 
@@ -55,9 +56,8 @@ pub(super) struct Shared {
 }
 
 impl Shared {
-    /// Ignores a poisoned lock: no code that can panic runs while it is held.
     fn lock(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        self.state.lock()
     }
 
     pub(super) fn take_back(&self, block: Block, len: usize) {

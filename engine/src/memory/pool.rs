@@ -5,10 +5,11 @@
 //! its maximum it borrows more buffers, and returns them when they are idle.
 
 use super::{MemoryError, MemoryManager, Segment};
+use parking_lot::{Mutex, MutexGuard};
 use serde::Serialize;
 use std::fmt;
 use std::ops::{Deref, DerefMut};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
 /// The statistics of a [`NetworkBufferPool`] at one moment.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
@@ -46,7 +47,7 @@ struct Shared {
 
 impl Shared {
     fn lock(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        self.state.lock()
     }
 }
 

@@ -4,10 +4,11 @@
 //! so a restarted subtask continues to count. When a job ends, its metrics are removed by label.
 
 use super::{Counter, Gauge, Histogram, Meter, MetricSample, MetricValue};
+use parking_lot::{Mutex, MutexGuard};
 use std::collections::BTreeMap;
 use std::fmt;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 struct Key {
@@ -57,7 +58,7 @@ struct Inner {
 
 impl Inner {
     fn lock(&self) -> MutexGuard<'_, BTreeMap<Key, Handle>> {
-        self.metrics.lock().unwrap_or_else(PoisonError::into_inner)
+        self.metrics.lock()
     }
 
     fn handle<K: Kind>(&self, key: Key) -> K {

@@ -1,8 +1,8 @@
 //! Live statistics of the edges, and samples of the records that take them.
 
+use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use std::sync::atomic::{AtomicU32, AtomicU64, Ordering::Relaxed};
-use std::sync::{Mutex, PoisonError};
 
 /// The bytes of a record's text that a sample keeps.
 const LONGEST_TEXT: usize = 1000;
@@ -98,7 +98,7 @@ impl Sampling {
     }
 
     fn insert(&self, records: impl IntoIterator<Item = SampledRecord>) {
-        let mut taken = self.taken.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut taken = self.taken.lock();
         taken.extend(records);
     }
 
@@ -111,7 +111,7 @@ impl Sampling {
 
     /// Removes and returns the records that were taken.
     pub fn take(&self) -> Vec<SampledRecord> {
-        std::mem::take(&mut *self.taken.lock().unwrap_or_else(PoisonError::into_inner))
+        std::mem::take(&mut *self.taken.lock())
     }
 }
 

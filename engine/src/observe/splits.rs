@@ -1,8 +1,9 @@
 //! The event time of each split of a source, and their backlog, for readers outside of its subtask.
 
+use parking_lot::{Mutex, MutexGuard};
 use serde::{Deserialize, Serialize};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering::Relaxed};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 /// The event time of one split.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -33,7 +34,7 @@ struct Shared {
 
 impl SplitBoard {
     fn lock(&self) -> MutexGuard<'_, Vec<SplitSnapshot>> {
-        self.0.splits.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.splits.lock()
     }
 
     /// Returns the open splits.

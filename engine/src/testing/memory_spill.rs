@@ -6,10 +6,11 @@ use crate::checkpoint::backing_store::{
 use crate::checkpoint::codec::{decode, encode};
 use crate::checkpoint::{FilesIndex, IncrementalSnapshot, RestoredFiles};
 use crate::error::Result;
+use parking_lot::{Mutex, MutexGuard};
 use std::collections::BTreeMap;
 use std::ops::Bound;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 type Map = BTreeMap<Vec<u8>, Vec<u8>>;
 
@@ -65,7 +66,7 @@ impl MapBacking {
     }
 
     fn map(&self) -> MutexGuard<'_, Map> {
-        self.map.lock().unwrap_or_else(PoisonError::into_inner)
+        self.map.lock()
     }
 
     /// Returns the number of entries.

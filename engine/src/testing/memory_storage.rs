@@ -3,8 +3,8 @@
 use crate::checkpoint::storage::{Make, Stored};
 use crate::checkpoint::{CheckpointError, CheckpointStorage};
 use crate::time::Timestamp;
+use parking_lot::{Mutex, MutexGuard};
 use std::collections::BTreeMap;
-use std::sync::{Mutex, MutexGuard, PoisonError};
 
 /// Files in memory. Their names are numbered, so that a test can expect them.
 #[derive(Debug, Default)]
@@ -21,7 +21,7 @@ struct Disk {
 
 impl MemoryStorage {
     fn disk(&self) -> MutexGuard<'_, Disk> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 
     /// Sets the modification time of files that are written from now on.

@@ -3,9 +3,9 @@
 use super::{ObjectStorage, status};
 use object_store::path::Path as ObjectPath;
 use object_store::{Error as StoreError, ObjectStore, PutMode, PutPayload};
+use parking_lot::{Mutex, MutexGuard};
 use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 use tidegate_engine::checkpoint::storage::has_content;
 use tidegate_engine::checkpoint::{CheckpointError, CheckpointStorage};
@@ -28,7 +28,7 @@ pub(super) struct Publications {
 
 impl Publications {
     fn unanswered(&self) -> MutexGuard<'_, BTreeSet<ObjectPath>> {
-        self.unanswered.lock().unwrap_or_else(PoisonError::into_inner)
+        self.unanswered.lock()
     }
 
     /// Returns `true` if the store may still create this object.

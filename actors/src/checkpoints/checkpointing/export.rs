@@ -3,9 +3,9 @@
 
 use super::Checkpointing;
 use crate::system::failpoints::failpoint;
+use parking_lot::{Mutex, MutexGuard};
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 use tidegate_engine::checkpoint::storage::{LARGEST_METADATA, METADATA, checkpoint_folder, join};
 use tidegate_engine::checkpoint::verification::{ExpectedFile, expected_files};
@@ -33,7 +33,7 @@ struct Held {
 
 impl Holds {
     fn lock(&self) -> MutexGuard<'_, Held> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 
     fn hold(&self, id: CheckpointId) {

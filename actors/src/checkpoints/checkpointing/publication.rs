@@ -42,7 +42,6 @@ impl Checkpointing {
     }
 
     fn record(&self, target: &CheckpointLocation, metadata: &CheckpointMetadata) -> Outcome {
-        // The error of a poisoned mutex holds the guard, too.
         let _lock = self.registry_lock.lock();
         match self.find_lost_files(metadata) {
             Ok(None) => {}

@@ -7,7 +7,7 @@ use crate::network::protocol::RestoredFrom;
 use crate::system::failpoints::failpoint;
 use crate::system::program;
 use std::collections::BTreeSet;
-use std::sync::{Arc, PoisonError};
+use std::sync::Arc;
 use tidegate_engine::channel::EdgeId;
 use tidegate_engine::checkpoint::load::Newest;
 use tidegate_engine::checkpoint::storage::checkpoint_folder;
@@ -175,7 +175,7 @@ impl Checkpointing {
 
     /// Returns the time to which event time was last set back, for the metadata of a checkpoint.
     pub(crate) fn rewound_to(&self) -> Option<Timestamp> {
-        let earlier = *self.rewound_to.lock().unwrap_or_else(PoisonError::into_inner);
+        let earlier = *self.rewound_to.lock();
         self.rewind_event_time.or(earlier)
     }
 
@@ -224,7 +224,7 @@ impl Checkpointing {
     /// Prepares a loaded checkpoint for an attempt. It was looked up in `storage`, but may refer to another one.
     fn prepare(&self, loaded: Loaded, storage: &Arc<dyn CheckpointStorage>) -> Restored {
         let rewound_to = loaded.metadata.rewound_to;
-        *self.rewound_to.lock().unwrap_or_else(PoisonError::into_inner) = rewound_to;
+        *self.rewound_to.lock() = rewound_to;
 
         let storage = loaded.other_storage.clone().unwrap_or_else(|| storage.clone());
         let location = storage.permanent_location("");

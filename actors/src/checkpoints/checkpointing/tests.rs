@@ -17,8 +17,8 @@ struct Answers {
 impl CheckpointLedger for Answers {
     fn record(&self, id: CheckpointId, location: &str) -> Recording {
         let request = (id.0, location.to_owned());
-        self.requests.lock().expect("no panic").push(request);
-        let mut answers = self.answers.lock().expect("no panic");
+        self.requests.lock().push(request);
+        let mut answers = self.answers.lock();
         match answers.len() {
             1 => answers[0],
             _ => answers.pop_front().expect("an answer"),
@@ -56,13 +56,13 @@ fn restored_id(checkpointing: &Checkpointing, first: &FirstAttempt) -> Result<u6
 fn an_attempt_waits_until_its_checkpoint_is_recorded() {
     let (checkpointing, ledger, first) = job(&[Recording::Unknown, Recording::Recorded]);
     assert_eq!(restored_id(&checkpointing, &first).expect("restores"), 1);
-    assert!(ledger.requests.lock().expect("no panic").is_empty());
+    assert!(ledger.requests.lock().is_empty());
     // Stored, and never recorded: this process died or lost the answer.
     publish(&*checkpointing.storage, &metadata(2)).expect("publishes");
     for _ in 0..2 {
         assert_eq!(restored_id(&checkpointing, &first).expect("restores"), 2);
     }
-    let asked = ledger.requests.lock().expect("no panic").clone();
+    let asked = ledger.requests.lock().clone();
     let asked_for = (2, "memory:chk-2".to_owned());
     assert_eq!(asked, [asked_for.clone(), asked_for], "until it is known");
 }
@@ -76,7 +76,7 @@ fn a_checkpoint_that_was_confirmed_to_this_run_is_restored_at_once() {
     let published = checkpointing.publish(&target, &metadata(2), &token);
     assert!(matches!(published, Ok(Outcome::Published)));
     assert_eq!(restored_id(&checkpointing, &first).expect("restores"), 2);
-    assert_eq!(ledger.requests.lock().expect("no panic").len(), 1);
+    assert_eq!(ledger.requests.lock().len(), 1);
 }
 
 #[test]
@@ -86,7 +86,7 @@ fn an_attempt_stops_waiting_when_the_job_is_cancelled_or_taken_over() {
         publish(&*checkpointing.storage, &metadata(2)).expect("publishes");
         let error = std::thread::scope(|scope| {
             let waiting = scope.spawn(|| restored_id(&checkpointing, &first));
-            while ledger.requests.lock().expect("no panic").is_empty() {
+            while ledger.requests.lock().is_empty() {
                 std::thread::yield_now();
             }
             if cancels {

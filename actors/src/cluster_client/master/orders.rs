@@ -8,8 +8,9 @@ use crate::execution::attempt::JobControl;
 use crate::monitoring::journal::JobStatus;
 use crate::monitoring::telemetry::Telemetry;
 use crate::system::pause::pause;
+use parking_lot::{Mutex, MutexGuard};
 use std::collections::HashSet;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::thread;
 use std::time::Duration;
 use tidegate_engine::checkpoint::SavepointKind;
@@ -35,7 +36,7 @@ struct Results(Arc<Mutex<Vec<OrderAnswer>>>);
 
 impl Results {
     fn lock(&self) -> MutexGuard<'_, Vec<OrderAnswer>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 
     fn add(&self, id: String, result: Result<String, String>) {

@@ -6,7 +6,8 @@ use crate::checkpoints::coordinator::CheckpointCoordinator;
 use crate::execution::supervisor::Supervisor;
 use crate::protocol::{Cancel, CheckpointEvent, TakeSavepoint};
 use actix::prelude::*;
-use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
+use parking_lot::{Mutex, MutexGuard};
+use std::sync::{Arc, OnceLock};
 use tidegate_engine::checkpoint::{Event, SavepointKind};
 use tokio::sync::Notify;
 
@@ -30,7 +31,7 @@ struct Current {
 
 impl JobControl {
     fn current(&self) -> MutexGuard<'_, Current> {
-        self.current.lock().unwrap_or_else(PoisonError::into_inner)
+        self.current.lock()
     }
 
     /// Cancels the job.

@@ -5,11 +5,12 @@ use super::database::backend::Backend;
 use super::factory::RocksStoreFactory;
 use super::resources::SharedResources;
 use crate::state_backend::report::{BackendId, BackendReport, PRESSURE, SCOPE, StateReport};
+use parking_lot::{Mutex, MutexGuard};
 use rocksdb::statistics::Ticker;
 use std::collections::HashMap;
 use std::rc::Rc;
 use std::sync::atomic::Ordering::Relaxed;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::sync::{Arc, Weak};
 use tidegate_engine::checkpoint::backing_store::{BackingStoreFactory, StateMemory};
 use tidegate_engine::error::Result;
 use tidegate_engine::hash::random;
@@ -82,7 +83,7 @@ impl StateCoordinator {
     }
 
     fn tracked(&self) -> MutexGuard<'_, (u64, HashMap<BackendId, Tracked>)> {
-        self.tracked.lock().unwrap_or_else(PoisonError::into_inner)
+        self.tracked.lock()
     }
 
     /// Returns the memory budget of the tables in front of all backends.

@@ -18,14 +18,15 @@ use super::options::WRITE_BUFFERS;
 use super::process_folder::ProcessFolder;
 use backend::Backend;
 use compaction::Compactor;
+use parking_lot::{Mutex, MutexGuard};
 use rocksdb::{
     BoundColumnFamily, ColumnFamilyDescriptor, DBWithThreadMode, MultiThreaded, Options,
 };
 use std::collections::BTreeSet;
 use std::fs;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use tidegate_engine::checkpoint::UploadedFiles;
 use tidegate_engine::error::Result;
 
@@ -171,7 +172,7 @@ impl Database {
     }
 
     fn families(&self) -> MutexGuard<'_, BTreeSet<String>> {
-        self.families.lock().unwrap_or_else(PoisonError::into_inner)
+        self.families.lock()
     }
 
     /// Returns a numeric property of a column family, or 0 if it is unknown.

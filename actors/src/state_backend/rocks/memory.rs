@@ -3,9 +3,10 @@
 //! Indexes, filters and RocksDB's cache share one pool: five eighths of the limit, and an allowance. Use beyond the
 //! allowance counts towards the limit, so that the tables make room for it.
 
+use parking_lot::{Condvar, Mutex};
 use rocksdb::{Cache, WriteBufferManager};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
-use std::sync::{Arc, Condvar, Mutex, PoisonError};
 use tidegate_engine::checkpoint::backing_store::{MemoryReservation, StateMemory};
 use tidegate_engine::state::RocksDbSettings;
 
@@ -155,7 +156,7 @@ impl BackendMemory {
 
     /// Adapts the cache to the indexes and filters, and counts the pool towards the limit.
     pub fn rebalance(&self) {
-        let Ok(mut reservation) = self.reservation.try_lock() else {
+        let Some(mut reservation) = self.reservation.try_lock() else {
             return;
         };
         let (pool, lookups) = (self.pool(), self.lookup_bytes());
@@ -174,9 +175,12 @@ impl BackendMemory {
     pub fn with_sort_memory<T>(&self, bytes: u64, sort: impl FnOnce() -> T) -> T {
         let (free, freed) = &self.sorting;
         let bytes = bytes.min(SORT_BYTES);
-        let free = free.lock().unwrap_or_else(PoisonError::into_inner);
-        let free = freed.wait_while(free, |free| *free < bytes);
-        *free.unwrap_or_else(PoisonError::into_inner) -= bytes;
+
+        let mut free = free.lock();
+        freed.wait_while(&mut free, |free| *free < bytes);
+        *free -= bytes;
+        drop(free);
+
         let _taken = SortMemory(self, bytes);
         sort()
     }
@@ -188,7 +192,7 @@ struct SortMemory<'a>(&'a BackendMemory, u64);
 impl Drop for SortMemory<'_> {
     fn drop(&mut self) {
         let (free, freed) = &self.0.sorting;
-        *free.lock().unwrap_or_else(PoisonError::into_inner) += self.1;
+        *free.lock() += self.1;
         freed.notify_all();
     }
 }

@@ -4,8 +4,9 @@ use super::error::failed;
 use super::memory::BackendMemory;
 use super::process_folder::ProcessFolder;
 use crate::system::open_files::raise_file_limit;
+use parking_lot::Mutex;
 use std::path::PathBuf;
-use std::sync::{Arc, Mutex, PoisonError, Weak};
+use std::sync::{Arc, Weak};
 use tidegate_engine::error::{Error, Result};
 use tidegate_engine::location::without_file_scheme;
 use tidegate_engine::state::RocksDbSettings;
@@ -25,7 +26,7 @@ static IN_USE: Mutex<Vec<Weak<SharedResources>>> = Mutex::new(Vec::new());
 impl SharedResources {
     /// Returns the memory that all jobs of this process with the same settings share as one budget.
     pub fn shared(settings: RocksDbSettings) -> Arc<Self> {
-        let mut all = IN_USE.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut all = IN_USE.lock();
         all.retain(|resources| resources.strong_count() > 0);
         let mut used = all.iter().filter_map(Weak::upgrade);
         if let Some(resources) = used.find(|resources| resources.settings == settings) {
@@ -47,7 +48,7 @@ impl SharedResources {
 
     /// Returns the folder of this process. The first call creates it.
     pub(super) fn folder(&self) -> Result<PathBuf> {
-        let mut folder = self.folder.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut folder = self.folder.lock();
         if folder.is_none() {
             raise_file_limit();
             let state_dir = &without_file_scheme(&self.settings.state_dir);

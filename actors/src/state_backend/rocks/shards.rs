@@ -9,10 +9,11 @@ use super::database::Database;
 use super::error::failed;
 use super::layout::{BEHIND_ALL, ShardLayout, group_of};
 use growth::Growth;
+use parking_lot::{RwLock, RwLockReadGuard};
 use rocksdb::{ErrorKind, ReadOptions, WriteOptions};
 use std::ops::{ControlFlow, Range};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, AtomicU64, Ordering::Relaxed};
-use std::sync::{Arc, PoisonError, RwLock, RwLockReadGuard};
 use tidegate_engine::checkpoint::backing_store::{WriteBatch, WriteOp};
 use tidegate_engine::error::Result;
 
@@ -61,11 +62,11 @@ impl Shards {
     }
 
     pub fn layout(&self) -> RwLockReadGuard<'_, ShardLayout> {
-        self.layout.read().unwrap_or_else(PoisonError::into_inner)
+        self.layout.read()
     }
 
     fn set_layout(&self, layout: ShardLayout) {
-        *self.layout.write().unwrap_or_else(PoisonError::into_inner) = layout;
+        *self.layout.write() = layout;
     }
 
     /// Returns bounds for the first and the last key group with entries.

@@ -3,7 +3,7 @@
 
 use super::{CHECK_MS, KEY_GROUPS, RATE, cluster, pool};
 use crate::autoscaler::*;
-use crate::dice::Dice;
+use fastrand::Rng;
 use std::collections::VecDeque;
 use std::f64::consts::TAU;
 use tidegate_actors::cluster_client::{JobLoad, ScalingAction};
@@ -22,7 +22,7 @@ struct Interval {
 }
 
 struct World {
-    dice: Dice,
+    dice: Rng,
     view: ClusterView,
     trends: Trends,
     now: i64,
@@ -48,7 +48,7 @@ impl World {
         let mut view = cluster(size);
         view.pool = Some(PoolView { max: max_instances, ..pool(&[]) });
         World {
-            dice: Dice(seed.wrapping_mul(0x9e37_79b9_7f4a_7c15) | 1),
+            dice: Rng::with_seed(seed),
             view,
             trends: Trends::default(),
             now: 0,
@@ -67,7 +67,7 @@ impl World {
     }
 
     fn is_unlucky(&mut self, one_in: u64) -> bool {
-        self.has_faults && self.dice.below(one_in) == 0
+        self.has_faults && self.dice.u64(..one_in) == 0
     }
 
     /// Runs for some minutes, with a load in cores for each second of that time.
@@ -77,7 +77,7 @@ impl World {
             self.process(cores(check as f64 * CHECK_SECONDS));
             self.advance_change();
             if self.is_unlucky(40 * CHECKS_PER_MINUTE) {
-                self.outage = 1 + self.dice.below(18);
+                self.outage = 1 + self.dice.u64(..18);
             }
             if self.is_unlucky(40 * CHECKS_PER_MINUTE) {
                 // A new leader knows only the record.
@@ -88,7 +88,7 @@ impl World {
     }
 
     fn process(&mut self, cores: f64) {
-        let cost = (0.95 + self.dice.below(100) as f64 / 1000.0) / RATE;
+        let cost = (0.95 + self.dice.u64(..100) as f64 / 1000.0) / RATE;
         let arrived = cores * RATE * CHECK_SECONDS;
         self.backlog += arrived;
         if self.outage > 0 {
@@ -112,7 +112,7 @@ impl World {
                 self.view.jobs[0].decisions.push(failure);
             }
             Some((0, size, _)) => {
-                (self.view.jobs[0].slots, self.outage) = (size, self.dice.below(3));
+                (self.view.jobs[0].slots, self.outage) = (size, self.dice.u64(..3));
                 self.window.clear();
                 self.sizes.push(size);
             }
@@ -159,7 +159,7 @@ impl World {
         let Verdict { decision, extra_slots, .. } = plan.verdicts.remove(0);
         if let Some(decision) = decision.as_ref().filter(|decision| decision.action.is_change()) {
             // TaskManagers take up to two minutes to start.
-            self.change = Some((self.dice.below(2 * CHECKS_PER_MINUTE), decision.to, extra_slots));
+            self.change = Some((self.dice.u64(..2 * CHECKS_PER_MINUTE), decision.to, extra_slots));
         }
         self.view.jobs[0].decisions.extend(decision);
         let needed = size + self.change.map_or(0, |change| change.2);
@@ -212,10 +212,10 @@ fn random_loads_delays_and_failures_never_make_the_size_oscillate_or_leave_its_l
         (settings.min_parallelism, settings.max_parallelism, world.has_faults) = (min, max, true);
         for _ in 0..8 {
             let cores =
-                0.2 + world.dice.below(100).pow(2) as f64 / 10_000.0 * 0.7 * f64::from(max.min(16));
+                0.2 + world.dice.u64(..100).pow(2) as f64 / 10_000.0 * 0.7 * f64::from(max.min(16));
             // The first decision may still be based on the previous load.
             world.run(3, |_| cores);
-            let (first, minutes) = (world.sizes.len() - 1, 5 + world.dice.below(60));
+            let (first, minutes) = (world.sizes.len() - 1, 5 + world.dice.u64(..60));
             world.run(minutes, |_| cores);
             let sizes = &world.sizes[first..];
             assert!(

@@ -8,10 +8,10 @@ use crate::jobmanager::jobs::masters::query_master;
 use crate::jobmanager::relay::MasterAddress;
 use crate::jobmanager::state::manager::JobManager;
 use actix_web::web::{Data, Path};
+use parking_lot::{Mutex, MutexGuard};
 use serde::Deserialize;
 use serde_json::{Value, json};
 use std::collections::HashMap;
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 use tidegate_actors::flame_graph::FlameGraph;
 use tidegate_engine::graph::PlanVertex;
@@ -44,7 +44,7 @@ struct Taken {
 
 impl FlameGraphs {
     fn lock(&self) -> MutexGuard<'_, HashMap<(String, u32), Taken>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 
     /// Returns the latest answer, and `true` if the caller has to start the next graph.

@@ -4,9 +4,9 @@ use super::permission::Permission;
 use super::route::{Entry, FORWARDED};
 use crate::log_file::{self, MAX_LOG_BYTES};
 use actix_web::dev::ServiceResponse;
+use parking_lot::Mutex;
 use std::io;
 use std::path::{Path, PathBuf};
-use std::sync::{Mutex, PoisonError};
 use tidegate_engine::clock::Clock;
 
 /// The file `audit.log` in the folder of a JobManager: a line of JSON for each request that people or programs made to
@@ -47,7 +47,7 @@ impl Audit {
     }
 
     fn append(&self, line: &str) -> io::Result<()> {
-        let _guard = self.lock.lock().unwrap_or_else(PoisonError::into_inner);
+        let _guard = self.lock.lock();
         log_file::append(&self.path, 0o600, line.as_bytes(), MAX_LOG_BYTES)
     }
 }

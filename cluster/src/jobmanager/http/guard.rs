@@ -18,10 +18,10 @@ use crate::jobmanager::settings::JobManagerSettings;
 use crate::registry::Role;
 use actix_web::dev::ServiceRequest;
 use actix_web::http::{StatusCode, header};
+use parking_lot::Mutex;
 use sha2::{Digest, Sha256};
 use std::collections::HashMap;
 use std::net::{IpAddr, SocketAddr};
-use std::sync::{Mutex, PoisonError};
 use std::time::Instant;
 use tidegate_actors::hex::hex;
 use tidegate_actors::http::{ForeignPage, has_token, header_text};
@@ -147,7 +147,7 @@ impl Guard {
     /// Returns the refusal of a wrong token. The limit doesn't apply to valid ones: a flood of wrong tokens must not lock their
     /// owners out, and 256 bits can't be guessed.
     fn refuse_token(&self, address: Option<IpAddr>) -> Refusal {
-        let mut wrong = self.wrong.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut wrong = self.wrong.lock();
         wrong.retain(|_, (since, _)| since.elapsed() < WRONG_TOKEN_INTERVAL);
         // A flood from many addresses must not fill the memory.
         if let Some(address) =

@@ -7,7 +7,7 @@ use crate::raft::{Group, MemberChange};
 use crate::registry::{ClusterState, Command, Member};
 use crate::version;
 use std::collections::BTreeMap;
-use std::sync::{Arc, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 /// The time between two comparisons of the members.
@@ -36,7 +36,7 @@ pub(crate) async fn run(manager: Arc<JobManager>) {
         };
         if !manager.replica.leadership().leads {
             // These versions may be outdated when this JobManager leads again.
-            manager.versions.lock().unwrap_or_else(PoisonError::into_inner).clear();
+            manager.versions.lock().clear();
             if was_removed(&manager).await {
                 manager.removed.notify_one();
             }
@@ -71,7 +71,7 @@ pub(crate) async fn run(manager: Arc<JobManager>) {
 /// Returns the next version of the record, if all members support it.
 fn next_version(manager: &JobManager) -> Option<u32> {
     let known = manager.versions.lock();
-    let known = known.unwrap_or_else(PoisonError::into_inner);
+    let known = known;
     let version_of = |id| {
         if id == manager.replica.id() {
             Some(version::supported())

@@ -6,7 +6,6 @@ use crate::jobmanager::state::process_key::master_key;
 use crate::registry::{ClusterState, JobRecord};
 use actix_web::HttpResponse;
 use actix_web::web::Data;
-use std::sync::PoisonError;
 use tidegate_actors::cluster_client::{JobScaling, ScalingStatus};
 
 pub(in crate::jobmanager) const ROUTES: &[Entry] = &[get(
@@ -17,7 +16,7 @@ pub(in crate::jobmanager) const ROUTES: &[Entry] = &[get(
 .answers::<ScalingStatus>()];
 
 async fn status(manager: Data<JobManager>) -> HttpResponse {
-    let verdicts = manager.verdicts.lock().unwrap_or_else(PoisonError::into_inner).clone();
+    let verdicts = manager.verdicts.lock().clone();
     let describe = |(id, job): (&String, &JobRecord)| {
         let verdict = verdicts.get(id);
         let settings = manager.settings.autoscaler.of_job(&job.spec);

@@ -5,9 +5,9 @@ use crate::captured_log::capture;
 use crate::jobmanager::state::process_key::master_key;
 use crate::raft::{Birth, RaftSettings, WireMessage};
 use crate::registry::Member;
+use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::sync::mpsc::channel;
-use std::sync::{Mutex, PoisonError};
 use std::thread;
 use tidegate_actors::cluster_client::{
     CheckpointEntry, JobOrder, JobSpec, OrderAction, ProcessEnd, ProcessReport, TaskManagerReport,
@@ -385,7 +385,7 @@ fn distant_group(folder: &std::path::Path, delay: Duration) -> Replica {
             birth: Some(Birth { id, first: first.clone() }),
         };
         let replica = Replica::start(settings, move |message| {
-            let sender = sender.lock().unwrap_or_else(PoisonError::into_inner);
+            let sender = sender.lock();
             let _ = sender.send((Instant::now() + delay, message));
         });
         replica.expect("it starts").expect("it has a beginning")

@@ -15,11 +15,12 @@ use crate::jobmanager::settings::JobManagerSettings;
 use crate::raft::Replica;
 use crate::regions::RegionView;
 use crate::registry::{ClusterState, Command, Member};
+use parking_lot::Mutex;
 use schemars::JsonSchema;
 use serde::Serialize;
 use std::collections::{BTreeMap, HashMap};
 use std::io;
-use std::sync::{Mutex, OnceLock, PoisonError};
+use std::sync::OnceLock;
 use tidegate_engine::clock::Clock;
 use tokio::sync::{Mutex as AsyncMutex, Notify};
 
@@ -154,15 +155,14 @@ impl JobManager {
 
     /// Returns the reasons why desired TaskManagers are missing.
     pub fn pool_problems(&self) -> Vec<PoolProblem> {
-        let mut problems =
-            self.pool_problems.lock().unwrap_or_else(PoisonError::into_inner).clone();
+        let mut problems = self.pool_problems.lock().clone();
         self.replica.read(|state| problems.retain(|one| !state.pool.is_leaving(&one.instance)));
         problems
     }
 
     /// Replaces these reasons, and logs new ones.
     pub fn set_pool_problems(&self, problems: Vec<PoolProblem>) {
-        let mut known = self.pool_problems.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut known = self.pool_problems.lock();
         for PoolProblem { instance, reason, is_lasting } in
             problems.iter().filter(|one| !known.contains(one))
         {

@@ -3,8 +3,8 @@
 
 use crate::regions::{Contact, Contacts, Copies, RegionSettings};
 use crate::registry::ClusterState;
+use parking_lot::{Mutex, MutexGuard};
 use std::collections::{BTreeMap, BTreeSet, HashMap};
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 use tidegate_engine::metrics::Histogram;
 
@@ -47,7 +47,7 @@ pub(crate) struct Lead {
 
 impl RegionWatch {
     fn lock(&self) -> MutexGuard<'_, State> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 
     /// Notes the report of a TaskManager or master.

@@ -1,7 +1,8 @@
 //! A cache of the latest reports of masters: a page sends many requests at the same time, and one report answers them all.
 
+use parking_lot::Mutex;
 use std::collections::HashMap;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 use tidegate_actors::cluster_client::JobReport;
 use tidegate_actors::figures::SubtaskFigures;
@@ -24,7 +25,7 @@ pub(crate) struct Reports(Mutex<HashMap<String, (Instant, CachedReport)>>);
 impl Reports {
     /// Returns the report of a job, unless it is too old.
     pub fn fresh(&self, job: &str) -> Option<CachedReport> {
-        let mut reports = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut reports = self.0.lock();
         // This also removes the reports of jobs that have ended.
         reports.retain(|_, (at, _)| at.elapsed() < MAX_REPORT_AGE);
         reports.get(job).map(|(_, report)| report.clone())
@@ -32,7 +33,7 @@ impl Reports {
 
     /// Stores the report of a job.
     pub fn keep(&self, job: &str, report: &CachedReport) {
-        let mut reports = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut reports = self.0.lock();
         reports.insert(job.to_owned(), (Instant::now(), report.clone()));
     }
 }

@@ -1,9 +1,9 @@
 //! The latest reports of all TaskManagers. They aren't recorded: a new leader receives them within a second.
 
 use super::process_key::is_master;
+use parking_lot::{Mutex, MutexGuard};
 use std::collections::{HashMap, HashSet, VecDeque};
 use std::net::IpAddr;
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 use tidegate_actors::cluster_client::{
     HandoverSupport, JobLoad, ProcessEnd, ProcessOrder, ProcessReport, TaskManagerReport, is_crash,
@@ -78,7 +78,7 @@ impl Sessions {
     }
 
     fn lock(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        self.state.lock()
     }
 
     /// Returns the time without a report after which a TaskManager counts as lost.

@@ -1,10 +1,10 @@
 //! The recent pace of each job over all its runs. A master knows only its own run, so the leader keeps it, in memory.
 
 use crate::registry::JobRecord;
+use parking_lot::{Mutex, MutexGuard};
 use schemars::JsonSchema;
 use serde::Serialize;
 use std::collections::{HashMap, VecDeque};
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use tidegate_actors::cluster_client::JobSpec;
 use tidegate_actors::pace::Pace;
 
@@ -47,7 +47,7 @@ pub(crate) struct Timelines(Mutex<HashMap<String, Timeline>>);
 
 impl Timelines {
     fn lock(&self) -> MutexGuard<'_, HashMap<String, Timeline>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 
     /// Adds the pace in a heartbeat of the job's present run.

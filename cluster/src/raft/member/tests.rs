@@ -5,8 +5,8 @@ use super::super::config::{ELECTION_TICK, MAX_ELECTION_TICK};
 use super::super::record::first_snapshot;
 use super::*;
 use crate::captured_log::capture;
-use crate::dice::Dice;
 use crate::registry::{Command, Member as JobManager};
+use fastrand::Rng;
 use rocksdb::{Env, Options};
 use std::collections::BTreeSet;
 use std::hash::{DefaultHasher, Hash, Hasher};
@@ -44,7 +44,7 @@ struct Reading {
 }
 
 struct World {
-    dice: Dice,
+    dice: Rng,
     machines: Vec<Machine>,
     outgoing: mpsc::Sender<WireMessage>,
     sent: mpsc::Receiver<WireMessage>,
@@ -79,9 +79,9 @@ fn digest(cluster_state: &ClusterState) -> u64 {
 impl World {
     fn new(seed: u64) -> Self {
         let (outgoing, sent) = mpsc::channel();
-        let mut dice = Dice(seed.wrapping_mul(0x9e37_79b9_7f4a_7c15) | 1);
-        let count = if dice.below(3) == 0 { 5 } else { 3 };
-        let regions = REGIONS[dice.below(3) as usize];
+        let mut dice = Rng::with_seed(seed);
+        let count = if dice.u64(..3) == 0 { 5 } else { 3 };
+        let regions = REGIONS[dice.u64(..3) as usize];
         let machine = |_| Machine {
             disk: Env::mem_env().expect("memory is there"),
             running: None,
@@ -130,15 +130,15 @@ impl World {
     /// Injects a fault or a request at random.
     fn disturb(&mut self) {
         let count = self.machines.len() as u64;
-        let index = self.dice.below(count) as usize;
-        match self.dice.below(400) {
+        let index = self.dice.u64(..count) as usize;
+        match self.dice.u64(..400) {
             0 => self.machines[index].running = None,
             1..=3 if self.machines[index].running.is_none() => self.start(index),
             4 => {
                 // One direction or both.
-                let (one, other) = (1 + self.dice.below(count), 1 + self.dice.below(count));
+                let (one, other) = (1 + self.dice.u64(..count), 1 + self.dice.u64(..count));
                 self.cut.insert((one, other));
-                if self.dice.below(2) == 0 {
+                if self.dice.u64(..2) == 0 {
                     self.cut.insert((other, one));
                 }
             }
@@ -150,7 +150,7 @@ impl World {
             6..=8 => self.cut.clear(),
             9 => {
                 if let Some((member, _)) = &mut self.machines[index].running {
-                    let heir = 1 + self.dice.below(count);
+                    let heir = 1 + self.dice.u64(..count);
                     member.handle(Input::Transfer(heir)).expect("it is fine");
                 }
             }
@@ -185,7 +185,7 @@ impl World {
     fn deliver(&mut self, is_faulty: bool) {
         for message in self.sent.try_iter() {
             let is_lost = self.cut.contains(&(message.from, message.to))
-                || is_faulty && self.dice.below(20) == 0;
+                || is_faulty && self.dice.u64(..20) == 0;
             // The sender of a snapshot receives the outcome.
             if message.has_snapshot() {
                 self.snapshots += 1;
@@ -198,9 +198,9 @@ impl World {
             if is_lost {
                 continue;
             }
-            let delay = if is_faulty { self.dice.below(8) } else { 1 };
-            if is_faulty && self.dice.below(30) == 0 {
-                self.network.push((self.tick + 1 + self.dice.below(30), message.clone()));
+            let delay = if is_faulty { self.dice.u64(..8) } else { 1 };
+            if is_faulty && self.dice.u64(..30) == 0 {
+                self.network.push((self.tick + 1 + self.dice.u64(..30), message.clone()));
             }
             self.network.push((self.tick + delay, message));
         }
@@ -322,7 +322,7 @@ fn a_member_from_another_region_campaigns_late_as_soon_as_it_has_joined() {
         let (url, region) = (format!("http://{id}"), region.to_owned());
         (id, JobManager { url, region })
     });
-    replica.cluster_state.write().expect("no thread panics").members = members.collect();
+    replica.cluster_state.write().members = members.collect();
     member.tick();
     let time = member.node.raft.randomized_election_timeout();
     let near = |id| replica.read(|r| election_timeout(r, ELECTION_TICK, id, 0));

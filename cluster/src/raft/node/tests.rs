@@ -2,7 +2,7 @@
 
 use super::*;
 use crate::registry::Member as JobManager;
-use std::sync::Mutex;
+use parking_lot::Mutex;
 use std::thread;
 use std::time::Instant;
 use tidegate_actors::cluster_client::JobSpec;
@@ -28,19 +28,19 @@ fn start(id: u64, folder: &std::path::Path, group: &Running) {
     };
     let others = group.clone();
     let replica = Replica::start(settings, move |message| {
-        let group = others.lock().expect("no thread panics");
+        let group = others.lock();
         if let Some(Some(to)) = group.get(message.to as usize - 1) {
             to.receive(message);
         }
     });
     let replica = replica.expect("it starts").expect("it has a beginning");
-    group.lock().expect("no thread panics")[id as usize - 1] = Some(replica);
+    group.lock()[id as usize - 1] = Some(replica);
 }
 
 fn leader(group: &Running, term: u64) -> Replica {
     let began = Instant::now();
     loop {
-        let running = group.lock().expect("no thread panics").clone();
+        let running = group.lock().clone();
         let leads = |r: &&Replica| r.leadership().leads && r.leadership().term > term;
         if let Some(leader) = running.iter().flatten().find(leads) {
             return leader.clone();
@@ -66,14 +66,14 @@ fn a_change_survives_the_loss_of_the_leader_and_reaches_all_members() {
     assert_eq!(made, Ok(Ok(())));
     assert_eq!(runtime.block_on(first.confirm()), Ok(()));
     let Leadership { leader: id, term, .. } = first.leadership();
-    group.lock().expect("no thread panics")[id as usize - 1] = None;
+    group.lock()[id as usize - 1] = None;
     drop(first);
     let second = leader(&group, term);
     assert!(second.read(|state| state.jobs.contains_key("a")));
     let made = runtime.block_on(second.propose(submit("b")));
     assert_eq!(made, Ok(Ok(())));
     let began = Instant::now();
-    let others = group.lock().expect("no thread panics").clone();
+    let others = group.lock().clone();
     for replica in others.iter().flatten() {
         while !replica.read(|state| state.jobs.contains_key("b")) {
             assert!(
@@ -115,7 +115,7 @@ fn a_new_member_receives_the_record_and_votes_and_an_old_one_leaves() {
     let gone = (1..=3).find(|id| *id != first.id()).expect("two follow");
     first.change_member(MemberChange::Leave(gone));
     until("one has left", || !first.group().voters.contains(&gone));
-    let new = group.lock().expect("no thread panics")[3].clone();
+    let new = group.lock()[3].clone();
     let new = new.expect("it runs");
     until("it has the record", || new.read(|state| state.jobs.contains_key("a")));
 }

@@ -2,9 +2,9 @@
 //! record and all decisions are the real ones. A seed determines everything, so a failure can be reproduced.
 
 use super::{Leader, NAMES, SLOTS};
-use crate::dice::Dice;
 use crate::regions::*;
 use crate::registry::Command;
+use fastrand::Rng;
 use std::collections::{BTreeSet, VecDeque};
 use tidegate_actors::cluster_client::{
     CheckpointEntry, CopyEnd, CopyOrder, CopyReport, CopyTask, FetchTask, RegionMove,
@@ -54,7 +54,7 @@ struct Master {
 }
 
 struct World {
-    dice: Dice,
+    dice: Rng,
     leader: Leader,
     leads_since: i64,
     sites: BTreeMap<&'static str, Site>,
@@ -72,13 +72,13 @@ struct World {
 
 impl World {
     fn new(seed: u64) -> Self {
-        let mut dice = Dice(seed.wrapping_mul(0x9e37_79b9_7f4a_7c15) | 1);
+        let mut dice = Rng::with_seed(seed);
         let mut leader = Leader::without_reports();
         let settings = &mut leader.settings;
-        settings.auto_fail_back = dice.below(2) == 0;
+        settings.auto_fail_back = dice.u64(..2) == 0;
         settings.region_timeout = Duration::from_secs(10);
-        settings.copy_retention = Duration::from_secs(dice.below(8));
-        settings.replication_interval = Duration::from_secs(dice.below(2) * 4);
+        settings.copy_retention = Duration::from_secs(dice.u64(..8));
+        settings.replication_interval = Duration::from_secs(dice.u64(..2) * 4);
         let mut world = World {
             dice,
             leads_since: leader.now,
@@ -104,19 +104,19 @@ impl World {
 
     /// Injects a fault or an order at random.
     fn disturb(&mut self) {
-        let region = NAMES[self.dice.below(3) as usize];
-        match self.dice.below(60) {
+        let region = NAMES[self.dice.u64(..3) as usize];
+        match self.dice.u64(..60) {
             0..3 => {
                 let site = self.sites.get_mut(region).expect("it exists");
-                site.away = 1 + self.dice.below(40);
+                site.away = 1 + self.dice.u64(..40);
                 // Otherwise it is only cut off.
-                if self.dice.below(2) == 0 {
+                if self.dice.u64(..2) == 0 {
                     site.work.clear();
                     self.masters.retain(|master| master.region != region);
                 }
             }
             3..5 => {
-                let switch = [Switch::Failover, Switch::FailBack][self.dice.below(2) as usize];
+                let switch = [Switch::Failover, Switch::FailBack][self.dice.u64(..2) as usize];
                 self.proposed.extend(self.leader.view().switch(switch, region));
             }
             5 => self.replace_leader(),
@@ -126,7 +126,7 @@ impl World {
 
     /// A new leader applies what its predecessor has committed, and remembers nothing else.
     fn replace_leader(&mut self) {
-        let committed = self.dice.below(self.proposed.len() as u64 + 1);
+        let committed = self.dice.u64(..self.proposed.len() as u64 + 1);
         self.apply_first(committed as usize);
         self.proposed.clear();
         self.held.clear();
@@ -155,7 +155,7 @@ impl World {
             self.proposed.push_back(begin);
         }
         self.held = plan.held;
-        let late = if is_faulty { self.dice.below(4) } else { 0 };
+        let late = if is_faulty { self.dice.u64(..4) } else { 0 };
         self.apply_first(self.proposed.len().saturating_sub(late as usize));
         self.check_copies();
     }
@@ -252,7 +252,7 @@ impl World {
     fn take_checkpoint(&mut self, master: &mut Master) {
         let job = &self.leader.cluster_state.jobs[master.job];
         master.waits &= job.run != master.run || job.newest_checkpoint() < master.last;
-        if !master.waits && self.dice.below(2) == 0 {
+        if !master.waits && self.dice.u64(..2) == 0 {
             (master.last, master.waits) = (master.last + 1, true);
             self.stored.insert(format!("{}{}", master.prefix, master.last));
             let work = self.sites.values().flat_map(|site| &site.work);
@@ -280,7 +280,7 @@ impl World {
         for (order, ticks, report) in &mut work {
             *ticks = ticks.saturating_sub(1);
             if *ticks == 0 && report.end.is_none() {
-                let fails = is_faulty && self.dice.below(8) == 0;
+                let fails = is_faulty && self.dice.u64(..8) == 0;
                 let folder = format!("{}/{}/", order.storage, order.folder);
                 report.end = Some(match &order.task {
                     _ if fails => CopyEnd::Failed("the disk is full".to_owned()),
@@ -301,7 +301,7 @@ impl World {
                 if work.iter().all(|(known, ..)| known.key != order.key) {
                     let key = order.key.clone();
                     let report = CopyReport { key, ..CopyReport::default() };
-                    work.push((order, 1 + self.dice.below(4), report));
+                    work.push((order, 1 + self.dice.u64(..4), report));
                 }
             }
         }

@@ -3,11 +3,12 @@
 use super::Encode;
 use crate::leaves::{LeafVisitor, Leaves, Step, Varying};
 use csv::{ErrorKind, Writer, WriterBuilder};
+use parking_lot::Mutex;
 use serde::Serialize;
 use serde::ser::{Error as _, SerializeTuple, Serializer};
 use std::collections::HashSet;
 use std::io::{self, Write};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
 /// Writes records as rows, with a header if the records have named fields.
 ///
@@ -103,7 +104,7 @@ impl<T: Serialize + 'static> Encode<T> for CsvOut {
         writer.serialize(Flat(value)).map_err(reason)?;
         // The row must leave the writer now, as the next one may go to another file.
         writer.flush().map_err(|error| error.to_string())?;
-        out.append(&mut self.buffer.0.lock().unwrap_or_else(PoisonError::into_inner));
+        out.append(&mut self.buffer.0.lock());
         Ok(())
     }
 }
@@ -114,7 +115,7 @@ struct RowBuffer(Arc<Mutex<Vec<u8>>>);
 
 impl Write for RowBuffer {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner).extend_from_slice(bytes);
+        self.0.lock().extend_from_slice(bytes);
         Ok(bytes.len())
     }
 

@@ -1,10 +1,11 @@
 //! Line numbers in ranges of a file. Only messages need them, so lines are counted on request.
 
 use super::fetch::FileMark;
+use parking_lot::Mutex;
 use std::fs::File;
 use std::io::{self, Read, Seek, SeekFrom};
 use std::path::Path;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
 /// The most bytes that are searched for one message. A turn of the subtask waits for them.
 const MAX_COUNTED_BYTES: u64 = 1 << 30;
@@ -33,7 +34,7 @@ impl LineNumbers {
     }
 
     fn line_at(&self, mark: &FileMark, offset: u64) -> Option<u64> {
-        let mut counted = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut counted = self.0.lock();
         if counted.path.as_ref() != Some(&mark.path) || counted.offset > offset {
             *counted = Counted { path: Some(mark.path.clone()), ..Counted::default() };
         }

@@ -13,7 +13,7 @@ use super::text::cutter::Rules;
 use super::text::line_end::LineEnd;
 use encoding_rs::Encoding;
 use std::fs::File;
-use std::sync::{Arc, PoisonError};
+use std::sync::Arc;
 use tidegate_engine::build::OpenContext;
 use tidegate_engine::checkpoint::{StateParameters, codec};
 use tidegate_engine::error::{Error, Result};
@@ -40,7 +40,7 @@ impl<F: Format> FileSource<F> {
     }
 
     fn plan(&self, anew: bool) -> Result<Arc<Vec<Split>>> {
-        let mut plan = self.plan.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut plan = self.plan.lock();
         if let Some(plan) = plan.as_ref().filter(|_| !anew) {
             return Ok(plan.clone());
         }

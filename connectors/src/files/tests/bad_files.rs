@@ -4,8 +4,9 @@ use super::{Row, file, folder, gzip, row};
 use crate::files::FileSource;
 use crate::testing::{Attempt, Reading, read_all};
 use crate::{DeadLetters, OnError};
+use parking_lot::Mutex;
 use std::fmt::{Debug, Write};
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 use tidegate_engine::source::SourceReader;
 use tracing::field::{Field, Visit};
@@ -19,7 +20,7 @@ struct Log(Arc<Mutex<String>>);
 impl Visit for Log {
     fn record_debug(&mut self, field: &Field, value: &dyn Debug) {
         if field.name() == "message" {
-            writeln!(self.0.lock().unwrap(), "{value:?}").unwrap();
+            writeln!(self.0.lock(), "{value:?}").unwrap();
         }
     }
 }
@@ -46,7 +47,7 @@ fn logged(folder: &std::path::Path, work: impl FnOnce()) -> Vec<String> {
     // With a single subscriber, a thread without one could switch the messages off for all threads.
     let _second = tracing::Dispatch::new(Log::default());
     tracing::subscriber::with_default(log.clone(), work);
-    let text = log.0.lock().unwrap().clone();
+    let text = log.0.lock().clone();
     let text = text.replace(&format!("{}/", folder.display()), "");
     text.lines().map(str::to_owned).collect()
 }

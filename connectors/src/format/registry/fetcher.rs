@@ -3,8 +3,9 @@
 use super::client::{Client, Failure, Settings};
 use super::ids::SchemaId;
 use super::schemas::RegisteredSchema;
+use parking_lot::{Mutex, MutexGuard};
 use std::collections::HashMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::thread::{self, Thread};
 use std::time::{Duration, Instant};
 use tidegate_engine::waker::Waker;
@@ -65,7 +66,7 @@ impl Fetcher {
     }
 
     fn lock(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        self.state.lock()
     }
 
     /// Returns a schema, or requests it. The waker is called when the request has ended.

@@ -4,6 +4,7 @@ use super::record::Frame;
 use super::requests::Requests;
 use crate::kafka::client_errors::ClientErrors;
 use crate::kafka::outage::Outage;
+use parking_lot::Mutex;
 use rdkafka::config::RDKafkaLogLevel;
 use rdkafka::error::KafkaError;
 use rdkafka::message::{DeliveryResult, Header, Message, OwnedHeaders};
@@ -11,8 +12,8 @@ use rdkafka::producer::{BaseRecord, Producer, ProducerContext};
 use rdkafka::types::RDKafkaErrorCode;
 use rdkafka::{ClientContext, Statistics};
 use std::fmt;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::SeqCst};
-use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 use tidegate_engine::error::Error;
 use tidegate_engine::waker::Waker;
@@ -74,7 +75,7 @@ impl Delivery {
         if self.failures() == 0 {
             return None;
         }
-        self.failed.lock().unwrap_or_else(PoisonError::into_inner).clone()
+        self.failed.lock().clone()
     }
 
     /// Returns an error if the brokers were silent for longer than the timeout.
@@ -114,7 +115,7 @@ impl ProducerContext for Delivery {
 
     fn delivery(&self, result: &DeliveryResult<'_>, _: ()) {
         if let Err((error, message)) = result {
-            let mut failed = self.failed.lock().unwrap_or_else(PoisonError::into_inner);
+            let mut failed = self.failed.lock();
             failed.get_or_insert_with(|| {
                 let mut undelivered = Undelivered::new(message.topic(), error);
                 // A timeout has another cause, which the client may have reported.

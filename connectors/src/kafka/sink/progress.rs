@@ -4,6 +4,7 @@
 
 use super::protocol::{CommitError, Marker, Markers};
 use crate::kafka::client_errors::ClientErrors;
+use parking_lot::Mutex;
 use rdkafka::config::ClientConfig;
 use rdkafka::consumer::{BaseConsumer, Consumer};
 use rdkafka::error::KafkaError;
@@ -12,7 +13,6 @@ use rdkafka::topic_partition_list::{Offset, TopicPartitionList};
 use rdkafka::types::RDKafkaErrorCode;
 use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
-use std::sync::{Mutex, PoisonError};
 use std::thread;
 use std::time::{Duration, Instant};
 use tidegate_engine::error::{Error, Result};
@@ -140,8 +140,8 @@ impl Progress {
         Ok(markers.clone())
     }
 
-    fn lock(&self) -> std::sync::MutexGuard<'_, Reading> {
-        self.reading.lock().unwrap_or_else(PoisonError::into_inner)
+    fn lock(&self) -> parking_lot::MutexGuard<'_, Reading> {
+        self.reading.lock()
     }
 
     /// Returns the first offset of the topic, and the end that this consumer sees.

@@ -5,12 +5,13 @@
 use super::committable::{About, Committable, HEADER, Segment, Segments};
 use crate::failpoints::failpoint;
 use crate::writer_thread::BlockingWriter;
+use parking_lot::{Mutex, MutexGuard};
 use std::collections::{BTreeMap, VecDeque};
 use std::fs::File;
 use std::io::{self, Write as _};
 use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use tidegate_engine::checkpoint::{LocalFiles, UploadedFiles};
 use tidegate_engine::error::{Error, Result};
 
@@ -64,7 +65,7 @@ type ByName = BTreeMap<String, (Arc<EpochFile>, usize)>;
 
 impl Spilled {
     fn lock(&self) -> MutexGuard<'_, ByName> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 
     /// Adds the file of a complete epoch.
@@ -173,7 +174,7 @@ impl BlockingWriter for Spiller {
     }
 
     fn prepare(&mut self) -> Result<Vec<u8>> {
-        let mut closed = self.closed.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut closed = self.closed.lock();
         closed.extend(self.open.take());
         Ok(Vec::new())
     }
@@ -200,7 +201,7 @@ mod tests {
             spiller.write(&mut buffer).unwrap();
         }
         spiller.prepare().unwrap();
-        let file = closed.lock().unwrap().pop_front().unwrap();
+        let file = closed.lock().pop_front().unwrap();
         let committable = Committable::close(Committable::buffer(), about(id), &file.segments);
         spilled.add(&about(id), file);
         committable

@@ -6,7 +6,7 @@ use super::spill::{Closed, Spilled, Spiller};
 use crate::writer_thread::WriterThread;
 use std::collections::VecDeque;
 use std::path::PathBuf;
-use std::sync::{Arc, PoisonError};
+use std::sync::Arc;
 use tidegate_engine::checkpoint::{CheckpointId, LocalFiles, UploadedFiles};
 use tidegate_engine::error::{Error, Result};
 use tidegate_engine::waker::Waker;
@@ -193,7 +193,7 @@ impl Staged {
             return Ok(Some(Committable::close(rest, about, &[])));
         }
         let file = {
-            let mut closed = self.closed.lock().unwrap_or_else(PoisonError::into_inner);
+            let mut closed = self.closed.lock();
             closed.pop_front()
         };
         let file = file.ok_or_else(|| Error::internal("an epoch was spilled without a file"))?;

@@ -5,12 +5,13 @@
 
 use super::listen::Consumer;
 use super::split::Split;
+use parking_lot::Mutex;
 use rdkafka::consumer::Consumer as _;
 use rdkafka::error::KafkaResult;
 use rdkafka::{Offset, TopicPartitionList};
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicI64, Ordering::SeqCst};
-use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 use tidegate_engine::metrics::{Gauge, MetricGroup};
 
@@ -118,7 +119,7 @@ impl Lag {
             over: AtomicBool::new(false),
             lag: group.gauge("partition.lag"),
         });
-        let mut partitions = self.0.partitions.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut partitions = self.0.partitions.lock();
         partitions.push(reading.clone());
         reading
     }
@@ -127,7 +128,7 @@ impl Lag {
     pub(super) fn update(&self, consumer: &Consumer) {
         // Copy the list: the reader must not wait for the lock during the requests.
         let partitions = {
-            let mut all = self.0.partitions.lock().unwrap_or_else(PoisonError::into_inner);
+            let mut all = self.0.partitions.lock();
             // A gauge outlives its partition and must not keep the last lag.
             all.iter().filter(|one| one.over.load(SeqCst)).for_each(|one| one.lag.set(0.0));
             all.retain(|one| !one.over.load(SeqCst));

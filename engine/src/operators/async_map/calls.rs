@@ -2,12 +2,13 @@
 
 use crate::error::catch;
 use crate::waker::Waker as SubtaskWaker;
+use parking_lot::{Mutex, MutexGuard};
 use std::collections::HashMap;
 use std::fmt::Display;
 use std::future::Future;
 use std::pin::Pin;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::task::{Context, Poll, Wake, Waker};
 
 /// Number of a call that has none yet.
@@ -23,7 +24,7 @@ struct Ready {
 
 impl Ready {
     fn numbers(&self) -> MutexGuard<'_, Vec<u64>> {
-        self.numbers.lock().unwrap_or_else(PoisonError::into_inner)
+        self.numbers.lock()
     }
 
     fn add(&self, number: u64) {

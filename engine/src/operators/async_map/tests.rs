@@ -4,9 +4,10 @@ use super::*;
 use crate::operators::DeadLetter;
 use crate::side::SideOutput;
 use crate::testing::{Attempt, Collected, OperatorHarness};
+use parking_lot::{Mutex, MutexGuard};
 use std::collections::HashMap;
 use std::pin::Pin;
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
@@ -40,7 +41,7 @@ impl Future for Asked {
 
 impl Service {
     fn lock(&self) -> MutexGuard<'_, Answers> {
-        self.0.lock().expect("no test panics with it")
+        self.0.lock()
     }
 
     fn call(&self) -> impl Fn(u64, u32) -> Asked + Clone + Send + 'static {

@@ -2,10 +2,11 @@
 
 use super::Database;
 use crate::state_backend::rocks::resources::SharedResources;
+use parking_lot::{Mutex, MutexGuard};
 use std::fs;
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::sync::{Arc, Weak};
 use tidegate_engine::error::Result;
 
 /// The databases of one subtask. Deletes its folder when dropped.
@@ -35,7 +36,7 @@ impl Backend {
     }
 
     fn list(&self) -> MutexGuard<'_, Vec<Weak<Database>>> {
-        self.databases.lock().unwrap_or_else(PoisonError::into_inner)
+        self.databases.lock()
     }
 
     /// Returns the open databases.

@@ -8,10 +8,10 @@
 use super::Database;
 use crate::state_backend::rocks::layout::{SHARDS, shard_name, shard_number};
 use crate::state_backend::rocks::options::shard_compaction_trigger;
+use parking_lot::Mutex;
 use rocksdb::{CompactOptions, LiveFile};
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 /// Bytes that compaction may write for each flushed byte. A higher value makes checkpoints larger. With a lower one,
@@ -123,7 +123,7 @@ impl Compactor {
     /// Compacts shards within the budget of the linked checkpoints. If another thread is compacting, that thread also
     /// serves this checkpoint.
     pub fn after_checkpoint(&self, database: &Database) {
-        if let Ok(mut budget) = self.budget.try_lock() {
+        if let Some(mut budget) = self.budget.try_lock() {
             self.is_running.store(true, Ordering::SeqCst);
             loop {
                 let checkpoints = self.checkpoints.swap(0, Ordering::SeqCst);
@@ -139,7 +139,7 @@ impl Compactor {
     /// Returns `true` if no compaction is running or pending.
     #[cfg(test)]
     pub fn is_done(&self) -> bool {
-        self.budget.try_lock().is_ok() && self.checkpoints.load(Ordering::SeqCst) == 0
+        self.budget.try_lock().is_some() && self.checkpoints.load(Ordering::SeqCst) == 0
     }
 
     /// Prevents further compactions and cancels a running one.

@@ -4,8 +4,9 @@ use super::bloom::Bloom;
 use super::hash_lists::HashLists;
 use crate::state_backend::rocks::layout::PREFETCH_KEYS;
 use crate::state_backend::rocks::shards::Shards;
+use parking_lot::{Mutex, MutexGuard};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 /// Divisor of a filter's memory for the buffers of its hash lists. Each list then has about 6,000 keys.
 const LISTS_DIVISOR: u64 = 16;
@@ -31,7 +32,7 @@ impl KeySet {
 
     pub fn lists(&self) -> MutexGuard<'_, HashLists> {
         let locked = self.lists.lock();
-        locked.unwrap_or_else(PoisonError::into_inner)
+        locked
     }
 
     /// Adds keys. Returns the number of those that have changed the Bloom filter.

@@ -6,8 +6,8 @@
 //! have their own schedule.
 
 use super::Shards;
+use parking_lot::{Mutex, MutexGuard};
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
-use std::sync::{Mutex, MutexGuard, PoisonError};
 
 /// Entries that may be written for each key that the state has had at one time. RocksDB allows as much space by default.
 const WRITTEN_PER_KEY: u64 = 3;
@@ -81,7 +81,7 @@ pub(crate) struct Growth {
 
 impl Growth {
     fn counts(&self) -> MutexGuard<'_, Counts> {
-        self.counts.lock().unwrap_or_else(PoisonError::into_inner)
+        self.counts.lock()
     }
 
     /// Counts restored entries. Their files may have all the garbage that is allowed, and may never have been merged.
