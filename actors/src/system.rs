@@ -12,6 +12,7 @@ pub mod open_files;
 pub mod pause;
 pub mod ports;
 pub mod private_file;
+pub mod processes;
 pub(crate) mod program;
 pub mod stderr;
 pub mod threads;

@@ -7,9 +7,7 @@ use std::os::unix::process::CommandExt;
 use std::path::Path;
 use std::process::{Child, Command, Stdio};
 use tidegate_actors::private_file;
-
-/// The flag `PF_EXITING` in `/proc/PID/stat`.
-const EXITING: u64 = 4;
+use tidegate_actors::processes::ProcessStatus;
 
 /// A process that runs this program.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -32,15 +30,7 @@ impl LocalProcess {
 
     /// Returns `true` if the process has begun to exit, and may still hold its ports and locks. It is not alive then.
     pub fn is_exiting(&self) -> bool {
-        let stat = fs::read_to_string(format!("/proc/{}/stat", self.pid)).unwrap_or_default();
-        // The name comes first, in parentheses, and may contain anything.
-        let (_, fields) = stat.rsplit_once(") ").unwrap_or_default();
-        let fields: Vec<&str> = fields.split(' ').collect();
-        let number = |index: usize| fields.get(index)?.parse::<u64>().ok();
-        let (state, flags, threads) = (fields[0], number(6), number(17));
-        // The main thread may be a zombie before the others have closed the files.
-        let has_exited = state == "Z" && threads == Some(1);
-        flags.is_some_and(|flags| flags & EXITING != 0) && !has_exited
+        ProcessStatus::read(self.pid).is_some_and(|status| status.is_exiting)
     }
 
     /// Starts or restarts the process, with one more environment variable if given. Its output is appended to a log.

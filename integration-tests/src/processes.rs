@@ -12,6 +12,7 @@ use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::thread::{self, JoinHandle};
 use std::time::{Duration, Instant};
+use tidegate::actors::processes::ProcessStatus;
 
 /// The time between two looks at the memory of a running process.
 const GLANCE: Duration = Duration::from_millis(1);
@@ -28,17 +29,10 @@ impl Drop for Running {
 
 /// Returns the processes that a process has started and that have not ended.
 pub fn children(parent: u32) -> Vec<u32> {
-    let entries = std::fs::read_dir("/proc").into_iter().flatten().flatten();
-    let parent_of = |pid: u32| {
-        // The name stands in parentheses and may hold anything; its state and its parent follow.
-        let stat = std::fs::read_to_string(format!("/proc/{pid}/stat")).ok()?;
-        let mut fields = stat.rsplit_once(") ")?.1.split(' ');
-        let alive = fields.next()? != "Z";
-        let parent = fields.next()?.parse::<u32>().ok()?;
-        alive.then_some(parent)
-    };
-    let pids = entries.filter_map(|entry| entry.file_name().to_str()?.parse().ok());
-    pids.filter(|pid| parent_of(*pid) == Some(parent)).collect()
+    ProcessStatus::all()
+        .filter(|process| process.parent == parent && !process.is_zombie)
+        .map(|process| process.pid)
+        .collect()
 }
 
 /// Returns `true` if a process has ended, even if nobody has waited for it. Its ports and files are closed then.

@@ -9,14 +9,12 @@ pub use control_groups::{ControlGroups, FullGroup};
 pub use share::{MemoryBoard, MemoryParts, granted_memory};
 pub(crate) use share::{MemoryShare, granted_fractions};
 
+use super::processes::{ProcessStatus, TICKS_PER_SECOND};
 use crate::monitoring::worker_board::WorkerBoard;
 use rustix::time::{ClockId, clock_gettime};
 use std::time::Duration;
 use tidegate_engine::checkpoint::backing_store::StateMemory;
 use tidegate_engine::memory::MemoryManager;
-
-/// The clock ticks per second in `/proc`, on every Linux.
-const TICKS_PER_SECOND: u64 = 100;
 
 /// Returns the processor time that this process has used.
 pub fn cpu_time() -> Duration {
@@ -124,29 +122,18 @@ pub fn unshared_bytes_of(process: u32) -> Option<u64> {
     }
 }
 
-/// Returns the statistics of a process, from its state on; `None` if the process does not exist.
-fn status_of(process: u32) -> Option<String> {
-    let stat = std::fs::read_to_string(format!("/proc/{process}/stat")).ok()?;
-    // The name before the state is in parentheses, and may contain any character.
-    Some(stat.rsplit_once(") ")?.1.to_owned())
-}
-
 /// Returns `true` if a process runs.
 #[cfg(feature = "rocksdb")]
 pub(crate) fn is_running(process: u32) -> bool {
     // In containers, processes that have ended often remain as zombies, because no parent waits for them.
-    status_of(process).is_some_and(|status| !status.starts_with('Z'))
+    ProcessStatus::read(process).is_some_and(|status| !status.is_zombie)
 }
 
 /// Returns the resident bytes and the processor time of another process. `None` if it has ended.
 pub fn usage_of(process: u32) -> Option<(u64, Duration)> {
-    let status = status_of(process)?;
-    let mut fields = status.split(' ').skip(11);
-    // User and system time are the 14th and 15th field of the line.
-    let mut ticks = || fields.next()?.parse::<u64>().ok();
-    let ticks = ticks()? + ticks()?;
+    let status = ProcessStatus::read(process)?;
     let bytes = resident_bytes_of(&process.to_string())?;
-    Some((bytes, Duration::from_millis(ticks * 1000 / TICKS_PER_SECOND)))
+    Some((bytes, status.cpu_time))
 }
 
 /// Returns half of the memory that [`total_memory`] finds.
