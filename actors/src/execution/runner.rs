@@ -224,11 +224,23 @@ impl RunningJob {
     /// while job.attempt() == 0 {
     ///     std::thread::yield_now();
     /// }
-    /// let savepoint = job.savepoint(SavepointKind::Stop, None).expect("the job runs");
+    /// let savepoint = job.take_savepoint(SavepointKind::Stop, None)?;
     /// assert!(std::path::Path::new(&savepoint).exists());
     /// job.wait()?;
     /// # Ok::<(), Error>(())
     /// ```
+    pub fn take_savepoint(
+        &self,
+        kind: SavepointKind,
+        folder: Option<CheckpointLocation>,
+    ) -> Result<String> {
+        self.control
+            .savepoint(kind, folder)
+            .map_err(|reason| Error::external(format_args!("could not take a savepoint: {reason}")))
+    }
+
+    /// Does the same as [`RunningJob::take_savepoint`], with the error as text.
+    #[deprecated(note = "use `take_savepoint`, whose error works with `?`")]
     pub fn savepoint(
         &self,
         kind: SavepointKind,

@@ -233,7 +233,7 @@ fn a_job_goes_on_from_a_savepoint_while_the_stopped_run_still_ends() {
     let path = |name: &str| folder.path().join(name);
     let old = paced(&checkpointed(&path("old"), Restore::Nothing), &path("out"), false, SLOW);
     until("it runs", || old.telemetry().checkpoints.latest().counts.completed > 0);
-    let savepoint = old.savepoint(SavepointKind::Stop, None).expect("a savepoint");
+    let savepoint = old.take_savepoint(SavepointKind::Stop, None).expect("a savepoint");
     let (storage, savepoint) = LocalStorage::of_checkpoint(savepoint.as_ref());
     let restore =
         Restore::From(CheckpointLocation { storage: Arc::new(storage), folder: savepoint });

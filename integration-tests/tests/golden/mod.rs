@@ -308,7 +308,7 @@ fn make_golden() {
     } else {
         has_read(&job, EVENTS / 2);
         let target = savepoint_job::target(&golden.join(SAVEPOINT));
-        job.savepoint(SavepointKind::Savepoint, Some(target)).expect("a savepoint");
+        job.take_savepoint(SavepointKind::Savepoint, Some(target)).expect("a savepoint");
         // Nothing is committed because of a savepoint: its parts are still hidden, and more are open.
         copy(&out, &golden.join(OUT));
         job.cancel();

@@ -108,7 +108,7 @@ fn run(folder: &Path, parallelism: u32, stops: bool, spills: bool) {
     env.source("lines", Rationed(lines, 2 * RATION)).sink("nothing", BlackHole);
     let job = env.start("victim").expect("it starts");
     if stops {
-        while !job.ended() && job.savepoint(SavepointKind::Stop, None).is_err() {
+        while !job.ended() && job.take_savepoint(SavepointKind::Stop, None).is_err() {
             thread::yield_now();
         }
     }

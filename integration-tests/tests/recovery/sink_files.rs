@@ -201,7 +201,7 @@ fn a_savepoint_holds_them_itself_wherever_it_is_moved() {
     let sink = Filed::default();
     let job = start(&sink, folder.path(), Restore::Nothing);
     checkpoints(folder.path(), 2);
-    let savepoint = job.savepoint(SavepointKind::Savepoint, None).expect("a savepoint");
+    let savepoint = job.take_savepoint(SavepointKind::Savepoint, None).expect("a savepoint");
     job.cancel();
     let _ = job.wait();
     let other_folder = tempfile::tempdir().expect("a folder");

@@ -141,7 +141,7 @@ where
     let run = Run { pace: Some(Pace::of(RATE)), ..Run::default() };
     let job = count(&run, folder, ledger, function);
     has_read(&job, EVENTS / 3);
-    let place = job.savepoint(SavepointKind::Stop, None).expect("a savepoint");
+    let place = job.take_savepoint(SavepointKind::Stop, None).expect("a savepoint");
     job.wait().expect("ends well");
     PathBuf::from(place)
 }

@@ -182,11 +182,11 @@ fn a_full_disk_declines_checkpoints_and_at_last_the_job() {
     let ledger = Ledger::default();
     let job = start_on(&disk, &run, &ledger);
     has_read(&job, EVENTS / 4);
-    let reason = job.savepoint(SavepointKind::Stop, None).expect_err("no room");
+    let reason = job.take_savepoint(SavepointKind::Stop, None).expect_err("no room").to_string();
     assert!(reason.contains("no space left") && reason.contains("savepoint-1-"), "{reason}");
     has_read(&job, EVENTS / 2);
     disk.full.store(false, SeqCst);
-    let place = job.savepoint(SavepointKind::Stop, None).expect("there is room again");
+    let place = job.take_savepoint(SavepointKind::Stop, None).expect("there is room again");
     job.wait().expect("ends well");
     finish(&Run::from(Path::new(&place)), folder.path(), &ledger);
     assert_whole(&ledger, "after all");
@@ -246,7 +246,8 @@ fn a_stalled_sink_costs_checkpoints_and_not_the_coordinator() {
     sink.stalled.store(true, SeqCst);
     // Asked three times in a row, the coordinator answers each time.
     for _ in 0..3 {
-        let reason = job.savepoint(SavepointKind::Savepoint, None).expect_err("stalled");
+        let reason =
+            job.take_savepoint(SavepointKind::Savepoint, None).expect_err("stalled").to_string();
         assert!(reason.contains("not complete after 100ms"), "{reason}");
     }
     assert!(!job.ended(), "the job goes on");
@@ -256,7 +257,7 @@ fn a_stalled_sink_costs_checkpoints_and_not_the_coordinator() {
         assert!(!job.ended());
         std::thread::yield_now();
     }
-    let taken = (0..20).find_map(|_| job.savepoint(SavepointKind::Stop, None).ok());
+    let taken = (0..20).find_map(|_| job.take_savepoint(SavepointKind::Stop, None).ok());
     assert!(taken.is_some(), "its checkpoints are complete again");
     job.wait().expect("ends well");
 }

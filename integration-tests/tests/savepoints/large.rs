@@ -28,7 +28,7 @@ fn restore<V: StateValue + Clone + Default + Send>(
 
     let job = define(Run::default(), keys as usize).start("large").expect("it starts");
     has_read(&job, keys);
-    let savepoint = job.savepoint(SavepointKind::Stop, None).expect("a savepoint");
+    let savepoint = job.take_savepoint(SavepointKind::Stop, None).expect("a savepoint");
     job.wait().expect("it stops");
 
     let mut resumed = define(Run::from(savepoint.as_ref()), usize::MAX);

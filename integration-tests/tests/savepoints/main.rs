@@ -80,7 +80,7 @@ fn under_way(run: Run, events: u64, folder: &Path, ledger: &Ledger) -> RunningJo
 fn stopped(parallelism: u32, folder: &Path, ledger: &Ledger, into: Option<&Path>) -> PathBuf {
     let run = Run { parallelism, ..Run::default() };
     let job = under_way(run, EVENTS / 2, folder, ledger);
-    let place = job.savepoint(SavepointKind::Stop, into.map(target));
+    let place = job.take_savepoint(SavepointKind::Stop, into.map(target));
     job.wait().expect("it ends well");
     PathBuf::from(place.expect("a savepoint"))
 }
@@ -103,7 +103,7 @@ fn as_many_subtasks_as_key_groups_are_carried_on_by_fewer_and_the_other_way_roun
         let (folder, ledger) = (folder(), Ledger::default());
         let run = |parallelism| Run { parallelism, max_parallelism: 8, ..Run::default() };
         let job = under_way(run(before), EVENTS / 2, folder.path(), &ledger);
-        let place = job.savepoint(SavepointKind::Stop, None);
+        let place = job.take_savepoint(SavepointKind::Stop, None);
         job.wait().expect("it ends well");
         let place = PathBuf::from(place.expect("a savepoint"));
         let after = Run { restore: Run::from(&place).restore, ..run(after) };
@@ -128,7 +128,7 @@ fn state_in_rocksdb_is_carried_on_there_and_in_memory() {
         let (folder, ledger) = (folder(), Ledger::default());
         let run = Run { state: before, ..Run::default() };
         let job = under_way(run, EVENTS / 2, folder.path(), &ledger);
-        let place = job.savepoint(SavepointKind::Stop, None);
+        let place = job.take_savepoint(SavepointKind::Stop, None);
         job.wait().expect("it ends well");
         let run = Run {
             parallelism: 3,
@@ -201,7 +201,7 @@ fn a_stopped_job_whose_last_commit_fails_commits_again_and_reads_nothing_more() 
     let job = env.start("all kinds").expect("starts");
     has_read(&job, EVENTS / 2);
     ledger.fail_last_commit();
-    let place = job.savepoint(SavepointKind::Stop, None).expect("a savepoint");
+    let place = job.take_savepoint(SavepointKind::Stop, None).expect("a savepoint");
     // An attempt that read on would come to the end of its input.
     pace.let_go();
     job.wait().expect("the output is committed after all");
@@ -216,7 +216,7 @@ fn a_job_goes_on_after_a_savepoint_and_the_savepoint_can_be_carried_on_too() {
     let pace = Pace::of(RATE);
     let run = Run { pace: Some(pace.clone()), ..Run::default() };
     let job = under_way(run, EVENTS / 3, folder.path(), &ledger);
-    let place = job.savepoint(SavepointKind::Savepoint, None).expect("a savepoint");
+    let place = job.take_savepoint(SavepointKind::Savepoint, None).expect("a savepoint");
     assert!(ledger.lines().is_empty(), "nothing is committed because of it");
     pace.let_go();
     job.wait().expect("it goes on to its end");
@@ -233,7 +233,7 @@ fn a_job_goes_on_after_a_savepoint_and_the_savepoint_can_be_carried_on_too() {
 fn a_drained_job_tells_all_that_it_has_read() {
     let (folder, ledger) = (folder(), Ledger::default());
     let job = under_way(Run::default(), EVENTS / 2, folder.path(), &ledger);
-    let place = job.savepoint(SavepointKind::Drain, None).expect("a savepoint");
+    let place = job.take_savepoint(SavepointKind::Drain, None).expect("a savepoint");
     let result = job.wait().expect("it ends well");
     let read: u64 = result
         .subtasks
@@ -266,7 +266,7 @@ fn latest_is_where_the_job_was_stopped_wherever_that_lies() {
     let run = Run { interval: Some(Duration::from_millis(30)), ..Run::default() };
     let job = under_way(run, EVENTS / 2, folder.path(), &ledger);
     let mine = elsewhere.path().join("mine");
-    let place = job.savepoint(SavepointKind::Stop, Some(target(&mine))).expect("a savepoint");
+    let place = job.take_savepoint(SavepointKind::Stop, Some(target(&mine))).expect("a savepoint");
     job.wait().expect("ends well");
     assert_eq!(Path::new(&place), mine);
     let latest = Run { parallelism: 3, restore: Restore::Latest, ..Run::default() };
@@ -288,7 +288,7 @@ fn latest_is_never_a_savepoint_on_the_way() {
     let (folder, ledger) = (folder(), Ledger::default());
     let run = Run { interval: Some(Duration::from_millis(30)), ..Run::default() };
     let job = under_way(run, EVENTS / 2, folder.path(), &ledger);
-    job.savepoint(SavepointKind::Savepoint, None).expect("a savepoint");
+    job.take_savepoint(SavepointKind::Savepoint, None).expect("a savepoint");
     // Killed at once: what was committed is what a checkpoint before the savepoint covers, or one behind it.
     job.cancel();
     job.wait().expect_err("cancelled");

@@ -57,7 +57,7 @@ fn stop_halfway(
         .expect("it starts");
     has_read(&job, EVENTS / 2);
 
-    let savepoint = job.savepoint(kind, None).expect("a savepoint");
+    let savepoint = job.take_savepoint(kind, None).expect("a savepoint");
     job.wait().expect("it stops");
     savepoint.into()
 }

@@ -112,7 +112,7 @@ fn a_savepoint_without_these_types_is_continued_and_the_next_one_can_be_migrated
         Run { pace: Some(Pace::of(RATE)), ..Run::from(&as_earlier_version(&first, folder.path())) };
     let job = count(&run, folder.path(), &ledger, unchanged());
     has_read(&job, 1_000);
-    let second = job.savepoint(SavepointKind::Stop, None).expect("taken");
+    let second = job.take_savepoint(SavepointKind::Stop, None).expect("taken");
     job.wait().expect("the same program reads it");
 
     type Old = Account;

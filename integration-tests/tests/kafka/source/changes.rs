@@ -69,7 +69,7 @@ impl Runs {
             seen.contains(&last) || job.ended()
         });
 
-        let savepoint = job.savepoint(SavepointKind::Stop, None);
+        let savepoint = job.take_savepoint(SavepointKind::Stop, None);
         job.wait()?;
         seen.sort_unstable();
         Ok((seen, savepoint.expect("a savepoint")))
@@ -189,7 +189,7 @@ fn the_lag_of_the_group_reaches_zero_behind_transactions() {
 
     // Each transaction ends with a marker.
     until("the group is at the end", || topic.committed(&topic.name, 0) == Some(112));
-    job.savepoint(SavepointKind::Stop, None).unwrap();
+    job.take_savepoint(SavepointKind::Stop, None).unwrap();
     job.wait().unwrap();
     assert_eq!(runs.seen.take().len(), 10);
 }

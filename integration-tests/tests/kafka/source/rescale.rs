@@ -69,7 +69,7 @@ pub fn carry_on(
             assert!(shown.contains(&format!("tidegate_kafka_{name}")), "{name}: {shown}");
         }
     }
-    job.savepoint(SavepointKind::Stop, Some(target(to))).expect("it stops");
+    job.take_savepoint(SavepointKind::Stop, Some(target(to))).expect("it stops");
     job.wait().expect("it ends well");
     seen.extend(collect.take().into_iter().map(|(_, n)| n));
     Ok(seen)
