@@ -12,6 +12,10 @@ rules:
   - apiGroups: [""]
     resources: [pods]
     verbs: [get, list, create, delete]
+  # Only an event has the reason for which such a pod was evicted.
+  - apiGroups: [""]
+    resources: [events]
+    verbs: [list]
   # An empty ConfigMap is the controller of those pods, which lets nodes be drained.
   - apiGroups: [""]
     resources: [configmaps]

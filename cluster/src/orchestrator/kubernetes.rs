@@ -169,6 +169,31 @@ impl Kubernetes {
         Ok(pod)
     }
 
+    /// Marks a pod that has exited as evicted if an event says so. After a clean exit, its own status has no trace of an
+    /// eviction (kubernetes/kubernetes#141483).
+    async fn add_eviction(&self, pod: &Value, status: &mut InstanceStatus) {
+        let Some(uid) = pod["metadata"]["uid"].as_str() else {
+            return;
+        };
+        if status.is_evicted
+            || !matches!(status.phase, InstancePhase::Stopped | InstancePhase::Failed)
+        {
+            return;
+        }
+
+        // The Role of earlier manifests doesn't allow this request, which only costs the reason.
+        let path = format!("events?fieldSelector=reason%3DEvicted,involvedObject.uid%3D{uid}");
+        let Ok(events) = self.namespace.call(Method::GET, &path, None, &[]).await else {
+            return;
+        };
+
+        if let Some(message) = events.json["items"][0]["message"].as_str() {
+            status.phase = InstancePhase::Failed;
+            status.is_evicted = true;
+            status.message = self.namespace.api.printable(&format!("Evicted: {}", message.trim()));
+        }
+    }
+
     fn status(&self, pod: &Value) -> InstanceStatus {
         let (phase, cause) = find_phase(&pod["status"]);
         let code = cause["exitCode"].as_i64().map(|code| format!("exit code {code}"));
@@ -269,7 +294,14 @@ impl Orchestrator for Kubernetes {
             if listed["kind"] != "PodList" {
                 return Err(self.namespace.api.invalid("a list of pods"));
             }
-            Ok(elements(&listed["items"]).iter().map(|pod| self.status(pod)).collect())
+
+            let mut statuses = Vec::new();
+            for pod in elements(&listed["items"]) {
+                let mut status = self.status(pod);
+                self.add_eviction(pod, &mut status).await;
+                statuses.push(status);
+            }
+            Ok(statuses)
         })
     }
 

@@ -223,6 +223,25 @@ fn the_phase_of_a_pod_is_that_of_its_taskmanager() {
 }
 
 #[test]
+fn an_eviction_with_a_clean_exit_is_found_in_the_events() {
+    let container = json!({ "name": "taskmanager", "state": { "terminated": { "exitCode": 0 } } });
+    let pod = json!({ "metadata": { "uid": "7" }, "status": { "containerStatuses": [container] } });
+
+    for (events, message) in [
+        (response(200, json!({ "items": [{ "message": "no room" }] })), "Evicted: no room"),
+        (response(200, json!({ "items": [] })), "exit code 0"),
+        (response(403, json!({})), "exit code 0"),
+    ] {
+        let pods = response(200, json!({ "kind": "PodList", "items": [pod] }));
+        let platform = kubernetes(vec![pods, events]);
+
+        let listed = block_on(platform.orchestrator.list_instances()).expect("a list");
+        assert_eq!(listed[0].message, message);
+        assert_eq!(listed[0].is_evicted, message.starts_with("Evicted"));
+    }
+}
+
+#[test]
 fn a_pod_has_the_ids_and_the_present_owner_of_its_jobmanager() {
     let own_pod = |owner: &str| {
         let container = json!({ "securityContext": { "runAsUser": 7000 } });
