@@ -22,6 +22,7 @@ mod topology;
 pub(crate) use arrivals::Arrivals;
 pub use arrivals::Bursts;
 pub use controller::{BackPressureController, PressureBoard};
+pub(crate) use diagnosis::diagnose_with_obstacle;
 pub use diagnosis::{Interval, blame_stage, diagnose};
 pub use failures::{add_checkpoints, diagnose_end};
 pub use handle::BackPressureHandle;

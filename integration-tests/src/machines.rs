@@ -71,8 +71,7 @@ impl Machines {
     }
 
     pub fn processes(&self) -> MutexGuard<'_, Vec<Process>> {
-        let processes = self.processes.lock();
-        processes
+        self.processes.lock()
     }
 
     /// Returns the file with all that a process has printed.

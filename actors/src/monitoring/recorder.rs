@@ -10,7 +10,7 @@ use crate::monitoring::ranges::SubtaskRanges;
 use crate::monitoring::telemetry::Telemetry;
 use crate::pressure::{
     Bottleneck, Diagnosis, Interval, LateWatch, SteadyDiagnosis, add_checkpoints, blame_stage,
-    diagnose, diagnose_end,
+    diagnose_end, diagnose_with_obstacle,
 };
 use crate::system::memory_use::{cpu_time, idle_time, resident_bytes};
 use std::collections::HashMap;
@@ -136,7 +136,7 @@ impl Recorder {
             idle,
             cores: self.cores,
         };
-        let (found, obstacle) = diagnose(&self.telemetry.job, &interval);
+        let (found, obstacle) = diagnose_with_obstacle(&self.telemetry.job, &interval);
         let pace = self.diagnose_pace(found, &subtasks, &checkpoints, now, at);
         let failure = self.telemetry.journal.latest_failure();
         let end = diagnose_end(&self.telemetry.job, status, failure, at);

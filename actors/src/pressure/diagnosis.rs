@@ -104,8 +104,16 @@ enum ThreadUse {
     Starved,
 }
 
-/// Returns the reason for the pace of a job over one interval, and the reason why more subtasks would not help, if any.
-pub fn diagnose(job: &JobGraph, interval: &Interval<'_>) -> (Diagnosis, Option<String>) {
+/// Returns the reason for the pace of a job over one interval.
+pub fn diagnose(job: &JobGraph, interval: &Interval<'_>) -> Diagnosis {
+    diagnose_with_obstacle(job, interval).0
+}
+
+/// Also returns the reason why more subtasks would not help, if there is one.
+pub(crate) fn diagnose_with_obstacle(
+    job: &JobGraph,
+    interval: &Interval<'_>,
+) -> (Diagnosis, Option<String>) {
     let actors = Actors::new(job, interval.subtasks);
     let blocked = blocked::diagnose(&actors, interval);
     let has_back_pressure = blocked.is_some();

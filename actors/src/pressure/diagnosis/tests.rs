@@ -65,7 +65,7 @@ fn with_input(
         idle: Some(4.0 - cpu),
         cores: 4,
     };
-    diagnose(job, &interval)
+    diagnose_with_obstacle(job, &interval)
 }
 
 #[test]
@@ -194,7 +194,7 @@ fn other_programs_are_blamed_where_they_take_the_processor() {
         idle: Some(0.1),
         cores: 4,
     };
-    let found = diagnose(&job(1, 2), &interval).0;
+    let found = diagnose(&job(1, 2), &interval);
     assert_eq!(found.kind, Bottleneck::Processor);
     assert!(found.text.contains("gets 0.2 of 4 cores"), "{}", found.text);
 }
@@ -246,7 +246,7 @@ fn a_silent_split_holds_event_time_back_and_an_idle_one_does_not() {
             idle: None,
             cores: 4,
         };
-        diagnose(&job(1, 1), &interval).0
+        diagnose(&job(1, 1), &interval)
     };
     let moving = time("orders[0]", Some(100_000), 300);
     let found = find(&[moving.clone(), time("orders[1]", Some(20_000), 41_000)]);

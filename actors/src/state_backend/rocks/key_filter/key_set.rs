@@ -31,8 +31,7 @@ impl KeySet {
     }
 
     pub fn lists(&self) -> MutexGuard<'_, HashLists> {
-        let locked = self.lists.lock();
-        locked
+        self.lists.lock()
     }
 
     /// Adds keys. Returns the number of those that have changed the Bloom filter.
