@@ -94,7 +94,7 @@
       <p class="legend">
         {#each PHASES as [id, name] (id)}<span><i class={id}></i>{name}</span>{/each}
       </p>
-      <ul>
+      <ul class="rows">
         {#each subtasks as one (`${one.task} ${one.subtask}`)}
           <li>
             <span class="name" title={names[one.task]}>{shortName(names[one.task] ?? '')} / {one.subtask}</span>
@@ -150,23 +150,10 @@
   [data-status='IN_PROGRESS'] .column {
     background: repeating-linear-gradient(45deg, var(--tide) 0 3px, transparent 3px 6px);
   }
-  ul {
-    list-style: none;
-    padding: 0;
-    margin: 0;
-  }
   ul li {
-    display: grid;
     grid-template-columns: minmax(6rem, 16rem) minmax(5rem, 1fr) 5rem 5.5rem;
     gap: 0.8rem;
-    align-items: center;
-    border-top: 1px solid var(--line);
     padding: 0.25rem 0;
-  }
-  .name {
-    overflow: hidden;
-    text-overflow: ellipsis;
-    white-space: nowrap;
   }
   .bar {
     display: flex;

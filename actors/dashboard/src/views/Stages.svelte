@@ -7,11 +7,11 @@
 
 <section class="panel">
   <h2>Stages</h2>
-  <ul>
+  <ul class="rows">
     {#each stages as stage (stage.name)}
       <li class:pressed={stage.pressure >= 0.8}>
         <strong>{stage.name}</strong>
-        <span class="track" aria-hidden="true"><span style:width="{100 * stage.pressure}%"></span></span>
+        <span class="meter" aria-hidden="true"><span style:width="{100 * stage.pressure}%"></span></span>
         <span>pressure {percent(stage.pressure)}, {pressureLevel(stage.pressure)}</span>
         <span>queue {percent(stage.queue)}</span>
         <span>{duration(stage.latency_ms)}</span>
@@ -25,32 +25,16 @@
 
 <style>
   ul {
-    list-style: none;
-    margin: 0.4rem 0 0;
-    padding: 0;
+    margin-top: 0.4rem;
   }
   li {
-    display: grid;
     grid-template-columns: minmax(7rem, 1fr) minmax(5rem, 1fr) 11rem 6.5rem 4rem 5rem 6.5rem 7.5rem;
     white-space: nowrap;
     gap: 0.2rem 0.8rem;
-    align-items: center;
     padding: 0.35rem 0;
-    border-top: 1px solid var(--line);
     font-variant-numeric: tabular-nums;
   }
-  .track {
-    height: 0.6rem;
-    border-radius: 0.3rem;
-    background: var(--raised);
-    overflow: hidden;
-  }
-  .track span {
-    display: block;
-    height: 100%;
-    background: var(--busy);
-  }
-  .pressed .track span {
+  .pressed .meter span {
     background: var(--hatched);
   }
   @media (max-width: 1000px) {
@@ -58,10 +42,10 @@
       grid-template-columns: repeat(auto-fit, minmax(6.5rem, 1fr));
     }
     strong,
-    .track {
+    .meter {
       grid-column: 1 / -1;
     }
-    span:empty:not(.track span) {
+    span:empty:not(.meter span) {
       display: none;
     }
   }

@@ -54,11 +54,11 @@
 </script>
 
 {#snippet list(rows)}
-  <ul>
+  <ul class="rows">
     {#each rows as row, index (index)}
       <li class:holds={row === holder}>
         <span class="name" title={row.title}>{row.name}</span>
-        <span class="bar" aria-hidden="true"><span style:width="{share(row.at)}%"></span></span>
+        <span class="meter" aria-hidden="true"><span style:width="{share(row.at)}%"></span></span>
         <span class="at">{eventTime(row.at)}</span>
         <span class="note">{note(row)}</span>
       </li>
@@ -89,9 +89,7 @@
 
 <style>
   ul {
-    list-style: none;
-    margin: 0 0 0.8rem;
-    padding: 0;
+    margin-bottom: 0.8rem;
   }
   h3 {
     margin-top: 0.4rem;
@@ -104,9 +102,6 @@
     align-items: center;
     padding: 0.3rem 0;
   }
-  li {
-    border-top: 1px solid var(--line);
-  }
   .axis {
     margin: 0;
     font-size: 0.85rem;
@@ -117,23 +112,11 @@
   .axis span:last-child {
     text-align: right;
   }
-  .name {
-    overflow: hidden;
-    text-overflow: ellipsis;
-    white-space: nowrap;
-  }
-  .bar {
-    height: 0.6rem;
-    border-radius: 0.3rem;
-    background: var(--raised);
-  }
-  .bar span {
-    display: block;
-    height: 100%;
+  .meter span {
     border-radius: 0.3rem;
     background: var(--tide);
   }
-  .holds .bar span {
+  .holds .meter span {
     background: var(--hatched);
     min-width: 0.6rem;
   }
@@ -150,7 +133,7 @@
       grid-template-columns: 1fr auto;
       gap: 0.15rem 0.8rem;
     }
-    .bar {
+    .meter {
       grid-column: 1 / -1;
       grid-row: 2;
     }
