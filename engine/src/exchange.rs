@@ -46,6 +46,12 @@ const KEPT_BUFFERS: usize = 8;
 /// The bytes of a record that one credit pays for. Thus the 1,000 credits of a new channel stand for 8 MB at most.
 const CREDIT_BYTES: u32 = 8 << 10;
 
+/// Factor by which a channel between processes has more credits. Each pays for that many times fewer bytes.
+const REMOTE_CREDIT_FACTOR: u32 = 16;
+
+/// Factor by which batches between processes are larger, because each one wakes four threads.
+const REMOTE_BATCH_FACTOR: u32 = 8;
+
 /// Limits of a channel.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
@@ -89,12 +95,11 @@ impl ChannelSettings {
     /// Returns the settings for channels between processes. A batch wakes four threads on its way through a socket, so
     /// batches are larger there, and more of them are in flight. A credit pays for fewer bytes in return.
     pub fn between_processes(self) -> Self {
-        let larger = |records: u32, factor: u32| records.saturating_mul(factor);
         ChannelSettings {
-            initial_credits: larger(self.initial_credits, 16),
-            max_credits: larger(self.max_credits, 16),
-            credit_bytes: (self.credit_bytes / 16).max(1),
-            batch_records: larger(self.batch_records, 8),
+            initial_credits: self.initial_credits.saturating_mul(REMOTE_CREDIT_FACTOR),
+            max_credits: self.max_credits.saturating_mul(REMOTE_CREDIT_FACTOR),
+            credit_bytes: (self.credit_bytes / REMOTE_CREDIT_FACTOR).max(1),
+            batch_records: self.batch_records.saturating_mul(REMOTE_BATCH_FACTOR),
             ..self
         }
     }
@@ -108,6 +113,7 @@ impl ChannelSettings {
         let max = (all / u64::from(channels.max(CHANNELS_UNSHARED))) as u32;
         // Every channel begins with its initial credits, so a lower maximum would have no effect.
         let max = max.max(self.initial_credits);
+
         let batch = self.batch_records.min(max / 4).max(1);
         ChannelSettings { max_credits: max, batch_records: batch, ..self }
     }

@@ -4,8 +4,8 @@
 //! value. The format is bincode's with integers of a fixed width, which encode twice as fast as the shorter ones in
 //! checkpoints. A reader and a writer of our own take a third of bincode's time for small records.
 //!
-//! Records are encoded and decoded in place, in runs that each fit into one segment. Only a record that crosses the end
-//! of a segment is copied; it forms its own run.
+//! Records are encoded and decoded in place, in spans that each fit into one segment. Only a record that crosses the end
+//! of a segment is copied; it forms its own span.
 
 mod encoded;
 mod frame_buffer;
@@ -39,11 +39,11 @@ pub const LONGEST_RECORD: usize = 64 << 20;
 /// The bytes of a record's event time and hash: no record takes fewer.
 const LEAST_RECORD: usize = 16;
 
-/// The most bytes that a trailer and its length take, without the runs.
+/// The most bytes that a trailer and its length take, without the spans.
 const TRAILER_BYTES: usize = 128;
 
-/// The most bytes that the runs of one segment add to the trailer.
-const RUN_BYTES_PER_SEGMENT: usize = 2 * size_of::<RecordSpan>();
+/// The most bytes that one segment adds to the trailer: a span inside it, and a span that crosses its end.
+const SPAN_BYTES_PER_SEGMENT: usize = 2 * size_of::<RecordSpan>();
 
 /// The first size of the buffer for a value that is encoded outside of a segment.
 const MIN_SCRATCH_BYTES: usize = 256;
@@ -71,14 +71,14 @@ struct BatchWire<T>(PhantomData<fn() -> T>);
 pub struct WireBarrier(CheckpointId, BarrierKind, AlignmentType);
 
 impl From<Barrier> for WireBarrier {
-    fn from(Barrier { id, kind, alignment: passing }: Barrier) -> Self {
-        WireBarrier(id, kind, passing)
+    fn from(Barrier { id, kind, alignment }: Barrier) -> Self {
+        WireBarrier(id, kind, alignment)
     }
 }
 
 impl From<WireBarrier> for Barrier {
-    fn from(WireBarrier(id, kind, passing): WireBarrier) -> Self {
-        Barrier { id, kind, alignment: passing }
+    fn from(WireBarrier(id, kind, alignment): WireBarrier) -> Self {
+        Barrier { id, kind, alignment }
     }
 }
 
@@ -122,6 +122,7 @@ struct RecordSpan {
 /// The end of a frame.
 #[derive(Serialize, Deserialize)]
 struct Trailer {
+    /// The spans that precede the trailer, in order.
     runs: Vec<RecordSpan>,
     starved: bool,
     cost: u32,
@@ -133,10 +134,11 @@ impl Trailer {
     fn write(&self, frame: &mut FrameBuffer) -> Result {
         let mut scratch = Vec::new();
         let bytes = put_alone("a trailer", &mut scratch, |room| {
-            let all = room.len();
+            let capacity = room.len();
             let mut writer = Writer(room);
-            self.serialize(&mut writer).map(|()| all - writer.0.len())
+            self.serialize(&mut writer).map(|()| capacity - writer.0.len())
         })?;
+
         frame.extend(bytes);
         frame.extend(&(bytes.len() as u32).to_le_bytes());
         Ok(())
@@ -149,15 +151,15 @@ type Written = (usize, usize, Result<(), Unwritable>);
 /// Writes as many records as fit into `room`.
 #[inline(never)]
 fn put_records<T: Serialize>(records: &[StreamRecord<T>], room: &mut [u8]) -> Written {
-    let all = room.len();
+    let capacity = room.len();
     let mut writer = Writer(room);
     for (count, record) in records.iter().enumerate() {
-        let end = all - writer.0.len();
+        let end = capacity - writer.0.len();
         if let Err(reason) = put_record(record, &mut writer) {
             return (count, end, Err(reason));
         }
     }
-    (records.len(), all - writer.0.len(), Ok(()))
+    (records.len(), capacity - writer.0.len(), Ok(()))
 }
 
 #[inline(always)]
@@ -170,7 +172,7 @@ fn put_record<T: Serialize>(
     record.value.serialize(writer)
 }
 
-/// Moves the first of `count` records into `frame`, and returns their runs. `put` writes a range of the records.
+/// Moves the first of `count` records into `frame`, and returns their spans. `put` writes a range of the records.
 fn fill_frame(
     type_name: &str,
     count: usize,
@@ -179,23 +181,30 @@ fn fill_frame(
     max_bytes: usize,
 ) -> Result<Vec<RecordSpan>> {
     let segments = max_bytes.div_ceil(frame.segment_bytes());
-    let limit = max_bytes.saturating_sub(TRAILER_BYTES + segments * RUN_BYTES_PER_SEGMENT);
-    let (mut runs, mut scratch, mut next) = (Vec::new(), Vec::new(), 0);
-    let mut add_run = |records: usize, bytes: usize| {
+    let limit = max_bytes.saturating_sub(TRAILER_BYTES + segments * SPAN_BYTES_PER_SEGMENT);
+
+    let mut spans = Vec::new();
+    let mut scratch = Vec::new();
+    let mut next = 0;
+    let mut add_span = |records: usize, bytes: usize| {
         let (records, bytes) = (records as u32, bytes as u32);
-        runs.extend((records > 0).then_some(RecordSpan { records, bytes }));
+        spans.extend((records > 0).then_some(RecordSpan { records, bytes }));
     };
+
     while next < count && (next == 0 || frame.len() < limit) {
+        // Encode in place as many records as fit into the current segment.
         let allowed = limit - frame.len();
         let room = frame.room();
         let allowed = allowed.min(room.len());
         let (records, bytes, result) = put(next..count, &mut room[..allowed]);
         frame.advance(bytes);
-        add_run(records, bytes);
+        add_span(records, bytes);
         next += records;
         if result.is_ok() {
             break;
         }
+
+        // The next record failed in place, so it is encoded apart and copied. Only the first may exceed the limit.
         let record = put_alone(type_name, &mut scratch, |room| {
             let (_, bytes, result) = put(next..next + 1, room);
             result.map(|()| bytes)
@@ -204,10 +213,11 @@ fn fill_frame(
             break;
         }
         frame.extend(record);
-        add_run(1, record.len());
+        add_span(1, record.len());
         next += 1;
     }
-    Ok(runs)
+
+    Ok(spans)
 }
 
 /// Encodes one value into `scratch`, which grows until it fits. `put` returns the length of the value.
@@ -217,6 +227,7 @@ fn put_alone<'a>(
     put: impl Fn(&mut [u8]) -> Result<usize, Unwritable>,
 ) -> Result<&'a [u8]> {
     const MAX_BYTES: usize = LONGEST_RECORD + LEAST_RECORD;
+
     loop {
         match put(scratch) {
             Ok(length) => return Ok(&scratch[..length]),
@@ -273,17 +284,19 @@ fn damaged(reason: &str) -> Error {
 
 impl<T: Record> Wire for BatchWire<T> {
     fn encode(&self, batch: &mut AnyBatch, frame: &mut FrameBuffer, max_bytes: usize) -> Result {
-        let batch = batch.downcast_mut::<Batch<T>>();
-        let batch = batch.ok_or_else(|| Error::internal("a foreign batch"))?;
+        let batch =
+            batch.downcast_mut::<Batch<T>>().ok_or_else(|| Error::internal("a foreign batch"))?;
+
         let all = batch.records.len();
         let put = |range, room: &mut [u8]| put_records(&batch.records[range], room);
-        let runs = fill_frame(type_name::<T>(), all, &put, frame, max_bytes)?;
-        let count: usize = runs.iter().map(|run| run.records as usize).sum();
+        let spans = fill_frame(type_name::<T>(), all, &put, frame, max_bytes)?;
+        let count: usize = spans.iter().map(|span| span.records as usize).sum();
         batch.records.drain(..count);
+
         // Signals follow the last record.
         let signals = if count == all { std::mem::take(&mut batch.signals) } else { Vec::new() };
         let trailer = Trailer {
-            runs,
+            runs: spans,
             starved: std::mem::take(&mut batch.starved),
             cost: batch.cost,
             signals: signals.into_iter().map(WireSignal::from).collect(),

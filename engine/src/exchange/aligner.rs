@@ -59,8 +59,8 @@ impl BarrierAligner {
     pub fn barrier(&mut self, channel: usize, barrier: Barrier) {
         let before = std::mem::replace(&mut self.channels[channel].delivered, barrier.id);
         // The producer aborted the checkpoints that this channel skips, so their barriers will never come.
-        let skipped = |b: &Barrier| before < b.id && b.id < barrier.id;
-        self.begun.retain(|b| !skipped(b));
+        let is_skipped = |begun: &Barrier| before < begun.id && begun.id < barrier.id;
+        self.begun.retain(|begun| !is_skipped(begun));
         self.announce(barrier);
     }
 
@@ -69,10 +69,11 @@ impl BarrierAligner {
         if barrier.is_unaligned() && self.overtakes {
             return self.overtake(barrier);
         }
-        let known = self.begun.iter().any(|b| b.id == barrier.id);
+
+        let known = self.begun.iter().any(|begun| begun.id == barrier.id);
         if barrier.id > self.last_finished && !known {
             // Channels may be at different checkpoints, but barriers are forwarded in the order of their ids.
-            let at = self.begun.partition_point(|b| b.id < barrier.id);
+            let at = self.begun.partition_point(|begun| begun.id < barrier.id);
             self.begun.insert(at, barrier);
         }
     }
@@ -81,7 +82,7 @@ impl BarrierAligner {
     /// checkpoint is never triggered while another one is pending.
     fn overtake(&mut self, barrier: Barrier) {
         if barrier.id > self.last_finished {
-            self.begun.retain(|b| b.id > barrier.id);
+            self.begun.retain(|begun| begun.id > barrier.id);
             self.begun.push_front(barrier);
         }
     }
@@ -119,15 +120,16 @@ impl BarrierAligner {
     /// Removes and returns the next barrier that can be forwarded.
     pub fn pop_barrier(&mut self) -> Option<Barrier> {
         let first = *self.begun.front()?;
-        let has_delivered = |c: &Channel| c.ended || c.delivered >= first.id;
-        let all = self.channels.iter().all(has_delivered);
+        let all_delivered =
+            self.channels.iter().all(|channel| channel.ended || channel.delivered >= first.id);
         let unaligned = first.is_unaligned() && self.overtakes;
-        if !all && !unaligned {
+        if !all_delivered && !unaligned {
             return None;
         }
+
         self.last_finished = first.id;
         // Channels that have not delivered the barrier still bring records of this checkpoint.
-        self.persisting = (!all).then_some(first.id);
+        self.persisting = (!all_delivered).then_some(first.id);
         self.begun.pop_front()
     }
 

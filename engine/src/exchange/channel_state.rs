@@ -60,7 +60,7 @@ impl<T> Clone for ChannelStateDescriptor<T> {
 }
 
 /// Bytes before the value of an encoded record: its time and its hash.
-const HEAD: usize = 16;
+const HEAD_BYTES: usize = 16;
 
 impl<T: Record> ChannelStateDescriptor<T> {
     /// Returns the name of the records' type in checkpoints.
@@ -78,13 +78,14 @@ impl<T: Record> ChannelStateDescriptor<T> {
     fn encode(&self, record: &StreamRecord<T>, into: &mut Vec<u8>) -> Result {
         into.extend(record.at.0.to_le_bytes());
         into.extend(record.hash.to_le_bytes());
-        let encoded = encode_into(&record.value, into);
-        encoded.map_err(|error| error.at(&self.identity.uid))
+        encode_into(&record.value, into).map_err(|error| error.at(&self.identity.uid))
     }
 
     fn decode(&self, bytes: &[u8]) -> Result<(StreamRecord<T>, usize)> {
-        let cut_off = || Error::user("a record in flight is cut off").at(&self.identity.uid);
-        let (head, rest) = bytes.split_at_checked(HEAD).ok_or_else(cut_off)?;
+        let (head, rest) = bytes
+            .split_at_checked(HEAD_BYTES)
+            .ok_or_else(|| Error::user("a record in flight is cut off").at(&self.identity.uid))?;
+
         let word = |at: usize| {
             let mut word = [0; 8];
             word.copy_from_slice(&head[at..at + 8]);
@@ -92,9 +93,9 @@ impl<T: Record> ChannelStateDescriptor<T> {
         };
         let at = Timestamp(i64::from_le_bytes(word(0)));
         let hash = u64::from_le_bytes(word(8));
-        let decoded = decode_from(rest);
-        let (value, taken) = decoded.map_err(|error| error.at(&self.identity.uid))?;
-        Ok((StreamRecord { at, hash, value }, HEAD + taken))
+
+        let (value, taken) = decode_from(rest).map_err(|error| error.at(&self.identity.uid))?;
+        Ok((StreamRecord { at, hash, value }, HEAD_BYTES + taken))
     }
 }
 

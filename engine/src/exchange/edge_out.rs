@@ -34,6 +34,7 @@ impl<T: Record, P: StreamPartitioner<T>> EdgeOut<T, P> {
     ) -> Self {
         participant.add_leaf();
         partition.setup(placement);
+
         let EdgeParallelism { me, producers, consumers, .. } = placement;
         let settings = settings.shared_by(producers);
         // A subtask beyond the producers' parallelism has no channels, but still reports its barriers.
@@ -41,6 +42,7 @@ impl<T: Record, P: StreamPartitioner<T>> EdgeOut<T, P> {
         let outputs = Outputs::new(edge, me, targets, consumers, settings).with_state_writer(
             descriptor.map(|descriptor| ChannelStateWriter::new(descriptor, SENT)),
         );
+
         EdgeOut { edge, active: me < producers, partition, outputs, sent, participant }
     }
 }
@@ -50,6 +52,7 @@ impl<T: Record, P: StreamPartitioner<T>> Collector<T> for EdgeOut<T, P> {
     fn collect(&mut self, at: Timestamp, value: T) -> Result {
         let (target, hash, local) = self.partition.route(value);
         let value = P::drop_key(local);
+
         match target {
             Target::One(to) => {
                 self.outputs.push(to, StreamRecord { at, hash, value });
@@ -115,7 +118,9 @@ impl<T: Record, P: StreamPartitioner<T>> Stage for EdgeOut<T, P> {
     }
 
     fn deliver(&mut self, edge: EdgeId, delivery: &mut Delivery<'_>) -> Result<bool> {
-        if let (true, Delivery::Credit { from, records, buffers }) = (edge == self.edge, delivery) {
+        if edge == self.edge
+            && let Delivery::Credit { from, records, buffers } = delivery
+        {
             self.outputs.credit(*from, *records, buffers);
             return Ok(true);
         }

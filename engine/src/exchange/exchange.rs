@@ -29,7 +29,7 @@ pub struct Exchange<T, P: StreamPartitioner<T>, D> {
     outputs: Outputs<T>,
     receiver: Receiver<T>,
     down: D,
-    /// Subtask number that a direct call reaches: this subtask's, or [`NOBODY`] while the local channel is blocked or
+    /// Subtask number that a direct call reaches: this subtask's, or [`NO_SUBTASK`] while the local channel is blocked or
     /// persisted.
     local_target: u32,
     /// `true` while the local channel is blocked by barriers, or by restored records that are replayed first.
@@ -42,7 +42,7 @@ pub struct Exchange<T, P: StreamPartitioner<T>, D> {
     /// of each turn.
     buffers_local: bool,
     /// Empty buffer that replaces the full one while its records are processed.
-    gathered: Vec<StreamRecord<T>>,
+    spare_buffer: Vec<StreamRecord<T>>,
     /// Notified when a barrier arrives from the stages before. The gate may have forwarded it long before.
     participant: Participant,
     /// `true` once the local channel has ended.
@@ -60,7 +60,7 @@ enum Waiting<L> {
 }
 
 /// Value of `local_target` that no record matches, so that all of them take the slow path.
-const NOBODY: u32 = u32::MAX;
+const NO_SUBTASK: u32 = u32::MAX;
 
 impl<T: Record, P: StreamPartitioner<T>, D> Exchange<T, P, D> {
     /// Creates the stage of `edge` in subtask `placement.me`.
@@ -75,19 +75,22 @@ impl<T: Record, P: StreamPartitioner<T>, D> Exchange<T, P, D> {
         partition.setup(placement);
         let EdgeParallelism { me, producers, consumers, .. } = placement;
         let settings = settings.shared_by(producers);
-        let targets = (0..consumers).filter(|to| *to != me && me < producers);
+
         let gate = if me < consumers {
             Gate::new(&[(edge, producers, settings)], (me < producers).then_some(me))
         } else {
             // Without channels, the gate forwards each barrier as soon as it is announced.
             Gate::new(&[], None)
         };
+
+        let targets = (0..consumers).filter(|to| *to != me && me < producers);
         let mut outputs = Outputs::new(edge, me, targets, consumers, settings);
         // With a single consumer all records are local, so there is no branch to mispredict.
-        let gathers = P::BUFFERS_LOCAL && consumers > 1 && me < consumers && me < producers;
-        if gathers {
+        let buffers_local = P::BUFFERS_LOCAL && consumers > 1 && me < consumers && me < producers;
+        if buffers_local {
             outputs.enable_local_buffer();
         }
+
         Exchange {
             edge,
             placement,
@@ -99,8 +102,8 @@ impl<T: Record, P: StreamPartitioner<T>, D> Exchange<T, P, D> {
             waits: false,
             samples_local: false,
             waiting: VecDeque::new(),
-            buffers_local: gathers,
-            gathered: Vec::new(),
+            buffers_local,
+            spare_buffer: Vec::new(),
             participant: Participant::default(),
             local_ended: false,
             local: 0,
@@ -119,20 +122,22 @@ impl<T: Record, P: StreamPartitioner<T>, D> Exchange<T, P, D> {
     ) -> Result<Self> {
         participant.add_leaf();
         self.participant = participant.clone();
+
         let received = if self.consumes() { vec![descriptor.clone()] } else { Vec::new() };
         self.receiver.participate(participant, clock, received, &self.partition)?;
         // New local records must not overtake the restored ones.
         if self.receiver.channel_state.replays() {
-            self.wait_for_all();
+            self.block_local_channel();
         }
+
         let writer = descriptor.map(|descriptor| ChannelStateWriter::new(descriptor, SENT));
         self.outputs = self.outputs.with_state_writer(writer);
         Ok(self)
     }
 
-    fn wait_for_all(&mut self) {
+    fn block_local_channel(&mut self) {
         self.waits = true;
-        self.local_target = NOBODY;
+        self.local_target = NO_SUBTASK;
     }
 
     fn produces(&self) -> bool {
@@ -165,6 +170,7 @@ where
     fn send_to_all(&mut self, at: Timestamp, hash: u64, local: P::Local) -> Result {
         // Earlier records for this subtask may still be in the buffer, and must come first.
         self.flush_local_buffer()?;
+
         let value = P::drop_key(local);
         let targets: Vec<u32> = self.outputs.targets().collect();
         for to in targets {
@@ -175,6 +181,7 @@ where
             };
             self.outputs.push(to, StreamRecord { at, hash, value: copy });
         }
+
         if self.consumes() {
             let local = self.partition.restore_key(hash, value);
             return self.collect_local(at, hash, local);
@@ -214,19 +221,23 @@ where
             while let Some(signal) = self.receiver.gate.pop_barrier() {
                 self.forward(signal)?;
             }
-            let Receiver { gate, channel_state: arrivals } = &mut self.receiver;
-            arrivals.finish_if_complete(gate);
+            let Receiver { gate, channel_state } = &mut self.receiver;
+            channel_state.finish_if_complete(gate);
+
             // A later stage may still hold the barrier, and waiting records must not overtake it.
             if self.receiver.channel_state.replays()
                 || self.is_local_blocked()
                 || self.down.holds_barrier()
             {
-                self.wait_for_all();
+                self.block_local_channel();
                 return Ok(());
             }
+
             self.waits = false;
             // The fast path saves no records for a checkpoint.
-            self.local_target = if self.must_persist_local() { NOBODY } else { self.placement.me };
+            self.local_target =
+                if self.must_persist_local() { NO_SUBTASK } else { self.placement.me };
+
             // One item at a time, because a signal may block the channel for the items after it.
             match self.waiting.pop_front() {
                 None => return Ok(()),
@@ -294,12 +305,14 @@ where
         // No signal may overtake the buffered records.
         self.flush_local_buffer()?;
         self.end_local_sample();
+
         if self.produces() {
             self.outputs.signal(signal);
         }
         if let Signal::Barrier(barrier) = signal {
             self.participant.reach_leaf(barrier);
         }
+
         if self.local_target == self.placement.me {
             return self.signal_local(signal);
         }
@@ -340,6 +353,7 @@ where
         self.flush_local_buffer()?;
         self.end_local_sample();
         let replays = self.replay()?;
+
         self.outputs.turn(turn, self.sent.sampling())?;
         if self.consumes() {
             if self.produces() {
@@ -347,13 +361,16 @@ where
             }
             self.receiver.gate.turn(self.placement.me, turn);
         }
+
         // A later vertex may have a subtask here even if this one has none.
         self.down.turn(turn)?;
+
         // Later stages don't report that they have released a barrier, so each turn checks again.
         if self.waits {
             self.forward_barriers()?;
             turn.again |= !self.waits || replays && self.down.room();
         }
+
         if self.consumes() {
             self.received.publish(
                 self.receiver.gate.records_received + self.local,
@@ -367,10 +384,11 @@ where
                 self.outputs.buffered(),
             );
         }
+
         // The fast path doesn't check for samples, so local records leave it until one is taken.
         if self.sent.sampling().wanted() > 0 && self.local_target == self.placement.me {
             self.samples_local = true;
-            self.local_target = NOBODY;
+            self.local_target = NO_SUBTASK;
         }
         Ok(())
     }
@@ -379,6 +397,7 @@ where
         if edge != self.edge {
             return self.down.deliver(edge, delivery);
         }
+
         if let Delivery::Credit { from, records, buffers } = delivery {
             self.outputs.credit(*from, *records, buffers);
         } else {
@@ -392,10 +411,11 @@ where
     }
 
     fn obstacle(&self) -> Option<Obstacle> {
-        let alignment = || self.waits.then_some(Obstacle::Alignment);
         // An obstacle downstream is also the cause of those before it.
-        let later = self.down.obstacle().or_else(|| self.outputs.obstacle());
-        later.or_else(alignment)
+        self.down
+            .obstacle()
+            .or_else(|| self.outputs.obstacle())
+            .or_else(|| self.waits.then_some(Obstacle::Alignment))
     }
 
     fn accepts(&self, edge: EdgeId, from: u32) -> Option<Accept> {

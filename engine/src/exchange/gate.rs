@@ -61,10 +61,12 @@ struct EdgeInputs {
 impl Gate {
     /// Creates the channels from each edge's producers. The local channel, from producer `local`, needs no credit.
     pub fn new(edges: &[(EdgeId, u32, ChannelSettings)], local: Option<u32>) -> Self {
-        let mut base = 0;
-        let mut list = Vec::new();
         // All edges of a job have the same mode.
-        let mode = edges.first().map_or(CheckpointMode::default(), |(_, _, s)| s.mode);
+        let mode =
+            edges.first().map_or(CheckpointMode::default(), |(_, _, settings)| settings.mode);
+
+        let mut base = 0;
+        let mut edge_inputs = Vec::new();
         for &(edge, producers, settings) in edges {
             let inputs = (0..producers)
                 .map(|from| {
@@ -75,9 +77,10 @@ impl Gate {
                     })
                 })
                 .collect();
-            list.push(EdgeInputs { edge, base, inputs, settings });
+            edge_inputs.push(EdgeInputs { edge, base, inputs, settings });
             base += producers as usize;
         }
+
         Gate {
             frontier: WatermarkFrontier::new(base),
             aligner: BarrierAligner::new(base, mode),
@@ -85,7 +88,7 @@ impl Gate {
             clock: Clock::System,
             aligns_since: None,
             open: base,
-            edges: list,
+            edges: edge_inputs,
             ended: false,
             grammar: edges
                 .iter()
@@ -97,7 +100,8 @@ impl Gate {
 
     /// Joins the subtask's checkpoints, and measures alignment with its clock.
     pub fn participate(&mut self, participant: Participant, clock: Clock) {
-        (self.participant, self.clock) = (participant, clock);
+        self.participant = participant;
+        self.clock = clock;
     }
 
     /// Lets unaligned barriers overtake waiting records.
@@ -128,6 +132,7 @@ impl Gate {
         if let Some(grammar) = &mut self.grammar {
             grammar.signal(channel, signal)?;
         }
+
         let change = match signal {
             Signal::Watermark(at) => self.frontier.update(channel, at),
             Signal::Idle => self.frontier.idle(channel),
@@ -140,6 +145,7 @@ impl Gate {
                 self.frontier.end(channel)
             }
         };
+
         // The end of a channel may complete an alignment. The channel's last watermark still precedes that barrier.
         let barrier = if signal == Signal::EndOfInput {
             self.aligner.end(channel);
@@ -147,6 +153,7 @@ impl Gate {
         } else {
             None
         };
+
         let (watermark, idle) = match change {
             Some(FrontierChange::Advanced(at)) => (Some(at), None),
             Some(FrontierChange::Idle(at)) => (at, Some(Signal::Idle)),
@@ -154,16 +161,18 @@ impl Gate {
             Some(FrontierChange::Active) => (Some(self.frontier.current()), None),
             None => (None, None),
         };
-        let end = self.open == 0 && !self.ended;
-        self.ended |= end;
-        let end = end.then_some(Signal::EndOfInput);
-        let all = [watermark.map(Signal::Watermark), idle, barrier, end];
+
+        let ends_now = self.open == 0 && !self.ended;
+        self.ended |= ends_now;
+        let end = ends_now.then_some(Signal::EndOfInput);
+
+        let signals = [watermark.map(Signal::Watermark), idle, barrier, end];
         if let Some(grammar) = &mut self.grammar {
-            for signal in all.into_iter().flatten() {
+            for signal in signals.into_iter().flatten() {
                 grammar.check_output(signal)?;
             }
         }
-        Ok(all)
+        Ok(signals)
     }
 
     /// Checks that a batch of `records` may come on a channel now.
@@ -184,13 +193,14 @@ impl Gate {
 
     /// Returns the index of an edge in this gate.
     pub fn edge_index(&self, edge: EdgeId) -> Option<usize> {
-        self.edges.iter().position(|e| e.edge == edge)
+        self.edges.iter().position(|entry| entry.edge == edge)
     }
 
     /// Returns the credits of a processed batch of `records` to its producer, in bulk.
     pub fn return_credits(&mut self, edge: usize, from: u32, records: u32, credits: Credits) {
         let Credits { cost, starved, queued } = credits;
         self.records_received += u64::from(records);
+
         let entry = &mut self.edges[edge];
         // Only the number of batches is known, so each one counts as full.
         let queued = queued * entry.settings.batch_records as usize;
@@ -260,7 +270,6 @@ impl Gate {
     /// Reports how long it took until all channels had delivered `barrier`.
     pub(super) fn finish_alignment(&mut self, barrier: Barrier) {
         let since = self.aligns_since.take();
-        // The wall clock may have been set back meanwhile.
         let took = since.map_or(0, |since| (self.clock.monotonic().0 - since.0).max(0));
         self.participant.aligned(barrier, took);
     }
@@ -279,11 +288,13 @@ impl Gate {
             }
             return None;
         };
+
         // Alignment lasts until the other channels have delivered the barrier, though it is forwarded now.
         if self.aligner.must_persist_any() {
             self.aligns_since.get_or_insert_with(|| self.clock.monotonic());
             return Some(Signal::Barrier(barrier));
         }
+
         self.finish_alignment(barrier);
         Some(Signal::Barrier(barrier))
     }

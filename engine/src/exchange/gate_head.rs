@@ -40,6 +40,7 @@ impl<T: Record, P: StreamPartitioner<T>, D> GateHead<T, P, D> {
             .filter(|_| active)
             .map(|(edge, producers)| (*edge, *producers, settings.shared_by(*producers)))
             .collect();
+
         GateHead {
             me,
             active,
@@ -78,8 +79,8 @@ where
 
     fn forward(&mut self, signal: Signal) -> Result {
         if let Signal::Barrier(barrier) = signal {
-            let Receiver { gate, channel_state: arrivals } = &mut self.receiver;
-            arrivals.start_channel_state(gate, barrier);
+            let Receiver { gate, channel_state } = &mut self.receiver;
+            channel_state.start_channel_state(gate, barrier);
         }
         Stage::signal(&mut self.down, signal)
     }
@@ -88,8 +89,9 @@ where
         while let Some(signal) = self.receiver.gate.pop_barrier() {
             self.forward(signal)?;
         }
-        let Receiver { gate, channel_state: arrivals } = &mut self.receiver;
-        arrivals.finish_if_complete(gate);
+
+        let Receiver { gate, channel_state } = &mut self.receiver;
+        channel_state.finish_if_complete(gate);
         Ok(())
     }
 }
@@ -115,6 +117,7 @@ where
             gate.turn(self.me, turn);
             self.received.publish(gate.records_received, gate.watermark());
         }
+
         self.down.turn(turn)?;
         // Restored records that are left need another turn, and nothing else asks for one.
         turn.again |= replays && self.down.room();

@@ -66,6 +66,7 @@ impl Grammar {
         if state.ended {
             return Err(breach(channel, format_args!("{signal:?} after the end of input")));
         }
+
         match signal {
             // An equal watermark is allowed: it tells that an idle channel is active again.
             Signal::Watermark(at) if at < state.watermark => {

@@ -39,8 +39,8 @@ const LOCAL_BUFFER_RECORDS: usize = 256;
 pub struct Outputs<T> {
     edge: EdgeId,
     me: u32,
-    /// Buffers by consumer subtask.
-    filling: Vec<OpenBatch<T>>,
+    /// The open batch of each consumer subtask.
+    open: Vec<OpenBatch<T>>,
     channels: Vec<Channel<T>>,
     /// Index into `channels` by consumer subtask.
     index: Vec<u32>,
@@ -60,7 +60,8 @@ pub struct Outputs<T> {
     after_end: bool,
 }
 
-const NOWHERE: u32 = u32::MAX;
+/// Value in `index` for a subtask to which no channel leads.
+const NO_CHANNEL: u32 = u32::MAX;
 
 /// The number of records that a sample takes from one batch. More from the same moment would add little.
 const SAMPLES_PER_BATCH: usize = 16;
@@ -83,8 +84,9 @@ impl<T: Record> Outputs<T> {
         parallelism: u32,
         settings: ChannelSettings,
     ) -> Self {
-        let mut index = vec![NOWHERE; parallelism as usize];
+        let mut index = vec![NO_CHANNEL; parallelism as usize];
         let mut channels = Vec::new();
+
         // With data on the heap, a record may be of any size, so the first one decides.
         let cost = cost(settings, size_of::<T>());
         let full = if std::mem::needs_drop::<T>() {
@@ -92,7 +94,7 @@ impl<T: Record> Outputs<T> {
         } else {
             (full_batch(settings, settings.initial_credits) / cost as usize).max(1)
         };
-        let filling = || OpenBatch { records: Vec::new(), full };
+
         for to in to {
             index[to as usize] = channels.len() as u32;
             channels.push(Channel {
@@ -111,12 +113,15 @@ impl<T: Record> Outputs<T> {
                 overtaking: None,
             });
         }
+
         let others = channels.len().saturating_sub(1);
         Outputs {
             edge,
             me,
             allowance: others * settings.batch_records as usize / ALLOWANCE_DIVISOR,
-            filling: std::iter::repeat_with(filling).take(parallelism as usize).collect(),
+            open: std::iter::repeat_with(|| OpenBatch { records: Vec::new(), full })
+                .take(parallelism as usize)
+                .collect(),
             channels,
             index,
             settings,
@@ -132,13 +137,13 @@ impl<T: Record> Outputs<T> {
     /// Sets the writer of the records that barriers overtake.
     pub(super) fn with_state_writer(mut self, writer: Option<ChannelStateWriter<T>>) -> Self {
         // A subtask without channels holds no records that a barrier could overtake.
-        self.writer = writer.filter(|r| r.overtakes() && !self.channels.is_empty());
+        self.writer = writer.filter(|writer| writer.overtakes() && !self.channels.is_empty());
         self
     }
 
     /// Buffers records for this subtask too, until [`Outputs::swap_local_buffer`] takes them.
     pub fn enable_local_buffer(&mut self) {
-        self.filling[self.me as usize] = OpenBatch {
+        self.open[self.me as usize] = OpenBatch {
             records: Vec::with_capacity(LOCAL_BUFFER_RECORDS),
             full: LOCAL_BUFFER_RECORDS,
         };
@@ -146,32 +151,36 @@ impl<T: Record> Outputs<T> {
 
     /// Swaps the records that are buffered for this subtask with `records`, which must be empty.
     pub fn swap_local_buffer(&mut self, records: &mut Vec<StreamRecord<T>>) {
-        std::mem::swap(&mut self.filling[self.me as usize].records, records);
+        std::mem::swap(&mut self.open[self.me as usize].records, records);
     }
 
     /// Buffers a record for subtask `to`. Returns `true` if that is this subtask and its buffer is full.
     #[inline(always)]
     pub fn push(&mut self, to: u32, record: StreamRecord<T>) -> bool {
-        let filling = &mut self.filling[to as usize];
-        filling.records.push(record);
-        filling.records.len() >= filling.full && self.is_full(to)
+        let open = &mut self.open[to as usize];
+        open.records.push(record);
+        open.records.len() >= open.full && self.on_full_buffer(to)
     }
 
+    /// Seals the full buffer for subtask `to`. Returns `true` instead if it is the local buffer, which the caller processes.
     #[inline(never)]
-    fn is_full(&mut self, to: u32) -> bool {
-        let filling = &mut self.filling[to as usize];
+    fn on_full_buffer(&mut self, to: u32) -> bool {
+        let open = &mut self.open[to as usize];
         let channel = self.index[to as usize] as usize;
-        // Only the buffer for this subtask has no channel: its index is `NOWHERE`.
+        // Only the buffer for this subtask has no channel: its index is `NO_CHANNEL`.
         let Some(channel) = self.channels.get_mut(channel) else {
             return true;
         };
+
+        // Records with data on the heap vary in size, so the first one sets the cost for its batch.
         if std::mem::needs_drop::<T>()
-            && let Some(first) = filling.records.first()
+            && let Some(first) = open.records.first()
         {
             channel.cost = cost(self.settings, encoded_size(&first.value));
-            filling.full = channel.full_batch(self.settings);
+            open.full = channel.full_batch(self.settings);
         }
-        channel.seal(filling, None, filling.full, &mut self.spare);
+
+        channel.seal(open, None, open.full, &mut self.spare);
         false
     }
 
@@ -180,6 +189,7 @@ impl<T: Record> Outputs<T> {
         if let Signal::Barrier(barrier) = signal {
             return self.barrier(barrier);
         }
+
         for channel in &mut self.channels {
             match signal {
                 Signal::Watermark(at) => {
@@ -191,18 +201,19 @@ impl<T: Record> Outputs<T> {
                     channel.idle = false;
                     if std::mem::take(&mut channel.announced_idle) {
                         // The consumer must count this channel as active before the next records arrive.
-                        let filling = &mut self.filling[channel.to as usize];
-                        channel.seal(filling, None, 0, &mut self.spare);
+                        let open = &mut self.open[channel.to as usize];
+                        channel.seal(open, None, 0, &mut self.spare);
                     }
                 }
                 Signal::Idle => channel.idle = true,
                 Signal::Barrier(_) => {}
                 Signal::EndOfInput => {
-                    let filling = &mut self.filling[channel.to as usize];
-                    channel.seal(filling, Some(signal), 0, &mut self.spare);
+                    let open = &mut self.open[channel.to as usize];
+                    channel.seal(open, Some(signal), 0, &mut self.spare);
                 }
             }
         }
+
         self.ended |= signal == Signal::EndOfInput;
     }
 
@@ -211,25 +222,28 @@ impl<T: Record> Outputs<T> {
     pub fn turn(&mut self, turn: &mut Turn<'_>, sampling: &Sampling) -> Result {
         let interval = self.settings.flush_interval_ms as i64;
         let had_room = self.room();
+
         for index in 0..self.channels.len() {
             let channel = &mut self.channels[index];
             if let Some(barrier) = channel.overtaking {
                 channel.overtaking = None;
-                let from = self.me;
-                let message = Message::Barrier { from, barrier };
+                let message = Message::Barrier { from: self.me, barrier };
                 turn.outbox.send(self.edge, channel.to, message);
             }
-            let filling = &mut self.filling[channel.to as usize];
+
+            let open = &mut self.open[channel.to as usize];
             let waited = !channel.sealed.is_empty();
-            channel.seal_if_due(filling, interval, turn, &mut self.spare);
+            channel.seal_if_due(open, interval, turn, &mut self.spare);
             if channel.sealed.is_empty() {
                 continue;
             }
+
             self.send_sealed(index, turn.outbox, sampling)?;
             // Earlier stages had their turn before there was room, and a partly filled batch has no flush time yet.
             // Without another turn, nothing would wake this subtask.
             turn.again |= waited && self.channels[index].sealed.is_empty();
         }
+
         turn.again |= !had_room && self.room();
         if self.writer.is_some() {
             turn.again |= self.encode_some()?;
@@ -246,19 +260,20 @@ impl<T: Record> Outputs<T> {
     ) -> Result {
         let most_spare = self.most_spare();
         let channel = &mut self.channels[index];
+
         while let Some(batch) = channel.sealed.front() {
             if !outbox.can_send(self.edge, channel.to) {
                 break;
             }
             if batch.credits() > channel.credit {
                 channel.starved = true;
-                // Below this limit, more credit is certain to come. Otherwise the batch might wait
-                // forever, so it is split.
+                // Below this limit, more credit is certain to come. Otherwise the batch might wait forever, so it is split.
                 if channel.credit < always_granted(self.settings) {
                     break;
                 }
                 channel.split();
             }
+
             let Some(mut batch) = channel.sealed.pop_front() else {
                 break;
             };
@@ -266,22 +281,26 @@ impl<T: Record> Outputs<T> {
             if precedes_barrier {
                 channel.leaves(&batch.records, self.unaligned, &mut self.writer)?;
             }
+
             // This can't underflow: a batch that costs more was split or still waits.
             channel.credit -= batch.credits();
             self.records_sent += batch.records.len() as u64;
             batch.starved = std::mem::take(&mut channel.starved);
             let barrier = batch.barrier();
+
             if sampling.wanted() > 0 {
                 sample(&batch.records, channel.to, sampling);
             }
+
             let message = Message::Batch { from: self.me, batch: batch as AnyBatch, barrier };
             let returned = outbox.send(self.edge, channel.to, message);
             match returned.map(|batch| batch.downcast::<Batch<T>>()) {
+                // Only a part of the batch fitted into the frame. The rest leaves next.
                 Some(Ok(rest)) if !rest.is_empty() => {
                     self.records_sent -= rest.records.len() as u64;
                     channel.put_back(rest, precedes_barrier, self.unaligned);
                 }
-                // It is still in the core's caches, so it is filled next.
+                // The emptied batch is still in the core's caches, so it is filled next.
                 Some(Ok(emptied)) if self.spare.len() < most_spare => self.spare.push(emptied),
                 _ => {}
             }
@@ -291,12 +310,15 @@ impl<T: Record> Outputs<T> {
 
     /// Adds `records` of credit from consumer subtask `from`, and recycles the emptied buffers.
     pub fn credit(&mut self, from: u32, records: u32, buffers: &mut Vec<AnyBatch>) {
-        let Some(channel) = self.index.get(from as usize).copied().filter(|i| *i != NOWHERE) else {
+        let Some(channel) = self.index.get(from as usize).copied().filter(|i| *i != NO_CHANNEL)
+        else {
             return;
         };
+
         let channel = &mut self.channels[channel as usize];
         channel.credit += records;
-        self.filling[from as usize].full = channel.full_batch(self.settings);
+        self.open[from as usize].full = channel.full_batch(self.settings);
+
         for buffer in buffers.drain(..) {
             if let Ok(buffer) = buffer.downcast::<Batch<T>>() {
                 drop(self.recycle(buffer));
@@ -322,7 +344,7 @@ impl<T: Record> Outputs<T> {
     /// Returns `true` while few records wait for credit. With a single channel, none may wait.
     pub fn room(&self) -> bool {
         // A batch that costs no credit counts too: with a single channel, none may wait.
-        let sealed = self.channels.iter().flat_map(|c| &c.sealed);
+        let sealed = self.channels.iter().flat_map(|channel| &channel.sealed);
         sealed.map(|batch| batch.credits().max(1) as usize).sum::<usize>() <= self.allowance
     }
 
@@ -331,7 +353,10 @@ impl<T: Record> Outputs<T> {
         if self.room() {
             return None;
         }
-        let waiting = |c: &&Channel<T>| c.sealed.iter().map(|b| b.records.len()).sum::<usize>();
+
+        let waiting = |channel: &&Channel<T>| {
+            channel.sealed.iter().map(|batch| batch.records.len()).sum::<usize>()
+        };
         let fullest = self.channels.iter().max_by_key(waiting)?;
         Some(Obstacle::Channel { edge: self.edge.0, to: fullest.to })
     }
@@ -344,15 +369,15 @@ impl<T: Record> Outputs<T> {
     /// Returns `true` once the input has ended and everything has left.
     pub fn finished(&self) -> bool {
         self.ended
-            && self
-                .channels
-                .iter()
-                .all(|c| c.sealed.is_empty() && !c.holds_something(&self.filling[c.to as usize]))
+            && self.channels.iter().all(|channel| {
+                channel.sealed.is_empty()
+                    && !channel.holds_something(&self.open[channel.to as usize])
+            })
     }
 
     /// Returns the consumer subtasks that the channels lead to.
     pub fn targets(&self) -> impl Iterator<Item = u32> + '_ {
-        self.channels.iter().map(|c| c.to)
+        self.channels.iter().map(|channel| channel.to)
     }
 
     /// Returns the number of channels.
@@ -367,16 +392,16 @@ impl<T: Record> Outputs<T> {
 
     /// Returns the remaining credit of all channels, in records.
     pub fn credits(&self) -> u64 {
-        self.channels.iter().map(|c| u64::from(c.credit)).sum()
+        self.channels.iter().map(|channel| u64::from(channel.credit)).sum()
     }
 
     /// Returns the number of records that are buffered or wait for credit.
     pub fn buffered(&self) -> usize {
         self.channels
             .iter()
-            .map(|c| {
-                let sealed = c.sealed.iter().map(|b| b.records.len());
-                self.filling[c.to as usize].records.len() + sealed.sum::<usize>()
+            .map(|channel| {
+                let sealed = channel.sealed.iter().map(|batch| batch.records.len());
+                self.open[channel.to as usize].records.len() + sealed.sum::<usize>()
             })
             .sum()
     }

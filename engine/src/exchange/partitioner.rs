@@ -177,10 +177,12 @@ macro_rules! plain {
     ($kind:ident) => {
         type Local = T;
         const KIND: EdgeKind = EdgeKind::$kind;
+
         #[inline(always)]
         fn drop_key(local: T) -> T {
             local
         }
+
         #[inline(always)]
         fn restore_key(&self, _hash: u64, value: T) -> T {
             value
@@ -210,10 +212,12 @@ by_name!(Forward { turns: Rebalance, same: None });
 
 impl<T: 'static> StreamPartitioner<T> for Forward {
     plain!(Forward);
+
     fn setup(&mut self, at: EdgeParallelism) {
         self.same = (at.producers == at.consumers).then_some(at.me);
         <Rebalance as StreamPartitioner<T>>::setup(&mut self.turns, at);
     }
+
     #[inline(always)]
     fn route(&mut self, value: T) -> (Target, u64, T) {
         match self.same {
@@ -235,9 +239,11 @@ by_name!(Rebalance { next: 0, consumers: 0 });
 impl<T: 'static> StreamPartitioner<T> for Rebalance {
     plain!(Rebalance);
     const REPARTITION: Option<Repartition> = Some(Repartition::RoundRobin);
+
     fn setup(&mut self, at: EdgeParallelism) {
         *self = Rebalance { next: at.me % at.consumers, consumers: at.consumers };
     }
+
     #[inline(always)]
     fn route(&mut self, value: T) -> (Target, u64, T) {
         let target = self.next;
@@ -259,6 +265,7 @@ by_name!(Rescale { next: 0, first: 0, end: 0 });
 
 impl<T: 'static> StreamPartitioner<T> for Rescale {
     plain!(Rescale);
+
     fn setup(&mut self, at: EdgeParallelism) {
         let share =
             |i: u32| (u64::from(i) * u64::from(at.consumers) / u64::from(at.producers)) as u32;
@@ -268,6 +275,7 @@ impl<T: 'static> StreamPartitioner<T> for Rescale {
         let end = share(at.me + 1).max(first + 1);
         *self = Rescale { next: first, first, end };
     }
+
     #[inline(always)]
     fn route(&mut self, value: T) -> (Target, u64, T) {
         let target = self.next;
@@ -288,9 +296,11 @@ by_name!(Shuffle { state: 0, consumers: 0 });
 impl<T: 'static> StreamPartitioner<T> for Shuffle {
     plain!(Shuffle);
     const REPARTITION: Option<Repartition> = Some(Repartition::RoundRobin);
+
     fn setup(&mut self, at: EdgeParallelism) {
         *self = Shuffle { state: key_hash(&at.me), consumers: at.consumers };
     }
+
     #[inline(always)]
     fn route(&mut self, value: T) -> (Target, u64, T) {
         // Weyl sequence through the key hash: a counter-based generator.
@@ -307,7 +317,9 @@ impl<T: 'static> StreamPartitioner<T> for Global {
     plain!(Global);
     // All records have hash 0. It belongs to the first key group, which subtask 0 always owns.
     const REPARTITION: Option<Repartition> = Some(Repartition::ByKeyGroup);
+
     fn setup(&mut self, _at: EdgeParallelism) {}
+
     #[inline(always)]
     fn route(&mut self, value: T) -> (Target, u64, T) {
         (Target::One(0), 0, value)
@@ -320,11 +332,14 @@ pub struct Broadcast;
 
 impl<T: Clone + 'static> StreamPartitioner<T> for Broadcast {
     plain!(Broadcast);
+
     fn setup(&mut self, _at: EdgeParallelism) {}
+
     #[inline(always)]
     fn route(&mut self, value: T) -> (Target, u64, T) {
         (Target::All, 0, value)
     }
+
     fn copy(value: &T) -> Option<T> {
         Some(value.clone())
     }
@@ -348,9 +363,11 @@ impl<T: 'static, F: Fn(&T, u32) -> u32 + Clone + Send + 'static> StreamPartition
     for Custom<F>
 {
     plain!(Custom);
+
     fn setup(&mut self, at: EdgeParallelism) {
         self.consumers = at.consumers;
     }
+
     #[inline(always)]
     fn route(&mut self, value: T) -> (Target, u64, T) {
         (Target::One((self.choose)(&value, self.consumers) % self.consumers), 0, value)

@@ -82,6 +82,7 @@ pub(super) trait Receive<T: Record, P: StreamPartitioner<T>> {
         for signal in follows.into_iter().flatten() {
             self.forward(signal)?;
         }
+
         // Several barriers may be ready at once, and the gate has returned only the first.
         if matches!(signal, Signal::Barrier(_) | Signal::EndOfInput) {
             self.forward_barriers()?;
@@ -95,6 +96,7 @@ pub(super) trait Receive<T: Record, P: StreamPartitioner<T>> {
             Ok(batch) => batch,
             Err(other) => return self.encoded_batch(index, from, encoded(other)?, queued),
         };
+
         let (receiver, partition, down) = self.ends();
         let count = batch.records.len();
         receiver.gate.check_batch(index, from, count)?;
@@ -102,6 +104,7 @@ pub(super) trait Receive<T: Record, P: StreamPartitioner<T>> {
         if receiver.gate.must_persist(index, from) {
             receiver.channel_state.record(index, &batch.records)?;
         }
+
         let credits = Credits {
             // Processing empties the batch, so its cost must be computed now.
             cost: batch.credits(),
@@ -111,6 +114,7 @@ pub(super) trait Receive<T: Record, P: StreamPartitioner<T>> {
         receive(&mut batch.records, from, |record| {
             down.collect(record.at, partition.restore_key(record.hash, record.value))
         })?;
+
         let signals = std::mem::take(&mut batch.signals);
         self.finish_batch(index, from, count, signals, credits)?;
         if let Some(batch) = self.reuse(batch) {
@@ -133,12 +137,14 @@ pub(super) trait Receive<T: Record, P: StreamPartitioner<T>> {
             let records = batch.decode::<T>()?.records;
             receiver.channel_state.record(index, &records)?;
         }
-        on_record(from, |index| {
+
+        on_record(from, |position| {
             batch.each(|nth, at, hash, value| {
-                index.set(nth);
+                position.set(nth);
                 down.collect(at, partition.restore_key(hash, value))
             })
         })?;
+
         let credits = Credits { cost: batch.credits(), starved: batch.starved, queued };
         self.finish_batch(index, from, batch.len(), batch.signals, credits)
     }
@@ -155,8 +161,7 @@ pub(super) trait Receive<T: Record, P: StreamPartitioner<T>> {
         for signal in signals {
             self.apply(index, from, signal)?;
         }
-        let gate = &mut self.ends().0.gate;
-        gate.return_credits(index, from, records as u32, credits);
+        self.ends().0.gate.return_credits(index, from, records as u32, credits);
         Ok(())
     }
 
@@ -174,6 +179,7 @@ pub(super) trait Receive<T: Record, P: StreamPartitioner<T>> {
                     while let Some(signal) = self.ends().0.gate.pop_barrier() {
                         self.forward(signal)?;
                     }
+
                     // The forwarded barrier has started the channel state, and `forward_barriers` may
                     // complete it.
                     **record =
@@ -186,12 +192,15 @@ pub(super) trait Receive<T: Record, P: StreamPartitioner<T>> {
                 let batch = match batch.downcast_ref::<Batch<T>>() {
                     Some(batch) => batch,
                     None => {
-                        let batch = batch.downcast_ref::<EncodedBatch>();
-                        decoded = batch.ok_or_else(|| foreign(edge))?.decode()?;
+                        decoded = batch
+                            .downcast_ref::<EncodedBatch>()
+                            .ok_or_else(|| foreign(edge))?
+                            .decode()?;
                         &decoded
                     }
                 };
                 **records = batch.records.len();
+
                 let receiver = self.ends().0;
                 receiver.channel_state.write_overtaken(index, *id, &batch.records)?;
                 receiver.channel_state.finish_if_complete(&mut receiver.gate);
@@ -217,8 +226,7 @@ pub(super) trait Receive<T: Record, P: StreamPartitioner<T>> {
         let (receiver, partition, down) = self.ends();
         let replays = receiver.channel_state.replays();
         if replays {
-            let gate = &mut receiver.gate;
-            receiver.channel_state.replay(gate, partition, down)?;
+            receiver.channel_state.replay(&mut receiver.gate, partition, down)?;
         }
         Ok(replays)
     }

@@ -11,7 +11,7 @@ use crate::time::Timestamp;
 /// A batch as its bytes. Each record is decoded when it is processed: it does not go through memory first.
 pub struct EncodedBatch {
     frame: Box<dyn AsRef<FrameBuffer> + Send>,
-    runs: Vec<RecordSpan>,
+    spans: Vec<RecordSpan>,
     count: usize,
     cost: u32,
     /// `true` if the producer had to wait for credit since its last batch.
@@ -26,13 +26,14 @@ impl EncodedBatch {
     pub fn open(
         frame: impl AsRef<FrameBuffer> + Send + 'static,
     ) -> Result<(Self, Option<Barrier>)> {
-        let Trailer { runs, starved, cost, signals } = read_trailer(frame.as_ref())?;
+        let Trailer { runs: spans, starved, cost, signals } = read_trailer(frame.as_ref())?;
         let signals: Vec<Signal> = signals.into_iter().map(Signal::from).collect();
         let barrier = barrier_of(&signals);
+
         let batch = EncodedBatch {
             frame: Box::new(frame),
-            count: runs.iter().map(|run| run.records as usize).sum(),
-            runs,
+            count: spans.iter().map(|span| span.records as usize).sum(),
+            spans,
             cost,
             starved,
             signals,
@@ -63,10 +64,15 @@ impl EncodedBatch {
     ) -> Result {
         let frame = (*self.frame).as_ref();
         let refuse = |error: Unreadable| unreadable::<T>(&error);
-        let (mut scratch, mut start, mut first) = (Vec::new(), 0, 0);
-        for run in &self.runs {
-            let (end, last) = (start + run.bytes as usize, first + run.records as usize);
+
+        let mut scratch = Vec::new();
+        let mut start = 0;
+        let mut first = 0;
+        for span in &self.spans {
+            let end = start + span.bytes as usize;
+            let last = first + span.records as usize;
             let mut reader = Reader(frame.slice(start..end, &mut scratch));
+
             for index in first..last {
                 let (at, hash) = reader.head().map_err(refuse)?;
                 let value = T::deserialize(&mut reader).map_err(refuse)?;
@@ -75,7 +81,9 @@ impl EncodedBatch {
             if !reader.0.is_empty() {
                 return Err(unreadable::<T>(&"bytes are left over"));
             }
-            (start, first) = (end, last);
+
+            start = end;
+            first = last;
         }
         Ok(())
     }
@@ -91,24 +99,26 @@ impl EncodedBatch {
     }
 }
 
-/// Reads the end of a frame, and checks that its runs fill the rest.
+/// Reads the end of a frame, and checks that its spans fill the rest.
 fn read_trailer(frame: &FrameBuffer) -> Result<Trailer> {
     let mut scratch = Vec::new();
-    let end = frame.len().checked_sub(size_of::<u32>());
-    let end = end.ok_or_else(|| damaged("it is too short"))?;
+    let end =
+        frame.len().checked_sub(size_of::<u32>()).ok_or_else(|| damaged("it is too short"))?;
     let length: u32 = read_value(&mut frame.slice(end..frame.len(), &mut scratch))?;
-    let start = end.checked_sub(length as usize);
-    let start = start.ok_or_else(|| damaged("it is cut off"))?;
+    let start = end.checked_sub(length as usize).ok_or_else(|| damaged("it is cut off"))?;
+
     let mut bytes = frame.slice(start..end, &mut scratch);
     let trailer: Trailer = read_value(&mut bytes)?;
-    let runs = trailer.runs.iter();
-    if !bytes.is_empty() || runs.clone().map(|run| run.bytes as usize).sum::<usize>() != start {
+
+    let spans = &trailer.runs;
+    if !bytes.is_empty() || spans.iter().map(|span| span.bytes as usize).sum::<usize>() != start {
         return Err(damaged("its parts don't add up to its length"));
     }
     // A damaged count must not decide how much memory is reserved.
-    let is_short = |run: &RecordSpan| run.records as usize > run.bytes as usize / LEAST_RECORD;
-    if runs.clone().any(is_short) {
+    let is_short = |span: &RecordSpan| span.records as usize > span.bytes as usize / LEAST_RECORD;
+    if spans.iter().any(is_short) {
         return Err(damaged("it has fewer records than it says"));
     }
+
     Ok(trailer)
 }

@@ -99,6 +99,7 @@ impl FrameBuffer {
         if parts.len() <= 1 {
             return parts.next().unwrap_or_default();
         }
+
         scratch.clear();
         scratch.reserve(range.len());
         parts.for_each(|part| scratch.extend_from_slice(part));

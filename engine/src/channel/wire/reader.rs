@@ -27,16 +27,13 @@ impl Unreadable {
 
     #[cold]
     fn damaged(reason: impl fmt::Display) -> Self {
-        let text = reason.to_string();
-        let of_type = false;
-        Unreadable(Some(Box::new(Reason { text, of_type })))
+        Unreadable(Some(Box::new(Reason { text: reason.to_string(), of_type: false })))
     }
 
     #[cold]
-    fn shapeless() -> Self {
+    fn not_self_describing() -> Self {
         let text = "it asks what follows, which only texts such as JSON can tell".to_owned();
-        let of_type = true;
-        Unreadable(Some(Box::new(Reason { text, of_type })))
+        Unreadable(Some(Box::new(Reason { text, of_type: true })))
     }
 
     /// Returns `true` if no bytes at all could be read as this type.
@@ -47,8 +44,7 @@ impl Unreadable {
 
 impl fmt::Display for Unreadable {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let reason = self.0.as_ref();
-        f.write_str(reason.map_or("it is cut off", |reason| &reason.text))
+        f.write_str(self.0.as_ref().map_or("it is cut off", |reason| &reason.text))
     }
 }
 
@@ -136,7 +132,7 @@ impl<'a> Deserializer<'a> for &mut Reader<'a> {
     }
 
     fn deserialize_any<V: Visitor<'a>>(self, _: V) -> Result<V::Value, Unreadable> {
-        Err(Unreadable::shapeless())
+        Err(Unreadable::not_self_describing())
     }
 
     fn deserialize_identifier<V: Visitor<'a>>(self, visitor: V) -> Result<V::Value, Unreadable> {
@@ -157,13 +153,14 @@ impl<'a> Deserializer<'a> for &mut Reader<'a> {
     }
 
     fn deserialize_char<V: Visitor<'a>>(self, visitor: V) -> Result<V::Value, Unreadable> {
-        // The first byte of UTF-8 tells how many there are.
+        // The first byte of a UTF-8 character gives its length.
         let length = match self.0.first() {
             Some(0xf0..) => 4,
             Some(0xe0..) => 3,
             Some(0xc0..) => 2,
             _ => 1,
         };
+
         let text = std::str::from_utf8(self.read_bytes(length)?).map_err(Unreadable::damaged)?;
         visitor.visit_char(text.chars().next().ok_or(Unreadable::CUT_OFF)?)
     }

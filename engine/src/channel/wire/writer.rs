@@ -53,8 +53,7 @@ impl Writer<'_> {
 
     fn bytes(&mut self, bytes: &[u8]) -> Written {
         let room = std::mem::take(&mut self.0);
-        let split = room.split_at_mut_checked(bytes.len());
-        let (taken, rest) = split.ok_or(Unwritable::NO_ROOM)?;
+        let (taken, rest) = room.split_at_mut_checked(bytes.len()).ok_or(Unwritable::NO_ROOM)?;
         taken.copy_from_slice(bytes);
         self.0 = rest;
         Ok(())
@@ -65,8 +64,9 @@ impl Writer<'_> {
     }
 
     fn begin(&mut self, length: Option<usize>) -> Result<&mut Self, Unwritable> {
-        let unknown = || Unwritable::custom("it has a sequence that doesn't know its length");
-        self.length(length.ok_or_else(unknown)?)?;
+        let length = length
+            .ok_or_else(|| Unwritable::custom("it has a sequence that doesn't know its length"))?;
+        self.length(length)?;
         Ok(self)
     }
 }

@@ -12,7 +12,7 @@ use crate::stage::{Collector, Stage};
 use std::collections::VecDeque;
 
 /// Number of restored records that a gate replays in one turn.
-const REPLAYED_AT_ONCE: usize = 1024;
+const REPLAYED_RECORDS_PER_TURN: usize = 1024;
 
 /// The channel state of one subtask's gate, edge by edge.
 pub struct InputChannelState<T> {
@@ -43,22 +43,25 @@ impl<T: Record> InputChannelState<T> {
         gate: &mut Gate,
         hash_of: &dyn Fn(&T) -> u64,
     ) -> Result<Self> {
-        let overtakes =
-            |f: &Option<ChannelStateDescriptor<T>>| f.as_ref().is_some_and(|f| f.overtakes);
+        let overtakes = |edge: &Option<ChannelStateDescriptor<T>>| {
+            edge.as_ref().is_some_and(|edge| edge.overtakes)
+        };
         // The gate aligns all its edges together, so barriers overtake on all of them or on none.
         if !descriptors.is_empty() && descriptors.iter().all(overtakes) {
             gate.lets_overtake();
         }
-        let mut arrivals = InputChannelState::default();
+
+        let mut state = InputChannelState::default();
         for descriptor in descriptors {
             if let Some(descriptor) = &descriptor {
-                arrivals.replays.push_back(ChannelStateReader::new(descriptor.clone(), hash_of)?);
+                state.replays.push_back(ChannelStateReader::new(descriptor.clone(), hash_of)?);
             }
             let writer = descriptor.map(|descriptor| ChannelStateWriter::new(descriptor, RECEIVED));
-            arrivals.edges.push(writer);
+            state.edges.push(writer);
         }
-        arrivals.replays.retain(|replay| !replay.is_over());
-        Ok(arrivals)
+
+        state.replays.retain(|replay| !replay.is_over());
+        Ok(state)
     }
 
     /// Returns `true` while restored records must be replayed before any new input.
@@ -74,13 +77,14 @@ impl<T: Record> InputChannelState<T> {
         partition: &mut P,
         down: &mut D,
     ) -> Result {
-        for _ in 0..REPLAYED_AT_ONCE {
+        for _ in 0..REPLAYED_RECORDS_PER_TURN {
             if !down.room() {
                 break;
             }
             let Some(record) = self.next()? else {
                 break;
             };
+
             gate.records_received += 1;
             let local = partition.restore_key(record.hash, record.value);
             down.collect(record.at, local)?;
@@ -106,15 +110,18 @@ impl<T: Record> InputChannelState<T> {
         if !(barrier.is_unaligned() && gate.overtakes()) {
             return;
         }
+
         // No two unaligned checkpoints overlap, so an older one that is still pending was aborted.
-        (self.overtaken, self.barrier) = (0, Some(barrier));
+        self.overtaken = 0;
+        self.barrier = Some(barrier);
         for writer in self.edges.iter_mut().flatten() {
             writer.begin(barrier);
         }
+
         for replay in &self.replays {
             let uid = replay.uid();
-            let mut edges = self.edges.iter_mut().flatten();
-            if let Some(writer) = edges.find(|writer| writer.uid() == uid) {
+            if let Some(writer) = self.edges.iter_mut().flatten().find(|writer| writer.uid() == uid)
+            {
                 replay.record(writer);
             }
         }
@@ -151,6 +158,7 @@ impl<T: Record> InputChannelState<T> {
         if self.pending_checkpoint() != Some(id) {
             return Ok(());
         }
+
         self.overtaken = self.overtaken.saturating_sub(1);
         self.record(edge, records)
     }
@@ -161,6 +169,7 @@ impl<T: Record> InputChannelState<T> {
         if self.overtaken > 0 || gate.must_persist_any() {
             return;
         }
+
         if let Some(barrier) = self.barrier.take() {
             gate.finish_alignment(barrier);
             for writer in self.edges.iter_mut().flatten() {

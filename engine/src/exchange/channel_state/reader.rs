@@ -30,37 +30,37 @@ impl<T: Record> ChannelStateReader<T> {
         let restored = descriptor.participant.restored().cloned();
         let mut replay = ChannelStateReader { descriptor, chunks: VecDeque::new() };
         if let Some(job) = restored {
-            let loaded = replay.load(&job, hash_of);
-            loaded.map_err(|error| error.at(&replay.descriptor.identity.uid))?;
+            replay
+                .load(&job, hash_of)
+                .map_err(|error| error.at(&replay.descriptor.identity.uid))?;
         }
         Ok(replay)
     }
 
     fn load(&mut self, job: &RestoredJob, hash_of: &dyn Fn(&T) -> u64) -> Result {
-        let share = job.share_of(&self.descriptor.identity)?;
-        let Some(mut share) = share else {
+        let Some(mut share) = job.share_of(&self.descriptor.identity)? else {
             return Ok(());
         };
-        let of = self.descriptor.value_type();
+
+        let value_type = self.descriptor.value_type();
         for state in [RECEIVED, SENT] {
             match self.descriptor.dealing {
                 Repartition::ByKeyGroup => {
                     let mut owned = BTreeMap::new();
-                    for group in share.groups(state, ("", &of))? {
+                    for group in share.groups(state, ("", &value_type))? {
                         let bytes = share.read(group)?;
                         self.take_owned(&bytes, share.share(), hash_of, &mut owned)?;
                     }
                     self.chunks.extend(owned.into_values());
                 }
                 Repartition::RoundRobin => {
-                    let elements = share.elements(state, self.descriptor.kind(), &of)?;
+                    let elements = share.elements(state, self.descriptor.kind(), &value_type)?;
                     // Each chunk must hold at least one record, or `next` would fail.
-                    let elements = elements.into_iter().filter(|bytes| !bytes.is_empty());
-                    self.chunks.extend(elements.map(|bytes| Chunk {
-                        group: None,
-                        bytes: bytes.to_vec(),
-                        at: 0,
-                    }));
+                    let chunks = elements
+                        .into_iter()
+                        .filter(|bytes| !bytes.is_empty())
+                        .map(|bytes| Chunk { group: None, bytes: bytes.to_vec(), at: 0 });
+                    self.chunks.extend(chunks);
                 }
             }
         }
@@ -83,6 +83,7 @@ impl<T: Record> ChannelStateReader<T> {
             if !share.owns(record.hash) {
                 continue;
             }
+
             let group = key_group(record.hash, share.max_parallelism);
             let chunk = owned.entry(group).or_insert_with(|| Chunk {
                 group: Some((group, 0)),
@@ -113,6 +114,7 @@ impl<T: Record> ChannelStateReader<T> {
             return Ok(None);
         };
         let (record, taken) = self.descriptor.decode(&chunk.bytes[chunk.at..])?;
+
         chunk.at += taken;
         if let Some((_, left)) = &mut chunk.group {
             *left = left.saturating_sub(1);

@@ -73,6 +73,7 @@ impl<T: Record> ChannelStateWriter<T> {
             return Ok(());
         }
         check_readable(stored_name::<T>())?;
+
         match self.descriptor.dealing {
             Repartition::ByKeyGroup => {
                 let groups = self.descriptor.identity.max_parallelism;
@@ -99,6 +100,7 @@ impl<T: Record> ChannelStateWriter<T> {
         let Some(recording) = &mut self.pending else {
             return;
         };
+
         match group {
             Some((group, entries)) => {
                 let image = recording.group(group);
@@ -114,6 +116,7 @@ impl<T: Record> ChannelStateWriter<T> {
         let Some(recording) = self.pending.take() else {
             return;
         };
+
         let ChannelStateDescriptor { identity, dealing, participant, .. } = &self.descriptor;
         let data = match dealing {
             Repartition::ByKeyGroup => StateData::Groups(recording.groups.into_values().collect()),
@@ -121,6 +124,7 @@ impl<T: Record> ChannelStateWriter<T> {
         };
         let bytes = data.bytes();
         participant.persisted(recording.barrier, bytes);
+
         let state = StateSnapshot {
             name: self.state.to_owned(),
             kind: self.descriptor.kind(),
@@ -128,8 +132,8 @@ impl<T: Record> ChannelStateWriter<T> {
             value_type: self.descriptor.value_type(),
             data,
         };
-        let image = || identity.image(IN_FLIGHT, Timestamp::MIN, vec![state]);
-        participant.saved(recording.barrier, (bytes > 0).then(image));
+        let image = (bytes > 0).then(|| identity.image(IN_FLIGHT, Timestamp::MIN, vec![state]));
+        participant.saved(recording.barrier, image);
     }
 
     /// Drops the channel state of checkpoint `id` and all earlier ones.

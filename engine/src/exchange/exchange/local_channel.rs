@@ -24,8 +24,9 @@ where
     /// Starts the channel state of a barrier that the gate forwards. An unaligned barrier overtakes the waiting records
     /// of the local channel, so those that precede the channel's own barrier are persisted.
     pub(super) fn start_channel_state(&mut self, barrier: Barrier) -> Result {
-        let Receiver { gate, channel_state: arrivals } = &mut self.receiver;
-        arrivals.start_channel_state(gate, barrier);
+        let Receiver { gate, channel_state } = &mut self.receiver;
+        channel_state.start_channel_state(gate, barrier);
+
         let me = self.placement.me;
         let is_pending = self.receiver.channel_state.pending_checkpoint() == Some(barrier.id);
         // Records that wait after the channel's own barrier belong to the next checkpoint.
@@ -35,6 +36,7 @@ where
         {
             return Ok(());
         }
+
         let is_barrier =
             |w: &Waiting<_>| matches!(w, Waiting::Signal(Signal::Barrier(b)) if b.id == barrier.id);
         let waiting = std::mem::take(&mut self.waiting);
@@ -75,6 +77,7 @@ where
             self.local_ended |= signal == Signal::EndOfInput;
             return self.apply(0, self.placement.me, signal);
         }
+
         match signal {
             // The gate's other channels may have ended, and then only this one announces the barrier.
             Signal::Barrier(barrier) => {
@@ -93,6 +96,7 @@ where
         while let Some(signal) = self.receiver.gate.pop_barrier() {
             self.forward(signal)?;
         }
+
         if self.has_local_channel() {
             self.receiver.gate.overtaken(0, self.placement.me, barrier);
         }
@@ -119,15 +123,18 @@ where
     pub(super) fn process_local_buffer(&mut self) -> Result {
         let me = self.placement.me;
         // Two buffers alternate, so neither is allocated again.
-        let mut records = std::mem::take(&mut self.gathered);
+        let mut records = std::mem::take(&mut self.spare_buffer);
         self.outputs.swap_local_buffer(&mut records);
+
         if self.samples_local {
             sample(&records, me, self.sent.sampling());
             self.end_local_sample();
         }
+
         // Records of an open channel need none of the checks in `collect_local`.
         if self.local_target == me {
-            let (partition, down) = (&self.partition, &mut self.down);
+            let partition = &self.partition;
+            let down = &mut self.down;
             let taken = records.len() as u64;
             receive(&mut records, me, |record| {
                 down.collect(record.at, partition.restore_key(record.hash, record.value))
@@ -140,7 +147,8 @@ where
                 self.collect_local(at, hash, local)
             })?;
         }
-        self.gathered = records;
+
+        self.spare_buffer = records;
         Ok(())
     }
 
@@ -158,14 +166,17 @@ where
             self.waiting.push_back(Waiting::Record(at, hash, local));
             return Ok(());
         }
+
         if self.samples_local {
             let value = P::drop_key(local);
-            let (to, sampling) = (self.placement.me, self.sent.sampling());
+            let to = self.placement.me;
+            let sampling = self.sent.sampling();
             sampling.add(at.0, hash, to, &value);
             local = self.partition.restore_key(hash, value);
             // One record of each turn: neighbours are often alike.
             self.end_local_sample();
         }
+
         self.local += 1;
         self.down.collect(at, local)
     }

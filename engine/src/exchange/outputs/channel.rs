@@ -73,27 +73,28 @@ impl<T> Channel<T> {
         (full_batch(settings, self.credit) / self.cost as usize).max(1)
     }
 
-    pub fn holds_something(&self, filling: &OpenBatch<T>) -> bool {
-        !filling.records.is_empty() || self.watermark.is_some() || self.idle || self.last_watermark
+    pub fn holds_something(&self, open: &OpenBatch<T>) -> bool {
+        !open.records.is_empty() || self.watermark.is_some() || self.idle || self.last_watermark
     }
 
     /// Seals a partly filled batch once its oldest item has waited for `interval` milliseconds.
     pub fn seal_if_due(
         &mut self,
-        filling: &mut OpenBatch<T>,
+        open: &mut OpenBatch<T>,
         interval: i64,
         turn: &mut Turn<'_>,
         spare: &mut Spare<T>,
     ) {
         // After other batches, a sealed one would not leave earlier, so this one continues to fill.
-        if !self.sealed.is_empty() || !self.holds_something(filling) {
+        if !self.sealed.is_empty() || !self.holds_something(open) {
             return;
         }
+
         if self.due == Timestamp::MAX {
             self.due = Timestamp(turn.monotonic.0.saturating_add(interval));
         }
         if self.due <= turn.monotonic {
-            self.seal(filling, None, 0, spare);
+            self.seal(open, None, 0, spare);
         } else {
             turn.wake_at(self.due.rebased(turn.monotonic, turn.now));
         }
@@ -105,11 +106,13 @@ impl<T> Channel<T> {
         let Some(whole) = self.sealed.front_mut() else {
             return;
         };
+
         let covered = (self.credit / whole.cost).max(1) as usize;
         let cost = whole.cost;
         let rest = whole.records.split_off(covered);
         let records = std::mem::replace(&mut whole.records, rest);
         self.sealed.push_front(Box::new(Batch { records, cost, ..Batch::with_capacity(0) }));
+
         // Both halves count wherever the whole batch counted.
         self.before += usize::from(self.before > 0);
         self.encoded += usize::from(self.encoded > 0);
@@ -128,21 +131,23 @@ impl<T> Channel<T> {
     /// `capacity` records.
     pub fn seal(
         &mut self,
-        filling: &mut OpenBatch<T>,
+        open: &mut OpenBatch<T>,
         last: Option<Signal>,
         capacity: usize,
         spare: &mut Spare<T>,
     ) {
         let mut batch = spare.pop().unwrap_or_else(|| Box::new(Batch::with_capacity(capacity)));
         // The batch brings an empty buffer, which is filled next.
-        std::mem::swap(&mut batch.records, &mut filling.records);
+        std::mem::swap(&mut batch.records, &mut open.records);
+
         let watermark = self.watermark.take().map(Signal::Watermark);
         let idle = std::mem::take(&mut self.idle).then_some(Signal::Idle);
         self.announced_idle |= idle.is_some();
-        let last_watermark = std::mem::take(&mut self.last_watermark);
-        let last_watermark = last_watermark.then_some(Signal::Watermark(Timestamp::MAX));
+        let last_watermark =
+            std::mem::take(&mut self.last_watermark).then_some(Signal::Watermark(Timestamp::MAX));
         let signals = [watermark, idle, last_watermark, last];
         batch.signals.extend(signals.into_iter().flatten());
+
         batch.cost = self.cost;
         self.sealed.push_back(batch);
         self.due = Timestamp::MAX;

@@ -14,27 +14,29 @@ impl<T: Record> Outputs<T> {
     /// Adds a barrier after the records pushed so far, or lets it overtake them.
     #[cold]
     pub(super) fn barrier(&mut self, barrier: Barrier) {
-        let writer = self.writer.as_mut();
-        let writer = writer.filter(|_| barrier.alignment != AlignmentType::Aligned);
+        let writer =
+            if barrier.alignment == AlignmentType::Aligned { None } else { self.writer.as_mut() };
         let may_overtake = writer.is_some();
         if let Some(writer) = writer {
             writer.begin(barrier);
         }
         self.unaligned = may_overtake && barrier.is_unaligned();
         self.after_end = self.ended;
+
         for channel in &mut self.channels {
-            let filling = &mut self.filling[channel.to as usize];
+            let open = &mut self.open[channel.to as usize];
             if self.unaligned {
                 // The barrier overtakes these records too, and only sealed batches are encoded.
-                if !filling.records.is_empty() {
-                    channel.seal(filling, None, 0, &mut self.spare);
+                if !open.records.is_empty() {
+                    channel.seal(open, None, 0, &mut self.spare);
                 }
                 channel.overtaking = Some(barrier);
             } else if !self.ended {
                 // Consumers ignore barriers of a channel that has ended.
                 let last = Some(Signal::Barrier(barrier));
-                channel.seal(filling, last, 0, &mut self.spare);
+                channel.seal(open, last, 0, &mut self.spare);
             }
+
             channel.before = if may_overtake { channel.sealed.len() } else { 0 };
             channel.encoded = 0;
         }
@@ -46,6 +48,7 @@ impl<T: Record> Outputs<T> {
         if self.unaligned || pending.is_none_or(|pending| pending.id != barrier.id) {
             return;
         }
+
         self.unaligned = true;
         for channel in &mut self.channels {
             // After the end of input, no barrier was added. A consumer that has not read that end waits for one.
@@ -67,6 +70,7 @@ impl<T: Record> Outputs<T> {
         if let Some(writer) = &mut self.writer {
             writer.abort(id);
         }
+
         // Aligned barriers stay in their batches, because consumers ignore those of aborted checkpoints.
         for channel in &mut self.channels {
             channel.overtaking.take_if(|barrier| barrier.id <= id);
@@ -83,13 +87,15 @@ impl<T: Record> Outputs<T> {
         if writer.pending_checkpoint().is_none() {
             return Ok(false);
         }
+
         if !self.unaligned {
             // The barrier is still aligned, so all records before it leave first and none is persisted.
-            if self.channels.iter().all(|c| c.before == 0) {
+            if self.channels.iter().all(|channel| channel.before == 0) {
                 writer.finish();
             }
             return Ok(false);
         }
+
         let mut budget = writer.budget();
         for channel in &mut self.channels {
             while channel.encoded < channel.before {
@@ -102,14 +108,15 @@ impl<T: Record> Outputs<T> {
                 channel.encoded += 1;
             }
         }
+
         writer.finish();
         Ok(false)
     }
 }
 
 impl<T: Record> Channel<T> {
-    /// Counts out the oldest sealed batch, which precedes the newest barrier. If the barrier has overtaken it, its
-    /// records are persisted.
+    /// Registers that the oldest sealed batch, which precedes the newest barrier, leaves. If the barrier has overtaken
+    /// the batch, its records are persisted.
     #[cold]
     pub(super) fn leaves(
         &mut self,
@@ -121,7 +128,7 @@ impl<T: Record> Channel<T> {
         // These records are in the checkpoint already. Saved twice, they would come twice after a restore.
         if self.encoded > 0 {
             self.encoded -= 1;
-        } else if let (true, Some(writer)) = (overtaken, writer) {
+        } else if overtaken && let Some(writer) = writer {
             writer.record(records)?;
         }
         Ok(())
