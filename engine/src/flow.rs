@@ -9,7 +9,7 @@
 //! - [`CreditWindow`]: the receiver's ledger of one channel, for the path of every batch.
 //! - [`StageControl`]: the credits and the pressure of a job's pipeline stages.
 //! - [`RateLimiter`]: records per second, without bursts.
-//! - [`PressureLevel`] and [`combine`]: one number and one name for how pressed a stage is.
+//! - [`PressureLevel`] and [`combine`]: one number and one name for the pressure on a pipeline stage.
 
 mod credit;
 mod pressure;

@@ -50,6 +50,7 @@ pub struct Identity;
 
 impl<T: 'static> crate::operator::Operator<T> for Identity {
     type Out = T;
+
     #[inline(always)]
     fn process<C: crate::stage::Collector<T>>(
         &mut self,

@@ -1,12 +1,12 @@
-//! A pipeline of five stages for records that come from outside and go to another system: gateway, key generation,
+//! Five pipeline stages for records that come from outside and go to another system: gateway, key generation,
 //! ingress, asynchronous egress and final sink.
 //!
-//! Each stage is an operator that any job can use, in any number. It has a bounded queue, asks the job's
+//! Each pipeline stage is an operator that any job can use, in any number. It has a bounded queue, asks the job's
 //! [`StageControl`](crate::flow::StageControl) for credit before it works on records, and waits without credit. So the slowest stage sets
 //! the pace, no record is lost, and the status names the cause. All limits are those of one subtask.
 //!
 //! Standard operators do the same with less to set: see [`DataStream::filter`], [`DataStream::key_by`] and
-//! [`DataStream::async_map`]. The stages are for pipelines whose limits must be explicit and monitored.
+//! [`DataStream::async_map`]. Pipeline stages are for jobs whose limits must be explicit and monitored.
 
 mod buffered;
 mod egress;
@@ -34,7 +34,7 @@ use crate::sink::Sink;
 use std::fmt::Display;
 use std::future::Future;
 
-/// The five stages, as methods of a stream.
+/// The five pipeline stages, as methods of a stream.
 ///
 /// ```
 /// use tidegate::pipeline::*;
@@ -91,8 +91,9 @@ pub trait PipelineStages<T: 'static>: Sized {
         K: Key + Send,
         F: Fn(&T) -> K + Clone + Send + 'static,
     {
-        let keyed = self.stream().install("key_gen", Buffered::new(KeyGenWork::new(settings, key)));
-        keyed.partition_custom(|record, _| record.partition)
+        self.stream()
+            .install("key_gen", Buffered::new(KeyGenWork::new(settings, key)))
+            .partition_custom(|record, _| record.partition)
     }
 
     /// Validates records, and prepares the valid ones.
@@ -155,7 +156,7 @@ impl<T: 'static, U: Upstream<Out = T>> PipelineStages<T> for DataStream<T, U> {
     }
 }
 
-/// Fails if a limit makes a stage useless.
+/// Fails if a limit makes a pipeline stage useless.
 fn check_limit(stage: &str, name: &str, value: f64) -> Result {
     if value.is_finite() && value > 0.0 {
         return Ok(());

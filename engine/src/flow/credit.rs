@@ -140,6 +140,7 @@ impl CreditBasedFlowController {
                 available: state.available,
             });
         };
+
         state.available = rest;
         state.in_flight += n;
         Ok(())
@@ -152,6 +153,7 @@ impl CreditBasedFlowController {
         let Some(state) = self.channels.get_mut(channel) else {
             return 0;
         };
+
         let completed = n.min(state.in_flight);
         state.in_flight -= completed;
         state.update_throttle(&settings);
@@ -164,6 +166,7 @@ impl CreditBasedFlowController {
         let Some(state) = self.channels.get_mut(channel) else {
             return 0;
         };
+
         let returned = n.min(state.available);
         state.available -= returned;
         state.update_throttle(&settings);
@@ -180,11 +183,13 @@ impl CreditBasedFlowController {
         if !records_per_second.is_finite() || records_per_second < 0.0 {
             return channel.limit;
         }
+
         let rate = match channel.rate {
             Some(old) => old + SMOOTHING * (records_per_second - old),
             None => records_per_second,
         };
         channel.rate = Some(rate);
+
         let drained = rate * f64::from(settings.target_drain_ms) / 1000.0;
         // The cast saturates, and the clamp bounds what it yields.
         channel.limit = (drained as u32)
@@ -210,12 +215,12 @@ impl CreditBasedFlowController {
 
     /// Returns `true` if requests of this channel are refused for now.
     pub fn is_throttled(&self, channel: &str) -> bool {
-        self.channels.get(channel).is_some_and(|c| c.throttled)
+        self.channels.get(channel).is_some_and(|state| state.throttled)
     }
 
     /// Returns the credits that were granted to a channel and not consumed yet.
     pub fn available(&self, channel: &str) -> u32 {
-        self.channels.get(channel).map_or(0, |c| c.available)
+        self.channels.get(channel).map_or(0, |state| state.available)
     }
 
     /// Removes a channel and all its credits. Returns `true` if it was known.
@@ -227,13 +232,13 @@ impl CreditBasedFlowController {
     pub fn status(&self) -> Vec<ChannelStatus> {
         self.channels
             .iter()
-            .map(|(name, c)| ChannelStatus {
+            .map(|(name, state)| ChannelStatus {
                 channel: name.clone(),
-                available: c.available,
-                in_flight: c.in_flight,
-                limit: c.limit,
-                throttled: c.throttled,
-                level: c.level(),
+                available: state.available,
+                in_flight: state.in_flight,
+                limit: state.limit,
+                throttled: state.throttled,
+                level: state.level(),
             })
             .collect()
     }
@@ -250,6 +255,7 @@ impl CreditBasedFlowController {
             };
             self.channels.insert(channel.to_owned(), fresh);
         }
+
         self.channels.get_mut(channel).expect("the channel is known or was inserted above")
     }
 }

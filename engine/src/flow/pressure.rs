@@ -1,4 +1,4 @@
-//! Combines the measurements of a stage into one pressure, with a name for each range.
+//! Combines the measurements of a pipeline stage into one pressure, with a name for each range.
 //!
 //! Queue, credit, latency, errors and shared resources have different units. Each is normalized to 0..=1 and weighted
 //! by the stage's settings. The sum is named by half-open ranges, so that a dashboard, an alert and a throttle agree on
@@ -125,12 +125,13 @@ pub fn combine(sample: &PressureSample, weights: &PressureWeights) -> f64 {
         (unit(sample.state), weights.state),
         (unit(sample.cpu), weights.cpu),
     ];
-    let usable = |w: f64| if w.is_finite() { w.max(0.0) } else { 0.0 };
-    let total: f64 = terms.iter().map(|(_, w)| usable(*w)).sum();
+
+    let usable = |weight: f64| if weight.is_finite() { weight.max(0.0) } else { 0.0 };
+    let total: f64 = terms.iter().map(|(_, weight)| usable(*weight)).sum();
     if total <= 0.0 {
-        return terms.iter().map(|(p, _)| *p).fold(0.0, f64::max);
+        return terms.iter().map(|(pressure, _)| *pressure).fold(0.0, f64::max);
     }
-    unit(terms.iter().map(|(p, w)| p * (usable(*w) / total)).sum())
+    unit(terms.iter().map(|(pressure, weight)| pressure * (usable(*weight) / total)).sum())
 }
 
 fn unit(value: f64) -> f64 {

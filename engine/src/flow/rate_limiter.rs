@@ -1,4 +1,4 @@
-//! Limits the rate of a source or a stage, without bursts.
+//! Limits the rate of a source or a pipeline stage, without bursts.
 //!
 //! A token bucket without its own clock: time earns records, and reading spends them. Little is saved up, so a stream
 //! that was silent doesn't cause a burst.
@@ -25,8 +25,9 @@ const MAX_BURST_TIME: Duration = Duration::from_millis(100);
 #[derive(Clone, Debug)]
 pub struct RateLimiter {
     rate: f64,
-    /// Records that must be earned before any may pass, and the maximum that may be saved up.
+    /// Records that must be earned before any may pass.
     portion: f64,
+    /// The most records that may be saved up.
     most: f64,
     earned: f64,
     at: Duration,
@@ -41,7 +42,7 @@ impl RateLimiter {
         RateLimiter { rate, portion, most: 2.0 * portion, earned: 0.0, at: now, read }
     }
 
-    /// Lets each record pass as soon as it is earned, for stages that must not add latency. Records that a busy
+    /// Lets each record pass as soon as it is earned, for pipeline stages that must not add latency. Records that a busy
     /// machine has delayed by up to 100 ms are made up for.
     pub fn prompt(mut self) -> Self {
         self.portion = 1.0;
@@ -54,7 +55,9 @@ impl RateLimiter {
         let elapsed = now.saturating_sub(self.at).as_secs_f64();
         let spent = read.saturating_sub(self.read) as f64;
         self.earned = (self.earned - spent + elapsed * self.rate).min(self.most);
-        (self.at, self.read) = (now, read);
+        self.at = now;
+        self.read = read;
+
         if self.earned < self.portion { 0 } else { self.earned as usize }
     }
 

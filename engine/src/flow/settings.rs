@@ -89,17 +89,18 @@ impl FlowSettingsBuilder {
 
     /// Returns the settings, or [`FlowError::InvalidSettings`] unless low < high <= max and drain > 0.
     pub fn build(self) -> Result<FlowSettings, FlowError> {
-        let s = self.0;
-        let ordered =
-            s.low_water_mark < s.high_water_mark && s.high_water_mark <= s.max_credits_per_channel;
-        if ordered && s.target_drain_ms > 0 {
-            return Ok(s);
+        let settings = self.0;
+        let ordered = settings.low_water_mark < settings.high_water_mark
+            && settings.high_water_mark <= settings.max_credits_per_channel;
+        if ordered && settings.target_drain_ms > 0 {
+            return Ok(settings);
         }
+
         Err(FlowError::InvalidSettings {
-            low: s.low_water_mark,
-            high: s.high_water_mark,
-            max: s.max_credits_per_channel,
-            drain_ms: s.target_drain_ms,
+            low: settings.low_water_mark,
+            high: settings.high_water_mark,
+            max: settings.max_credits_per_channel,
+            drain_ms: settings.target_drain_ms,
         })
     }
 }

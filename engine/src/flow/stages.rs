@@ -10,7 +10,7 @@ use super::{
     combine,
 };
 use crate::constants::{CRITICAL_PRESSURE, HIGH_PRESSURE, MODERATE_PRESSURE};
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::fmt;
@@ -49,7 +49,7 @@ impl fmt::Display for StageKind {
     }
 }
 
-/// The limits of a stage.
+/// The limits of a pipeline stage.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub struct StageLimits {
     /// The kind of the stage, which determines its order in the pipeline. `None` for a custom stage.
@@ -82,6 +82,7 @@ impl StageLimits {
             StageKind::Ingress => (0.1, 0.2),
             StageKind::AsyncEgress | StageKind::FinalSink => (0.2, 0.2),
         };
+
         StageLimits {
             kind: Some(kind),
             buffer,
@@ -186,7 +187,7 @@ pub struct PipelineStatus {
     pub root_cause: Option<String>,
 }
 
-/// The credits and the pressure of the stages of a job. Clones share them.
+/// The credits and the pressure of the pipeline stages of a job. Clones share them.
 ///
 /// ```
 /// use tidegate::operator::StageControl;
@@ -226,12 +227,13 @@ struct Stage {
 
 impl Stage {
     fn new(limits: StageLimits, parallelism: u32) -> Self {
-        let most = limits.buffer.saturating_mul(parallelism).max(2);
+        let credits = limits.buffer.saturating_mul(parallelism).max(2);
         // The triggers throttle early. The credits of a stage are those of its whole buffer.
         let flow = FlowSettings::builder()
-            .max_credits_per_channel(most)
-            .high_water_mark(most)
-            .low_water_mark(most - 1);
+            .max_credits_per_channel(credits)
+            .high_water_mark(credits)
+            .low_water_mark(credits - 1);
+
         Stage {
             limits,
             flow: CreditBasedFlowController::new(flow.build().unwrap_or_default()),
@@ -248,21 +250,45 @@ impl Stage {
         super::queue_ratio(most, self.limits.buffer as usize)
     }
 
-    fn sample(&self, around: &Surroundings) -> PressureSample {
+    fn sample(&self, surroundings: &Surroundings) -> PressureSample {
         PressureSample {
             queue: self.queue(),
             credit: self.flow.back_pressure_level(),
             latency_ms: self.latency_ms,
             error_rate: self.error_rate,
-            memory: around.memory,
-            network: around.network,
-            state: around.state,
-            cpu: around.cpu,
+            memory: surroundings.memory,
+            network: surroundings.network,
+            state: surroundings.state,
+            cpu: surroundings.cpu,
         }
     }
 
-    fn pressure(&self, around: &Surroundings) -> f64 {
-        combine(&self.sample(around), &self.limits.weights)
+    fn pressure(&self, surroundings: &Surroundings) -> f64 {
+        combine(&self.sample(surroundings), &self.limits.weights)
+    }
+
+    fn status(&self, name: &str, surroundings: &Surroundings) -> StageStatus {
+        let sample = self.sample(surroundings);
+        let pressure = combine(&sample, &self.limits.weights);
+        let used: u32 = self
+            .flow
+            .status()
+            .into_iter()
+            .map(|channel| channel.available + channel.in_flight)
+            .sum();
+        let left = self.flow.most_credits().saturating_sub(used);
+
+        StageStatus {
+            name: name.to_owned(),
+            kind: self.limits.kind,
+            pressure,
+            level: PressureLevel::of(pressure),
+            queue: sample.queue,
+            latency_ms: sample.latency_ms,
+            error_rate: sample.error_rate,
+            credits: Some(if self.refused { 0 } else { left }),
+            refused: self.refused,
+        }
     }
 }
 
@@ -278,30 +304,28 @@ impl Stages {
     }
 
     /// Returns the stages after `name`, whose pressure holds it back.
-    fn behind(&self, name: &str) -> impl Iterator<Item = &Stage> {
+    fn later_stages(&self, name: &str) -> impl Iterator<Item = &Stage> {
         let kind = self.stages.get(name).and_then(|stage| stage.limits.kind);
-        let is_behind = move |stage: &&Stage| kind.is_some() && stage.limits.kind > kind;
-        self.stages.values().filter(is_behind)
+        self.stages.values().filter(move |stage| kind.is_some() && stage.limits.kind > kind)
     }
 
-    fn pressure_behind(&self, name: &str) -> f64 {
-        let stage = self.stages.get(name).into_iter();
-        let pressures = stage.chain(self.behind(name));
-        let pressures = pressures.map(|stage| stage.pressure(&self.surroundings));
-        pressures.fold(0.0, f64::max)
+    /// Returns the highest pressure of a stage and those after it.
+    fn highest_pressure_from(&self, name: &str) -> f64 {
+        self.stages
+            .get(name)
+            .into_iter()
+            .chain(self.later_stages(name))
+            .map(|stage| stage.pressure(&self.surroundings))
+            .fold(0.0, f64::max)
     }
 }
 
 impl StageControl {
-    fn lock(&self) -> MutexGuard<'_, Stages> {
-        self.0.lock()
-    }
-
     /// Adds a subtask of a stage.
     pub fn join(&self, name: &str, subtask: u32, parallelism: u32, limits: StageLimits) {
-        let mut all = self.lock();
-        let known = all.stages.entry(name.to_owned());
-        let stage = known.or_insert_with(|| Stage::new(limits, parallelism));
+        let mut all = self.0.lock();
+        let stage =
+            all.stages.entry(name.to_owned()).or_insert_with(|| Stage::new(limits, parallelism));
         if stage.held.insert(subtask, 0).is_some() {
             // The subtask was restarted, and the credits that it had are never returned.
             *stage = Stage::new(limits, parallelism);
@@ -311,37 +335,39 @@ impl StageControl {
 
     /// Forgets all stages and alarms, because the job restarts.
     pub fn reset(&self) {
-        let mut all = self.lock();
+        let mut all = self.0.lock();
         all.stages.clear();
         all.alarms.clear();
     }
 
     /// Sets the thresholds for pauses.
     pub fn set_thresholds(&self, thresholds: PressureThresholds) {
-        self.lock().thresholds = thresholds;
+        self.0.lock().thresholds = thresholds;
     }
 
     /// Sets the pressure on resources that all stages share.
     pub fn set_surroundings(&self, surroundings: Surroundings) {
-        self.lock().surroundings = surroundings;
+        self.0.lock().surroundings = surroundings;
     }
 
     /// Adds a function that is called with the name of a stage when its request for credit is refused. Further refusals
     /// are not reported until the stage has received credit again.
     pub fn on_refusal(&self, alarm: impl Fn(&str) + Send + Sync + 'static) {
-        self.lock().alarms.push(Arc::new(alarm));
+        self.0.lock().alarms.push(Arc::new(alarm));
     }
 
     /// Requests credits to work on `n` records. Returns how many are granted; 0 means that the stage has to wait.
     pub fn request_credits(&self, stage: &str, n: u32) -> u32 {
-        let mut all = self.lock();
-        let is_full = |behind: &Stage| behind.queue() >= behind.limits.trigger;
-        let is_held = all.behind(stage).any(is_full);
+        let mut all = self.0.lock();
+        let is_full = |later: &Stage| later.queue() >= later.limits.trigger;
+        let is_held = all.later_stages(stage).any(is_full);
+
         let requester = all.stage(stage);
         let granted = if is_held { 0 } else { requester.flow.request_credits(stage, n) };
         // Granted credits are spent immediately: the stage works on the records now.
         let spent = requester.flow.consume_credits(stage, granted).is_ok();
         let granted = if spent { granted } else { 0 };
+
         let was_refused = std::mem::replace(&mut requester.refused, granted == 0 && n > 0);
         if requester.refused && !was_refused {
             // An alarm may query the stages, so the lock must be released.
@@ -354,16 +380,17 @@ impl StageControl {
 
     /// Returns the credits of `n` records that the stage is done with. Returns how many were really in use.
     pub fn replenish_credits(&self, stage: &str, n: u32) -> u32 {
-        self.lock().stage(stage).flow.replenish(stage, n)
+        self.0.lock().stage(stage).flow.replenish(stage, n)
     }
 
     /// Reports the work of one subtask of a stage.
     pub fn report(&self, stage: &str, subtask: u32, report: StageReport) {
-        let mut all = self.lock();
+        let mut all = self.0.lock();
         let stage = all.stage(stage);
         stage.held.insert(subtask, report.held);
-        // Without a record, it waits for no credit.
+        // A stage without records waits for no credit.
         stage.refused &= report.held > 0;
+
         let tried = report.done + report.failed;
         let latency = report.latency.as_secs_f64() * 1000.0;
         if tried > 0 {
@@ -382,8 +409,10 @@ impl StageControl {
 
     /// Returns how long a stage should pause before its next request for credit.
     pub fn throttle_delay(&self, stage: &str) -> Duration {
-        let all = self.lock();
-        let (pressure, thresholds) = (all.pressure_behind(stage), all.thresholds);
+        let all = self.0.lock();
+        let pressure = all.highest_pressure_from(stage);
+        let thresholds = all.thresholds;
+
         Duration::from_millis(match pressure {
             p if p >= thresholds.critical => 5,
             p if p >= thresholds.high => 2,
@@ -394,26 +423,9 @@ impl StageControl {
 
     /// Returns the statistics of all stages, in the order in which records pass them.
     pub fn stages(&self) -> Vec<StageStatus> {
-        let all = self.lock();
-        let status = |(name, stage): (&String, &Stage)| {
-            let sample = stage.sample(&all.surroundings);
-            let pressure = combine(&sample, &stage.limits.weights);
-            let used = stage.flow.status().into_iter();
-            let used = used.map(|channel| channel.available + channel.in_flight);
-            let left = stage.flow.most_credits().saturating_sub(used.sum());
-            StageStatus {
-                name: name.clone(),
-                kind: stage.limits.kind,
-                pressure,
-                level: PressureLevel::of(pressure),
-                queue: sample.queue,
-                latency_ms: sample.latency_ms,
-                error_rate: sample.error_rate,
-                credits: Some(if stage.refused { 0 } else { left }),
-                refused: stage.refused,
-            }
-        };
-        let mut stages: Vec<_> = all.stages.iter().map(status).collect();
+        let all = self.0.lock();
+        let mut stages: Vec<_> =
+            all.stages.iter().map(|(name, stage)| stage.status(name, &all.surroundings)).collect();
         stages.sort_by_key(|stage| stage.kind);
         stages
     }

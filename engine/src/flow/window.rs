@@ -75,6 +75,7 @@ impl CreditWindow {
         if self.processed < u64::from(self.window.div_ceil(2)) {
             return None;
         }
+
         let half = usize::try_from(self.window / 2).unwrap_or(usize::MAX);
         // While records wait here, more credit would only make the queue longer.
         if self.starved && queue_len == 0 {
@@ -82,9 +83,11 @@ impl CreditWindow {
         } else if self.longest_queue > half {
             self.window = (self.window / 2).max(self.initial);
         }
+
         self.processed = 0;
         self.starved = false;
         self.longest_queue = 0;
+
         let missing = i64::from(self.window) - self.balance;
         // After the window has shrunk, more may be granted than it allows. Credits are never revoked.
         let returned = u32::try_from(missing.max(0)).unwrap_or(u32::MAX);

@@ -27,6 +27,9 @@ use std::fmt::Display;
 use std::future::Future;
 use std::time::Duration;
 
+/// Deadlines beyond twice the capacity that are kept, so that a small capacity doesn't cause constant clean-ups.
+const EXTRA_DEADLINES: usize = 100;
+
 /// A record whose result has not left, or a watermark after the records before it.
 enum Entry<T, O> {
     Record(Pending<T, O>),
@@ -51,10 +54,13 @@ type Queue<T, O> = BTreeMap<u64, Entry<T, O>>;
 
 /// Returns `true` if a record waits for the result of this attempt.
 fn is_open<T, O>(queue: &Queue<T, O>, number: u64, attempt: u32) -> bool {
-    matches!(queue.get(&number), Some(Entry::Record(p)) if p.attempt == attempt && p.result.is_none())
+    matches!(
+        queue.get(&number),
+        Some(Entry::Record(pending)) if pending.attempt == attempt && pending.result.is_none()
+    )
 }
 
-/// The calls of one subtask as a stage of a pipeline.
+/// The calls of one subtask as a pipeline stage.
 struct StageWatch {
     member: StageMember,
     /// Time that the last call with an answer took.
@@ -68,6 +74,7 @@ impl StageWatch {
         if accounts.emitted != self.member.reported().emitted || in_flight == 0 {
             self.moved = now;
         }
+
         self.member.hold_credits(in_flight);
         let latency = self.latency.max(self.moved.until(now));
         self.member.report(accounts, in_flight, latency);
@@ -80,7 +87,7 @@ pub struct AsyncMap<T, O, F, Fut> {
     call: F,
     letters: DeadLetterOutput<T>,
     accounts: Accounts,
-    /// Reports to the job's control, if the calls are a stage of a pipeline.
+    /// Reports to the job's control, if the calls are a pipeline stage.
     stage: Option<StageWatch>,
     queue: Queue<T, O>,
     /// The number of the next entry.
@@ -161,6 +168,7 @@ where
     /// Enters a record and makes its first call. Returns the result if it is immediately available and may leave.
     fn begin(&mut self, at: Timestamp, record: T) -> Result<Option<O>> {
         self.accounts.taken += 1;
+
         // Earlier records that wait get the next free calls.
         if self.calls.count() >= self.settings.capacity || !self.waiting.is_empty() {
             let origin = self.letters.keep_origin();
@@ -168,6 +176,7 @@ where
             self.waiting.push_back(number);
             return Ok(None);
         }
+
         let answer = match self.calls.try_now(|| (self.call)(record.clone(), 1)) {
             Ok(Ok(result)) if self.queue.is_empty() || self.leaves_at_once() => {
                 self.accounts.emitted += 1;
@@ -175,9 +184,10 @@ where
             }
             answer => answer,
         };
+
         let origin = self.letters.keep_origin();
         let number = self.push_record(at, record, origin);
-        self.answered(number, 1, answer)?;
+        self.handle_first_poll(number, 1, answer)?;
         Ok(None)
     }
 
@@ -189,9 +199,11 @@ where
             let Some(Entry::Record(pending)) = self.queue.get(&number) else {
                 continue;
             };
-            let (attempt, record) = (pending.attempt, pending.record.clone());
+
+            let attempt = pending.attempt;
+            let record = pending.record.clone();
             let answer = self.calls.try_now(|| (self.call)(record, attempt));
-            self.answered(number, attempt, answer)?;
+            self.handle_first_poll(number, attempt, answer)?;
         }
         Ok(())
     }
@@ -202,7 +214,7 @@ where
     }
 
     /// Handles the first poll of a call: its result, or the call itself, which is waited for.
-    fn answered(
+    fn handle_first_poll(
         &mut self,
         number: u64,
         attempt: u32,
@@ -212,11 +224,13 @@ where
             Ok(result) => return self.finish(number, result),
             Err(call) => call,
         };
+
         self.calls.add(number, call);
-        let late = self.now() + self.settings.timeout;
-        self.deadlines.push(Reverse((late, number, attempt)));
+        let deadline = self.now() + self.settings.timeout;
+        self.deadlines.push(Reverse((deadline, number, attempt)));
+
         // Deadlines of calls that have answered would stay until they are due.
-        if self.deadlines.len() > 2 * self.settings.capacity + 100 {
+        if self.deadlines.len() > 2 * self.settings.capacity + EXTRA_DEADLINES {
             let queue = &self.queue;
             self.deadlines
                 .retain(|Reverse((_, number, attempt))| is_open(queue, *number, *attempt));
@@ -230,6 +244,7 @@ where
         let Some(Entry::Record(pending)) = self.queue.get_mut(&number) else {
             return Ok(());
         };
+
         let attempt = pending.attempt;
         let since = pending.since;
         let reason = match result {
@@ -243,12 +258,14 @@ where
             }
             Err(reason) => reason,
         };
+
         if let Some(pause) = self.settings.retry.pause_after(attempt, &reason) {
             pending.attempt += 1;
             let again = (self.now() + pause, number, attempt + 1);
             self.deadlines.push(Reverse(again));
             return Ok(());
         }
+
         if !self.letters.is_connected() {
             let attempts =
                 if attempt > 1 { format!(" after {attempt} attempts") } else { String::new() };
@@ -257,6 +274,7 @@ where
             let message = format_args!("a call failed{attempts}: {reason}");
             return Err(Error::external(message).on_record(|| origin));
         }
+
         if let Some(Entry::Record(pending)) = self.queue.remove(&number) {
             self.accounts.failed += 1;
             let Pending { at, record, origin, .. } = pending;
@@ -270,6 +288,7 @@ where
         while let Some((number, result)) = self.calls.next() {
             self.finish(number, result)?;
         }
+
         while let Some(Reverse((due, number, attempt))) = self.deadlines.peek().copied() {
             if due > self.now() {
                 break;
@@ -278,6 +297,7 @@ where
             if !is_open(&self.queue, number, attempt) {
                 continue;
             }
+
             if self.calls.stop(number) {
                 let reason = format!("timeout: no answer within {:?}", self.settings.timeout);
                 self.finish(number, Err(reason))?;
@@ -286,16 +306,19 @@ where
                 self.waiting.push_front(number);
             }
         }
+
         self.begin_waiting()
     }
 
     /// Emits the results and watermarks that may leave, as far as there is room. Returns `true` if nothing is left.
     fn emit<C: Collector<O>>(&mut self, out: &mut C) -> Result<bool> {
         self.is_due = false;
+
         // Entries before this one wait for their results.
         let mut from = 0;
         while let Some((&number, entry)) = self.queue.range_mut(from..).next() {
             match entry {
+                // An earlier record still waits for its result, and the watermark must not overtake it.
                 Entry::Watermark(_) if from > 0 => break,
                 Entry::Watermark(at) => {
                     out.signal(Signal::Watermark(*at))?;
@@ -321,6 +344,7 @@ where
             }
             self.queue.remove(&number);
         }
+
         Ok(self.queue.is_empty())
     }
 }
@@ -362,6 +386,7 @@ where
         if at == Timestamp::MAX {
             return Ok(Progress::Suspended);
         }
+
         match self.queue.values_mut().next_back() {
             // No record lies between the two watermarks, so the newer one is enough.
             Some(Entry::Watermark(last)) => *last = at,
@@ -381,6 +406,7 @@ where
     fn turn(&mut self, now: Timestamp) -> Option<Signal> {
         self.now = None;
         self.calls.begin_turn();
+
         let in_flight = self.in_flight();
         if let Some(stage) = &mut self.stage {
             stage.report(self.accounts, in_flight, now);
@@ -421,18 +447,23 @@ where
 
     fn state(&mut self, state: &mut StateVisitor<'_>) -> Result {
         self.accounts.check(self.in_flight())?;
-        let entries = self.queue.values().filter_map(|entry| match entry {
-            Entry::Record(pending) => {
-                // Only dead letters need it after a restore, and finding a line may take long.
-                let is_needed = self.letters.is_connected();
-                let origin = is_needed.then(|| pending.origin.describe()).flatten();
-                Some((pending.at, pending.record.clone(), origin))
-            }
-            // After a restore, the operator sees its last watermark again.
-            Entry::Watermark(_) => None,
-        });
-        let mut records: Vec<(Timestamp, T, Option<String>)> = entries.collect();
+
+        let mut records: Vec<(Timestamp, T, Option<String>)> = self
+            .queue
+            .values()
+            .filter_map(|entry| match entry {
+                Entry::Record(pending) => {
+                    // Only dead letters need the origin after a restore, and finding a line may take long.
+                    let is_needed = self.letters.is_connected();
+                    let origin = is_needed.then(|| pending.origin.describe()).flatten();
+                    Some((pending.at, pending.record.clone(), origin))
+                }
+                // After a restore, the operator sees its last watermark again.
+                Entry::Watermark(_) => None,
+            })
+            .collect();
         state.list("in flight", &mut records)?;
+
         if state.loads() {
             for (at, record, origin) in records {
                 self.accounts.taken += 1;

@@ -55,8 +55,7 @@ struct Opened<S> {
 impl<A, B, F: BroadcastProcessFunction<A, B>> BroadcastProcess<A, B, F> {
     /// Creates the operator with the user's function.
     pub fn new(function: F) -> Self {
-        let (opened, watermark) = (None, Timestamp::MIN);
-        BroadcastProcess { function, opened, watermark, inputs: PhantomData }
+        BroadcastProcess { function, opened: None, watermark: Timestamp::MIN, inputs: PhantomData }
     }
 
     /// Returns the broadcast states that the function declared, or `None` before it is open.
@@ -79,6 +78,7 @@ where
         let state = self.function.open(&mut declared, context)?;
         let elements = context.take_operator_states();
         check_names(&[&declared.names(), &elements.names()])?;
+
         self.opened = Some(Opened { state, clock, declared, elements });
         Ok(())
     }
@@ -93,6 +93,7 @@ where
         let Some(Opened { state, clock, .. }) = &mut self.opened else {
             return Err(not_open());
         };
+
         let cx = RecordContext { timestamp, watermark: self.watermark, clock };
         match value {
             Either::First(value) => self.function.process(state, &cx, value, out),

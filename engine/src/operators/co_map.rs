@@ -74,10 +74,10 @@ where
     ) -> Result {
         match value {
             Either::First(value) => {
-                (self.0)(value).into_iter().try_for_each(|v| out.collect(at, v))
+                (self.0)(value).into_iter().try_for_each(|mapped| out.collect(at, mapped))
             }
             Either::Second(value) => {
-                (self.1)(value).into_iter().try_for_each(|v| out.collect(at, v))
+                (self.1)(value).into_iter().try_for_each(|mapped| out.collect(at, mapped))
             }
         }
     }

@@ -70,7 +70,7 @@ impl<T: 'static> DeadLetterOutput<T> {
 
     /// Returns the origin of the current record, if a letter may need it.
     pub(crate) fn origin(&self) -> Option<String> {
-        self.is_connected().then(|| self.origin.describe())?
+        if self.is_connected() { self.origin.describe() } else { None }
     }
 
     /// Returns the origin of the current record for later, when others have followed it.
@@ -88,6 +88,7 @@ impl<T: 'static> DeadLetterOutput<T> {
         (reason, attempts): (String, u32),
     ) {
         self.stats.dead_letters.fetch_add(1, Relaxed);
+
         let letter = DeadLetter {
             record,
             reason,

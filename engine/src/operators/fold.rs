@@ -53,6 +53,7 @@ where
         if let Some(accumulator) = self.values.get_mut(hash, &key)? {
             return out.collect(at, (self.fold)(accumulator, &key, value));
         }
+
         // Folds before it stores the accumulator. A read from the table right after the insertion
         // would wait for memory, because the entry is in no CPU cache.
         let mut accumulator = self.initial.clone();

@@ -45,11 +45,13 @@ impl<K: Key, S> KeyedRuntime<K, S> {
         F: FnOnce(&mut KeyedStates<K>, &mut BroadcastStates, &mut OpenContext<'_>) -> Result<S>,
     {
         self.timers.open(context);
+
         let mut keyed = KeyedStates::new(context.name(), context.clock());
         let mut broadcast = BroadcastStates::new(context.name());
         let handles = open(&mut keyed, &mut broadcast, context)?;
         let elements = context.take_operator_states();
         check_names(&[&keyed.names(), &broadcast.names(), &elements.names()])?;
+
         self.opened = Some(Opened { handles, keyed, broadcast, elements });
         Ok(())
     }
@@ -85,6 +87,7 @@ impl<K: Key, S> KeyedRuntime<K, S> {
         let Some(Opened { handles, keyed, .. }) = &mut self.opened else {
             return Err(not_open());
         };
+
         keyed.sweep(now);
         // The timer may have been due for expired state only.
         if self.timers.next_processing().is_none_or(|at| at > now) {
@@ -95,7 +98,7 @@ impl<K: Key, S> KeyedRuntime<K, S> {
 
     /// Returns the time at which to call [`Self::fire_processing`].
     pub(super) fn next_timer(&self) -> Option<Timestamp> {
-        let sweep = self.opened.as_ref().and_then(|o| o.keyed.next_sweep());
+        let sweep = self.opened.as_ref().and_then(|opened| opened.keyed.next_sweep());
         let timer = self.timers.next_processing();
         timer.into_iter().chain(sweep).min()
     }
@@ -105,6 +108,7 @@ impl<K: Key, S> KeyedRuntime<K, S> {
         let Some(opened) = &mut self.opened else {
             return Err(not_open());
         };
+
         opened.keyed.state(visitor)?;
         opened.broadcast.state(visitor)?;
         opened.elements.state(visitor)?;

@@ -23,6 +23,9 @@ use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, VecDeque};
 use std::hash::Hash;
 
+/// Steps per interval in which expired records are removed. Few steps mean few visits of each key.
+const STEPS_PER_INTERVAL: i64 = 4;
+
 /// Interval in which two records are joined: `first + lower <= second <= first + upper`, in
 /// milliseconds.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -59,7 +62,7 @@ impl Interval {
 
     /// Returns the length of the steps in which expired records are removed.
     fn step(&self) -> i64 {
-        (self.upper.saturating_sub(self.lower) / 4).max(1)
+        (self.upper.saturating_sub(self.lower) / STEPS_PER_INTERVAL).max(1)
     }
 
     /// Returns the first step that ends at `at` or later.
@@ -162,13 +165,16 @@ impl<K> Matching<K> {
             if !budget.renew(out) {
                 return Ok(false);
             }
+
             let (i, j) = match self.position {
                 Either::First(i) => (i, self.next),
                 Either::Second(j) => (self.next, j),
             };
-            let ((first_at, first), (second_at, second)) = (&sides.first[i], &sides.second[j]);
+            let (first_at, first) = &sides.first[i];
+            let (second_at, second) = &sides.second[j];
             let pair = Pair { key: &self.key, first_at: *first_at, second_at: *second_at };
             let at = (*first_at).max(*second_at);
+
             for value in function(pair, first, second) {
                 out.collect(at, value)?;
                 budget.spend();
@@ -258,6 +264,7 @@ impl<K: Hash + Eq, A, B, F> IntervalJoin<K, A, B, F> {
                  assign timestamps with .watermarks(...)",
             ));
         }
+
         self.late.emit(at, value);
         Ok(())
     }
@@ -271,6 +278,7 @@ where
     F: FnMut(Pair<'_, K>, &A, &B) -> I + 'static,
     I: IntoIterator,
 {
+    /// Stores a record and emits its pairs. Returns `false` if some must wait for room.
     #[inline(always)]
     fn join<C>(
         &mut self,
@@ -282,9 +290,11 @@ where
         C: Collector<I::Item>,
     {
         let Keyed { hash, key, value } = record;
+        let interval = self.interval;
         // Records that waited for room may need partners that the newest watermark excludes.
-        let (interval, watermark) = (self.interval, self.forwarded_watermark);
+        let watermark = self.forwarded_watermark;
         let Interval { lower, upper } = interval;
+
         let sides = match self.sides.get_mut(hash, &key)? {
             Some(sides) => sides,
             None => {
@@ -294,21 +304,23 @@ where
             }
         };
         sides.prune(&interval, watermark);
+
         let (position, (next, end)) = match value {
             Either::First(value) => {
-                let near = (at.0.saturating_add(lower), at.0.saturating_add(upper));
+                let (from, to) = (at.0.saturating_add(lower), at.0.saturating_add(upper));
                 let index = insert(&mut sides.first, at, value);
-                (Either::First(index), between(&sides.second, near.0, near.1))
+                (Either::First(index), between(&sides.second, from, to))
             }
             Either::Second(value) => {
-                let near = (at.0.saturating_sub(upper), at.0.saturating_sub(lower));
+                let (from, to) = (at.0.saturating_sub(upper), at.0.saturating_sub(lower));
                 let index = insert(&mut sides.second, at, value);
-                (Either::Second(index), between(&sides.first, near.0, near.1))
+                (Either::Second(index), between(&sides.first, from, to))
             }
         };
         if next == end {
             return Ok(true);
         }
+
         let mut matching = Matching { hash, key, position, next, end };
         let done = matching.emit(sides, &mut self.function, &mut self.budget, out)?;
         if !done {
@@ -328,6 +340,7 @@ where
             }
             self.matching = None;
         }
+
         while let Some((at, record)) = self.waiting.pop_front() {
             if !self.join(at, record, out)? {
                 return Ok(false);
@@ -368,6 +381,7 @@ where
             self.waiting.push_back((at, record));
             return Ok(());
         }
+
         self.join(at, record, out).map(drop)
     }
 
@@ -385,6 +399,7 @@ where
         if self.matching.is_some() && !self.resume_matching(out)? {
             return Ok(Progress::Suspended);
         }
+
         self.forwarded_watermark = self.watermark;
         self.sweep()?;
         Ok(Progress::Forward)
@@ -408,6 +423,7 @@ where
     fn state(&mut self, state: &mut StateVisitor<'_>) -> Result {
         let types = (stored_name::<K>(), stored_name::<(A, B)>());
         state.keyed("sides", &mut Named(&mut self.sides, types))?;
+
         let rebuild = self.spilled_sweeps.state(state, "sweeps")?;
         if state.spills() {
             for (step, keys) in std::mem::take(&mut self.sweeps) {
@@ -416,6 +432,7 @@ where
                 }
             }
         }
+
         if rebuild { self.rebuild_sweeps() } else { Ok(()) }
     }
 

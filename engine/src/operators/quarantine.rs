@@ -53,6 +53,7 @@ where
             Ok(Err(error)) => error.to_string(),
             Err(panic) => panic.message().to_owned(),
         };
+
         let origin = self.letters.origin();
         self.letters.add(record, at, origin, (reason, 1));
         Ok(())

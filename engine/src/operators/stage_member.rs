@@ -24,8 +24,11 @@ pub(crate) struct StageMember {
 impl StageMember {
     /// Adds the subtask of an operator to the job's control.
     pub(crate) fn join(context: &OpenContext<'_>, limits: StageLimits) -> Self {
-        let (control, name, subtask) = (context.stages(), context.name(), context.subtask());
+        let control = context.stages();
+        let name = context.name();
+        let subtask = context.subtask();
         control.join(name, subtask, context.parallelism(), limits);
+
         StageMember {
             control,
             name: name.to_owned(),
@@ -67,11 +70,13 @@ impl StageMember {
             let missing = wanted - self.credits;
             self.credits += self.control.request_credits(&self.name, missing);
         }
+
         let done = self.credits.saturating_sub(wanted);
         if done > 0 && (done >= self.bulk || wanted == 0) {
             self.control.replenish_credits(&self.name, done);
             self.credits = wanted;
         }
+
         self.credits.min(wanted) as usize
     }
 

@@ -1,4 +1,5 @@
-//! A stage with a bounded queue. Records leave it in order, as far as its work, its credit and the room downstream allow.
+//! A pipeline stage with a bounded queue. Records leave it in order, as far as its work, its credit and the room
+//! downstream allow.
 
 use crate::build::OpenContext;
 use crate::channel::{Record, Signal};
@@ -14,10 +15,10 @@ use crate::waker::Waker;
 use std::collections::VecDeque;
 use std::time::Duration;
 
-/// Shortest delay before a stage without credit requests it again.
+/// Shortest delay before a pipeline stage without credit requests it again.
 const SHORTEST_PAUSE: Duration = Duration::from_millis(1);
 
-/// The work of a stage on each record.
+/// The work of a pipeline stage on each record.
 pub(super) trait Work<T>: Clone + Send + 'static {
     type Out: 'static;
 
@@ -53,7 +54,7 @@ enum Entry<T> {
     Watermark(Timestamp),
 }
 
-/// Queues records and runs the work of a stage on them.
+/// Queues records and runs the work of a pipeline stage on them.
 pub(super) struct Buffered<T, W> {
     work: W,
     limits: Option<StageLimits>,
@@ -98,8 +99,7 @@ impl<T, W> Buffered<T, W> {
     }
 
     fn push(&mut self, at: Timestamp, record: T) {
-        let since = self.now;
-        self.queue.push_back(Entry::Record { at, record, since });
+        self.queue.push_back(Entry::Record { at, record, since: self.now });
         self.held += 1;
         self.accounts.taken += 1;
     }
@@ -110,43 +110,48 @@ impl<T: Record + Clone, W: Work<T>> Buffered<T, W> {
     fn advance<C: Collector<W::Out>>(&mut self, out: &mut C) -> Result {
         self.now = self.clock.monotonic();
         while !self.queue.is_empty() && out.has_room() && self.paused_until <= self.now {
-            let left = self.work.most_in_a_turn().saturating_sub(self.in_turn);
-            if left == 0 {
+            let turn_budget = self.work.most_in_a_turn().saturating_sub(self.in_turn);
+            if turn_budget == 0 {
                 self.waker.wake();
                 break;
             }
+
             let (allowed, pause) = self.work.allowance(self.now, self.accounts.left());
-            let wanted = allowed.min(left).min(self.held);
+            let wanted = allowed.min(turn_budget).min(self.held);
             if wanted == 0 && self.held > 0 {
                 self.paused_until = self.now + pause.max(SHORTEST_PAUSE);
                 break;
             }
+
             let granted = self.member.hold_credits(wanted);
-            let left = self.emit(granted, out)?;
+            let processed = self.emit(granted, out)?;
+            // The work is done, so all credits go back.
             self.member.hold_credits(0);
+
             let delay = self.member.pause();
             if granted == 0 && self.held > 0 {
                 self.paused_until = self.now + delay.max(SHORTEST_PAUSE);
             } else if !delay.is_zero() {
                 self.paused_until = self.now + delay;
             }
-            self.in_turn += left;
+            self.in_turn += processed;
         }
+
         self.report();
         Ok(())
     }
 
     /// Emits at most `most` records, and the watermarks around them. Returns how many records left the queue.
     fn emit<C: Collector<W::Out>>(&mut self, most: usize, out: &mut C) -> Result<usize> {
-        let mut left = 0;
+        let mut processed = 0;
         while let Some(entry) = self.queue.pop_front_if(|entry| match entry {
             Entry::Watermark(_) => true,
-            Entry::Record { .. } => left < most && out.has_room(),
+            Entry::Record { .. } => processed < most && out.has_room(),
         }) {
             match entry {
                 Entry::Watermark(at) => out.signal(Signal::Watermark(at))?,
                 Entry::Record { at, record, since } => {
-                    left += 1;
+                    processed += 1;
                     self.held -= 1;
                     self.latency = since.until(self.now);
                     match self.work.work(at, record, self.latency)? {
@@ -159,7 +164,7 @@ impl<T: Record + Clone, W: Work<T>> Buffered<T, W> {
                 }
             }
         }
-        Ok(left)
+        Ok(processed)
     }
 
     fn report(&mut self) {
@@ -167,6 +172,7 @@ impl<T: Record + Clone, W: Work<T>> Buffered<T, W> {
         if !has_moved && self.held == 0 {
             return;
         }
+
         let latency = match self.queue.front() {
             Some(Entry::Record { since, .. }) if !has_moved => since.until(self.now),
             _ => self.latency,
@@ -181,6 +187,7 @@ impl<T: Record + Clone, W: Work<T>> Operator<T> for Buffered<T, W> {
     fn open(&mut self, context: &mut OpenContext<'_>) -> Result {
         let limits = self.work.limits(context.name())?;
         self.work.open(context)?;
+
         self.member = StageMember::join(context, limits);
         self.limits = Some(limits);
         self.clock = context.clock();
@@ -203,6 +210,7 @@ impl<T: Record + Clone, W: Work<T>> Operator<T> for Buffered<T, W> {
         if at == Timestamp::MAX {
             return Ok(Progress::Suspended);
         }
+
         match self.queue.back_mut() {
             Some(Entry::Watermark(last)) => *last = at,
             _ => self.queue.push_back(Entry::Watermark(at)),
@@ -223,8 +231,10 @@ impl<T: Record + Clone, W: Work<T>> Operator<T> for Buffered<T, W> {
 
     fn room(&self) -> bool {
         // Input stops early, as a batch may bring more records than there is room for.
-        let most = |limits: StageLimits| f64::from(limits.buffer) * limits.trigger;
-        self.limits.is_none_or(|limits| (self.held as f64) < most(limits).max(1.0))
+        self.limits.is_none_or(|limits| {
+            let most = f64::from(limits.buffer) * limits.trigger;
+            (self.held as f64) < most.max(1.0)
+        })
     }
 
     fn awaits(&self) -> bool {
@@ -250,13 +260,18 @@ impl<T: Record + Clone, W: Work<T>> Operator<T> for Buffered<T, W> {
 
     fn state(&mut self, state: &mut StateVisitor<'_>) -> Result {
         self.accounts.check(self.held)?;
-        let waiting = self.queue.iter().filter_map(|entry| match entry {
-            Entry::Record { at, record, .. } => Some((*at, record.clone())),
-            // After a restore, the operator sees its last watermark again.
-            Entry::Watermark(_) => None,
-        });
-        let mut records: Vec<(Timestamp, T)> = waiting.collect();
+
+        let mut records: Vec<(Timestamp, T)> = self
+            .queue
+            .iter()
+            .filter_map(|entry| match entry {
+                Entry::Record { at, record, .. } => Some((*at, record.clone())),
+                // After a restore, the operator sees its last watermark again.
+                Entry::Watermark(_) => None,
+            })
+            .collect();
         state.list("queue", &mut records)?;
+
         if state.loads() {
             for (at, record) in records {
                 self.push(at, record);

@@ -1,4 +1,4 @@
-//! The stage that asks another system for each record.
+//! The pipeline stage that asks another system for each record.
 
 use crate::flow::{StageKind, StageLimits};
 use crate::operators::{AsyncSettings, DeadLetter, Retry};

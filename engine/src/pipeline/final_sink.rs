@@ -1,4 +1,4 @@
-//! The stage that writes records, and waits for acknowledgements.
+//! The pipeline stage that writes records, and waits for acknowledgements.
 
 use super::check_limit;
 use crate::build::OpenContext;
@@ -13,6 +13,9 @@ use std::time::Duration;
 
 /// Interval at which a sink is asked for acknowledgements while less than half of its limit is in use.
 const ACKNOWLEDGEMENT_POLL_INTERVAL: Duration = Duration::from_millis(100);
+
+/// Interval at which an open request for acknowledgements is checked.
+const FLUSH_CHECK_INTERVAL: Duration = Duration::from_millis(1);
 
 /// The settings of a final sink.
 ///
@@ -136,6 +139,7 @@ impl<T: 'static, S: Sink<T>> Sink<T> for Acknowledged<S> {
 /// The writer of an [`Acknowledged`] sink.
 pub struct AcknowledgedWriter<W> {
     writer: W,
+    /// `true` if written records count as pending until they are acknowledged.
     waits: bool,
     settings: FinalSink,
     member: StageMember,
@@ -180,6 +184,8 @@ impl<W> AcknowledgedWriter<W> {
             self.pending = pending;
             return Ok(());
         }
+
+        // Other writers don't count acknowledgements. A complete flush acknowledges all records written before it.
         if let Some((since, covered)) = self.asked {
             if self.writer.flushed()? {
                 self.pending -= covered;
@@ -188,7 +194,8 @@ impl<W> AcknowledgedWriter<W> {
                 self.report(since.until(now));
             } else if !self.is_silent && since.until(now) > self.settings.timeout {
                 self.is_silent = true;
-                let (sink, pending) = (self.member.name(), self.pending);
+                let sink = self.member.name();
+                let pending = self.pending;
                 tracing::warn!(sink, pending, "no acknowledgement for {:?}", since.until(now));
             }
             if self.is_silent {
@@ -196,6 +203,7 @@ impl<W> AcknowledgedWriter<W> {
                 self.report(since.until(now));
             }
         }
+
         let most = self.settings.limits.buffer as usize;
         let is_due =
             self.pending * 2 >= most || self.asked_last + ACKNOWLEDGEMENT_POLL_INTERVAL <= now;
@@ -234,15 +242,17 @@ impl<T, W: SinkWriter<T>> SinkWriter<T> for AcknowledgedWriter<W> {
         if self.waits {
             self.check_acknowledgements::<T>(now)?;
         }
+
         self.member.hold_credits(self.pending);
         if !self.is_silent {
             // Earlier stages must also be told about records whose acknowledgement is late.
             let waited = self.asked.map(|(since, _)| since.until(now));
             self.report(waited.unwrap_or_default());
         }
+
         let again = match self.asked {
-            Some(_) => now + Duration::from_millis(1),
-            // A sink that counts for itself wakes the subtask itself.
+            Some(_) => now + FLUSH_CHECK_INTERVAL,
+            // A sink that counts its own acknowledgements also wakes the subtask.
             None if self.pending == 0 || self.writer.unacknowledged().is_some() => Timestamp::MAX,
             None => self.asked_last + ACKNOWLEDGEMENT_POLL_INTERVAL,
         };

@@ -1,4 +1,4 @@
-//! The stage that limits the rate at which records enter a pipeline.
+//! The pipeline stage that limits the rate at which records enter a pipeline.
 
 use super::buffered::Work;
 use super::check_limit;
@@ -112,8 +112,9 @@ impl<T: 'static> Work<T> for GatewayWork {
 
     fn allowance(&mut self, now: Timestamp, emitted: u64) -> (usize, Duration) {
         let rate = self.settings.rate;
-        let fresh = || (now, RateLimiter::new(rate, Duration::ZERO, emitted).prompt());
-        let (start, limiter) = self.limiter.get_or_insert_with(fresh);
+        let (start, limiter) = self
+            .limiter
+            .get_or_insert_with(|| (now, RateLimiter::new(rate, Duration::ZERO, emitted).prompt()));
         let allowed = limiter.allowance(start.until(now), emitted);
         (allowed, limiter.pause())
     }

@@ -1,4 +1,4 @@
-//! The stage that validates and prepares records.
+//! The pipeline stage that validates and prepares records.
 
 use super::buffered::Work;
 use super::check_limit;
@@ -112,7 +112,8 @@ pub(super) struct IngressWork<T, E, V, P> {
 
 impl<T, E, V: Clone, P: Clone> Clone for IngressWork<T, E, V, P> {
     fn clone(&self) -> Self {
-        let (validate, prepare) = (self.validate.clone(), self.prepare.clone());
+        let validate = self.validate.clone();
+        let prepare = self.prepare.clone();
         IngressWork::new(self.settings.clone(), validate, prepare)
     }
 }
@@ -162,6 +163,7 @@ where
                 "records wait for long: a later stage is slow"
             );
         }
+
         if !self.settings.validate {
             return Ok(Some((self.prepare)(record)));
         }

@@ -1,4 +1,4 @@
-//! The stage that gives records a key and a partition.
+//! The pipeline stage that gives records a key and a partition.
 
 use super::buffered::Work;
 use super::check_limit;
@@ -121,10 +121,16 @@ impl<K, F> KeyGenWork<K, F> {
         if !self.settings.load_aware {
             return by_hash;
         }
-        let numbered = || self.counts.iter().copied().enumerate();
-        let (least, fewest) = numbered().min_by_key(|(_, count)| *count).unwrap_or((by_hash, 0));
+
+        let (emptiest, fewest) = self
+            .counts
+            .iter()
+            .copied()
+            .enumerate()
+            .min_by_key(|(_, count)| *count)
+            .unwrap_or((by_hash, 0));
         // Only records of a full partition go elsewhere.
-        if self.counts[by_hash] - fewest > self.settings.imbalance { least } else { by_hash }
+        if self.counts[by_hash] - fewest > self.settings.imbalance { emptiest } else { by_hash }
     }
 }
 
@@ -146,9 +152,11 @@ where
     fn open(&mut self, context: &mut OpenContext<'_>) -> Result {
         let partitions = self.settings.partitions;
         self.counts = vec![0; partitions as usize];
-        let of = |partition: u32| context.metrics().add_label("partition", partition);
-        let counters = (0..partitions).map(|partition| of(partition).counter("partition.records"));
-        self.counters = counters.collect();
+        self.counters = (0..partitions)
+            .map(|partition| {
+                context.metrics().add_label("partition", partition).counter("partition.records")
+            })
+            .collect();
         Ok(())
     }
 

@@ -51,9 +51,11 @@ impl ChainLimit {
         let moves = at > self.latest && watermark < Timestamp::MAX;
         self.latest = self.latest.max(at);
         if moves || set < self.fewest {
-            (self.fewest, self.fired) = (set, 0);
+            self.fewest = set;
+            self.fired = 0;
             return Ok(());
         }
+
         self.fired += 1;
         // Each chain may take at least this many steps, so most timers skip the division in `check`.
         if self.fired < self.fewest.saturating_mul(MIN_STEPS.min(self.most_steps)) {
@@ -69,6 +71,7 @@ impl ChainLimit {
         if self.fired / chains < steps.min(self.most_steps) {
             return Ok(());
         }
+
         let fired = self.fired;
         Err(Error::user(if watermark == Timestamp::MAX {
             format!(

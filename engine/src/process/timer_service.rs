@@ -1,6 +1,6 @@
 //! The timers of an operator of keyed records, and the context in which they fire.
 //!
-//! Event timers fire when the watermark arrives, before it is forwarded. A long run of them is suspended if there is no room
+//! Event timers fire when the watermark arrives, before it is forwarded. A long series of them is suspended if there is no room
 //! downstream. Processing timers fire in a turn, with at most one round per millisecond. So a timer that sets itself
 //! for the current time can't keep the subtask from its input.
 //!
@@ -109,8 +109,7 @@ impl<K: Key> TimerService<K> {
     pub(crate) fn state(&mut self, visitor: &mut StateVisitor<'_>) -> Result {
         visitor.keyed(EVENT_TIMERS, self.event.get_mut())?;
         visitor.keyed(PROCESSING_TIMERS, self.processing.get_mut())?;
-        let restored = visitor.restored_watermark();
-        self.replayed = restored.filter(|at| *at > Timestamp::MIN);
+        self.replayed = visitor.restored_watermark().filter(|at| *at > Timestamp::MIN);
         Ok(())
     }
 
@@ -130,15 +129,18 @@ impl<K: Key> TimerService<K> {
             if count % TIMERS_PER_ROOM_CHECK == 0 && !out.has_room() {
                 return Ok(Progress::Suspended);
             }
+
             let Some(timer) = self.event.borrow_mut().pop_due(self.watermark)? else {
                 // `next` is only a lower bound if timers have spilled.
                 return Ok(Progress::Forward);
             };
             self.fire_one(&timer, TimeDomain::Event, out, &mut fire)?;
+
             // The count comes after `on_timer`, so that it includes timers set there.
             let set = self.event.borrow().len();
             self.chains.fired(timer.at, self.watermark, set)?;
         }
+
         Ok(Progress::Suspended)
     }
 
@@ -157,11 +159,13 @@ impl<K: Key> TimerService<K> {
                 // `fired` stays, so the rest of the round follows as soon as there is room.
                 return Ok(());
             }
+
             let Some(timer) = self.processing.borrow_mut().pop_due(now)? else {
                 break;
             };
             self.fire_one(&timer, TimeDomain::Processing, out, &mut fire)?;
         }
+
         self.fired = now;
         Ok(())
     }

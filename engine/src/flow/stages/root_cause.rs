@@ -1,4 +1,4 @@
-//! The stage that holds a pipeline back, in one sentence.
+//! Describes the pipeline stage that holds the others back, in one sentence.
 
 use super::{Stage, StageControl, StageKind};
 use std::cmp::Reverse;
@@ -30,26 +30,29 @@ impl StageControl {
 
     /// Returns the name of the stage that holds the others back, and the reason.
     pub fn full_stage(&self) -> Option<(String, String)> {
-        let all = self.lock();
+        let all = self.0.lock();
         let mut stages: Vec<(StageKind, &str, &Stage)> = Vec::new();
         for (name, stage) in &all.stages {
             stages.extend(stage.limits.kind.map(|kind| (kind, name.as_str(), stage)));
         }
         // Stages before a full one fill up because of it, so the last full one is the cause.
         stages.sort_by_key(|(kind, ..)| Reverse(*kind));
+
         let is_full = |kind, stage: &Stage| {
             // A stage that holds back others drains a little before they ask again.
-            let holds = stages.iter().any(|(k, _, s)| *k < kind && s.refused);
+            let holds =
+                stages.iter().any(|(other_kind, _, other)| *other_kind < kind && other.refused);
             let share = if holds { DRAINED_SHARE } else { 1.0 };
             let waits =
                 kind == StageKind::Gateway && !stage.refused && stage.queue() >= WAITING_SHARE;
             waits || stage.queue() >= stage.limits.trigger * share
         };
         let (kind, name, stage) = stages.iter().find(|(kind, _, stage)| is_full(*kind, stage))?;
+
         let held: usize = stage.held.values().sum();
         let why = match kind {
             StageKind::Gateway => "more records come than it may let pass".to_owned(),
-            // These wait for the processor, or for an operator that isn't a stage.
+            // These wait for the processor, or for an operator that isn't a pipeline stage.
             StageKind::KeyGen | StageKind::Ingress => return None,
             StageKind::AsyncEgress => {
                 let seconds = stage.latency_ms / 1000.0;

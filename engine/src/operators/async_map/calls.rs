@@ -2,7 +2,7 @@
 
 use crate::error::catch;
 use crate::waker::Waker as SubtaskWaker;
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 use std::collections::HashMap;
 use std::fmt::Display;
 use std::future::Future;
@@ -11,7 +11,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
 use std::task::{Context, Poll, Wake, Waker};
 
-/// Number of a call that has none yet.
+/// Stands for the record's number in the first poll of a call, when the record may not have one yet.
 const FIRST_POLL: u64 = u64::MAX;
 
 /// The numbers of calls that can make progress. Their wakers add them, from any thread.
@@ -23,12 +23,8 @@ struct Ready {
 }
 
 impl Ready {
-    fn numbers(&self) -> MutexGuard<'_, Vec<u64>> {
-        self.numbers.lock()
-    }
-
     fn add(&self, number: u64) {
-        self.numbers().push(number);
+        self.numbers.lock().push(number);
         self.any.store(true, SeqCst);
     }
 }
@@ -82,6 +78,7 @@ fn poll<O, E: Display, Fut: Future<Output = Result<O, E>>>(
         let future = future.as_mut().as_pin_mut();
         Ok(future.map_or(Poll::Pending, |future| future.poll(&mut context)))
     });
+
     match polled {
         Ok(Poll::Pending) => None,
         Ok(Poll::Ready(result)) => Some(result.map_err(|error| error.to_string())),
@@ -95,6 +92,7 @@ impl<Fut> Calls<Fut> {
         let ready =
             Arc::new(Ready { numbers: Mutex::default(), any: AtomicBool::new(false), subtask });
         let first = CallWaker { number: FIRST_POLL, ready: ready.clone() };
+
         Calls {
             running: HashMap::new(),
             ready,
@@ -136,6 +134,7 @@ impl<O, E: Display, Fut: Future<Output = Result<O, E>>> Calls<Fut> {
         let Some(result) = poll(&mut future, &self.first, |slot| slot.set(Some(make()))) else {
             return Err(future);
         };
+
         // The finished call is dropped immediately, and only its memory is kept.
         future.set(None);
         self.spare = Some(future);
@@ -164,10 +163,12 @@ impl<O, E: Display, Fut: Future<Output = Result<O, E>>> Calls<Fut> {
                 if !self.ready.any.swap(false, SeqCst) {
                     return None;
                 }
+
                 self.refilled = true;
-                std::mem::swap(&mut self.next, &mut self.ready.numbers());
+                std::mem::swap(&mut self.next, &mut self.ready.numbers.lock());
                 continue;
             };
+
             // A call may be woken more than once, and after it was stopped.
             let Some(call) = self.running.get_mut(&number) else {
                 continue;

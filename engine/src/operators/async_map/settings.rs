@@ -25,7 +25,7 @@ pub struct AsyncSettings<T> {
     pub(super) timeout: Duration,
     pub(super) retry: Retry,
     pub(super) letters: Option<SideOutput<DeadLetter<T>>>,
-    /// The limits of the pipeline stage that the calls are.
+    /// The limits of the calls as a pipeline stage, if they are one.
     pub(super) stage: Option<StageLimits>,
 }
 
@@ -88,7 +88,7 @@ impl<T> AsyncSettings<T> {
         self
     }
 
-    /// Makes the calls a stage of a pipeline, which reports to the job's control.
+    /// Makes the calls a pipeline stage, which reports to the job's control.
     pub(crate) fn stage(mut self, limits: StageLimits) -> Self {
         self.stage = Some(limits);
         self
@@ -109,12 +109,12 @@ pub struct Retry {
     longest: Duration,
     factor: u32,
     jitter: bool,
-    wanted: Option<Wanted>,
-    asked: Option<Asked>,
+    predicate: Option<RetryPredicate>,
+    minimum_pause: Option<MinimumPause>,
 }
 
-type Wanted = Arc<dyn Fn(&str) -> bool + Send + Sync>;
-type Asked = Arc<dyn Fn(&str) -> Option<Duration> + Send + Sync>;
+type RetryPredicate = Arc<dyn Fn(&str) -> bool + Send + Sync>;
+type MinimumPause = Arc<dyn Fn(&str) -> Option<Duration> + Send + Sync>;
 
 impl Retry {
     /// Makes one attempt only.
@@ -130,8 +130,8 @@ impl Retry {
             longest: pause,
             factor: 1,
             jitter: false,
-            wanted: None,
-            asked: None,
+            predicate: None,
+            minimum_pause: None,
         }
     }
 
@@ -156,7 +156,7 @@ impl Retry {
     /// let busy = Retry::fixed(5, Duration::from_millis(50)).only_if(|error| error.contains("503"));
     /// ```
     pub fn only_if(mut self, wanted: impl Fn(&str) -> bool + Send + Sync + 'static) -> Self {
-        self.wanted = Some(Arc::new(wanted));
+        self.predicate = Some(Arc::new(wanted));
         self
     }
 
@@ -173,24 +173,26 @@ impl Retry {
         mut self,
         pause: impl Fn(&str) -> Option<Duration> + Send + Sync + 'static,
     ) -> Self {
-        self.asked = Some(Arc::new(pause));
+        self.minimum_pause = Some(Arc::new(pause));
         self
     }
 
     /// Returns the delay before the next attempt; `None` if there is none.
     pub(super) fn pause_after(&self, attempt: u32, reason: &str) -> Option<Duration> {
-        let wanted = self.wanted.as_ref().is_none_or(|wanted| wanted(reason));
-        if attempt >= self.attempts || !wanted {
+        let is_retryable = self.predicate.as_ref().is_none_or(|predicate| predicate(reason));
+        if attempt >= self.attempts || !is_retryable {
             return None;
         }
+
         let factor = self.factor.saturating_pow(attempt.saturating_sub(1));
         let mut pause = self.pause.saturating_mul(factor).min(self.longest);
         if self.jitter {
             let share = f64::from(random() as u32) / f64::from(u32::MAX);
             pause -= pause.mul_f64(share / 2.0);
         }
-        let asked = self.asked.as_ref().and_then(|asked| asked(reason));
-        Some(pause.max(asked.unwrap_or_default()))
+
+        let minimum = self.minimum_pause.as_ref().and_then(|minimum_pause| minimum_pause(reason));
+        Some(pause.max(minimum.unwrap_or_default()))
     }
 }
 

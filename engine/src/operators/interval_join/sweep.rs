@@ -16,6 +16,7 @@ impl<K: Key, A: StateValue, B: StateValue, F> IntervalJoin<K, A, B, F> {
         if self.spilled_sweeps.spills() {
             return self.sweep_spilled();
         }
+
         let step = self.interval.step();
         while let Some(entry) = self.sweeps.first_entry() {
             if entry.key().saturating_mul(step) > self.forwarded_watermark.0 {
@@ -37,6 +38,7 @@ impl<K: Key, A: StateValue, B: StateValue, F> IntervalJoin<K, A, B, F> {
             Timestamp::MAX => i64::MAX,
             watermark => watermark.0.div_euclid(self.interval.step()),
         };
+
         let mut swept = 0u32;
         while let Some(Timer { hash, key, .. }) = self.spilled_sweeps.pop(due)? {
             self.sweep_key(hash, key)?;
@@ -55,6 +57,7 @@ impl<K: Key, A: StateValue, B: StateValue, F> IntervalJoin<K, A, B, F> {
         let Some(sides) = self.sides.get_mut(hash, &key)? else {
             return Ok(());
         };
+
         sides.prune(&self.interval, self.forwarded_watermark);
         match sides.expires(&self.interval) {
             Some(at) => self.sweep_at(self.interval.step_of(at), hash, key),
@@ -73,13 +76,17 @@ impl<K: Key, A: StateValue, B: StateValue, F> IntervalJoin<K, A, B, F> {
 
     /// Rebuilds the schedule from the records.
     pub(super) fn rebuild_sweeps(&mut self) -> Result {
-        let (interval, sweeps) = (self.interval, &mut self.sweeps);
+        let interval = self.interval;
+        let sweeps = &mut self.sweeps;
         let spilled = &mut self.spilled_sweeps;
+
         self.sides.each(|key, sides| {
             let Some(at) = sides.expires(&interval) else {
                 return Ok(());
             };
-            let (step, hash) = (interval.step_of(at), key_hash(key));
+
+            let step = interval.step_of(at);
+            let hash = key_hash(key);
             if spilled.spills() {
                 spilled.push(step, hash, key)?;
                 return spilled.enforce_memory_limit();
