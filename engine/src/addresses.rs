@@ -4,13 +4,13 @@
 
 use crate::clock::Clock;
 use crate::time::Timestamp;
-use parking_lot::{Condvar, Mutex, MutexGuard};
+use parking_lot::{Condvar, Mutex};
 use std::collections::BTreeMap;
 use std::io;
 use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
 
-/// The age from which on the use of a name starts another lookup.
+/// The age after which the use of a name starts another lookup.
 const REFRESH_AGE: Duration = Duration::from_secs(1);
 
 /// The longest wait for the lookup of a name that has addresses. They may be hours old, and healthy DNS answers sooner.
@@ -41,7 +41,7 @@ struct Name {
     failure: Option<(Timestamp, String)>,
 }
 
-/// Returns the address if a host is one. URLs have those of IPv6 in brackets.
+/// Parses a host that is an IP address. URLs put IPv6 addresses in brackets.
 fn literal(host: &str) -> Option<IpAddr> {
     host.trim_matches(['[', ']']).parse().ok()
 }
@@ -57,17 +57,13 @@ impl AddressCache {
         }
     }
 
-    fn lock(&self) -> MutexGuard<'_, BTreeMap<String, Name>> {
-        self.names.lock()
-    }
-
     /// Returns at least one address of a host. A lookup that exceeds `timeout` continues, and serves later calls.
     pub fn resolve(&self, host: &str, timeout: Duration) -> io::Result<Vec<IpAddr>> {
         if let Some(address) = literal(host) {
             return Ok(vec![address]);
         }
 
-        let mut names = self.lock();
+        let mut names = self.names.lock();
         let name = names.entry(host.to_owned()).or_default();
         let timeout = if name.addresses.is_empty() {
             self.start(host, name);
@@ -100,7 +96,7 @@ impl AddressCache {
             return;
         }
 
-        let mut names = self.lock();
+        let mut names = self.names.lock();
         let name = names.entry(host.to_owned()).or_default();
         if name.addresses.is_empty() && self.is_due(name) {
             self.start(host, name);
@@ -124,7 +120,7 @@ impl AddressCache {
 
     /// Records the result of a lookup.
     pub fn record(&self, host: &str, found: io::Result<impl IntoIterator<Item = SocketAddr>>) {
-        let mut names = self.lock();
+        let mut names = self.names.lock();
         let name = names.entry(host.to_owned()).or_default();
         match found {
             Ok(found) => {
@@ -155,7 +151,7 @@ impl AddressCache {
 
     /// Returns the known addresses as text, for [`Self::import`] in another process.
     pub fn export(&self) -> String {
-        let names = self.lock();
+        let names = self.names.lock();
         let known: BTreeMap<_, _> =
             names.iter().map(|(host, name)| (host, &name.addresses)).collect();
         serde_json::to_string(&known).unwrap_or_default()
@@ -165,7 +161,7 @@ impl AddressCache {
     pub fn import(&self, text: &str) {
         let known: BTreeMap<String, Vec<IpAddr>> = serde_json::from_str(text).unwrap_or_default();
         for (host, addresses) in known {
-            self.lock().entry(host).or_default().addresses = addresses;
+            self.names.lock().entry(host).or_default().addresses = addresses;
         }
     }
 }

@@ -246,12 +246,12 @@ where
 /// Compares in a total order, even if some values are not ordered by themselves, as Java's `Double.compare` does.
 #[inline(always)]
 #[allow(clippy::eq_op, reason = "what doesn't equal itself is NaN")]
-fn is_less<V: PartialOrd + 'static>(one: &V, other: &V) -> bool {
-    match one.partial_cmp(other) {
-        Some(Ordering::Equal) => is_negative_zero(one) && !is_negative_zero(other),
+fn is_less<V: PartialOrd + 'static>(left: &V, right: &V) -> bool {
+    match left.partial_cmp(right) {
+        Some(Ordering::Equal) => is_negative_zero(left) && !is_negative_zero(right),
         Some(order) => order == Ordering::Less,
         // At least one of the two is NaN. A number is less than NaN, but NaN is not less than anything.
-        None => one == one,
+        None => left == left,
     }
 }
 
@@ -279,6 +279,7 @@ where
             *acc = Some(new);
         }
     };
+
     Folded {
         name: Some(name),
         initial: None,

@@ -52,12 +52,14 @@ impl AlignmentBoard {
             Arc::new(Group { members: RwLock::default(), others: AtomicI64::new(others.0) })
         });
         let group = group.clone();
+
         let mine = Arc::new(AtomicI64::new(Timestamp::MIN.0));
         let mut members = group.members.write();
         // If the count is 1, the member was dropped, and only the group still refers to it.
         members.retain(|member| Arc::strong_count(member) > 1);
         members.push(mine.clone());
         drop(members);
+
         AlignmentMember { group, mine, max_drift: alignment.max_drift }
     }
 
@@ -71,8 +73,7 @@ impl AlignmentBoard {
     /// Returns the lowest watermark of each group's members in this process.
     pub fn least(&self) -> Vec<(String, Timestamp)> {
         let groups = self.groups.lock();
-        let groups = groups.iter();
-        groups.map(|(name, group)| (name.clone(), group.least())).collect()
+        groups.iter().map(|(name, group)| (name.clone(), group.least())).collect()
     }
 
     /// Sets the lowest watermark of a group's members in other processes.

@@ -80,15 +80,14 @@ impl BuildContext {
         stats: Arc<JobStats>,
         waker: Waker,
     ) -> Self {
-        let (metrics, memory) = (MetricRegistry::new(), MemoryManager::default());
         BuildContext {
             job,
             me,
             clock,
             stats,
             waker,
-            metrics,
-            memory,
+            metrics: MetricRegistry::new(),
+            memory: MemoryManager::default(),
             buffer_bytes: u64::MAX,
             participant: Participant::default(),
             begun: Arc::default(),
@@ -144,7 +143,7 @@ impl BuildContext {
     /// Returns the meters of both ends of an edge for records of type `T`.
     pub fn meters<T>(&self, edge: EdgeId) -> (EdgeMeter, VertexMeter) {
         let (from, to) = self.job.ends(edge);
-        let stats = |v: VertexId| self.stats.subtask(v.0, self.me);
+        let stats = |vertex: VertexId| self.stats.subtask(vertex.0, self.me);
         let size = size_of::<T>();
         (
             EdgeMeter::new(stats(from), self.stats.edge(edge.0, self.me), size),
@@ -162,16 +161,15 @@ impl BuildContext {
         let EdgeParallelism { me, consumers: parallelism, max_parallelism, .. } =
             self.edge_parallelism(edge);
         let identity = Identity { uid, me, parallelism, max_parallelism };
-        let dealing = self.job.dealing(edge);
-        let Some(dealing) = dealing else {
+
+        let Some(dealing) = self.job.dealing(edge) else {
             // Such an edge can't replay restored in-flight records, and they must not be lost silently.
-            let restored = self.participant.restored();
-            let left = |uid: &str| restored.is_some_and(|job| job.has_state_of(uid));
-            if left(&identity.uid) {
+            if self.participant.restored().is_some_and(|job| job.has_state_of(&identity.uid)) {
                 return Err(self.job.not_dealt_out(edge));
             }
             return Ok(None);
         };
+
         Ok(Some(ChannelStateDescriptor {
             identity,
             dealing,
@@ -296,6 +294,7 @@ impl OpenContext<'_> {
         let Some(mut restored) = job.share_of(&self.build.identity(self.operator))? else {
             return Ok(None);
         };
+
         let mut splits = Opaque::default();
         StateVisitor::load(&mut restored).list(SPLITS, &mut splits)?;
         Ok(Some(splits.0))
@@ -323,15 +322,13 @@ impl OpenContext<'_> {
 
     /// Returns `true` if the user allows to drop restored state that the job can't use.
     pub fn allows_non_restored_state(&self) -> bool {
-        let restored = self.build.participant.restored();
-        restored.is_some_and(|job| job.allows_non_restored_state())
+        self.build.participant.restored().is_some_and(|job| job.allows_non_restored_state())
     }
 
     /// Returns the checkpoint from which this attempt was restored; 0 for none. Names that contain it and the subtask's
     /// number differ from those of earlier attempts that a checkpoint covers.
     pub fn restored_from(&self) -> CheckpointId {
-        let restored = self.build.participant.restored();
-        restored.map_or(CheckpointId::default(), |job| job.id)
+        self.build.participant.restored().map_or(CheckpointId::default(), |job| job.id)
     }
 
     /// Returns the clock for processing time.
@@ -364,10 +361,14 @@ impl OpenContext<'_> {
     pub fn metrics(&self) -> MetricGroup {
         let job = &self.build.job;
         let vertex = job.vertex_of(self.operator);
-        let group = self.build.metrics.root().add_label("job", &job.name);
-        let group = group.add_label("vertex", job.vertex_name(vertex));
-        let group = group.add_label("vertex_id", vertex.0);
-        group.add_label("subtask", self.build.me).add_label("operator", self.name())
+        self.build
+            .metrics
+            .root()
+            .add_label("job", &job.name)
+            .add_label("vertex", job.vertex_name(vertex))
+            .add_label("vertex_id", vertex.0)
+            .add_label("subtask", self.build.me)
+            .add_label("operator", self.name())
     }
 
     /// Returns the job's budget of pooled memory, for buffers that are counted and bounded.
@@ -394,8 +395,8 @@ impl OpenContext<'_> {
     /// Returns the tracker by which a source tells the watermark strategy of the same vertex about its splits.
     pub fn split_tracker(&self) -> SplitTracker {
         let vertex = self.build.job.vertex_of(self.operator);
-        let mut tracks = self.build.splits.borrow_mut();
-        tracks.entry(vertex).or_default().clone()
+        let mut trackers = self.build.splits.borrow_mut();
+        trackers.entry(vertex).or_default().clone()
     }
 
     /// Connects a side output whose records the caller reads itself, such as a sink that hosts an operator. Must come
@@ -413,9 +414,9 @@ impl OpenContext<'_> {
         let Some(side) = sides.get(&tag.id()) else {
             return SideBuffer::default();
         };
+
         side.is_used.set(true);
-        let buffer = side.buffer.downcast_ref::<SideBuffer<S>>();
-        buffer.cloned().unwrap_or_default()
+        side.buffer.downcast_ref::<SideBuffer<S>>().cloned().unwrap_or_default()
     }
 }
 

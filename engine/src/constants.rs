@@ -69,7 +69,7 @@ pub const STATE_DISK_VARIABLE: &str = "TIDEGATE_STATE_DISK";
 
 /// Interval at which the pressure of a job on one machine is measured.
 pub const LOCAL_MONITORING_INTERVAL: Duration = Duration::from_millis(100);
-/// Interval at which the pressure of a pipeline of stages is measured.
+/// Interval at which the pressure of pipeline stages is measured.
 pub const PIPELINE_MONITORING_INTERVAL: Duration = Duration::from_secs(2);
 /// Lowest moderate pressure, on a scale from 0 to 1.
 pub const MODERATE_PRESSURE: f64 = 0.6;

@@ -80,7 +80,7 @@ struct Detail {
     cause: Cause,
 }
 
-/// Tells whether the record that is being processed can have caused an error. It doesn't tell two errors apart.
+/// Tells whether the record that is being processed can have caused an error. Comparisons of errors ignore it.
 #[derive(Clone, Copy, Debug, Default)]
 struct Cause {
     /// The thread that created the error.
@@ -168,19 +168,21 @@ impl Error {
         if let Some(error) = payload.downcast_ref::<Error>() {
             let mut error = error.clone();
             let site = SITE.take();
-            // The error knows its own place better than the marks, which it passed later.
+            // The error's own operator and origin win, because it passed the marks only later.
             error.0.operator = error.0.operator.or(site.operator);
             error.0.origin = error.0.origin.or(site.origin);
             error.0.cause.is_no_record |= site.is_no_record;
             return error;
         }
+
         let text = payload
             .downcast_ref::<&str>()
-            .map(|s| (*s).to_owned())
+            .map(|text| (*text).to_owned())
             .or_else(|| payload.downcast_ref::<String>().cloned())
             .unwrap_or_else(|| "a panic without a message".to_owned());
         let site = SITE.take();
         let location = site.location.map(|l| format!(" at {l}")).unwrap_or_default();
+
         let mut error = Error::user(format_args!("panicked{location}: {text}"));
         error.0.operator = site.operator;
         error.0.origin = site.origin;
@@ -292,7 +294,7 @@ impl Error {
 }
 
 fn known_origin(origin: String) -> Option<String> {
-    Some(origin).filter(|origin| !origin.is_empty())
+    if origin.is_empty() { None } else { Some(origin) }
 }
 
 impl fmt::Display for Error {
@@ -301,6 +303,7 @@ impl fmt::Display for Error {
             Some((before, behind)) => (&**before, &**behind),
             None => ("", ""),
         };
+
         f.write_str(before)?;
         if let Some(operator) = &self.0.operator {
             write!(f, "operator '{operator}': ")?;
@@ -343,6 +346,7 @@ pub fn accept_unsupported_sync(synced: io::Result<()>) -> io::Result<()> {
     use io::ErrorKind::{InvalidInput, Unsupported};
     /// `EBADF`, which has no kind. The folder was just opened, so its descriptor is valid.
     const BAD_DESCRIPTOR: i32 = 9;
+
     match synced {
         Err(error)
             if matches!(error.kind(), InvalidInput | Unsupported)

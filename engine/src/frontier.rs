@@ -54,6 +54,7 @@ pub struct WatermarkFrontier {
     current: Timestamp,
     /// The lowest watermark of the active channels; meaningless while there are none.
     least: Timestamp,
+    /// The number of active channels whose watermark is `least`.
     at_least: usize,
     active: usize,
     ended: usize,
@@ -89,11 +90,13 @@ impl WatermarkFrontier {
         if watermark == Timestamp::MAX {
             return self.end(ch);
         }
+
         let was_idle = self.is_idle();
         let channel = self.channels.get_mut(ch)?;
         if channel.phase == Phase::Ended {
             return None;
         }
+
         let before = channel.watermark;
         let now = before.max(watermark);
         channel.watermark = now;
@@ -106,6 +109,7 @@ impl WatermarkFrontier {
         } else {
             self.leave_least();
         }
+
         self.update_current(was_idle)
     }
 
@@ -122,6 +126,7 @@ impl WatermarkFrontier {
         if channel.phase != Phase::Idle {
             return None;
         }
+
         channel.phase = Phase::Active;
         let watermark = channel.watermark;
         self.join(watermark);
@@ -160,6 +165,7 @@ impl WatermarkFrontier {
         if before == phase || before == Phase::Ended {
             return None;
         }
+
         channel.phase = phase;
         let watermark = channel.watermark;
         self.ended += usize::from(phase == Phase::Ended);
@@ -169,6 +175,7 @@ impl WatermarkFrontier {
                 self.leave_least();
             }
         }
+
         self.update_current(was_idle)
     }
 
@@ -191,8 +198,9 @@ impl WatermarkFrontier {
         if self.at_least > 0 {
             return;
         }
+
         self.least = Timestamp::MAX;
-        for channel in self.channels.iter().filter(|c| c.phase == Phase::Active) {
+        for channel in self.channels.iter().filter(|channel| channel.phase == Phase::Active) {
             if channel.watermark < self.least {
                 self.least = channel.watermark;
                 self.at_least = 1;
@@ -204,8 +212,12 @@ impl WatermarkFrontier {
 
     /// Advances the combined watermark to the highest one of all channels. Returns it if it rose.
     fn advance_to_greatest(&mut self) -> Option<Timestamp> {
-        let greatest = self.channels.iter().map(|c| c.watermark).max();
-        let greatest = greatest.filter(|greatest| *greatest > self.current)?;
+        let greatest = self
+            .channels
+            .iter()
+            .map(|channel| channel.watermark)
+            .max()
+            .filter(|greatest| *greatest > self.current)?;
         self.current = greatest;
         Some(greatest)
     }
@@ -214,6 +226,7 @@ impl WatermarkFrontier {
         if self.is_idle() {
             return (!was_idle).then(|| FrontierChange::Idle(self.advance_to_greatest()));
         }
+
         let target = if self.is_ended() { Timestamp::MAX } else { self.least };
         if target > self.current {
             self.current = target;

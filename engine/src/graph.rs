@@ -167,8 +167,9 @@ impl JobGraph {
         if let Some(uid) = &info.uid {
             return uid.clone();
         }
-        let same = |o: &&OperatorInfo| o.uid.is_none() && o.name == info.name;
-        match self.operators[..index].iter().filter(same).count() {
+
+        let has_same_name = |other: &&OperatorInfo| other.uid.is_none() && other.name == info.name;
+        match self.operators[..index].iter().filter(has_same_name).count() {
             0 => info.name.clone(),
             before => format!("{}#{}", info.name, before + 1),
         }
@@ -182,13 +183,16 @@ impl JobGraph {
         for (number, operator) in self.operators.iter().enumerate() {
             let uid = self.uid(OperatorId(number as u32));
             // With their lengths, so that no two graphs spell the same text.
-            let (lengths, kind) = ((uid.len(), operator.kind.len()), &operator.kind);
+            let lengths = (uid.len(), operator.kind.len());
+            let kind = &operator.kind;
             text += &format!("{lengths:?}{uid}{kind}{}\n", operator.vertex.0);
         }
+
         for edge in &self.edges {
             let to = edge.to.map_or(u32::MAX, |to| to.0);
             text += &format!("{} {} {to}\n", edge.from.0, edge.kind);
         }
+
         Checksum::of(text.as_bytes()).to_string()
     }
 
@@ -201,15 +205,16 @@ impl JobGraph {
     /// the only one that can pause its source; otherwise two could wait for each other.
     pub fn alignment_problem(&self, vertex: VertexId) -> Option<String> {
         let operators = &self.vertices[vertex.0 as usize].operators;
-        let of = |o: &OperatorId| &self.operators[o.0 as usize];
-        if operators.first().is_none_or(|o| of(o).kind != SOURCE_KIND) {
+        let info = |id: &OperatorId| &self.operators[id.0 as usize];
+        if operators.first().is_none_or(|id| info(id).kind != SOURCE_KIND) {
             return Some(
                 "an aligned watermark strategy follows an exchange, where it can't hold its \
                  source back; put it right behind the source"
                     .to_owned(),
             );
         }
-        let aligned = operators.iter().filter(|o| of(o).kind == ALIGNED_KIND);
+
+        let aligned = operators.iter().filter(|id| info(id).kind == ALIGNED_KIND);
         (aligned.count() > 1).then(|| {
             "two aligned watermark strategies follow one source and would wait for each \
              other; align the stream before it splits"
@@ -219,12 +224,14 @@ impl JobGraph {
 
     /// Returns one message for each aligned operator in a wrong vertex.
     pub fn alignment_problems(&self) -> Vec<String> {
-        let aligned = self.operators.iter().filter(|o| o.kind == ALIGNED_KIND);
-        let problem = |o: &OperatorInfo| {
-            let problem = self.alignment_problem(o.vertex)?;
-            Some(format!("'{}': {problem}", o.name))
-        };
-        aligned.filter_map(problem).collect()
+        self.operators
+            .iter()
+            .filter(|operator| operator.kind == ALIGNED_KIND)
+            .filter_map(|operator| {
+                let problem = self.alignment_problem(operator.vertex)?;
+                Some(format!("'{}': {problem}", operator.name))
+            })
+            .collect()
     }
 
     /// Returns the producer and the consumer of an edge.
@@ -244,7 +251,7 @@ impl JobGraph {
         (0..self.tasks.len() as u32).map(TaskId)
     }
 
-    /// Resets the statistics of some tasks, which begin again.
+    /// Resets the statistics of the tasks that restart.
     pub fn reset_stats(&self, tasks: &[TaskId], stats: &JobStats) {
         stats.reset_where(
             |vertex| tasks.contains(&self.vertices[vertex].task),
@@ -252,9 +259,10 @@ impl JobGraph {
         );
     }
 
-    /// Returns the regions of the job: tasks between which records flow, directly or by way of other tasks. Nothing flows from
-    /// one region to another, so each can begin again alone.
+    /// Returns the pipelined regions of the job: tasks between which records flow, directly or through other tasks.
+    /// Nothing flows from one pipelined region to another, so each can restart alone.
     pub fn regions(&self) -> Vec<Vec<TaskId>> {
+        // Each task starts as its own pipelined region, and each edge merges those at its ends.
         let mut regions: Vec<usize> = (0..self.tasks.len()).collect();
         for edge in 0..self.edges.len() as u32 {
             let (from, to) = self.tasks_of(EdgeId(edge));
@@ -265,6 +273,7 @@ impl JobGraph {
                 }
             }
         }
+
         let mut tasks = BTreeMap::<usize, Vec<TaskId>>::new();
         for (task, region) in self.task_ids().zip(regions) {
             tasks.entry(region).or_default().push(task);
@@ -274,21 +283,31 @@ impl JobGraph {
 
     /// Returns the edges that end in a vertex.
     pub fn edges_into(&self, vertex: VertexId) -> impl Iterator<Item = EdgeId> + '_ {
-        let into = move |(_, e): &(usize, &Edge)| e.to == Some(vertex);
-        self.edges.iter().enumerate().filter(into).map(|(i, _)| EdgeId(i as u32))
+        self.edges
+            .iter()
+            .enumerate()
+            .filter(move |(_, edge)| edge.to == Some(vertex))
+            .map(|(index, _)| EdgeId(index as u32))
     }
 
     /// Returns the name of a vertex: the names of its operators.
     pub fn vertex_name(&self, vertex: VertexId) -> String {
-        let names = self.vertices[vertex.0 as usize].operators.iter();
-        names.map(|o| self.operators[o.0 as usize].name.as_str()).collect::<Vec<_>>().join(" -> ")
+        self.vertices[vertex.0 as usize]
+            .operators
+            .iter()
+            .map(|operator| self.operators[operator.0 as usize].name.as_str())
+            .collect::<Vec<_>>()
+            .join(" -> ")
     }
 
     /// Returns the name of a task: the names of all operators that share its actor.
     pub fn task_name(&self, task: TaskId) -> String {
-        let of_task = (0..self.vertices.len() as u32).map(VertexId);
-        let of_task = of_task.filter(|v| self.vertices[v.0 as usize].task == task);
-        of_task.map(|v| self.vertex_name(v)).collect::<Vec<_>>().join(" -> ")
+        (0..self.vertices.len() as u32)
+            .map(VertexId)
+            .filter(|vertex| self.vertices[vertex.0 as usize].task == task)
+            .map(|vertex| self.vertex_name(vertex))
+            .collect::<Vec<_>>()
+            .join(" -> ")
     }
 
     /// Returns one warning for each source that loses records when the job restarts.
@@ -297,6 +316,7 @@ impl JobGraph {
         if self.settings.checkpoints.is_none() {
             return Vec::new();
         }
+
         let warning = |source: &OperatorId| {
             let name = &self.operators[source.0 as usize].name;
             format!(

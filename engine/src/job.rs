@@ -1,6 +1,6 @@
 //! A job that can run: its graph, and the code that builds subtasks, checks options and recovers sinks.
 //!
-//! A job has three stages. The fluent API, or a person by hand, writes a [`GraphBuilder`]. Validation turns it into a
+//! A job takes three forms. The fluent API, or a graph by hand, writes a [`GraphBuilder`]. Validation turns it into a
 //! [`Job`], in which every parallelism is known. The runner makes a deployment of that.
 
 mod builder;
@@ -135,7 +135,7 @@ impl Job {
         from: Option<&RestoredJob>,
     ) -> Result<Begun> {
         let mut begun = Begun::default();
-        for (operator, recover) in self.recoveries.iter().filter(|(o, _)| is_chosen(*o)) {
+        for (operator, recover) in self.recoveries.iter().filter(|(id, _)| is_chosen(*id)) {
             let name = &self.operators[operator.0 as usize].name;
             let found = recover(&self.graph, from).map_err(|error| error.at(name))?;
             begun.insert(*operator, found);
@@ -145,8 +145,10 @@ impl Job {
 
     /// Returns the encoding of an edge's batches.
     pub fn wire(&self, edge: EdgeId) -> Result<&'static dyn Wire> {
-        let wire = self.wires.get(&edge).copied();
-        wire.ok_or_else(|| Error::internal(format_args!("edge {edge:?} has no encoding")))
+        self.wires
+            .get(&edge)
+            .copied()
+            .ok_or_else(|| Error::internal(format_args!("edge {edge:?} has no encoding")))
     }
 
     /// Describes the first operator that keeps the job in its region, such as `sink 'totals' writes files`.
@@ -165,12 +167,14 @@ impl Job {
         let at = |error: Error, operator: OperatorId| {
             error.at(&self.operators[operator.0 as usize].name)
         };
+
         if let Some((operator, instead)) = self.local.first() {
             let error = Error::user(format_args!(
                 "it works only in the process that started the job; {instead}, or run the job without --workers"
             ));
             return Err(at(error, *operator));
         }
+
         for (edge, wire) in self.wires.iter() {
             let (from, _) = self.ends(*edge);
             let last = self.vertices[from.0 as usize].operators.last();

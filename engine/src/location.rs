@@ -57,7 +57,7 @@ pub fn local_path(location: impl Into<PathBuf>) -> Result<PathBuf, String> {
 pub fn without_login(location: &Path) -> String {
     if let Some((scheme, rest)) = split_url(location)
         && let Some((login, address)) = rest.rsplit_once('@')
-        // In Azure's URLs, a container stands there.
+        // Azure's URLs have the name of a container before the `@`.
         && (login.contains(':') || !["abfs", "wasb"].iter().any(|azure| scheme.starts_with(azure)))
     {
         return format!("{scheme}://******@{address}");

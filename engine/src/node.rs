@@ -11,7 +11,7 @@ use crate::operator::{Operator, Progress};
 use crate::origin::RecordOrigin;
 use crate::stage::{Collector, Stage, Turn};
 use crate::time::Timestamp;
-use checkpoints::NodeCheckpoints;
+use checkpoints::{NodeCheckpoints, SnapshotProgress};
 use std::collections::VecDeque;
 use std::marker::PhantomData;
 use std::rc::Rc;
@@ -27,6 +27,7 @@ pub struct Node<In, Op, D> {
     name: Rc<str>,
     /// `true` if the vertex has this subtask. Otherwise the operator was not opened and is never called.
     present: bool,
+    /// `true` while signals wait in `held` until a turn resumes the operator.
     suspended: bool,
     held: VecDeque<Signal>,
     /// `true` if it is suspended only because a later stage holds a barrier. The operator has no pending output, and
@@ -122,7 +123,7 @@ where
                     }
                 }
             }
-            // Results that come later would follow the news that nothing comes.
+            // Results that are still awaited would follow the idle signal, so it waits for them.
             Signal::Idle if self.present && self.op.awaits() => {
                 self.suspended = true;
                 self.held.push_back(signal);
@@ -163,8 +164,8 @@ where
 
     /// Takes the first held signal if it is a watermark.
     fn take_held_watermark(&mut self) -> Option<Signal> {
-        let first = self.held.front().copied();
-        let watermark = first.filter(|signal| matches!(signal, Signal::Watermark(_)))?;
+        let watermark =
+            self.held.front().copied().filter(|signal| matches!(signal, Signal::Watermark(_)))?;
         self.held.pop_front();
         Some(watermark)
     }
@@ -174,6 +175,7 @@ where
         if std::mem::take(&mut self.unshown) {
             return self.release();
         }
+
         match self.guarded(|op, down| op.resume(down))? {
             Progress::Suspended => return Ok(()),
             Progress::Forward => {
@@ -185,6 +187,7 @@ where
                 self.take_held_watermark();
             }
         }
+
         self.release()
     }
 
@@ -248,8 +251,8 @@ where
     }
 
     fn holds_barrier(&self) -> bool {
-        let barrier = |signal: &Signal| matches!(signal, Signal::Barrier(_));
-        self.held.iter().any(barrier) || self.down.holds_barrier()
+        self.held.iter().any(|signal| matches!(signal, Signal::Barrier(_)))
+            || self.down.holds_barrier()
     }
 
     /// Marks a held barrier as unaligned. It still waits for the operator's pending output.
@@ -265,15 +268,20 @@ where
     }
 
     fn notify(&mut self, notice: Notice) -> Result {
-        if let (Notice::Aborted { id }, Some(checkpoints)) = (notice, &mut self.checkpoints)
-            && checkpoints.pending.as_ref().is_some_and(|s| s.barrier.id <= id)
+        if let Notice::Aborted { id } = notice
+            && let Some(checkpoints) = &mut self.checkpoints
+            && checkpoints.pending.as_ref().is_some_and(|pending| pending.barrier.id <= id)
         {
             checkpoints.pending = None;
             self.guarded(|op, _| op.state(&mut StateVisitor::abort_snapshot()))?;
         }
-        if let (Notice::Completed { id, .. }, true) = (notice, self.present) {
+
+        if let Notice::Completed { id, .. } = notice
+            && self.present
+        {
             self.guarded(|op, _| op.completed(id))?;
         }
+
         self.down.notify(notice)
     }
 
@@ -281,18 +289,21 @@ where
         if !self.present {
             return self.down.turn(turn);
         }
-        if self.saves().is_some() {
+
+        if self.snapshot_progress().is_some() {
             self.save_some()?;
-            match self.saves() {
-                Some(true) => turn.wake_at(turn.now + SNAPSHOT_POLL_INTERVAL),
-                Some(false) => turn.again = true,
+            match self.snapshot_progress() {
+                Some(SnapshotProgress::Waiting) => turn.wake_at(turn.now + SNAPSHOT_POLL_INTERVAL),
+                Some(SnapshotProgress::Writing) => turn.again = true,
                 None => {}
             }
         }
+
         self.spill_if_requested()?;
         if self.spilled {
             self.guarded(|op, _| op.state(&mut StateVisitor::enforce_memory_limit()))?;
         }
+
         if self.suspended && self.down.room() {
             self.resume()?;
             // There is more to emit, or new room for a batch that waits before this chain.
@@ -306,23 +317,27 @@ where
         if let Some(signal) = self.op.turn(now) {
             Stage::signal(&mut self.down, signal)?;
         }
-        let mut waits = false;
-        while let Some(at) = self.op.next_timer().filter(|_| !self.ended) {
+
+        let mut waits_for_room = false;
+        while let Some(at) = self.op.next_timer()
+            && !self.ended
+        {
             if at > now {
                 turn.wake_at(at.rebased(now, turn.now));
                 break;
             }
             if !self.down.room() {
-                waits = true;
+                waits_for_room = true;
                 break;
             }
             self.guarded(|op, down| op.timer(now, down))?;
         }
         // A timer may have ended what the operator waited for.
-        waits |= self.suspended && !self.op.awaits();
+        waits_for_room |= self.suspended && !self.op.awaits();
+
         self.down.turn(turn)?;
         // The turn may have made room downstream, and nothing else would wake this subtask.
-        if waits && self.down.room() {
+        if waits_for_room && self.down.room() {
             turn.again = true;
         }
         Ok(())
@@ -333,8 +348,9 @@ where
     }
 
     fn obstacle(&self) -> Option<Obstacle> {
-        let is_full = || (!self.room()).then(|| Obstacle::Operator(self.name.clone()));
-        self.down.obstacle().or_else(is_full)
+        self.down
+            .obstacle()
+            .or_else(|| (!self.room()).then(|| Obstacle::Operator(self.name.clone())))
     }
 
     fn finished(&self) -> bool {

@@ -125,11 +125,11 @@ pub struct SubtaskSnapshot {
 impl SubtaskStats {
     /// Returns the nanoseconds of idleness and of back pressure up to now, including the current rest.
     pub fn rest(&self, since_start: Duration) -> (u64, u64) {
-        let began = self.rest_began.load(Relaxed);
-        let rest = match began {
+        let rest = match self.rest_began.load(Relaxed) {
             0 => 0,
             began => (since_start.as_nanos() as u64).saturating_sub(began),
         };
+
         let blocked = self.rest_blocked.load(Relaxed);
         let (idle, pressed) = if blocked { (0, rest) } else { (rest, 0) };
         (self.idle_ns.load(Relaxed) + idle, self.backpressured_ns.load(Relaxed) + pressed)
@@ -159,6 +159,7 @@ impl SubtaskStats {
         for (number, seen) in numbers {
             number.store(seen, Relaxed);
         }
+
         let watermark = seen.watermark.map_or(Timestamp::MIN, Timestamp);
         self.watermark.set(watermark);
         self.obstacle.set(seen.blocked_by);
@@ -248,7 +249,8 @@ impl EdgeMeter {
             self.stats.records_out.fetch_add(more, Relaxed);
             self.stats.bytes_out.fetch_add(more * self.record_bytes, Relaxed);
         }
-        let change = |[vertex, edge]: [&AtomicU64; 2], last: &Cell<u64>, now: u64| {
+
+        let change = |vertex: &AtomicU64, edge: &AtomicU64, last: &Cell<u64>, now: u64| {
             let before = last.replace(now);
             if before != now {
                 // `fetch_add` wraps around, so it also subtracts.
@@ -256,11 +258,10 @@ impl EdgeMeter {
                 edge.store(now, Relaxed);
             }
         };
-        let (vertex, edge) = (&self.stats, &self.edge);
+        let EdgeMeter { stats: vertex, edge, .. } = self;
         edge.records.store(records, Relaxed);
-        change([&vertex.credits, &edge.credits], &self.credits, credits);
-        let buffered = buffered as u64;
-        change([&vertex.buffered, &edge.buffered], &self.buffered, buffered);
+        change(&vertex.credits, &edge.credits, &self.credits, credits);
+        change(&vertex.buffered, &edge.buffered, &self.buffered, buffered as u64);
     }
 
     /// Returns the requested sample of the emitted records.
@@ -283,9 +284,9 @@ pub struct JobStats {
 impl JobStats {
     /// Creates the statistics of vertices that are given by name and parallelism.
     pub fn new(vertices: impl IntoIterator<Item = (String, u32)>) -> Self {
-        let subtasks = |n: u32| (0..n).map(|_| Arc::default()).collect();
+        let subtasks = |count: u32| (0..count).map(|_| Arc::default()).collect();
         JobStats {
-            vertices: vertices.into_iter().map(|(v, n)| (v, subtasks(n))).collect(),
+            vertices: vertices.into_iter().map(|(name, count)| (name, subtasks(count))).collect(),
             edges: Vec::new(),
             alignment: AlignmentBoard::default(),
         }
@@ -293,7 +294,7 @@ impl JobStats {
 
     /// Adds the statistics of all edges, which are given by the number of their producer subtasks.
     pub fn with_edges(mut self, producers: impl IntoIterator<Item = u32>) -> Self {
-        let ends = |n: u32| (0..n).map(|_| Arc::default()).collect();
+        let ends = |count: u32| (0..count).map(|_| Arc::default()).collect();
         self.edges = producers.into_iter().map(ends).collect();
         self
     }
@@ -303,12 +304,13 @@ impl JobStats {
         self.reset_where(|_| true, |_| true);
     }
 
-    /// Resets the numbers of some vertices and edges, which begin again.
+    /// Resets the numbers of the vertices and edges that restart.
     pub fn reset_where(&self, vertices: impl Fn(usize) -> bool, edges: impl Fn(usize) -> bool) {
         self.each(|vertex, _, stats| {
             if !vertices(vertex) {
                 return;
             }
+
             // Without `..`, so that the compiler reports a new field that is not reset.
             let SubtaskStats {
                 records_in,
@@ -335,6 +337,7 @@ impl JobStats {
                 obstacle,
                 splits,
             } = stats;
+
             let numbers = [
                 records_in,
                 records_out,
@@ -359,28 +362,34 @@ impl JobStats {
             for number in numbers.into_iter().chain(gauges).chain(times) {
                 number.store(0, Relaxed);
             }
+
             watermark.set(Timestamp::MIN);
             rest_blocked.store(false, Relaxed);
             obstacle.set(None);
             splits.clear();
         });
-        let all = self.edges.iter().enumerate();
-        for (_, ends) in all.filter(|(edge, _)| edges(*edge)) {
+
+        for (_, ends) in self.edges.iter().enumerate().filter(|(edge, _)| edges(*edge)) {
             ends.iter().for_each(|end| end.show(&EdgeSnapshot::default()));
         }
     }
 
     /// Returns the statistics of a subtask; separate ones if the vertex has no such subtask.
     pub fn subtask(&self, vertex: u32, subtask: u32) -> Arc<SubtaskStats> {
-        let found = self.vertices.get(vertex as usize).and_then(|(_, s)| s.get(subtask as usize));
-        found.cloned().unwrap_or_default()
+        self.vertices
+            .get(vertex as usize)
+            .and_then(|(_, subtasks)| subtasks.get(subtask as usize))
+            .cloned()
+            .unwrap_or_default()
     }
 
     /// Returns the statistics of an edge's sending end; separate ones if the edge has no such producer subtask.
     pub fn edge(&self, edge: u32, producer: u32) -> Arc<EdgeStats> {
-        let ends = self.edges.get(edge as usize);
-        let found = ends.and_then(|ends| ends.get(producer as usize));
-        found.cloned().unwrap_or_default()
+        self.edges
+            .get(edge as usize)
+            .and_then(|ends| ends.get(producer as usize))
+            .cloned()
+            .unwrap_or_default()
     }
 
     /// Returns the sending ends of an edge, by producer subtask.
@@ -401,7 +410,8 @@ impl JobStats {
     /// job's start.
     pub fn snapshot_at(&self, since_start: Duration) -> Vec<SubtaskSnapshot> {
         let mut all = self.snapshot();
-        for (snapshot, stats) in all.iter_mut().zip(self.vertices.iter().flat_map(|(_, s)| s)) {
+        let subtasks = self.vertices.iter().flat_map(|(_, subtasks)| subtasks);
+        for (snapshot, stats) in all.iter_mut().zip(subtasks) {
             (snapshot.idle_ns, snapshot.backpressured_ns) = stats.rest(since_start);
         }
         all
@@ -411,8 +421,8 @@ impl JobStats {
     pub fn snapshot(&self) -> Vec<SubtaskSnapshot> {
         let mut all = Vec::new();
         for (id, (name, subtasks)) in self.vertices.iter().enumerate() {
-            for (i, stats) in subtasks.iter().enumerate() {
-                all.push(stats.snapshot(name, id as u32, i as u32));
+            for (subtask, stats) in subtasks.iter().enumerate() {
+                all.push(stats.snapshot(name, id as u32, subtask as u32));
             }
         }
         all

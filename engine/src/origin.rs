@@ -3,7 +3,7 @@
 //! A source sets a position before it emits a record, which costs three stores. It becomes text only on request, such
 //! as by an operator that gives a record up.
 
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 use std::fmt;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
@@ -66,14 +66,10 @@ struct Current {
     earlier: Mutex<Option<String>>,
 }
 
-fn lock<T>(value: &Mutex<T>) -> MutexGuard<'_, T> {
-    value.lock()
-}
-
 impl RecordOrigin {
     /// Begins an input, such as a file. `describe` turns the positions that follow into text.
     pub fn enter(&self, describe: impl Fn(u64, u64) -> String + Send + Sync + 'static) {
-        *lock(&self.0.describe) = Some(Arc::new(describe));
+        *self.0.describe.lock() = Some(Arc::new(describe));
     }
 
     /// Sets the position of the next record. The meaning of the numbers is the source's: a line and an offset, for
@@ -108,14 +104,16 @@ impl RecordOrigin {
     /// assert_eq!(third.describe().as_deref(), Some("flights.csv:3"));
     /// ```
     pub fn keep(&self) -> KeptOrigin {
-        if let Some(earlier) = &*lock(&self.0.earlier) {
+        if let Some(earlier) = &*self.0.earlier.lock() {
             return KeptOrigin::Text(earlier.clone());
         }
         if !self.0.is_known.load(Relaxed) {
             return KeptOrigin::Unknown;
         }
-        let (first, second) = (self.0.first.load(Relaxed), self.0.second.load(Relaxed));
-        let describe = lock(&self.0.describe).clone();
+
+        let first = self.0.first.load(Relaxed);
+        let second = self.0.second.load(Relaxed);
+        let describe = self.0.describe.lock().clone();
         describe
             .map_or(KeptOrigin::Unknown, |describe| KeptOrigin::Position(describe, first, second))
     }
@@ -131,9 +129,9 @@ impl RecordOrigin {
 
     /// Runs code for a record that has come back, and has the origin that it had before.
     pub fn with<R>(&self, earlier: Option<String>, code: impl FnOnce() -> R) -> R {
-        *lock(&self.0.earlier) = earlier;
+        *self.0.earlier.lock() = earlier;
         let result = code();
-        *lock(&self.0.earlier) = None;
+        *self.0.earlier.lock() = None;
         result
     }
 }

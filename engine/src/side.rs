@@ -149,16 +149,18 @@ impl<T> Fork<T> {
         if self.gathered.is_empty() {
             return Ok(());
         }
+
         let last = self.branches.len().saturating_sub(1);
-        for (i, branch) in self.branches.iter_mut().enumerate() {
-            if i == last {
+        for (index, branch) in self.branches.iter_mut().enumerate() {
+            if index == last {
                 branch.collect_batch(&mut self.gathered)?;
             } else {
                 let copy = self.copy;
-                self.copies.extend(self.gathered.iter().map(|(at, v)| (*at, copy(v))));
+                self.copies.extend(self.gathered.iter().map(|(at, value)| (*at, copy(value))));
                 branch.collect_batch(&mut self.copies)?;
             }
         }
+
         // Without branches, the records are still in the buffer.
         self.gathered.clear();
         Ok(())

@@ -247,8 +247,8 @@ impl<S: Source, D> SourceHead<S, D> {
         };
         let mut input_ids = reader.input_ids();
 
-        let mut capture = SnapshotBuilder::new(identity.max_parallelism);
-        let mut visitor = StateVisitor::start_snapshot(&mut capture);
+        let mut builder = SnapshotBuilder::new(identity.max_parallelism);
+        let mut visitor = StateVisitor::start_snapshot(&mut builder);
         visitor.list(SPLITS, &mut Opaque(splits))?;
         if !input_ids.is_empty() {
             visitor.union(INPUT_IDS, &mut input_ids)?;
@@ -257,7 +257,7 @@ impl<S: Source, D> SourceHead<S, D> {
             visitor.union(DRAINED, &mut vec![true])?;
         }
 
-        let image = identity.image(&self.name, Timestamp::MIN, capture.into_states());
+        let image = identity.image(&self.name, Timestamp::MIN, builder.into_states());
         self.saving.push_back((barrier, image));
         self.hand_over().map(drop)
     }
@@ -273,6 +273,7 @@ impl<S: Source, D> SourceHead<S, D> {
         {
             return Ok(false);
         }
+
         for (barrier, image) in self.saving.drain(..) {
             self.participant.saved(barrier, Some(image));
         }
@@ -294,10 +295,13 @@ impl<S: Source, D: Collector<S::Item> + Stage> Stage for SourceHead<S, D> {
             // The job continues after an aborted stop.
             self.stopped = self.stopped.filter(|stop| *stop > id);
         }
-        if let (Some(reader), Notice::Completed { id, .. }) = (&mut self.reader, notice) {
-            let completed = reader.completed(id);
-            completed.map_err(|error| self.without_record(error))?;
+
+        if let Some(reader) = &mut self.reader
+            && let Notice::Completed { id, .. } = notice
+        {
+            reader.completed(id).map_err(|error| self.without_record(error))?;
         }
+
         self.down.notify(notice)
     }
 
@@ -306,12 +310,14 @@ impl<S: Source, D: Collector<S::Item> + Stage> Stage for SourceHead<S, D> {
             let bytes = self.read * size_of::<S::Item>() as u64;
             self.stats.records_in.store(self.read, Relaxed);
             self.stats.bytes_in.store(bytes, Relaxed);
-            // Operators of the vertex add theirs to the same number.
+
+            // Operators of the vertex add their dead letters to the same counter.
             let letters = reader.dead_letters();
             let more = letters - std::mem::replace(&mut self.counted_letters, letters);
             self.stats.dead_letters.fetch_add(more, Relaxed);
-            let pending = reader.pending().filter(|_| !self.ended);
-            self.stats.splits.set_pending(pending);
+
+            let pending = reader.pending();
+            self.stats.splits.set_pending(if self.ended { None } else { pending });
             self.stats.splits.set_partitions(reader.partition_count());
             if let Some((read, all)) = reader.progress() {
                 let read = if self.ended { all } else { read };
@@ -319,6 +325,7 @@ impl<S: Source, D: Collector<S::Item> + Stage> Stage for SourceHead<S, D> {
                 self.stats.input_size.store(all, Relaxed);
             }
         }
+
         if !self.hand_over().map_err(|error| self.without_record(error))? {
             turn.wake_at(turn.now + FLUSH_CHECK_INTERVAL);
         }
@@ -347,6 +354,7 @@ impl<S: Source, D: Collector<S::Item> + Stage> Head for SourceHead<S, D> {
                 return Err(error.at(&self.name).on_record(|| at));
             }
         };
+
         match found {
             Poll::Read(records) => self.read += records as u64,
             Poll::Wait(_) => {}
@@ -372,7 +380,6 @@ impl<S: Source, D: Collector<S::Item> + Stage> Head for SourceHead<S, D> {
     }
 
     fn position(&self) -> Option<String> {
-        let position = self.reader.as_ref().map(SourceReader::position);
-        position.filter(|position| !position.is_empty())
+        self.reader.as_ref().map(SourceReader::position).filter(|position| !position.is_empty())
     }
 }

@@ -98,10 +98,7 @@ impl SplitTracker {
     #[inline(always)]
     pub fn is_held(&self, split: usize) -> bool {
         // Sources ask often, and the flag saves them the lock while no split is ahead.
-        self.holds() && {
-            let held = self.0.held.lock();
-            held.get(split).copied().unwrap_or(false)
-        }
+        self.holds() && self.0.held.lock().get(split).copied().unwrap_or(false)
     }
 
     /// Sets which splits are too far ahead, in order of their numbers.

@@ -89,16 +89,14 @@ pub struct Subtask {
 impl Subtask {
     /// Creates a subtask with its chain. `slice` limits the records of one read.
     pub fn new(head: Box<dyn Head>, slice: usize, participant: Participant) -> Self {
-        let not_before = Timestamp::MIN;
-        let (queues, pressed) = (InputQueues::default(), false);
         Subtask {
             head,
             participant,
-            queues,
+            queues: InputQueues::default(),
             overtakes: CheckpointId::default(),
-            pressed,
+            pressed: false,
             reading: true,
-            not_before,
+            not_before: Timestamp::MIN,
             slice,
             longest_slice: slice,
             batches: FIRST_BATCHES,
@@ -129,8 +127,8 @@ impl Subtask {
                 self.arrived_ahead(edge, from, barrier)?;
             }
             Message::Credit { from, records, mut buffers } => {
-                let buffers = &mut buffers;
-                self.head.deliver(edge, &mut Delivery::Credit { from, records, buffers })?;
+                let mut delivery = Delivery::Credit { from, records, buffers: &mut buffers };
+                self.head.deliver(edge, &mut delivery)?;
             }
         }
         Ok(())
@@ -154,7 +152,7 @@ impl Subtask {
     /// Adapts the size of later steps to the time that a full one `took`. Halves it above `limit`, and doubles it well
     /// below.
     pub fn fit_step(&mut self, took: Duration, limit: Duration) {
-        let (much, most) = match self.full.take() {
+        let (size, most) = match self.full.take() {
             Some(Full::Slice) => (&mut self.slice, self.longest_slice),
             Some(Full::Batches) => (&mut self.batches, MOST_BATCHES),
             None => return,
@@ -162,10 +160,11 @@ impl Subtask {
         if limit.is_zero() {
             return;
         }
+
         if took > limit {
-            *much = (*much / 2).max(1);
+            *size = (*size / 2).max(1);
         } else if took < limit / 4 {
-            *much = (*much * 2).min(most);
+            *size = (*size * 2).min(most);
         }
     }
 
@@ -188,6 +187,7 @@ impl Subtask {
         }
         let full = taken == self.batches;
         self.full = full.then_some(Full::Batches);
+
         let mut progress = taken > 0;
         let held = self.allowance == Some(0) || self.paused_at.is_some();
         let reads = !full && !held && self.reading && self.not_before <= monotonic;
@@ -196,12 +196,13 @@ impl Subtask {
         }
 
         let held_back = held || !self.queues.is_empty() || !self.head.room();
-        let records = self.record_some()?;
+        let has_overtaken = self.persist_some()?;
         let mut turn = Turn::new(now, outbox);
         turn.monotonic = monotonic;
         // The time between two steps is not idle if input was held back at its beginning or end.
         turn.held_back = std::mem::replace(&mut self.held_back, held_back) || held_back;
         self.head.turn(&mut turn)?;
+
         let Turn { again, wake_at, .. } = turn;
         if self.queues.is_empty() && !self.reading && self.head.finished() {
             // A wait for others lasts at least a moment, so that steps don't spin.
@@ -209,9 +210,10 @@ impl Subtask {
             return Ok(Next::Done { until });
         }
         // The turn may have made room for a waiting batch.
-        if progress || again || records || self.can_take() {
+        if progress || again || has_overtaken || self.can_take() {
             return Ok(Next::Again);
         }
+
         let reading = self.reading && !held && self.head.room();
         let until =
             if reading { wake_at.min(self.not_before.rebased(monotonic, now)) } else { wake_at };
@@ -237,14 +239,17 @@ impl Subtask {
         if self.queues.is_empty() {
             return Ok(false);
         }
+
         let head = &self.head;
         let accepts = |edge, from| head.accepts(edge, from);
         let Some((edge, queued)) = self.queues.pop_ready(accepts, &mut self.pressed) else {
             return Ok(false);
         };
+
         // Without pressure, a queue only waits for its turn and must not shrink the credit window.
         let behind = if std::mem::take(&mut self.pressed) { self.queues.waiting(edge) } else { 0 };
-        self.record(edge, &queued)?;
+        self.persist_if_overtaken(edge, &queued)?;
+
         let mut batch = Some(queued.batch);
         let mut delivery = Delivery::Batch { from: queued.from, batch: &mut batch, queued: behind };
         self.head.deliver(edge, &mut delivery)?;
@@ -253,8 +258,7 @@ impl Subtask {
 
     /// Returns `true` if the chain has room for a waiting batch.
     fn can_take(&self) -> bool {
-        let accepts = |edge, from| self.head.accepts(edge, from);
-        self.queues.has_ready(accepts)
+        self.queues.has_ready(|edge, from| self.head.accepts(edge, from))
     }
 
     /// Begins a checkpoint, or makes the barriers of a pending one unaligned.
@@ -269,9 +273,14 @@ impl Subtask {
         if !self.participant.is_news(barrier) {
             return Ok(());
         }
+
         self.head.trigger(barrier)?;
-        let pauses = matches!(self.participant.handover(), HandoverNotice::Pause { id, .. } if id == barrier.id);
+        let pauses = matches!(
+            self.participant.handover(),
+            HandoverNotice::Pause { id, .. } if id == barrier.id
+        );
         self.paused_at = pauses.then_some(barrier.id);
+
         // Until now the snapshot may lack the stages before an exchange, and must not count as complete.
         self.participant.triggered(barrier);
         Ok(())

@@ -165,18 +165,26 @@ impl fmt::Display for Timestamp {
     /// Formats the time as ISO 8601 in UTC if the year has four digits, otherwise as a number of milliseconds.
     /// [`Timestamp::MIN`] is `none`, because records without event time have it.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        const FIRST: i64 = -62_167_219_200_000; // 0000-01-01
+        const LAST: i64 = 253_402_300_800_000; // 10000-01-01
+        const DAY_MILLIS: i64 = 86_400_000;
+
         if *self == Timestamp::MIN {
             return f.write_str("none");
         }
-        const FIRST: i64 = -62_167_219_200_000; // 0000-01-01
-        const LAST: i64 = 253_402_300_800_000; // 10000-01-01
         if !(FIRST..LAST).contains(&self.0) {
             return write!(f, "{} ms", self.0);
         }
+
         // `/` and `%` round towards zero, which is wrong before 1970.
-        let (days, ms) = (self.0.div_euclid(86_400_000), self.0.rem_euclid(86_400_000));
+        let days = self.0.div_euclid(DAY_MILLIS);
+        let ms = self.0.rem_euclid(DAY_MILLIS);
         let (y, m, d) = civil_from_days(days);
-        let (h, min, s, frac) = (ms / 3_600_000, ms / 60_000 % 60, ms / 1000 % 60, ms % 1000);
+        let h = ms / 3_600_000;
+        let min = ms / 60_000 % 60;
+        let s = ms / 1000 % 60;
+        let frac = ms % 1000;
+
         write!(f, "{y:04}-{m:02}-{d:02}T{h:02}:{min:02}:{s:02}")?;
         if frac != 0 {
             write!(f, ".{frac:03}")?;

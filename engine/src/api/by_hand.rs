@@ -231,9 +231,8 @@ impl ActorGraph {
     }
 
     fn handle<In, Out>(&self, position: GraphPosition) -> VertexHandle<In, Out> {
-        let graph = self.graph.clone();
         VertexHandle {
-            graph,
+            graph: self.graph.clone(),
             position,
             branches: Branches::default(),
             sides: Sides::default(),
@@ -262,14 +261,18 @@ impl ActorGraph {
         if !source.bounded() {
             self.graph.edit(|g| g.set_unbounded());
         }
+
         let handle = self.handle::<Nothing, S::Item>(position);
         handle.emits();
-        let (branches, sides) = (handle.branches.clone(), handle.sides.clone());
+
+        let branches = handle.branches.clone();
+        let sides = handle.sides.clone();
         let up = FromSource { source, operator: position.operator, task: position.task };
         up.attach(&self.graph, move |cx| {
             let down = branches.build(cx, S::Item::clone)?;
             sides.build(cx, down)
         });
+
         handle
     }
 
@@ -297,7 +300,9 @@ impl ActorGraph {
         let position = self.enter_operator(name, op.state_parameters());
         let handle = self.handle::<In, Op::Out>(position);
         handle.emits();
-        let (branches, sides) = (handle.branches.clone(), handle.sides.clone());
+
+        let branches = handle.branches.clone();
+        let sides = handle.sides.clone();
         let prototype = Prototype::new(op);
         let factory = move |cx: &mut BuildContext| {
             let down = branches.build(cx, Op::Out::clone)?;
@@ -307,6 +312,7 @@ impl ActorGraph {
             gate::<In, _, _>(cx, position.vertex, Forward, down)
         };
         self.graph.edit(|g| g.set_factory(position.task, Arc::new(factory)));
+
         handle
     }
 
@@ -343,8 +349,11 @@ impl ActorGraph {
         let position = self.enter_operator(name, op.state_parameters());
         let vertex = self.handle::<In, Op::Out>(position);
         vertex.emits();
-        let (branches, sides) = (vertex.branches.clone(), vertex.sides.clone());
-        let (prototype, selector) = (Prototype::new(op), key_selector.clone());
+
+        let branches = vertex.branches.clone();
+        let sides = vertex.sides.clone();
+        let prototype = Prototype::new(op);
+        let selector = key_selector.clone();
         let factory = move |cx: &mut BuildContext| {
             let down = branches.build(cx, Op::Out::clone)?;
             let down = sides.build(cx, down)?;
@@ -353,6 +362,7 @@ impl ActorGraph {
             gate::<In, _, _>(cx, position.vertex, ByKey::new(selector.clone()), down)
         };
         self.graph.edit(|g| g.set_factory(position.task, Arc::new(factory)));
+
         KeyedVertexHandle { vertex, key_selector }
     }
 
@@ -380,6 +390,7 @@ impl ActorGraph {
         let position = GraphPosition::enter(&self.graph, name, SINK_KIND);
         let make = enter_sink::<T, S>(&self.graph, position.operator, sink);
         let handle = self.handle(position);
+
         let sides = handle.sides.clone();
         let factory = move |cx: &mut BuildContext| {
             // First, because `make` opens the sink, which looks for its side outputs.
@@ -388,6 +399,7 @@ impl ActorGraph {
             gate::<T, _, _>(cx, position.vertex, Forward, down)
         };
         self.graph.edit(|g| g.set_factory(position.task, Arc::new(factory)));
+
         handle
     }
 
@@ -451,13 +463,16 @@ impl ActorGraph {
             g.register_edge_type::<O::Record, P>(edge);
             edge
         });
+
         let prototype = Prototype::new(partition);
         branches.add(Box::new(move |cx| {
-            let (placement, settings) = (cx.edge_parallelism(edge), cx.job.settings.channels);
+            let placement = cx.edge_parallelism(edge);
+            let settings = cx.job.settings.channels;
             let (sent, _) = cx.meters::<O::Record>(edge);
             let participant = cx.participant.clone();
             let partition = prototype.get();
             let channel_state = cx.channel_state::<O::Record, P>(edge)?;
+
             let out = EdgeOut::new(
                 edge,
                 placement,
@@ -470,6 +485,7 @@ impl ActorGraph {
             let branch: Box<dyn Branch<O::Record>> = Box::new(BranchHead(out));
             Ok(branch)
         }));
+
         self
     }
 }

@@ -27,7 +27,7 @@ impl<T: Record> Upstream for Cut<T> {
     where
         D: Collector<T> + Stage + 'static,
     {
-        begin_at::<T, _, D>(graph, (self.edge, self.task), Forward, make);
+        begin_at::<T, _, D>(graph, self.edge, self.task, Forward, make);
     }
 }
 
@@ -59,6 +59,7 @@ impl<T: 'static, U: Upstream<Out = T>> DataStream<T, U> {
         let task = self.graph.edit(|g| g.add_task());
         let DataStream { graph, up, mut position } = self;
         end_in(up, &graph, edge, Forward);
+
         // Not earlier: `leave` may have added a vertex, which still belongs to the old task.
         position.task = task;
         let up = Cut { edge, task, record: PhantomData };

@@ -37,7 +37,6 @@ impl<T: 'static, U: Upstream<Out = T>> DataStream<T, U> {
     /// ```
     pub fn check_grammar(self) -> DataStream<T, impl Upstream<Out = T>> {
         let DataStream { graph, up, position } = self;
-        let up = Checked(up);
-        DataStream { graph, up, position }
+        DataStream { graph, up: Checked(up), position }
     }
 }

@@ -275,10 +275,12 @@ where
         Op: OperatorFactory<P::Local>,
     {
         let graph = self.first.graph.clone();
-        // Both edges carry `Either`, so that one operator can receive them.
         let position = GraphPosition::enter(&graph, name, name);
+
+        // Both edges carry `Either`, so that one operator can receive them.
         self.first.send_as(position, first, partition.clone(), Either::First);
         self.second.send_as(position, second, partition.clone(), Either::Second);
+
         let up = Merged::new(position, partition);
         DataStream { graph, up: Chained { up, op, operator: position.operator }, position }
     }
@@ -395,9 +397,9 @@ where
     where
         Op: OperatorFactory<Keyed<K, Either<A, B>>>,
     {
-        let ((first, of_first), (second, of_second)) =
-            (self.first.into_parts(), self.second.into_parts());
-        let by_key = ByEitherKey::new(of_first, of_second);
+        let (first, first_selector) = self.first.into_parts();
+        let (second, second_selector) = self.second.into_parts();
+        let by_key = ByEitherKey::new(first_selector, second_selector);
         ConnectedStreams { first, second }.meet(name, EdgeKind::Hash, EdgeKind::Hash, by_key, op)
     }
 

@@ -325,14 +325,13 @@ impl<M, A, B, S> WindowedJoin<M, A, B, S> {
 
 /// Returns the reason why a join can't use these windows, as a sentence for the plan's report.
 fn problem(spec: &AlignedWindows) -> Option<String> {
-    let by_clock = || {
+    spec.problem().or_else(|| {
         (spec.time() == TimeKind::Processing).then(|| {
             "streams are joined in windows of event time only; use Tumbling::event_time or \
              Sliding::event_time"
                 .to_owned()
         })
-    };
-    spec.problem().or_else(by_clock)
+    })
 }
 
 impl<M, K, A, B, U, V> WindowedJoin<M, A, B, KeyedConnectedStreams<K, A, B, U, V>>

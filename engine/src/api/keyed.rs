@@ -111,9 +111,7 @@ where
 {
     pub(super) fn new(stream: DataStream<T, U>, selector: F) -> Self {
         let DataStream { graph, up, position } = stream;
-        let up = SelectKey(up, selector);
-        let key = PhantomData;
-        KeyedStream { graph, up, position, key }
+        KeyedStream { graph, up: SelectKey(up, selector), position, key: PhantomData }
     }
 }
 

@@ -31,13 +31,17 @@ where
     where
         D: Collector<P::Local> + Stage + 'static,
     {
-        let (partition, edge) = (Prototype::new(self.partition), self.edge);
+        let partition = Prototype::new(self.partition);
+        let edge = self.edge;
         graph.edit(|g| g.register_edge_type::<U::Out, P>(edge));
+
         self.up.attach(graph, move |cx: &mut BuildContext| {
             let down = make(cx)?;
-            let (placement, settings) = (cx.edge_parallelism(edge), cx.job.settings.channels);
+            let placement = cx.edge_parallelism(edge);
+            let settings = cx.job.settings.channels;
             let meters = cx.meters::<U::Out>(edge);
             let channel_state = cx.channel_state::<U::Out, P>(edge)?;
+
             Exchange::new(edge, placement, partition.get(), settings, meters, down).participate(
                 cx.participant.clone(),
                 cx.clock.clone(),
@@ -217,6 +221,7 @@ pub(super) fn set_parallelism(graph: &GraphRef, position: &mut GraphPosition, pa
         position.next_parallelism = Some(parallelism);
         return;
     }
+
     graph.edit(|g| {
         let vertex = g.vertex_mut(position.vertex);
         let first = vertex.operators.first().copied();
@@ -225,9 +230,9 @@ pub(super) fn set_parallelism(graph: &GraphRef, position: &mut GraphPosition, pa
             vertex.parallelism = Some(parallelism);
             return;
         }
+
         let name = g.operator_mut(position.operator).name.clone();
-        let others = first.map(|first| g.operator_mut(first).name.clone());
-        let others = others.unwrap_or_default();
+        let others = first.map(|first| g.operator_mut(first).name.clone()).unwrap_or_default();
         g.add_problem(format!(
             "'{name}': it runs in the subtasks of '{others}'; to give it its own parallelism, add .rebalance() \
              before it"

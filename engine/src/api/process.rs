@@ -86,7 +86,8 @@ where
     where
         D: Collector<F::Out> + Stage + 'static,
     {
-        let (prototype, operator) = (Prototype::new(self.function), self.operator);
+        let prototype = Prototype::new(self.function);
+        let operator = self.operator;
         self.up.attach(graph, move |cx| {
             let down = make(cx)?;
             node::<U::Out, Process<U::Out, F>, D>(cx, operator, Process::new(prototype.get()), down)

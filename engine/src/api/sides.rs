@@ -7,7 +7,7 @@ use crate::graph::OperatorId;
 use crate::job::GraphRef;
 use crate::side::{BranchHead, NoMainStream, SideBuffer, SideOutput, SideStage, WithSides};
 use crate::stage::Stage;
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 use std::any::Any;
 use std::sync::Arc;
 
@@ -26,10 +26,6 @@ struct Side {
 pub(super) struct Sides(Arc<Mutex<Vec<Side>>>);
 
 impl Sides {
-    fn all(&self) -> MutexGuard<'_, Vec<Side>> {
-        self.0.lock()
-    }
-
     /// Returns the branches of a side output: the same ones for every call with this tag.
     pub(super) fn find_or_add<S: Clone + 'static>(
         &self,
@@ -37,15 +33,18 @@ impl Sides {
         operator: OperatorId,
         tag: &SideOutput<S>,
     ) -> Branches<S> {
-        let mut sides = self.all();
+        let mut sides = self.0.lock();
         // One buffer for each tag, because a second one would replace the first.
         let known = sides.iter().find(|side| side.tag == tag.id());
         if let Some(known) = known.and_then(|side| side.junction.downcast_ref::<Branches<S>>()) {
             return known.clone();
         }
+
         let junction = Branches::default();
         watch_side(graph, operator, tag, &junction);
-        let (tag, branches) = (tag.id(), junction.clone());
+
+        let tag = tag.id();
+        let branches = junction.clone();
         sides.push(Side {
             tag,
             junction: Box::new(junction.clone()),
@@ -62,7 +61,7 @@ impl Sides {
 
     /// Makes the stages of all side outputs in one subtask. Operators that are opened later find them.
     pub(super) fn stages(&self, cx: &mut BuildContext) -> Result<Vec<Box<dyn Stage>>> {
-        self.all().iter().map(|side| (side.make)(cx)).collect()
+        self.0.lock().iter().map(|side| (side.make)(cx)).collect()
     }
 
     /// Makes the stages of all side outputs beside `down`.

@@ -26,7 +26,10 @@ pub(super) fn enter_sink<T: Send + 'static, S: Sink<T>>(
     sink: S,
 ) -> impl StageFactory<SinkStage<T, S::Writer>> + use<T, S> {
     let sink = Arc::new(sink);
-    let (checked, locked, recovered) = (sink.clone(), sink.clone(), sink.clone());
+    let checked = sink.clone();
+    let locked = sink.clone();
+    let recovered = sink.clone();
+
     graph.edit(|g| {
         if let Some(instead) = checked.local_only() {
             g.set_local(operator, instead);
@@ -36,50 +39,56 @@ pub(super) fn enter_sink<T: Send + 'static, S: Sink<T>>(
         }
         g.resumption.add_parameters(operator, checked.state_parameters());
         g.add_check(operator, Arc::new(move || checked.check()));
+
         let lock =
             move |job: &JobGraph, run: &JobRun| locked.lock(&LockContext::new(job, operator, run));
         g.add_lock(operator, Arc::new(lock));
+
         let recover = move |job: &JobGraph, from: Option<&RestoredJob>| {
             let context = RecoveryContext::new(job, operator, from);
             recovered.recover_in(&context, context.committables()?)
         };
         g.add_recovery(operator, Arc::new(recover));
     });
+
     move |cx: &mut BuildContext| {
         let name = cx.name(operator);
-        let open = || sink.open(&mut cx.open(operator)).map_err(|error| error.at(&name));
         // A task runs as many subtasks as its widest vertex, so this one may have no writer. A rehearsal has none.
         let writes = cx.has_subtask(operator) && cx.participant.rehearsal().is_none();
-        let mut writer = writes.then(open).transpose()?;
+        let mut writer = if writes {
+            Some(sink.open(&mut cx.open(operator)).map_err(|error| error.at(&name))?)
+        } else {
+            None
+        };
         if writer.as_mut().is_some_and(|writer| writer.two_phase().is_none()) {
             check_nothing_waits(cx, operator).map_err(|error| error.at(&name))?;
-        }
-
-        /// Fails if the checkpoint holds output of a sink that commits none now. Earlier versions and sinks of users save no
-        /// parameters that would show this.
-        fn check_nothing_waits(cx: &BuildContext, sink: OperatorId) -> Result {
-            // Without checkpoints, sinks commit restored output although their writers have no second phase.
-            let Some(restored) =
-                cx.participant.restored().filter(|_| cx.job.settings.checkpoints.is_some())
-            else {
-                return Ok(());
-            };
-
-            if restored.allows_non_restored_state()
-                || committables(restored, &cx.job.uid(sink))?.is_empty()
-            {
-                return Ok(());
-            }
-            Err(Error::user(format_args!(
-                "could not resume from checkpoint {}: it holds output that this sink can't commit; keep the earlier sink, or drop the \
-         output with --allow-non-restored-state",
-                restored.id
-            )))
         }
 
         let stage = SinkStage::<T, S::Writer>::new(writer, name, cx.stats_of(operator));
         stage.participate(cx.participant.clone(), cx.identity(operator))
     }
+}
+
+/// Fails if the checkpoint holds uncommitted output of a sink that no longer has a two-phase commit. Earlier versions
+/// and custom sinks save no parameters that would reveal this change.
+fn check_nothing_waits(cx: &BuildContext, sink: OperatorId) -> Result {
+    let Some(restored) = cx.participant.restored() else {
+        return Ok(());
+    };
+    // Without checkpoints, sinks commit restored output although their writers have no second phase.
+    if cx.job.settings.checkpoints.is_none() {
+        return Ok(());
+    }
+    if restored.allows_non_restored_state() || committables(restored, &cx.job.uid(sink))?.is_empty()
+    {
+        return Ok(());
+    }
+
+    Err(Error::user(format_args!(
+        "could not resume from checkpoint {}: it holds output that this sink can't commit; keep the earlier sink, or drop the \
+         output with --allow-non-restored-state",
+        restored.id
+    )))
 }
 
 impl<T: Send + 'static, U: Upstream<Out = T>> DataStream<T, U> {

@@ -78,7 +78,7 @@ impl<T: 'static> Upstream for BoxedUpstream<T> {
     }
 }
 
-/// Copies for forks with a single branch, which never copy.
+/// The copy function of a fork with a single branch, which never calls it.
 fn never<T>(_: &T) -> T {
     unreachable!("a stream with one branch is not copied")
 }
@@ -151,12 +151,14 @@ impl<T: 'static, U: Upstream<Out = T>> DataStream<T, U> {
             // The branches need a common vertex to leave from, and an exchange has none yet.
             self.enter("pass", "pass");
         }
+
         let junction = Branches::default();
-        let (built, whole) = (junction.clone(), junction.clone());
+        let built = junction.clone();
+        let checked = junction.clone();
         self.graph.edit(|g| {
             // The branches get their sinks after this call, so they are counted in the complete graph.
             g.add_graph_check(self.position.operator, move || {
-                let missing = N - whole.len().min(N);
+                let missing = N - checked.len().min(N);
                 (missing > 0).then(|| {
                     format!(
                         "{missing} of the {N} streams behind it end without a sink; add one to each"
@@ -164,8 +166,10 @@ impl<T: 'static, U: Upstream<Out = T>> DataStream<T, U> {
                 })
             });
         });
+
         // `built` is still empty here. The closure runs when all branches are known.
         self.up.attach(&self.graph, move |cx| built.build(cx, copy));
+
         std::array::from_fn(|_| DataStream {
             graph: self.graph.clone(),
             up: BoxedUpstream { junction: junction.clone() },
@@ -212,8 +216,10 @@ impl<T: 'static, U: Upstream<Out = T>> DataStream<T, U> {
                 ));
             });
         }
+
         let junction = Branches::default();
         watch_side(&self.graph, operator, tag, &junction);
+
         let up = WithSide { up: self.up, operator, tag: tag.clone(), junction: junction.clone() };
         let side = BoxedUpstream { junction };
         (
@@ -235,7 +241,8 @@ pub(super) fn watch_side<S: 'static>(
     tag: &SideOutput<S>,
     junction: &Branches<S>,
 ) {
-    let (name, junction) = (tag.name().to_owned(), junction.clone());
+    let name = tag.name().to_owned();
+    let junction = junction.clone();
     let problem = move || {
         let unused = junction.is_empty();
         unused.then(|| format!("its side stream '{name}' ends without a sink; add one"))
@@ -261,10 +268,11 @@ impl<U: Upstream, S: 'static> Upstream for WithSide<U, S> {
     where
         D: Collector<U::Out> + Stage + 'static,
     {
-        let (operator, tag, junction) = (self.operator, self.tag, self.junction);
-        self.up.attach(graph, move |cx: &mut BuildContext| {
+        let WithSide { up, operator, tag, junction } = self;
+        up.attach(graph, move |cx: &mut BuildContext| {
             let down = make(cx)?;
             let branch = BranchHead(junction.build(cx, never)?);
+
             // The new buffer replaces the one of a later stage, whose stream would then stay empty.
             if cx.has_unused_side(tag.id()) {
                 let error = Error::user(format_args!(
@@ -274,6 +282,7 @@ impl<U: Upstream, S: 'static> Upstream for WithSide<U, S> {
                 ));
                 return Err(error.at(&cx.name(operator)));
             }
+
             let buffer = SideBuffer::<S>::connected();
             // The operator that fills the buffer is opened after this.
             cx.register_side(tag.id(), buffer.clone());

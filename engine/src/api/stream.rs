@@ -98,6 +98,7 @@ pub fn from_source<S: Source>(
     if !source.bounded() {
         graph.edit(|g| g.set_unbounded());
     }
+
     let up = FromSource { source, operator: position.operator, task: position.task };
     DataStream { graph: graph.clone(), up, position }
 }
@@ -170,7 +171,7 @@ impl<T: 'static, U: Upstream<Out = T>> DataStream<T, U> {
         self.graph.edit(|g| {
             if let Some(edge) = position.pending.take() {
                 let before = std::mem::replace(&mut position.vertex, g.add_vertex(position.task));
-                // Before the next line, which does nothing for an edge without a consumer.
+                // End the edge first: `set_next_parallelism` ignores an edge without a consumer.
                 g.end_edge(edge, position.vertex);
                 g.set_next_parallelism(edge, before, position.next_parallelism.take());
             }
@@ -185,6 +186,7 @@ impl<T: 'static, U: Upstream<Out = T>> DataStream<T, U> {
             // Two exchanges in a row need a vertex between them.
             self.enter("pass", "pass");
         }
+
         let vertex = self.position.vertex;
         let edge = self.graph.edit(|g| g.add_edge(vertex, None, kind));
         self.position.pending = Some(edge);
@@ -406,6 +408,7 @@ impl<T: 'static, U: Upstream<Out = T>> DataStream<T, U> {
     {
         let aligned = strategy.is_aligned();
         let stream = self.install("watermarks", AssignWatermarks::new(strategy));
+
         // Validation finds aligned strategies by their kind.
         if aligned {
             let operator = stream.position.operator;

@@ -39,6 +39,7 @@ impl<T: 'static, U: Upstream<Out = T>> DataStream<T, U> {
         let position = GraphPosition::enter(&graph, "union", "union");
         self.send_to(position, EdgeKind::Forward, Forward);
         other.send_to(position, EdgeKind::Forward, Forward);
+
         let up = Merged::new(position, Forward);
         DataStream { graph, up, position }
     }
@@ -63,8 +64,10 @@ where
 {
     let prototype = Prototype::new(partition);
     graph.edit(|g| g.register_edge_type::<U::Out, P>(edge));
+
     up.attach(graph, move |cx| {
-        let (placement, settings) = (cx.edge_parallelism(edge), cx.job.settings.channels);
+        let placement = cx.edge_parallelism(edge);
+        let settings = cx.job.settings.channels;
         let (sent, _) = cx.meters::<U::Out>(edge);
         Ok(EdgeOut::new(
             edge,
@@ -81,7 +84,8 @@ where
 /// Begins the chain of a task at the vertex that an edge leads to.
 pub(super) fn begin_at<T, P, D>(
     graph: &GraphRef,
-    (edge, task): (EdgeId, TaskId),
+    edge: EdgeId,
+    task: TaskId,
     partition: P,
     make: impl StageFactory<D>,
 ) where
@@ -152,19 +156,20 @@ where
 {
     // One gate for all edges, because it aligns their barriers and merges their watermarks.
     let edges: Vec<EdgeId> = cx.job.edges_into(vertex).collect();
-    let channel_states = edges.iter().map(|edge| cx.channel_state::<T, P>(*edge));
-    let channel_states = channel_states.collect::<Result<Vec<_>>>()?;
-    let edges = edges.into_iter();
-    let edges = edges.map(|edge| (edge, cx.edge_parallelism(edge).producers));
+    let channel_states =
+        edges.iter().map(|edge| cx.channel_state::<T, P>(*edge)).collect::<Result<Vec<_>>>()?;
+    let producers: Vec<_> =
+        edges.into_iter().map(|edge| (edge, cx.edge_parallelism(edge).producers)).collect();
+
     let head = GateHead::<T, P, D>::new(
-        &edges.collect::<Vec<_>>(),
+        &producers,
         cx.me,
         cx.job.parallelism(vertex),
         partition,
         cx.job.settings.channels,
         VertexMeter::new(cx.stats.subtask(vertex.0, cx.me), size_of::<T>()),
         down,
-    );
-    let head = head.participate(cx.participant.clone(), cx.clock.clone(), channel_states)?;
+    )
+    .participate(cx.participant.clone(), cx.clock.clone(), channel_states)?;
     Ok(Box::new(head))
 }

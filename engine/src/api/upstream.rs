@@ -48,8 +48,10 @@ impl<S: Source> Upstream for FromSource<S> {
     where
         D: Collector<S::Item> + Stage + 'static,
     {
-        let (source, operator) = (Arc::new(self.source), self.operator);
+        let source = Arc::new(self.source);
+        let operator = self.operator;
         let checked = source.clone();
+
         graph.edit(|g| {
             if !checked.replayable() {
                 g.set_not_replayable(operator);
@@ -70,16 +72,22 @@ impl<S: Source> Upstream for FromSource<S> {
             let begins = source.clone();
             g.add_recovery(operator, Arc::new(move |_, _| begins.begin()));
             g.add_check(operator, Arc::new(move || checked.check()));
+
             let factory = move |cx: &mut BuildContext| {
                 // The end of the chain comes first, so that operators find the side outputs of later stages.
                 let down = make(cx)?;
                 let name = cx.name(operator);
-                let open = || source.open(&mut cx.open(operator)).map_err(|error| error.at(&name));
+
                 // A later vertex may have more subtasks, and those read nothing.
                 let reads = cx.has_subtask(operator) && cx.participant.reads_records();
-                let reader = reads.then(open).transpose()?;
-                let head = SourceHead::<S, D>::new(reader, name, cx.stats_of(operator), down);
-                let head = head.participate(cx.participant.clone(), cx.identity(operator));
+                let reader = if reads {
+                    Some(source.open(&mut cx.open(operator)).map_err(|error| error.at(&name))?)
+                } else {
+                    None
+                };
+
+                let head = SourceHead::<S, D>::new(reader, name, cx.stats_of(operator), down)
+                    .participate(cx.participant.clone(), cx.identity(operator));
                 Ok(Box::new(head) as Box<dyn Head>)
             };
             g.set_factory(self.task, Arc::new(factory));
@@ -135,9 +143,11 @@ where
     if !cx.has_subtask(operator) {
         return Ok(Node::new(op, name, down).absent());
     }
+
     let mut context = cx.open(operator);
-    let opened = op.open(&mut context);
-    opened.and_then(|()| context.check_states()).map_err(|error| error.at(&name))?;
-    let node = Node::new(op, name, down).with_origin(cx.origin.clone());
-    node.participate(cx.participant.clone(), cx.identity(operator))
+    op.open(&mut context).and_then(|()| context.check_states()).map_err(|error| error.at(&name))?;
+
+    Node::new(op, name, down)
+        .with_origin(cx.origin.clone())
+        .participate(cx.participant.clone(), cx.identity(operator))
 }

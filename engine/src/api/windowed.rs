@@ -295,10 +295,12 @@ impl<T: Record> AggregatingWindows<T> for AlignedWindows {
             let problem = format!("'window_all': {problem}");
             stream.graph.edit(|g| g.add_problem(problem));
         }
+
         // Late records travel to the last operator, but only if the side output has a reader.
         let keeps_late = late_output.is_some();
         let local = PartialAggregation::new(spec, aggregator.clone(), lateness, keeps_late);
         let windows = FinalAggregation::new(spec, aggregator, lateness, late_output);
+
         let slices: DataStream<PartialResult<T, A::Acc>, _> = stream.install("slices", local);
         let results = slices.redistribute(Global).install("window_all", windows);
         // `Global` sends everything to subtask 0.

@@ -65,7 +65,7 @@ where
     U: KeyedUpstream<K, T>,
     As: WindowAssigner<T>,
 {
-    fn by_default(self) -> TriggeredStream<K, T, U, As, As::DefaultTrigger> {
+    fn with_default_trigger(self) -> TriggeredStream<K, T, U, As, As::DefaultTrigger> {
         let trigger = self.spec.default_trigger();
         self.trigger(trigger)
     }
@@ -115,7 +115,7 @@ where
         self,
         evictor: Ev,
     ) -> EvictingStream<K, T, U, As, As::DefaultTrigger, Ev> {
-        self.by_default().evictor(evictor)
+        self.with_default_trigger().evictor(evictor)
     }
 
     /// Computes any number of results from all records of each window: `function(context, records, out)`.
@@ -191,7 +191,7 @@ where
     {
         // Count windows are global windows inside, so an evictor must remove their old records.
         let evictor = self.spec.default_evictor();
-        self.by_default().evictor(evictor).process_with(function)
+        self.with_default_trigger().evictor(evictor).process_with(function)
     }
 }
 

@@ -33,15 +33,18 @@ pub fn catch<R>(code: impl FnOnce() -> Result<R>) -> Result<R> {
             if !CATCHING.get() {
                 return before(info);
             }
+
             // Only the hook learns the location. The payload doesn't have it.
             let location = info.location().map(ToString::to_string);
             SITE.with_borrow_mut(|site| site.location = location);
         }));
     });
+
     // Calls may be nested: operators catch panics of user code within a subtask's turn.
     let outer = CATCHING.replace(true);
     let result = panic::catch_unwind(AssertUnwindSafe(code));
     CATCHING.set(outer);
+
     result.unwrap_or_else(|payload| Err(Error::from_panic(payload.as_ref())))
 }
 
@@ -125,6 +128,7 @@ impl<F: Fn() -> String> Drop for OriginMark<F> {
         if !thread::panicking() {
             return;
         }
+
         let origin = known_origin((self.0)());
         SITE.with_borrow_mut(|site| {
             site.origin = site.origin.take().or(origin);

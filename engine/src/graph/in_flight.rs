@@ -12,8 +12,7 @@ impl JobGraph {
     pub fn edge_uid(&self, edge: EdgeId) -> String {
         let index = edge.0 as usize;
         let name = self.edge_name(index);
-        let same = (0..index).filter(|before| self.edge_name(*before) == name);
-        match same.count() {
+        match (0..index).filter(|before| self.edge_name(*before) == name).count() {
             0 => name,
             before => format!("{name}#{}", before + 1),
         }
@@ -22,7 +21,8 @@ impl JobGraph {
     fn edge_name(&self, edge: usize) -> String {
         let (from, to) = self.ends(EdgeId(edge as u32));
         let operators = |vertex: VertexId| &self.vertices[vertex.0 as usize].operators;
-        let uid = |operator: Option<_>| operator.map_or_else(String::new, |o| self.uid(o));
+        let uid = |operator: Option<_>| operator.map_or_else(String::new, |id| self.uid(id));
+
         // Only the operators next to the edge count, so that a chain may change in its middle.
         let from = uid(operators(from).last().copied());
         let to = uid(operators(to).first().copied());

@@ -68,15 +68,19 @@ impl Plan {
     pub(super) fn of(graph: &JobGraph) -> Self {
         let vertices = (0..graph.vertices.len() as u32).map(|id| {
             let vertex = &graph.vertices[id as usize];
-            let operators = vertex.operators.iter().map(|o| {
-                let info = &graph.operators[o.0 as usize];
-                let (name, kind) = (info.name.clone(), info.kind.clone());
-                PlanOperator { name, kind, uid: info.uid.clone() }
+            let operators = vertex.operators.iter().map(|operator| {
+                let info = &graph.operators[operator.0 as usize];
+                PlanOperator {
+                    name: info.name.clone(),
+                    kind: info.kind.clone(),
+                    uid: info.uid.clone(),
+                }
             });
-            let inputs = graph.edges_into(VertexId(id)).map(|e| {
-                let edge = &graph.edges[e.0 as usize];
-                PlanInput { from: edge.from.0, kind: edge.kind, unaligned: graph.overtakes(e) }
+            let inputs = graph.edges_into(VertexId(id)).map(|input| {
+                let edge = &graph.edges[input.0 as usize];
+                PlanInput { from: edge.from.0, kind: edge.kind, unaligned: graph.overtakes(input) }
             });
+
             PlanVertex {
                 id,
                 task: vertex.task.0,
@@ -87,6 +91,7 @@ impl Plan {
                 inputs: inputs.collect(),
             }
         });
+
         Plan { job: graph.name.clone(), vertices: vertices.collect(), warnings: graph.warnings() }
     }
 
@@ -100,6 +105,7 @@ impl fmt::Display for Plan {
     /// Draws a box for each vertex, with its inputs above it.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         writeln!(f, "{}", self.job)?;
+
         for vertex in &self.vertices {
             for input in &vertex.inputs {
                 let unaligned = if input.unaligned { ", unaligned" } else { "" };
@@ -108,12 +114,15 @@ impl fmt::Display for Plan {
             if !vertex.inputs.is_empty() {
                 writeln!(f, "      v")?;
             }
-            let names: Vec<&str> = vertex.operators.iter().map(|o| o.name.as_str()).collect();
+
+            let names: Vec<&str> =
+                vertex.operators.iter().map(|operator| operator.name.as_str()).collect();
             let text = format!("[{}] {}  x{}", vertex.id, names.join(" -> "), vertex.parallelism);
-            // Not bytes, because a name may have letters beyond ASCII.
+            // Count characters, not bytes, because a name may have letters beyond ASCII.
             let line = "-".repeat(text.chars().count() + 2);
             writeln!(f, "  +{line}+\n  | {text} |\n  +{line}+")?;
         }
+
         for warning in &self.warnings {
             writeln!(f, "warning: {warning}")?;
         }

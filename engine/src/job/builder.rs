@@ -12,7 +12,7 @@ use std::collections::HashMap;
 use std::rc::Rc;
 
 /// Returns the problem at one point of the complete graph, if there is one.
-type End = Box<dyn Fn() -> Option<String>>;
+type GraphCheck = Box<dyn Fn() -> Option<String>>;
 
 /// The graph that streams write to while a job is being defined.
 #[derive(Default)]
@@ -26,7 +26,7 @@ pub struct GraphBuilder {
     recoveries: Vec<(OperatorId, Recovery)>,
     problems: Vec<String>,
     /// Checks for streams that may turn out to lead nowhere.
-    ends: Vec<(OperatorId, End)>,
+    graph_checks: Vec<(OperatorId, GraphCheck)>,
     endless: bool,
     /// Sources that can't be replayed from a checkpointed position.
     forgetful: Vec<OperatorId>,
@@ -79,8 +79,12 @@ impl GraphBuilder {
     /// Adds an operator at the end of a vertex.
     pub fn add_operator(&mut self, vertex: VertexId, name: &str, kind: &str) -> OperatorId {
         let id = OperatorId(self.operators.len() as u32);
-        let (name, kind) = (name.to_owned(), kind.to_owned());
-        self.operators.push(OperatorInfo { name, uid: None, kind, vertex });
+        self.operators.push(OperatorInfo {
+            name: name.to_owned(),
+            uid: None,
+            kind: kind.to_owned(),
+            vertex,
+        });
         self.vertices[vertex.0 as usize].operators.push(id);
         id
     }
@@ -106,6 +110,7 @@ impl GraphBuilder {
     ) {
         let Edge { to, kind, .. } = self.edges[edge.0 as usize];
         let Some(to) = to else { return };
+
         let before = self.vertices[before.0 as usize].clone();
         let next = &mut self.vertices[to.0 as usize];
         // A forward edge connects equal subtask numbers, so both ends need as many subtasks.
@@ -168,7 +173,7 @@ impl GraphBuilder {
         operator: OperatorId,
         problem: impl Fn() -> Option<String> + 'static,
     ) {
-        self.ends.push((operator, Box::new(problem)));
+        self.graph_checks.push((operator, Box::new(problem)));
     }
 
     /// Returns an operator, to change its name or uid.

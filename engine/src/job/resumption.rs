@@ -62,8 +62,8 @@ impl Resumption {
         }
 
         let check = self.split_checks.get(&operator)?;
-        let splits = restored.all_elements(&uid, SPLITS);
-        let splits: Vec<_> = splits.into_iter().map(<[u8]>::to_vec).collect();
+        let splits: Vec<_> =
+            restored.all_elements(&uid, SPLITS).into_iter().map(<[u8]>::to_vec).collect();
         let error = check(&splits, restored.allows_non_restored_state()).err()?;
         Some(format!("'{uid}': {error}"))
     }

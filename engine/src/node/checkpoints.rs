@@ -34,6 +34,14 @@ pub(super) struct PendingSnapshot {
     step: usize,
 }
 
+/// The state of a pending snapshot.
+pub(super) enum SnapshotProgress {
+    /// The operator has more entries to write.
+    Writing,
+    /// The snapshot only waits for other threads.
+    Waiting,
+}
+
 impl<In, Op, D> Node<In, Op, D>
 where
     Op: Operator<In>,
@@ -57,11 +65,13 @@ where
                     // Some records are read again, and the last watermark must come after them.
                     watermark = watermark.min(Timestamp(Timestamp::MAX.0 - 1));
                 }
+
                 self.guarded(|op, _| {
                     let mut visitor = StateVisitor::load(&mut saved);
                     op.state(&mut visitor)?;
                     visitor.finish()
                 })?;
+
                 self.watermark = watermark;
                 self.seen_before = watermark;
                 // The state has already emitted everything that was due at this watermark, so nothing is emitted now.
@@ -70,6 +80,7 @@ where
                 }
             }
         }
+
         self.checkpoints =
             Some(NodeCheckpoints { participant, identity, pending: None, tracked_since: None });
         Ok(self)
@@ -77,7 +88,9 @@ where
 
     /// Moves the operator's state to the backing store, if there is one.
     fn spill(&mut self, participant: &Participant, identity: &Identity) -> Result {
-        if let (Some(spill), true) = (participant.spill(), self.present) {
+        if let Some(spill) = participant.spill()
+            && self.present
+        {
             let mut open = |state: &str| {
                 let backing = spill.open(&identity.uid, state, identity.max_parallelism)?;
                 Ok((identity.max_parallelism, backing, spill.memory().claim()))
@@ -90,17 +103,20 @@ where
 
     /// Moves the operator's state to the backing store if memory is short. Waits while output or a snapshot is pending.
     pub(super) fn spill_if_requested(&mut self) -> Result {
-        let busy = self.spilled || self.suspended || self.op.emitting();
+        if self.spilled || self.suspended || self.op.emitting() {
+            return Ok(());
+        }
         let Some(checkpoints) =
-            self.checkpoints.as_ref().filter(|checkpoints| !busy && checkpoints.pending.is_none())
+            self.checkpoints.as_ref().filter(|checkpoints| checkpoints.pending.is_none())
         else {
             return Ok(());
         };
         if checkpoints.participant.spill().is_none_or(|spill| !spill.memory().must_spill()) {
             return Ok(());
         }
-        let (participant, identity) =
-            (checkpoints.participant.clone(), checkpoints.identity.clone());
+
+        let participant = checkpoints.participant.clone();
+        let identity = checkpoints.identity.clone();
         let _progress = participant.report_progress();
         self.spill(&participant, &identity)
     }
@@ -108,21 +124,25 @@ where
     /// Starts a snapshot at a barrier, after completing an earlier one.
     pub(super) fn start_snapshot(&mut self, barrier: Barrier) -> Result {
         self.save(usize::MAX)?;
+
         let Some(checkpoints) = &mut self.checkpoints else {
             return Ok(());
         };
         if !self.present || !checkpoints.participant.begin(barrier) {
             return Ok(());
         }
+
         let shares_files = barrier.kind == BarrierKind::Checkpoint;
         let handover = checkpoints.participant.handover();
-        let since = checkpoints.tracked_since;
-        let is_loaded = since.is_some_and(|since| checkpoints.participant.is_loaded_until(since));
+        let is_loaded = checkpoints
+            .tracked_since
+            .is_some_and(|since| checkpoints.participant.is_loaded_until(since));
         let mut builder = SnapshotBuilder::new(checkpoints.identity.max_parallelism)
             .after_loaded_base(is_loaded && shares_files)
             .tracking(handover.tracking(barrier, &mut checkpoints.tracked_since))
             .incremental(shares_files)
             .streaming(!shares_files);
+
         self.guarded(|op, _| {
             op.begin_checkpoint(barrier.id);
             op.state(&mut StateVisitor::start_snapshot(&mut builder))
@@ -135,6 +155,7 @@ where
                 step: FIRST_STEP,
             });
         }
+
         // State that can't be written later is written now, whatever the budget.
         self.save_some()
     }
@@ -147,7 +168,9 @@ where
         let Some(pending) = &mut checkpoints.pending else {
             return Ok(());
         };
-        let (before, mut step) = (pending.builder.bytes(), pending.step);
+
+        let before = pending.builder.bytes();
+        let mut step = pending.step;
         let at_most = checkpoints.participant.saved_in_a_turn();
         let mut entries = 0;
         while entries < at_most {
@@ -159,14 +182,15 @@ where
             let Some(pending) = pending else {
                 return Ok(());
             };
+
             // The next entries are probably about as large as these.
             let bytes = pending.builder.bytes() - before;
-            let each = (bytes / entries).max(1);
-            pending.step = (SAVED_BYTES_IN_A_TURN / each).max(FIRST_STEP);
+            let bytes_per_entry = (bytes / entries).max(1);
+            pending.step = (SAVED_BYTES_IN_A_TURN / bytes_per_entry).max(FIRST_STEP);
             if bytes >= SAVED_BYTES_IN_A_TURN || pending.builder.waits() {
                 break;
             }
-            step = ((SAVED_BYTES_IN_A_TURN - bytes) / each).max(FIRST_STEP);
+            step = ((SAVED_BYTES_IN_A_TURN - bytes) / bytes_per_entry).max(FIRST_STEP);
         }
         Ok(())
     }
@@ -177,8 +201,10 @@ where
         let Some(mut pending) = pending else {
             return Ok(());
         };
+
         let builder = &mut pending.builder;
         self.guarded(|op, _| op.state(&mut StateVisitor::save(builder, budget)))?;
+
         let Some(checkpoints) = &mut self.checkpoints else {
             return Ok(());
         };
@@ -186,6 +212,7 @@ where
             checkpoints.pending = Some(pending);
             return Ok(());
         }
+
         let PendingSnapshot { barrier, watermark, .. } = pending;
         let states = pending.builder.into_states();
         let image =
@@ -194,9 +221,13 @@ where
         Ok(())
     }
 
-    /// Returns `None` if no snapshot is pending, and `Some(true)` if it only waits for other threads.
-    pub(super) fn saves(&self) -> Option<bool> {
+    /// Returns the progress of the pending snapshot, if there is one.
+    pub(super) fn snapshot_progress(&self) -> Option<SnapshotProgress> {
         let pending = self.checkpoints.as_ref()?.pending.as_ref()?;
-        Some(pending.builder.waits())
+        Some(if pending.builder.waits() {
+            SnapshotProgress::Waiting
+        } else {
+            SnapshotProgress::Writing
+        })
     }
 }

@@ -98,8 +98,7 @@ impl Sampling {
     }
 
     fn insert(&self, records: impl IntoIterator<Item = SampledRecord>) {
-        let mut taken = self.taken.lock();
-        taken.extend(records);
+        self.taken.lock().extend(records);
     }
 
     /// Adds records that were taken in another process for this request.
@@ -121,6 +120,7 @@ fn text_of<T: Serialize>(value: &T) -> String {
     let written = serde_json::to_writer(&mut text, value);
     let is_cut = text.0.len() >= LONGEST_TEXT;
     let shown = String::from_utf8_lossy(&text.0).into_owned();
+
     match written {
         Ok(()) => shown,
         // The cut may go through a character, which then appears as a replacement character.

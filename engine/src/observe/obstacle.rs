@@ -57,6 +57,7 @@ impl ObstacleCell {
             Some(BlockedBy::Alignment) => (3, 0, 0),
             Some(BlockedBy::RateLimit) => (4, 0, 0),
         };
+
         // One word, so that no reader sees parts of two obstacles.
         let bits = kind << (32 + EDGE_BITS) | u64::from(edge) << 32 | u64::from(number);
         self.0.store(bits, Relaxed);
@@ -65,7 +66,9 @@ impl ObstacleCell {
     /// Returns the latest obstacle.
     pub fn get(&self) -> Option<BlockedBy> {
         let bits = self.0.load(Relaxed);
-        let (edge, number) = ((bits >> 32) as u32 & ((1 << EDGE_BITS) - 1), bits as u32);
+        let edge = (bits >> 32) as u32 & ((1 << EDGE_BITS) - 1);
+        let number = bits as u32;
+
         match bits >> (32 + EDGE_BITS) {
             1 => Some(BlockedBy::Operator(number)),
             2 => Some(BlockedBy::Channel { edge, to: number }),

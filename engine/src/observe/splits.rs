@@ -1,6 +1,6 @@
 //! The event time of each split of a source, and their backlog, for readers outside of its subtask.
 
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering::Relaxed};
@@ -33,18 +33,14 @@ struct Shared {
 }
 
 impl SplitBoard {
-    fn lock(&self) -> MutexGuard<'_, Vec<SplitSnapshot>> {
-        self.0.splits.lock()
-    }
-
     /// Returns the open splits.
     pub fn snapshot(&self) -> Vec<SplitSnapshot> {
-        self.lock().clone()
+        self.0.splits.lock().clone()
     }
 
     /// Replaces the splits.
     pub fn show(&self, splits: Vec<SplitSnapshot>) {
-        *self.lock() = splits;
+        *self.0.splits.lock() = splits;
     }
 
     /// Returns the records of these splits that are not read yet; `None` if the source doesn't know them.
@@ -83,6 +79,6 @@ impl SplitBoard {
         self.set_pending(None);
         self.set_partitions(0);
         self.set_held(false);
-        self.lock().clear();
+        self.0.splits.lock().clear();
     }
 }

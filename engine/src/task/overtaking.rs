@@ -18,9 +18,11 @@ impl Subtask {
         if known || self.participant.is_finished(barrier.id) {
             return Ok(());
         }
+
         self.overtakes = barrier.id;
         self.trigger_head(barrier)?;
         self.head.overtake(barrier)?;
+
         // Aligned barriers that wait behind their records overtake them now.
         for (edge, from) in self.queues.channels_with(barrier.id) {
             self.arrived_ahead(edge, from, barrier)?;
@@ -47,6 +49,7 @@ impl Subtask {
         let mut record = false;
         let mut delivery = Delivery::Barrier { from, barrier, ahead_of, record: &mut record };
         self.head.deliver(edge, &mut delivery)?;
+
         if record {
             self.queues.mark_overtaken(edge, from, barrier.id, ahead_of);
         }
@@ -54,25 +57,28 @@ impl Subtask {
     }
 
     /// Persists some of the overtaken batches. Returns `true` if there are more.
-    pub(super) fn record_some(&mut self) -> Result<bool> {
+    pub(super) fn persist_some(&mut self) -> Result<bool> {
         let mut budget = self.participant.saved_in_a_turn();
         while self.queues.has_overtaken() && budget > 0 {
             let Some((edge, id, queued)) = self.queues.next_overtaken() else {
                 break;
             };
+
             let mut records = 0;
             let mut delivery = delivery(id, &queued.batch, &mut records);
             self.head.deliver(edge, &mut delivery)?;
             budget = budget.saturating_sub(records);
         }
+
         Ok(self.queues.has_overtaken())
     }
 
     /// Persists an overtaken batch before the chain processes it.
-    pub(super) fn record(&mut self, edge: EdgeId, queued: &QueuedBatch) -> Result {
+    pub(super) fn persist_if_overtaken(&mut self, edge: EdgeId, queued: &QueuedBatch) -> Result {
         let Some(id) = queued.overtaken_by else {
             return Ok(());
         };
+
         let mut records = 0;
         let mut delivery = delivery(id, &queued.batch, &mut records);
         self.head.deliver(edge, &mut delivery).map(drop)

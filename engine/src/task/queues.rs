@@ -41,11 +41,11 @@ pub(super) struct InputQueues {
 impl InputQueues {
     pub fn push(&mut self, edge: EdgeId, queued: QueuedBatch) {
         // A subtask has few edges, so a search is cheaper than a map.
-        let at = self.edges.iter().position(|(e, _)| *e == edge);
-        let at = at.unwrap_or_else(|| {
+        let at = self.edges.iter().position(|(id, _)| *id == edge).unwrap_or_else(|| {
             self.edges.push((edge, VecDeque::new()));
             self.edges.len() - 1
         });
+
         self.edges[at].1.push_back(queued);
         self.length += 1;
     }
@@ -60,8 +60,7 @@ impl InputQueues {
 
     /// Returns the number of batches that wait on one edge.
     pub fn waiting(&self, edge: EdgeId) -> usize {
-        let queue = self.edges.iter().find(|(e, _)| *e == edge);
-        queue.map_or(0, |(_, queue)| queue.len())
+        self.edges.iter().find(|(id, _)| *id == edge).map_or(0, |(_, queue)| queue.len())
     }
 
     /// Removes a batch that the chain accepts. Serves the edges in turn, so that a fast one doesn't starve the others.
@@ -78,6 +77,7 @@ impl InputQueues {
                 *pressed |= !queue.is_empty();
                 continue;
             };
+
             if let Some(queued) = queue.remove(index) {
                 self.next = at + 1;
                 self.length -= 1;
@@ -90,25 +90,31 @@ impl InputQueues {
 
     /// Returns `true` if the chain accepts a waiting batch.
     pub fn has_ready(&self, accepts: impl Fn(EdgeId, u32) -> Option<Accept>) -> bool {
-        let mut edges = self.edges.iter();
-        self.length > 0 && edges.any(|(edge, queue)| takeable(&accepts, *edge, queue).is_some())
+        self.length > 0
+            && self.edges.iter().any(|(edge, queue)| takeable(&accepts, *edge, queue).is_some())
     }
 
     /// Returns the channels in which the checkpoint's barrier waits after records.
     pub fn channels_with(&self, id: CheckpointId) -> Vec<(EdgeId, u32)> {
-        let with = |(edge, queue): &(EdgeId, VecDeque<QueuedBatch>)| {
-            let queue = queue.iter().filter(|queued| queued.brings(id));
-            queue.map(|queued| (*edge, queued.from)).collect::<Vec<_>>()
-        };
-        self.edges.iter().flat_map(with).collect()
+        self.edges
+            .iter()
+            .flat_map(|(edge, queue)| {
+                queue
+                    .iter()
+                    .filter(|queued| queued.brings(id))
+                    .map(|queued| (*edge, queued.from))
+                    .collect::<Vec<_>>()
+            })
+            .collect()
     }
 
     /// Returns the number of a channel's batches that precede a checkpoint's barrier: those up to the barrier if it
     /// waits here, otherwise all.
     pub fn before(&self, edge: EdgeId, from: u32, id: CheckpointId) -> usize {
-        let Some((_, queue)) = self.edges.iter().find(|(e, _)| *e == edge) else {
+        let Some((_, queue)) = self.edges.iter().find(|(known, _)| *known == edge) else {
             return 0;
         };
+
         let mut of_channel = queue.iter().filter(|queued| queued.from == from);
         let all = of_channel.clone().count();
         of_channel.position(|queued| queued.brings(id)).map_or(all, |index| index + 1)
@@ -116,11 +122,11 @@ impl InputQueues {
 
     /// Marks the first `batches` of a channel as overtaken by a checkpoint's barrier.
     pub fn mark_overtaken(&mut self, edge: EdgeId, from: u32, id: CheckpointId, batches: usize) {
-        let Some((_, queue)) = self.edges.iter_mut().find(|(e, _)| *e == edge) else {
+        let Some((_, queue)) = self.edges.iter_mut().find(|(known, _)| *known == edge) else {
             return;
         };
-        let of_channel = queue.iter_mut().filter(|queued| queued.from == from);
-        for queued in of_channel.take(batches) {
+
+        for queued in queue.iter_mut().filter(|queued| queued.from == from).take(batches) {
             // A batch may still have the mark of an aborted checkpoint, and then it is counted already.
             self.overtaken += usize::from(queued.overtaken_by.is_none());
             queued.overtaken_by = Some(id);

@@ -67,6 +67,7 @@ where
         // Sessions merge, and some triggers can't merge their state.
         let problem = can_not_merge::<T, _, _>(&self.assigner, &self.trigger);
         self.stream.report("window", problem);
+
         let windows = GeneralWindows::new(self.assigner, self.trigger, function)
             .allowed_lateness(self.lateness)
             .late_output(self.late_output);

@@ -15,24 +15,25 @@ impl GraphBuilder {
         self.check_ends(&mut problems);
         self.check_inputs(&mut problems);
         self.check_cycles(&mut problems);
+
         let graph = self.graph(name, settings);
         check_uids(&graph, &mut problems);
         problems.extend(graph.alignment_problems());
-        if problems.is_empty() {
-            return Ok(Job {
-                graph: Arc::new(graph),
-                factories: self.factories.iter().flatten().cloned().collect(),
-                checks: self.checks.clone(),
-                locks: self.locks.clone(),
-                recoveries: self.recoveries.clone(),
-                wires: Arc::new(self.wires.clone()),
-                local: self.local.clone(),
-                bound: self.bound.clone(),
-                resumption: self.resumption.clone(),
-            });
+        if !problems.is_empty() {
+            return Err(GraphError { job: name.to_owned(), problems });
         }
-        let job = name.to_owned();
-        Err(GraphError { job, problems })
+
+        Ok(Job {
+            graph: Arc::new(graph),
+            factories: self.factories.iter().flatten().cloned().collect(),
+            checks: self.checks.clone(),
+            locks: self.locks.clone(),
+            recoveries: self.recoveries.clone(),
+            wires: Arc::new(self.wires.clone()),
+            local: self.local.clone(),
+            bound: self.bound.clone(),
+            resumption: self.resumption.clone(),
+        })
     }
 
     /// Returns the graph with every parallelism known, even if it can't run.
@@ -53,8 +54,9 @@ impl GraphBuilder {
             // Gates see only the channel settings, and the mode decides if they align barriers.
             graph.settings.channels.mode = checkpoints.mode;
         }
+
         for (number, vertex) in graph.vertices.iter_mut().enumerate() {
-            // A running job was rescaled, and that counts more than the program.
+            // The parallelism of a rescale overrides that of the program.
             if let Some(parallelism) = graph.settings.rescaled.get(&(number as u32)) {
                 vertex.parallelism = Some(*parallelism);
             } else if vertex.parallelism.is_some() {
@@ -63,17 +65,23 @@ impl GraphBuilder {
             vertex.parallelism.get_or_insert(graph.settings.parallelism);
             vertex.max_parallelism.get_or_insert(graph.settings.max_parallelism);
         }
+
         for (id, factory) in self.factories.iter().enumerate() {
             // `check_ends` reports this task, so the graph never runs.
             if factory.is_none() {
                 continue;
             }
-            let of_task = || graph.vertices.iter().filter(|v| v.task == TaskId(id as u32));
-            let parallelism = of_task().filter_map(|v| v.parallelism).max().unwrap_or(1);
-            let name = of_task().next().map(|v| self.first_name(v).to_owned());
-            let name = name.unwrap_or_default();
+
+            let of_task =
+                || graph.vertices.iter().filter(|vertex| vertex.task == TaskId(id as u32));
+            let parallelism = of_task().filter_map(|vertex| vertex.parallelism).max().unwrap_or(1);
+            let name = of_task()
+                .next()
+                .map(|vertex| self.first_name(vertex).to_owned())
+                .unwrap_or_default();
             graph.tasks.push(TaskSpec { parallelism, name });
         }
+
         graph
     }
 
@@ -82,7 +90,7 @@ impl GraphBuilder {
     }
 
     fn first_name(&self, vertex: &Vertex) -> &str {
-        vertex.operators.first().map_or("?", |o| self.name(*o))
+        vertex.operators.first().map_or("?", |operator| self.name(*operator))
     }
 
     fn check_parallelism(&self, settings: &JobSettings, problems: &mut Vec<String>) {
@@ -93,10 +101,12 @@ impl GraphBuilder {
             if by_default && std::mem::replace(&mut seen_default, true) {
                 continue;
             }
+
             let prefix =
                 if by_default { String::new() } else { format!("'{}': ", self.first_name(vertex)) };
             let parallelism = vertex.parallelism.unwrap_or(settings.parallelism);
             let max = vertex.max_parallelism.unwrap_or(settings.max_parallelism);
+
             if parallelism == 0 {
                 problems.push(format!("{prefix}parallelism 0; give it at least 1"));
             }
@@ -117,15 +127,18 @@ impl GraphBuilder {
         if self.vertices.is_empty() {
             problems.push("it has no source".to_owned());
         }
+
         for (id, factory) in self.factories.iter().enumerate() {
             if factory.is_none() {
-                let Some(last) = self.vertices.iter().rfind(|v| v.task.0 as usize == id) else {
+                let Some(last) = self.vertices.iter().rfind(|vertex| vertex.task.0 as usize == id)
+                else {
                     continue; // the edge that leads nowhere is reported below
                 };
-                let name = last.operators.last().map_or("?", |o| self.name(*o));
+                let name = last.operators.last().map_or("?", |operator| self.name(*operator));
                 problems.push(format!("'{name}': its stream ends without a sink; add one"));
             }
         }
+
         for edge in &self.edges {
             let dangling = edge.to.is_none();
             let from = &self.vertices[edge.from.0 as usize];
@@ -135,7 +148,8 @@ impl GraphBuilder {
                 problems.push(format!("'{name}': a {} edge leads nowhere", edge.kind));
             }
         }
-        for (operator, problem) in &self.ends {
+
+        for (operator, problem) in &self.graph_checks {
             if let Some(problem) = problem() {
                 problems.push(format!("'{}': {problem}", self.name(*operator)));
             }
@@ -144,11 +158,13 @@ impl GraphBuilder {
 
     /// Reports vertices without an input edge, because they would wait for the end of their input for ever.
     fn check_inputs(&self, problems: &mut Vec<String>) {
-        let fed: BTreeSet<u32> = self.edges.iter().filter_map(|e| Some(e.to?.0)).collect();
+        let fed: BTreeSet<u32> = self.edges.iter().filter_map(|edge| Some(edge.to?.0)).collect();
         for (id, vertex) in self.vertices.iter().enumerate() {
-            let first = vertex.operators.first();
-            let reads = first.is_some_and(|o| self.operators[o.0 as usize].kind == SOURCE_KIND);
-            if !reads && !fed.contains(&(id as u32)) {
+            let is_source = vertex
+                .operators
+                .first()
+                .is_some_and(|operator| self.operators[operator.0 as usize].kind == SOURCE_KIND);
+            if !is_source && !fed.contains(&(id as u32)) {
                 let name = self.first_name(vertex);
                 problems.push(format!("'{name}': no edge leads to it; add one, or take it out"));
             }
@@ -157,23 +173,26 @@ impl GraphBuilder {
 
     /// Reports cycles, because their input would never end.
     fn check_cycles(&self, problems: &mut Vec<String>) {
-        let edges = self.edges.iter();
-        let edges: Vec<(u32, u32)> = edges.filter_map(|e| Some((e.from.0, e.to?.0))).collect();
+        let edges: Vec<(u32, u32)> =
+            self.edges.iter().filter_map(|edge| Some((edge.from.0, edge.to?.0))).collect();
         let mut rest: BTreeSet<u32> = (0..self.vertices.len() as u32).collect();
+
         loop {
-            strip(&mut rest, &edges);
-            let Some(cycle) = a_cycle(&rest, &edges) else {
+            strip_acyclic(&mut rest, &edges);
+            let Some(cycle) = find_cycle(&rest, &edges) else {
                 return;
             };
-            let name = |vertex: &u32| {
-                let vertex = &self.vertices[*vertex as usize];
-                format!("'{}'", self.first_name(vertex))
-            };
-            let names: Vec<String> = cycle.iter().chain(cycle.first()).map(name).collect();
+
+            let names: Vec<String> = cycle
+                .iter()
+                .chain(cycle.first())
+                .map(|vertex| format!("'{}'", self.first_name(&self.vertices[*vertex as usize])))
+                .collect();
             problems.push(format!(
                 "{}: the edges go in a circle, in which the input would never end; take one of them out",
                 names.join(" -> ")
             ));
+
             // Otherwise the next round would find the same cycle.
             rest.retain(|vertex| !cycle.contains(vertex));
         }
@@ -195,12 +214,14 @@ fn check_uids(graph: &JobGraph, problems: &mut Vec<String>) {
     }
 }
 
-/// Removes everything outside of cycles: again and again the vertices without a predecessor or a successor.
-fn strip(rest: &mut BTreeSet<u32>, edges: &[(u32, u32)]) {
+/// Repeatedly removes the vertices without a predecessor or a successor, because they are not in a cycle.
+fn strip_acyclic(rest: &mut BTreeSet<u32>, edges: &[(u32, u32)]) {
     loop {
-        let within = |e: &&(u32, u32)| rest.contains(&e.0) && rest.contains(&e.1);
-        let within = || edges.iter().filter(within);
-        let (from, to): (BTreeSet<u32>, BTreeSet<u32>) = within().copied().unzip();
+        let (from, to): (BTreeSet<u32>, BTreeSet<u32>) = edges
+            .iter()
+            .filter(|(from, to)| rest.contains(from) && rest.contains(to))
+            .copied()
+            .unzip();
         let left: BTreeSet<u32> = from.intersection(&to).copied().collect();
         if left.len() == rest.len() {
             return;
@@ -210,13 +231,12 @@ fn strip(rest: &mut BTreeSet<u32>, edges: &[(u32, u32)]) {
 }
 
 /// Returns a cycle among vertices that all have a successor; `None` if there are no vertices.
-fn a_cycle(vertices: &BTreeSet<u32>, edges: &[(u32, u32)]) -> Option<Vec<u32>> {
+fn find_cycle(vertices: &BTreeSet<u32>, edges: &[(u32, u32)]) -> Option<Vec<u32>> {
     let mut path = vec![*vertices.first()?];
     // Each vertex has a successor among these, so the path must meet itself.
     loop {
         let last = *path.last()?;
-        let on = |e: &&(u32, u32)| e.0 == last && vertices.contains(&e.1);
-        let next = edges.iter().find(on)?.1;
+        let &(_, next) = edges.iter().find(|(from, to)| *from == last && vertices.contains(to))?;
         if let Some(start) = path.iter().position(|vertex| *vertex == next) {
             return Some(path.split_off(start));
         }
