@@ -137,20 +137,20 @@ impl<F> BlockFileSource<F> {
     }
 
     fn list(&self) -> Result<Vec<Split>> {
-        let split = |path: &Arc<Path>| {
-            let file = fs::metadata(path).map_err(|error| unreadable(path, &error))?;
+        let mut splits = Vec::new();
+        for path in self.inputs.list_some()? {
+            let file = fs::metadata(&path).map_err(|error| unreadable(&path, &error))?;
             let split = Split {
                 path: path.as_os_str().as_bytes().to_vec(),
                 length: file.len(),
                 ..Split::default()
             };
-            if file.is_file() {
-                Ok(split)
-            } else {
-                Err(split.damaged(0, "it is not a regular file"))
+            if !file.is_file() {
+                return Err(split.damaged(0, "it is not a regular file"));
             }
-        };
-        self.inputs.list_some()?.iter().map(split).collect()
+            splits.push(split);
+        }
+        Ok(splits)
     }
 }
 
@@ -178,12 +178,14 @@ impl<F: BlockFormat> Source for BlockFileSource<F> {
                 restored.iter().map(|split| codec::decode(split)).collect::<Result<_>>()?
             }
             None => {
-                let all = context.begun().map_or_else(|| self.list(), codec::decode)?.into_iter();
-                all.skip(context.subtask() as usize)
+                let all = context.begun().map_or_else(|| self.list(), codec::decode)?;
+                all.into_iter()
+                    .skip(context.subtask() as usize)
                     .step_by(context.parallelism() as usize)
                     .collect()
             }
         };
+
         let mut format = self.format.clone();
         format.open(context)?;
         BlockReader::new(format, splits, self.on_error.open_in(context)?, context)

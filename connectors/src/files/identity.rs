@@ -78,6 +78,7 @@ impl Head {
     pub(crate) fn read(path: &Path) -> io::Result<Self> {
         let mut input = Input::new(File::open(path)?)?;
         let is_compressed = input.is_compressed();
+
         let mut bytes = Vec::new();
         let read = input.by_ref().take(MAX_COVERED as u64).read_to_end(&mut bytes);
         let is_whole = match read {
@@ -104,14 +105,16 @@ impl Head {
                 Err(error) => return Err(error),
             }
         }
+
         bytes.truncate(filled);
         Ok(Head { bytes, is_compressed: false, is_whole: false })
     }
 
     /// Returns `true` if these bytes begin with the bytes that an identity covers.
     pub(crate) fn has(&self, identity: &Identity) -> bool {
-        let covered = self.bytes.get(..identity.length as usize);
-        covered.is_some_and(|covered| checksum(covered) == identity.checksum)
+        self.bytes
+            .get(..identity.length as usize)
+            .is_some_and(|covered| checksum(covered) == identity.checksum)
     }
 
     /// Extends the identity of this file to all of these bytes.
@@ -120,7 +123,8 @@ impl Head {
             identity.length = self.bytes.len() as u64;
             identity.checksum = checksum(&self.bytes);
         }
-        (identity.inode, identity.modified) = (stamp.inode, stamp.modified);
+        identity.inode = stamp.inode;
+        identity.modified = stamp.modified;
     }
 
     /// Returns `true` if one of the two files begins with all bytes of the other.
@@ -133,19 +137,23 @@ impl Head {
     pub(crate) fn line_end(&self, path: &Path, options: ReadOptions) -> LineEnd {
         let form = Form::of(path, options).unwrap_or_default();
         if !form.is_plain() {
-            let input = File::open(path).and_then(Input::new);
-            let text = input.map(|input| form.convert(input, false));
-            let found = text.and_then(|t| LineEnd::read(t, options.rules, options.has_header));
-            return found.unwrap_or_default();
+            return File::open(path)
+                .and_then(Input::new)
+                .map(|input| form.convert(input, false))
+                .and_then(|text| LineEnd::read(text, options.rules, options.has_header))
+                .unwrap_or_default();
         }
+
         let mut search = LineEndSearch::new(options.rules, options.has_header);
         if let Some(found) = search.decide(&self.bytes, self.is_whole) {
             return found;
         }
+
         // The first newline may follow these bytes. A file that can't be read now is examined again.
-        let input = File::open(path).and_then(Input::new);
-        let found = input.and_then(|input| LineEnd::read(input, options.rules, options.has_header));
-        found.unwrap_or_default()
+        File::open(path)
+            .and_then(Input::new)
+            .and_then(|input| LineEnd::read(input, options.rules, options.has_header))
+            .unwrap_or_default()
     }
 
     /// Returns the identity of the file; `None` as long as it has no record.
@@ -160,7 +168,9 @@ impl Head {
     }
 
     fn first_record(&self, options: ReadOptions) -> Option<u64> {
-        let (mut records, line_end) = (&self.bytes[..], options.rules.line_end);
+        let mut records = &self.bytes[..];
+        let line_end = options.rules.line_end;
+
         // The header doesn't count: otherwise one subtask would read all files with the same columns.
         if options.has_header {
             let end = header::find(records, options, 1).map_or(records.len(), |found| found.end);
@@ -172,6 +182,7 @@ impl Head {
                 return None;
             }
         }
+
         let record = &records[..records.len().min(MAX_RECORD)];
         match line_end.find(record) {
             Some(end) => Some(checksum(&record[..end])),
@@ -194,12 +205,13 @@ pub(crate) fn identify(
     if !stamp.is_regular {
         return Some((Identity::of_stream(path, &stamp), None));
     }
+
     let head = Head::read(path).ok()?;
-    let line_end = split.line_end;
-    options.rules.line_end = line_end.unwrap_or_else(|| head.line_end(path, options));
+    options.rules.line_end = split.line_end.unwrap_or_else(|| head.line_end(path, options));
     let identity = head.identity(&stamp, options)?;
-    let is_it = head.is_compressed || stamp.length >= read;
-    is_it.then_some((identity, Some(options.rules.line_end)))
+
+    let is_long_enough = head.is_compressed || stamp.length >= read;
+    is_long_enough.then_some((identity, Some(options.rules.line_end)))
 }
 
 impl Identity {

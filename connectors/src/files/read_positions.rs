@@ -52,11 +52,13 @@ pub(crate) fn encode(split: &Split) -> Result<Vec<u8>> {
     let form = split.at.as_ref().map_or(Form::default(), |at| at.form);
     let at = split.at.clone().map(|at| (at.offset, at.line, at.header));
     let saved: Saved = (path, split.range, at, split.done, split.identity);
+
     if !form.is_plain() {
         let has_returns = split.line_end == Some(LineEnd::CarriageReturn);
         let encoding = form.encoding.map(Encoding::name).unwrap_or_default();
         return codec::encode(&(CONVERSION_VERSION, saved, has_returns, encoding, form.is_array));
     }
+
     let version = match split.line_end {
         Some(LineEnd::CarriageReturn) => CARRIAGE_RETURNS,
         _ => VERSION,
@@ -65,7 +67,8 @@ pub(crate) fn encode(split: &Split) -> Result<Vec<u8>> {
 }
 
 pub(crate) fn decode(bytes: &[u8]) -> Result<Split> {
-    let (mut form, mut has_returns) = (Form::default(), false);
+    let mut form = Form::default();
+    let mut has_returns = false;
     // The codec writes a `u8` as one byte, so the first byte is the version.
     let (path, range, at, done, identity) = match bytes.first() {
         Some(&(VERSION | CARRIAGE_RETURNS)) => codec::decode::<(u8, Saved)>(bytes)?.1,
@@ -87,6 +90,7 @@ pub(crate) fn decode(bytes: &[u8]) -> Result<Split> {
             ));
         }
     };
+
     let at = at.map(|(offset, line, header)| ReadPosition { offset, line, header, form });
     let path: Arc<Path> = Path::new(OsStr::from_bytes(&path)).into();
     // A position must mean the same record again. Without one, the file's first bytes decide.
@@ -119,14 +123,16 @@ impl ReadPositions {
 
     /// Adds a split that was found later.
     pub(crate) fn add(&mut self, number: usize, split: Split) {
-        let newest = None;
-        self.0.insert(number, Entry { split, newest });
+        self.0.insert(number, Entry { split, newest: None });
     }
 
     /// Returns the numbers of the splits that an earlier attempt has begun.
     pub(crate) fn resumed(&self) -> HashSet<usize> {
-        let begun = self.0.iter().filter(|(_, entry)| entry.split.at.is_some());
-        begun.map(|(number, _)| *number).collect()
+        self.0
+            .iter()
+            .filter(|(_, entry)| entry.split.at.is_some())
+            .map(|(number, _)| *number)
+            .collect()
     }
 
     /// Returns the split of this number.
@@ -144,7 +150,8 @@ impl ReadPositions {
     /// Updates a file that was renamed, or that is identified by more of its bytes now.
     pub(crate) fn identify(&mut self, split: usize, path: Arc<Path>, identity: Identity) {
         if let Some(entry) = self.0.get_mut(&split) {
-            (entry.split.path, entry.split.identity) = (path, Some(identity));
+            entry.split.path = path;
+            entry.split.identity = Some(identity);
         }
     }
 
@@ -156,29 +163,36 @@ impl ReadPositions {
     /// Notes that a split is read to its end. It stays known, so that its file doesn't count as a new one.
     pub(crate) fn finish(&mut self, split: usize) {
         if let Some(entry) = self.0.get_mut(&split) {
-            (entry.split.done, entry.newest, entry.split.at) = (true, None, None);
+            entry.split.done = true;
+            entry.newest = None;
+            entry.split.at = None;
         }
     }
 
     /// Describes the position in each open split.
     pub(crate) fn positions(&self) -> Vec<String> {
         // A followed folder may have thousands of finished files.
-        let splits = self.0.values().map(|entry| &entry.split);
-        let open = splits.filter(|split| !split.done);
-        open.map(ToString::to_string).collect()
+        self.0
+            .values()
+            .map(|entry| &entry.split)
+            .filter(|split| !split.done)
+            .map(ToString::to_string)
+            .collect()
     }
 
     /// Encodes all splits for a checkpoint.
     pub(crate) fn save(&mut self) -> Result<Vec<Vec<u8>>> {
-        let saved = self.0.values_mut().map(|entry| {
-            if let Some((mark, line, offset)) = entry.newest.take() {
-                let header = (!mark.provisional).then(|| mark.header.clone());
-                entry.split.line_end = Some(mark.line_end);
-                entry.split.at = Some(ReadPosition { offset, line, header, form: mark.form });
-            }
-            encode(&entry.split)
-        });
-        saved.collect()
+        self.0
+            .values_mut()
+            .map(|entry| {
+                if let Some((mark, line, offset)) = entry.newest.take() {
+                    let header = (!mark.provisional).then(|| mark.header.clone());
+                    entry.split.line_end = Some(mark.line_end);
+                    entry.split.at = Some(ReadPosition { offset, line, header, form: mark.form });
+                }
+                encode(&entry.split)
+            })
+            .collect()
     }
 }
 

@@ -250,6 +250,7 @@ impl<E> FileSink<E> {
             let why = format_args!("{path} is a folder and the sink writes one file; name a file");
             return Err(Error::user(why));
         }
+
         let folder = folder_of(&self.path);
         let meta =
             fs::metadata(folder).map_err(|error| file_error("write into", folder, &error))?;
@@ -267,10 +268,12 @@ impl<E> FileSink<E> {
                 "{path} is a file and the sink writes a folder of parts; remove it or name another path"
             )));
         }
+
         let entries = match fs::read_dir(&self.path) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(Vec::new()),
             other => other.map_err(|error| file_error("list", &self.path, &error))?,
         };
+
         let mut part_files = Vec::new();
         for entry in entries {
             let entry = entry.map_err(|error| file_error("list", &self.path, &error))?;
@@ -291,9 +294,12 @@ impl<E> FileSink<E> {
     /// Fails if a checkpoint covers a part of the folder: other programs may rely on it.
     fn spare_committed(&self) -> Result {
         let part_files = self.earlier_part_files()?;
-        let names = part_files.iter().filter_map(|path| path.file_name());
-        let mut names = names.map(|name| name.to_string_lossy());
-        match names.find(|name| !is_hidden(name) && is_checkpointed(name)) {
+        let committed = part_files
+            .iter()
+            .filter_map(|path| path.file_name())
+            .map(|name| name.to_string_lossy())
+            .find(|name| !is_hidden(name) && is_checkpointed(name));
+        match committed {
             None => Ok(()),
             Some(name) => Err(Error::user(format_args!(
                 "{} has output that the checkpoints of an earlier run have committed, such as '{name}': continue that \
@@ -307,6 +313,7 @@ impl<E> FileSink<E> {
     fn recover_parts(&self, committables: Option<Vec<Vec<u8>>>) -> Result {
         create_folder(&self.path, self.sync)?;
         failpoint!("file_sink::before_recover");
+
         // Commit first: parts that the checkpoint covers may be hidden, and would be deleted below.
         for committable in committables.iter().flatten() {
             match Committable::decode(committable)? {
@@ -316,6 +323,7 @@ impl<E> FileSink<E> {
                 _ => return Err(wrong_output_kind()),
             }
         }
+
         for part_file in self.earlier_part_files()? {
             let name = part_file.file_name().unwrap_or_default().to_string_lossy();
             // Parts of a job with checkpoints are visible only if a complete checkpoint covers them.
@@ -323,6 +331,7 @@ impl<E> FileSink<E> {
                 remove(&part_file)?;
             }
         }
+
         // One sync covers all renames above.
         if self.sync && committables.is_some() {
             sync_folder(&self.path)?;
@@ -338,8 +347,12 @@ impl<E> FileSink<E> {
         staged: bool,
         begun: SingleFileState,
     ) -> Result<WriterThread> {
-        let (path, sync, waker) = (self.path.clone(), self.sync, context.waker());
-        let (subtask, attempt) = (context.subtask(), context.restored_from());
+        let path = self.path.clone();
+        let sync = self.sync;
+        let waker = context.waker();
+        let subtask = context.subtask();
+        let attempt = context.restored_from();
+
         if !self.single {
             let thread = if staged {
                 let prefix = format!("part-{subtask}-{attempt}");
@@ -350,10 +363,12 @@ impl<E> FileSink<E> {
             };
             return Ok(thread);
         }
+
         check_parallelism(context.parallelism(), &self.path)?;
         if matches!(begun, SingleFileState::New) && !staged {
             return WriterThread::start(PartFiles::new(Target::Single(path), sync), waker);
         }
+
         let file = StagedFile::new(path, begun, sync);
         let file = if staged { file } else { file.shown_at_end() };
         WriterThread::start(file, waker)
@@ -377,13 +392,14 @@ impl<T: 'static, E: Encode<T>> Sink<T> for FileSink<E> {
             let name = self.path.file_name().unwrap_or_default().to_string_lossy();
             self.path.with_file_name(format!(".{name}.lock"))
         } else {
-            // Before anything changes, and before this run takes over from an earlier one.
+            // Check before anything changes, and before this run takes over from an earlier one.
             if context.run().begins_anew && !self.overwrite {
                 self.spare_committed()?;
             }
             create_folder(&self.path, self.sync)?;
             self.path.join(FOLDER_LOCK)
         };
+
         let lock = FileLock::acquire(path, &self.path, context)?;
         let taken_over = lock.as_ref().is_some_and(|lock| lock.taken_over);
         self.taken_over.store(taken_over, SeqCst);
@@ -400,6 +416,7 @@ impl<T: 'static, E: Encode<T>> Sink<T> for FileSink<E> {
             self.recover_parts(committables)?;
             return encode(&(SingleFileState::New, format));
         }
+
         let newest = committables.as_ref().and_then(|all| all.last());
         let taken_over = self.taken_over.load(SeqCst);
         let begun = SingleFileState::recover(&self.path, newest.map(Vec::as_slice), taken_over)?;
@@ -413,13 +430,16 @@ impl<T: 'static, E: Encode<T>> Sink<T> for FileSink<E> {
         let (begun, format): (SingleFileState, Vec<u8>) =
             context.begun().map(decode).transpose()?.unwrap_or_default();
         let thread = self.start(context, staged, begun)?;
-        let (mut encode, clock) = (self.encode.clone(), context.clock());
+
+        let mut encode = self.encode.clone();
+        let clock = context.clock();
         encode.open_writer(&format)?;
         let encoder = if self.single {
             RollingEncoder::single::<T>(encode, begun, clock)
         } else {
             RollingEncoder::new(encode, self.rolling, clock)
         };
+
         let writer = BufferedWriter::new(encoder, thread);
         Ok(if staged { writer.with_two_phase(RollingEncoder::at_barrier::<T>) } else { writer })
     }
@@ -448,8 +468,11 @@ fn has_output(path: &Path) -> bool {
 /// Creates a folder and its missing ancestors. With `sync`, they survive a power failure.
 fn create_folder(path: &Path, sync: bool) -> Result {
     // The last ancestor of a relative path is empty, and doesn't exist as a path.
-    let missing = |p: &&Path| !p.as_os_str().is_empty() && !p.exists();
-    let missing: Vec<_> = path.ancestors().take_while(missing).collect();
+    let missing: Vec<_> = path
+        .ancestors()
+        .take_while(|folder| !folder.as_os_str().is_empty() && !folder.exists())
+        .collect();
+
     fs::create_dir_all(path).map_err(|error| file_error("create", path, &error))?;
     if sync {
         for folder in missing {

@@ -146,6 +146,7 @@ impl BlockingWriter for StagedParts {
         let Some(part_file) = &self.open else {
             return Ok(());
         };
+
         if self.sync {
             part_file.sync()?;
         }
@@ -161,6 +162,7 @@ impl BlockingWriter for StagedParts {
         if self.whole.is_empty() {
             return Ok(Vec::new());
         }
+
         // After a power failure, the commit must still find the hidden names.
         if self.sync {
             sync_folder(&self.folder)?;
@@ -231,6 +233,7 @@ impl SingleFileState {
         let Committable::File { length, ended, tail } = Committable::decode(newest)? else {
             return Err(wrong_output_kind());
         };
+
         if taken_over && hidden.exists() {
             replace_by_copy(&hidden)?;
         }
@@ -246,6 +249,7 @@ impl SingleFileState {
             }
             Err(_) => return Err(lost(&hidden, path)),
         };
+
         // The check comes before the truncation, because the file may belong to another job.
         check_content(&hidden, length, &tail)?;
         let failed = |error: io::Error| file_error("truncate", &hidden, &error);
@@ -260,8 +264,9 @@ impl SingleFileState {
 /// Replaces a file by a copy. A process that has the old file open can't change the copy.
 fn replace_by_copy(path: &Path) -> Result {
     let copy = path.with_extension("copy");
-    let replaced = fs::copy(path, &copy).and_then(|_| fs::rename(&copy, path));
-    replaced.map_err(|error| file_error("copy", path, &error))
+    fs::copy(path, &copy)
+        .and_then(|_| fs::rename(&copy, path))
+        .map_err(|error| file_error("copy", path, &error))
 }
 
 /// Writes a single file.
@@ -298,7 +303,8 @@ impl StagedFile {
 
     /// Notes that the complete file has its final name, and makes that name survive a power failure.
     fn finish(&mut self, length: u64) -> Result {
-        (self.open, self.begun) = (None, SingleFileState::Finished(length));
+        self.open = None;
+        self.begun = SingleFileState::Finished(length);
         if self.sync {
             sync_folder(folder_of(&self.path))?;
         }
@@ -332,7 +338,8 @@ impl BlockingWriter for StagedFile {
     }
 
     fn prepare(&mut self) -> Result<Vec<u8>> {
-        let (sync, first) = (self.sync, !self.prepared);
+        let sync = self.sync;
+        let is_first = !self.prepared;
         let finished = match self.begun {
             SingleFileState::Finished(length) => Some(length),
             SingleFileState::New | SingleFileState::GoesOn(_) => None,
@@ -346,11 +353,13 @@ impl BlockingWriter for StagedFile {
             }
             None => finished.unwrap_or(0),
         };
+
         // The hidden name never changes, so one sync of the folder is enough.
-        if sync && first {
+        if sync && is_first {
             sync_folder(folder_of(&self.path))?;
         }
         self.prepared = true;
+
         let ended = self.ended || finished.is_some();
         let path = match self.begun {
             SingleFileState::Finished(_) => self.path.clone(),
@@ -368,6 +377,7 @@ impl BlockingWriter for StagedFile {
             // Readers must only see a complete file. A job that restores this checkpoint continues it.
             return Ok(());
         }
+
         show(&hidden(&self.path), &self.path)?;
         // The file at this path may be older than this job.
         check_content(&self.path, length, &tail)?;
@@ -376,11 +386,17 @@ impl BlockingWriter for StagedFile {
 
     fn end(&mut self) -> Result {
         self.ended = true;
-        let (shows, sync) = (self.shows_at_end, self.sync);
+        let shows_at_end = self.shows_at_end;
+        let sync = self.sync;
+
         // Without any records, this creates the empty file.
-        let Some(part_file) = self.part_file()?.filter(|_| shows) else {
+        let Some(part_file) = self.part_file()? else {
             return Ok(());
         };
+        if !shows_at_end {
+            return Ok(());
+        }
+
         if sync {
             part_file.sync()?;
         }

@@ -61,6 +61,7 @@ impl<F: BlockFormat> BlockReader<F> {
         let Some(split) = self.splits.front_mut() else {
             return Ok(Step::Pause(Poll::End));
         };
+
         self.origin.leave();
         self.current = match self.events.try_recv() {
             Ok(event) => event?,
@@ -69,12 +70,15 @@ impl<F: BlockFormat> BlockReader<F> {
                 return Err(Error::internal("the reading thread is gone"));
             }
         };
+
         let file = split.path().display().to_string();
         if let Some(fetched) = &self.current {
             split.block = fetched.start;
             self.bad.enter(&file);
             self.origin.enter(move |record, _| format!("{file}:{record}"));
-        } else if let Some(reason) = self.first_reason.take().filter(|_| !split.has_good_record) {
+        } else if let Some(reason) = self.first_reason.take()
+            && !split.has_good_record
+        {
             return Err(Error::user(format_args!("could not read any record of {file}: {reason}")));
         } else {
             self.bad.leave(&file);
@@ -89,23 +93,30 @@ impl<F: BlockFormat> BlockReader<F> {
         let (Some(fetched), Some(split)) = (&self.current, self.splits.front_mut()) else {
             return self.receive();
         };
+
         let rest = fetched.block.bytes.get(split.offset as usize..).unwrap_or_default();
         if fetched.block.count.map_or(rest.is_empty(), |count| split.in_block >= count) {
             if !rest.is_empty() {
                 return Err(split.damaged(split.block, "bytes follow the last record of a block"));
             }
-            (split.block, split.offset, split.in_block) = (fetched.end, 0, 0);
+            split.block = fetched.end;
+            split.offset = 0;
+            split.in_block = 0;
             self.current = None;
             return Ok(Step::Other);
         }
+
         self.origin.set(split.in_file + 1, 0);
-        let parsed = self.format.parse(&fetched.header, rest);
-        let Parsed { decoded, raw, length } =
-            parsed.map_err(|reason| split.damaged(split.block, reason))?;
+        let Parsed { decoded, raw, length } = self
+            .format
+            .parse(&fetched.header, rest)
+            .map_err(|reason| split.damaged(split.block, reason))?;
+
         let step = match decoded {
             Decoded::Record(record) => {
                 split.has_good_record = true;
-                out.collect(Timestamp::MIN, record).map(|()| Step::Emitted)?
+                out.collect(Timestamp::MIN, record)?;
+                Step::Emitted
             }
             Decoded::Skip => Step::Other,
             // The thread that writes dead letters doesn't wake the subtask.
@@ -122,6 +133,7 @@ impl<F: BlockFormat> BlockReader<F> {
             Decoded::Pending => return Ok(Step::Pause(Poll::Wait(RETRY_DELAY))),
             Decoded::Failed(error) => return Err(error),
         };
+
         split.offset += length as u64;
         split.in_block += 1;
         split.in_file += 1;
@@ -150,9 +162,10 @@ impl<F: BlockFormat> SourceReader for BlockReader<F> {
     }
 
     fn positions(&self) -> Vec<String> {
-        let describe =
-            |split: &Split| format!("{}: record {}", split.path().display(), split.in_file + 1);
-        self.splits.iter().map(describe).collect()
+        self.splits
+            .iter()
+            .map(|split| format!("{}: record {}", split.path().display(), split.in_file + 1))
+            .collect()
     }
 
     fn progress(&self) -> Option<(u64, u64)> {
@@ -168,16 +181,21 @@ impl<F: BlockFormat> SourceReader for BlockReader<F> {
 
     fn splits(&mut self) -> Result<Vec<Vec<u8>>> {
         self.bad.flush()?;
+
         let mut splits = self.splits.clone();
         if let (Some(fetched), Some(split)) = (&self.current, splits.front_mut()) {
             if !split.has_good_record {
-                // A corrected program may be able to read the file.
-                (split.block, split.offset, split.in_block, split.in_file) = (0, 0, 0, 0);
+                // Restart the file after a recovery: a corrected program may be able to read it.
+                split.block = 0;
+                split.offset = 0;
+                split.in_block = 0;
+                split.in_file = 0;
             } else if fetched.block.count.is_none() {
-                // The next attempt cuts other blocks.
+                // The next attempt may cut its blocks elsewhere, so its first block starts at this record.
                 split.block += std::mem::take(&mut split.offset);
             }
         }
+
         splits.iter().map(codec::encode).collect()
     }
 

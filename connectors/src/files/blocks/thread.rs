@@ -32,8 +32,8 @@ pub(super) fn start<F: BlockFormat>(
     let (sender, events) = bounded(MAX_QUEUED_BLOCKS);
     let send = move |event| sender.send(event).inspect(|()| waker.wake()).is_ok();
     let run = move || splits.iter().all(|split| send(read::<F>(split, &send).map(|()| None)));
-    let started = std::thread::Builder::new().name("tidegate-blocks".into()).spawn(run);
-    started.map_err(|error| {
+
+    std::thread::Builder::new().name("tidegate-blocks".into()).spawn(run).map_err(|error| {
         Error::external(format_args!("could not start a thread to read files: {error}"))
     })?;
     Ok(events)
@@ -58,6 +58,7 @@ fn read<F: BlockFormat>(split: &Split, send: impl Fn(Event<F::Header>) -> bool) 
         let header = Arc::new(F::read_header(&mut input)?);
         start = input.stream_position()?.max(split.block);
         input.seek(SeekFrom::Start(start))?;
+
         while !input.fill_buf()?.is_empty() {
             let block = F::read_block(&header, &mut input)?;
             let end = input.stream_position()?;
@@ -68,6 +69,7 @@ fn read<F: BlockFormat>(split: &Split, send: impl Fn(Event<F::Header>) -> bool) 
         }
         Ok(())
     };
+
     read_blocks().map_err(|error| match error.kind() {
         io::ErrorKind::UnexpectedEof => {
             split.damaged(start, format_args!("it ends too early{}", F::HINT))

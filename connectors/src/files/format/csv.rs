@@ -8,7 +8,7 @@ use super::local_time::LocalTimes;
 use super::row::{Asked, Row};
 use super::separator::{self, NeededColumns};
 use super::split::Dialect;
-use super::time_rules::TimeRules;
+use super::time_rules::{RulesError, TimeRules};
 use super::{Bad, Format, Framing, utf8};
 use crate::files::source::text::header::split_declaration;
 use crate::mapping::names::{self, FieldNames};
@@ -36,7 +36,7 @@ pub struct Csv<T> {
     needed: Option<NeededColumns>,
     /// The names in the header.
     header: Vec<String>,
-    /// The fields of `T`, once they are known. They may have none, as those of a tuple.
+    /// The cached result of [`FieldNames::of`], which is `None` for a type without named fields, such as a tuple.
     fields_of_type: Option<Option<FieldNames>>,
     /// The name of each column's field; the name in the header if there is no such field.
     names: Vec<String>,
@@ -114,15 +114,17 @@ impl<T: DeserializeOwned> Csv<T> {
     fn match_columns(&mut self) {
         self.names.clone_from(&self.header);
         self.warning = None;
+
         let fields = self.fields_of_type.get_or_insert_with(FieldNames::of::<T>);
         let Some(fields) = fields else {
             return;
         };
+
         let mut matches = fields.match_names(&self.header);
         // If each comma is followed by a space, the space belongs to the separator.
-        let mut others = self.header.iter().skip(1);
         self.dialect.is_spaced = matches.renamed.iter().any(|(column, _)| *column > 0)
-            && others.all(|name| name.starts_with(' '));
+            && self.header.iter().skip(1).all(|name| name.starts_with(' '));
+
         for (column, name) in matches.renamed {
             name.clone_into(&mut self.names[column]);
         }
@@ -141,6 +143,7 @@ impl<T: DeserializeOwned> Csv<T> {
             has_quoting: self.options.has_quoting,
             ..Dialect::new(delimiter.unwrap_or(b','))
         };
+
         if delimiter.is_none() && separator::find_candidate(header).is_some() {
             let dialect = self.dialect;
             self.dialect.delimiter = self.needed_columns().find_separator(header, dialect);
@@ -176,8 +179,9 @@ impl<T: DeserializeOwned> Csv<T> {
 
     /// Returns `true` for a row without any value. Spreadsheets write such rows for cells that were once used.
     fn is_blank(&self, record: &[u8]) -> bool {
-        let mut fields = record.split(|byte| *byte == self.dialect.delimiter);
-        fields.all(|field| matches!(field.trim_ascii(), b"" | b"\"\""))
+        record
+            .split(|byte| *byte == self.dialect.delimiter)
+            .all(|field| matches!(field.trim_ascii(), b"" | b"\"\""))
     }
 
     /// Reads a row again, without another inlined copy of `read`.
@@ -189,17 +193,18 @@ impl<T: DeserializeOwned> Csv<T> {
     #[inline(always)]
     fn read(&mut self, record: &[u8]) -> Result<Option<T>, Bad> {
         let record = utf8(record)?;
-        let split = self.dialect.split(record, &mut self.unquoted, &mut self.fields);
-        let mut text = match split {
+        let mut text = match self.dialect.split(record, &mut self.unquoted, &mut self.fields) {
             Ok(text) => text,
             Err(why) => return Err(self.misquoted(why, record)),
         };
         if self.fields.len() != self.header.len() {
             return self.read_other_width(record);
         }
+
         if !self.local_times.columns.is_empty() {
             text = self.local_times.rewrite(text, &mut self.fields);
         }
+
         let asked = Asked::default();
         let row = Row {
             names: &self.names,
@@ -214,12 +219,16 @@ impl<T: DeserializeOwned> Csv<T> {
         // Success isn't enough: serde may have read an optional struct as `None` because of a wrong guess.
         if asked.infers.get() && (infer::take_refused() || read.is_err()) {
             match infer::read_again(row) {
-                Ok((item, inferred)) => (read, self.inferred) = (Ok(item), inferred),
+                Ok((item, inferred)) => {
+                    read = Ok(item);
+                    self.inferred = inferred;
+                }
                 // Serde refused a value and found another way to read the row, as for an optional struct.
                 Err(_) if read.is_ok() => {}
                 Err(error) => read = Err(error),
             }
         }
+
         match read {
             Ok(item) => {
                 if !self.learned {
@@ -243,11 +252,12 @@ impl<T: DeserializeOwned> Csv<T> {
                 let advice = self.options.time_rules.advice(time)?;
                 Some(Bad::Record(format!("column '{}': {advice}", self.header[*column as usize])))
             }),
-            Err(None) => None,
+            Err(RulesError::NoNewTimes) => None,
             // The row has another fault. Its message must not show a date in a guessed order.
-            Err(Some(_)) => {
-                self.try_rules(self.options.time_rules.guessing_zone(), record).err().flatten()
-            }
+            Err(RulesError::StillBad(_)) => self
+                .try_rules(self.options.time_rules.guessing_zone(), record)
+                .err()
+                .and_then(RulesError::into_record_error),
         };
         Err(better.unwrap_or(why))
     }
@@ -256,29 +266,28 @@ impl<T: DeserializeOwned> Csv<T> {
         &mut self,
         rules: TimeRules,
         record: &[u8],
-    ) -> Result<Vec<(u32, String)>, Option<Bad>> {
-        let own = std::mem::replace(&mut self.local_times, LocalTimes::new(rules));
+    ) -> Result<Vec<(u32, String)>, RulesError<Bad>> {
+        let configured = std::mem::replace(&mut self.local_times, LocalTimes::new(rules));
         let times = self.add_time_columns(record);
-        self.local_times = own;
+        self.local_times = configured;
         times
     }
 
-    /// Finds the columns that need the rules for times, and returns them with their texts. Fails with the row's error if
-    /// the rules don't help, or with `None` if they apply to nothing new.
-    fn add_time_columns(&mut self, record: &[u8]) -> Result<Vec<(u32, String)>, Option<Bad>> {
+    /// Finds the columns that need the rules for times, and returns them with their texts.
+    fn add_time_columns(&mut self, record: &[u8]) -> Result<Vec<(u32, String)>, RulesError<Bad>> {
         let mut times = self.find_local_times(record);
         if times.is_empty() {
-            return Err(None);
+            return Err(RulesError::NoNewTimes);
         }
 
         let known = self.local_times.columns.len();
         self.local_times.columns.extend(times.iter().map(|(column, _)| *column));
         if let Err(why) = self.read_again(record) {
             self.local_times.columns.truncate(known);
-            return Err(Some(why));
+            return Err(RulesError::StillBad(why));
         }
 
-        // Fields of other types get the text of the file.
+        // Keep only the columns without which the row fails: fields of other types get the text of the file.
         times.retain(|(column, _)| {
             self.local_times.columns.retain(|other| other != column);
             let is_needed = self.read_again(record).is_err();
@@ -295,13 +304,15 @@ impl<T: DeserializeOwned> Csv<T> {
             return Vec::new();
         };
 
-        let times = (0..).zip(&self.fields).filter_map(|(column, (begin, end))| {
-            let field = text.get(*begin as usize..*end as usize)?;
-            let is_new = self.local_times.rules.apply_to(field)
-                && !self.local_times.columns.contains(&column);
-            is_new.then(|| (column, field.to_owned()))
-        });
-        times.collect()
+        (0..)
+            .zip(&self.fields)
+            .filter_map(|(column, (begin, end))| {
+                let field = text.get(*begin as usize..*end as usize)?;
+                let is_new = self.local_times.rules.apply_to(field)
+                    && !self.local_times.columns.contains(&column);
+                is_new.then(|| (column, field.to_owned()))
+            })
+            .collect()
     }
 }
 
@@ -344,11 +355,11 @@ impl<T: DeserializeOwned + 'static> Format for Csv<T> {
 
     fn begin(&mut self, header: &[u8]) -> Result<(), Bad> {
         let (declared, header) = split_declaration(header);
-        let text = str::from_utf8(header).ok();
-        // A program may begin with valid text, too.
-        let Some(text) = text.filter(|text| !text.contains('\0')) else {
+        // A binary file may start with valid UTF-8, too: its zero bytes give it away.
+        let Some(text) = str::from_utf8(header).ok().filter(|text| !text.contains('\0')) else {
             return Err(Bad::File("its header is not UTF-8 text; is it a CSV file?".to_owned()));
         };
+
         self.check_settings().map_err(Bad::File)?;
         self.local_times = LocalTimes::new(self.options.time_rules.clone());
 
@@ -356,6 +367,7 @@ impl<T: DeserializeOwned + 'static> Format for Csv<T> {
         self.find_dialect(text, delimiter);
         self.options.notation.doubts_points =
             self.dialect.delimiter == b';' && !self.options.knows_decimal_sign;
+
         if !self.options.has_header {
             let length = self.needed_columns().length;
             self.name_columns(length);
@@ -374,6 +386,7 @@ impl<T: DeserializeOwned + 'static> Format for Csv<T> {
         if record.is_empty() {
             return Ok(None);
         }
+
         match self.read(record) {
             Err(_) if self.is_blank(record) => Ok(None),
             Err(why @ Bad::Record(_)) => self.read_local_times(record, why),

@@ -77,21 +77,24 @@ impl CsvOut {
 
 impl<T: Serialize + 'static> Encode<T> for CsvOut {
     fn begin(&mut self) {
-        (self.writer, self.headed) = (None, false);
+        self.writer = None;
+        self.headed = false;
     }
 
     fn go_on(&mut self) {
-        (self.writer, self.headed) = (None, true);
+        self.writer = None;
+        self.headed = true;
     }
 
     fn encode(&mut self, value: &T, out: &mut Vec<u8>) -> Result<(), String> {
         let writer = match &mut self.writer {
             Some(writer) => writer,
             None => {
-                let mut builder = WriterBuilder::new();
                 // The writer's own headers can't name the fields of nested structs.
-                let builder = builder.has_headers(false).delimiter(self.delimiter);
-                let mut writer = builder.from_writer(self.buffer.clone());
+                let mut writer = WriterBuilder::new()
+                    .has_headers(false)
+                    .delimiter(self.delimiter)
+                    .from_writer(self.buffer.clone());
                 if self.header && !self.headed {
                     let columns = Columns::of(value)?;
                     if !columns.is_empty() {
@@ -101,6 +104,7 @@ impl<T: Serialize + 'static> Encode<T> for CsvOut {
                 self.writer.insert(writer)
             }
         };
+
         writer.serialize(Flat(value)).map_err(reason)?;
         // The row must leave the writer now, as the next one may go to another file.
         writer.flush().map_err(|error| error.to_string())?;
@@ -137,8 +141,8 @@ impl Columns {
     /// Returns the names for the header; an empty list for records without named fields.
     fn of<T: Serialize + ?Sized>(record: &T) -> Result<Vec<String>, String> {
         let mut columns = Columns::default();
-        let visited = record.serialize(Leaves::new(&mut columns));
-        visited.map_err(|error| error.to_string())?;
+        record.serialize(Leaves::new(&mut columns)).map_err(|error| error.to_string())?;
+
         if !columns.named {
             return Ok(Vec::new());
         }
@@ -154,8 +158,7 @@ impl Columns {
     /// Returns the name of the current column.
     fn name(&self) -> String {
         // A join returns a tuple of two structs: their columns need no number in front.
-        let is_field = |step: &Step| matches!(step, Step::Field(_));
-        let begin = self.path.iter().position(is_field).unwrap_or(0);
+        let begin = self.path.iter().position(|step| matches!(step, Step::Field(_))).unwrap_or(0);
         let steps: Vec<String> = self.path[begin..].iter().map(Step::to_string).collect();
         steps.join("_")
     }
@@ -188,6 +191,7 @@ impl LeafVisitor for Columns {
         if kind == Varying::List && self.path.is_empty() {
             return Ok(());
         }
+
         let name = self.name();
         Err(Self::Error::custom(format_args!("'{name}' {}", no_columns(kind))))
     }

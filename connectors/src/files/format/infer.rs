@@ -48,8 +48,9 @@ impl Shown {
 }
 
 fn parsed(field: &str) -> Option<Guess> {
-    let number = integer(without_zero_fraction(field)).or_else(|| float(field));
-    number.or_else(|| read_bool(field).map(Guess::Bool))
+    integer(without_zero_fraction(field))
+        .or_else(|| float(field))
+        .or_else(|| read_bool(field).map(Guess::Bool))
 }
 
 /// Reads a `bool` in upper or lower case, or its first letter.
@@ -60,8 +61,7 @@ pub(super) fn read_bool(field: &str) -> Option<bool> {
 }
 
 fn integer(field: &str) -> Option<Guess> {
-    let unsigned = field.parse().map(Guess::Unsigned);
-    unsigned.or_else(|_| field.parse().map(Guess::Signed)).ok()
+    field.parse().map(Guess::Unsigned).or_else(|_| field.parse().map(Guess::Signed)).ok()
 }
 
 fn float(field: &str) -> Option<Guess> {
@@ -71,18 +71,19 @@ fn float(field: &str) -> Option<Guess> {
 /// Parses a number in the form in which JSON writes it. Postal codes and article numbers such as `007` stay text, so
 /// they don't lose their zeros.
 fn json_number(field: &str) -> Option<Guess> {
-    let digits = |text: &str| !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_digit());
+    let is_digits = |text: &str| !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_digit());
     let positive = field.strip_prefix('-').unwrap_or(field);
     let (whole, fraction) = match positive.split_once('.') {
         Some((whole, fraction)) => (whole, Some(fraction)),
         None => (positive, None),
     };
-    if !digits(whole) || (whole.len() > 1 && whole.starts_with('0')) {
+
+    if !is_digits(whole) || (whole.len() > 1 && whole.starts_with('0')) {
         return None;
     }
     match fraction {
         None => integer(field),
-        Some(fraction) if digits(fraction) => float(field),
+        Some(fraction) if is_digits(fraction) => float(field),
         Some(_) => None,
     }
 }
@@ -140,8 +141,7 @@ fn attempt<T: DeserializeOwned>(
     row: Row<'_>,
     inferred: &[Column],
 ) -> (Result<T, RowError>, Refused) {
-    let texts = Some(Vec::new());
-    REFUSED.set(Refused { guessed: false, texts });
+    REFUSED.set(Refused { guessed: false, texts: Some(Vec::new()) });
     let read = T::deserialize(Row { inferred, ..row });
     (read, REFUSED.take())
 }
@@ -164,23 +164,29 @@ fn show_as_integers(row: Row<'_>, inferred: &mut [Column]) -> bool {
 #[cold]
 pub(super) fn read_again<T: DeserializeOwned>(row: Row<'_>) -> Result<(T, Vec<Column>), RowError> {
     let mut inferred = row.inferred.to_vec();
-    let field = |column: u32| row.content(column);
-    let columns = row.columns.iter().copied();
-    let open = columns.filter(|column| row.guess(*column, Shown::Parsed) != Guess::Text);
-    let open: Vec<u32> = open.collect();
+    let ambiguous: Vec<u32> = row
+        .columns
+        .iter()
+        .copied()
+        .filter(|column| row.guess(*column, Shown::Parsed) != Guess::Text)
+        .collect();
+
     // Text first: it fits most types. If serde refuses it, its address tells the column.
-    for column in &open {
-        inferred[*column as usize].show(field(*column), Shown::Text);
+    for column in &ambiguous {
+        inferred[*column as usize].show(row.content(*column), Shown::Text);
     }
+
     let mut item = loop {
         let (read, refused) = attempt::<T>(row, &inferred);
         let refused_texts = refused.texts.unwrap_or_default();
+
         let mut changed = false;
         for column in row.columns.iter().copied() {
             if !refused_texts.contains(&row.text_address(column)) {
                 continue;
             }
-            let (field, inferred) = (field(column), &mut inferred[column as usize]);
+            let field = row.content(column);
+            let inferred = &mut inferred[column as usize];
             let next = match inferred.shown(field) {
                 Shown::Text => Shown::AsInJson,
                 // `007` becomes a number only if the row can't be read otherwise.
@@ -190,6 +196,7 @@ pub(super) fn read_again<T: DeserializeOwned>(row: Row<'_>) -> Result<(T, Vec<Co
             inferred.show(field, next);
             changed = true;
         }
+
         match read {
             _ if changed => {}
             Ok(item) => break item,
@@ -197,9 +204,11 @@ pub(super) fn read_again<T: DeserializeOwned>(row: Row<'_>) -> Result<(T, Vec<Co
             Err(error) => return Err(error.explained(row, refused_texts.last().copied())),
         }
     };
+
     // If a column fits both as text and as a number, prefer the number: a later row can still turn it into text.
-    for column in open {
-        let (field, before) = (field(column), inferred[column as usize]);
+    for column in ambiguous {
+        let field = row.content(column);
+        let before = inferred[column as usize];
         if before.shown(field) == Shown::Text {
             inferred[column as usize].show(field, Shown::AsInJson);
             match attempt::<T>(row, &inferred) {
@@ -208,5 +217,6 @@ pub(super) fn read_again<T: DeserializeOwned>(row: Row<'_>) -> Result<(T, Vec<Co
             }
         }
     }
+
     Ok((item, inferred))
 }

@@ -1,7 +1,7 @@
 //! One JSON value per line, with serde.
 
 use super::json_times::JsonTimes;
-use super::time_rules::TimeRules;
+use super::time_rules::{RulesError, TimeRules};
 use super::{Bad, Encode, Format};
 use crate::{json, mapping};
 use serde::Serialize;
@@ -85,13 +85,14 @@ impl<T: DeserializeOwned> JsonLines<T> {
                 let advice = self.time_rules.advice(time)?;
                 Some(if key.is_empty() { advice } else { format!("key '{key:.100}': {advice}") })
             }),
-            Err(None) => None,
+            Err(RulesError::NoNewTimes) => None,
             // The record has another fault. Its message must not show a date in a guessed order.
-            Err(Some(_)) => try_rules(self.time_rules.guessing_zone())
+            Err(RulesError::StillBad(_)) => try_rules(self.time_rules.guessing_zone())
                 .err()
-                .flatten()
+                .and_then(RulesError::into_record_error)
                 .map(|other| reason(record, &other, true)),
         };
+
         let reason = better.unwrap_or_else(|| reason(record, error, !self.times.is_empty()));
         Err(Bad::Record(reason))
     }
@@ -113,6 +114,7 @@ impl<T: DeserializeOwned + 'static> Format for JsonLines<T> {
         if record.trim_ascii().is_empty() {
             return Ok(None);
         }
+
         let read = if self.times.is_empty() {
             mapping::json::read(record)
         } else {

@@ -1,6 +1,6 @@
 //! Applies the rules for times to the strings of JSON whose types need them.
 
-use super::time_rules::TimeRules;
+use super::time_rules::{RulesError, TimeRules};
 use memchr::{memchr, memchr2};
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -14,8 +14,8 @@ const LAST_POSITION: u32 = 15;
 #[derive(Default)]
 pub(super) struct JsonTimes {
     rules: TimeRules,
-    /// The keys of strings whose type needs a zone. The bits of the number tell which strings after the key. Other types
-    /// get the text of the file.
+    /// The keys of strings whose type needs a zone. Bit `n` of the mask is set if the `n`th string after the key needs one.
+    /// Other types get the text of the file.
     keys: BTreeMap<Box<[u8]>, u16>,
     /// A record whose times have their zone.
     json: Vec<u8>,
@@ -51,16 +51,15 @@ impl JsonTimes {
         &self.json
     }
 
-    /// Returns the keys and times that need the rules in a record that can't be read without. `read`
-    /// reads a record. Returns its error if the rules don't help, or `None` if there are no such times.
+    /// Returns the keys and times that need the rules, in a record that `read` rejects without them.
     #[cold]
     pub(super) fn find_times<E>(
         &mut self,
         record: &[u8],
         read: impl Fn(&[u8]) -> Result<(), E>,
-    ) -> Result<Vec<(String, String)>, Option<E>> {
+    ) -> Result<Vec<(String, String)>, RulesError<E>> {
         let known = self.keys.clone();
-        let mut open: Vec<(Box<[u8]>, u16, String)> = Vec::new();
+        let mut candidates: Vec<(Box<[u8]>, u16, String)> = Vec::new();
         for_each_string(record, |key, position, _, time| {
             if !self.rules.apply_to(time) {
                 return;
@@ -70,26 +69,29 @@ impl JsonTimes {
             let new = (1 << position) & !*positions;
             if new != 0 {
                 *positions |= new;
-                open.push((key.into(), new, time.to_owned()));
+                candidates.push((key.into(), new, time.to_owned()));
             }
         });
-        if open.is_empty() {
-            return Err(None);
+
+        if candidates.is_empty() {
+            return Err(RulesError::NoNewTimes);
         }
         if let Err(error) = read(self.rewrite(record)) {
             self.keys = known;
-            return Err(Some(error));
+            return Err(RulesError::StillBad(error));
         }
+
         // Fields whose type needs no zone get the text of the file. Trying many would take long.
-        if open.len() <= MAX_KEYS {
-            open.retain(|(key, position, _)| {
+        if candidates.len() <= MAX_KEYS {
+            candidates.retain(|(key, position, _)| {
                 self.set(key, *position, false);
                 let needs_zone = read(self.rewrite(record)).is_err();
                 self.set(key, *position, needs_zone);
                 needs_zone
             });
         }
-        Ok(open
+
+        Ok(candidates
             .into_iter()
             .map(|(key, _, time)| (String::from_utf8_lossy(&key).into_owned(), time))
             .collect())
@@ -114,18 +116,23 @@ impl JsonTimes {
 /// Calls `visit` with each string that is not a key: the key before it, its position after the key, its range and
 /// its text.
 fn for_each_string(json: &[u8], mut visit: impl FnMut(&[u8], u32, Range<usize>, &str)) {
-    let (mut key, mut position, mut at) = (&json[..0], 0, 0);
+    let mut key = &json[..0];
+    let mut position = 0;
+    let mut at = 0;
     while let Some(quote) = memchr(b'"', &json[at..]) {
         let begin = at + quote + 1;
         let Some(end) = end_of_string(json, begin) else {
             return;
         };
         at = end + 1;
-        let mut rest = json[at..].iter();
-        if rest.find(|byte| !byte.is_ascii_whitespace()) == Some(&b':') {
-            (key, position) = (&json[begin..end], 0);
+
+        let is_key = json[at..].iter().find(|byte| !byte.is_ascii_whitespace()) == Some(&b':');
+        if is_key {
+            key = &json[begin..end];
+            position = 0;
             continue;
         }
+
         let text = str::from_utf8(&json[begin..end]).unwrap_or_default();
         visit(key, position, begin..end, text);
         position = LAST_POSITION.min(position + 1);

@@ -21,6 +21,7 @@ impl LocalTimes {
     pub(super) fn rewrite(&mut self, text: &str, fields: &mut [(u32, u32)]) -> &str {
         self.text.clear();
         self.text.push_str(text);
+
         for column in &self.columns {
             let Some((begin, end)) = fields.get_mut(*column as usize) else {
                 continue;

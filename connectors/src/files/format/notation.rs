@@ -103,8 +103,10 @@ impl Numbers {
         }
 
         Some(ShortText::new(fmt::from_fn(|f| {
-            let mut kept = field.chars().filter(|c| !is_separator(*c));
-            kept.try_for_each(|c| f.write_char(if c == self.point() { '.' } else { c }))
+            field
+                .chars()
+                .filter(|c| !is_separator(*c))
+                .try_for_each(|c| f.write_char(if c == self.point() { '.' } else { c }))
         })))
     }
 
@@ -116,14 +118,13 @@ impl Numbers {
         let mut advice = String::new();
 
         for thousands_separator in separator_choices.chain([None]) {
-            let choices = [false, true]
-                .map(|has_decimal_comma| Numbers { has_decimal_comma, thousands_separator });
-            let mut choices = choices
+            let found = [false, true]
                 .into_iter()
-                .filter(|numbers| !numbers.is_plain() && numbers.check().is_ok());
-            let found = choices.find_map(|numbers| {
-                Some((numbers, numbers.translate(field).filter(|number| is_valid(number))?))
-            });
+                .map(|has_decimal_comma| Numbers { has_decimal_comma, thousands_separator })
+                .filter(|numbers| !numbers.is_plain() && numbers.check().is_ok())
+                .find_map(|numbers| {
+                    Some((numbers, numbers.translate(field).filter(|number| is_valid(number))?))
+                });
 
             if let Some((numbers, number)) = found {
                 advice += &format!("; if it means {:.40}, set {}", &*number, numbers.options());

@@ -65,7 +65,10 @@ impl<'a> Row<'a> {
     /// Returns the text of a field; empty if it means a missing value.
     #[inline]
     pub(super) fn content(&self, column: u32) -> &'a str {
-        self.field(column).filter(|_| !self.is_bare_null(column)).unwrap_or_default()
+        match self.field(column) {
+            Some(field) if !self.is_bare_null(column) => field,
+            _ => "",
+        }
     }
 
     /// Returns a field as text with an address that no other field has.
@@ -182,6 +185,7 @@ impl<'de> MapAccess<'de> for Columns<'de> {
         let Some(name) = self.row.names.get(*column as usize) else {
             return Ok(None);
         };
+
         let field = Field { text: name, column: NAME, row: &self.row };
         seed.deserialize(field).map(Some)
     }
@@ -207,6 +211,7 @@ impl<'de> SeqAccess<'de> for Columns<'de> {
         let Some(text) = self.row.field(column) else {
             return Ok(None);
         };
+
         self.at += 1;
         let field = Field { text, column, row: &self.row };
         seed.deserialize(field).map(Some).map_err(|error| error.in_field(column, text))

@@ -46,6 +46,7 @@ impl RowError {
             self.message += " in a struct with #[serde(flatten)] or an enum without variant names; take u64, \
                              i64 or String";
         }
+
         let mut columns = row.columns.iter().copied();
         match columns.find(|column| self.mistyped && Some(row.text_address(*column)) == refused) {
             Some(column) => {
@@ -82,8 +83,8 @@ impl RowError {
 /// Returns the beginning of a value for a message of one line.
 #[cold]
 pub(super) fn shorten(value: &str) -> String {
-    let visible = |c: char| if c.is_control() { ' ' } else { c };
-    let mut shown: String = value.chars().take(40).map(visible).collect();
+    let mut shown: String =
+        value.chars().take(40).map(|c| if c.is_control() { ' ' } else { c }).collect();
     if shown.len() < value.len() {
         shown.push_str("...");
     }

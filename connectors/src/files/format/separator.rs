@@ -35,10 +35,11 @@ impl NeededColumns {
             notation: &Notation::default(),
             asked: &asked,
         };
+        // Without any column, serde reports the first field that has no default.
         let required = T::deserialize(empty).err().and_then(|error| error.missing);
+
         let fields = fields_of::<T>().map(|found| {
-            let names = found.names.into_iter();
-            names.filter_map(|f| Some((f.name, f.field?))).collect()
+            found.names.into_iter().filter_map(|name| Some((name.name, name.field?))).collect()
         });
         NeededColumns { fields, required, length: asked.length.get() }
     }
@@ -60,10 +61,13 @@ impl NeededColumns {
         let Some(required) = self.required else {
             return fields.iter().any(|(name, _)| is_in(name));
         };
+
+        // Any alias of the required field counts.
         let number = fields.iter().find(|(name, _)| *name == required);
-        let mut names =
-            fields.iter().filter(|(_, field)| number.is_some_and(|(_, number)| number == field));
-        names.any(|(name, _)| is_in(name))
+        fields
+            .iter()
+            .filter(|(_, field)| number.is_some_and(|(_, number)| number == field))
+            .any(|(name, _)| is_in(name))
     }
 
     /// Returns the separator of a file with this header. A comma is the default: another one must be the only one that
@@ -78,13 +82,14 @@ impl NeededColumns {
 
         let fits = |delimiter: &u8| {
             let dialect = Dialect { delimiter: *delimiter, ..dialect };
-            let columns = dialect.fields_of(header);
-            columns.is_ok_and(|columns| self.are_in(&columns))
+            dialect.fields_of(header).is_ok_and(|columns| self.are_in(&columns))
         };
         if fits(&b',') {
             return b',';
         }
-        let fitting: Vec<u8> = SEPARATORS.iter().copied().filter(|s| fits(s)).collect();
+
+        let fitting: Vec<u8> =
+            SEPARATORS.iter().copied().filter(|separator| fits(separator)).collect();
         match fitting[..] {
             [separator] => separator,
             _ => b',',

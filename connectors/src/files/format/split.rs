@@ -39,6 +39,7 @@ impl Dialect {
         if self.has_quoting && memchr::memchr(b'"', record.as_bytes()).is_some() {
             return self.split_quoted(record, unquoted, fields);
         }
+
         let mut begin = 0;
         for (at, byte) in record.bytes().enumerate() {
             if byte == self.delimiter {
@@ -47,6 +48,7 @@ impl Dialect {
             }
         }
         fields.push((begin, record.len() as u32));
+
         if self.is_spaced {
             for (begin, end) in fields.iter_mut().skip(1) {
                 let field = &record.as_bytes()[*begin as usize..*end as usize];
@@ -58,11 +60,15 @@ impl Dialect {
 
     /// Returns the fields of one row, such as the header.
     pub(super) fn fields_of(self, record: &str) -> Result<Vec<String>, Misquoted> {
-        let (mut unquoted, mut fields) = (Vec::new(), Vec::new());
+        let mut unquoted = Vec::new();
+        let mut fields = Vec::new();
         let text = self.split(record, &mut unquoted, &mut fields)?;
-        let field = |(begin, end): &(u32, u32)| text.get(*begin as usize..*end as usize);
-        let fields = fields.iter().map(|at| field(at).unwrap_or_default());
-        Ok(fields.map(str::to_owned).collect())
+
+        Ok(fields
+            .iter()
+            .map(|(begin, end)| text.get(*begin as usize..*end as usize).unwrap_or_default())
+            .map(str::to_owned)
+            .collect())
     }
 
     /// Splits a row with quotes. A quote at the beginning of a field opens a quoted field, in which a doubled quote
@@ -80,6 +86,7 @@ impl Dialect {
             if self.is_spaced && !fields.is_empty() {
                 rest = &rest[count_spaces(rest)..];
             }
+
             if let Some(quoted) = rest.strip_prefix(b"\"") {
                 text.push(b'"');
                 begin += 1;
@@ -88,10 +95,12 @@ impl Dialect {
                     return Err(Misquoted::TextBehind);
                 }
             }
+
             let end = memchr::memchr(self.delimiter, rest).unwrap_or(rest.len());
             text.extend_from_slice(&rest[..end]);
             fields.push((begin, text.len() as u32));
             text.push(b',');
+
             match rest.get(end + 1..) {
                 Some(more) => rest = more,
                 None => return Ok(str::from_utf8(text).unwrap_or_default()),
@@ -106,7 +115,9 @@ impl Dialect {
             let escape = self.escape.unwrap_or(b'"');
             let at = memchr::memchr2(b'"', escape, rest)?;
             field.extend_from_slice(&rest[..at]);
-            let (found, next) = (rest[at], rest.get(at + 1).copied());
+
+            let found = rest[at];
+            let next = rest.get(at + 1).copied();
             rest = &rest[at + 1..];
             match next {
                 Some(next) if next == b'"' || (next == found && found == escape) => {

@@ -14,6 +14,23 @@ const USUAL_DATES: [&str; 11] = [
 ];
 const USUAL_TIMES: [&str; 5] = ["", " %H:%M", " %H:%M:%S%.f", " %I:%M %p", " %I:%M:%S %p"];
 
+/// The reason why the rules for times don't make a bad record readable.
+pub(super) enum RulesError<E> {
+    /// The rules apply to no further value of the record.
+    NoNewTimes,
+    /// The record fails with this error even after its times are rewritten.
+    StillBad(E),
+}
+
+impl<E> RulesError<E> {
+    pub(super) fn into_record_error(self) -> Option<E> {
+        match self {
+            RulesError::NoNewTimes => None,
+            RulesError::StillBad(error) => Some(error),
+        }
+    }
+}
+
 #[derive(Clone, Debug, Default)]
 pub(super) struct TimeRules {
     zone: Option<Result<Zone, String>>,
@@ -51,6 +68,7 @@ impl TimeRules {
                 ));
             }
         }
+
         self.zone.clone().transpose().map(drop)
     }
 
@@ -59,9 +77,9 @@ impl TimeRules {
     }
 
     fn translate(&self, text: &str) -> Option<ShortText> {
-        let own = self.formats.iter().find_map(|format| translate(text, format));
-        if own.is_some() || !self.has_usual_formats {
-            return own;
+        let translated = self.formats.iter().find_map(|format| translate(text, format));
+        if translated.is_some() || !self.has_usual_formats {
+            return translated;
         }
         translate(text, &usual_formats(text).next()?)
     }
@@ -105,18 +123,18 @@ fn usual_formats(text: &str) -> impl Iterator<Item = String> {
     // A file may have many bad rows, and most of their fields are no dates.
     let may_be_date = text.starts_with(|c: char| c.is_ascii_digit())
         && text.matches(['.', '/', '-', ' ']).nth(1).is_some();
-    let dates = USUAL_DATES
-        .into_iter()
-        .filter(move |date| may_be_date && BrokenDownTime::parse_prefix(date, text).is_ok());
 
-    let formats = dates.flat_map(|date| USUAL_TIMES.map(|time| format!("{date}{time}")));
-    formats.filter(|format| translate(text, format).is_some())
+    USUAL_DATES
+        .into_iter()
+        .filter(move |date| may_be_date && BrokenDownTime::parse_prefix(date, text).is_ok())
+        .flat_map(|date| USUAL_TIMES.map(|time| format!("{date}{time}")))
+        .filter(|format| translate(text, format).is_some())
 }
 
 /// Returns a date in the order of RFC 3339; `None` if it has another format.
 fn translate(text: &str, format: &str) -> Option<ShortText> {
     let parts = BrokenDownTime::parse(format, text.trim()).ok()?;
-    // `%Y` would take `24` for the year 24.
+    // `%Y` would read `24` as the year 24.
     let time = parts.to_datetime().ok().filter(|time| time.year() >= 1000)?;
 
     Some(match (parts.hour(), parts.offset()) {
@@ -136,6 +154,7 @@ fn is_local_time(text: &str) -> bool {
                 _ => byte == *form,
             })
     };
+
     let (whole, fraction) = text.split_once('.').unwrap_or((text, "0"));
     let is_fraction = !fraction.is_empty() && fraction.bytes().all(|byte| byte.is_ascii_digit());
     has_form(text, b"0000-00-00T00:00") || (is_fraction && has_form(whole, b"0000-00-00T00:00:00"))

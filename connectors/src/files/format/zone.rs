@@ -23,6 +23,7 @@ impl Zone {
         if let Some(offset) = parse_offset(zone) {
             return Ok(Zone::Offset(offset.into()));
         }
+
         // Debian keeps names such as `US/Pacific` in a separate package, so the system may lack them.
         let known = db().get(zone).or_else(|_| TimeZoneDatabase::bundled().get(zone));
         match known {
@@ -39,6 +40,7 @@ impl Zone {
         let (date, clock) = time.split_at(10.min(time.len()));
         let clock = clock.get(1..).unwrap_or_default();
         let seconds = if clock.len() == "11:00".len() { ":00" } else { "" };
+
         let region = match self {
             Zone::Offset(offset) => {
                 let _ = write!(text, "{date}T{clock}{seconds}{offset}");
@@ -51,6 +53,7 @@ impl Zone {
             text.push_str(time);
             return;
         };
+
         let offset = match region.to_ambiguous_timestamp(local).offset() {
             AmbiguousOffset::Unambiguous { offset } => offset,
             AmbiguousOffset::Gap { before, .. } | AmbiguousOffset::Fold { before, .. } => before,
@@ -96,13 +99,17 @@ fn write_utc(text: &mut String, whole: Timestamp, fraction: &str) -> fmt::Result
 fn civil_time(time: &str) -> Option<DateTime> {
     let number = |from: usize, to: usize| time.get(from..to)?.parse::<i16>().ok();
     let small = |from: usize| i8::try_from(number(from, from + 2)?).ok();
+
     let second = if time.len() > "2013-01-01T11:00".len() {
         // A leap second has the offset of the second before it.
         small(17)?.min(59)
     } else {
         0
     };
-    let (month, day, hour, minute) = (small(5)?, small(8)?, small(11)?, small(14)?);
+    let month = small(5)?;
+    let day = small(8)?;
+    let hour = small(11)?;
+    let minute = small(14)?;
     DateTime::new(number(0, 4)?, month, day, hour, minute, second, 0).ok()
 }
 
@@ -111,14 +118,18 @@ fn parse_offset(zone: &str) -> Option<String> {
     if matches!(zone, "Z" | "z" | "UTC") {
         return Some("+00:00".to_owned());
     }
+
     let sign = zone.chars().next().filter(|sign| matches!(sign, '+' | '-'))?;
     let digits: String = zone[1..].split(':').collect();
-    let is_number = digits.bytes().all(|byte| byte.is_ascii_digit());
-    let (hours, minutes) = match (is_number, digits.len()) {
-        (true, 2) => (digits.as_str(), "00"),
-        (true, 4) => digits.split_at(2),
+    if !digits.bytes().all(|byte| byte.is_ascii_digit()) {
+        return None;
+    }
+    let (hours, minutes) = match digits.len() {
+        2 => (digits.as_str(), "00"),
+        4 => digits.split_at(2),
         _ => return None,
     };
+
     let is_valid = hours.parse::<u8>().ok()? < 24 && minutes.parse::<u8>().ok()? < 60;
     is_valid.then(|| format!("{sign}{hours}:{minutes}"))
 }
@@ -132,11 +143,16 @@ fn unknown_zone(zone: &str) -> String {
         let city = strsim::normalized_damerau_levenshtein(&wanted, city);
         strsim::normalized_damerau_levenshtein(&wanted, &name).max(city)
     };
-    let (system, bundled) = (db(), TimeZoneDatabase::bundled());
-    let names = system.available().chain(bundled.available());
-    let names = names.filter(|name| !is_of_machine(name.as_str()));
-    let rated = names.map(|name| (similarity(name.as_str()), name.to_string()));
-    let nearest = rated.max_by(|a, b| a.0.total_cmp(&b.0));
+
+    let system = db();
+    let bundled = TimeZoneDatabase::bundled();
+    let nearest = system
+        .available()
+        .chain(bundled.available())
+        .filter(|name| !is_of_machine(name.as_str()))
+        .map(|name| (similarity(name.as_str()), name.to_string()))
+        .max_by(|a, b| a.0.total_cmp(&b.0));
+
     let advice = match nearest.filter(|(similarity, _)| *similarity >= MIN_SIMILARITY) {
         Some((_, name)) => format!("did you mean '{name}'?"),
         None => "expected a name such as 'Europe/Berlin', or an offset such as '+01:00'".to_owned(),

@@ -77,9 +77,13 @@ impl FileLock {
     ) -> Result<Option<Self>> {
         let requester = Owner::new(context);
         loop {
-            let mut options = File::options();
-            let file = options.read(true).append(true).create(true).open(&path);
-            let mut file = file.map_err(|error| file_error("create", &path, &error))?;
+            let mut file = File::options()
+                .read(true)
+                .append(true)
+                .create(true)
+                .open(&path)
+                .map_err(|error| file_error("create", &path, &error))?;
+
             match try_share(&mut file, &path, &requester) {
                 Ok(Try::Held { taken_over }) => {
                     return Ok(Some(FileLock { file, path, taken_over }));
@@ -113,22 +117,25 @@ impl Drop for FileLock {
 /// deletes the file.
 fn try_share(file: &mut File, path: &Path, requester: &Owner) -> io::Result<Try> {
     if locked(file.try_lock())? {
-        // The lock was free: a killed run left the file behind.
+        // The lock was free: the file is new, or a killed run left it behind.
         file.set_len(0)?;
         write_owner(file, requester)?;
         // Another run may take the lock now, so the owners are read again below.
         file.unlock()?;
     }
+
     // A lock on a deleted file protects nothing, because the next run creates a new file.
     if !locked(file.try_lock_shared())? || !is_at(file, path) {
         return Ok(Try::Again);
     }
+
     let mut text = String::new();
     file.rewind()?;
     file.read_to_string(&mut text)?;
     // A damaged line counts as an unknown owner, from which no run may take over.
-    let owners = text.lines().map(|line| serde_json::from_str(line).unwrap_or_default());
-    let owners: Vec<Owner> = owners.collect();
+    let owners: Vec<Owner> =
+        text.lines().map(|line| serde_json::from_str(line).unwrap_or_default()).collect();
+
     if owners.contains(requester) {
         return Ok(Try::Held { taken_over: false });
     }
@@ -138,6 +145,8 @@ fn try_share(file: &mut File, path: &Path, requester: &Owner) -> io::Result<Try>
     if owners.is_empty() {
         return Ok(Try::Again);
     }
+
+    // All owners are other runs of this job.
     write_owner(file, requester)?;
     Ok(Try::Held { taken_over: true })
 }

@@ -35,8 +35,7 @@ pub(crate) struct PartFile {
 
 impl PartFile {
     pub(crate) fn create(whole: PathBuf) -> Result<Self> {
-        let mut options = File::options();
-        PartFile::open(whole, options.write(true).create(true).truncate(true))
+        PartFile::open(whole, File::options().write(true).create(true).truncate(true))
     }
 
     /// Creates a part. Fails if its hidden file exists.
@@ -47,8 +46,7 @@ impl PartFile {
     fn open(whole: PathBuf, options: &OpenOptions) -> Result<Self> {
         let hidden = hidden(&whole);
         failpoint!("file_sink::before_create");
-        let file = options.open(&hidden);
-        let file = file.map_err(|error| file_error("create", &hidden, &error))?;
+        let file = options.open(&hidden).map_err(|error| file_error("create", &hidden, &error))?;
         failpoint!("file_sink::after_create");
         Ok(PartFile { file, hidden, whole, length: 0 })
     }
@@ -56,15 +54,16 @@ impl PartFile {
     /// Opens the hidden file of a part to append to it. `length` is its present length.
     pub(crate) fn go_on(whole: PathBuf, length: u64) -> Result<Self> {
         let hidden = hidden(&whole);
-        let file = File::options().append(true).open(&hidden);
-        let file = file.map_err(|error| file_error("continue", &hidden, &error))?;
+        let file = File::options()
+            .append(true)
+            .open(&hidden)
+            .map_err(|error| file_error("continue", &hidden, &error))?;
         Ok(PartFile { file, hidden, whole, length })
     }
 
     pub(crate) fn write(&mut self, bytes: &[u8]) -> Result {
         failpoint!("file_sink::before_write");
-        let written = self.file.write_all(bytes);
-        written.map_err(|error| file_error("write to", &self.hidden, &error))?;
+        self.file.write_all(bytes).map_err(|error| file_error("write to", &self.hidden, &error))?;
         self.length += bytes.len() as u64;
         failpoint!("file_sink::after_write");
         Ok(())
@@ -73,8 +72,7 @@ impl PartFile {
     /// Makes the content survive a power failure.
     pub(crate) fn sync(&self) -> Result {
         failpoint!("file_sink::before_sync");
-        let synced = self.file.sync_all();
-        synced.map_err(|error| file_error("sync", &self.hidden, &error))?;
+        self.file.sync_all().map_err(|error| file_error("sync", &self.hidden, &error))?;
         failpoint!("file_sink::after_sync");
         Ok(())
     }
@@ -88,10 +86,8 @@ impl PartFile {
 
     /// Returns the hidden and the final name.
     pub(crate) fn names(&self) -> (String, String) {
-        let name = |path: &Path| {
-            let name = path.file_name().unwrap_or_default();
-            name.to_string_lossy().into_owned()
-        };
+        let name =
+            |path: &Path| path.file_name().unwrap_or_default().to_string_lossy().into_owned();
         (name(&self.hidden), name(&self.whole))
     }
 }
@@ -159,14 +155,17 @@ impl BlockingWriter for PartFiles {
         let Some(part_file) = self.open.take() else {
             return Ok(());
         };
+
         // The content must be on the disk before the name shows that it is whole.
         if self.sync {
             part_file.sync()?;
         }
+
         failpoint!("file_sink::before_rename");
         fs::rename(&part_file.hidden, &part_file.whole)
             .map_err(|error| file_error("rename", &part_file.hidden, &error))?;
         failpoint!("file_sink::after_rename");
+
         if self.sync {
             sync_folder(folder_of(&part_file.whole))?;
         }
@@ -213,6 +212,7 @@ pub(crate) fn is_part_name(name: &str) -> bool {
     let Some(numbers) = part_file.strip_prefix("part-") else {
         return false;
     };
+
     let is_number = |n: &&str| !n.is_empty() && n.bytes().all(|b| b.is_ascii_digit());
     match numbers.split('-').collect::<Vec<_>>()[..] {
         [subtask, n] => [subtask, n].iter().all(is_number),

@@ -57,6 +57,7 @@ impl<E> RollingEncoder<E> {
     {
         let mut encoder = RollingEncoder::new(encode, Rolling::default(), clock);
         encoder.single = true;
+
         match state {
             SingleFileState::Finished(_) => return encoder,
             // An empty file still needs its header.
@@ -112,12 +113,14 @@ impl<T: 'static, E: Encode<T>> FillBuffer<T> for RollingEncoder<E> {
                 self.current.insert(RollingFile { bytes: 0, records: 0, due })
             }
         };
+
         let before = buffer.items.len();
         self.encode
             .encode(&record, &mut buffer.items)
             .map_err(|reason| Error::user(format_args!("a record can't be written: {reason}")))?;
         current.bytes += (buffer.items.len() - before) as u64;
         current.records += 1;
+
         if current.bytes >= self.rolling.bytes || current.records >= self.rolling.records {
             return self.roll(buffer);
         }
@@ -131,11 +134,13 @@ impl<T: 'static, E: Encode<T>> FillBuffer<T> for RollingEncoder<E> {
     /// Rolls a part that has reached its age. Other records stay in the buffer, because readers see whole parts only.
     fn end_turn(&mut self, now: Timestamp, buffer: &mut ThreadBuffer) -> Result<Timestamp> {
         buffer.thread.pump()?;
+
         let due = self.current.as_ref().map_or(Timestamp::MAX, |current| current.due);
         let monotonic = self.clock.monotonic();
         if due > monotonic {
             return Ok(due.rebased(monotonic, now));
         }
+
         self.roll(buffer)?;
         Ok(Timestamp::MAX)
     }

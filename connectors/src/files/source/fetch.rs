@@ -120,8 +120,8 @@ pub(crate) struct Extent {
 
 impl Extent {
     fn new(work: &Work) -> Self {
-        let sizes = work.splits.iter().map(Split::size);
-        let size = work.follow.is_none().then(|| sizes.sum()).flatten();
+        let size =
+            if work.follow.is_none() { work.splits.iter().map(Split::size).sum() } else { None };
         Extent { read: Arc::default(), size }
     }
 
@@ -146,8 +146,7 @@ pub(crate) struct Work {
 
 /// Returns `true` for a pipe or a device, whose bytes can be read only once.
 pub(crate) fn is_stream(path: &Path) -> bool {
-    let meta = std::fs::metadata(path);
-    meta.is_ok_and(|meta| !meta.is_file() && !meta.is_dir())
+    std::fs::metadata(path).is_ok_and(|meta| !meta.is_file() && !meta.is_dir())
 }
 
 /// A subtask's handle to its reading thread. Dropping the handle stops the thread.
@@ -165,8 +164,9 @@ impl Fetcher {
     /// Starts the thread.
     pub(crate) fn start(work: Work, waker: Waker) -> Result<Self> {
         let mut followed = work.follow.iter().flat_map(|follow| &follow.inputs.paths);
-        let joins = work.splits.iter().all(|s| s.path.is_file())
+        let joins = work.splits.iter().all(|split| split.path.is_file())
             && followed.all(|path| !is_stream(path) && !pattern::is_pattern(path));
+
         let (events_in, events) = bounded(MAX_QUEUED_EVENTS);
         let (emptied, emptied_out) = bounded(MAX_QUEUED_EVENTS + 2);
         let is_awaited = Arc::new(AtomicBool::new(false));
@@ -178,12 +178,22 @@ impl Fetcher {
             is_awaited: is_awaited.clone(),
             waker,
         };
-        let spawned = thread::Builder::new().name("tidegate-read".into());
-        let spawned = spawned.spawn(move || thread.run(work)).map_err(|error| {
-            Error::external(format_args!("can't start a thread to read files: {error}"))
-        })?;
-        let (events, emptied, thread) = (Some(events), Some(emptied), Some(spawned));
-        Ok(Fetcher { events, emptied, is_awaited, thread, joins, extent })
+
+        let spawned = thread::Builder::new()
+            .name("tidegate-read".into())
+            .spawn(move || thread.run(work))
+            .map_err(|error| {
+                Error::external(format_args!("can't start a thread to read files: {error}"))
+            })?;
+
+        Ok(Fetcher {
+            events: Some(events),
+            emptied: Some(emptied),
+            is_awaited,
+            thread: Some(spawned),
+            joins,
+            extent,
+        })
     }
 
     /// Returns the next event. `None` means that the waker will be called.
@@ -194,6 +204,7 @@ impl Fetcher {
         if let Ok(event) = events.try_recv() {
             return Ok(Some(event));
         }
+
         self.is_awaited.store(true, SeqCst);
         // Try again: the thread may have sent an event just before it could see the flag.
         match events.try_recv() {
@@ -221,7 +232,8 @@ impl Drop for Fetcher {
         // The thread may wait at either channel, so both must be closed before the join.
         self.events = None;
         self.emptied = None;
-        if let Some(thread) = self.thread.take().filter(|thread| self.joins || thread.is_finished())
+        if let Some(thread) = self.thread.take()
+            && (self.joins || thread.is_finished())
         {
             let _ = thread.join();
         }
@@ -268,25 +280,28 @@ impl Thread {
     }
 
     fn read_all(&self, work: &Work) -> Result<Result, Gone> {
-        let mut before = 0;
+        let mut finished_bytes = 0;
         for (number, split) in work.splits.iter().enumerate() {
-            let (begin, size) = (split.range.map_or(0, |range| range.0), split.size().unwrap_or(0));
+            let begin = split.range.map_or(0, |range| range.0);
+            let size = split.size().unwrap_or(0);
             let mut file = match self.open(split, number, work.options)? {
                 Ok(file) => file,
                 Err(error) => return Ok(Err(error)),
             };
+
             loop {
                 match self.drain_some(&mut file, true)? {
                     Ok(true) => {
                         // The thread may read beyond the end of a range, and the file may have grown.
                         let read = file.position().saturating_sub(begin).min(size);
-                        self.read.store(before + read, Relaxed);
+                        self.read.store(finished_bytes + read, Relaxed);
                     }
                     Ok(false) => break,
                     Err(error) => return Ok(Err(error)),
                 }
             }
-            before += size;
+
+            finished_bytes += size;
             self.send(Event::Forgotten(number))?;
         }
         Ok(Ok(()))
@@ -303,6 +318,7 @@ impl Thread {
             Ok(file) => file,
             Err(error) => return Ok(Err(error)),
         };
+
         loop {
             match file.skip_some() {
                 Ok(true) if self.is_abandoned() => return Err(Gone),

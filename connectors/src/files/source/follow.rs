@@ -28,7 +28,7 @@ const MAX_OPEN: usize = 64;
 pub(crate) struct Follow {
     pub(crate) inputs: Inputs,
     pub(crate) every: Duration,
-    /// This subtask's share of the files.
+    /// This subtask's index and the parallelism, which decide its share of the files.
     pub(crate) share: (u32, u32),
     pub(crate) restored: Restored,
 }
@@ -48,7 +48,8 @@ pub(crate) fn restore(
     share: (u32, u32),
     options: ReadOptions,
 ) -> Result<(Vec<Split>, Restored)> {
-    let (mut mine, mut restored) = (Vec::new(), Restored::default());
+    let mut mine = Vec::new();
+    let mut restored = Restored::default();
     for split in saved {
         let mut split = read_positions::decode(split)?;
         if split.range.is_some() {
@@ -57,6 +58,7 @@ pub(crate) fn restore(
                  followed from there: leave out .follow(), or start without the checkpoint",
             ));
         }
+
         if split.identity.is_none() {
             // Older versions knew files by their paths only, and so do sources that read files once.
             let read = split.at.as_ref().map_or(0, ReadPosition::plain_offset);
@@ -69,13 +71,18 @@ pub(crate) fn restore(
                 continue;
             }
         }
+
         let modified = split.identity.map(|identity| identity.modified);
         restored.newest = restored.newest.max(modified);
         if let (Some(identity), Some(LineEnd::CarriageReturn)) = (split.identity, split.line_end) {
             restored.returns.insert(identity.inode, identity);
         }
-        let unknown = || identity::checksum(split.path.as_os_str().as_encoded_bytes());
-        if is_mine(split.identity.map_or_else(unknown, |i| i.first_record), share) {
+
+        let hash = match split.identity {
+            Some(identity) => identity.first_record,
+            None => identity::checksum(split.path.as_os_str().as_encoded_bytes()),
+        };
+        if is_mine(hash, share) {
             mine.push(split);
         }
     }
@@ -84,9 +91,9 @@ pub(crate) fn restore(
 
 /// Returns `true` if a subtask reads the files with this first record. All subtasks agree on that, in whichever order
 /// they find files.
-pub(super) fn is_mine(first_record: u64, (me, of): (u32, u32)) -> bool {
+pub(super) fn is_mine(first_record: u64, (subtask, parallelism): (u32, u32)) -> bool {
     // The low bits of an FNV hash depend only on the low bits of each byte, and spread badly.
-    (first_record >> 32) % u64::from(of.max(1)) == u64::from(me)
+    (first_record >> 32) % u64::from(parallelism.max(1)) == u64::from(subtask)
 }
 
 /// The reason to stop following.
@@ -128,7 +135,7 @@ impl<'a> Follower<'a> {
             thread,
             options: work.options,
             follow,
-            known: splits.map(|(n, split)| (n, Followed::new(split, None))).collect(),
+            known: splits.map(|(number, split)| (number, Followed::new(split, None))).collect(),
             next: work.splits.len(),
             open: VecDeque::new(),
             search: Search::new(follow),
@@ -138,11 +145,10 @@ impl<'a> Follower<'a> {
     /// Follows the files until the subtask is dropped or an error occurs.
     pub(super) fn run(mut self) -> Result<Result, Gone> {
         loop {
-            let round = self.scan().and_then(|()| self.read());
-            let paused = round.and_then(|caught_up| {
+            let round = self.scan().and_then(|()| self.read()).and_then(|caught_up| {
                 if caught_up { Ok(self.thread.pause(self.follow.every)?) } else { Ok(()) }
             });
-            match paused {
+            match round {
                 Ok(()) => {}
                 Err(Stop::Gone) => return Err(Gone),
                 Err(Stop::Error(error)) => return Ok(Err(error)),
@@ -153,7 +159,9 @@ impl<'a> Follower<'a> {
     /// Adds an unknown file.
     fn begin(&mut self, found: &Arrival) -> Result<(), Stop> {
         let mut split = Split::new(found.path.clone(), None);
-        (split.identity, split.line_end) = (Some(found.identity), found.line_end);
+        split.identity = Some(found.identity);
+        split.line_end = found.line_end;
+
         // The subtask must know the split before its first block, or a checkpoint would miss it.
         self.thread.send(Event::Found(self.next, split.clone()))?;
         self.known.insert(self.next, Followed::new(split, Some(found)));
@@ -164,10 +172,14 @@ impl<'a> Follower<'a> {
     /// Reads the changed files. Returns `false` if the next scan was due before their end.
     fn read(&mut self) -> Result<bool, Stop> {
         let until = Instant::now() + self.follow.every;
-        let changed = self.known.iter().filter(|(_, file)| file.has_changed);
-        let age = |file: &Followed| file.identity.map(|identity| identity.modified);
-        let mut changed: Vec<_> = changed.map(|(number, file)| (age(file), *number)).collect();
+        let mut changed: Vec<_> = self
+            .known
+            .iter()
+            .filter(|(_, file)| file.has_changed)
+            .map(|(number, file)| (file.identity.map(|identity| identity.modified), *number))
+            .collect();
         changed.sort_unstable();
+
         for (_, number) in changed {
             if !self.read_file(number, until)? {
                 return Ok(false);
@@ -187,6 +199,7 @@ impl<'a> Follower<'a> {
         let Some(file) = &mut known.file else {
             return Ok(true);
         };
+
         let complete = known.is_final || !file.can_grow();
         loop {
             let position = file.read_position();
@@ -218,6 +231,7 @@ impl<'a> Follower<'a> {
                 Err(error) => return Err(error.into()),
             }
         }
+
         known.has_changed = false;
         if complete {
             known.finish();
@@ -261,9 +275,11 @@ fn open(
         Ok(file) => Some(file.stamp),
         Err(_) => Stamp::of(&known.split.path),
     };
-    let is_it = |now: Stamp, seen: Stamp| now.is_same_file(&seen) && now.length >= seen.length;
+
     match now.zip(known.stamp) {
-        Some((now, seen)) if is_it(now, seen) => Ok(Some(opened?)),
+        Some((now, seen)) if now.is_same_file(&seen) && now.length >= seen.length => {
+            Ok(Some(opened?))
+        }
         _ => Ok(None),
     }
 }

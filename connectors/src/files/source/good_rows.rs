@@ -47,9 +47,13 @@ impl Rows {
 
     /// Fails if the rows of a whole file are all bad.
     pub(super) fn check(&self, file: &str) -> Result {
-        let Some((position, reason)) = self.first.as_ref().filter(|_| !self.has_good) else {
+        if self.has_good {
+            return Ok(());
+        }
+        let Some((position, reason)) = &self.first else {
             return Ok(());
         };
+
         let records = match self.bad {
             1 => "the only record".to_owned(),
             count => format!("any of the {count} records"),
@@ -73,16 +77,25 @@ impl<F: Format> Search<F> {
         number: usize,
         ranged: &Split,
         format: F,
-        (options, waker): (ReadOptions, Waker),
+        options: ReadOptions,
+        waker: Waker,
     ) -> Result<Self> {
         let splits = vec![Split::new(ranged.path.clone(), None)];
         let positions = ReadPositions::new(&splits);
         let work = Work { splits, options, follow: None };
         let fetcher = Fetcher::start(work, waker.clone())?;
+
         // The readers of the ranges apply the source's policy.
         let bad = OnError::Skip.open("")?.share(None);
-        let (options, origin) = ((options, waker), RecordOrigin::default());
-        let reader = FileReader::new(format, options, fetcher, positions, bad, origin);
+        let reader = FileReader::new(
+            format,
+            options,
+            waker,
+            fetcher,
+            positions,
+            bad,
+            RecordOrigin::default(),
+        );
         Ok(Search { split: number, reader: Box::new(reader) })
     }
 

@@ -51,7 +51,9 @@ impl Input {
     pub(crate) fn position(&mut self) -> u64 {
         let file = match self {
             Input::Plain(file) => Some(file),
-            Input::Gzip(members) => members.member.as_mut().map(|m| m.get_mut().get_mut()),
+            Input::Gzip(members) => {
+                members.member.as_mut().map(|member| member.get_mut().get_mut())
+            }
             Input::Zstd(frames) => Some(frames.input.get_mut()),
 
             Input::Decoded(decoded) => return decoded.input.position(),
@@ -92,6 +94,8 @@ impl GzipMembers {
         let Some(member) = &mut self.member else {
             return Ok(false);
         };
+
+        // Skip the padding up to 0x1f, the first byte of a gzip header.
         let file = member.get_mut();
         loop {
             let bytes = file.fill_buf()?;
@@ -105,11 +109,12 @@ impl GzipMembers {
                 let reason = "something else than gzip follows the end of its data";
                 return Err(io::Error::new(io::ErrorKind::InvalidData, reason));
             }
+
             let zeros = bytes.iter().take_while(|byte| **byte == 0).count();
             file.consume(zeros);
         }
-        let file = self.member.take().map(GzDecoder::into_inner);
-        self.member = file.map(GzDecoder::new);
+
+        self.member = self.member.take().map(GzDecoder::into_inner).map(GzDecoder::new);
         Ok(true)
     }
 }

@@ -41,6 +41,7 @@ impl LineNumbers {
         if offset - counted.offset > MAX_COUNTED_BYTES {
             return None;
         }
+
         counted.lines += count_lines(mark, counted.offset, offset).ok()?;
         counted.offset = offset;
         Some(counted.lines + 1)
@@ -51,7 +52,10 @@ impl LineNumbers {
 fn count_lines(mark: &FileMark, begin: u64, end: u64) -> io::Result<u64> {
     let mut file = File::open(&mark.path)?;
     file.seek(SeekFrom::Start(begin))?;
-    let (mut file, mut piece, mut lines) = (file.take(end - begin), vec![0; 256 << 10], 0);
+    let mut file = file.take(end - begin);
+
+    let mut piece = vec![0; 256 << 10];
+    let mut lines = 0;
     loop {
         match file.read(&mut piece)? {
             0 => return Ok(lines),

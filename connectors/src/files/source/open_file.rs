@@ -77,6 +77,7 @@ impl OpenFile {
         let meta = file.metadata().map_err(failed)?;
         check_readable(&mut file, path, options)?;
         let is_stream = !meta.is_file();
+
         let ranged = split.range.is_some();
         let known = match split.line_end {
             None if ranged => Some(range::find_line_end(path, options).map_err(failed)?),
@@ -84,6 +85,7 @@ impl OpenFile {
         };
         let line_end = known.unwrap_or_default();
         options.rules.line_end = line_end;
+
         let (header, mut offset) = range::seek_begin(split, &mut file, options).map_err(failed)?;
         let form = split.form(options)?;
         let mark = header.map(|header| {
@@ -91,15 +93,19 @@ impl OpenFile {
             let mark = FileMark::new(path, header, ranged, number);
             Arc::new(mark.with_line_end(line_end).with_form(form))
         });
+
         let mut input = match split.range {
             None => form.convert(Input::new(file).map_err(failed)?, options.is_followed),
             // Only plain files have ranges, and `Input::new` would move the file back to its beginning.
             Some(_) => Input::Plain(file),
         };
-        let (mut line, mut to_skip) = (1, 0);
+
+        let mut line = 1;
+        let mut to_skip = 0;
         // A pipe or a device can't be rewound: it continues with its next bytes.
-        if let Some(at) = split.at.as_ref().filter(|_| !is_stream) {
-            (offset, line) = (at.offset, at.line);
+        if !is_stream && let Some(at) = &split.at {
+            offset = at.offset;
+            line = at.line;
             if at.form != form && offset > 0 {
                 // The program names another encoding now, in which only the lines are the same.
                 offset = form.offset_of_line(path, line, line_end).map_err(failed)?;
@@ -109,6 +115,7 @@ impl OpenFile {
                 _ => to_skip = offset,
             }
         }
+
         Ok(OpenFile {
             path: path.clone(),
             number,
@@ -148,9 +155,10 @@ impl OpenFile {
         if self.to_skip == 0 {
             return Ok(false);
         }
+
         let piece = self.to_skip.min(SKIP_STEP_BYTES);
-        let skipped = io::copy(&mut (&mut self.input).take(piece), &mut io::sink());
-        let skipped = skipped.map_err(|error| self.damaged(&error))?;
+        let skipped = io::copy(&mut (&mut self.input).take(piece), &mut io::sink())
+            .map_err(|error| self.damaged(&error))?;
         self.to_skip -= skipped;
         if skipped < piece {
             return Err(shorter(&self.path, self.offset, self.offset - self.to_skip));
@@ -162,8 +170,10 @@ impl OpenFile {
     /// continues from it.
     pub(crate) fn read_position(&self) -> ReadPosition {
         // A too long record is handed over once its end is found. Until then, readers must begin with it.
-        let begun = self.oversized.as_ref();
-        let (offset, line) = begun.map_or((self.offset, self.line), |o| (o.offset, o.line));
+        let (offset, line) = match &self.oversized {
+            Some(oversized) => (oversized.offset, oversized.line),
+            None => (self.offset, self.line),
+        };
         ReadPosition {
             offset,
             line,
@@ -184,17 +194,20 @@ impl OpenFile {
 
     /// Returns `true` while a plain file has a name in some folder.
     pub(crate) fn is_linked(&self) -> bool {
-        let meta = self.input.plain_file().map(File::metadata);
-        meta.is_some_and(|meta| meta.is_ok_and(|meta| meta.nlink() > 0))
+        self.input
+            .plain_file()
+            .is_some_and(|file| file.metadata().is_ok_and(|meta| meta.nlink() > 0))
     }
 
     /// Returns `false` if the file was truncated and written anew since it had this identity and this stamp.
     pub(crate) fn is_still(&self, identity: Option<Identity>, seen: Option<Stamp>) -> bool {
-        let (Some(file), Some(identity), false) =
-            (self.input.plain_file(), identity, self.is_stream)
-        else {
+        if self.is_stream {
+            return true;
+        }
+        let (Some(file), Some(identity)) = (self.input.plain_file(), identity) else {
             return true;
         };
+
         let now = file.metadata().ok().map(|meta| Stamp::new(&meta));
         (now.is_some() && now == seen)
             || Head::read_again(file).is_ok_and(|head| head.has(&identity))
@@ -212,6 +225,7 @@ impl OpenFile {
             if complete || self.broken.is_some() {
                 self.find_line_end(true);
             }
+
             // The too long record comes before the records in the buffer.
             if let Some(mut oversized) = oversized {
                 oversized.behind = (self.line, self.offset);
@@ -223,11 +237,13 @@ impl OpenFile {
             if let Some(block) = self.take_block(spare) {
                 return Ok(Piece::Block(block));
             }
+
             // The error comes after the last block, because the records before the damage are good.
             if let Some(error) = self.broken.take() {
                 self.ended = true;
                 return Err(error);
             }
+
             if !complete && !self.ended {
                 return Ok(Piece::Dry);
             }
@@ -238,6 +254,7 @@ impl OpenFile {
             if self.filled == 0 {
                 return Ok(Piece::Dry);
             }
+
             // The last record has no newline.
             self.ended = true;
             self.whole = self.filled;
@@ -256,6 +273,7 @@ impl OpenFile {
             if self.filled == self.buffer.len() && !self.make_room(spare) {
                 break;
             }
+
             let from = self.filled;
             match self.input.read(&mut self.buffer[from..]) {
                 Ok(0) => break,
@@ -270,6 +288,7 @@ impl OpenFile {
                     self.broken = Some(self.damaged(&error));
                 }
             }
+
             if self.line_end_search.is_some() {
                 self.find_line_end(false);
             } else if self.oversized.is_some() {
@@ -290,19 +309,24 @@ impl OpenFile {
         let Some(search) = &mut self.line_end_search else {
             return;
         };
+
         let bytes = &self.buffer[..self.filled];
         let found = search.decide(bytes, is_all).or_else(|| {
             let is_overdue = self.is_stream && search.is_overdue();
-            is_overdue.then(|| search.decide(bytes, true)).flatten()
+            if is_overdue { search.decide(bytes, true) } else { None }
         });
         let Some(line_end) = found else {
             return;
         };
+
         self.line_end_search = None;
         if line_end != self.options.rules.line_end {
             self.options.rules.line_end = line_end;
-            let mark = self.mark.take().map(Arc::unwrap_or_clone);
-            self.mark = mark.map(|mark| Arc::new(mark.with_line_end(line_end)));
+            self.mark = self
+                .mark
+                .take()
+                .map(Arc::unwrap_or_clone)
+                .map(|mark| Arc::new(mark.with_line_end(line_end)));
         }
         self.cutter = Cutter::new(self.options.rules);
         self.whole = self.cutter.last_end(bytes).unwrap_or(0);
@@ -313,11 +337,13 @@ impl OpenFile {
         if self.whole > 0 {
             return false;
         }
+
         if self.buffer.is_empty() {
             self.buffer = spare();
         } else if self.line_end_search.is_none() && self.cutter.is_too_long(self.filled) {
             self.begin_oversized();
         }
+
         // A recycled buffer is never truncated, because growing it again would fill it with zeros.
         let size = self.options.block_bytes.max(self.filled * 2).max(self.buffer.len());
         self.buffer.resize(size, 0);
@@ -328,21 +354,24 @@ impl OpenFile {
     #[cold]
     fn begin_oversized(&mut self) {
         let raw = self.buffer[..self.filled.min(SAMPLE_BYTES)].to_vec();
-        let (line, offset, mark) = (self.line, self.offset, self.mark.clone());
         // Without a mark, this record takes the place of the header.
-        let mark = mark.unwrap_or_else(|| {
-            let mark = FileMark::new(&self.path, Vec::new(), false, self.number);
-            let mark = mark.with_line_end(self.line_end()).with_form(self.form);
-            Arc::new(mark.provisional())
+        let mark = self.mark.clone().unwrap_or_else(|| {
+            let mark = FileMark::new(&self.path, Vec::new(), false, self.number)
+                .with_line_end(self.line_end())
+                .with_form(self.form)
+                .provisional();
+            Arc::new(mark)
         });
+
         self.oversized = Some(Oversized {
             mark,
             raw,
             length: self.filled as u64,
-            line,
-            offset,
-            behind: (line, offset),
+            line: self.line,
+            offset: self.offset,
+            behind: (self.line, self.offset),
         });
+
         self.line += self.line_end().count(&self.buffer[..self.filled]);
         self.offset += self.filled as u64;
         self.filled = 0;
@@ -357,9 +386,12 @@ impl OpenFile {
         if let Some(oversized) = &mut self.oversized {
             oversized.length += newline.unwrap_or(self.filled) as u64;
         }
+
         self.offset += skipped as u64;
         self.buffer.copy_within(skipped..self.filled, 0);
         self.filled -= skipped;
+
+        // Without a newline, the record continues in the next read.
         newline?;
         self.line += 1;
         self.cutter = Cutter::new(self.options.rules);
@@ -372,6 +404,7 @@ impl OpenFile {
         if self.mark.is_some() || self.whole == 0 {
             return false;
         }
+
         let lines = &self.buffer[..self.whole];
         if self.line == 1 {
             self.declaration = header::declaration(lines, self.options);
@@ -379,6 +412,7 @@ impl OpenFile {
         if header::find(lines, self.options, self.line).is_some() {
             return false;
         }
+
         self.line += self.line_end().count(lines);
         self.offset += self.whole as u64;
         self.buffer.copy_within(self.whole..self.filled, 0);
@@ -392,18 +426,20 @@ impl OpenFile {
         if self.whole == 0 {
             return None;
         }
-        let (mut start, mut end) = (0, self.whole);
+
+        let mut start = 0;
+        let mut end = self.whole;
         let line_end = self.line_end();
         let left = self.limit - self.offset;
         if (end as u64) > left {
             // The last record of a range is the one that holds the byte before its end.
             let last = left.saturating_sub(1) as usize;
-            let found = line_end.find(&self.buffer[last..end]);
-            end = found.map_or(end, |at| last + at + 1);
+            end = line_end.find(&self.buffer[last..end]).map_or(end, |at| last + at + 1);
         }
         if self.offset == 0 && self.buffer[..end].starts_with(BOM) {
             start = BOM.len();
         }
+
         let header_line = self.line;
         let is_first = self.mark.is_none();
         if is_first {
@@ -416,30 +452,38 @@ impl OpenFile {
                 end = start + self.cutter.last_end(behind).unwrap_or(0);
             }
         }
+
         let skipped = line_end.count(&self.buffer[..start]);
-        let (line, offset) = (header_line + skipped, self.offset + start as u64);
+        let line = header_line + skipped;
+        let offset = self.offset + start as u64;
         self.line = line + line_end.count(&self.buffer[start..end]);
         self.offset += end as u64;
+
+        // The block gets the buffer, so the bytes after its last record move to the next one.
         let mut next = spare();
         let tail = self.filled - end;
         next.resize(self.options.block_bytes.max(tail).max(next.len()), 0);
         next[..tail].copy_from_slice(&self.buffer[end..self.filled]);
         let bytes = std::mem::replace(&mut self.buffer, next);
-        (self.filled, self.whole) = (tail, 0);
+        self.filled = tail;
+        self.whole = 0;
         if self.offset >= self.limit {
             self.end();
         }
+
         let mark = self.mark.clone().expect("the mark was made above");
         Some(Block { mark, bytes, start, end, line, offset })
     }
 
     /// Reads the header from the buffer, and returns its end.
     fn read_header(&mut self, start: usize, end: usize) -> usize {
-        let found = header::find(&self.buffer[start..end], self.options, self.line);
-        let header = found.map_or(start..end, |found| start + found.start..start + found.end);
+        let header = header::find(&self.buffer[start..end], self.options, self.line)
+            .map_or(start..end, |found| start + found.start..start + found.end);
         let names = [&self.declaration, trimmed(&self.buffer[header.clone()])].concat();
-        let mark = FileMark::new(&self.path, names, false, self.number);
-        let mark = mark.with_line_end(self.line_end()).with_form(self.form);
+
+        let mark = FileMark::new(&self.path, names, false, self.number)
+            .with_line_end(self.line_end())
+            .with_form(self.form);
         self.options.rules.framing = header::framing(&mark.header, self.options);
         self.mark = Some(Arc::new(mark));
         header.end

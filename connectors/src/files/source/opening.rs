@@ -30,46 +30,55 @@ impl<F: Format> FileSource<F> {
             Some(_) => self.inputs.list(true)?,
             None => self.inputs.list_some()?,
         };
+
         // Opening a pipe would block until another process writes to it.
         for path in files.iter().filter(|path| path.is_file()) {
             File::open(path).map_err(|error| unreadable(path, &error))?;
         }
-        let splits = self.splittable.unwrap_or_else(|| self.format.splittable());
-        let splits = splits && self.follow.is_none();
-        Ok(Arc::new(plan::split(&files, splits.then_some(self.range_bytes), self.options()?)?))
+
+        let is_splittable = self.splittable.unwrap_or_else(|| self.format.splittable());
+        let range_bytes = (is_splittable && self.follow.is_none()).then_some(self.range_bytes);
+        Ok(Arc::new(plan::split(&files, range_bytes, self.options()?)?))
     }
 
     fn plan(&self, anew: bool) -> Result<Arc<Vec<Split>>> {
         let mut plan = self.plan.lock();
-        if let Some(plan) = plan.as_ref().filter(|_| !anew) {
+        if !anew && let Some(plan) = plan.as_ref() {
             return Ok(plan.clone());
         }
+
         let made = self.make_plan()?;
         *plan = Some(made.clone());
         Ok(made)
     }
 
     fn encoded_plan(&self) -> Result<Vec<Vec<u8>>> {
-        let plan = self.plan(false)?;
-        plan.iter().map(read_positions::encode).collect()
+        self.plan(false)?.iter().map(read_positions::encode).collect()
     }
 
     /// Returns the splits of one subtask: those in the checkpoint, or its share of the files without one.
     fn splits(&self, context: &OpenContext<'_>, share: (u32, u32)) -> Result<Vec<Split>> {
         if let Some(restored) = context.restored_splits()? {
-            let splits = restored.iter().map(|split| read_positions::decode(split));
-            let splits = splits.collect::<Result<Vec<Split>>>()?;
+            let splits = restored
+                .iter()
+                .map(|split| read_positions::decode(split))
+                .collect::<Result<Vec<Split>>>()?;
             // A checkpoint of a source that followed its files also lists finished ones.
             return Ok(splits.into_iter().filter(|split| !split.done).collect());
         }
-        let (me, of) = (share.0 as usize, share.1.max(1) as usize);
+
         // All subtasks share one list, in whichever process they are: a new file would shift the shares.
         let list: Vec<Vec<u8>> = match context.begun() {
             Some(begun) => codec::decode(begun)?,
             None => self.encoded_plan()?,
         };
-        let mine = list.iter().skip(me).step_by(of);
-        mine.map(|split| read_positions::decode(split)).collect()
+
+        let (subtask, parallelism) = share;
+        list.iter()
+            .skip(subtask as usize)
+            .step_by(parallelism.max(1) as usize)
+            .map(|split| read_positions::decode(split))
+            .collect()
     }
 
     fn options(&self) -> Result<ReadOptions> {
@@ -81,6 +90,7 @@ impl<F: Format> FileSource<F> {
                 ))
             })
         });
+
         Ok(ReadOptions {
             rules: Rules {
                 framing: self.framing(),
@@ -133,17 +143,18 @@ where
                 // Each subtask picks its files by their first records, so it needs all splits.
                 let restored = context.all_restored_splits().unwrap_or_default();
                 let (splits, restored) = follow::restore(&restored, share, options)?;
-                let inputs = self.inputs.clone();
-                let follow = Follow { inputs, every, share, restored };
+                let follow = Follow { inputs: self.inputs.clone(), every, share, restored };
                 (splits, Some(follow))
             }
         };
+
         let progress = ReadPositions::new(&splits);
         let fetcher = Fetcher::start(Work { splits, options, follow }, context.waker())?;
         let bad = self.on_error.open_in(context)?;
         Ok(FileReader::new(
             self.format.clone(),
-            (options, context.waker()),
+            options,
+            context.waker(),
             fetcher,
             progress,
             bad.share(Some(self.skipped.clone())),
@@ -160,8 +171,8 @@ where
         let paths = &self.inputs.paths;
         let has_patterns = paths.iter().any(|path| pattern::is_pattern(path));
         let matches = has_patterns.then(|| self.inputs.list(true).unwrap_or_default());
-        let mut matches = matches.iter().flatten();
-        !paths.iter().any(|path| is_stream(path)) && !matches.any(|path| is_stream(path))
+        !paths.iter().any(|path| is_stream(path))
+            && !matches.iter().flatten().any(|path| is_stream(path))
     }
 
     fn state_parameters(&self) -> StateParameters {

@@ -15,8 +15,8 @@ const OPTIONS: MatchOptions = MatchOptions {
 
 /// Returns `true` for a pattern. An existing path is never one, whichever characters it has.
 pub(super) fn is_pattern(path: &Path) -> bool {
-    let mut bytes = path.as_os_str().as_encoded_bytes().iter();
-    bytes.any(|byte| b"*?[{".contains(byte)) && fs::symlink_metadata(path).is_err()
+    path.as_os_str().as_encoded_bytes().iter().any(|byte| b"*?[{".contains(byte))
+        && fs::symlink_metadata(path).is_err()
 }
 
 /// Returns the existing files and folders that match a pattern, in the order of their paths.
@@ -28,11 +28,16 @@ pub(super) fn find_matches(pattern: &Path) -> Result<Vec<PathBuf>> {
         ))
     };
     let text = pattern.to_str().ok_or_else(|| invalid(&"it is not UTF-8"))?;
+
     let mut found = Vec::new();
     for text in expand_braces(text) {
-        let segments = text.split('/').filter(|segment| !segment.is_empty());
-        let segments: Result<Vec<Segment>, _> = segments.map(Segment::new).collect();
-        let segments = segments.map_err(|error| invalid(&error))?;
+        let segments = text
+            .split('/')
+            .filter(|segment| !segment.is_empty())
+            .map(Segment::new)
+            .collect::<Result<Vec<Segment>, _>>()
+            .map_err(|error| invalid(&error))?;
+
         let root = if text.starts_with('/') { "/" } else { "" };
         let before = found.len();
         walk(Path::new(root), &segments, &mut found)?;
@@ -68,6 +73,7 @@ fn walk(folder: &Path, segments: &[Segment], found: &mut Vec<PathBuf>) -> Result
         found.extend(folder.exists().then(|| folder.to_owned()));
         return Ok(());
     };
+
     match segment {
         Segment::Name(name) => walk(&folder.join(name), rest, found),
         Segment::Pattern(pattern) => {
@@ -103,18 +109,24 @@ fn list(folder: &Path) -> Result<Vec<String>> {
         }
         listed => listed.map_err(|error| unreadable(folder, &error))?,
     };
-    let names = entries.into_iter().map(|entry| entry.file_name());
-    let mut names: Vec<String> = names.filter_map(|name| name.into_string().ok()).collect();
+
+    let mut names: Vec<String> =
+        entries.into_iter().filter_map(|entry| entry.file_name().into_string().ok()).collect();
     names.sort_unstable();
     Ok(names)
 }
 
 /// Returns `true` if a name in the path begins with `_`, and the pattern doesn't ask for that. Such names mark metadata.
 fn is_metadata(path: &Path, pattern: &str) -> bool {
-    let names = path.iter().filter_map(|name| name.to_str());
-    let mut marked = names.filter(|name| name.starts_with('_'));
-    let wanted = || pattern.split('/').filter(|segment| segment.starts_with('_'));
-    marked.any(|name| !wanted().any(|segment| Pattern::new(segment).is_ok_and(|p| p.matches(name))))
+    let is_wanted = |name: &str| {
+        pattern
+            .split('/')
+            .filter(|segment| segment.starts_with('_'))
+            .any(|segment| Pattern::new(segment).is_ok_and(|segment| segment.matches(name)))
+    };
+    path.iter()
+        .filter_map(|name| name.to_str())
+        .any(|name| name.starts_with('_') && !is_wanted(name))
 }
 
 /// Returns the patterns that `{a,b}` stands for.
@@ -122,7 +134,10 @@ fn expand_braces(pattern: &str) -> Vec<String> {
     let Some(begin) = pattern.find('{') else {
         return vec![pattern.to_owned()];
     };
-    let (mut depth, mut from, mut options) = (0, begin + 1, Vec::new());
+
+    let mut depth = 0;
+    let mut from = begin + 1;
+    let mut options = Vec::new();
     for (at, character) in pattern.char_indices().skip_while(|(at, _)| *at < begin) {
         match character {
             '{' => depth += 1,
@@ -133,8 +148,10 @@ fn expand_braces(pattern: &str) -> Vec<String> {
             '}' if depth == 1 && !options.is_empty() => {
                 options.push(&pattern[from..at]);
                 let (before, after) = (&pattern[..begin], &pattern[at + 1..]);
-                let expanded = options.iter().map(|option| format!("{before}{option}{after}"));
-                return expanded.flat_map(|pattern| expand_braces(&pattern)).collect();
+                return options
+                    .iter()
+                    .flat_map(|option| expand_braces(&format!("{before}{option}{after}")))
+                    .collect();
             }
             '}' => depth -= 1,
             _ => {}

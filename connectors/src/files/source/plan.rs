@@ -40,9 +40,7 @@ impl Split {
     pub(crate) fn new(path: Arc<Path>, range: Option<(u64, u64)>) -> Self {
         Split { path, range, at: None, done: false, identity: None, line_end: None }
     }
-}
 
-impl Split {
     /// Returns the size in bytes; `None` for a pipe or a device.
     pub(crate) fn size(&self) -> Option<u64> {
         if let Some((begin, end)) = self.range {
@@ -62,6 +60,7 @@ impl Split {
             }
             return Ok(form);
         }
+
         if options.encoding.is_some() && form()?.encoding.is_some() {
             return Err(Error::user(format_args!(
                 "can't continue {} with .encoding(..): until the checkpoint, several subtasks have read ranges of \
@@ -107,6 +106,7 @@ impl Inputs {
         if !files.is_empty() {
             return Ok(files);
         }
+
         let names: Vec<_> = self.paths.iter().map(|path| path.display().to_string()).collect();
         Err(Error::user(match names.as_slice() {
             [] => "no path was given; name a file or a folder to read".to_owned(),
@@ -117,13 +117,14 @@ impl Inputs {
     /// Returns the present files, each once; those of a folder are in the order of their paths. Fails if a pattern has no
     /// match, unless files are followed.
     pub(crate) fn list(&self, is_followed: bool) -> Result<Vec<Arc<Path>>> {
-        let (mut files, mut paths) = (Vec::new(), Vec::new());
+        let mut paths = Vec::new();
         for path in &self.paths {
             local_path(path).map_err(Error::user)?;
             if !pattern::is_pattern(path) {
                 paths.push(path.clone());
                 continue;
             }
+
             let mut found = pattern::find_matches(path)?;
             if found.is_empty() && !is_followed {
                 return Err(Error::user(format_args!(
@@ -133,6 +134,8 @@ impl Inputs {
             }
             paths.append(&mut found);
         }
+
+        let mut files = Vec::new();
         for path in &paths {
             let meta = fs::metadata(path).map_err(|error| unreadable(path, &error))?;
             if meta.is_dir() {
@@ -141,6 +144,7 @@ impl Inputs {
                 files.push(path.as_path().into());
             }
         }
+
         Ok(remove_repetitions(files))
     }
 
@@ -158,8 +162,11 @@ impl Inputs {
 /// Returns a path as the value of a parameter, which is the same for `out`, `out/` and `./out`. It stays relative, as
 /// another machine may have another working folder.
 pub(crate) fn path_parameter(path: &Path) -> String {
-    let parts = path.components().filter(|part| *part != Component::CurDir);
-    parts.collect::<PathBuf>().display().to_string()
+    path.components()
+        .filter(|part| *part != Component::CurDir)
+        .collect::<PathBuf>()
+        .display()
+        .to_string()
 }
 
 /// Keeps one path of each file that is listed several times: by links, by hard links, or because its path or folder was
@@ -173,12 +180,14 @@ fn remove_repetitions(files: Vec<Arc<Path>>) -> Vec<Arc<Path>> {
             kept.push(Some(path));
             continue;
         };
+
         let nth = by_inode.entry((meta.dev(), meta.ino())).or_insert(kept.len());
         let other = kept.get(*nth).cloned().flatten();
         let Some(other) = other.filter(|other| is_same_file(other, &path, meta.nlink())) else {
             kept.push(Some(path));
             continue;
         };
+
         // Positions in messages and checkpoints name the file itself: a link may name another file tomorrow.
         let (read, left_out) = if other.is_symlink() && !path.is_symlink() {
             kept[*nth] = None;
@@ -189,17 +198,19 @@ fn remove_repetitions(files: Vec<Arc<Path>>) -> Vec<Arc<Path>> {
             (other, path)
         };
         if read != left_out {
-            let (file, link) = (read.display(), left_out.display());
+            let file = read.display();
+            let link = left_out.display();
             tracing::info!("reading {file} once, although {link} is the same file");
         }
     }
+
     kept.into_iter().flatten().collect()
 }
 
 /// Returns `true` if two paths with the same inode name the same file.
-fn is_same_file(one: &Path, other: &Path, links: u64) -> bool {
+fn is_same_file(path: &Path, other: &Path, links: u64) -> bool {
     // Some network file systems give several files the same inode. Such files have one link and separate paths.
-    links > 1 || fs::canonicalize(one).ok() == fs::canonicalize(other).ok()
+    links > 1 || fs::canonicalize(path).ok() == fs::canonicalize(other).ok()
 }
 
 /// Returns the data files in a folder, in the order of their paths.
@@ -209,6 +220,7 @@ pub(crate) fn list_folder(root: &Path, recursive: bool) -> Result<Vec<Arc<Path>>
     // Links come last, so that a folder inside `root` is found under its real path.
     let mut links = BTreeSet::new();
     let mut visited = HashSet::new();
+
     while let Some(folder) = folders.pop().or_else(|| links.pop_first()) {
         let listed = list_entries(&folder, &mut visited, |path, kind| {
             if kind.is_file() {
@@ -231,6 +243,7 @@ pub(crate) fn list_folder(root: &Path, recursive: bool) -> Result<Vec<Arc<Path>>
             listed => listed.map_err(|error| unreadable(&folder, &error))?,
         }
     }
+
     files.sort();
     Ok(files)
 }
@@ -245,6 +258,7 @@ fn list_entries(
     if !visited.insert((meta.dev(), meta.ino())) {
         return Ok(());
     }
+
     for entry in fs::read_dir(folder)? {
         let entry = entry?;
         if is_data(&entry.file_name()) {
@@ -273,12 +287,14 @@ pub(crate) fn split(
             splits.push(whole);
             continue;
         };
+
         let meta = fs::metadata(path).map_err(|error| unreadable(path, &error))?;
         // Pipes, compressed and converted data can only be read from their beginning.
         if !meta.is_file() || meta.len() <= range || !is_splittable(path, options)? {
             splits.push(whole);
             continue;
         }
+
         let begins = (0..meta.len()).step_by(range.max(1) as usize);
         splits.extend(begins.map(|begin| {
             let end = (begin + range).min(meta.len());
@@ -289,10 +305,10 @@ pub(crate) fn split(
 }
 
 fn is_splittable(path: &Path, options: ReadOptions) -> Result<bool> {
-    let compression = File::open(path).and_then(|mut file| Compression::of_file(&mut file));
-    let is_plain = compression
-        .and_then(|compression| Ok(compression.is_none() && Form::of(path, options)?.is_plain()));
-    is_plain.map_err(|error| unreadable(path, &error))
+    File::open(path)
+        .and_then(|mut file| Compression::of_file(&mut file))
+        .and_then(|compression| Ok(compression.is_none() && Form::of(path, options)?.is_plain()))
+        .map_err(|error| unreadable(path, &error))
 }
 
 #[cold]
@@ -312,9 +328,11 @@ pub(crate) fn unreadable(path: &Path, error: &io::Error) -> Error {
 /// Returns the error of a split whose file can't be opened.
 #[cold]
 pub(crate) fn missing(split: &Split, error: &io::Error) -> Error {
-    let Some(at) = split.at.as_ref().filter(|_| error.kind() == io::ErrorKind::NotFound) else {
-        return unreadable(&split.path, error);
+    let at = match &split.at {
+        Some(at) if error.kind() == io::ErrorKind::NotFound => at,
+        _ => return unreadable(&split.path, error),
     };
+
     Error::external(format_args!(
         "{} is gone, and the job resumes from a checkpoint that has read {} bytes of it; put it back, or \
          start without the checkpoint",

@@ -22,15 +22,16 @@ pub(super) fn seek_begin(
     file: &mut File,
     options: ReadOptions,
 ) -> io::Result<(Option<Vec<u8>>, u64)> {
-    let none = (!options.has_header && !options.reads_separator_line).then(Vec::new);
+    let empty_header = (!options.has_header && !options.reads_separator_line).then(Vec::new);
     if let Some(at) = &split.at {
-        return Ok((at.header.clone().or(none), 0));
+        return Ok((at.header.clone().or(empty_header), 0));
     }
     let Some((begin, limit)) = split.range else {
-        return Ok((none, 0));
+        return Ok((empty_header, 0));
     };
-    let (header, end) = match none {
-        Some(none) => (none, 0),
+
+    let (header, end) = match empty_header {
+        Some(empty_header) => (empty_header, 0),
         None => read_header(&split.path, options)?,
     };
     // The first range begins with the header, which is not a record.
@@ -45,22 +46,26 @@ pub(super) fn seek_position(file: &mut File, split: &Split, offset: u64, length:
     if length < least {
         return Err(shorter(&split.path, offset, length));
     }
-    let moved = file.seek(SeekFrom::Start(offset));
-    moved.map_err(|error| unreadable(&split.path, &error))?;
+
+    file.seek(SeekFrom::Start(offset)).map_err(|error| unreadable(&split.path, &error))?;
     Ok(())
 }
 
 /// Returns the header of a file, and the header's end.
 fn read_header(path: &Path, options: ReadOptions) -> io::Result<(Vec<u8>, u64)> {
-    let (mut bytes, mut above, mut line) = (Vec::new(), 0, 1);
+    let mut bytes = Vec::new();
+    let mut above = 0;
+    let mut line = 1;
     let mut header = Vec::new();
     let mut file = BufReader::new(File::open(path)?);
+
     while bytes.len() < options.rules.max_record_bytes {
         let piece = file.fill_buf()?;
         let end = options.rules.line_end.find(piece);
         let count = end.map_or(piece.len(), |at| at + 1);
         bytes.extend_from_slice(&piece[..count]);
         file.consume(count);
+
         if count == 0 {
             break;
         }
@@ -90,9 +95,11 @@ fn seek_record(file: &mut File, begin: u64, limit: u64, line_end: LineEnd) -> io
     if begin == 0 {
         return Ok(0);
     }
+
     // A record begins exactly at `begin` if the byte before ends a line.
     let mut at = begin - 1;
     file.seek(SeekFrom::Start(at))?;
+
     let mut piece = vec![0; 64 * 1024];
     loop {
         let count = file.read(&mut piece)?;

@@ -44,39 +44,39 @@ pub struct FileReader<F> {
     /// The splits of which an earlier attempt has read a good row.
     resumed: HashSet<usize>,
     search: Option<Search<F>>,
-    /// Starts further readers.
-    setup: (ReadOptions, Waker),
+    options: ReadOptions,
+    /// Wakes the subtask. The reader of a [`Search`] gets a clone.
+    waker: Waker,
 }
 
 impl<F: Format> FileReader<F> {
     pub(crate) fn new(
         format: F,
-        setup: (ReadOptions, Waker),
+        options: ReadOptions,
+        waker: Waker,
         fetcher: Fetcher,
         progress: ReadPositions,
         bad: BadRecords,
         origin: RecordOrigin,
     ) -> Self {
         let extent = fetcher.extent().clone();
-        let fetcher = Some(fetcher);
-        let (block, mark) = (None, None);
-        let rules = setup.0.rules;
         FileReader {
             format,
-            rules,
-            framing: rules.framing,
-            fetcher,
+            rules: options.rules,
+            framing: options.rules.framing,
+            fetcher: Some(fetcher),
             bad,
             resumed: progress.resumed(),
             progress,
             extent,
-            block,
-            mark,
+            block: None,
+            mark: None,
             origin,
             lines: Arc::default(),
             rows: Rows::default(),
             search: None,
-            setup,
+            options,
+            waker,
         }
     }
 
@@ -88,6 +88,7 @@ impl<F: Format> FileReader<F> {
         let Some(fetcher) = &self.fetcher else {
             return Ok(Some(Poll::End));
         };
+
         match fetcher.next()? {
             None => return Ok(Some(Poll::Wait(MAX_IDLE_WAIT))),
             Some(Event::End) => {
@@ -120,14 +121,17 @@ impl<F: Format> FileReader<F> {
             Some(Event::Block(block)) => {
                 if self.mark.as_ref().is_none_or(|mark| !Arc::ptr_eq(mark, &block.mark)) {
                     self.enter(&block.mark);
-                    self.framing = header::framing(&block.mark.header, self.setup.0);
+                    self.framing = header::framing(&block.mark.header, self.options);
                     // An unusable header is reported at the first line.
                     self.origin.set(1, 0);
-                    let begun = self.format.begin(&block.mark.header);
-                    begun.map_err(|why| unusable(&why, block.mark.form))?;
+                    self.format
+                        .begin(&block.mark.header)
+                        .map_err(|why| unusable(&why, block.mark.form))?;
                 }
-                let quotes = memchr::memchr(b'"', &block.bytes[block.start..block.end]);
-                self.rules.framing = quotes.map_or(Framing::Lines, |_| self.framing);
+
+                let has_quotes =
+                    memchr::memchr(b'"', &block.bytes[block.start..block.end]).is_some();
+                self.rules.framing = if has_quotes { self.framing } else { Framing::Lines };
                 self.rules.line_end = block.mark.line_end;
                 self.block = Some(block);
             }
@@ -144,11 +148,14 @@ impl<F: Format> FileReader<F> {
             self.bad.leave(&last.name);
         }
         self.bad.enter(&mark.name);
+
         if self.rows.split != Some(mark.split) {
             self.rows = Rows::new(mark.split, self.resumed.contains(&mark.split));
         }
         self.mark = Some(mark.clone());
-        let (mark, lines) = (mark.clone(), self.lines.clone());
+
+        let mark = mark.clone();
+        let lines = self.lines.clone();
         self.origin.enter(move |line, offset| lines.describe(&mark, line, offset));
     }
 
@@ -157,14 +164,17 @@ impl<F: Format> FileReader<F> {
         let Some(split) = self.progress.split(number) else {
             return Ok(());
         };
+
         let file = split.path.display().to_string();
         if split.range.is_none() {
             self.bad.leave(&file);
         }
+
         // A followed file may still get good rows.
-        if self.setup.0.is_followed {
+        if self.options.is_followed {
             return Ok(());
         }
+
         let rows = match self.rows.split {
             Some(current) if current == number => std::mem::take(&mut self.rows),
             _ => Rows::new(number, self.resumed.contains(&number)),
@@ -173,8 +183,9 @@ impl<F: Format> FileReader<F> {
             None => rows.check(&file).inspect_err(|_| self.origin.leave()),
             Some((0, _)) if !rows.has_good => {
                 let format = self.format.clone();
-                let search = Search::start(number, split, format, self.setup.clone());
-                self.search = Some(search?);
+                let search =
+                    Search::start(number, split, format, self.options, self.waker.clone())?;
+                self.search = Some(search);
                 Ok(())
             }
             Some(_) => Ok(()),
@@ -186,8 +197,8 @@ impl<F: Format> FileReader<F> {
         let Some(search) = &mut self.search else {
             return Ok(None);
         };
-        let poll = search.poll(budget);
-        let poll = poll.inspect_err(|_| self.origin.leave())?;
+
+        let poll = search.poll(budget).inspect_err(|_| self.origin.leave())?;
         if poll.is_none() {
             self.progress.forget(search.split);
             self.search = None;
@@ -214,9 +225,10 @@ impl<F: Format> FileReader<F> {
         self.enter(&mark);
         self.origin.set(line, offset);
         self.note(&mark, behind.0, behind.1);
+
         // The next block may have the same mark, and then doesn't prepare the format.
-        let begun = self.format.begin(&mark.header);
-        begun.map_err(|why| unusable(&why, mark.form))?;
+        self.format.begin(&mark.header).map_err(|why| unusable(&why, mark.form))?;
+
         let reason = too_long(length, self.rules.max_record_bytes);
         let at = || self.lines.describe(&mark, line, offset);
         self.rows.add_bad(&reason, at);
@@ -224,11 +236,12 @@ impl<F: Format> FileReader<F> {
     }
 
     #[cold]
-    fn reject(&mut self, why: Bad, record: &[u8], (line, offset): (u64, u64)) -> Result {
+    fn reject(&mut self, why: Bad, record: &[u8], line: u64, offset: u64) -> Result {
         let (Bad::Record(reason), Some(mark)) = (&why, &self.mark) else {
             let form = self.mark.as_ref().map(|mark| mark.form);
             return Err(unusable(&why, form.unwrap_or_default()));
         };
+
         let reason = &name_encoding(reason, mark.form);
         let at = || self.lines.describe(mark, line, offset);
         self.rows.add_bad(reason, at);
@@ -242,22 +255,28 @@ impl<F: Format> FileReader<F> {
         budget: usize,
         out: &mut C,
     ) -> Result<(usize, usize)> {
-        let (mut parsed, mut emitted) = (0, 0);
+        let mut parsed = 0;
+        let mut emitted = 0;
         let Rules { framing, line_end, max_record_bytes } = self.rules;
+
         while parsed < budget {
             let rest = &block.bytes[block.start..block.end];
             if rest.is_empty() {
                 break;
             }
             parsed += 1;
+
             let end = Cutter::first_end(self.rules, rest);
-            let (record, is_rest) = (trimmed(&rest[..end]), line_end.is_rest(&rest[..end]));
+            let record = trimmed(&rest[..end]);
+            let is_rest = line_end.is_rest(&rest[..end]);
             let (line, offset) = (block.line, block.offset);
             self.origin.set(line, offset);
+
             let lines = if framing == Framing::Lines { 1 } else { line_end.count(&rest[..end]) };
             block.line += lines;
             block.offset += end as u64;
             block.start += end;
+
             // The thread skips only those too long records that outgrow its buffer.
             let decoded = if record.len() > max_record_bytes {
                 Err(Bad::Record(too_long(record.len() as u64, max_record_bytes)))
@@ -273,7 +292,7 @@ impl<F: Format> FileReader<F> {
                 }
                 Ok(None) => {}
                 Err(why) => {
-                    self.reject(why, record, (line, offset))?;
+                    self.reject(why, record, line, offset)?;
                     if !self.bad.has_room()? {
                         // The dead letters are written too slowly: the next poll waits for them.
                         break;
@@ -281,6 +300,7 @@ impl<F: Format> FileReader<F> {
                 }
             }
         }
+
         self.rows.has_good |= emitted > 0;
         Ok((parsed, emitted))
     }
@@ -323,8 +343,10 @@ impl<F: Format> SourceReader for FileReader<F> {
         if !self.bad.has_room()? {
             return Ok(Poll::Wait(Duration::from_millis(1)));
         }
+
         // Records that are not emitted count too: a long run of bad ones must not delay a barrier.
-        let (mut parsed, mut emitted) = (0, 0);
+        let mut parsed = 0;
+        let mut emitted = 0;
         while parsed < budget {
             let Some(mut block) = self.block.take() else {
                 match self.receive(budget - parsed)? {
@@ -334,10 +356,12 @@ impl<F: Format> SourceReader for FileReader<F> {
                     Some(other) => return Ok(other),
                 }
             };
+
             let before = block.start;
             let result = self.parse(&mut block, budget - parsed, out);
             let done = block.start == block.end;
             debug_assert!(done || block.start > before || budget == 0);
+
             if done {
                 self.note(&block.mark, block.line, block.offset);
                 if let Some(fetcher) = &self.fetcher {
@@ -346,6 +370,7 @@ impl<F: Format> SourceReader for FileReader<F> {
             } else {
                 self.block = Some(block);
             }
+
             let (more, good) = result?;
             parsed += more;
             emitted += good;
@@ -353,6 +378,7 @@ impl<F: Format> SourceReader for FileReader<F> {
                 break;
             }
         }
+
         Ok(Poll::Read(emitted))
     }
 
@@ -373,6 +399,7 @@ impl<F: Format> SourceReader for FileReader<F> {
         if let Some((mark, line, offset)) = self.position_in_block() {
             self.note(&mark, line, offset);
         }
+
         self.bad.flush()?;
         self.progress.save()
     }

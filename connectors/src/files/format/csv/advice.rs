@@ -16,13 +16,13 @@ impl<T: DeserializeOwned> Csv<T> {
     /// Describes a row with broken quotes. `column` is the position of the broken field.
     #[cold]
     pub(super) fn misquoted(&self, why: Misquoted, record: &str) -> Bad {
-        let column = self.header.get(self.fields.len());
-        let column = column.map_or("a column too many", String::as_str);
+        let column = self.header.get(self.fields.len()).map_or("a column too many", String::as_str);
         let advice = if self.options.escape.is_none() && record.contains("\\\"") {
             "; if a backslash precedes quotes, set .escape(b'\\\\')"
         } else {
             "; if quotes are ordinary characters, set .quoting(false)"
         };
+
         Bad::Record(match why {
             Misquoted::Open => format!(
                 "it ends inside a quote: column '{column}' is not closed within .max_record_bytes(..){advice}"
@@ -39,7 +39,9 @@ impl<T: DeserializeOwned> Csv<T> {
         if let Some(bad) = self.find_late_header(record) {
             return bad;
         }
-        let (got, want) = (self.fields.len(), self.header.len());
+
+        let got = self.fields.len();
+        let want = self.header.len();
         let columns = if got == 1 { "column" } else { "columns" };
         if !self.options.has_header {
             let advice =
@@ -58,9 +60,9 @@ impl<T: DeserializeOwned> Csv<T> {
     fn with_separator(&self, message: String) -> Bad {
         let is_found = self.options.delimiter.is_none() && self.dialect.delimiter != b',';
         let is_uncertain = self.header.len() == 1 || is_found;
-        match self.separator_advice().filter(|_| is_uncertain) {
-            Some(advice) => Bad::File(message + &advice),
-            None => Bad::Record(message),
+        match self.separator_advice() {
+            Some(advice) if is_uncertain => Bad::File(message + &advice),
+            _ => Bad::Record(message),
         }
     }
 
@@ -69,8 +71,8 @@ impl<T: DeserializeOwned> Csv<T> {
         if self.options.delimiter.is_some() || self.learned {
             return None;
         }
-        let mut columns = self.header.iter();
-        columns.find_map(|name| separator::find_candidate(name)).map(delimiter_advice)
+
+        self.header.iter().find_map(|name| separator::find_candidate(name)).map(delimiter_advice)
     }
 
     /// Returns an error if a row before the first good one names the columns that the first line lacks.
@@ -79,14 +81,17 @@ impl<T: DeserializeOwned> Csv<T> {
         if self.learned {
             return None;
         }
-        let (dialect, first) = (self.dialect, shorten(&self.header.join(", ")));
+
+        let dialect = self.dialect;
+        let first = shorten(&self.header.join(", "));
         let needed = self.needed_columns().clone();
         if needed.are_in(&self.header) {
             return None;
         }
+
         let delimiter = needed.find_separator(record, dialect);
-        let columns = Dialect { delimiter, ..dialect };
-        let is_header = needed.are_in(&columns.fields_of(record).ok()?);
+        let columns = Dialect { delimiter, ..dialect }.fields_of(record).ok()?;
+        let is_header = needed.are_in(&columns);
         is_header.then(|| {
             Bad::File(format!(
                 "its first line '{first}' is not the header, but a later one is: '{}'; set .skip_lines(..) to the number of lines above the header",

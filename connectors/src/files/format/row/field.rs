@@ -82,8 +82,8 @@ impl Field<'_, '_> {
     /// Parses a `bool` as spreadsheets, PostgreSQL and Python write it.
     #[cold]
     fn parse_bool(self) -> Result<bool, RowError> {
-        let read = read_bool(self.text.trim());
-        read.ok_or_else(|| self.unreadable(&"expected 'true' or 'false', in upper or lower case"))
+        read_bool(self.text.trim())
+            .ok_or_else(|| self.unreadable(&"expected 'true' or 'false', in upper or lower case"))
     }
 
     #[cold]
@@ -126,6 +126,7 @@ impl<'de> Deserializer<'de> for Field<'_, 'de> {
         let Some(column) = self.row.inferred.get(self.column as usize) else {
             return visitor.visit_borrowed_str(self.text);
         };
+
         self.row.asked.infers.set(true);
         match self.row.guess(self.column, column.shown(self.row.content(self.column))) {
             Guess::Null => visitor.visit_unit(),

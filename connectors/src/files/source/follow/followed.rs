@@ -109,21 +109,25 @@ impl Followed {
         if self.missed > 0 || !now.is_same_file(&before) {
             return Ok(false);
         }
+
         if now != before && now.is_regular {
             let read = if self.is_compressed { 0 } else { self.bytes_read() };
             let head = Head::read(&self.split.path).ok();
-            let identity = self.identity.filter(|_| now.length >= read);
-            let Some((mut identity, head)) = identity.zip(head).filter(|(i, head)| head.has(i))
+            let identity = if now.length >= read { self.identity } else { None };
+            let Some((mut identity, head)) =
+                identity.zip(head).filter(|(identity, head)| head.has(identity))
             else {
                 // The file was truncated: its old bytes can only be in a copy.
                 self.close();
                 self.lost_rest = true;
                 return Ok(false);
             };
+
             head.extend(&mut identity, &now);
             self.identity = Some(identity);
             self.last_change = Instant::now();
         }
+
         self.stamp = Some(now);
         // The stamp of a pipe or a device doesn't show reliably that there are new bytes.
         self.has_changed |= !self.split.done && (now != before || !now.is_regular);
@@ -137,6 +141,7 @@ impl Followed {
         let Some(cut) = &mut self.cut else {
             return Ok(());
         };
+
         self.has_changed = !grows && cut.has_grown;
         cut.has_grown |= grows;
         if !self.has_changed && self.last_change.elapsed() > GZIP_COMPLETION_TIMEOUT {
@@ -153,14 +158,15 @@ impl Followed {
     /// Closes a file with incomplete compressed data.
     pub(super) fn stop_at_cut(&mut self, error: Error) {
         self.close();
-        let has_grown = false;
-        self.cut = Some(Cut { error, has_grown });
+        self.cut = Some(Cut { error, has_grown: false });
         self.has_changed = false;
     }
 
     /// Notes that the file is read to its end.
     pub(super) fn finish(&mut self) {
-        (self.file, self.cut, self.split.at) = (None, None, None);
+        self.file = None;
+        self.cut = None;
+        self.split.at = None;
         self.split.done = true;
     }
 
@@ -173,13 +179,16 @@ impl Followed {
         } else if !is_renamed {
             self.close();
         }
+
         self.split.path = found.path.clone();
         self.identity = Some(found.identity);
         self.stamp = Some(found.stamp);
         self.role = found.role;
         self.is_compressed = found.is_compressed;
-        (self.missed, self.lost_rest) = (0, false);
-        (self.has_changed, self.last_change) = (!self.split.done, Instant::now());
+        self.missed = 0;
+        self.lost_rest = false;
+        self.has_changed = !self.split.done;
+        self.last_change = Instant::now();
     }
 
     /// Returns `true` if the file was deleted and can be forgotten.
@@ -187,11 +196,13 @@ impl Followed {
         if self.missed < MAX_MISSED_SCANS {
             return false;
         }
+
         // A closed file could not be found again, so this one must be read to its end first.
         if let Some(file) = &self.file {
             self.is_final |= !file.is_linked() || self.last_change.elapsed() > MOVED_FILE_TIMEOUT;
             return false;
         }
+
         if self.lost_rest && !self.split.done {
             let file = self.split.path.display();
             tracing::warn!(%file, "could not find the rest of a followed file: it was truncated or removed, and no \
@@ -214,12 +225,14 @@ impl Followed {
         if identity.first_record != found.identity.first_record {
             return None;
         }
+
         let shrank =
             self.split.at.as_ref().is_some_and(|at| found.stamp.length < at.plain_offset());
         // The length of compressed data says nothing about the position in their content.
         if shrank && !found.is_compressed && found.stamp.is_regular {
             return None;
         }
+
         let path = &self.split.path;
         if identity.inode == found.identity.inode {
             Some(0)
@@ -235,8 +248,9 @@ impl Followed {
 
     /// Returns `true` if a file begins with the known bytes of this one.
     pub(super) fn begins(&self, head: &Head, first_record: u64) -> bool {
-        let identity = self.identity.as_ref();
-        identity.is_some_and(|known| known.first_record == first_record && head.has(known))
+        self.identity
+            .as_ref()
+            .is_some_and(|known| known.first_record == first_record && head.has(known))
     }
 
     /// Returns `true` if the found path is a second link to this file.
@@ -254,11 +268,14 @@ impl Followed {
         {
             return Relation::Other;
         }
-        let now = Stamp::of(path).zip(self.stamp);
-        let head = now.filter(|(now, seen)| now.is_same_file(seen));
-        let head = head.and_then(|_| Head::read(path).ok());
-        let is_at_path = |head: &Head| self.identity.is_some_and(|identity| head.has(&identity));
-        match (head.filter(is_at_path), Head::read(&found.path)) {
+
+        // The first bytes of this file, if it is still at its path.
+        let head = Stamp::of(path)
+            .zip(self.stamp)
+            .filter(|(now, seen)| now.is_same_file(seen))
+            .and_then(|_| Head::read(path).ok())
+            .filter(|head| self.identity.is_some_and(|identity| head.has(&identity)));
+        match (head, Head::read(&found.path)) {
             (Some(head), Ok(other)) if !head.begins_like(&other) => Relation::Other,
             (Some(_), Ok(_)) if is_copied_name(path, &found.path) => Relation::Copy,
             (Some(_), Ok(_)) => Relation::Other,

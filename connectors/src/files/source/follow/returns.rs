@@ -39,22 +39,26 @@ impl Returns {
     /// examined again in the next scan.
     pub(super) fn identify<'a>(
         &mut self,
-        (path, stamp): (&Arc<Path>, &Stamp),
+        path: &Arc<Path>,
+        stamp: &Stamp,
         head: &Head,
         mut options: ReadOptions,
         mut known: impl Iterator<Item = &'a Followed>,
     ) -> Option<(LineEnd, Option<Identity>)> {
-        let recognized = self.recognized.get(&stamp.inode);
-        let is_recognized = recognized.is_some_and(|identity| head.has(identity));
+        let is_recognized =
+            self.recognized.get(&stamp.inode).is_some_and(|identity| head.has(identity));
         let line_end =
             if is_recognized { LineEnd::CarriageReturn } else { head.line_end(path, options) };
         options.rules.line_end = line_end;
         let identity = head.identity(stamp, options);
+
         let is_certain = is_recognized || head.is_compressed || line_end == LineEnd::Newline;
-        let Some(found) = identity.filter(|_| !is_certain) else {
-            return Some((line_end, identity));
+        let found = match identity {
+            Some(found) if !is_certain => found,
+            _ => return Some((line_end, identity)),
         };
-        // A copy of a known file must be found before that one is given up.
+
+        // The copy of a known file doesn't wait: it must be found before the original is forgotten.
         if !known.any(|known| known.begins(head, found.first_record)) {
             let now = (*stamp, Instant::now());
             let (before, since) = self.waiting.entry(path.clone()).or_insert(now);
@@ -65,6 +69,7 @@ impl Returns {
                 return None;
             }
         }
+
         self.waiting.remove(path);
         self.recognized.insert(stamp.inode, found);
         Some((line_end, identity))

@@ -11,8 +11,11 @@ pub(crate) fn is_rotated_name(from: &Path, to: &Path) -> bool {
     let (Some(from_name), Some(to_name)) = (name(from), name(to)) else {
         return false;
     };
-    let (plain_from, plain_to) = (uncompressed(from_name), uncompressed(to_name));
-    let (log, other) = (without_number(plain_from), without_number(plain_to));
+
+    let plain_from = uncompressed(from_name);
+    let plain_to = uncompressed(to_name);
+    let log = without_number(plain_from);
+    let other = without_number(plain_to);
     let is_renumbered = log == other && log != plain_from && other != plain_to;
     // `job-1` and `job-2` may be two separate files. `syslog.2.gz` after `syslog.1` was rotated: it is compressed.
     let is_log = log.contains('.') || (to_name != plain_to && from_name == plain_from);
@@ -27,6 +30,7 @@ pub(crate) fn is_copied_name(from: &Path, to: &Path) -> bool {
     let (Some(from), Some(to)) = (name(from), name(to)) else {
         return false;
     };
+
     let plain = uncompressed(to);
     if plain == from {
         return to != from;

@@ -53,27 +53,35 @@ pub(super) struct Search {
 /// A single file that is followed.
 struct FollowedFile {
     path: PathBuf,
-    /// The file in the last scan: `None` before the first scan, `Some(None)` if it was missing.
-    last: Option<Option<Stamp>>,
+    last: LastScan,
     /// `true` if a pattern names the file.
     is_matched: bool,
 }
 
+/// The result of the last scan for the path of a [`FollowedFile`].
+#[derive(Clone, Copy)]
+enum LastScan {
+    NotYet,
+    Missing,
+    Present(Stamp),
+}
+
 impl Search {
     pub(super) fn new(follow: &Follow) -> Self {
-        let paths = follow.inputs.paths.iter().cloned();
-        let (patterns, paths): (Vec<_>, Vec<_>) = paths.partition(|path| pattern::is_pattern(path));
-        let paths = paths.into_iter();
+        let (patterns, paths): (Vec<_>, Vec<_>) =
+            follow.inputs.paths.iter().cloned().partition(|path| pattern::is_pattern(path));
+
         // Logs that were rotated before the start are not read, even if the pattern has no match yet.
-        let start = SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default();
+        let now = SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default();
         let start =
-            (!patterns.is_empty()).then(|| start.saturating_sub(CLOCK_STEP).as_nanos() as i64);
-        let (folders, logs): (Vec<_>, Vec<_>) = paths.partition(|path| path.is_dir());
+            (!patterns.is_empty()).then(|| now.saturating_sub(CLOCK_STEP).as_nanos() as i64);
+
+        let (folders, logs): (Vec<_>, Vec<_>) = paths.into_iter().partition(|path| path.is_dir());
         Search {
             folders,
             logs: logs
                 .into_iter()
-                .map(|path| FollowedFile { path, last: None, is_matched: false })
+                .map(|path| FollowedFile { path, last: LastScan::NotYet, is_matched: false })
                 .collect(),
             patterns,
             has_matched: false,
@@ -94,6 +102,7 @@ impl Search {
             paths.append(&mut plan::list_folder(folder, recursive)?);
         }
         paths.extend(self.logs.iter().map(|log| log.path.as_path().into()));
+
         let found = paths.into_iter().filter_map(|path| {
             let stamp = Stamp::of(&path)?;
             Some((path, (stamp, Role::Input)))
@@ -109,18 +118,21 @@ impl Search {
         }
         let (folders, mut files): (BTreeSet<_>, BTreeSet<_>) =
             found.into_iter().partition(|path| path.is_dir());
+
         // A log that stays missing is a new one if it returns.
         self.logs.retain(|log| {
             let is_present = files.remove(&log.path);
-            is_present || !log.is_matched || log.last.flatten().is_some()
+            is_present || !log.is_matched || matches!(log.last, LastScan::Present(_))
         });
-        let last = self.has_matched.then_some(None);
+
+        let last = if self.has_matched { LastScan::Missing } else { LastScan::NotYet };
         self.has_matched = true;
         self.logs.extend(files.into_iter().map(|path| FollowedFile {
             path,
             last,
             is_matched: true,
         }));
+
         Ok(folders.into_iter().collect())
     }
 
@@ -131,28 +143,32 @@ impl Search {
         if !is_rotating {
             self.newest = self.seen;
         }
+
         for log in &mut self.logs {
             let now = found.get(log.path.as_path()).map(|(stamp, _)| *stamp);
             let is_replaced = match (log.last, now) {
                 // The log may have been rotated between two attempts.
-                (None, _) => restored,
-                (Some(Some(last)), Some(now)) => {
+                (LastScan::NotYet, _) => restored,
+                (LastScan::Present(last), Some(now)) => {
                     !now.is_same_file(&last) || now.length < last.length
                 }
-                (Some(last), now) => last.is_some() || now.is_some(),
+                (LastScan::Present(_), None) | (LastScan::Missing, Some(_)) => true,
+                (LastScan::Missing, None) => false,
             };
-            log.last = Some(now);
+
+            log.last = now.map_or(LastScan::Missing, LastScan::Present);
             if is_replaced {
                 self.rotation_scans = MAX_MISSED_SCANS;
             }
             self.seen = self.seen.max(now.map_or(i64::MIN, |now| now.modified));
+
             if !(is_replaced || is_missing || is_rotating) || now.is_some_and(|now| !now.is_regular)
             {
                 continue;
             }
+
             // Kubernetes links the path to the log. Rotation happens in the folder of the real file.
-            let is_link = log.path.is_symlink();
-            let real = is_link.then(|| fs::canonicalize(&log.path).ok()).flatten();
+            let real = if log.path.is_symlink() { fs::canonicalize(&log.path).ok() } else { None };
             let real = real.as_ref().unwrap_or(&log.path);
             for (path, stamp) in files_beside(real) {
                 let is_unseen = stamp.modified > self.newest && is_numbered(real, &path);
@@ -166,10 +182,11 @@ impl Search {
 /// Returns the other files in the folder of `log`.
 fn files_beside(log: &Path) -> impl Iterator<Item = (Arc<Path>, Stamp)> {
     let folder = log.parent().filter(|folder| !folder.as_os_str().is_empty());
-    let files = plan::list_folder(folder.unwrap_or(Path::new(".")), false);
-    let others = files.unwrap_or_default().into_iter();
-    let others = others.filter(|path| path.file_name() != log.file_name());
-    others.filter_map(|path| Stamp::of(&path).map(|stamp| (path, stamp)))
+    plan::list_folder(folder.unwrap_or(Path::new(".")), false)
+        .unwrap_or_default()
+        .into_iter()
+        .filter(|path| path.file_name() != log.file_name())
+        .filter_map(|path| Stamp::of(&path).map(|stamp| (path, stamp)))
 }
 
 impl Follower<'_> {
@@ -179,8 +196,10 @@ impl Follower<'_> {
         let lost = self.find_at_home(&mut found)?;
         let restored = self.follow.restored.newest.is_some();
         self.search.add_rotated(&mut found, !lost.is_empty(), restored);
+
         let arrivals = self.identify(found)?;
         let mut new_files = self.find_moved(arrivals, &lost)?;
+
         new_files.sort_by_key(|file| file.stamp.modified);
         let copies = std::mem::take(&mut self.search.copies);
         for file in new_files {
@@ -188,6 +207,7 @@ impl Follower<'_> {
                 self.begin(&file)?;
             }
         }
+
         self.give_up(&lost)
     }
 
@@ -201,12 +221,15 @@ impl Follower<'_> {
             // `found` has only inputs so far, and a known log may have been rotated to another name.
             if known.update_at_path(now.or_else(|| Stamp::of(&path)))? {
                 found.remove(&path);
-                if let Some(identity) = known.identity.filter(|_| known.identity != before) {
+                if known.identity != before
+                    && let Some(identity) = known.identity
+                {
                     self.thread.send(Event::Identified(number, path, identity))?;
                 }
                 known.missed = 0;
                 continue;
             }
+
             if known.missed == 0 {
                 // An ignored file may be the missing one under its new name.
                 self.search.ignored.clear();
@@ -224,12 +247,15 @@ impl Follower<'_> {
         let mut arrivals = Vec::new();
         let before = std::mem::take(&mut self.search.ignored);
         self.search.returns.retain(|path| found.contains_key(path));
+
         for (path, (stamp, role)) in found {
             if before.get(&path) == Some(&stamp) {
                 self.search.ignored.insert(path, stamp);
                 continue;
             }
-            let (mut is_compressed, mut line_end) = (false, None);
+
+            let mut is_compressed = false;
+            let mut line_end = None;
             let identity = if stamp.is_regular {
                 match Head::read(&path) {
                     // A rotation has put another file there since the listing. With this stamp, it would be read twice.
@@ -239,15 +265,16 @@ impl Follower<'_> {
                     }
                     Ok(head) => {
                         is_compressed = head.is_compressed;
-                        let (file, known) = ((&path, &stamp), self.known.values());
-                        let returns = &mut self.search.returns;
-                        let Some(found) = returns.identify(file, &head, self.options, known) else {
+                        let known = self.known.values();
+                        let Some((found_line_end, identity)) =
+                            self.search.returns.identify(&path, &stamp, &head, self.options, known)
+                        else {
                             // Only scans during a rotation list rotated logs, and this file must be found again.
                             self.search.rotation_scans = self.search.rotation_scans.max(1);
                             continue;
                         };
-                        line_end = Some(found.0);
-                        found.1
+                        line_end = Some(found_line_end);
+                        identity
                     }
                     // Files beside a log may be unreadable, and an input may be deleted by now.
                     Err(error) if role != Role::Input || error.kind() == ErrorKind::NotFound => {
@@ -258,7 +285,8 @@ impl Follower<'_> {
             } else {
                 Some(Identity::of_stream(&path, &stamp))
             };
-            match identity.filter(|i| is_mine(i.first_record, self.follow.share)) {
+
+            match identity.filter(|identity| is_mine(identity.first_record, self.follow.share)) {
                 None => {
                     self.search.ignored.insert(path, stamp);
                 }
@@ -283,47 +311,57 @@ impl Follower<'_> {
                 let Some(likeness) = known.likeness(arrival) else {
                     continue;
                 };
+
                 // Opening a pipe could block for ever.
                 let regular = arrival.stamp.is_regular.then_some(&arrival.path);
-                let read = || {
-                    let head = regular.and_then(|path| Head::read(path).ok());
-                    head.filter(|head| head.has(&arrival.identity))
-                };
-                let head = head.get_or_insert_with(read);
+                let head = head.get_or_insert_with(|| {
+                    regular
+                        .and_then(|path| Head::read(path).ok())
+                        .filter(|head| head.has(&arrival.identity))
+                });
                 if head.is_none() && regular.is_some() {
                     // It was moved during this scan. As a new file, it would be read twice.
                     moving.insert(nth);
                     self.search.rotation_scans = self.search.rotation_scans.max(1);
                     break;
                 }
-                let is_it = known.identity.is_some_and(|identity| match head {
+
+                let is_match = known.identity.is_some_and(|identity| match head {
                     Some(head) => head.has(&identity),
                     None => regular.is_none(),
                 });
-                if is_it {
+                if is_match {
                     matches.push((likeness, *number, nth));
                 }
             }
         }
+
         // The likeliest pairs come first, as several files may begin with the same bytes.
         matches.sort_unstable();
-        let (mut moved, mut taken) = (HashSet::new(), HashSet::new());
+        let mut moved = HashSet::new();
+        let mut taken = HashSet::new();
         for (_, number, nth) in matches {
             if moved.contains(&number) || taken.contains(&nth) {
                 continue;
             }
             moved.insert(number);
             taken.insert(nth);
+
             if let Some(known) = self.known.get_mut(&number) {
                 let arrival = &arrivals[nth];
                 known.move_to(arrival);
                 self.search.seen = self.search.seen.max(arrival.stamp.modified);
-                let (path, identity) = (arrival.path.clone(), arrival.identity);
-                self.thread.send(Event::Identified(number, path, identity))?;
+                self.thread.send(Event::Identified(
+                    number,
+                    arrival.path.clone(),
+                    arrival.identity,
+                ))?;
             }
         }
-        let others = arrivals.into_iter().enumerate();
-        Ok(others
+
+        Ok(arrivals
+            .into_iter()
+            .enumerate()
             .filter(|(nth, _)| !taken.contains(nth) && !moving.contains(nth))
             .map(|(_, file)| file)
             .collect())
@@ -335,20 +373,30 @@ impl Follower<'_> {
         file: &Arrival,
         copies: &HashMap<Arc<Path>, (Stamp, Instant)>,
     ) -> bool {
-        let (path, stamp) = (&file.path, file.stamp);
+        let path = &file.path;
+        let stamp = file.stamp;
         let is_linked = self.known.values().any(|known| known.is_linked_as(file));
         if is_linked || file.role == Role::Rest {
             self.search.ignored.insert(path.clone(), stamp);
             return true;
         }
-        let relations = self.known.values().map(|known| known.relation_to(file));
-        let relation = relations.max().unwrap_or(Relation::Other);
+
+        let relation = self
+            .known
+            .values()
+            .map(|known| known.relation_to(file))
+            .max()
+            .unwrap_or(Relation::Other);
         if relation == Relation::Other {
             return false;
         }
-        let seen = copies.get(path).filter(|(before, _)| *before == stamp);
-        let since = seen.map_or_else(Instant::now, |(_, since)| *since);
+
+        let since = copies
+            .get(path)
+            .filter(|(before, _)| *before == stamp)
+            .map_or_else(Instant::now, |(_, since)| *since);
         self.search.copies.insert(path.clone(), (stamp, since));
+
         let waits = relation == Relation::Moving || since.elapsed() < COPY_TIMEOUT;
         // Only scans during a rotation list rotated logs, and this file must be found again.
         self.search.rotation_scans = self.search.rotation_scans.max(u32::from(waits));
@@ -358,19 +406,24 @@ impl Follower<'_> {
     /// Forgets files that no longer exist, and logs that were rotated long ago.
     fn give_up(&mut self, lost: &[usize]) -> Result<(), Stop> {
         for &number in lost {
-            let known = self.known.get_mut(&number);
-            if known.is_some_and(Followed::check_deleted) {
+            if self.known.get_mut(&number).is_some_and(Followed::check_deleted) {
                 self.forget(number)?;
             }
         }
+
         if self.search.rotation_scans > 0 {
             // During a rotation, a forgotten log would count as one that was never read.
             return Ok(());
         }
-        let rotated = self.known.iter().filter(|(_, known)| known.role != Role::Input);
-        let age = |known: &Followed| known.identity.map(|identity| identity.modified);
-        let mut rotated: Vec<_> = rotated.map(|(number, known)| (age(known), *number)).collect();
+
+        let mut rotated: Vec<_> = self
+            .known
+            .iter()
+            .filter(|(_, known)| known.role != Role::Input)
+            .map(|(number, known)| (known.identity.map(|identity| identity.modified), *number))
+            .collect();
         rotated.sort_unstable();
+
         let old = rotated.len().saturating_sub(MAX_ROTATED);
         for (_, number) in rotated.into_iter().take(old) {
             if self.known.get(&number).is_some_and(|known| !known.has_changed) {

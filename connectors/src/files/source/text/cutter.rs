@@ -37,6 +37,15 @@ pub(crate) struct Cutter {
     opened: Option<usize>,
 }
 
+/// The result of one step of the search for a record's end.
+enum Scan {
+    /// The record ends before this position.
+    End(usize),
+    /// The search has advanced, and needs another step.
+    Continue,
+    NeedsMoreBytes,
+}
+
 impl Cutter {
     /// Creates a cutter for the beginning of a record.
     pub(crate) fn new(rules: Rules) -> Self {
@@ -62,6 +71,7 @@ impl Cutter {
         if self.framing == Framing::Lines {
             return self.last_line_end(bytes, bytes.len());
         }
+
         let mut end = None;
         if self.opened.is_none() {
             // Up to the first quote every newline ends a record.
@@ -71,6 +81,7 @@ impl Cutter {
                 return end;
             }
         }
+
         let mut begin = end.unwrap_or(0);
         while let Some(next) = self.next_end(&bytes[begin..]) {
             begin += next;
@@ -81,8 +92,7 @@ impl Cutter {
 
     /// Returns the end of the last line before `until`. The record after it becomes the current one.
     fn last_line_end(&mut self, bytes: &[u8], until: usize) -> Option<usize> {
-        let end = self.line_end.find_last(&bytes[self.seen..until]);
-        let end = end.map(|at| self.seen + at + 1);
+        let end = self.line_end.find_last(&bytes[self.seen..until]).map(|at| self.seen + at + 1);
         self.seen = until - end.unwrap_or(0);
         end
     }
@@ -90,11 +100,11 @@ impl Cutter {
     /// Returns the end of the first record in `bytes`, which consist of whole records.
     #[inline]
     pub(crate) fn first_end(rules: Rules, bytes: &[u8]) -> usize {
-        let line = rules.line_end.find(bytes);
-        let line = line.map_or(bytes.len(), |at| at + 1);
+        let line = rules.line_end.find(bytes).map_or(bytes.len(), |at| at + 1);
         if rules.framing == Framing::Lines || memchr(b'"', &bytes[..line]).is_none() {
             return line;
         }
+
         let mut cutter = Cutter::new(rules);
         if let Some(end) = cutter.next_end(bytes) {
             return end;
@@ -111,79 +121,83 @@ impl Cutter {
     /// Returns the end of the current record if `bytes` contain it. The next record becomes the current one.
     pub(crate) fn next_end(&mut self, bytes: &[u8]) -> Option<usize> {
         let Framing::Quoted { delimiter } = self.framing else {
-            let end = self.line_end.find(&bytes[self.seen..]);
-            let end = end.map(|at| self.seen + at + 1);
+            let end = self.line_end.find(&bytes[self.seen..]).map(|at| self.seen + at + 1);
             self.seen = if end.is_some() { 0 } else { bytes.len() };
             return end;
         };
+
         loop {
-            let end = match self.opened {
-                None => self.next_line_or_quote(bytes, delimiter)?,
-                Some(opened) => self.leave_quotes(bytes, opened, delimiter)?,
+            let scan = match self.opened {
+                None => self.next_line_or_quote(bytes, delimiter),
+                Some(opened) => self.leave_quotes(bytes, opened, delimiter),
             };
-            if let Some(end) = end {
-                (self.seen, self.opened) = (0, None);
-                return Some(end);
+            match scan {
+                Scan::End(end) => {
+                    self.seen = 0;
+                    self.opened = None;
+                    return Some(end);
+                }
+                Scan::Continue => {}
+                Scan::NeedsMoreBytes => return None,
             }
         }
     }
 
-    /// Outside quotes: moves to the line end that ends the record, or to a quote that opens a field. The outer `None`
-    /// asks for more bytes.
-    fn next_line_or_quote(&mut self, bytes: &[u8], delimiter: u8) -> Option<Option<usize>> {
+    /// Outside quotes: moves to the line end that ends the record, or to a quote that opens a field.
+    fn next_line_or_quote(&mut self, bytes: &[u8], delimiter: u8) -> Scan {
         let Some(at) = self.line_end.find_or_quote(&bytes[self.seen..]) else {
             self.seen = bytes.len();
-            return None;
+            return Scan::NeedsMoreBytes;
         };
+
         let at = self.seen + at;
         self.seen = at + 1;
         if bytes[at] != b'"' {
-            return Some(Some(at + 1));
+            return Scan::End(at + 1);
         }
+
         // Any other quote is ordinary text, as in `5" pipe`.
         let begins_field = at == 0 || bytes[at - 1] == delimiter || &bytes[..at] == BOM;
         if at < self.reach && begins_field {
             self.opened = Some(at);
         }
-        Some(None)
+        Scan::Continue
     }
 
     /// Inside quotes: moves past the closing quote, or returns the record's end if the field is broken.
-    fn leave_quotes(
-        &mut self,
-        bytes: &[u8],
-        opened: usize,
-        delimiter: u8,
-    ) -> Option<Option<usize>> {
+    fn leave_quotes(&mut self, bytes: &[u8], opened: usize, delimiter: u8) -> Scan {
         let until = bytes.len().min(self.reach);
         let rest = bytes.get(self.seen..until).unwrap_or_default();
         if let Some(quote) = memchr(b'"', rest).map(|at| self.seen + at) {
             // Only the next byte tells if this quote closes the field. Until it arrives, `seen` stays here.
             self.seen = quote;
-            let next = *bytes.get(quote + 1)?;
+            let Some(&next) = bytes.get(quote + 1) else {
+                return Scan::NeedsMoreBytes;
+            };
             if next == b'"' {
                 self.seen = quote + 2;
-                return Some(None);
+                return Scan::Continue;
             }
             self.seen = quote + 1;
             if next == delimiter || matches!(next, b'\n' | b'\r') {
                 self.opened = None;
-                return Some(None);
+                return Scan::Continue;
             }
         } else {
             self.seen = self.seen.max(until);
             if bytes.len() < self.reach {
-                return None;
+                return Scan::NeedsMoreBytes;
             }
         }
+
+        // The field is broken, so the record ends with the line on which the field starts.
         self.opened = None;
-        Some(self.end_of_line(&bytes[..self.seen], opened))
+        self.end_of_line(&bytes[..self.seen], opened).map_or(Scan::Continue, Scan::End)
     }
 
     /// Returns the end of the line that contains byte `at`.
     fn end_of_line(&self, bytes: &[u8], at: usize) -> Option<usize> {
-        let end = self.line_end.find(&bytes[at..]);
-        end.map(|end| at + end + 1)
+        self.line_end.find(&bytes[at..]).map(|end| at + end + 1)
     }
 }
 

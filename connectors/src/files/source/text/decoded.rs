@@ -42,12 +42,14 @@ impl Decoded {
     /// Decodes the next piece. Returns `false` if the file has no more bytes.
     fn decode(&mut self) -> io::Result<bool> {
         if self.begin == self.end {
-            (self.begin, self.end) = (0, self.input.read(&mut self.bytes)?);
+            self.end = self.input.read(&mut self.bytes)?;
+            self.begin = 0;
         }
         let is_last = self.end == 0;
         if is_last && (self.can_grow || self.has_ended) {
             return Ok(false);
         }
+
         let bytes = &self.bytes[self.begin..self.end];
         // A character of one or two bytes has three bytes in UTF-8 at most. Some remain from the last piece.
         self.text.resize(3 * bytes.len() + 16, 0);
@@ -56,6 +58,7 @@ impl Decoded {
             self.decoder.decode_to_utf8_without_replacement(bytes, &mut self.text, is_last);
         self.begin += read;
         self.text.truncate(written);
+
         match result {
             DecoderResult::Malformed(..) => self.text.push(MALFORMED_BYTE),
             DecoderResult::InputEmpty => self.has_ended = is_last,
@@ -72,6 +75,7 @@ impl Read for Decoded {
                 return Ok(0);
             }
         }
+
         let count = (&self.text[self.returned..]).read(into)?;
         self.returned += count;
         Ok(count)

@@ -63,6 +63,7 @@ impl Separator {
             // Something else may follow by mistake, which is reported as a bad record.
             State::After => return Some(byte),
         }
+
         // A line break in a text is invalid JSON, and so is any other control character.
         Some(if byte == b'\n' { 1 } else { byte })
     }
@@ -122,10 +123,10 @@ impl Read for Elements {
                 return Ok(0);
             }
             if count == 0 {
-                let separator = &self.separator;
-                let rest = self.rest.get_or_insert_with(|| separator.missing_end());
+                let rest = self.rest.get_or_insert_with(|| self.separator.missing_end());
                 return rest.read(into);
             }
+
             let kept = self.separator.separate(&mut into[..count]);
             if kept > 0 {
                 return Ok(kept);
@@ -150,19 +151,20 @@ pub(crate) fn is_array(
             return false;
         }
     }
+
     let array = bytes.strip_prefix(BOM).unwrap_or(&bytes).trim_ascii();
-    let line = array.split(|byte| matches!(byte, b'\n' | b'\r')).next();
-    let line = line.unwrap_or_default();
+    let line = array.split(|byte| matches!(byte, b'\n' | b'\r')).next().unwrap_or_default();
     if line.is_empty() || is_record(line) {
         return false;
     }
-    let (mut separator, mut elements) = (Separator::new(), array.to_vec());
-    let length = separator.separate(&mut elements);
-    let first = elements[..length].split(|byte| *byte == b'\n').next();
-    let first = first.unwrap_or_default();
+
+    let mut elements = array.to_vec();
+    let length = Separator::new().separate(&mut elements);
+    let first = elements[..length].split(|byte| *byte == b'\n').next().unwrap_or_default();
     if is_record(first) {
         return true;
     }
+
     // The first record may be a bad one. Then only the form of the array decides.
     let mut separator = Separator::new();
     separator.separate(&mut line.to_vec());

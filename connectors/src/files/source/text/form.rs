@@ -33,6 +33,7 @@ impl Form {
         if !fs::metadata(path)?.is_file() {
             return Ok(form);
         }
+
         let open = || File::open(path).and_then(Input::new);
         let mut first = Vec::new();
         // Damaged data are reported when the file is read.
@@ -40,6 +41,7 @@ impl Form {
         if let Some((encoding, _)) = Encoding::for_bom(&first) {
             form.encoding = Some(encoding).filter(|encoding| *encoding != UTF_8);
         }
+
         if let Some(is_record) = options.is_record {
             let text = form.convert(open()?, false);
             form.is_array = elements::is_array(text, is_record, options.rules.max_record_bytes);
@@ -72,17 +74,22 @@ impl Form {
         line_end: LineEnd,
     ) -> io::Result<u64> {
         let mut text = self.convert(File::open(path).and_then(Input::new)?, false);
-        let (mut piece, mut offset, mut left) = (vec![0; 64 << 10], 0, line - 1);
+        let mut piece = vec![0; 64 << 10];
+        let mut offset = 0;
+        let mut left = line - 1;
+
         while left > 0 {
             let count = text.read(&mut piece)?;
             if count == 0 {
                 return Err(io::ErrorKind::UnexpectedEof.into());
             }
+
             let mut at = 0;
             while left > 0
                 && let Some(end) = line_end.find(&piece[at..count])
             {
-                (at, left) = (at + end + 1, left - 1);
+                at += end + 1;
+                left -= 1;
             }
             offset += if left == 0 { at } else { count } as u64;
         }

@@ -11,14 +11,15 @@ pub(crate) fn find(bytes: &[u8], options: ReadOptions, mut line: u64) -> Option<
     let mut begin = 0;
     while begin < bytes.len() {
         let rest = &bytes[begin..];
-        let end = options.rules.line_end.find(rest);
-        let end = end.map_or(rest.len(), |at| at + 1);
+        let end = options.rules.line_end.find(rest).map_or(rest.len(), |at| at + 1);
         if !is_above(&rest[..end], options, line) {
             let length =
                 if options.has_header { Cutter::first_end(options.rules, rest) } else { 0 };
             return Some(begin..begin + length);
         }
-        (begin, line) = (begin + end, line + 1);
+
+        begin += end;
+        line += 1;
     }
     None
 }
@@ -37,6 +38,7 @@ pub(crate) fn is_above(text: &[u8], options: ReadOptions, line: u64) -> bool {
     let Some(skipped) = options.skip_lines else {
         return false;
     };
+
     let text = trimmed(text.strip_prefix(BOM).unwrap_or(text));
     let is_separator = line == 1 && declared_separator(text).is_some();
     line <= skipped || is_separator || text.trim_ascii().is_empty()

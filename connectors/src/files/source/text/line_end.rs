@@ -68,7 +68,8 @@ impl LineEnd {
 
     /// Reads the beginning of a file until it is clear how its lines end.
     pub(crate) fn read(mut file: impl Read, rules: Rules, has_header: bool) -> io::Result<Self> {
-        let (mut bytes, mut search) = (Vec::new(), LineEndSearch::new(rules, has_header));
+        let mut bytes = Vec::new();
+        let mut search = LineEndSearch::new(rules, has_header);
         loop {
             let wanted = bytes.len().max(4096);
             let read = file.by_ref().take(wanted as u64).read_to_end(&mut bytes)?;
@@ -124,6 +125,7 @@ impl LineEndSearch {
         if !bytes.is_empty() {
             self.began.get_or_insert_with(Instant::now);
         }
+
         while let Some(rest) = bytes.get(self.begin..).filter(|rest| !rest.is_empty()) {
             // The rest of `\r\n` isn't a line after a carriage return.
             self.has_returns |= self.begin > 0 && rest[0] != b'\n';
@@ -136,6 +138,7 @@ impl LineEndSearch {
             if !rest[..end].ends_with(b"\n") {
                 continue;
             }
+
             // A single newline at the end of a table would turn all its rows into a header.
             let may_be_last = self.has_header && self.has_returns && self.begin == bytes.len();
             if !may_be_last {
@@ -147,6 +150,7 @@ impl LineEndSearch {
                 return None;
             }
         }
+
         is_all.then_some(if self.has_returns { LineEnd::CarriageReturn } else { LineEnd::Newline })
     }
 }
