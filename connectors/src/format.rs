@@ -222,9 +222,9 @@ pub(crate) fn list_headers(
     headers: &rdkafka::message::BorrowedHeaders,
 ) -> impl Iterator<Item = (&str, Option<&[u8]>)> {
     use rdkafka::message::Headers;
-    let valid = (0..headers.count())
-        .filter_map(|n| std::panic::catch_unwind(|| headers.try_get(n)).ok()?);
-    valid.map(|header| (header.key, header.value))
+    (0..headers.count())
+        .filter_map(|n| std::panic::catch_unwind(|| headers.try_get(n)).ok()?)
+        .map(|header| (header.key, header.value))
 }
 
 /// Reads UTF-8 text.

@@ -155,7 +155,9 @@ impl<T: DeserializeOwned + 'static> Decoder for Avro<T> {
     }
 
     fn open(&mut self, format: &FormatContext<'_>, subtask: &OpenContext<'_>) -> Result {
-        self.schemas.iter_mut().for_each(|schemas| schemas.open(format, subtask));
+        if let Some(schemas) = &mut self.schemas {
+            schemas.open(format, subtask);
+        }
         Ok(())
     }
 
@@ -163,6 +165,7 @@ impl<T: DeserializeOwned + 'static> Decoder for Avro<T> {
     fn decode(&mut self, message: &Message<'_>) -> Decoded<T> {
         let read =
             |schema: &Schema, bytes: &[u8]| read::read(schema, bytes).map_err(Misfit::explain::<T>);
+
         if let Some(schemas) = &mut self.schemas {
             return schemas.decode(
                 message,
@@ -180,6 +183,7 @@ impl<T: DeserializeOwned + 'static> Decoder for Avro<T> {
                 },
             );
         }
+
         match (&self.own, message.bytes().strip_prefix(&self.prefix[..])) {
             (Ok(own), Some(bytes)) => read(&own.schema, bytes).map_err(about_schema).into(),
             (Ok(_), None) => Decoded::Invalid("it does not start with C3 01 and the schema's fingerprint; Avro::plain(..) expects neither".to_owned()),
@@ -197,21 +201,26 @@ impl<T: Serialize + DeserializeOwned + 'static> Encoder<T> for Avro<T> {
             self.own.clone().and_then(check).map_err(|reason| Error::user(about_schema(reason)))?;
             return Ok(Vec::new());
         };
+
         let name = self.registration.schema.as_deref().and_then(Schema::name_in);
-        let check =
-            |schema: &RegisteredSchema| check(Writer::new(parse(schema)?)).map(|()| schema.clone());
-        codec::encode(&self.registration.resolve(
+        let begun = self.registration.resolve(
             &schemas.registry,
             format,
-            (KIND, name.as_deref()),
-            check,
-        )?)
+            KIND,
+            name.as_deref(),
+            |schema| {
+                check(Writer::new(parse(schema)?))?;
+                Ok(schema.clone())
+            },
+        )?;
+        codec::encode(&begun)
     }
 
     fn open(&mut self, begun: &[u8]) -> Result {
         if self.schemas.is_some() {
             let (prefix, schema) = codec::decode(begun)?;
-            (self.prefix, self.own) = (prefix, parse(&schema).map(Writer::new));
+            self.prefix = prefix;
+            self.own = parse(&schema).map(Writer::new);
         }
         Ok(())
     }
@@ -224,6 +233,7 @@ impl<T: Serialize + DeserializeOwned + 'static> Encoder<T> for Avro<T> {
         writer.write(value, out).map_err(|error| about_schema(error.explain::<T>()))?;
 
         if self.schemas.is_some() && is_bare(&writer.schema) {
+            // Remove the length that the writer has put before the bytes.
             let mut content = &out[start..];
             varint::take(&mut content);
             out.drain(start..out.len() - content.len());

@@ -76,6 +76,7 @@ impl<T: DeserializeOwned + 'static> CsvRow<T> {
         if let Some(reader) = &mut self.reader {
             return reader.decode(row);
         }
+
         let mut reader = self.options.clone().unwrap_or_default().delimiter(self.delimiter);
         reader.begin(self.header().as_bytes())?;
         self.reader.insert(reader).decode(row)
@@ -94,6 +95,7 @@ impl<T: DeserializeOwned + 'static> Decoder for CsvRow<T> {
     fn decode(&mut self, message: &Message<'_>) -> Decoded<T> {
         let row = message.bytes();
         let row = row.strip_suffix(b"\r\n").or(row.strip_suffix(b"\n")).unwrap_or(row);
+
         match self.read(row) {
             Ok(record) => record.map_or(Decoded::Skip, Decoded::Record),
             Err(Bad::Record(reason)) if reason.contains(" set .") => {
@@ -123,11 +125,14 @@ impl<T: Serialize + 'static> Encoder<T> for CsvRow<T> {
         let writer = match &mut self.writer {
             Some(writer) => writer,
             None => {
-                let (mut writer, mut file) =
-                    (CsvOut::default().delimiter(self.delimiter), Vec::new());
+                // Write the first record as a file, to compare its header with the columns.
+                let mut writer = CsvOut::default().delimiter(self.delimiter);
+                let mut file = Vec::new();
                 Encode::<T>::begin(&mut writer);
                 writer.encode(value, &mut file)?;
-                let (file, columns) = (String::from_utf8_lossy(&file), self.header());
+
+                let file = String::from_utf8_lossy(&file);
+                let columns = self.header();
                 // Tuples have no header.
                 if let Some((fields, row)) = file.split_once('\n')
                     && !row.is_empty()
@@ -140,7 +145,9 @@ impl<T: Serialize + 'static> Encoder<T> for CsvRow<T> {
                 self.writer.insert(writer)
             }
         };
+
         writer.encode(value, out)?;
+        // A message doesn't include the newline of its row.
         out.pop();
         Ok(())
     }

@@ -14,6 +14,7 @@ pub(crate) fn append<T, E: Encoder<T>>(
 ) -> Result<(), String> {
     let start = out.len();
     encoder.encode(value, out)?;
+
     if !E::IS_TEXT {
         varint::insert((out.len() - start) as u64, start, out);
     } else if memchr(b'\n', &out[start..]).is_some() {
@@ -28,7 +29,8 @@ pub(crate) fn append<T, E: Encoder<T>>(
 #[inline]
 pub(crate) fn first(frames: &[u8], is_text: bool) -> (&[u8], usize) {
     let (message, length) = first_complete(frames, is_text).unwrap_or((frames, frames.len()));
-    (message.strip_suffix(b"\r").filter(|_| is_text).unwrap_or(message), length)
+    let message = if is_text { message.strip_suffix(b"\r").unwrap_or(message) } else { message };
+    (message, length)
 }
 
 #[inline]
@@ -36,6 +38,7 @@ fn first_complete(bytes: &[u8], is_text: bool) -> Option<(&[u8], usize)> {
     if is_text {
         return memchr(b'\n', bytes).map(|end| (&bytes[..end], end + 1));
     }
+
     let mut rest = bytes;
     let length = usize::try_from(varint::take(&mut rest)?).ok()?;
     Some((rest.get(..length)?, bytes.len() - rest.len() + length))
@@ -52,10 +55,13 @@ pub(crate) fn read(
             return Err(error);
         }
     }
-    let (buffer, mut end) = (input.buffer(), 0);
+
+    let buffer = input.buffer();
+    let mut end = 0;
     while let Some((_, length)) = first_complete(&buffer[end..], is_text) {
         end += length;
     }
+
     let mut frames = buffer[..end].to_vec();
     if end > 0 || buffer.is_empty() {
         input.consume(end);

@@ -132,7 +132,8 @@ impl<T: Serialize + DeserializeOwned + 'static> Encoder<T> for JsonSchema<T> {
         let begun = self.registration.resolve(
             &self.schemas.registry,
             format,
-            (KIND, own["title"].as_str()),
+            KIND,
+            own["title"].as_str(),
             check,
         )?;
         codec::encode(&begun)
@@ -154,8 +155,9 @@ impl<T: Serialize + DeserializeOwned + 'static> Encoder<T> for JsonSchema<T> {
         };
 
         let mut writer = write::Writer { schema, is_strict: self.checks_type, out };
-        let written = Tree::of(value).and_then(|tree| writer.write(&tree, schema.root));
-        written.map_err(|misfit| format!("the schema {}", misfit.explain::<T>()))
+        Tree::of(value)
+            .and_then(|tree| writer.write(&tree, schema.root))
+            .map_err(|misfit| format!("the schema {}", misfit.explain::<T>()))
     }
 }
 

@@ -105,13 +105,16 @@ impl<T: Serialize + DeserializeOwned> Mapping<T> for Described {
             message?.get_field(*number)?.kind().as_message().cloned()
         });
 
-        let fields = message.iter().flat_map(MessageDescriptor::fields).map(|field| OwnField {
-            number: field.number(),
-            name: Some(field.name().to_owned()),
-            kinds: vec![outline::keyword(field.field_descriptor_proto().r#type())],
-            is_repeated: field.is_list() || field.is_map(),
-        });
-        fields.collect()
+        message
+            .iter()
+            .flat_map(MessageDescriptor::fields)
+            .map(|field| OwnField {
+                number: field.number(),
+                name: Some(field.name().to_owned()),
+                kinds: vec![outline::keyword(field.field_descriptor_proto().r#type())],
+                is_repeated: field.is_list() || field.is_map(),
+            })
+            .collect()
     }
 }
 
@@ -165,6 +168,7 @@ fn decode_descriptors(set: &[u8]) -> Result<DescriptorPool, String> {
             file.syntax()
         ));
     }
+
     DescriptorPool::decode(set).map_err(|error| invalid(&error))
 }
 
@@ -246,9 +250,10 @@ fn take_name<'a>(messages: &'a MessageNames, bytes: &mut &[u8]) -> Option<&'a st
         let mut rest = *bytes;
         let is_next = |index: &i64| varint::take(&mut rest) == Some(zigzag(*index));
         // A count of 0 is the short form for the first message.
-        let is_it = count == 0 || count == indexes.len() as i64 && indexes.iter().all(is_next);
-        is_it.then_some((name, rest))
+        let is_match = count == 0 || count == indexes.len() as i64 && indexes.iter().all(is_next);
+        is_match.then_some((name, rest))
     })?;
+
     *bytes = rest;
     Some(name)
 }
@@ -262,16 +267,20 @@ impl<T: 'static, M: Mapping<T>> Decoder for Protobuf<T, M> {
     }
 
     fn open(&mut self, format: &FormatContext<'_>, subtask: &OpenContext<'_>) -> Result {
-        self.schemas.iter_mut().for_each(|schemas| schemas.open(format, subtask));
+        if let Some(schemas) = &mut self.schemas {
+            schemas.open(format, subtask);
+        }
         Ok(())
     }
 
     #[inline]
     fn decode(&mut self, message: &Message<'_>) -> Decoded<T> {
-        let (mapping, name) = (&self.mapping, &self.name);
+        let mapping = &self.mapping;
+        let name = &self.name;
         let Some(schemas) = &mut self.schemas else {
             return mapping.read(message.bytes()).into();
         };
+
         schemas.decode(
             message,
             &self.registration.subject,
@@ -299,22 +308,23 @@ impl<T: 'static, M: Mapping<T>> Decoder for Protobuf<T, M> {
 impl<T: 'static, M: Mapping<T>> Encoder<T> for Protobuf<T, M> {
     fn begin(&self, format: &FormatContext<'_>) -> Result<Vec<u8>> {
         self.mapping.check()?;
-        let (Some(schemas), name) = (&self.schemas, &self.name) else {
+        let Some(schemas) = &self.schemas else {
             return Ok(Vec::new());
         };
+
+        let name = &self.name;
         let find_indexes = |schema: &RegisteredSchema| {
             let compared = self.checks_type.then_some(&self.mapping);
-            let found = find_messages(schema, name, compared, Direction::Writing)?
+            find_messages(schema, name, compared, Direction::Writing)?
                 .into_iter()
-                .find(|(_, known)| known == name);
-            found.map(|(indexes, _)| indexes).ok_or_else(|| format!("has no message {name}"))
+                .find(|(_, known)| known == name)
+                .map(|(indexes, _)| indexes)
+                .ok_or_else(|| format!("has no message {name}"))
         };
-        let (mut prefix, indexes) = self.registration.resolve(
-            &schemas.registry,
-            format,
-            (KIND, Some(name)),
-            find_indexes,
-        )?;
+        let (mut prefix, indexes) =
+            self.registration.resolve(&schemas.registry, format, KIND, Some(name), find_indexes)?;
+
+        // The first message has a short form: a single 0, without a count before it.
         if indexes != [0] {
             varint::append(zigzag(indexes.len() as i64), &mut prefix);
         }

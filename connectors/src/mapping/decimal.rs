@@ -9,6 +9,9 @@ use std::fmt;
 /// The most digits, and the largest scale. The time to convert a number grows with the square of its length.
 pub(crate) const MAX_DIGITS: usize = 20_000;
 
+/// The most bytes of a number in two's complement. Five bytes hold twelve digits.
+const MAX_BYTES: usize = MAX_DIGITS * 5 / 12;
+
 /// An integer, divided by 10 to the power of `scale`.
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) struct Decimal {
@@ -74,8 +77,7 @@ impl Decimal {
         let digits = if bytes.len() <= size_of::<i128>() {
             let sign = -i128::from(bytes.first().is_some_and(|first| *first >= 0x80));
             Digits::Small(bytes.iter().fold(sign, |number, byte| number << 8 | i128::from(*byte)))
-        } else if bytes.len() <= MAX_DIGITS * 5 / 12 {
-            // Five bytes hold twelve digits.
+        } else if bytes.len() <= MAX_BYTES {
             BigInt::from_signed_bytes_be(bytes).into()
         } else {
             return Err(too_many_digits(MAX_DIGITS));
@@ -95,6 +97,7 @@ impl Decimal {
         let exponent: i32 = exponent.parse().map_err(|_| invalid())?;
         let (sign, number) = number.split_at(number.starts_with(['-', '+']).into());
         let (whole, fraction) = number.split_once('.').unwrap_or((number, ""));
+
         if !whole.bytes().chain(fraction.bytes()).all(|digit| digit.is_ascii_digit()) {
             return Err(invalid());
         }

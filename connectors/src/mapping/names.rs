@@ -52,8 +52,9 @@ impl FieldNames {
     /// Returns the fields of a struct for which serde lists these names, anywhere in a record with the fields of `record`.
     /// Only for the record itself is it known which names are aliases.
     pub(crate) fn within(record: Option<Self>, names: &[&'static str]) -> Self {
-        let own = record.filter(|record| record.has_names(names));
-        own.unwrap_or_else(|| FieldNames(names.iter().map(|name| vec![*name]).collect()))
+        record
+            .filter(|record| record.has_names(names))
+            .unwrap_or_else(|| FieldNames(names.iter().map(|name| vec![*name]).collect()))
     }
 
     /// Returns `true` if serde lists exactly these names for the struct.
@@ -67,30 +68,33 @@ impl FieldNames {
         let has_name = |field: &Field, nth: usize| field.iter().any(|known| *known == name(nth));
         let is_unused = |nth: &usize| !self.0.iter().any(|field| has_name(field, *nth));
         let unused: Vec<usize> = (0..names.len()).filter(is_unused).collect();
-        let is_open = |field: &&Field| !(0..names.len()).any(|nth| has_name(field, nth));
-        let open: Vec<&Field> = self.0.iter().filter(is_open).collect();
+
+        let is_unmatched = |field: &&Field| !(0..names.len()).any(|nth| has_name(field, nth));
+        let unmatched: Vec<&Field> = self.0.iter().filter(is_unmatched).collect();
+
         let similar = |field: &Field, nth: usize| {
-            let found = field.iter().find(|known| is_similar(known, name(nth)));
-            found.copied()
+            field.iter().find(|known| is_similar(known, name(nth))).copied()
         };
         let is_near = |field: &Field| {
-            let mut unused = unused.iter();
-            unused.any(|nth| field.iter().any(|known| has_same_letters(known, name(*nth))))
+            unused.iter().any(|nth| field.iter().any(|known| has_same_letters(known, name(*nth))))
         };
 
         let mut matches = Matches::default();
-        for field in &open {
+        for field in &unmatched {
             let found = unused.iter().filter_map(|nth| Some((*nth, similar(field, *nth)?)));
             match found.collect::<Vec<_>>()[..] {
                 [] if !is_near(field) => matches.missing.push((*field).clone()),
+                // A match is certain only if the field fits one name, and that name fits one field.
                 [(nth, fitting)]
-                    if open.iter().filter(|f| similar(f, nth).is_some()).count() == 1 =>
+                    if unmatched.iter().filter(|other| similar(other, nth).is_some()).count()
+                        == 1 =>
                 {
                     matches.renamed.push((nth, fitting));
                 }
                 _ => matches.ambiguous.push((*field).clone()),
             }
         }
+
         if unused.len() == matches.renamed.len() {
             // All names are understood: the input simply doesn't have these optional fields.
             matches.missing.clear();
@@ -124,6 +128,7 @@ pub(crate) fn is_similar(one: &str, other: &str) -> bool {
     if one.is_ascii() || other.is_ascii() {
         return one.eq_ignore_ascii_case(other);
     }
+
     let lower = |name: &'_ str| name.chars().flat_map(char::to_lowercase).collect::<String>();
     lower(one) == lower(other)
 }
@@ -131,13 +136,14 @@ pub(crate) fn is_similar(one: &str, other: &str) -> bool {
 /// Returns a warning that fields keep their defaults, with the names in the input; `None` if there are no such fields.
 #[cold]
 pub(crate) fn warning<S: AsRef<str>>(fields: &[Field], kind: &str, names: &[S]) -> Option<String> {
-    let quoted = |field: &Field| format!("'{}'", field.join("' or '"));
-    let fields: Vec<String> = fields.iter().map(quoted).collect();
+    let fields: Vec<String> =
+        fields.iter().map(|field| format!("'{}'", field.join("' or '"))).collect();
     let plural = match fields.len() {
         0 => return None,
         1 => "",
         _ => "s",
     };
+
     let names: Vec<&str> = names.iter().map(AsRef::as_ref).collect();
     Some(format!(
         "could not find a {kind} for field{plural} {}, read as empty: the {kind}s are '{}'; name the right one with \

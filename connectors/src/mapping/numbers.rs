@@ -81,8 +81,11 @@ pub(crate) fn narrow<E: Error>(number: f64) -> Result<f32, E> {
 
 /// Parses digits as a float. Fails if they would become infinite.
 pub(crate) fn parse_finite(digits: &str) -> Result<f64, Misfit> {
-    let number = digits.parse().ok().filter(|number: &f64| number.is_finite());
-    number.ok_or_else(|| Misfit::value(format_args!("{digits:.40} is too large for a float")))
+    digits
+        .parse()
+        .ok()
+        .filter(|number: &f64| number.is_finite())
+        .ok_or_else(|| Misfit::value(format_args!("{digits:.40} is too large for a float")))
 }
 
 /// Returns the float for the text that [`visit_float`] gives to NaN and infinity.
@@ -103,7 +106,7 @@ pub(crate) fn visit_float<'de, V: Visitor<'de>, E: Error>(
     if is_type::<V::Value, f32>() {
         return visitor.visit_f32(narrow(number)?);
     }
-    // This type would turn them into null.
+    // A `serde_json::Value` would turn NaN and infinity into null.
     if is_type::<V::Value, serde_json::Value>() && !number.is_finite() {
         return visitor.visit_string(number.to_string());
     }

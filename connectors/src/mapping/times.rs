@@ -65,6 +65,7 @@ impl Form {
         let Ok(pieces) = Pieces::parse(text) else {
             return self == Form::TimeOfDay && text.parse::<civil::Time>().is_ok();
         };
+
         match (pieces.time(), pieces.offset()) {
             (None, _) => self == Form::Date,
             (_, None) => matches!(self, Form::Local | Form::LocalOrUtc),

@@ -64,6 +64,7 @@ pub(crate) fn fields_at<T: DeserializeOwned>(path: &[&'static str]) -> Option<Ty
     let FieldKind::Struct(_, names) = record.kind else {
         return None;
     };
+
     // One pass for each name, because a type stops after the first error.
     let names = names.iter().map(|name| {
         let answer = probe::<T>(&[path, &[*name, KEY_ONLY]].concat());
@@ -181,6 +182,7 @@ impl<'de> MapAccess<'de> for Question<'_> {
         let Some(name) = self.path.first() else {
             return stop();
         };
+
         let key = seed.deserialize(StrDeserializer::new(name))?;
         // Serde turns all names of a field into the same variant of a private enum.
         let mut hasher = DefaultHasher::new();

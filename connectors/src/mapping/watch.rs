@@ -55,7 +55,7 @@ impl<'de> Notes<'de> {
             .fold(Misfit::new(Cause::Damage, error), |misfit, key| misfit.within(key))
     }
 
-    /// Reads the record again from its tree. The first attempt stands if the record is damaged or too large for a tree.
+    /// Reads the record again from its tree. Keeps the first result if the record is damaged or too large for a tree.
     #[cold]
     pub fn read_again<T: DeserializeOwned>(
         &self,
@@ -323,8 +323,9 @@ impl<'de, A: MapAccess<'de>> MapAccess<'de> for Entries<'_, 'de, A> {
             self.notes.has_similar.set(true);
         }
 
-        let value = self.inner.next_value_seed(self.notes.watch(seed));
-        value.inspect_err(|_| self.notes.path.borrow_mut().extend(self.key))
+        self.inner
+            .next_value_seed(self.notes.watch(seed))
+            .inspect_err(|_| self.notes.path.borrow_mut().extend(self.key))
     }
 
     fn size_hint(&self) -> Option<usize> {

@@ -47,13 +47,16 @@ fn read_long(input: &mut impl Read) -> io::Result<i64> {
 }
 
 fn read_bytes(input: &mut impl Read, max_bytes: usize) -> io::Result<Vec<u8>> {
-    let (length, mut bytes) = (read_long(input)?, Vec::new());
-    read_exactly(input, length as u64, max_bytes, &mut bytes).map(|()| bytes)
+    let length = read_long(input)?;
+    let mut bytes = Vec::new();
+    read_exactly(input, length as u64, max_bytes, &mut bytes)?;
+    Ok(bytes)
 }
 
 fn read_array<const N: usize>(input: &mut impl Read) -> io::Result<[u8; N]> {
     let mut bytes = [0; N];
-    input.read_exact(&mut bytes).map(|()| bytes)
+    input.read_exact(&mut bytes)?;
+    Ok(bytes)
 }
 
 fn decompress(codec: &str, stored: Vec<u8>) -> io::Result<Vec<u8>> {
@@ -62,6 +65,7 @@ fn decompress(codec: &str, stored: Vec<u8>) -> io::Result<Vec<u8>> {
         let length = input.take(MAX_BLOCK_BYTES as u64 + 1).read_to_end(&mut bytes)?;
         check_length(length as u64, MAX_BLOCK_BYTES).map(|()| bytes)
     };
+
     match codec {
         "null" => Ok(stored),
         "deflate" => read_all(&mut flate2::bufread::DeflateDecoder::new(&stored[..])),
@@ -72,12 +76,14 @@ fn decompress(codec: &str, stored: Vec<u8>) -> io::Result<Vec<u8>> {
             let (stored, checksum) =
                 stored.split_last_chunk().ok_or(io::ErrorKind::UnexpectedEof)?;
             check_length(snap::raw::decompress_len(stored)? as u64, MAX_BLOCK_BYTES)?;
-            let (bytes, mut crc) =
-                (snap::raw::Decoder::new().decompress_vec(stored)?, flate2::Crc::new());
+            let bytes = snap::raw::Decoder::new().decompress_vec(stored)?;
+
+            let mut crc = flate2::Crc::new();
             crc.update(&bytes);
-            (crc.sum().to_be_bytes() == *checksum)
-                .then_some(bytes)
-                .ok_or_else(|| io::Error::other("a block has a wrong checksum"))
+            if crc.sum().to_be_bytes() != *checksum {
+                return Err(io::Error::other("a block has a wrong checksum"));
+            }
+            Ok(bytes)
         }
         _ => Err(io::Error::other(format!(
             "unsupported codec '{codec:.20}': expected null, deflate, snappy, zstandard, bzip2 or xz"
@@ -94,16 +100,18 @@ impl<T: DeserializeOwned + 'static> BlockFormat for AvroFile<T> {
         if read_array(input)? != *MAGIC {
             return Err(io::Error::other("it is not an Avro container file"));
         }
-        let (mut schema, mut codec) = (String::new(), "null".to_owned());
+
+        let mut schema = String::new();
+        let mut codec = "null".to_owned();
+        // The metadata are an Avro map: blocks of entries, until a count of 0.
         while let count @ (..=-1 | 1..) = read_long(input)? {
             if count < 0 {
+                // The block's size in bytes follows a negative count.
                 read_long(input)?;
             }
             for _ in 0..count.unsigned_abs() {
-                let (key, value) = (
-                    read_bytes(input, MAX_METADATA_BYTES)?,
-                    read_bytes(input, MAX_METADATA_BYTES)?,
-                );
+                let key = read_bytes(input, MAX_METADATA_BYTES)?;
+                let value = read_bytes(input, MAX_METADATA_BYTES)?;
                 match &key[..] {
                     b"avro.schema" => schema = String::from_utf8_lossy(&value).into_owned(),
                     b"avro.codec" => codec = String::from_utf8_lossy(&value).into_owned(),
@@ -111,6 +119,7 @@ impl<T: DeserializeOwned + 'static> BlockFormat for AvroFile<T> {
                 }
             }
         }
+
         let schema =
             Schema::parse(&schema, &[]).map_err(|reason| io::Error::other(about_schema(reason)))?;
         Ok(Header {
@@ -122,10 +131,12 @@ impl<T: DeserializeOwned + 'static> BlockFormat for AvroFile<T> {
     }
 
     fn read_block(header: &Header, input: &mut BufReader<impl Read>) -> io::Result<Block> {
-        let (count, stored) = (read_long(input)? as u64, read_bytes(input, MAX_BLOCK_BYTES)?);
+        let count = read_long(input)? as u64;
+        let stored = read_bytes(input, MAX_BLOCK_BYTES)?;
         if read_array(input)? != header.marker {
             return Err(io::Error::other("a block does not end with the file's marker"));
         }
+
         let bytes = decompress(&header.codec, stored)?;
         if count > (bytes.len() + MAX_EMPTY_VALUES) as u64 {
             return Err(io::Error::other(format!(
@@ -153,6 +164,7 @@ impl<T: DeserializeOwned + 'static> BlockFormat for AvroFile<T> {
                 Decoded::Invalid(about_schema(error.explain::<T>()))
             }
         };
+
         let length = bytes.len() - rest.len();
         Ok(Parsed { decoded, raw: &bytes[..length], length })
     }
@@ -214,6 +226,7 @@ impl<T: Serialize + DeserializeOwned + 'static> Encode<T> for AvroFileOut<T> {
             }
             out.extend(self.marker);
         }
+
         if self.count > 0 {
             varint::append(zigzag(std::mem::take(&mut self.count)), out);
             let start = out.len();

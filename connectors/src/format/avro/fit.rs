@@ -36,6 +36,8 @@ pub(super) fn check<T: Serialize + DeserializeOwned>(writer: &mut Writer) -> Res
             Err(_) => {}
         }
     }
+
+    // The sample has decided nothing, so compare only the names of the fields.
     let Kind::Record(fields) = &schema.root().kind else {
         return Ok(());
     };
@@ -67,8 +69,12 @@ struct Sample<'a> {
 
 impl Sample<'_> {
     fn add(&mut self, node: &Node, depth: u32) -> Option<()> {
+        if depth >= MAX_DEPTH {
+            return None;
+        }
+        self.budget = self.budget.checked_sub(1)?;
+
         let nodes = &self.schema.nodes;
-        self.budget = self.budget.checked_sub(1).filter(|_| depth < MAX_DEPTH)?;
         let zeros = match &node.kind {
             Kind::Null => 0,
             Kind::Float => 4,
@@ -99,6 +105,7 @@ impl Sample<'_> {
             }
             _ => 1,
         };
+
         self.budget = self.budget.checked_sub(zeros)?;
         self.bytes.resize(self.bytes.len() + zeros, 0);
         Some(())

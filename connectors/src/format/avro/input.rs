@@ -131,8 +131,10 @@ impl<'a> Input<'a> {
             // The block's size in bytes follows.
             self.long()?;
         }
+
         let count = count.unsigned_abs() as usize;
-        self.spend(count).map(|()| count)
+        self.spend(count)?;
+        Ok(count)
     }
 
     pub fn skip(&mut self, node: &'a Node) -> Result<()> {

@@ -17,8 +17,11 @@ impl Keys {
     pub fn new(fields: &[Field], wanted: Names, outermost: Option<FieldNames>) -> Self {
         // A renamed field has its old names as aliases, and the program may still use one.
         let name_of = |field: &Field| {
-            let mut names = [&field.name].into_iter().chain(&field.aliases);
-            names.find(|name| wanted.contains(&name.as_str())).unwrap_or(&field.name).clone()
+            std::iter::once(&field.name)
+                .chain(&field.aliases)
+                .find(|name| wanted.contains(&name.as_str()))
+                .unwrap_or(&field.name)
+                .clone()
         };
         let mut keys: Vec<String> = fields.iter().map(name_of).collect();
 

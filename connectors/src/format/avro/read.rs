@@ -176,6 +176,7 @@ impl<'r, 'a> Datum<'r, 'a> {
             Logical::Uuid => ShortText::new(uuid::Uuid::from_bytes(self.reader.input.array()?)),
             Logical::None => return self.binary(visitor),
         };
+
         self.spend(text.len())?;
         visitor.visit_str(&text)
     }
@@ -286,6 +287,7 @@ impl<'a> Deserializer<'a> for Datum<'_, 'a> {
         if !matches!(self.node.kind, Kind::Boolean) {
             return self.deserialize_any(visitor);
         }
+
         match self.reader.input.array()? {
             [byte @ (0 | 1)] => visitor.visit_bool(byte == 1),
             _ => Err(Misfit::damage("a boolean is neither 0 nor 1")),
@@ -348,8 +350,9 @@ impl<'a> Deserializer<'a> for Datum<'_, 'a> {
             return self.deserialize_any(visitor);
         };
 
-        let match_names = || Keys::new(fields, wanted, (self.reader.record_fields)());
-        let keys = keys.get(wanted).unwrap_or_else(|| keys.insert(wanted, match_names));
+        let keys = keys.get(wanted).unwrap_or_else(|| {
+            keys.insert(wanted, || Keys::new(fields, wanted, (self.reader.record_fields)()))
+        });
         self.record(fields, &keys.names, visitor).inspect(|_| keys.warn())
     }
 
@@ -363,11 +366,14 @@ impl<'a> Deserializer<'a> for Datum<'_, 'a> {
         let has_symbols = matches!(self.node.kind, Kind::Enum(_) | Kind::String);
         // The variants are either symbols, or the branches of a union.
         let may_be_branch = !has_symbols || !self.branches.is_empty() && !self.node.is_named(name);
-        let branch = variants
-            .iter()
-            .take_while(|_| may_be_branch)
-            .find(|variant| self.node.is_named(variant))
-            .filter(|_| self.node.plain_enums.get(variants).is_none() || self.has_rivals());
+        let branch = if may_be_branch
+            && let Some(variant) = variants.iter().find(|variant| self.node.is_named(variant))
+            && (self.node.plain_enums.get(variants).is_none() || self.has_rivals())
+        {
+            Some(variant)
+        } else {
+            None
+        };
 
         match (branch, &self.node.kind) {
             (None, Kind::Enum(symbols)) => {

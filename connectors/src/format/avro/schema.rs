@@ -102,13 +102,11 @@ impl Schema {
             return Err(invalid(format!("unknown type '{name}'")));
         }
 
-        let has_other_unit =
-            |node: &Node| matches!(node.logical, Logical::Time(time) if !time.counts_millis());
-        Ok(Schema {
-            has_other_units: parser.nodes.iter().any(has_other_unit),
-            nodes: parser.nodes,
-            root,
-        })
+        let has_other_units = parser
+            .nodes
+            .iter()
+            .any(|node| matches!(node.logical, Logical::Time(time) if !time.counts_millis()));
+        Ok(Schema { has_other_units, nodes: parser.nodes, root })
     }
 
     /// Returns the name of a schema, which may use the types of others.
@@ -145,9 +143,11 @@ impl Schema {
     }
 
     fn canonical_form(&self, id: NodeId, seen: &mut HashSet<NodeId>) -> String {
-        let (node, is_new) = (&self.nodes[id], seen.insert(id));
+        let node = &self.nodes[id];
+        let is_new = seen.insert(id);
         let name = json!(node.name);
         let mut form = |id: &NodeId| self.canonical_form(*id, seen);
+
         match &node.kind {
             Kind::Array(items) => format!(r#"{{"type":"array","items":{}}}"#, form(items)),
             Kind::Map(values) => format!(r#"{{"type":"map","values":{}}}"#, form(values)),
@@ -161,10 +161,12 @@ impl Schema {
                 format!(r#"{{"name":{name},"type":"enum","symbols":{}}}"#, json!(symbols))
             }
             Kind::Record(fields) if is_new => {
-                let field = |field: &Field| {
-                    format!(r#"{{"name":{},"type":{}}}"#, json!(field.name), form(&field.node))
-                };
-                let fields: Vec<String> = fields.iter().map(field).collect();
+                let fields: Vec<String> = fields
+                    .iter()
+                    .map(|field| {
+                        format!(r#"{{"name":{},"type":{}}}"#, json!(field.name), form(&field.node))
+                    })
+                    .collect();
                 format!(r#"{{"name":{name},"type":"record","fields":[{}]}}"#, fields.join(","))
             }
             _ => name.to_string(),
@@ -183,6 +185,7 @@ fn full_name(name: &str, namespace: &str) -> Result<String, String> {
     if name.len() + namespace.len() > MAX_NAME_BYTES {
         return Err(format!("a name has more than {MAX_NAME_BYTES} bytes"));
     }
+
     let is_full = name.contains('.') || namespace.is_empty();
     Ok(if is_full {
         name.trim_start_matches('.').to_owned()
@@ -204,8 +207,10 @@ impl Parser {
 
         let mut input = serde_json::Deserializer::from_str(text);
         input.disable_recursion_limit();
-        let json = Value::deserialize(&mut input).and_then(|json| input.end().map(|()| json));
-        self.parse(&json.map_err(|error| error.to_string())?, "")
+        let json = Value::deserialize(&mut input)
+            .and_then(|json| input.end().map(|()| json))
+            .map_err(|error| error.to_string())?;
+        self.parse(&json, "")
     }
 
     fn add(&mut self, kind: Kind, name: &str, json: &Value) -> Result<NodeId, String> {
@@ -237,6 +242,7 @@ impl Parser {
             (_, Value::Null) => return Err("a type is missing".to_owned()),
             (_, inner) => return self.parse(inner, namespace),
         };
+
         let kind = match name {
             "null" => Kind::Null,
             "boolean" => Kind::Boolean,
@@ -265,6 +271,7 @@ impl Parser {
         let name = full_name(name, json["namespace"].as_str().unwrap_or(namespace))?;
         let namespace = name.rsplit_once('.').map_or("", |(namespace, _)| namespace);
         let id = self.id_of(name.clone());
+
         let missing = |attribute| format!("{name} has no valid {attribute}");
         let kind = match kind {
             "enum" => Kind::Enum(texts(&json["symbols"]).ok_or_else(|| missing("symbols"))?),

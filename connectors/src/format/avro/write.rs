@@ -116,16 +116,18 @@ impl<'o, 'a> Slot<'o, 'a> {
     fn choose(&mut self, found: impl Display, rank: impl Fn(&Node) -> u8) -> Result<&'a Node> {
         if let Kind::Union(branches) = &self.node.kind {
             let nodes = self.out.nodes;
-            let best = branches
+            // `max_by_key` returns the last maximum, which is the first one after `rev`.
+            let (index, node) = branches
                 .iter()
                 .map(|id| &nodes[*id])
                 .enumerate()
                 .rev()
-                .max_by_key(|(_, node)| rank(node));
-            let best = best.filter(|(_, node)| rank(node) > 0);
-            let (index, node) = best.ok_or_else(|| {
-                Misfit::mismatch(format_args!("no branch of the union can hold {found}"))
-            })?;
+                .max_by_key(|(_, node)| rank(node))
+                .filter(|(_, node)| rank(node) > 0)
+                .ok_or_else(|| {
+                    Misfit::mismatch(format_args!("no branch of the union can hold {found}"))
+                })?;
+
             self.out.long(index as i64);
             self.node = node;
         } else if rank(self.node) == 0 {
@@ -196,9 +198,9 @@ impl<'o, 'a> Slot<'o, 'a> {
         }
         number.with_bytes(|bytes| {
             if let Kind::Fixed(size) = self.node.kind {
-                let too_large =
-                    || Misfit::value(format_args!("the decimal has more than {size} bytes"));
-                let padding = size.checked_sub(bytes.len()).ok_or_else(too_large)?;
+                let padding = size.checked_sub(bytes.len()).ok_or_else(|| {
+                    Misfit::value(format_args!("the decimal has more than {size} bytes"))
+                })?;
                 let sign = if bytes[0] < 0x80 { 0 } else { 0xff };
                 self.out.bytes.extend(std::iter::repeat_n(sign, padding));
             } else {
@@ -343,6 +345,7 @@ impl<'o, 'a> Serializer for Slot<'o, 'a> {
             Kind::Fixed(size) => (size == bytes.len()).into(),
             _ => 0,
         })?;
+
         if matches!(node.kind, Kind::Bytes) {
             self.out.long(bytes.len() as i64);
         }
@@ -382,6 +385,7 @@ impl<'o, 'a> Serializer for Slot<'o, 'a> {
             Kind::String => 2,
             _ => 0,
         })?;
+
         match node.kind {
             Kind::Null => Ok(()),
             Kind::Record(_) => self.serialize_unit_struct(variant),
@@ -445,6 +449,7 @@ impl<'o, 'a> Serializer for Slot<'o, 'a> {
             let has_fields = |node: &Node| matches!(node.kind, Kind::Record(_) | Kind::Map(_));
             let is_meant = |node: &Node| has_fields(node) && node.is_named(name);
             if self.count_branches(has_fields) > 1 && self.count_branches(is_meant) != 1 {
+                // `Slot::write` catches this cause, and chooses the branch by the value's fields.
                 return Err(Misfit::new(Cause::Unnamed, ""));
             }
             self.choose(name, |node| u8::from(has_fields(node)) + u8::from(is_meant(node)))?;

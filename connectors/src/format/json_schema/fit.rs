@@ -71,8 +71,10 @@ fn compare<T: DeserializeOwned>(
     // Serde doesn't tell which name of a field is written, and which are aliases.
     let fields =
         fields_at::<T>(path).and_then(FieldNames::grouped).map_or_else(Vec::new, |fields| fields.0);
-    let find = |names: Vec<&'static str>| {
-        names.into_iter().find_map(|name| Some((name, *shape.properties.get(name)?)))
-    };
-    Ok(fields.into_iter().filter_map(find).collect())
+    Ok(fields
+        .into_iter()
+        .filter_map(|names| {
+            names.into_iter().find_map(|name| Some((name, *shape.properties.get(name)?)))
+        })
+        .collect())
 }

@@ -56,8 +56,9 @@ impl Schema {
     pub fn parse(registered: &RegisteredSchema) -> Result<Self, String> {
         let root: Value = serde_json::from_str(&registered.text)
             .map_err(|error| format!("is not JSON: {error}"))?;
-        let references = registered.references.iter();
-        let documents = references
+        let documents = registered
+            .references
+            .iter()
             .filter_map(|other| Some((&*other.name, serde_json::from_str(&other.text).ok()?)))
             .collect();
 
@@ -90,7 +91,7 @@ impl Schema {
     pub fn shape(&self, node: NodeId, kind: &str) -> Option<&Shape> {
         let mut fitting = self.alternatives(node).filter(|shape| shape.allows(kind));
         let first = fitting.next()?;
-        Some(fitting.next().map_or(first, |_| self.any()))
+        Some(if fitting.next().is_some() { self.any() } else { first })
     }
 
     pub fn time(&self, node: NodeId) -> Option<TimeType> {
@@ -113,10 +114,12 @@ impl Schema {
         match tree {
             Tree::Literal(text) => {
                 if let Some(time) = self.time(node) {
-                    let invalid = |_| {
-                        Tree::Invalid(format!("expected a time as an integer, found {text:.40}"))
+                    *tree = match text.parse() {
+                        Ok(number) => Tree::Count(time, number),
+                        Err(_) => Tree::Invalid(format!(
+                            "expected a time as an integer, found {text:.40}"
+                        )),
                     };
-                    *tree = text.parse().map_or_else(invalid, |number| Tree::Count(time, number));
                 }
             }
             Tree::List(items) => {
@@ -180,14 +183,14 @@ impl<'a> Parser<'a> {
             }
 
             let json = place.json;
-            let is_own = !json["type"].is_null() || json["properties"].is_object();
+            let defines_type = !json["type"].is_null() || json["properties"].is_object();
             if let Some(reference) = json["$ref"].as_str() {
                 open.push(self.follow(reference, place.document)?);
-            } else if !is_own
+            } else if !defines_type
                 && let Some(choices) = json["oneOf"].as_array().or(json["anyOf"].as_array())
             {
                 open.extend(choices.iter().take(MAX_STEPS).rev().map(|choice| place.at(choice)));
-            } else if !is_own && let Some(first) = json["allOf"].get(0) {
+            } else if !defines_type && let Some(first) = json["allOf"].get(0) {
                 open.push(place.at(first));
             } else if *json != false {
                 shapes.push(self.shape(place));
@@ -216,9 +219,12 @@ impl<'a> Parser<'a> {
             .as_str()
             .or(json["title"].as_str())
             .filter(|name| name.contains('.'));
-        let properties = json["properties"].as_object().into_iter().flatten();
-        let properties =
-            properties.map(|(name, json)| (name.clone(), self.node(place.at(json)))).collect();
+        let properties = json["properties"]
+            .as_object()
+            .into_iter()
+            .flatten()
+            .map(|(name, json)| (name.clone(), self.node(place.at(json))))
+            .collect();
         let mut node_unless = |keyword, exception| match json[exception] {
             Value::Null => self.node(place.at(&json[keyword])),
             _ => ANY,

@@ -56,13 +56,15 @@ impl<'de> Visitor<'de> for Builder<'_> {
     }
 
     fn visit_seq<A: SeqAccess<'de>>(self, mut items: A) -> Result<Tree<'de>, A::Error> {
-        let items = std::iter::from_fn(|| items.next_element_seed(self).transpose());
-        items.collect::<Result<_, _>>().map(Tree::List)
+        std::iter::from_fn(|| items.next_element_seed(self).transpose())
+            .collect::<Result<_, _>>()
+            .map(Tree::List)
     }
 
     fn visit_map<A: MapAccess<'de>>(self, mut entries: A) -> Result<Tree<'de>, A::Error> {
-        let entries = std::iter::from_fn(|| entries.next_entry_seed(self, self).transpose());
-        entries.collect::<Result<_, _>>().map(Tree::Map)
+        std::iter::from_fn(|| entries.next_entry_seed(self, self).transpose())
+            .collect::<Result<_, _>>()
+            .map(Tree::Map)
     }
 
     /// Visits an extension.

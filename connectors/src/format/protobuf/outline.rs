@@ -85,9 +85,9 @@ impl Outline {
             return self.types.get_key_value(full);
         }
 
-        let mut scopes =
-            std::iter::successors(Some(scope), |scope| Some(scope.rsplit_once('.')?.0)).chain([""]);
-        scopes.find_map(|scope| self.types.get_key_value(&join(scope, name)))
+        std::iter::successors(Some(scope), |scope| Some(scope.rsplit_once('.')?.0))
+            .chain([""])
+            .find_map(|scope| self.types.get_key_value(&join(scope, name)))
     }
 }
 
@@ -145,7 +145,9 @@ impl<'a> Parser<'a> {
             }
             _ => {
                 self.add_field(statement);
-                self.open.extend((end == "{").then_some(Block::Other));
+                if end == "{" {
+                    self.open.push(Block::Other);
+                }
             }
         }
 
@@ -256,8 +258,8 @@ fn tokens(mut rest: &str) -> impl Iterator<Item = &str> {
                 rest = rest[1..].split_once(is_end)?.1;
             } else {
                 let length = rest.find(|c| !is_name(c)).unwrap_or(rest.len()).max(first.len_utf8());
-                let token;
-                (token, rest) = rest.split_at(length);
+                let (token, after) = rest.split_at(length);
+                rest = after;
                 return Some(token);
             }
         }

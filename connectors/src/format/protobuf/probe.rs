@@ -96,8 +96,11 @@ fn encode(number: u32, encoding: u64, content: &[u8]) -> Vec<u8> {
 
 /// Returns the fields in a text such as "failed to decode: Line.count: Order.lines: invalid wire type", the innermost first.
 fn names_in(error: &DecodeError) -> Vec<String> {
-    let text = error.to_string();
-    let fields =
-        text.split(": ").filter(|part| !part.contains(' ')).filter_map(|part| part.split_once('.'));
-    fields.map(|(_, field)| field.trim_start_matches("r#").to_owned()).collect()
+    error
+        .to_string()
+        .split(": ")
+        .filter(|part| !part.contains(' '))
+        .filter_map(|part| part.split_once('.'))
+        .map(|(_, field)| field.trim_start_matches("r#").to_owned())
+        .collect()
 }

@@ -78,12 +78,11 @@ impl Builder {
             Value::String(text) => Tree::Text(text.clone().into()),
             Value::Bytes(bytes) => Tree::Bytes(bytes.to_vec().into()),
             Value::EnumNumber(number) => {
-                let known = kind.as_enum().and_then(|values| values.get_value(*number));
-                Tree::Text(
-                    known
-                        .map_or_else(|| number.to_string(), |known| known.name().to_owned())
-                        .into(),
-                )
+                let name = kind
+                    .as_enum()
+                    .and_then(|values| values.get_value(*number))
+                    .map_or_else(|| number.to_string(), |known| known.name().to_owned());
+                Tree::Text(name.into())
             }
             Value::Message(message) => self.message(message)?,
             Value::List(items) => {
@@ -102,7 +101,7 @@ impl Builder {
                 }
 
                 // The order of a hash map would differ in each run.
-                entries.sort_by(|one, other| one.0.cmp(&other.0));
+                entries.sort_by(|entry, other| entry.0.cmp(&other.0));
                 Tree::Map(
                     entries
                         .into_iter()

@@ -100,9 +100,11 @@ impl Settings {
         let Some(urls) = self.parse_urls() else {
             return self.urls.rsplit('@').next().unwrap_or_default().to_owned();
         };
-        let address =
-            |url: &Url| url.origin().ascii_serialization() + url.path().trim_end_matches('/');
-        urls.iter().map(address).collect::<Vec<_>>().join(", ")
+
+        urls.iter()
+            .map(|url| url.origin().ascii_serialization() + url.path().trim_end_matches('/'))
+            .collect::<Vec<_>>()
+            .join(", ")
     }
 
     /// Runs requests on a separate thread, because the caller's may belong to an asynchronous runtime.
@@ -111,12 +113,12 @@ impl Settings {
         requests: impl FnOnce(&mut Client) -> Result<T> + Send,
     ) -> Result<T> {
         let run = || {
-            requests(
-                &mut Client::new(self).map_err(|failure| self.error("send a request", &failure))?,
-            )
+            let mut client =
+                Client::new(self).map_err(|failure| self.error("send a request", &failure))?;
+            requests(&mut client)
         };
-        let ended = std::thread::scope(|scope| scope.spawn(run).join());
-        ended.unwrap_or_else(|panic| std::panic::resume_unwind(panic))
+        std::thread::scope(|scope| scope.spawn(run).join())
+            .unwrap_or_else(|panic| std::panic::resume_unwind(panic))
     }
 
     /// Returns the error that fails an attempt.
@@ -182,6 +184,7 @@ impl Client {
         let unusable = |error| {
             Failure::Invalid(format!("needs valid certificates as PEM: {}", root_cause(&error)))
         };
+
         // An error means that a provider is installed already, and any is good.
         drop(rustls::crypto::ring::default_provider().install_default());
         let mut builder =
@@ -199,6 +202,7 @@ impl Client {
                     .map_err(unusable)?,
             );
         }
+
         Ok(Client {
             http: builder.build().map_err(unusable)?,
             urls,
@@ -237,18 +241,27 @@ impl Client {
             Some(Credentials::Basic(user, password)) => request.basic_auth(user, Some(password)),
             Some(Credentials::Bearer(token)) => request.bearer_auth(token),
         };
-        let sent = request.timeout(REQUEST_TIMEOUT).send();
-        let response =
-            sent.map_err(|error| Failure::Unavailable(root_cause(&error.without_url())))?;
-        let (status, mut body) = (response.status(), Vec::new());
-        let read = response.take(MAX_SCHEMA_BYTES as u64 + 1).read_to_end(&mut body);
-        if read.map_err(|error| Failure::Unavailable(root_cause(&error)))? > MAX_SCHEMA_BYTES {
+
+        let response = request
+            .timeout(REQUEST_TIMEOUT)
+            .send()
+            .map_err(|error| Failure::Unavailable(root_cause(&error.without_url())))?;
+        let status = response.status();
+
+        let mut body = Vec::new();
+        let length = response
+            .take(MAX_SCHEMA_BYTES as u64 + 1)
+            .read_to_end(&mut body)
+            .map_err(|error| Failure::Unavailable(root_cause(&error)))?;
+        if length > MAX_SCHEMA_BYTES {
             return Err(too_large());
         }
+
         let json: Value = serde_json::from_slice(&body).unwrap_or_default();
         let reason = json["message"].as_str().or(status.canonical_reason()).unwrap_or_default();
         let reason: String =
             reason.chars().take_while(|c| !c.is_control()).take(MAX_REASON_CHARS).collect();
+
         match status.as_u16() {
             // A schema need not be JSON, but only a gateway's page starts with a tag.
             200 if is_native && !body.trim_ascii_start().starts_with(b"<") => {

@@ -3,7 +3,7 @@
 use super::client::{Client, Failure, Settings};
 use super::ids::SchemaId;
 use super::schemas::RegisteredSchema;
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 use std::collections::HashMap;
 use std::sync::Arc;
 use std::thread::{self, Thread};
@@ -65,13 +65,9 @@ impl Fetcher {
         Arc::new(Fetcher { settings, state: Mutex::default() })
     }
 
-    fn lock(&self) -> MutexGuard<'_, State> {
-        self.state.lock()
-    }
-
     /// Returns a schema, or requests it. The waker is called when the request has ended.
     pub fn look_up(self: &Arc<Self>, key: Key, waker: &Arc<Waker>) -> Lookup {
-        let mut state = self.lock();
+        let mut state = self.state.lock();
         if let Some(schema) = state.found.get(&key) {
             return Lookup::Found(schema.clone());
         }
@@ -80,8 +76,10 @@ impl Fetcher {
         {
             return Lookup::Failed(failure.clone());
         }
+
         match &state.thread {
             Some(_) if state.requests.contains_key(&key) => {}
+            // The thread may be parked until the retry of another request.
             Some(thread) => thread.unpark(),
             None => {
                 let fetcher = self.clone();
@@ -96,15 +94,15 @@ impl Fetcher {
                 }
             }
         }
+
         let now = Instant::now();
-        let new = Request {
+        let request = state.requests.entry(key).or_insert(Request {
             wakers: Vec::new(),
             last_asked: now,
             next_try: now,
             unknown_since: None,
             outage: None,
-        };
-        let request = state.requests.entry(key).or_insert(new);
+        });
         request.last_asked = now;
         if !request.wakers.iter().any(|known| Arc::ptr_eq(known, waker)) {
             request.wakers.push(waker.clone());
@@ -114,7 +112,7 @@ impl Fetcher {
 
     #[cfg(any(test, feature = "fuzzing"))]
     pub fn insert(&self, key: Key, schema: RegisteredSchema) {
-        self.lock().found.insert(key, Arc::new(schema));
+        self.state.lock().found.insert(key, Arc::new(schema));
     }
 
     fn run(&self) {
@@ -124,17 +122,21 @@ impl Fetcher {
                 thread::park_timeout(delay);
                 continue;
             }
-            let client = client.as_mut().map_err(|failure| failure.clone());
-            let fetched = client.and_then(|client| client.fetch(key.id, &key.subject));
+
+            let fetched = match &mut client {
+                Ok(client) => client.fetch(key.id, &key.subject),
+                Err(failure) => Err(failure.clone()),
+            };
             self.record(key, fetched).iter().for_each(|waker| waker.wake());
         }
     }
 
     /// Returns the request that is due next; `None` ends the thread.
     fn next_request(&self) -> Option<(Instant, Key)> {
-        let mut state = self.lock();
+        let mut state = self.state.lock();
         state.requests.retain(|_, request| request.last_asked.elapsed() < INTEREST_TIMEOUT);
         state.rejected.retain(|_, (at, _)| at.elapsed() < REJECTION_RETENTION);
+
         let next =
             state.requests.iter().map(|(key, request)| (request.next_try, key.clone())).min();
         if next.is_none() {
@@ -145,13 +147,16 @@ impl Fetcher {
 
     /// Records the outcome of one try. Returns the wakers of a request that has ended.
     fn record(&self, key: Key, fetched: Result<RegisteredSchema, Failure>) -> Vec<Arc<Waker>> {
-        let (mut state, now) = (self.lock(), Instant::now());
+        let mut state = self.state.lock();
+        let now = Instant::now();
         let mut request = state.requests.remove(&key).expect("only this thread removes requests");
         let may_lag = state.last_unknown_id.is_none_or(|at| at.elapsed() > NO_RETRY_TIME)
             && now - request.unknown_since.unwrap_or(now) < self.settings.unknown_id_timeout;
+
         match fetched {
             Err(Failure::Unavailable(reason)) => {
-                (request.outage, request.unknown_since) = (Some(reason), None)
+                request.outage = Some(reason);
+                request.unknown_since = None;
             }
             Err(Failure::Rejected(404, _) | Failure::MissingReference(_)) if may_lag => {
                 request.outage = None;
@@ -173,6 +178,7 @@ impl Fetcher {
                 return request.wakers;
             }
         }
+
         request.next_try = now + RETRY_DELAY;
         state.requests.insert(key, request);
         Vec::new()

@@ -114,9 +114,13 @@ impl<P> SchemaCache<P> {
             };
 
         index.and_then(|index| {
-            let prepared = self.known[index].prepared.as_ref().map_err(String::clone);
-            let decoded = prepared.and_then(|prepared| decode(prepared, place, record));
-            decoded.map_err(|reason| format!("schema {id} {reason}")).into()
+            self.known[index]
+                .prepared
+                .as_ref()
+                .map_err(String::clone)
+                .and_then(|prepared| decode(prepared, place, record))
+                .map_err(|reason| format!("schema {id} {reason}"))
+                .into()
         })
     }
 
@@ -152,6 +156,7 @@ impl<P> SchemaCache<P> {
                 Decoded::Failed(settings.error(&format!("read schema {id}"), &failure))
             }
         };
+
         self.outage.answered();
         answer
     }

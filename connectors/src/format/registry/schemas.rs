@@ -223,14 +223,18 @@ impl Client {
 }
 
 fn text_of(response: &Value) -> Result<String, Failure> {
-    let text = response["schema"].as_str().map(str::to_owned);
-    text.ok_or_else(|| Failure::Invalid("has answered without a schema".to_owned()))
+    response["schema"]
+        .as_str()
+        .map(str::to_owned)
+        .ok_or_else(|| Failure::Invalid("has answered without a schema".to_owned()))
 }
 
 /// Returns `:.eu:` for `:.eu:orders-value`, and nothing for a subject without a context.
 fn context_of(subject: &str) -> &str {
-    let rest = subject.strip_prefix(":.").and_then(|rest| rest.split_once(':'));
-    rest.map_or("", |(_, name)| &subject[..subject.len() - name.len()])
+    subject
+        .strip_prefix(":.")
+        .and_then(|rest| rest.split_once(':'))
+        .map_or("", |(_, name)| &subject[..subject.len() - name.len()])
 }
 
 /// Puts a subject without a context into that of its parent.

@@ -50,6 +50,7 @@ impl Registration {
         let topic = || format.topic.ok_or_else(|| missing("a single topic"));
         let record =
             || record.ok_or_else(|| missing("a valid schema with a name in .register(..)"));
+
         Ok(match &self.subject {
             Subject::Topic => format!("{}-{}", topic()?, Part::new(format.is_key).name),
             Subject::Record => record()?.to_owned(),
@@ -64,10 +65,13 @@ impl Registration {
         &self,
         registry: &SchemaRegistry,
         format: &FormatContext<'_>,
-        (kind, record): (&str, Option<&str>),
+        kind: &str,
+        record: Option<&str>,
         check: impl Fn(&RegisteredSchema) -> Result<R, String> + Sync,
     ) -> Result<(Vec<u8>, R)> {
-        let (settings, subject) = (&registry.0.settings, self.subject_name(format, record)?);
+        let settings = &registry.0.settings;
+        let subject = self.subject_name(format, record)?;
+
         let action = format!("write records of the subject '{subject}'");
         let failed = |failure| match failure {
             Failure::Rejected(404, _) if self.schema.is_none() => settings.error(
@@ -79,8 +83,7 @@ impl Registration {
             failure => settings.error(&action, &failure),
         };
         let check = |schema: &RegisteredSchema| {
-            let checked = schema.expect(kind).and_then(&check);
-            checked.map_err(|reason| {
+            schema.expect(kind).and_then(&check).map_err(|reason| {
                 Error::user(format_args!("could not {action}: its schema {reason}"))
             })
         };
@@ -109,10 +112,12 @@ Some(text) => json!({ "schema": text, "schemaType": kind, "references": self.ref
 
 /// Returns the first bytes of the messages whose schema has the id in this response.
 fn prefix(response: &Value, settings: &Settings) -> Result<Vec<u8>, Failure> {
-    let id = response["id"].as_u64().filter(|id| settings.id_bytes == 8 || *id <= u32::MAX.into());
-    let id = id.ok_or_else(|| {
-        Failure::Invalid("has answered without an id that fits .id_bytes(..)".to_owned())
-    })?;
+    let id = response["id"]
+        .as_u64()
+        .filter(|id| settings.id_bytes == 8 || *id <= u32::MAX.into())
+        .ok_or_else(|| {
+            Failure::Invalid("has answered without an id that fits .id_bytes(..)".to_owned())
+        })?;
     Ok([&[0], &id.to_be_bytes()[8 - settings.id_bytes..]].concat())
 }
 
@@ -135,6 +140,7 @@ pub(in crate::format) fn check_fields<'a, T: DeserializeOwned>(
             short_name::<T>()
         ));
     }
+
     match required.find(|name| !fields.iter().flatten().any(|known| is_same_name(known, name))) {
         Some(name) => Err(format!(
             "requires the field '{}', which {} lacks",

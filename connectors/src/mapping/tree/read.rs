@@ -88,6 +88,7 @@ impl<'t> Reader<'t> {
             self.scale.expect_plain()?;
         }
 
+        // The first parse is for an `i128`, the second for a `u128`.
         match (digits.parse(), digits.parse()) {
             (Ok(number), _) => self.plain_integer(number, visitor),
             (_, Ok(number)) => visitor.visit_u128(number),

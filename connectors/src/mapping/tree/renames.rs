@@ -25,9 +25,10 @@ thread_local! {
 
 pub(super) fn recall(fields: &'static [&'static str], keys: &[Cow<'_, str>]) -> Option<Renames> {
     KNOWN.with_borrow(|known| {
-        let found =
-            known.iter().find(|known| std::ptr::eq(known.fields, fields) && known.keys == keys);
-        found.map(|known| known.renames.clone())
+        known
+            .iter()
+            .find(|known| std::ptr::eq(known.fields, fields) && known.keys == keys)
+            .map(|known| known.renames.clone())
     })
 }
 

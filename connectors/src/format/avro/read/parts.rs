@@ -38,8 +38,9 @@ impl<'a> MapAccess<'a> for Fields<'_, 'a> {
             .ok_or_else(|| Misfit::value("the type reads a value without a key"))?;
         let node = &self.reader.input.nodes[field.node];
 
-        let value = Datum::new(self.reader, node).and_then(|datum| seed.deserialize(datum));
-        value.map_err(|error| error.within(&field.name))
+        Datum::new(self.reader, node)
+            .and_then(|datum| seed.deserialize(datum))
+            .map_err(|error| error.within(&field.name))
     }
 }
 

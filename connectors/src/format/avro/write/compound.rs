@@ -30,8 +30,10 @@ impl<'o, 'a> Compound<'o, 'a> {
         if out.depth > MAX_DEPTH {
             return Err(Misfit::value("the record has more than 64 levels"));
         }
+
         let fields = if let Kind::Record(fields) = &node.kind { &fields[..] } else { &[] };
-        let (start, first_span) = (out.bytes.len(), out.spans.len());
+        let start = out.bytes.len();
+        let first_span = out.spans.len();
         out.spans.resize(first_span + fields.len(), None);
         Ok(Compound { out, node, fields, start, first_span, count: 0, field: 0, is_in_order: true })
     }
@@ -41,15 +43,15 @@ impl<'o, 'a> Compound<'o, 'a> {
         if self.fields.get(self.count).is_some_and(|next| next.name == name) {
             return Ok(self.count);
         }
+
         let by_alias =
             || self.fields.iter().position(|field| field.aliases.iter().any(|alias| alias == name));
-        let found = self
-            .fields
+        self.fields
             .iter()
             .position(|field| field.name == name)
             .or_else(by_alias)
-            .or_else(|| find_similar(self.fields.iter().map(|field| &field.name), name));
-        found.ok_or_else(|| Misfit::missing(name))
+            .or_else(|| find_similar(self.fields.iter().map(|field| &field.name), name))
+            .ok_or_else(|| Misfit::missing(name))
     }
 
     #[inline]
@@ -97,6 +99,7 @@ impl<'o, 'a> Compound<'o, 'a> {
                     .push(byte.ok_or_else(|| Misfit::value("expected bytes from 0 to 255"))?);
             }
         }
+
         self.count += 1;
         Ok(())
     }
@@ -116,6 +119,7 @@ impl<'o, 'a> Compound<'o, 'a> {
                 }
             }
         }
+
         self.out.spans.truncate(self.first_span);
         self.out.depth -= 1;
         Ok(())
@@ -126,6 +130,7 @@ impl<'o, 'a> Compound<'o, 'a> {
         let out = &mut *self.out;
         let unordered = self.start..out.bytes.len();
         let was_default = std::mem::replace(&mut out.is_default, true);
+
         for (n, field) in self.fields.iter().enumerate() {
             let node = &out.nodes[field.node];
             let written = match (out.spans[self.first_span + n].clone(), &field.default) {
@@ -140,6 +145,7 @@ impl<'o, 'a> Compound<'o, 'a> {
             };
             written.map_err(|error| error.within(&field.name))?;
         }
+
         out.is_default = was_default;
         out.bytes.drain(unordered);
         Ok(())
@@ -181,6 +187,7 @@ impl ser::SerializeMap for Compound<'_, '_> {
     fn serialize_key<T: Serialize + ?Sized>(&mut self, key: &T) -> Result<()> {
         let start = self.out.bytes.len();
         self.out.write(&KEY, key)?;
+
         // Structs with `#[serde(flatten)]` are maps for serde.
         if matches!(self.node.kind, Kind::Record(_)) {
             let mut name = &self.out.bytes[start..];

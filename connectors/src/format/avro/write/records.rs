@@ -43,18 +43,16 @@ impl<'a> Output<'a> {
         let mut candidates = Vec::new();
         for (index, id) in branches.iter().enumerate() {
             let node = &self.nodes[*id];
-            candidates.extend(self.compare_names(node, value).map(|fit| Candidate {
-                fit,
-                index,
-                node,
-            }));
+            if let Some(fit) = self.compare_names(node, value) {
+                candidates.push(Candidate { fit, index, node });
+            }
         }
         if !self.is_default {
             candidates.sort_by_key(|candidate| candidate.fit);
         }
 
         let mut first_misfit = None;
-        for equals in candidates.chunk_by(|one, other| one.fit == other.fit) {
+        for equals in candidates.chunk_by(|candidate, next| candidate.fit == next.fit) {
             let mut written = Vec::new();
             for candidate in equals {
                 match self.try_branch(candidate.index, candidate.node, value) {
@@ -75,7 +73,6 @@ impl<'a> Output<'a> {
             match written.len() {
                 0 => {}
                 1 => return Ok(()),
-
                 _ => {
                     return Err(ambiguous(&format!(
                         "the value fits {} equally",
@@ -84,6 +81,7 @@ impl<'a> Output<'a> {
                 }
             }
         }
+
         Err(first_misfit.unwrap_or_else(|| {
             Misfit::mismatch("no record of the union has all fields of the value")
         }))
