@@ -124,10 +124,7 @@ const STATE_BACKEND: Layers = Layers {
         "factory",
         "coordinator",
     ],
-    exceptions: &[
-        // A scan waits for the backlog of the state log, and the state log warms up with a scan.
-        ("scan.rs", "log"),
-    ],
+    exceptions: &[],
 };
 
 const JOBMANAGER: Layers = Layers {

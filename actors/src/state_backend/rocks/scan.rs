@@ -2,7 +2,6 @@
 
 use super::error::failed;
 use super::jobs::Jobs;
-use super::log::Backlog;
 use super::shards::{Shards, visit_snapshot};
 use std::sync::Arc;
 use std::sync::mpsc::{Receiver, SyncSender, TryRecvError, sync_channel};
@@ -48,16 +47,16 @@ impl ThreadScan {
         Ok(scan)
     }
 
-    /// Starts a scan whose snapshot a background job takes, after it has ingested `backlog`.
+    /// Starts a scan whose snapshot a background job takes, after it has run `ingest`.
     pub fn begin_after(
         shards: &Arc<Shards>,
-        backlog: Option<Backlog>,
+        ingest: impl FnOnce(&Shards) -> Result + Send + 'static,
         jobs: &mut Jobs,
     ) -> Result<Self> {
         let (scan, trigger) = ThreadScan::prepare(shards)?;
         let scanned = shards.clone();
         let work = move || {
-            trigger.fire(backlog.map_or(Ok(()), |backlog| backlog.ingest(&scanned)));
+            trigger.fire(ingest(&scanned));
             // A failed ingestion only fails this scan: the log still has the records.
             Ok(())
         };

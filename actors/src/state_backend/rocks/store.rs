@@ -156,7 +156,9 @@ impl BackingStore for RocksStore {
             return Ok(Box::new(ThreadScan::begin(&self.shards)?));
         }
         let backlog = self.front.seal().transpose()?;
-        let scan = ThreadScan::begin_after(&self.shards, backlog, &mut self.jobs)?;
+        let ingest =
+            move |shards: &Shards| backlog.map_or(Ok(()), |backlog| backlog.ingest(shards));
+        let scan = ThreadScan::begin_after(&self.shards, ingest, &mut self.jobs)?;
         Ok(Box::new(scan))
     }
 
