@@ -91,7 +91,8 @@ pub struct Checkpointing {
     rewound_to: Arc<Mutex<Option<Timestamp>>>,
     /// The restart strategy after a failure.
     pub restart: RestartStrategy,
-    /// `true` if only the failed region restarts: the tasks between which records flow. `false` restarts the whole job.
+    /// `true` if only the failed pipelined region restarts: the tasks between which records flow. `false` restarts the
+    /// whole job.
     pub restarts_regions: bool,
     /// The grace periods of subsumed checkpoints and orphans. The number of retained checkpoints comes from
     /// [`CheckpointSettings::retained`](checkpoint::CheckpointSettings::retained) instead.
@@ -213,12 +214,15 @@ impl Checkpointing {
     pub(crate) fn numbers(&self) -> Result<(CheckpointId, Vec<CheckpointId>), Error> {
         let all = checkpoints(&*self.storage).map_err(Error::user)?;
         let stopped = stopped::recorded(&*self.storage).map_err(Error::user)?;
+
         // A savepoint in another storage has left only its record here.
         let highest = all.iter().map(|listed| listed.id).chain(stopped).max();
-        let all = all.into_iter();
-        let complete = all.filter(|l| l.complete && l.kind == BarrierKind::Checkpoint);
-        let complete = complete.map(|l| l.id).collect();
         let highest = highest.unwrap_or_default().max(self.last_number);
+        let complete = all
+            .into_iter()
+            .filter(|listed| listed.complete && listed.kind == BarrierKind::Checkpoint)
+            .map(|listed| listed.id)
+            .collect();
         Ok((highest.next(), complete))
     }
 
@@ -227,6 +231,7 @@ impl Checkpointing {
         if !self.takes_checkpoints() || !self.discard_after.applies_to(status) {
             return false;
         }
+
         if let Err(error) = retention::discard_all(&*self.storage) {
             tracing::warn!("could not delete the checkpoints of a job that has ended: {error}");
         }
@@ -237,10 +242,17 @@ impl Checkpointing {
     pub(crate) fn retire(&self, retain: u32, grace: Duration) {
         let retention = Retention { grace, ..self.retention(retain) };
         let now = Clock::System.now();
+
         failpoint!("checkpointing::before_retire");
         let _lock = self.registry_lock.lock();
-        let (storage, registry, held) = (&*self.storage, &*self.registry, self.holds.held());
-        match retention::delete_subsumed_except(storage, registry, &retention, now, &held) {
+        let held = self.holds.held();
+        match retention::delete_subsumed_except(
+            &*self.storage,
+            &*self.registry,
+            &retention,
+            now,
+            &held,
+        ) {
             Ok(gone) if !gone.checkpoints.is_empty() => tracing::debug!(
                 checkpoints = gone.checkpoints.len(),
                 bytes = gone.bytes(),
@@ -256,6 +268,7 @@ impl Checkpointing {
     pub(crate) fn sweep(&self, retain: u32) {
         let retention = self.retention(retain);
         let now = Clock::System.now();
+
         failpoint!("checkpointing::before_sweep");
         match retention::delete_orphans(&*self.storage, &*self.registry, &retention, now, false) {
             Ok(gone) if !gone.files.is_empty() => tracing::info!(

@@ -33,6 +33,9 @@ use tidegate_engine::error::Error;
 use tidegate_engine::job::Job;
 use tidegate_engine::time::Timestamp;
 
+/// The longest delay of the timer, in milliseconds. A later wake-up takes several timers.
+const MAX_TIMER_DELAY_MS: i64 = 3_600_000;
+
 /// Takes the checkpoints of one attempt.
 pub struct CheckpointCoordinator {
     core: Coordinator<SubtaskFile>,
@@ -113,11 +116,11 @@ impl CheckpointCoordinator {
     /// Publishes the history of the checkpoints on `board`, after that of earlier attempts. `restored` is the
     /// checkpoint from which this attempt starts.
     pub fn shown_on(mut self, board: CheckpointBoard, restored: Option<CheckpointId>) -> Self {
-        let (earlier, now) = (board.latest(), self.clock.now());
-        self.core = self.core.following(earlier, now);
+        self.core = self.core.following(board.latest(), self.clock.now());
         if let Some(id) = restored {
             self.core = self.core.restored(id);
         }
+
         board.publish(self.number.attempt, self.core.history());
         self.board = board;
         self
@@ -133,6 +136,7 @@ impl CheckpointCoordinator {
         for action in actions {
             self.execute(action, ctx);
         }
+
         self.board.publish(self.number.attempt, self.core.history());
         self.set_timer(now, ctx);
     }
@@ -140,17 +144,22 @@ impl CheckpointCoordinator {
     /// Logs the checkpoints that have ended or were triggered since `before`.
     fn log_changes(&self, before: CheckpointCounts) {
         let AttemptNumber { run, attempt } = self.number;
-        let (job, history) = (self.job.name.as_str(), self.core.history());
-        let (counts, latest) = (history.counts, &history.latest);
+        let job = self.job.name.as_str();
+        let history = self.core.history();
+        let counts = history.counts;
+        let latest = &history.latest;
+
         // Only the newest of each kind is logged: it has ended the others.
         let complete = [&latest.completed, &latest.savepoint].into_iter().flatten();
         if counts.completed > before.completed
             && let Some(complete) = complete.max_by_key(|figures| figures.id)
         {
-            let (checkpoint, bytes) = (complete.id.0, complete.state_size);
+            let checkpoint = complete.id.0;
+            let bytes = complete.state_size;
             let millis = complete.end_to_end_duration;
             tracing::debug!(job, run, attempt, checkpoint, bytes, millis, "checkpoint completed");
         }
+
         if counts.failed > before.failed
             && let Some(failed) = &latest.failed
         {
@@ -158,10 +167,12 @@ impl CheckpointCoordinator {
             let checkpoint = failed.id.0;
             tracing::debug!(job, run, attempt, checkpoint, "checkpoint failed: {reason}");
         }
+
         if counts.total > before.total
             && let Some(new) = history.history.front()
         {
-            let (checkpoint, savepoint) = (new.id.0, new.is_savepoint);
+            let checkpoint = new.id.0;
+            let savepoint = new.is_savepoint;
             tracing::debug!(job, run, attempt, checkpoint, savepoint, "checkpoint triggered");
         }
     }
@@ -178,9 +189,10 @@ impl CheckpointCoordinator {
         if at == Timestamp::MAX {
             return;
         }
+
         // A timer that fires too early does no harm: `handle_event` sets the next one.
-        let pause = at.0.saturating_sub(now.0).clamp(0, 3_600_000) as u64;
-        let handle = ctx.run_later(Duration::from_millis(pause), |actor, ctx| {
+        let delay = at.0.saturating_sub(now.0).clamp(0, MAX_TIMER_DELAY_MS) as u64;
+        let handle = ctx.run_later(Duration::from_millis(delay), |actor, ctx| {
             actor.timer = None;
             actor.handle_event(Event::Tick, ctx);
         });
@@ -238,6 +250,7 @@ impl CheckpointCoordinator {
         if let Some(known) = self.targets.get(&id) {
             return known.clone();
         }
+
         let root = || CheckpointLocation {
             storage: self.checkpointing.storage.clone(),
             folder: String::new(),
@@ -257,6 +270,7 @@ impl CheckpointCoordinator {
                 target
             }
         };
+
         self.targets.insert(id, target.clone());
         target
     }
@@ -273,11 +287,15 @@ impl CheckpointCoordinator {
         metadata.subtasks = files.into_iter().map(|(_, file)| file).collect();
         self.handover.add_base(&mut metadata);
         metadata.name_shared();
-        let (target, metadata) = (self.target(id, kind), Arc::new(metadata));
+
+        let target = self.target(id, kind);
+        let metadata = Arc::new(metadata);
         self.core.locate(id, target.location());
         // If the outcome is unknown, `resolve` compares the stored metadata with this copy.
         self.published.insert(id, metadata.clone());
-        let (checkpointing, token) = (self.checkpointing.clone(), self.token.clone());
+
+        let checkpointing = self.checkpointing.clone();
+        let token = self.token.clone();
         // The storage may take seconds, and this thread also runs the supervisor.
         let written =
             tokio::task::spawn_blocking(move || checkpointing.publish(&target, &metadata, &token));
@@ -302,11 +320,15 @@ impl CheckpointCoordinator {
     }
 
     fn resolve(&mut self, id: CheckpointId, ctx: &mut Context<Self>) {
-        let known = self.targets.get(&id).zip(self.published.get(&id));
-        let Some((target, metadata)) = known.map(|(t, m)| (t.clone(), m.clone())) else {
+        let (Some(target), Some(metadata)) = (self.targets.get(&id), self.published.get(&id))
+        else {
             return;
         };
-        let (checkpointing, token) = (self.checkpointing.clone(), self.token.clone());
+
+        let target = target.clone();
+        let metadata = metadata.clone();
+        let checkpointing = self.checkpointing.clone();
+        let token = self.token.clone();
         let read =
             tokio::task::spawn_blocking(move || checkpointing.look_up(&target, &metadata, &token));
         ctx.spawn(wrap(read, move |actor, published, ctx| {
@@ -316,11 +338,14 @@ impl CheckpointCoordinator {
 
     /// Deletes the files of an aborted checkpoint. A slow upload may finish after the next attempt has started.
     fn discard(&mut self, id: CheckpointId, files: Vec<(SubtaskRef, SubtaskFile)>) {
-        let target = self.targets.get(&id).cloned();
         // The process that took over may have started from these files.
-        let Some(target) = target.filter(|_| !self.taken_over) else {
+        if self.taken_over {
+            return;
+        }
+        let Some(target) = self.targets.get(&id).cloned() else {
             return;
         };
+
         tokio::task::spawn_blocking(move || {
             let CheckpointLocation { storage, folder } = target;
             let files = files.iter().map(|(_, file)| file);
@@ -335,6 +360,7 @@ impl CheckpointCoordinator {
         // Both maps would grow with each checkpoint otherwise.
         self.targets.retain(|id, _| !ids.contains(id));
         self.published.retain(|id, _| !ids.contains(id));
+
         if std::mem::replace(&mut self.deletion_planned, true) {
             return;
         }
@@ -351,9 +377,10 @@ impl CheckpointCoordinator {
         let Some(Request { reply, location, .. }) = self.requests.remove(&request) else {
             return;
         };
-        let target =
-            |id| self.targets.get(&id).map(CheckpointLocation::location).unwrap_or_default();
-        let result = result.map(target);
+
+        let result = result
+            .map(|id| self.targets.get(&id).map(CheckpointLocation::location).unwrap_or_default());
+
         // `RunningJob::wait` reads `location` once the job has ended, perhaps before the reply arrives.
         if let Ok(taken) = &result {
             let _ = location.set(taken.clone());
@@ -405,8 +432,8 @@ impl Handler<TakeSavepoint> for CheckpointCoordinator {
         let TakeSavepoint { kind, folder, reply, location } = order;
         let request = RequestId(self.next_request);
         self.next_request += 1;
-        let asked = Request { folder, reply, location };
-        self.requests.insert(request, asked);
+        self.requests.insert(request, Request { folder, reply, location });
+
         self.handle_event(Event::SavepointRequested { request, kind }, ctx);
     }
 }

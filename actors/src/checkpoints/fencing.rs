@@ -27,6 +27,7 @@ impl FencingToken {
         // The random name identifies this process: in containers, many processes have the same id.
         let process = std::process::id();
         let content = format!("process {process} {}\n", storage.fresh_name());
+
         loop {
             let claims = numbers(&*storage)?;
             let number = claims.iter().max().map_or(1, |newest| newest + 1);
@@ -35,9 +36,11 @@ impl FencingToken {
                 Err(CheckpointError::Exists { .. }) => continue,
                 published => published?,
             }
+
             if let Err(error) = retention::abort_incomplete(&*storage) {
                 tracing::warn!("could not mark incomplete checkpoints as aborted: {error}");
             }
+
             // Only the highest number counts.
             for old in claims {
                 drop(storage.delete(&path(old)));
@@ -90,9 +93,8 @@ fn path(number: u64) -> String {
 }
 
 fn numbers(storage: &dyn CheckpointStorage) -> Result<Vec<u64>, CheckpointError> {
-    let all = storage.list(CLAIMS)?;
-    let number = |path: &str| path.rsplit('/').next()?.parse().ok();
-    Ok(all.iter().filter_map(|stored| number(&stored.path)).collect())
+    let claims = storage.list(CLAIMS)?;
+    Ok(claims.iter().filter_map(|claim| claim.path.rsplit('/').next()?.parse().ok()).collect())
 }
 
 #[cfg(test)]

@@ -1,9 +1,9 @@
 //! The steps of a handover, in which the next run of a job loads the state while the present one works, and then takes over.
 //!
-//! The record of the JobManagers has the step, and both masters receive it with their orders. The master whose turn it is
+//! The cluster state has the step, and both masters receive it with their orders. The master whose turn it is
 //! carries it out, and reports the step that follows. A [`HandoverBoard`] connects a master's session with its job's thread.
 
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use std::fmt;
 use std::time::Instant;
@@ -124,15 +124,11 @@ struct State {
 }
 
 impl HandoverBoard {
-    fn state(&self) -> MutexGuard<'_, State> {
-        self.state.lock()
-    }
-
     /// Publishes the order of the JobManagers.
     pub fn set_order(&self, order: Option<HandoverOrder>) {
         if *self.order.borrow() != order {
             // A step may come again, and must then be carried out again.
-            self.state().report = None;
+            self.state.lock().report = None;
             self.order.send_replace(order);
         }
     }
@@ -156,40 +152,41 @@ impl HandoverBoard {
 
     /// Sets the result of an order.
     pub fn set_result(&self, order: &HandoverOrder, next: Result<HandoverStep, String>) {
-        let (run, step) = (order.run, order.step.clone());
-        self.state().report = Some(HandoverReport { run, step, next });
+        let report = HandoverReport { run: order.run, step: order.step.clone(), next };
+        self.state.lock().report = Some(report);
     }
 
     /// Returns the result of the present order, if it has one.
     pub fn report(&self) -> Option<HandoverReport> {
         let order = self.order.borrow().clone()?;
-        let report = self.state().report.clone();
+        let report = self.state.lock().report.clone();
         report.filter(|report| report.run == order.run && report.step == order.step)
     }
 
     /// Returns `true` while another run still does the job's work.
     pub fn is_next_run(&self) -> bool {
-        self.state().is_next_run
+        self.state.lock().is_next_run
     }
 
     /// Makes this run wait for the job, if `is_next_run`, and start from checkpoint `start`.
     pub fn set_start(&self, is_next_run: bool, start: Option<u64>) {
-        let mut state = self.state();
-        (state.is_next_run, state.start) = (is_next_run, start.map(CheckpointId));
+        let mut state = self.state.lock();
+        state.is_next_run = is_next_run;
+        state.start = start.map(CheckpointId);
     }
 
     /// Returns the checkpoint from which this run must start, if the JobManagers have named one.
     pub fn start(&self) -> Option<CheckpointId> {
-        self.state().start
+        self.state.lock().start
     }
 
     /// Sets the time from which the interval before this run's first checkpoint counts.
     pub fn set_interval_start(&self, start: Instant) {
-        self.state().interval_start = Some(start);
+        self.state.lock().interval_start = Some(start);
     }
 
-    /// Returns that time; `None` at later calls.
+    /// Returns the time that [`HandoverBoard::set_interval_start`] has set; `None` at later calls.
     pub fn take_interval_start(&self) -> Option<Instant> {
-        self.state().interval_start.take()
+        self.state.lock().interval_start.take()
     }
 }

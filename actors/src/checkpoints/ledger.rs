@@ -1,4 +1,4 @@
-//! The record of a job's complete checkpoints outside of their storage.
+//! The ledger, which lists a job's complete checkpoints outside of their storage.
 //!
 //! In one process, a checkpoint is complete once its metadata is stored. On a cluster, the JobManagers must also have
 //! recorded it before any sink commits the output that it covers. They reject the checkpoints of a master that was replaced. A
@@ -16,7 +16,7 @@ use tidegate_engine::error::Error;
 /// The delay before a request to a ledger that didn't answer is repeated.
 const RETRY_DELAY: Duration = Duration::from_millis(200);
 
-/// The record of a job's complete checkpoints.
+/// The list of a job's complete checkpoints.
 pub trait CheckpointLedger: Send + Sync {
     /// Records a checkpoint that is stored at `location`. The same one can be recorded again.
     fn record(&self, id: CheckpointId, location: &str) -> Recording;
@@ -69,7 +69,8 @@ impl LedgerProgress {
         &self,
         ledger: &dyn CheckpointLedger,
         storage: &dyn CheckpointStorage,
-        (found, location): (CheckpointId, &str),
+        found: CheckpointId,
+        location: &str,
     ) -> Result<(), Error> {
         let token = fencing::newest(storage);
         loop {
@@ -89,6 +90,7 @@ impl LedgerProgress {
                 // Starting from any checkpoint but the newest recorded one would lose or repeat output.
                 Recording::Unknown => {}
             }
+
             if self.stops_waiting.load(SeqCst) {
                 return Err(Error::external(format_args!(
                     "the job was cancelled before checkpoint {found} was recorded"
@@ -100,6 +102,7 @@ impl LedgerProgress {
             {
                 return Err(fencing::taken_over());
             }
+
             pause(RETRY_DELAY);
         }
     }

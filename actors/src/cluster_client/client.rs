@@ -122,6 +122,7 @@ impl JobManagers {
             Some(known) => known.tls.clone(),
             None => tls,
         };
+
         let address = url.trim_end_matches('/');
         let url = match address.split_once("://") {
             Some((_, host)) if known.is_some() && tls.is_some() => format!("https://{host}"),
@@ -129,34 +130,37 @@ impl JobManagers {
             None if tls.is_some() => format!("https://{address}"),
             None => format!("http://{address}"),
         };
+
         let known = known.unwrap_or_default();
-        let found = std::env::var(TOKEN_VARIABLE).ok();
-        let found = found.or(Some(known.token).filter(|token| !token.is_empty()));
-        let token = found.or(token).filter(|token| !token.is_empty());
+        let token = std::env::var(TOKEN_VARIABLE)
+            .ok()
+            .or(Some(known.token).filter(|token| !token.is_empty()))
+            .or(token)
+            .filter(|token| !token.is_empty());
+
         // With TLS, the client must not send the token to a JobManager without it.
         let scheme = |url: &str| url.split("://").next().map(str::to_owned);
-        let others = known.jobmanagers.into_iter();
-        let others = others.filter(|other| *other != url && scheme(other) == scheme(&url));
+        let others = known
+            .jobmanagers
+            .into_iter()
+            .filter(|other| *other != url && scheme(other) == scheme(&url));
         let urls = std::iter::once(url.clone()).chain(others);
         JobManagers::new(urls.collect(), token).with_tls(tls)
     }
 
     /// Creates a client for one of the JobManagers.
     pub fn only(&self, url: String) -> Self {
-        let one = JobManagers::new(vec![url], self.token.clone());
-        one.with_tls(self.tls.clone())
+        JobManagers::new(vec![url], self.token.clone()).with_tls(self.tls.clone())
     }
 
     /// Sets the certificates.
     pub fn with_tls(self, tls: Option<TlsFiles>) -> Self {
-        let (agent, downloads) = (OnceLock::new(), OnceLock::new());
-        JobManagers { agent, downloads, tls, ..self }
+        JobManagers { agent: OnceLock::new(), downloads: OnceLock::new(), tls, ..self }
     }
 
     /// Sets the longest wait for each response.
     pub fn waiting_for(self, timeout: Duration) -> Self {
-        let agent = OnceLock::new();
-        JobManagers { agent, timeout, ..self }
+        JobManagers { agent: OnceLock::new(), timeout, ..self }
     }
 
     fn agent(&self) -> Result<&Agent, ureq::Error> {
@@ -176,6 +180,7 @@ impl JobManagers {
                 .max_idle_connections(MAX_IDLE_DOWNLOADS)
                 .max_idle_connections_per_host(MAX_IDLE_DOWNLOADS),
         };
+
         let config = config
             .timeout_global(timeout)
             .timeout_connect(Some(REQUEST_TIMEOUT))
@@ -277,6 +282,7 @@ impl JobManagers {
             Method::GET => Vec::new(),
             _ => serde_json::to_vec(message).map_err(|error| rejected(0, error.to_string()))?,
         };
+
         let mut answer = self.send(|url| {
             let mut request = ureq::http::Request::builder()
                 .method(method.clone())
@@ -285,15 +291,17 @@ impl JobManagers {
             if let Some(token) = &self.token {
                 request = request.header("Authorization", format!("Bearer {token}"));
             }
-            let (agent, request) = (self.agent()?, request.body(&body[..])?);
+
+            let agent = self.agent()?;
+            let request = request.body(&body[..])?;
             match timeout {
                 None => agent.run(request),
                 Some(_) => {
-                    let request = agent.configure_request(request);
-                    agent.run(request.timeout_global(timeout).build())
+                    agent.run(agent.configure_request(request).timeout_global(timeout).build())
                 }
             }
         })?;
+
         let text = read(&mut answer)?;
         // A response without content is decoded as `()`, which is `null` in JSON.
         let text = if text.is_empty() { "null" } else { &text };
@@ -309,6 +317,7 @@ impl JobManagers {
             // An earlier attempt may have read some of the file.
             let mut content = file.try_clone()?;
             std::io::Seek::rewind(&mut content)?;
+
             // A large file may take longer than the timeout of other requests.
             let mut request = self.new_agent(None)?.put(format!("{url}{path}"));
             if let Some(token) = &self.token {
@@ -328,17 +337,19 @@ impl JobManagers {
             }
             request.call()
         })?;
+
         // Other processes may download the same file at the same time.
         let partial = to.with_extension(format!("{}.part", std::process::id()));
-        let mut stored = || {
-            let mut options = OpenOptions::new();
-            let options = options.write(true).create(true).truncate(true);
-            let mut file = private_file::open(&partial, options)?;
+        let mut store = || {
+            let mut file = private_file::open(
+                &partial,
+                OpenOptions::new().write(true).create(true).truncate(true),
+            )?;
             std::io::copy(&mut answer.body_mut().as_reader(), &mut file)?;
             file.sync_all()?;
             std::fs::rename(&partial, to)
         };
-        stored().map_err(|error| {
+        store().map_err(|error| {
             let file = to.display();
             rejected(0, format!("could not download {file}: {error}"))
         })
@@ -352,12 +363,13 @@ impl JobManagers {
         body: Option<&[u8]>,
     ) -> Result<Box<dyn io::Read>, CallError> {
         let answer = self.send(|url| {
-            let method = body.map_or(Method::GET, |_| Method::POST);
+            let method = if body.is_some() { Method::POST } else { Method::GET };
             let mut request =
                 ureq::http::Request::builder().method(method).uri(format!("{url}{path}"));
             if let Some(token) = &self.token {
                 request = request.header("Authorization", format!("Bearer {token}"));
             }
+
             let agent = match self.downloads.get() {
                 Some(agent) => agent,
                 None => {
@@ -379,17 +391,21 @@ impl JobManagers {
         loop {
             let urls = self.urls();
             let first = self.preferred.load(Relaxed);
-            let (mut reason, mut answers, mut listens) = (String::new(), false, false);
+            let mut reason = String::new();
+            let mut any_answers = false;
+            let mut any_listens = false;
+
             for index in (0..urls.len()).map(|n| (first + n) % urls.len()) {
                 match request(&urls[index]) {
-                    // It knows no leader, or is losing its leadership.
-                    Ok(answer) if answer.status().as_u16() == 503 => answers = true,
+                    // This JobManager knows no leader, or is losing its leadership.
+                    Ok(answer) if answer.status().as_u16() == 503 => any_answers = true,
                     Ok(mut answer) => {
                         self.preferred.store(index, Relaxed);
                         let status = answer.status().as_u16();
                         if status < 400 {
                             return Ok(answer);
                         }
+
                         let text = read(&mut answer)?.trim().to_owned();
                         let is_other_server = text.is_empty() || text.starts_with('<');
                         let url = &urls[index];
@@ -401,19 +417,20 @@ impl JobManagers {
                         });
                     }
                     Err(error) => {
-                        listens |= !is_refused(&error);
+                        any_listens |= !is_refused(&error);
                         reason = error.to_string();
                     }
                 }
             }
-            let patience = if answers || listens {
+
+            let patience = if any_answers || any_listens {
                 self.patience
             } else {
                 self.patience.min(self.refused_patience)
             };
             if began.elapsed() >= patience {
                 let urls = urls.join(", ");
-                return Err(if answers {
+                return Err(if any_answers {
                     CallError::NoLeader { urls }
                 } else {
                     CallError::Unreachable { urls, reason }
@@ -434,7 +451,10 @@ fn rejected(status: u16, text: String) -> CallError {
 }
 
 fn read(answer: &mut ureq::http::Response<Body>) -> Result<String, CallError> {
-    let body = answer.body_mut().with_config().limit(MAX_RESPONSE_BYTES);
-    body.read_to_string()
+    answer
+        .body_mut()
+        .with_config()
+        .limit(MAX_RESPONSE_BYTES)
+        .read_to_string()
         .map_err(|error| rejected(0, format!("could not read the response: {error}")))
 }

@@ -32,9 +32,11 @@ impl KnownCluster {
     fn file(url: &str) -> Option<PathBuf> {
         let state = std::env::var_os("XDG_STATE_HOME").map(PathBuf::from);
         let home = || Some(PathBuf::from(std::env::var_os("HOME")?).join(".local/state"));
+
         let address = url.split("://").last()?.trim_end_matches('/');
         // `localhost` and `127.0.0.1` are the same cluster.
         let address = address.replace("localhost", "127.0.0.1").replace('/', "-");
+
         let folder = state.or_else(home)?.join("tidegate");
         Some(folder.join(format!("{address}.json")))
     }

@@ -26,8 +26,8 @@ impl CheckpointLedger for ClusterLedger {
         let path = format!("/tidegate/v1/internal/masters/{}/checkpoints", self.job);
         let checkpoint =
             CheckpointEntry { run: self.run, id: id.0, location: location.to_owned(), created: 0 };
-        let traits = self.traits();
-        let notice = CheckpointNotice { checkpoint, traits };
+        let notice = CheckpointNotice { checkpoint, traits: self.traits() };
+
         self.managers.post(&path, &notice).unwrap_or_else(|error| {
             tracing::warn!(checkpoint = id.0, "could not record a checkpoint: {error}");
             Recording::Unknown

@@ -95,50 +95,54 @@ fn take_role(
     workers.calls = Some(calls.clone());
     workers.host = role.host;
     settings.workers = Some(workers);
+
     settings.id = Some(role.job.clone());
     settings.has_stopped = role.has_stopped;
     settings.crashes = role.crashes;
     settings.run = role.run;
     // A TaskManager that leaves ends its processes with signals, and the job resumes on another one.
     settings.stop_on_signal = None;
-    let asked = settings.http.take();
+
+    let user_http = settings.http.take();
     settings.http = Some(HttpSettings {
         // Several masters may run on one machine, so the system must choose the port.
         address: Some(SocketAddr::new(role.host, 0).to_string()),
         token: Some(role.token.clone()),
-        show_records: asked.as_ref().is_some_and(|http| http.show_records),
+        show_records: user_http.as_ref().is_some_and(|http| http.show_records),
         tls: tls.and_then(|tls| tls.internal.clone()),
     });
-    asked
+    user_http
 }
 
 /// Leads a job until it ends, and returns once a JobManager has recorded the end. `storage` is the parent of the job's
 /// folder of checkpoints, with `{region}` for the name of a region.
 pub fn lead(role: &MasterRole, job: Job, mut settings: RunSettings, storage: String) -> Result {
     // Without its TaskManager, the master would keep running beside its successor.
-    let killed = Some(rustix::process::Signal::KILL);
-    let _ = rustix::process::set_parent_process_death_signal(killed);
+    let _ = rustix::process::set_parent_process_death_signal(Some(rustix::process::Signal::KILL));
+
     let tls = TlsSettings::of_process()?;
     let calls = WorkerCalls::default();
-    let asked = take_role(role, &mut settings, &calls, tls.as_ref());
-    let managers = JobManagers::new(role.jobmanagers.clone(), Some(role.token.clone()));
-    let managers = managers.with_tls(tls.as_ref().map(TlsSettings::to_jobmanager));
-    let managers = Arc::new(managers);
-    let left = take_checkpoints(&mut settings);
-    let handover = left.as_ref().map(|left| left.handover.clone()).unwrap_or_default();
+    let user_http = take_role(role, &mut settings, &calls, tls.as_ref());
+    let managers = Arc::new(
+        JobManagers::new(role.jobmanagers.clone(), Some(role.token.clone()))
+            .with_tls(tls.as_ref().map(TlsSettings::to_jobmanager)),
+    );
+
+    let checkpointing = take_over_deletion(&mut settings);
+    let handover = checkpointing.as_ref().map(|c| c.handover.clone()).unwrap_or_default();
     handover.set_start(role.takes_over, role.resume_at);
     if let Some(checkpointing) = &mut settings.checkpointing {
         if let Some(region) = &role.region {
             region.prepare(checkpointing)?;
         }
-        let bound = job.region_bound();
         checkpointing.ledger = Some(Arc::new(ClusterLedger {
             managers: managers.clone(),
             job: role.job.clone(),
             run: role.run,
-            traits: JobTraits { storage, bound },
+            traits: JobTraits { storage, bound: job.region_bound() },
         }));
     }
+
     let running = match start(role, job, settings) {
         Ok(running) => running,
         Err(error) => {
@@ -146,23 +150,26 @@ pub fn lead(role: &MasterRole, job: Job, mut settings: RunSettings, storage: Str
             return report_end(&managers, role.run, &role.job, end).map(drop);
         }
     };
+
     running.telemetry().journal.add_history(&role.restarts);
     if let Some(text) = role.region.as_ref().and_then(|region| region.moved.clone()) {
         running.telemetry().journal.add_move(text);
     }
-    if let Some(checkpointing) = left.clone() {
+    if let Some(checkpointing) = checkpointing.clone() {
         let export = CheckpointExport::new(checkpointing, role.token.clone());
         running.telemetry().checkpoints.set_export(export);
     }
+
     let workers = role.slots.len();
     tracing::debug!(job = role.job, run = role.run, workers, "leading a job");
-    if let Some(asked) = asked.filter(|http| http.address.is_some()) {
+    if let Some(user_http) = user_http.filter(|http| http.address.is_some()) {
         metrics_address::serve(
-            asked,
+            user_http,
             running.telemetry().clone(),
             role.takes_over.then(|| handover.clone()),
         );
     }
+
     let session = Session {
         role: role.clone(),
         managers,
@@ -176,7 +183,8 @@ pub fn lead(role: &MasterRole, job: Job, mut settings: RunSettings, storage: Str
         scaling: Scaling::default(),
     };
     let ended = session.run(running)?;
-    if let Some((checkpointing, status)) = left.zip(ended) {
+
+    if let Some((checkpointing, status)) = checkpointing.zip(ended) {
         checkpointing.discard(status);
     }
     Ok(())
@@ -185,22 +193,23 @@ pub fn lead(role: &MasterRole, job: Job, mut settings: RunSettings, storage: Str
 /// Starts the job's thread.
 fn start(role: &MasterRole, job: Job, settings: RunSettings) -> Result<RunningJob> {
     let checkpointing = settings.checkpointing.as_ref().zip(job.settings.checkpoints.as_ref());
-    // Such a run would not wait for the switch, and write beside the present one.
+    // Without checkpoints, the next run would not wait for the switch, and would write beside the present one.
     if role.takes_over && !checkpointing.is_some_and(|(c, _)| c.takes_checkpoints()) {
         return Err(Error::user(
             "the new program takes no checkpoints; give it the job's --checkpoint-dir",
         ));
     }
+
     LocalRunner::new(settings).start(job)
 }
 
 /// Takes over the deletion of a job's checkpoints from the job's own thread. Until a JobManager has recorded the end, another
-/// run may need them.
-fn take_checkpoints(settings: &mut RunSettings) -> Option<Checkpointing> {
+/// run may need them. Returns the original settings, which still delete them.
+fn take_over_deletion(settings: &mut RunSettings) -> Option<Checkpointing> {
     let checkpointing = settings.checkpointing.as_mut()?;
-    let left = checkpointing.clone();
+    let original = checkpointing.clone();
     checkpointing.discard_after = DiscardAfter::default();
-    Some(left)
+    Some(original)
 }
 
 /// Reports the end of a job until a JobManager has recorded it. Returns the final status; `None` if another run reports it.
@@ -227,6 +236,7 @@ fn report_end(
         load: None,
         pace: None,
     };
+
     let began = Instant::now();
     loop {
         let path = format!("/tidegate/v1/internal/masters/{job}");

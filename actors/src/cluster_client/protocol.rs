@@ -48,22 +48,24 @@ pub struct JobSpec {
 impl JobSpec {
     /// Returns `true` if both have the same program, arguments and environment. The other fields may change while a job runs.
     pub fn has_program_of(&self, other: &JobSpec) -> bool {
-        (&self.artifact, &self.arguments, &self.environment)
-            == (&other.artifact, &other.arguments, &other.environment)
+        self.artifact == other.artifact
+            && self.arguments == other.arguments
+            && self.environment == other.environment
     }
 
     /// Returns the configuration of the user who submitted the job.
     pub fn settings(&self) -> BTreeMap<String, String> {
-        let mut variables = self.environment.iter();
-        let settings = variables.find(|(name, _)| name == super::SETTINGS_VARIABLE);
-        let settings = settings.and_then(|(_, text)| serde_json::from_str(text).ok());
-        settings.unwrap_or_default()
+        self.environment
+            .iter()
+            .find(|(name, _)| name == super::SETTINGS_VARIABLE)
+            .and_then(|(_, text)| serde_json::from_str(text).ok())
+            .unwrap_or_default()
     }
 
     /// Returns the region that the job's user has chosen.
     pub fn region(&self) -> Option<&str> {
-        let mut variables = self.environment.iter().rev();
-        let (_, region) = variables.find(|(name, _)| name == super::JOB_REGION_VARIABLE)?;
+        let (_, region) =
+            self.environment.iter().rev().find(|(name, _)| name == super::JOB_REGION_VARIABLE)?;
         Some(region.as_str()).filter(|region| !region.is_empty())
     }
 }

@@ -18,6 +18,7 @@ pub fn check_region_name(name: &str) -> Result<(), String> {
     if (1..=MAX_NAME_BYTES).contains(&name.len()) && name.bytes().all(is_allowed) {
         return Ok(());
     }
+
     let name = name.escape_debug();
     Err(format!(
         "invalid region '{name}': expected 1 to {MAX_NAME_BYTES} letters, digits, '-' and '_'"
@@ -46,7 +47,7 @@ pub struct RegionEndpoint {
 
 impl fmt::Display for RegionEndpoint {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let (protocol, host, port) = (&self.protocol, &self.host, self.port);
+        let RegionEndpoint { protocol, host, port } = self;
         if host.contains(':') {
             write!(f, "{protocol}://[{host}]:{port}")
         } else {
@@ -66,12 +67,14 @@ impl FromStr for RegionEndpoint {
                 "https" => 443,
                 _ => return None,
             };
+
             let host = uri.host()?;
             // The parser ignores a user name and an invalid port.
             let port = match uri.authority()?.as_str().strip_prefix(host)? {
                 "" => default_port,
                 rest => rest.strip_prefix(':')?.parse().ok()?,
             };
+
             let is_plain = uri.path() == "/" && uri.query().is_none() && !url.contains('#');
             (is_plain && port > 0 && !host.is_empty()).then(|| RegionEndpoint {
                 host: host.trim_matches(['[', ']']).to_owned(),
@@ -79,6 +82,7 @@ impl FromStr for RegionEndpoint {
                 protocol: uri.scheme_str().unwrap_or_default().to_owned(),
             })
         };
+
         parse().ok_or_else(|| {
             let url = url.escape_debug();
             format!("invalid endpoint '{url}': expected http://HOST:PORT or https://HOST:PORT")

@@ -91,14 +91,17 @@ pub(super) fn upload(
 ) -> Result<JobSpec> {
     // Reject a job that needs a single process before its program is sent.
     job.check_distributed()?;
-    let unread = |error| Error::internal(format_args!("could not read this program: {error}"));
-    let program = File::open(PROGRAM).map_err(unread)?;
-    let artifact = artifact_hash(&program).map_err(unread)?;
+
+    let unreadable = |error| Error::internal(format_args!("could not read this program: {error}"));
+    let program = File::open(PROGRAM).map_err(unreadable)?;
+    let artifact = artifact_hash(&program).map_err(unreadable)?;
+
     let path = format!("/tidegate/v1/artifacts/{artifact}");
     let is_known: bool = managers.get(&path)?;
     if !is_known {
         managers.put_file(&path, &program)?;
     }
+
     let folder = std::env::current_dir().unwrap_or_default();
     let slots = job.tasks.iter().map(|task| task.parallelism).max();
     Ok(JobSpec {

@@ -3,7 +3,7 @@
 
 use super::Checkpointing;
 use crate::system::failpoints::failpoint;
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::time::{Duration, Instant};
@@ -32,25 +32,25 @@ struct Held {
 }
 
 impl Holds {
-    fn lock(&self) -> MutexGuard<'_, Held> {
-        self.0.lock()
-    }
-
     fn hold(&self, id: CheckpointId) {
-        let read = &mut self.lock().read;
+        let read = &mut self.0.lock().read;
         read.insert(id, Instant::now());
         while read.len() > MAX_HELD {
             read.pop_first();
         }
     }
 
+    fn set_shared(&self, ids: &[u64]) {
+        self.0.lock().shared = ids.iter().copied().map(CheckpointId).collect();
+    }
+
     pub fn set_handover(&self, id: Option<CheckpointId>) {
-        self.lock().handover = id;
+        self.0.lock().handover = id;
     }
 
     /// Returns all checkpoints that must stay now.
     pub fn held(&self) -> Vec<CheckpointId> {
-        let held = self.lock();
+        let held = self.0.lock();
         let read = held.read.iter().filter(|(_, at)| at.elapsed() < HOLD_TIME);
         read.map(|(id, _)| id).chain(&held.shared).chain(&held.handover).copied().collect()
     }
@@ -71,7 +71,7 @@ impl CheckpointExport {
 
     /// Keeps these checkpoints, instead of those of the last call.
     pub fn keep_shared(&self, ids: &[u64]) {
-        self.checkpointing.holds.lock().shared = ids.iter().copied().map(CheckpointId).collect();
+        self.checkpointing.holds.set_shared(ids);
     }
 
     /// Holds a checkpoint, and returns its metadata file.
@@ -96,15 +96,18 @@ impl CheckpointExport {
         let metadata = CheckpointMetadata::decode(&folder, &self.read_metadata(id)?)?;
         let files = expected_files(&metadata, &folder);
         let files: BTreeMap<&str, &ExpectedFile> = files.iter().map(|f| (&*f.path, f)).collect();
+
         let mut seen = BTreeSet::new();
-        let find = |path: &String| match files.get(path.as_str()) {
-            Some(file) if seen.insert(file.path.as_str()) => Ok((*file).clone()),
-            _ => Err(CheckpointError::BadPath {
-                path: path.clone(),
-                reason: "it is not a file of this checkpoint, or is requested twice",
-            }),
-        };
-        paths.iter().map(find).collect()
+        paths
+            .iter()
+            .map(|path| match files.get(path.as_str()) {
+                Some(file) if seen.insert(file.path.as_str()) => Ok((*file).clone()),
+                _ => Err(CheckpointError::BadPath {
+                    path: path.clone(),
+                    reason: "it is not a file of this checkpoint, or is requested twice",
+                }),
+            })
+            .collect()
     }
 
     /// Reads a part of a checkpoint's file, and renews the hold.

@@ -18,6 +18,13 @@ pub(crate) struct TakenOver;
 /// The result of a publication.
 pub(crate) type Published = Result<Outcome, TakenOver>;
 
+/// The outcome of a publication, once it is known.
+enum Resolution {
+    Published,
+    /// The checkpoint is not published and never will be, for this reason.
+    Failed(String),
+}
+
 impl Checkpointing {
     /// Publishes a checkpoint whose files are written. Also records the savepoint that stops the job.
     pub(crate) fn publish(
@@ -34,6 +41,7 @@ impl Checkpointing {
             Err(error) => return Ok(Outcome::Failed(error.to_string())),
         }
         failpoint!("checkpointing::claimed");
+
         match self.record(target, metadata) {
             // A newer run may have started during the publication.
             Outcome::Published => self.verify_ownership(target, metadata, token),
@@ -48,12 +56,14 @@ impl Checkpointing {
             Ok(Some(reason)) => return Outcome::Failed(reason),
             Err(error) => return Outcome::Failed(error.to_string()),
         }
+
         // A savepoint may be in another storage than the one of the registry.
         let published = match metadata.kind {
             BarrierKind::Checkpoint => self.registry.record(&target.folder, metadata),
             _ => publish_to(&*target.storage, &target.folder, metadata),
         };
         failpoint!("checkpointing::after_publish");
+
         match published {
             Ok(()) => Outcome::Published,
             Err(error) => {
@@ -90,9 +100,10 @@ impl Checkpointing {
             Ok(true) => return Err(TakenOver),
             Err(error) => Err(error),
         };
+
         match resolved {
-            Ok(None) => self.verify_ownership(target, metadata, token),
-            Ok(Some(reason)) => Ok(Outcome::Failed(reason)),
+            Ok(Resolution::Published) => self.verify_ownership(target, metadata, token),
+            Ok(Resolution::Failed(reason)) => Ok(Outcome::Failed(reason)),
             // Another process has published its own checkpoint under this number.
             Err(CheckpointError::Exists { .. }) => Err(TakenOver),
             Err(error) => {
@@ -102,22 +113,25 @@ impl Checkpointing {
         }
     }
 
-    /// Returns the reason if a checkpoint is not published and never will be. Fails while the outcome is unknown.
+    /// Determines the outcome of a publication. Fails while it is still unknown.
     fn resolve(
         &self,
         target: &CheckpointLocation,
         metadata: &CheckpointMetadata,
-    ) -> Result<Option<String>, CheckpointError> {
+    ) -> Result<Resolution, CheckpointError> {
         let _lock = self.registry_lock.lock();
         if let Some(reason) = self.find_lost_files(metadata)? {
             // The metadata may still arrive, and must not count then.
             abort(&*target.storage, &target.folder)?;
-            return Ok(Some(reason));
+            return Ok(Resolution::Failed(reason));
         }
+
         let path = join(&target.folder, METADATA);
-        let is_published = target.storage.resolve_publication(&path, &metadata.encode())?;
-        let failed = || "its metadata could not be written".to_owned();
-        Ok((!is_published).then(failed))
+        if target.storage.resolve_publication(&path, &metadata.encode())? {
+            Ok(Resolution::Published)
+        } else {
+            Ok(Resolution::Failed("its metadata could not be written".to_owned()))
+        }
     }
 
     /// Finishes a publication if this process still owns the job. Otherwise no sink may commit the covered output.
@@ -148,9 +162,11 @@ impl Checkpointing {
         let Some(ledger) = &self.ledger else {
             return Ok(Outcome::Published);
         };
+
         failpoint!("checkpointing::before_enter");
         let recorded = ledger.record(id, location);
         failpoint!("checkpointing::after_enter");
+
         match recorded {
             Recording::Recorded => {
                 self.ledger_progress.set_recorded(id);
@@ -172,6 +188,7 @@ impl Checkpointing {
         if kind != BarrierKind::Stop {
             return Outcome::Published;
         }
+
         failpoint!("checkpointing::before_record_stop");
         let stopped = Stopped::new(&*self.storage, id, (&*target.storage, &target.folder));
         let recorded = stopped.record(&*self.storage);
@@ -179,6 +196,7 @@ impl Checkpointing {
         let Err(error) = recorded else {
             return Outcome::Published;
         };
+
         tracing::warn!(checkpoint = id.0, "{error}");
         match stopped.resolve(&*self.storage) {
             Ok(true) => return Outcome::Published,
@@ -186,6 +204,7 @@ impl Checkpointing {
             // The record may still arrive, so the savepoint must stay. The next `look_up` records it again.
             Err(_) => return Outcome::Unknown,
         }
+
         // Without the record, the next run would start from an older checkpoint, so the savepoint must fail too.
         match target.storage.delete(&join(&target.folder, METADATA)) {
             Ok(()) => Outcome::Failed(error.to_string()),

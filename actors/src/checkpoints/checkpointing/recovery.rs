@@ -58,18 +58,19 @@ pub(crate) fn restore_job(
 ) -> RestoredJob {
     let program = loaded.metadata.program.as_deref();
     // Without a build ID, it is unknown if two programs are equal.
-    let same = program.is_some() && program == program::identifier();
+    let is_same_program = program.is_some() && program == program::identifier();
     let job = loaded
         .job
         .allow_non_restored_state(options.allow_non_restored_state)
         .rewinding(options.rewind)
-        .of_same_program(same);
-    let checkpoint = loaded.metadata.kind == BarrierKind::Checkpoint;
+        .of_same_program(is_same_program);
+
+    let is_checkpoint = loaded.metadata.kind == BarrierKind::Checkpoint;
     job.with_files(FilesOrigin {
         // A savepoint belongs to its user, so later checkpoints must not share its files.
-        is_same_job: options.is_own && checkpoint,
+        is_same_job: options.is_own && is_checkpoint,
         // Paths of files start at the storage in a checkpoint, and at its folder in a savepoint.
-        storage: if checkpoint {
+        storage: if is_checkpoint {
             storage
         } else {
             Arc::new(PrefixStorage::new(storage, loaded.folder))
@@ -84,8 +85,7 @@ impl Checkpointing {
         match &self.ledger {
             // A checkpoint that was stored but never recorded counts from now on.
             Some(ledger) => {
-                let progress = &self.ledger_progress;
-                progress.confirm(&**ledger, &*self.storage, (found, location))
+                self.ledger_progress.confirm(&**ledger, &*self.storage, found, location)
             }
             None => Ok(()),
         }
@@ -95,20 +95,21 @@ impl Checkpointing {
     pub(crate) fn restore_first(&self, job: &Job) -> Result<Option<Restored>, Error> {
         let mut restore = &self.restore;
         if self.takes_checkpoints() {
-            let newest = checkpoint::newest(&*self.storage);
-            let newest = newest.map_err(|error| self.unreadable(error))?;
+            let newest =
+                checkpoint::newest(&*self.storage).map_err(|error| self.unreadable(error))?;
             if self.resumes && newest.is_some() {
                 restore = &Restore::Latest;
             }
+
             let location = match &newest {
                 Some(Newest::Checkpoint(id)) => self.storage.location(&checkpoint_folder(*id)),
                 _ => self.storage.location(""),
             };
             // The storage of a job that has just moved is empty, and the ledger ends with its copy.
-            let found = newest.map(|newest| newest.id());
-            let found = found.or(self.copy.map(|copy| copy.id));
+            let found = newest.map(|newest| newest.id()).or(self.copy.map(|copy| copy.id));
             self.confirm(found.unwrap_or_default(), &location)?;
         }
+
         let (loaded, storage) = match restore {
             Restore::Nothing => return Ok(None),
             Restore::Latest => match self.newest()? {
@@ -123,11 +124,12 @@ impl Checkpointing {
                 }
             },
             Restore::From(target) => {
-                let loaded =
-                    checkpoint::load(&*target.storage, CheckpointSelector::Folder(&target.folder));
-                (loaded.map_err(Error::user)?, &target.storage)
+                let selector = CheckpointSelector::Folder(&target.folder);
+                let loaded = checkpoint::load(&*target.storage, selector).map_err(Error::user)?;
+                (loaded, &target.storage)
             }
         };
+
         let non_restored = non_restored_operators(&loaded, job);
         if !non_restored.is_empty() && !self.allow_non_restored_state {
             return Err(Error::user(format_args!(
@@ -194,13 +196,15 @@ impl Checkpointing {
             }
             return Ok(Some(restored));
         }
+
         // An earlier run that was replaced may have written a newer checkpoint since. Its output was never committed, and this
         // run has deleted that output.
         let Some(CheckpointLocation { storage, folder }) = &first.restored else {
             return Ok(None);
         };
-        let loaded = checkpoint::load(&**storage, CheckpointSelector::Folder(folder));
-        Ok(Some(self.prepare(loaded.map_err(Error::user)?, storage)))
+        let loaded = checkpoint::load(&**storage, CheckpointSelector::Folder(folder))
+            .map_err(Error::user)?;
+        Ok(Some(self.prepare(loaded, storage)))
     }
 
     /// Reads the index of a checkpoint that another run of the job has just taken. Nothing is claimed or recorded.
@@ -216,9 +220,11 @@ impl Checkpointing {
     /// Marks the checkpoints as aborted that were stored after the one from which a handover lets this run start. They were
     /// never recorded, and may be those of another program.
     pub(crate) fn abort_unrecorded(&self) -> Result<(), Error> {
-        let start = self.handover.start();
-        let aborted = start.map(|start| retention::abort_after(&*self.storage, start));
-        aborted.transpose().map(drop).map_err(|error| self.unreadable(error))
+        if let Some(start) = self.handover.start() {
+            retention::abort_after(&*self.storage, start)
+                .map_err(|error| self.unreadable(error))?;
+        }
+        Ok(())
     }
 
     /// Prepares a loaded checkpoint for an attempt. It was looked up in `storage`, but may refer to another one.
@@ -243,6 +249,7 @@ impl Checkpointing {
         };
         let location =
             CheckpointLocation { storage: storage.clone(), folder: loaded.folder.clone() };
+
         let is_failover =
             self.copy.is_some_and(|copy| copy.is_failover && copy.id == loaded.metadata.id);
         let job = Arc::new(restore_job(loaded, storage, options).after_failover(is_failover));
@@ -264,10 +271,10 @@ impl Checkpointing {
 
 /// Returns the operators and edges of a checkpoint that the job does not have.
 fn non_restored_operators(loaded: &Loaded, job: &Job) -> Vec<String> {
-    let ids = 0..job.operators.len() as u32;
-    let operators = ids.map(|id| job.uid(OperatorId(id)));
+    let operators = (0..job.operators.len() as u32).map(|id| job.uid(OperatorId(id)));
     let edges = (0..job.edges.len() as u32).map(|id| job.edge_uid(EdgeId(id)));
     let known: BTreeSet<String> = operators.chain(edges).collect();
+
     let mut non_restored: Vec<String> = loaded
         .job
         .uids()

@@ -98,16 +98,15 @@ impl Handover {
 
     /// Adds the files of the base to a checkpoint in which tables have saved only their changes.
     pub fn add_base(&self, metadata: &mut CheckpointMetadata) {
-        let base = self.base.as_ref();
-        metadata.base = base.and_then(|base| BaseCheckpoint::of(base, &metadata.subtasks));
+        metadata.base =
+            self.base.as_ref().and_then(|base| BaseCheckpoint::of(base, &metadata.subtasks));
     }
 }
 
 /// Returns the time until the first checkpoint after a handover, if `elapsed` of its interval has passed.
 fn first_delay(interval: Option<Duration>, elapsed: Duration) -> Duration {
     let interval = interval.unwrap_or(Duration::MAX);
-    let delay = interval.saturating_sub(elapsed);
-    delay.clamp(MIN_FIRST_DELAY.min(interval), MAX_FIRST_DELAY)
+    interval.saturating_sub(elapsed).clamp(MIN_FIRST_DELAY.min(interval), MAX_FIRST_DELAY)
 }
 
 impl CheckpointCoordinator {
@@ -120,10 +119,11 @@ impl CheckpointCoordinator {
         {
             self.core.set_due(now + interval / HURRY_FACTOR);
         }
+
         let Some(awaited) = self.handover.awaited.take_if(|awaited| awaited.from <= id) else {
             return;
         };
-        let has_base = self.published.get(&id).is_some_and(|one| one.base.is_some());
+        let has_base = self.published.get(&id).is_some_and(|metadata| metadata.base.is_some());
         let result = match notice {
             Notice::Completed { last: true, .. } => Err("the job has ended".to_owned()),
             // A subtask has missed the notice, and has saved its changes since the previous base.
@@ -137,6 +137,7 @@ impl CheckpointCoordinator {
                 Err(format!("checkpoint {id} failed: {}", reason.unwrap_or_default()))
             }
         };
+
         if awaited.base.is_some() && result.is_ok() {
             self.handover.base = self.published.get(&id).cloned();
             self.checkpointing.hold_for_handover(Some(id));
@@ -174,14 +175,17 @@ impl Handler<TakeBase> for CheckpointCoordinator {
         if !self.core.can_hand_over() {
             return drop(reply.send(Err(NOT_RUNNING.to_owned())));
         }
-        let (from, base) = (self.core.next_id(), Some(content));
-        self.handover.awaited = Some(Awaited { from, base, reply });
+
+        let from = self.core.next_id();
+        self.handover.awaited = Some(Awaited { from, base: Some(content), reply });
         self.handover.hurries_until = Timestamp::MAX;
+
         if content == Content::Whole {
             // Otherwise the subtasks would consider the base of a trial loaded.
             self.announce(HandoverNotice::None);
         }
         self.announce(HandoverNotice::Track(from));
+
         ctx.run_later(NOTICE_TIME, move |actor, ctx| {
             // A periodic checkpoint may have started meanwhile.
             if actor.handover.awaited.is_some() && !actor.core.is_taking_checkpoint(from) {
@@ -208,8 +212,8 @@ impl Handler<Pause> for CheckpointCoordinator {
         let Some(id) = self.core.pause(self.clock.monotonic() + NOTICE_TIME, timeout) else {
             return drop(reply.send(Err(NOT_RUNNING.to_owned())));
         };
-        let (from, base) = (id, None);
-        self.handover.awaited = Some(Awaited { from, base, reply });
+
+        self.handover.awaited = Some(Awaited { from: id, base: None, reply });
         let base = self.handover.base.as_ref().map(|base| base.id);
         self.announce(HandoverNotice::Pause { id, base });
         self.handle_event(Event::Tick, ctx);

@@ -28,11 +28,11 @@ pub(super) fn serve(
              has them at /metrics"
         );
     };
-    let serving = warn.clone();
-    let thread = thread::Builder::new().name("tidegate-metrics".into());
-    let spawned = thread.spawn(move || {
+
+    let warn_in_thread = warn.clone();
+    let spawned = thread::Builder::new().name("tidegate-metrics".into()).spawn(move || {
         if let Err(error) = run(&settings, telemetry, handover.as_deref()) {
-            serving(&error);
+            warn_in_thread(&error);
         }
     });
     if let Err(error) = spawned {
@@ -44,6 +44,7 @@ fn bind(settings: &HttpSettings, handover: Option<&HandoverBoard>) -> Result<Htt
     while handover.is_some_and(HandoverBoard::is_next_run) {
         pause(RETRY_INTERVAL);
     }
+
     let switched = Instant::now();
     loop {
         match HttpSocket::bind(settings) {
@@ -58,7 +59,7 @@ fn bind(settings: &HttpSettings, handover: Option<&HandoverBoard>) -> Result<Htt
 fn run(settings: &HttpSettings, telemetry: Telemetry, handover: Option<&HandoverBoard>) -> Result {
     let socket = bind(settings, handover)?;
     tracing::info!("serving the job's metrics at {}", socket.address());
+
     let system = actix_rt::System::new();
-    let served = system.block_on(async { socket.serve(telemetry)?.await });
-    served.map_err(Error::external)
+    system.block_on(async { socket.serve(telemetry)?.await }).map_err(Error::external)
 }

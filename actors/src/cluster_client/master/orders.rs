@@ -63,8 +63,7 @@ impl Orders {
 
     /// Removes results that a JobManager has received. Results that were added meanwhile stay.
     pub fn forget(&self, received: &[OrderAnswer]) {
-        let mut results = self.results.lock();
-        results.retain(|result| !received.contains(result));
+        self.results.lock().retain(|result| !received.contains(result));
     }
 
     /// Starts the orders that are new.
@@ -72,7 +71,8 @@ impl Orders {
         for order in orders {
             // JobManagers repeat an order until they have recorded its result.
             if !self.is_too_early(&order.action) && self.started.insert(order.id.clone()) {
-                let (job, run, attempt) = (&self.job, self.run, self.telemetry.journal.status().1);
+                let Orders { job, run, .. } = &*self;
+                let (_, attempt, _) = self.telemetry.journal.status();
                 tracing::debug!(job, run, attempt, order = order.id, action = ?order.action, "received an order");
                 self.start(order);
             }
@@ -94,6 +94,7 @@ impl Orders {
             let reason = "the job takes no checkpoints; start it with --checkpoint-dir";
             return self.results.add(id, Err(reason.to_owned()));
         }
+
         let (kind, folder) = match action {
             OrderAction::Cancel => {
                 self.control.cancel();
@@ -104,14 +105,16 @@ impl Orders {
             OrderAction::Stop { folder, drain: false } => (SavepointKind::Stop, folder),
             OrderAction::Stop { folder, .. } => (SavepointKind::Drain, folder),
         };
+
         let location = folder.map(|folder| {
-            let storage = open_below(folder.as_ref(), "");
-            storage.map(|storage| CheckpointLocation { storage, folder: String::new() })
+            open_below(folder.as_ref(), "")
+                .map(|storage| CheckpointLocation { storage, folder: String::new() })
         });
         let location = match location.transpose() {
             Ok(location) => location,
             Err(error) => return self.results.add(id, Err(error.to_string())),
         };
+
         let control = self.control.clone();
         self.run_in_thread(id, move || control.savepoint(kind, location));
     }
@@ -122,7 +125,8 @@ impl Orders {
         id: String,
         work: impl FnOnce() -> Result<String, String> + Send + 'static,
     ) {
-        let (results, order) = (self.results.clone(), id.clone());
+        let results = self.results.clone();
+        let order = id.clone();
         let thread = thread::Builder::new().name("tidegate-order".into());
         if let Err(error) = thread.spawn(move || results.add(order, work())) {
             let reason = format!("could not start a thread: {error}");
@@ -139,6 +143,7 @@ impl Orders {
             let reason = "the job is not running now; try again when it does";
             return self.results.add(id, Err(reason.to_owned()));
         }
+
         let telemetry = self.telemetry.clone();
         self.run_in_thread(id, move || {
             loop {
@@ -151,6 +156,7 @@ impl Orders {
                         _ => {}
                     }
                 }
+
                 if telemetry.journal.status().0.has_ended() {
                     return Err("the job ended before the checkpoint was complete".to_owned());
                 }

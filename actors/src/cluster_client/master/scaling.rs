@@ -20,7 +20,9 @@ impl Scaling {
     pub fn set_order(&mut self, order: Option<ScalingOrder>, telemetry: &Telemetry) {
         let known = self.order.take().and_then(|order| order.decision);
         let decision = order.as_ref().and_then(|order| order.decision.as_ref());
-        if let Some((_, text)) = decision.filter(|_| decision != known.as_ref()) {
+        if decision != known.as_ref()
+            && let Some((_, text)) = decision
+        {
             telemetry.journal.add(EventKind::Status, format!("autoscaler: {text}"), None);
         }
         self.order = order;

@@ -54,7 +54,8 @@ pub(super) struct Session {
 impl Session {
     /// Returns the final status of the job, once a JobManager has recorded it.
     pub fn run(mut self, running: RunningJob) -> Result<Option<JobStatus>> {
-        let (mut last, mut reported) = (None, Instant::now());
+        let mut last = None;
+        let mut reported = Instant::now();
         while !running.ended() {
             let report = self.report(last.as_ref());
             let (interval, poll_interval) = self.intervals(&report);
@@ -63,6 +64,7 @@ impl Session {
                 pause(poll_interval);
                 continue;
             }
+
             reported = Instant::now();
             match self.send(&report, is_news) {
                 Ok(orders) if orders.fenced => {
@@ -85,10 +87,12 @@ impl Session {
                 Err(error) => tracing::warn!("{error}"),
             }
         }
+
         // The result of a savepoint that has ended the job must arrive before the end.
         if !self.orders.results().is_empty() {
             let _ = self.send(&self.report(last.as_ref()), true);
         }
+
         let last = last_report(&self.telemetry);
         let end = end_of(running.wait(), last);
         report_end(&self.managers, self.role.run, &self.role.job, end)
@@ -114,6 +118,7 @@ impl Session {
         } else {
             status
         };
+        // A job that is handed over counts as running while its next run starts.
         let keeps_running = self.role.takes_over && shown == JobStatus::Initializing;
 
         MasterReport {
@@ -137,8 +142,7 @@ impl Session {
 
     fn forgetful_sources(&self) -> Vec<String> {
         let job = &self.telemetry.job;
-        let sources = job.forgetful.iter();
-        sources.map(|source| job.operators[source.0 as usize].name.clone()).collect()
+        job.forgetful.iter().map(|source| job.operators[source.0 as usize].name.clone()).collect()
     }
 
     /// Returns the latest failure that did not end the job.
@@ -146,8 +150,8 @@ impl Session {
         let failure = self.telemetry.journal.latest_failure()?;
         let has_restarted = status == JobStatus::Restarting || failure.attempt < attempt;
         // The journal begins with the restarts of earlier runs, which the JobManagers have reported.
-        let mut earlier = self.role.restarts.iter();
-        let is_new = earlier.all(|known| known.at != failure.at);
+        let is_new = self.role.restarts.iter().all(|known| known.at != failure.at);
+
         (has_restarted && is_new).then(|| JobRestart {
             run: self.role.run,
             attempt: failure.attempt,
@@ -175,11 +179,13 @@ impl Session {
             load: self.scaling.load(&self.telemetry),
             ..report.clone()
         };
+
         let orders: MasterOrders = if is_news && self.role.region.is_some() {
             self.managers.report_news(&path, report)?
         } else {
             self.managers.report(&path, report)?
         };
+
         self.log_jobmanager(report.attempt);
         self.orders.forget(&report.answers);
         self.managers.update_urls(orders.jobmanagers.clone());
@@ -190,7 +196,8 @@ impl Session {
     fn log_jobmanager(&mut self, attempt: u32) {
         let jobmanager = self.managers.preferred_url();
         if jobmanager != self.jobmanager {
-            let (MasterRole { job, run, .. }, url) = (&self.role, jobmanager.as_deref());
+            let MasterRole { job, run, .. } = &self.role;
+            let url = jobmanager.as_deref();
             tracing::debug!(job, run, attempt, url, "reporting to another JobManager");
             self.jobmanager = jobmanager;
         }
@@ -200,7 +207,7 @@ impl Session {
 /// Returns the report that is kept after the end of the job.
 fn last_report(telemetry: &Telemetry) -> JobReport {
     let mut report = JobReport::new(telemetry, false);
-    // All JobManagers store it.
+    // All JobManagers store the report, so it must stay small.
     if report.subtasks.len() > MAX_KEPT_SUBTASKS {
         report.subtasks.clear();
     }
@@ -215,7 +222,9 @@ fn end_of(outcome: Result<JobResult>, mut last: JobReport) -> JobEnd {
         }
         Err(error) => (JobStatus::Failed, Some(error), None),
     };
+
     // The last metrics may be older than the end of the job.
-    (last.description.job.status, last.figures.status) = (status, status);
+    last.description.job.status = status;
+    last.figures.status = status;
     JobEnd { status, error, result, last: Some(Arc::new(last)) }
 }

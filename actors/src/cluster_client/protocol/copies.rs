@@ -53,7 +53,7 @@ pub struct FetchTask {
     pub checkpoint: u64,
     /// The URLs of the JobManagers, those of the job's region first.
     pub jobmanagers: Vec<String>,
-    /// Older copies that must stay, because the record names them, or soon may.
+    /// Older copies that must stay, because the cluster state names them, or soon may.
     pub kept: Vec<u64>,
     /// The highest rate, in bytes per second. It changes while the copy runs.
     pub rate: Option<u64>,
