@@ -90,7 +90,7 @@ pub struct TakeSavepoint {
     pub location: Arc<OnceLock<String>>,
 }
 
-/// Stops all subtasks after a failure, because the failed region can't restart alone.
+/// Stops all subtasks after a failure, because the failed pipelined region can't restart alone.
 #[derive(Message)]
 #[rtype(result = "()")]
 pub struct FailAttempt;

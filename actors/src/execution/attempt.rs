@@ -1,7 +1,7 @@
 //! Runs a job as a series of attempts, each from the newest checkpoint, until one ends without a failure.
 //!
 //! Each attempt reads a checkpoint and recovers sources and sinks (`recovery.rs`), then creates its actors, builds the
-//! subtasks, runs, and ends (`running.rs`). While it runs, single regions may restart (`regions.rs`).
+//! subtasks, runs, and ends (`running.rs`). While it runs, single pipelined regions may restart (`pipelined_regions.rs`).
 
 mod control;
 mod handover;
@@ -73,6 +73,7 @@ impl Attempts<'_> {
         if let Err(reason) = strategy.check() {
             return Outcome::failed(Error::user(reason));
         }
+
         let mut history = AttemptHistory {
             // A random seed spreads the restarts of jobs that failed together.
             policy: RestartPolicy::new(strategy, random()).with_crashes(self.settings.crashes),
@@ -81,11 +82,13 @@ impl Attempts<'_> {
             ownership: None,
             has_stopped: self.settings.has_stopped,
         };
+
         loop {
             let mut outcome = self.run_attempt(&mut history).await;
             let Some(delay) = self.restart_delay(&mut outcome, &mut history) else {
                 return outcome;
             };
+
             let _ = timeout(delay, self.control.cancelled()).await;
             if self.control.is_cancelled() {
                 return Outcome::Cancelled { stuck: Vec::new() };
@@ -105,22 +108,25 @@ impl Attempts<'_> {
             }
             Err(error) => return Outcome::failed(error),
         };
+
         let ownership = checkpoints.as_ref().map(|setup| setup.ownership.clone());
         history.ownership.clone_from(&ownership);
+
         let all: Vec<_> = self.telemetry.job.task_ids().collect();
         self.note_progress(&all, state.checkpoint(), history);
         // Only now, because `note_progress` reads the statistics of the previous attempt.
         self.telemetry.stats.reset();
         self.telemetry.stages.reset();
+
         let number = self.control.attempt() + 1;
         self.report_start(number, state.checkpoint());
         let mut attempt = self.create_actors(number, state.checkpoint(), checkpoints);
-        let (supervisor, coordinator) = (attempt.supervisor.clone(), attempt.coordinator.clone());
-        self.control.set_actors(number, supervisor, coordinator);
+        self.control.set_actors(number, attempt.supervisor.clone(), attempt.coordinator.clone());
         self.build_subtasks(&attempt, state);
         let controller = self.start_controller(&attempt.directory);
+
         if let Some(ownership) = ownership {
-            self.run_regions(&mut attempt, &ownership, history).await;
+            self.run_pipelined_regions(&mut attempt, &ownership, history).await;
         }
         self.end(attempt, controller).await
     }
@@ -128,7 +134,9 @@ impl Attempts<'_> {
     /// Waits for the workers, and recovers.
     async fn prepare(&self, history: &AttemptHistory) -> Result<Recovered> {
         // After a stop, only the sinks have something left to do, and they commit from this process.
-        if let Some(workers) = self.workers.filter(|_| !history.has_stopped) {
+        if !history.has_stopped
+            && let Some(workers) = self.workers
+        {
             // Workers may have to wait for a slot, and a job that waits can be cancelled too.
             tokio::select! {
                 ready = workers.ready() => ready?,
@@ -137,6 +145,7 @@ impl Attempts<'_> {
                 }
             }
         }
+
         self.recover(history.ownership.clone()).await
     }
 
@@ -161,13 +170,18 @@ impl Attempts<'_> {
         let Outcome::Failed { fault: error, stuck, opened, given_up, stopped, .. } = outcome else {
             return None;
         };
-        let (job, run, attempt) =
-            (self.telemetry.job.name.as_str(), self.settings.run, self.control.attempt());
+
+        let job = self.telemetry.job.name.as_str();
+        let run = self.settings.run;
+        let attempt = self.control.attempt();
         tracing::debug!(job, run, attempt, "attempt failed: {error}");
         history.has_stopped |= *stopped;
         self.telemetry.journal.fail(error);
+
         // Stuck threads of workers end with their processes. A pending publication runs in this one.
-        if let Some(workers) = self.workers.filter(|_| !stuck.is_empty()) {
+        if !stuck.is_empty()
+            && let Some(workers) = self.workers
+        {
             workers.replace_stuck();
             stuck.retain(|name| name == PUBLICATION);
         }
@@ -176,6 +190,7 @@ impl Attempts<'_> {
             tracing::debug!(job, run, attempt, "giving up: a restart can't help");
             return None;
         }
+
         match history.policy.on_failure(self.telemetry.clock.monotonic(), error) {
             Decision::GiveUp(reason) => {
                 let why = reason.as_deref().unwrap_or("the job never restarts");
@@ -212,11 +227,11 @@ impl Attempts<'_> {
         history: &mut AttemptHistory,
     ) {
         let Telemetry { job, stats, .. } = self.telemetry;
-        let mut subtasks = stats.snapshot().into_iter();
-        let has_read = subtasks.any(|subtask| {
+        let has_read = stats.snapshot().into_iter().any(|subtask| {
             let task = job.vertices[subtask.vertex_id as usize].task;
             subtask.records_in > 0 && tasks.contains(&task)
         });
+
         if std::mem::replace(&mut history.last_restored, restored) != restored && has_read {
             history.policy.on_progress();
         }
@@ -225,7 +240,8 @@ impl Attempts<'_> {
 
     /// Reports a failure and the delay before the next attempt. Doesn't repeat the message if `logged` had the same cause.
     fn report_restart(&self, error: &Error, logged: Option<&Error>, delay: Duration) {
-        let (job, next) = (&self.telemetry.job.name, self.control.attempt() + 1);
+        let job = &self.telemetry.job.name;
+        let next = self.control.attempt() + 1;
         let delay = Duration::from_millis(delay.as_millis() as u64);
         if logged.is_some_and(|logged| logged.has_cause_of(error)) {
             tracing::warn!(
@@ -234,6 +250,7 @@ impl Attempts<'_> {
         } else {
             tracing::warn!("job '{job}' failed: {error}; attempt {next} starts in {delay:?}");
         }
+
         let text = format!("attempt {next} starts in {} ms", delay.as_millis());
         self.telemetry.journal.change(JobStatus::Restarting, text);
     }

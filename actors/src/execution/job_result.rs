@@ -41,9 +41,7 @@ impl JobResult {
     }
 
     fn sum_of_vertex(&self, name: &str, number: impl Fn(&SubtaskSnapshot) -> u64) -> u64 {
-        let subtasks = self.subtasks.iter();
-        let subtasks = subtasks.filter(|subtask| has_operator(&subtask.vertex, name));
-        subtasks.map(number).sum()
+        self.subtasks.iter().filter(|subtask| has_operator(&subtask.vertex, name)).map(number).sum()
     }
 
     /// Returns the sum of all counters with this name, over all subtasks and processes. User code and connectors create
@@ -80,13 +78,15 @@ impl JobResult {
     /// # Ok::<(), Error>(())
     /// ```
     pub fn counter(&self, name: &str) -> u64 {
-        let counters = self.metrics.iter().filter(|sample| sample.name == name);
-        let values = counters.map(|sample| match sample.value {
-            MetricValue::Counter(count) | MetricValue::Meter { count, .. } => count,
-            _ => 0,
-        });
-        // Counters may wrap, as checksums do, so their sum must not panic.
-        values.fold(0, u64::wrapping_add)
+        self.metrics
+            .iter()
+            .filter(|sample| sample.name == name)
+            .map(|sample| match sample.value {
+                MetricValue::Counter(count) | MetricValue::Meter { count, .. } => count,
+                _ => 0,
+            })
+            // Counters may wrap, as checksums do, so their sum must not panic.
+            .fold(0, u64::wrapping_add)
     }
 
     /// Returns the number of records that arrived after all their windows were dropped.

@@ -30,6 +30,9 @@ pub const FAILURE: &str = "tidegate::failure";
 /// The longest wait for open dashboards to read the last metrics.
 const LAST_READ_TIMEOUT: Duration = Duration::from_millis(500);
 
+/// The time between two checks whether dashboards are still reading.
+const READER_POLL_INTERVAL: Duration = Duration::from_millis(25);
+
 /// The thread that hosts a job's actix system.
 pub(super) struct JobThread {
     pub telemetry: Telemetry,
@@ -54,12 +57,14 @@ impl JobThread {
 
     fn run(mut self) -> Outcome {
         let mut locked = Vec::new();
+        // The next run of a handover locks the outputs after the switch, in `take_over`.
         if self.next_run().is_none() {
             match outputs::lock(&self.telemetry.job, &self.settings, &self.control) {
                 Ok(locks) => locked = locks,
                 Err(error) => return Outcome::failed(error),
             }
         }
+
         let system = System::new();
         let arbiters = self.start_arbiters();
         let socket = self.socket.take();
@@ -67,6 +72,7 @@ impl JobThread {
         if let Outcome::Failed { fault: error, .. } = &outcome {
             tracing::error!(target: FAILURE, "job '{}' failed: {error}", self.telemetry.job.name);
         }
+
         for arbiter in &arbiters {
             arbiter.stop();
         }
@@ -81,6 +87,7 @@ impl JobThread {
         for arbiter in arbiters {
             let _ = arbiter.join();
         }
+
         self.clean_up_checkpoints(&outcome);
         drop(locked);
         outcome
@@ -88,8 +95,10 @@ impl JobThread {
 
     /// Returns the settings of the checkpoints if another run still does the job's work, and holds its outputs.
     fn next_run(&self) -> Option<&Checkpointing> {
-        let checkpointing = self.settings.checkpointing.as_ref();
-        checkpointing.filter(|checkpointing| checkpointing.handover.is_next_run())
+        self.settings
+            .checkpointing
+            .as_ref()
+            .filter(|checkpointing| checkpointing.handover.is_next_run())
     }
 
     /// Deletes the checkpoints that are no longer needed after this end. Those of a fenced process belong to another run.
@@ -102,6 +111,7 @@ impl JobThread {
         let Some((checkpointing, of_job)) = self.settings.checkpointing.as_ref().zip(of_job) else {
             return;
         };
+
         // A job that has taken none may have failed because of its storage.
         let has_some = self.telemetry.checkpoints.latest().counts.completed > 0;
         if !checkpointing.discard(status) && has_some {
@@ -111,8 +121,7 @@ impl JobThread {
 
     /// Returns the number of subtasks of the widest task.
     fn max_parallelism(&self) -> u32 {
-        let tasks = self.telemetry.job.tasks.iter();
-        tasks.map(|task| task.parallelism).max().unwrap_or(1)
+        self.telemetry.job.tasks.iter().map(|task| task.parallelism).max().unwrap_or(1)
     }
 
     /// Starts the threads that run subtasks; none if workers run them.
@@ -120,10 +129,7 @@ impl JobThread {
         let count = match self.settings.workers {
             Some(_) => 0,
             // More threads than the widest task has subtasks would stay idle.
-            None => {
-                let max = self.max_parallelism() as usize;
-                self.settings.cores.clamp(1, max)
-            }
+            None => self.settings.cores.clamp(1, self.max_parallelism() as usize),
         };
         self.telemetry.threads.start(count)
     }
@@ -136,16 +142,18 @@ impl JobThread {
         locked: &mut Vec<OutputLock>,
     ) -> Outcome {
         let server = socket.and_then(|socket| self.serve(socket));
-        let workers = self.settings.workers.as_ref();
-        let ranges = workers.map(|workers| workers.ranges(self.max_parallelism()));
+        let ranges =
+            self.settings.workers.as_ref().map(|workers| workers.ranges(self.max_parallelism()));
         let recorder = Recorder::new(self.telemetry.clone(), self.settings.cores, ranges);
         let recorder = Rc::new(RefCell::new(recorder));
-        let recording = self.settings.figures;
-        let recording = recording.then(|| actix_rt::spawn(Recorder::run(recorder.clone())));
+        let recording =
+            self.settings.figures.then(|| actix_rt::spawn(Recorder::run(recorder.clone())));
+
         let outcome = match self.run_attempts(arbiters, locked).await {
             Ok(outcome) => outcome,
             Err(error) => return Outcome::failed(error),
         };
+
         // The last metrics are recorded below, after the journal has the end of the job.
         if let Some(recording) = recording {
             recording.abort();
@@ -155,8 +163,8 @@ impl JobThread {
             Outcome::Cancelled { .. } => "the job was cancelled",
             Outcome::Failed { .. } => "the job has failed",
         };
-        let journal = &self.telemetry.journal;
-        journal.change(outcome.status(), reason.to_owned());
+        self.telemetry.journal.change(outcome.status(), reason.to_owned());
+
         if let Some(server) = server {
             recorder.borrow_mut().record();
             self.wait_for_readers().await;
@@ -177,9 +185,13 @@ impl JobThread {
                 Error::internal(format_args!("could not catch signals: {error}"))
             })?;
         }
-        let workers = self.settings.workers.clone();
-        let workers = workers.map(|settings| Workers::new(self.telemetry.job.clone(), settings));
-        let workers = workers.transpose()?;
+
+        let workers = self
+            .settings
+            .workers
+            .clone()
+            .map(|settings| Workers::new(self.telemetry.job.clone(), settings))
+            .transpose()?;
         let attempts = Attempts {
             telemetry: &self.telemetry,
             settings: &self.settings,
@@ -187,6 +199,7 @@ impl JobThread {
             control: &self.control,
             workers: workers.as_ref(),
         };
+
         let outcome = tokio::select! {
             // A job that has nothing to take over handles its cancellation itself.
             biased;
@@ -196,6 +209,7 @@ impl JobThread {
             },
             () = self.control.cancelled() => Outcome::Cancelled { stuck: Vec::new() },
         };
+
         if let Some(workers) = &workers {
             workers.end().await;
         }
@@ -206,7 +220,9 @@ impl JobThread {
     async fn take_over(&self, attempts: &Attempts<'_>, locked: &mut Vec<OutputLock>) -> Result {
         if let Some((checkpointing, workers)) = self.next_run().zip(attempts.workers) {
             attempts.take_over(checkpointing, workers).await?;
-            let (job, settings) = (self.telemetry.job.clone(), self.settings.clone());
+
+            let job = self.telemetry.job.clone();
+            let settings = self.settings.clone();
             let control = self.control.clone();
             *locked = blocking(move || outputs::lock(&job, &settings, &control)).await?;
         }
@@ -217,14 +233,13 @@ impl JobThread {
     async fn wait_for_readers(&self) {
         let deadline = Instant::now() + LAST_READ_TIMEOUT;
         while self.telemetry.live.readers() > 0 && Instant::now() < deadline {
-            tokio::time::sleep(LAST_READ_TIMEOUT / 20).await;
+            tokio::time::sleep(READER_POLL_INTERVAL).await;
         }
     }
 
     /// Stops the job with a savepoint when a signal comes.
     fn stop_on_signal(&self, target: CheckpointLocation) -> std::io::Result<()> {
-        let (control, stopped_at) = (self.control.clone(), self.stopped_at.clone());
-        let stop = StopOnSignal::new(control, target, stopped_at)?;
+        let stop = StopOnSignal::new(self.control.clone(), target, self.stopped_at.clone())?;
         actix_rt::spawn(stop.run());
         Ok(())
     }

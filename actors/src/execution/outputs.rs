@@ -38,6 +38,7 @@ fn job_id(storage: &dyn CheckpointStorage, given: Option<&str>) -> Option<String
             Err(error) => Err(error),
         }
     });
+
     match stored {
         Ok(id) => String::from_utf8(id).ok().filter(|id| !id.is_empty()),
         // The first attempt also reads the storage: it reports the error, or waits.
@@ -54,14 +55,14 @@ pub(crate) fn lock(
     settings: &RunSettings,
     control: &JobControl,
 ) -> Result<Vec<OutputLock>> {
-    let checkpointing = settings.checkpointing.as_ref();
-    let checkpointing = checkpointing.filter(|_| job.settings.checkpoints.is_some());
+    let checkpointing =
+        if job.settings.checkpoints.is_some() { settings.checkpointing.as_ref() } else { None };
     let run = JobRun {
         id: random(),
         checkpoints: checkpointing.map(|c| c.storage.permanent_location("")),
         job_id: checkpointing.and_then(|c| {
             // Only a cluster gives a job an id for more than one run.
-            let given = settings.id.as_deref().filter(|_| c.ledger.is_some());
+            let given = if c.ledger.is_some() { settings.id.as_deref() } else { None };
             job_id(&*c.storage, given)
         }),
         begins_anew: settings
@@ -69,6 +70,7 @@ pub(crate) fn lock(
             .as_ref()
             .is_none_or(Checkpointing::starts_without_checkpoint),
     };
+
     let restored = checkpointing
         .is_some_and(|c| matches!(c.restore, Restore::From(_)) || c.handover.start().is_some());
     let began = Instant::now();

@@ -67,9 +67,8 @@ pub struct RunSettings {
 
 impl Default for RunSettings {
     fn default() -> Self {
-        let cores = available_cores();
         RunSettings {
-            cores,
+            cores: available_cores(),
             clock: Clock::System,
             patience: SupervisionTimeouts::default(),
             memory: MemoryUse::default(),

@@ -263,11 +263,13 @@ impl RunningJob {
     pub fn wait(mut self) -> Result<JobResult> {
         let job = self.telemetry.job.name.clone();
         let outcome = self.thread.take().map(JoinHandle::join);
+
         // After a failure, a last line with totals would look like success.
         match (&outcome, self.progress.take()) {
             (Some(Ok(Outcome::Finished)), Some(progress)) => progress.finish(),
             (_, progress) => drop(progress),
         }
+
         match outcome {
             Some(Ok(Outcome::Finished)) => Ok(JobResult {
                 job,
@@ -313,10 +315,11 @@ impl LocalRunner {
     pub fn start(&self, job: Job) -> Result<RunningJob> {
         failpoints::from_environment();
         self.check(&job)?;
+
         // Bound before the job starts, so that a port in use is reported immediately.
-        let http = self.settings.http.as_ref();
-        let socket = http.map(HttpSocket::bind).transpose()?;
+        let socket = self.settings.http.as_ref().map(HttpSocket::bind).transpose()?;
         let metrics_address = socket.as_ref().map(HttpSocket::address);
+
         let telemetry = self.create_telemetry(job);
         telemetry.warn();
         let control = Arc::new(JobControl::default());
@@ -327,8 +330,9 @@ impl LocalRunner {
             socket,
             control: control.clone(),
             stopped_at: stopped_at.clone(),
-        };
-        let thread = thread.spawn()?;
+        }
+        .spawn()?;
+
         let has_progress = self.settings.progress.applies_to(&telemetry.job);
         Ok(RunningJob {
             progress: has_progress.then(|| ProgressThread::start(telemetry.clone())),
@@ -344,13 +348,13 @@ impl LocalRunner {
 
     /// Fails if a source or sink can't work with its options, or not in several processes.
     fn check(&self, job: &Job) -> Result {
-        let check = || {
+        tidegate_engine::error::catch(|| {
             if self.settings.workers.is_some() {
                 job.check_distributed()?;
             }
             job.check()
-        };
-        tidegate_engine::error::catch(check).map_err(|error| failed(&job.name, error, &[], None))
+        })
+        .map_err(|error| failed(&job.name, error, &[], None))
     }
 
     fn create_telemetry(&self, job: Job) -> Telemetry {
@@ -359,6 +363,7 @@ impl LocalRunner {
             storage: settings.storage.location(""),
             restart: settings.restart.clone(),
         });
+
         Telemetry {
             id: settings.id.clone().unwrap_or_else(random_id),
             cores: settings.cores,

@@ -1,4 +1,4 @@
-//! Stops a job with a savepoint when the process receives SIGINT or SIGTERM, and recognizes crashes by their exit status.
+//! Stops a job with a savepoint when the process receives SIGINT or SIGTERM.
 //!
 //! Jobs opt in with [`RunSettings::stop_on_signal`](super::run_settings::RunSettings); otherwise these signals end the
 //! process as usual. The first signal takes the savepoint, and a second one ends the process immediately. If the savepoint
@@ -53,8 +53,9 @@ impl StopOnSignal {
                 "stopping with a savepoint in {}; a second signal ends the process immediately",
                 self.target.location()
             ));
-            let (control, target) = (self.control.clone(), self.target.clone());
-            let taking = stop_with_savepoint(control, target, self.taken.clone());
+
+            let taking =
+                stop_with_savepoint(self.control.clone(), self.target.clone(), self.taken.clone());
             tokio::pin!(taking);
             let result = tokio::select! {
                 result = &mut taking => result,
@@ -63,6 +64,7 @@ impl StopOnSignal {
                     std::process::exit(code);
                 }
             };
+
             match result {
                 Ok(_) => {
                     // The savepoint is complete and only commits are missing, so another signal may end the process.
@@ -96,7 +98,10 @@ async fn stop_with_savepoint(
     while !control.takes_savepoints() {
         tokio::time::sleep(RETRY_INTERVAL).await;
     }
-    let taking = move || control.request_savepoint(SavepointKind::Stop, Some(target), location);
-    let taken = tokio::task::spawn_blocking(taking).await;
-    taken.unwrap_or_else(|error| Err(error.to_string()))
+
+    tokio::task::spawn_blocking(move || {
+        control.request_savepoint(SavepointKind::Stop, Some(target), location)
+    })
+    .await
+    .unwrap_or_else(|error| Err(error.to_string()))
 }

@@ -1,5 +1,5 @@
-//! Supervises the subtasks of one attempt. Starts them together. After a failure it stops those of the same region, which
-//! can restart alone, or all.
+//! Supervises the subtasks of one attempt. Starts them together. After a failure it stops those of the same pipelined
+//! region, if that can restart alone, or all.
 
 mod deadlines;
 
@@ -86,12 +86,13 @@ impl Default for SupervisionTimeouts {
     }
 }
 
-/// An event of a region that may restart alone.
+/// An event of a pipelined region that may restart alone.
 #[derive(Debug)]
 pub(crate) enum PipelinedRegionEvent {
-    /// All subtasks of a region have ended after a failure. The supervisor waits for a [`RegionAnswer`].
+    /// All subtasks of a pipelined region have ended after a failure. The supervisor waits for a
+    /// [`PipelinedRegionAnswer`].
     Ended {
-        /// The tasks of the region.
+        /// The tasks of the pipelined region.
         tasks: Vec<TaskId>,
         /// The failure.
         error: Error,
@@ -103,8 +104,8 @@ pub(crate) enum PipelinedRegionEvent {
 /// The answer to [`PipelinedRegionEvent::Ended`].
 #[derive(Debug, Message)]
 #[rtype(result = "()")]
-pub(crate) enum RegionAnswer {
-    /// The region has new subtasks.
+pub(crate) enum PipelinedRegionAnswer {
+    /// The pipelined region has new subtasks.
     Restarted {
         /// The number of this restart.
         attempt: u32,
@@ -120,11 +121,12 @@ pub(crate) struct AttemptNumber {
     pub attempt: u32,
 }
 
-/// A region whose subtasks are stopped after a failure.
+/// A pipelined region whose subtasks are stopped after a failure.
 struct FailedPipelinedRegion {
     tasks: Vec<TaskId>,
     cause: (Error, String),
-    /// The time at which the supervisor stops waiting for its subtasks; `None` once all have ended, and a [`RegionAnswer`] is due.
+    /// The time at which the supervisor stops waiting for its subtasks; `None` once all have ended, and a
+    /// [`PipelinedRegionAnswer`] is due.
     give_up_at: Option<Instant>,
 }
 
@@ -139,8 +141,8 @@ pub struct Supervisor {
     unopened: usize,
     /// The tasks that start when all of their subtasks are open.
     starting: Vec<TaskId>,
-    regions: Vec<Vec<TaskId>>,
-    /// Receives events of regions; `None` if none may restart alone.
+    pipelined_regions: Vec<Vec<TaskId>>,
+    /// Receives events of pipelined regions; `None` if none may restart alone.
     region_events: Option<UnboundedSender<PipelinedRegionEvent>>,
     failed_region: Option<FailedPipelinedRegion>,
     alive: Vec<Vec<bool>>,
@@ -173,9 +175,10 @@ impl Supervisor {
     ) -> Self {
         let alive: Vec<_> = job.tasks.iter().map(|t| vec![true; t.parallelism as usize]).collect();
         let unopened = alive.iter().map(Vec::len).sum();
+
         Supervisor {
             starting: job.task_ids().collect(),
-            regions: job.regions(),
+            pipelined_regions: job.regions(),
             job,
             number: AttemptNumber::default(),
             stats,
@@ -209,8 +212,8 @@ impl Supervisor {
         self
     }
 
-    /// Also lets a region restart alone. The receiver of the events must answer each [`PipelinedRegionEvent::Ended`].
-    pub(crate) fn with_regions(
+    /// Also lets a pipelined region restart alone. The receiver must answer each [`PipelinedRegionEvent::Ended`].
+    pub(crate) fn with_pipelined_regions(
         mut self,
         events: Option<UnboundedSender<PipelinedRegionEvent>>,
     ) -> Self {
@@ -226,6 +229,7 @@ impl Supervisor {
     fn start(&mut self) {
         let AttemptNumber { run, attempt } = self.number;
         tracing::debug!(job = self.job.name, run, attempt, "all subtasks are open");
+
         let tasks = std::mem::take(&mut self.starting);
         for task in &tasks {
             self.directory.order(*task, usize::MAX, &Order::Start);
@@ -233,7 +237,8 @@ impl Supervisor {
         if let Some(coordinator) = &self.coordinator {
             coordinator.do_send(SubtasksStarted);
         }
-        // After the restart of a region, the job has never stopped running.
+
+        // After the restart of a pipelined region, the job has never stopped running.
         if tasks.len() == self.job.tasks.len()
             && let Some(journal) = &self.journal
         {
@@ -249,6 +254,7 @@ impl Supervisor {
         self.directory.order_all(&Order::Kill);
         // A later failure or a cancellation must not extend the wait.
         self.give_up_at.get_or_insert(Instant::now() + self.patience.stop);
+
         if self.awaits_answer()
             && let Some(events) = &self.region_events
         {
@@ -258,34 +264,41 @@ impl Supervisor {
 
     /// Returns `true` between [`PipelinedRegionEvent::Ended`] and its answer. New subtasks may start at any time until then.
     fn awaits_answer(&self) -> bool {
-        let failed = self.failed_region.as_ref();
-        failed.is_some_and(|region| region.give_up_at.is_none())
+        self.failed_region.as_ref().is_some_and(|region| region.give_up_at.is_none())
     }
 
-    /// Handles the failure of a subtask: stops its region, if that can restart alone, or all subtasks.
+    /// Handles the failure of a subtask: stops its pipelined region, if that can restart alone, or all subtasks.
     fn fail_subtask(&mut self, task: TaskId, error: Error, name: String) {
-        let stops = |region: &FailedPipelinedRegion| {
-            region.tasks.contains(&task) && region.give_up_at.is_some()
-        };
-        if self.failed_region.as_ref().is_some_and(stops) {
-            // The first failure of the region has caused this one.
+        if let Some(region) = &self.failed_region
+            && region.tasks.contains(&task)
+            && region.give_up_at.is_some()
+        {
+            // The first failure of the pipelined region has caused this one.
             return;
         }
-        let region = self.regions.iter().find(|region| region.contains(&task));
-        let tasks = region.cloned().unwrap_or_default();
-        // Neither a fenced process nor a closed standard output gets better.
+
+        let tasks = self
+            .pipelined_regions
+            .iter()
+            .find(|region| region.contains(&task))
+            .cloned()
+            .unwrap_or_default();
+        // A fenced process must not take the job back, and a closed standard output stays closed.
         let is_hopeless = matches!(error.kind(), ErrorKind::Fenced | ErrorKind::Unread);
-        let is_alone = self.failed_region.is_none()
-            && self.regions.len() > 1
+        let can_restart_alone = self.failed_region.is_none()
+            && self.pipelined_regions.len() > 1
             && self.region_events.is_some()
             && self.unopened == 0
             && !is_hopeless;
-        let coordinator = self.coordinator.as_ref().filter(|_| is_alone);
-        let Some(coordinator) = coordinator else {
-            self.cause = Some((error, name));
-            self.stop_all();
-            return;
+        let coordinator = match &self.coordinator {
+            Some(coordinator) if can_restart_alone => coordinator,
+            _ => {
+                self.cause = Some((error, name));
+                self.stop_all();
+                return;
+            }
         };
+
         let subtasks = tasks.iter().flat_map(|task| {
             let all = 0..self.job.tasks[task.0 as usize].parallelism;
             all.map(|subtask| SubtaskRef { task: task.0, subtask })
@@ -294,6 +307,7 @@ impl Supervisor {
             subtasks: subtasks.collect(),
             reason: error.to_string(),
         }));
+
         for task in &tasks {
             self.directory.order(*task, usize::MAX, &Order::Kill);
         }
@@ -304,7 +318,7 @@ impl Supervisor {
         });
     }
 
-    /// Stops all subtasks because of a failure outside of them, or of a region that can't restart alone.
+    /// Stops all subtasks because of a failure outside of them, or of a pipelined region that can't restart alone.
     fn fail_attempt(&mut self, cause: (Error, String)) {
         if !self.is_stopping() {
             self.cause = Some(cause);
@@ -314,7 +328,7 @@ impl Supervisor {
         }
     }
 
-    /// Reports the end of a region that has failed, or of the whole attempt.
+    /// Reports the end of a pipelined region that has failed, or of the whole attempt.
     fn check_for_end(&mut self, ctx: &mut Context<Self>) {
         let is_stopping = self.is_stopping();
         if let Some(region) = &mut self.failed_region
@@ -323,11 +337,13 @@ impl Supervisor {
             && region.tasks.iter().all(|task| !self.alive[task.0 as usize].contains(&true))
         {
             region.give_up_at = None;
-            let (tasks, error) = (region.tasks.clone(), region.cause.0.clone());
+            let tasks = region.tasks.clone();
+            let error = region.cause.0.clone();
             if let Some(events) = &self.region_events {
                 let _ = events.send(PipelinedRegionEvent::Ended { tasks, error });
             }
         }
+
         if !self.awaits_answer() && !self.alive.iter().flatten().any(|alive| *alive) {
             self.finish(Vec::new(), ctx);
         }
@@ -362,7 +378,8 @@ impl Supervisor {
             None if self.cancelled => Outcome::Cancelled { stuck },
             None => Outcome::Finished,
         };
-        // Closes the channel, which ends the wait for regions to restart.
+
+        // Closes the channel, which ends the wait for pipelined regions to restart.
         self.region_events = None;
         if let Some(done) = self.done.take() {
             done(outcome);
@@ -400,6 +417,7 @@ impl Handler<Exited> for Supervisor {
     fn handle(&mut self, exited: Exited, ctx: &mut Self::Context) {
         let (task, subtask) = (exited.task as usize, exited.subtask as usize);
         self.alive[task][subtask] = false;
+
         let failure = match exited.status {
             ExitStatus::Finished | ExitStatus::Killed => None,
             ExitStatus::Failed(error) => Some(error),
@@ -411,6 +429,7 @@ impl Handler<Exited> for Supervisor {
             let name = self.name(task, subtask);
             self.fail_subtask(TaskId(exited.task), error, name);
         }
+
         // A regular end must not reach the coordinator, which would treat it as a failure.
         if self.is_stopping() {
             self.report_failure(exited.task, exited.subtask);
@@ -445,16 +464,17 @@ impl Handler<FailAttempt> for Supervisor {
     }
 }
 
-impl Handler<RegionAnswer> for Supervisor {
+impl Handler<PipelinedRegionAnswer> for Supervisor {
     type Result = ();
 
-    fn handle(&mut self, answer: RegionAnswer, ctx: &mut Self::Context) {
+    fn handle(&mut self, answer: PipelinedRegionAnswer, ctx: &mut Self::Context) {
         let Some(region) = self.failed_region.take() else {
             return;
         };
+
         let is_stopping = self.is_stopping();
         match answer {
-            RegionAnswer::Restarted { attempt } => {
+            PipelinedRegionAnswer::Restarted { attempt } => {
                 self.number.attempt = attempt;
                 for task in &region.tasks {
                     let alive = &mut self.alive[task.0 as usize];
@@ -466,8 +486,9 @@ impl Handler<RegionAnswer> for Supervisor {
                 }
                 self.starting = region.tasks;
             }
-            RegionAnswer::Rejected => self.fail_attempt(region.cause),
+            PipelinedRegionAnswer::Rejected => self.fail_attempt(region.cause),
         }
+
         self.check_for_end(ctx);
     }
 }

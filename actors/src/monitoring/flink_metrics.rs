@@ -22,8 +22,7 @@ type Labels = Vec<(String, String)>;
 
 /// Returns the labels that all metrics of a job have.
 fn job_labels(telemetry: &Telemetry) -> Labels {
-    let host = rustix::system::uname();
-    let host = host.nodename().to_string_lossy().into_owned();
+    let host = rustix::system::uname().nodename().to_string_lossy().into_owned();
     vec![
         ("host".to_owned(), host),
         ("job_id".to_owned(), telemetry.id.clone()),
@@ -44,10 +43,13 @@ fn sample(scope: &[&str], name: &str, labels: &Labels, value: f64) -> MetricSamp
 fn job_samples(telemetry: &Telemetry, labels: &Labels) -> Vec<MetricSample> {
     let figures = telemetry.live.latest();
     let checkpoints = telemetry.checkpoints.latest();
-    let (counts, last) = (checkpoints.counts, checkpoints.latest.completed);
+    let counts = checkpoints.counts;
     // Flink reports -1 before the first checkpoint.
-    let of_last =
-        last.map_or((-1.0, -1.0), |last| (last.end_to_end_duration as f64, last.state_size as f64));
+    let (last_duration, last_size) = checkpoints
+        .latest
+        .completed
+        .map_or((-1.0, -1.0), |last| (last.end_to_end_duration as f64, last.state_size as f64));
+
     let values = [
         ("uptime", figures.uptime_ms as f64),
         ("numRestarts", f64::from(figures.attempt.saturating_sub(1))),
@@ -55,21 +57,25 @@ fn job_samples(telemetry: &Telemetry, labels: &Labels) -> Vec<MetricSample> {
         ("numberOfCompletedCheckpoints", counts.completed as f64),
         ("numberOfFailedCheckpoints", counts.failed as f64),
         ("numberOfInProgressCheckpoints", counts.in_progress as f64),
-        ("lastCheckpointDuration", of_last.0),
-        ("lastCheckpointSize", of_last.1),
+        ("lastCheckpointDuration", last_duration),
+        ("lastCheckpointSize", last_size),
     ];
-    let values = values.into_iter();
-    values.map(|(name, value)| sample(&["jobmanager", "job"], name, labels, value)).collect()
+    values
+        .into_iter()
+        .map(|(name, value)| sample(&["jobmanager", "job"], name, labels, value))
+        .collect()
 }
 
 /// Returns the metrics that a TaskManager of Flink has for each subtask.
 fn task_samples(telemetry: &Telemetry, job_labels: &Labels) -> Vec<MetricSample> {
     const SCOPE: [&str; 3] = ["taskmanager", "job", "task"];
+
     let plan = telemetry.job.plan();
     let ids: Vec<String> = plan.vertices.iter().map(flink_vertex_id).collect();
     let attempt = telemetry.live.latest().attempt.saturating_sub(1);
     let mut subtasks = telemetry.live.subtasks().to_vec();
     count_waits_of_sinks(&plan, &mut subtasks);
+
     let mut samples = Vec::new();
     for subtask in &subtasks {
         let name = telemetry.job.vertex_name(VertexId(subtask.vertex));
@@ -83,6 +89,7 @@ fn task_samples(telemetry: &Telemetry, job_labels: &Labels) -> Vec<MetricSample>
         let task_labels = task_labels.map(|(name, value)| (name.to_owned(), value));
         let mut labels = [job_labels.as_slice(), &task_labels].concat();
         labels.sort();
+
         let metrics = of_task(subtask).into_iter();
         samples.extend(metrics.map(|(name, value)| sample(&SCOPE, name, &labels, value)));
         let has_inputs = !plan.vertices[subtask.vertex as usize].inputs.is_empty();
@@ -116,8 +123,9 @@ pub fn flink_vertex_id(vertex: &PlanVertex) -> String {
 /// Counts the time in which vertices without consumers wait for external systems as busy time, as Flink does. So a slow
 /// sink appears as the busiest vertex.
 pub fn count_waits_of_sinks(plan: &Plan, subtasks: &mut [SubtaskFigures]) {
-    let inputs = plan.vertices.iter().flat_map(|vertex| &vertex.inputs);
-    let with_outputs: HashSet<u32> = inputs.map(|input| input.from).collect();
+    let with_outputs: HashSet<u32> =
+        plan.vertices.iter().flat_map(|vertex| &vertex.inputs).map(|input| input.from).collect();
+
     for subtask in subtasks {
         if !with_outputs.contains(&subtask.vertex) {
             subtask.busy += std::mem::take(&mut subtask.blocked);

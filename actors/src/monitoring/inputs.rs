@@ -29,7 +29,7 @@ impl InputWatch {
         let second = telemetry.began.elapsed().as_secs_f64();
         self.0.resize(vertices.len(), Arrivals::default());
         for (id, vertex) in vertices.iter_mut().enumerate() {
-            let pending = vertex.pending.filter(|_| is_complete[id]);
+            let pending = if is_complete[id] { vertex.pending } else { None };
             self.0[id]
                 .add(second, pending.map(|pending| pending.saturating_add(vertex.records_in)));
             vertex.input.bursts = self.0[id].bursts();

@@ -99,6 +99,7 @@ impl JobDescription {
             let (from, to) = job.ends(EdgeId(edge));
             JobEdge { from: from.0, to: to.0, kind: job.edges[edge as usize].kind }
         });
+
         JobDescription {
             job: JobEntry::new(telemetry),
             version: env!("CARGO_PKG_VERSION").to_owned(),

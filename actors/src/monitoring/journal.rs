@@ -1,6 +1,6 @@
 //! The journal of a job: its status, and its events such as attempts, failures, checkpoints and bottlenecks.
 
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use std::collections::VecDeque;
 use std::fmt;
@@ -139,36 +139,30 @@ impl Journal {
         Journal { entries: Arc::default(), clock }
     }
 
-    fn lock(&self) -> MutexGuard<'_, Entries> {
-        self.entries.lock()
-    }
-
     /// Returns the job's status, the number of its latest attempt, and the time of the last change in milliseconds.
     pub fn status(&self) -> (JobStatus, u32, i64) {
-        let entries = self.lock();
+        let entries = self.entries.lock();
         (entries.status, entries.attempt, entries.changed)
     }
 
     /// Returns the events after number `after`, oldest first.
     pub fn events(&self, after: u64) -> Vec<JobEvent> {
-        let entries = self.lock();
-        let newer = entries.events.iter().filter(|event| event.number > after);
-        newer.cloned().collect()
+        self.entries.lock().events.iter().filter(|event| event.number > after).cloned().collect()
     }
 
     /// Returns the number of the newest event; 0 if there is none.
     pub fn newest(&self) -> u64 {
-        self.lock().number
+        self.entries.lock().number
     }
 
     /// Returns the newest failure of an attempt.
     pub fn latest_failure(&self) -> Option<JobEvent> {
-        self.lock().failure.clone()
+        self.entries.lock().failure.clone()
     }
 
     /// Adds the restarts of earlier runs, whose journals ended with their masters.
     pub(crate) fn add_history(&self, restarts: &[JobRestart]) {
-        let mut entries = self.lock();
+        let mut entries = self.entries.lock();
         for restart in restarts {
             let event = JobEvent {
                 number: 0,
@@ -190,13 +184,13 @@ impl Journal {
 
     /// Adds the start of an attempt.
     pub(crate) fn begin(&self, attempt: u32) {
-        self.lock().attempt = attempt;
+        self.entries.lock().attempt = attempt;
         self.change(JobStatus::Initializing, format!("attempt {attempt} begins"));
     }
 
-    /// Adds the restart of a pipelined region. The job's status stays, because the other regions keep running.
-    pub(crate) fn begin_region(&self, attempt: u32, text: String) {
-        self.lock().attempt = attempt;
+    /// Adds the restart of a pipelined region. The job's status stays, because the others keep running.
+    pub(crate) fn begin_pipelined_region(&self, attempt: u32, text: String) {
+        self.entries.lock().attempt = attempt;
         self.add(EventKind::Status, text, None);
     }
 
@@ -204,7 +198,7 @@ impl Journal {
     pub(crate) fn change(&self, status: JobStatus, reason: String) {
         // Release the lock first: `add` acquires it.
         {
-            let mut entries = self.lock();
+            let mut entries = self.entries.lock();
             entries.status = status;
             entries.changed = self.clock.now().0;
         }
@@ -220,7 +214,7 @@ impl Journal {
     /// Adds an event.
     pub(crate) fn add(&self, kind: EventKind, text: String, operator: Option<String>) {
         let at = self.clock.now().0;
-        let mut entries = self.lock();
+        let mut entries = self.entries.lock();
         let event = JobEvent { number: 0, at, attempt: entries.attempt, kind, text, operator };
         if kind == EventKind::Failure {
             entries.failure = Some(event.clone());
@@ -233,8 +227,8 @@ impl Entries {
     /// Adds an event under the next number.
     fn add(&mut self, event: JobEvent) {
         self.number += 1;
-        let number = self.number;
-        self.events.push_back(JobEvent { number, ..event });
+        self.events.push_back(JobEvent { number: self.number, ..event });
+
         if self.events.len() > MAX_EVENTS {
             // Complete checkpoints go first, as they are frequent and matter least.
             let is_routine = |event: &JobEvent| event.kind == EventKind::Checkpoint;

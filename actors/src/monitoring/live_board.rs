@@ -1,7 +1,7 @@
 //! Keeps the metrics of the last ten minutes, and publishes those of each second.
 
 use crate::monitoring::figures::{JobFigures, SubtaskFigures};
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 use std::collections::VecDeque;
 use std::sync::Arc;
 use tokio::sync::watch;
@@ -32,10 +32,6 @@ impl Default for LiveBoard {
 }
 
 impl LiveBoard {
-    fn lock(&self) -> MutexGuard<'_, Kept> {
-        self.kept.lock()
-    }
-
     /// Returns the latest metrics; empty before the first interval has ended.
     pub fn latest(&self) -> Arc<JobFigures> {
         self.latest.borrow().clone()
@@ -53,21 +49,22 @@ impl LiveBoard {
 
     /// Returns the metrics of the last ten minutes, oldest first.
     pub fn history(&self) -> Vec<Arc<JobFigures>> {
-        self.lock().history.iter().cloned().collect()
+        self.kept.lock().history.iter().cloned().collect()
     }
 
     /// Returns the latest metrics of all subtasks, by vertex and number.
     pub fn subtasks(&self) -> Arc<Vec<SubtaskFigures>> {
-        self.lock().subtasks.clone()
+        self.kept.lock().subtasks.clone()
     }
 
     pub(crate) fn publish(&self, figures: JobFigures, subtasks: Vec<SubtaskFigures>) {
         let figures = Arc::new(figures);
         {
-            let mut kept = self.lock();
+            let mut kept = self.kept.lock();
             kept.subtasks = Arc::new(subtasks);
             kept.add(figures.clone());
         }
+
         // Unlike `send`, this also keeps the metrics without a receiver.
         self.latest.send_replace(figures);
     }
@@ -77,6 +74,7 @@ impl Kept {
     fn add(&mut self, figures: Arc<JobFigures>) {
         self.rows += figures.rows();
         self.history.push_back(figures);
+
         while self.history.len() > MAX_INTERVALS {
             self.remove(0);
         }

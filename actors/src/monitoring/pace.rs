@@ -29,9 +29,10 @@ pub struct Pace {
 
 impl Pace {
     pub(crate) fn of(job: &JobGraph, figures: &JobFigures) -> Self {
-        let ends = (0..job.edges.len() as u32).map(|edge| job.ends(EdgeId(edge)));
-        let (producers, consumers): (HashSet<u32>, HashSet<u32>) =
-            ends.map(|(from, to)| (from.0, to.0)).unzip();
+        let (producers, consumers): (HashSet<u32>, HashSet<u32>) = (0..job.edges.len() as u32)
+            .map(|edge| job.ends(EdgeId(edge)))
+            .map(|(from, to)| (from.0, to.0))
+            .unzip();
         let sum_without = |inner: HashSet<u32>, rate: fn(&VertexFigures) -> f64| {
             (0..)
                 .zip(&figures.vertices)

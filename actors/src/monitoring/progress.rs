@@ -86,6 +86,7 @@ impl Progress {
         }
         let _ = write!(line, "  read {} ({}/s)", grouped(now.read), grouped(rate));
         let _ = write!(line, "  written {}", grouped(now.written));
+
         for (name, count) in [("late", now.late), ("dead letters", now.dead_letters)] {
             if count > 0 {
                 let _ = write!(line, "  {name} {}", grouped(count));
@@ -94,6 +95,7 @@ impl Progress {
         if let Some(at) = now.watermark {
             let _ = write!(line, "  watermark {at}");
         }
+
         if let Some((vertex, pressure)) = &now.pressed {
             let level = PressureLevel::of(*pressure).to_string().to_lowercase();
             let _ = write!(line, "  {level} at '{vertex}'");
@@ -107,9 +109,13 @@ impl Progress {
 
     fn rate(&mut self, now: &Figures) -> u64 {
         // Keeps the newest line that is old enough: the next rate is measured from it.
-        let old = |(at, _): &(Duration, u64)| now.elapsed.saturating_sub(*at) >= RATE_PERIOD;
-        let outdated = self.before.iter().take_while(|before| old(before)).count();
+        let outdated = self
+            .before
+            .iter()
+            .take_while(|(at, _)| now.elapsed.saturating_sub(*at) >= RATE_PERIOD)
+            .count();
         self.before.drain(..outdated.saturating_sub(1));
+
         let (at, read) = self.before.first().copied().unwrap_or_default();
         self.before.push((now.elapsed, now.read));
         let seconds = now.elapsed.saturating_sub(at).as_secs_f64();
@@ -133,20 +139,29 @@ pub fn grouped(number: u64) -> String {
 impl Figures {
     /// Returns the present numbers of a job.
     pub fn of(telemetry: &Telemetry) -> Self {
-        let (job, subtasks) = (&telemetry.job, telemetry.stats.snapshot());
-        let has = |s: &&SubtaskSnapshot, kind: &str| {
-            let mut operators = job.vertices[s.vertex_id as usize].operators.iter();
-            operators.any(|o| job.operators[o.0 as usize].kind == kind)
+        let job = &telemetry.job;
+        let subtasks = telemetry.stats.snapshot();
+        let has_operator = |s: &&SubtaskSnapshot, kind: &str| {
+            job.vertices[s.vertex_id as usize]
+                .operators
+                .iter()
+                .any(|operator| job.operators[operator.0 as usize].kind == kind)
         };
-        let sources = subtasks.iter().filter(|s| has(s, "source"));
-        let sinks = subtasks.iter().filter(|s| has(s, "sink"));
+        let sources = subtasks.iter().filter(|s| has_operator(s, "source"));
+        let sinks = subtasks.iter().filter(|s| has_operator(s, "sink"));
         let done = share_read(sources.clone());
+
         // `MAX` marks the end of the input.
         let is_time = |at: &i64| *at != Timestamp::MAX.0;
-        let silent = subtasks.iter().max_by_key(|s| s.silence_ms);
-        let silent = silent.filter(|s| s.silence_ms >= MIN_SILENCE.as_millis() as u64);
-        let highest = telemetry.pressure.highest();
-        let pressed = highest.filter(|r| PressureLevel::of(r.pressure) > PressureLevel::Healthy);
+        let silent = subtasks
+            .iter()
+            .max_by_key(|s| s.silence_ms)
+            .filter(|s| s.silence_ms >= MIN_SILENCE.as_millis() as u64);
+        let pressed = telemetry
+            .pressure
+            .highest()
+            .filter(|report| PressureLevel::of(report.pressure) > PressureLevel::Healthy);
+
         Figures {
             elapsed: telemetry.began.elapsed(),
             read: sources.map(|s| s.records_in).sum(),
@@ -174,9 +189,11 @@ fn share_read<'a>(sources: impl Iterator<Item = &'a SubtaskSnapshot>) -> Option<
         *read += subtask.input_read;
         *size += subtask.input_size;
     }
-    let share = |(read, size): &(u64, u64)| *read as f64 / *size as f64;
-    let known = inputs.values().all(|(_, size)| *size > 0);
-    known.then(|| inputs.values().map(share).fold(1.0, f64::min))
+
+    if inputs.values().any(|(_, size)| *size == 0) {
+        return None;
+    }
+    Some(inputs.values().map(|(read, size)| *read as f64 / *size as f64).fold(1.0, f64::min))
 }
 
 /// A thread that shows progress until it is dropped.
@@ -192,6 +209,7 @@ impl ProgressThread {
         let (stop, stopped) = mpsc::channel::<()>();
         let terminal = io::stderr().is_terminal();
         let period = if terminal { TERMINAL_INTERVAL } else { LOG_INTERVAL };
+
         let show = move || {
             let mut progress = Progress::default();
             let mut shown = false;
@@ -205,6 +223,7 @@ impl ProgressThread {
                     }
                 }
             };
+
             if finished {
                 // A new `Progress` has no earlier lines, so it shows the rate of the whole job.
                 print(terminal, &Progress::default().line(&Figures::of(&telemetry)));
@@ -213,6 +232,7 @@ impl ProgressThread {
             }
             stderr::keep_line();
         };
+
         let thread = thread::Builder::new().name("tidegate-progress".into()).spawn(show).ok();
         ProgressThread { stop: Some(stop), thread }
     }

@@ -21,7 +21,8 @@ impl SubtaskRanges {
     /// assert_eq!((ranges.worker_of(2), ranges.worker_of(3)), (0, 1));
     /// ```
     pub fn even(widest: u32, workers: u32) -> Self {
-        let (widest, count) = (u64::from(widest), u64::from(workers.max(1)));
+        let widest = u64::from(widest);
+        let count = u64::from(workers.max(1));
         let ends = (1..=count).map(|worker| (worker * widest).div_ceil(count) as u32);
         SubtaskRanges(ends.collect())
     }
@@ -65,8 +66,7 @@ impl FromStr for SubtaskRanges {
     type Err = std::num::ParseIntError;
 
     fn from_str(text: &str) -> Result<Self, Self::Err> {
-        let ends = text.split(',').map(str::parse);
-        ends.collect::<Result<_, _>>().map(SubtaskRanges)
+        text.split(',').map(str::parse).collect::<Result<_, _>>().map(SubtaskRanges)
     }
 }
 

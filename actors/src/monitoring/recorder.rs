@@ -16,7 +16,7 @@ use crate::system::memory_use::{cpu_time, idle_time, resident_bytes};
 use std::collections::HashMap;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::{Duration, Instant};
-use tidegate_engine::checkpoint::history::{CheckpointFigures, CheckpointStatus};
+use tidegate_engine::checkpoint::history::CheckpointStatus;
 use tidegate_engine::checkpoint::{CheckpointHistory, CheckpointId};
 use tidegate_engine::graph::VertexId;
 
@@ -101,6 +101,7 @@ impl Recorder {
         interval.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
         // The first tick comes immediately, before there is anything to measure.
         interval.tick().await;
+
         loop {
             interval.tick().await;
             recorder.borrow_mut().record();
@@ -113,6 +114,7 @@ impl Recorder {
         let elapsed = now.duration_since(std::mem::replace(&mut self.began, now));
         let seconds = elapsed.as_secs_f64().max(1e-3);
         let (cpu, idle) = self.measure_processor(seconds);
+
         let (status, attempt, _) = self.telemetry.journal.status();
         if std::mem::replace(&mut self.attempt, attempt) != attempt {
             // All counters of a new attempt start at 0.
@@ -122,12 +124,14 @@ impl Recorder {
             self.late = LateWatch::default();
             self.inputs = InputWatch::default();
         }
+
         let at = self.telemetry.clock.now().0;
         let subtasks = self.measure_subtasks(now, seconds);
         let mut vertices = self.sum_vertices(&subtasks);
         self.inputs.measure(&self.telemetry, &mut vertices);
         let event_times = self.measure_event_times(now);
         let checkpoints = self.telemetry.checkpoints.latest();
+
         let interval = Interval {
             subtasks: &subtasks,
             vertices: &vertices,
@@ -140,6 +144,7 @@ impl Recorder {
         let pace = self.diagnose_pace(found, &subtasks, &checkpoints, now, at);
         let failure = self.telemetry.journal.latest_failure();
         let end = diagnose_end(&self.telemetry.job, status, failure, at);
+
         self.report_checkpoints(&checkpoints);
         let figures = JobFigures {
             at,
@@ -166,10 +171,13 @@ impl Recorder {
     fn measure_processor(&mut self, seconds: f64) -> (f64, Option<f64>) {
         let cpu = cpu_time() + self.telemetry.workers.cpu_time();
         let used = cpu.saturating_sub(std::mem::replace(&mut self.cpu, cpu));
+
         let idle = idle_time();
-        let idle = idle.zip(std::mem::replace(&mut self.idle, idle));
-        let idle = idle.map(|(now, last)| now.saturating_sub(last).as_secs_f64() / seconds);
-        (used.as_secs_f64() / seconds, idle)
+        let idle_before = std::mem::replace(&mut self.idle, idle);
+        let idle_cores = idle
+            .zip(idle_before)
+            .map(|(now, last)| now.saturating_sub(last).as_secs_f64() / seconds);
+        (used.as_secs_f64() / seconds, idle_cores)
     }
 
     /// Returns the reason for the job's pace that has lasted for some intervals. Reports a new one.
@@ -181,12 +189,13 @@ impl Recorder {
         now: Instant,
         at: i64,
     ) -> Diagnosis {
-        let (job, stages) = (&self.telemetry.job, &self.telemetry.stages);
+        let Telemetry { job, stages, .. } = &self.telemetry;
         let late = self.late.diagnose(job, subtasks);
         let found = late.unwrap_or_else(|| blame_stage(found, job, stages));
         if self.diagnosis.update(add_checkpoints(found, checkpoints), at) {
             self.report_diagnosis();
         }
+
         let mut diagnosis = self.diagnosis.current().clone();
         if diagnosis.kind == Bottleneck::Skew && diagnosis.subtask.is_some() {
             self.find_hot_key(diagnosis.vertex, diagnosis.subtask, now);
@@ -200,8 +209,9 @@ impl Recorder {
 
     /// Adds a new reason for the job's pace to the log and the journal.
     fn report_diagnosis(&self) {
-        let Diagnosis { kind, text, advice, .. } = self.diagnosis.current();
-        let (job, attempt) = (&self.telemetry.job, self.attempt);
+        let Diagnosis { kind, text, advice, vertex, .. } = self.diagnosis.current();
+        let job = &self.telemetry.job;
+        let attempt = self.attempt;
         let message = format!("{text} {advice}");
         let message = message.trim_end();
         if self.late.has_found() {
@@ -210,15 +220,15 @@ impl Recorder {
             tracing::info!(job = job.name, attempt, bottleneck = ?kind, "{message}");
         }
 
-        let vertex = self.diagnosis.current().vertex;
         let vertex = vertex.map(|vertex| job.vertex_name(VertexId(vertex)));
-        let journal = &self.telemetry.journal;
-        journal.add(EventKind::Diagnosis, text.clone(), vertex);
+        self.telemetry.journal.add(EventKind::Diagnosis, text.clone(), vertex);
     }
 
     fn measure_subtasks(&mut self, now: Instant, seconds: f64) -> Vec<SubtaskFigures> {
         let since_start = now.duration_since(self.telemetry.began);
-        let (workers, before) = (&self.workers, &mut self.subtasks);
+        let workers = &self.workers;
+        let before = &mut self.subtasks;
+
         let mut all = Vec::new();
         self.telemetry.stats.each(|vertex, subtask, stats| {
             // A turn in progress counts as busy time. Otherwise a long one would look idle.
@@ -232,6 +242,7 @@ impl Recorder {
                 busy_ns: stats.busy_ns.load(Relaxed) + turn,
                 blocked_ns: stats.rest(since_start).1,
             };
+
             let index = all.len();
             if before.len() == index {
                 before.push(Counted::default());
@@ -241,6 +252,7 @@ impl Recorder {
             let share = |now: u64, last: u64| {
                 rounded((now.saturating_sub(last) as f64 / 1e9 / seconds).min(1.0))
             };
+
             let seen = stats.snapshot("", vertex as u32, subtask as u32);
             let longest = stats.longest_turn_ns.swap(0, Relaxed).max(turn);
             all.push(SubtaskFigures {
@@ -277,6 +289,7 @@ impl Recorder {
         let count = self.telemetry.job.vertices.len();
         let mut vertices = vec![VertexFigures::default(); count];
         let mut parallelism = vec![0.0; count];
+
         for subtask in subtasks {
             let vertex = &mut vertices[subtask.vertex as usize];
             parallelism[subtask.vertex as usize] += 1.0;
@@ -296,10 +309,12 @@ impl Recorder {
                 (a, b) => a.or(b),
             };
         }
+
         for (vertex, parallelism) in vertices.iter_mut().zip(parallelism) {
             vertex.busy = rounded(vertex.busy / f64::max(parallelism, 1.0));
             vertex.blocked = rounded(vertex.blocked / f64::max(parallelism, 1.0));
         }
+
         for report in self.telemetry.pressure.latest() {
             if let Some(vertex) = vertices.get_mut(report.vertex_id as usize) {
                 vertex.pressure = rounded(report.pressure);
@@ -312,41 +327,49 @@ impl Recorder {
     fn measure_edges(&mut self, seconds: f64) -> Vec<EdgeFigures> {
         let count = self.telemetry.job.edges.len();
         self.edges.resize(count, 0);
-        let edge = |(number, last): (usize, &mut u64)| {
-            let mut sum = EdgeFigures::default();
-            for end in self.telemetry.stats.edge_ends(number as u32) {
-                let seen = end.snapshot();
-                sum.records += seen.records;
-                sum.credits += seen.credits;
-                sum.buffered += seen.buffered;
-            }
-            let last = std::mem::replace(last, sum.records);
-            let sent = sum.records.saturating_sub(last);
-            sum.rate = (sent as f64 / seconds).round();
-            sum
-        };
-        self.edges.iter_mut().enumerate().map(edge).collect()
+
+        self.edges
+            .iter_mut()
+            .enumerate()
+            .map(|(number, last)| {
+                let mut sum = EdgeFigures::default();
+                for end in self.telemetry.stats.edge_ends(number as u32) {
+                    let seen = end.snapshot();
+                    sum.records += seen.records;
+                    sum.credits += seen.credits;
+                    sum.buffered += seen.buffered;
+                }
+
+                let last = std::mem::replace(last, sum.records);
+                let sent = sum.records.saturating_sub(last);
+                sum.rate = (sent as f64 / seconds).round();
+                sum
+            })
+            .collect()
     }
 
     /// Returns the event time of each source that has one.
     fn measure_event_times(&mut self, now: Instant) -> Vec<EventTime> {
-        let (moved, mut all) = (&mut self.moved, Vec::new());
+        let moved = &mut self.moved;
+        let mut all = Vec::new();
         self.telemetry.stats.each(|vertex, subtask, stats| {
             for split in stats.splits.snapshot() {
                 let (vertex, subtask) = (vertex as u32, subtask as u32);
                 let name = Some(split.name).filter(|name| !name.is_empty());
                 let key = (vertex, subtask, name.clone());
-                let last = moved.entry(key).or_insert((split.watermark, now));
-                if last.0 != split.watermark {
-                    *last = (split.watermark, now);
+                let (watermark, moved_at) = moved.entry(key).or_insert((split.watermark, now));
+                if *watermark != split.watermark {
+                    *watermark = split.watermark;
+                    *moved_at = now;
                 }
+
                 all.push(EventTime {
                     vertex,
                     subtask,
                     split: name,
                     watermark: split.watermark,
                     idle: split.idle,
-                    still_ms: now.duration_since(last.1).as_millis() as u64,
+                    still_ms: now.duration_since(*moved_at).as_millis() as u64,
                 });
             }
         });
@@ -363,8 +386,10 @@ impl Recorder {
             if std::mem::replace(reported, key) == key {
                 continue;
             }
+
             let name = if figures.is_savepoint { "savepoint" } else { "checkpoint" };
-            let (id, duration) = (figures.id, figures.end_to_end_duration);
+            let id = figures.id;
+            let duration = figures.end_to_end_duration;
             let (kind, text) = match &figures.failure_message {
                 Some(reason) => (
                     EventKind::CheckpointFailure,
@@ -384,6 +409,7 @@ impl Recorder {
         let (Some(vertex), Some(subtask)) = (vertex, subtask) else {
             return;
         };
+
         let edges: Vec<_> = self.telemetry.job.edges_into(VertexId(vertex)).collect();
         let ends = edges.iter().flat_map(|e| self.telemetry.stats.edge_ends(e.0));
         match self.sampled {
@@ -399,10 +425,12 @@ impl Recorder {
                 let received = records.iter().filter(|record| record.to == subtask);
                 let count = received.clone().count();
                 received.for_each(|record| *keys.entry(record.hash).or_default() += 1);
-                let most_frequent = keys.into_values().max();
-                if let Some(most) = most_frequent.filter(|_| count >= MIN_SAMPLED_RECORDS) {
+
+                if count >= MIN_SAMPLED_RECORDS
+                    && let Some(most) = keys.into_values().max()
+                {
                     let share = most as f64 / count as f64;
-                    self.hot_key = Some(share).filter(|share| *share >= MIN_HOT_SHARE);
+                    self.hot_key = (share >= MIN_HOT_SHARE).then_some(share);
                 }
             }
         }
@@ -412,20 +440,24 @@ impl Recorder {
 /// Returns a summary of the checkpoints at the time `at`.
 fn summarize(checkpoints: &CheckpointHistory, at: i64) -> CheckpointSummary {
     let last = checkpoints.latest.completed.as_ref();
-    let is_running = |f: &&CheckpointFigures| f.status == CheckpointStatus::InProgress;
+    let running = checkpoints
+        .history
+        .iter()
+        .find(|checkpoint| checkpoint.status == CheckpointStatus::InProgress);
     let age = |trigger: i64| at.saturating_sub(trigger).max(0) as u64;
+
     CheckpointSummary {
         completed: checkpoints.counts.completed,
         failed: checkpoints.counts.failed,
-        last: last.map(|f| f.id),
-        last_ms: last.map_or(0, |f| f.end_to_end_duration.max(0) as u64),
-        last_bytes: last.map_or(0, |f| f.state_size),
-        last_age_ms: last.map_or(0, |f| age(f.trigger_timestamp)),
-        running: checkpoints.history.iter().find(is_running).map(|f| RunningCheckpoint {
-            id: f.id,
-            lasts_ms: age(f.trigger_timestamp),
-            acknowledged: f.num_acknowledged_subtasks,
-            subtasks: f.num_subtasks,
+        last: last.map(|last| last.id),
+        last_ms: last.map_or(0, |last| last.end_to_end_duration.max(0) as u64),
+        last_bytes: last.map_or(0, |last| last.state_size),
+        last_age_ms: last.map_or(0, |last| age(last.trigger_timestamp)),
+        running: running.map(|running| RunningCheckpoint {
+            id: running.id,
+            lasts_ms: age(running.trigger_timestamp),
+            acknowledged: running.num_acknowledged_subtasks,
+            subtasks: running.num_subtasks,
         }),
     }
 }
@@ -439,6 +471,7 @@ fn worst(subtasks: &[SubtaskFigures]) -> Vec<SubtaskFigures> {
         let top = order.iter().take(MAX_WORST_SUBTASKS);
         chosen.extend(top.filter(|index| measure(&subtasks[**index]) > 0.0));
     }
+
     chosen.sort_unstable();
     chosen.dedup();
     chosen.into_iter().map(|index: usize| subtasks[index].clone()).collect()

@@ -38,14 +38,12 @@ struct Shown {
 impl CheckpointBoard {
     /// Returns the present history. It is empty if the job takes no checkpoints.
     pub fn latest(&self) -> CheckpointHistory {
-        let shown = self.0.lock();
-        shown.history.clone()
+        self.0.lock().history.clone()
     }
 
     /// Returns the checkpoints that other regions may copy.
     pub(crate) fn export(&self) -> Option<CheckpointExport> {
-        let shown = self.0.lock();
-        shown.export.clone()
+        self.0.lock().export.clone()
     }
 
     /// Lets other regions copy these checkpoints.
@@ -160,16 +158,15 @@ impl Telemetry {
         for warning in self.job.warnings() {
             tracing::warn!(job = self.job.name, "{warning}");
         }
+
         // A job without checkpoints never restarts.
         if self.job.settings.checkpoints.is_none() {
             return;
         }
-        let group = self.metrics.root().add_group("source");
-        let group = group.add_label("job", &self.job.name);
+        let group = self.metrics.root().add_group("source").add_label("job", &self.job.name);
         for source in &self.job.forgetful {
             let name = &self.job.operators[source.0 as usize].name;
-            let group = group.add_label("source", name);
-            group.gauge("loses_records_at_restart").set(1.0);
+            group.add_label("source", name).gauge("loses_records_at_restart").set(1.0);
         }
     }
 
@@ -177,6 +174,7 @@ impl Telemetry {
     pub fn observe(&self) -> Observation {
         let uptime = self.began.elapsed();
         let pressure = self.pressure.latest();
+
         Observation {
             job: self.job.name.clone(),
             uptime_seconds: uptime.as_secs_f64(),
@@ -190,11 +188,14 @@ impl Telemetry {
 
     /// Returns all metrics: of the subtasks, the vertices, the job and user code.
     pub fn samples(&self) -> Vec<MetricSample> {
-        let (seen, now) = (self.observe(), self.clock.now());
+        let seen = self.observe();
+        let now = self.clock.now();
+
         let mut samples = vec![self.of_job("uptime.seconds", seen.uptime_seconds)];
         if let Some(bytes) = resident_bytes() {
             samples.push(self.of_job("process.resident.bytes", bytes as f64));
         }
+
         for report in &seen.pressure {
             samples.extend(self.of_vertex(report));
         }
@@ -204,6 +205,7 @@ impl Telemetry {
         for subtask in &seen.subtasks {
             samples.extend(subtask_samples(&seen.job, subtask, now));
         }
+
         if self.job.settings.checkpoints.is_some() {
             samples.extend(self.of_checkpoints());
         }
@@ -243,8 +245,9 @@ impl Telemetry {
             ("checkpoints.completed", counts.completed),
             ("checkpoints.failed", counts.failed),
             ("checkpoints.restored", counts.restored),
-        ];
-        let counted = counted.map(|(name, count)| (name, MetricValue::Counter(count)));
+        ]
+        .map(|(name, count)| (name, MetricValue::Counter(count)));
+
         let mut values = vec![("checkpoints.in_progress", counts.in_progress as f64)];
         if let Some(last) = &shown.latest.completed {
             let pause = last.subtasks.iter().map(|s| s.timing.sync_micros).max();
@@ -255,10 +258,13 @@ impl Telemetry {
                 ("checkpoint.last.pause.seconds", pause.unwrap_or(0) as f64 / 1e6),
             ]);
         }
-        let values = values.into_iter();
-        let values = values.map(|(name, value)| (name, MetricValue::Gauge(value)));
-        let all = counted.into_iter().chain(values);
-        all.map(|(name, value)| self.job_sample(name, value)).collect()
+
+        let gauges = values.into_iter().map(|(name, value)| (name, MetricValue::Gauge(value)));
+        counted
+            .into_iter()
+            .chain(gauges)
+            .map(|(name, value)| self.job_sample(name, value))
+            .collect()
     }
 
     fn of_job(&self, name: &str, value: f64) -> MetricSample {
@@ -315,13 +321,16 @@ pub(crate) fn gauges(
     labels: &[(&str, String)],
     values: &[(&str, f64)],
 ) -> Vec<MetricSample> {
-    let labels = labels.iter().map(|(name, value)| ((*name).to_owned(), value.clone()));
-    let labels: Vec<_> = labels.collect();
-    let sample = |(name, value): &(&str, f64)| MetricSample {
-        scope: vec![scope.to_owned()],
-        labels: labels.clone(),
-        name: (*name).to_owned(),
-        value: MetricValue::Gauge(*value),
-    };
-    values.iter().map(sample).collect()
+    let labels: Vec<_> =
+        labels.iter().map(|(name, value)| ((*name).to_owned(), value.clone())).collect();
+
+    values
+        .iter()
+        .map(|(name, value)| MetricSample {
+            scope: vec![scope.to_owned()],
+            labels: labels.clone(),
+            name: (*name).to_owned(),
+            value: MetricValue::Gauge(*value),
+        })
+        .collect()
 }

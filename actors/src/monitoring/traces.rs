@@ -1,8 +1,10 @@
 //! Sends traces of checkpoints and restarts to a collector, with OpenTelemetry's protocol.
 //!
 //! The environment variables of the protocol apply, such as `OTEL_EXPORTER_OTLP_ENDPOINT=http://localhost:4318` and
-//! `OTEL_EXPORTER_OTLP_HEADERS`, and `OTEL_SERVICE_NAME` (default: `tidegate`). Without an endpoint, nothing is sent. A checkpoint is a span from its trigger to its end, with
-//! a child span for each subtask. A restart is a span from the failure to the moment when all subtasks run again.
+//! `OTEL_EXPORTER_OTLP_HEADERS`, and `OTEL_SERVICE_NAME` (default: `tidegate`). Without an endpoint, nothing is sent.
+//!
+//! A checkpoint is a span from its trigger to its end, with a child span for each subtask. A restart is a span from the
+//! failure to the moment when all subtasks run again.
 //!
 //! Collectors on other machines are reached through the proxy of `HTTP_PROXY` and `HTTPS_PROXY`, if it is set.
 
@@ -51,6 +53,7 @@ impl TraceThread {
     pub fn start(telemetry: Telemetry) -> Option<Self> {
         let endpoint = first_set(ENDPOINT_VARIABLES)?;
         let (stop, stopped) = mpsc::channel::<()>();
+
         let send = move || {
             let mut traces = match Traces::open(&endpoint) {
                 Ok(traces) => traces,
@@ -58,17 +61,20 @@ impl TraceThread {
                     return tracing::warn!("could not prepare traces for OpenTelemetry: {error}");
                 }
             };
+
             while stopped.recv_timeout(POLL_INTERVAL) == Err(RecvTimeoutError::Timeout) {
                 traces.send_new(&telemetry);
             }
+
             // Also send the last checkpoint of a job that has ended.
             traces.send_new(&telemetry);
             if let Err(error) = traces.provider.shutdown() {
                 tracing::warn!("could not send the last traces: {error}");
             }
         };
-        let thread = thread::Builder::new().name("tidegate-traces".into());
-        Some(TraceThread { stop: Some(stop), thread: thread.spawn(send).ok() })
+
+        let thread = thread::Builder::new().name("tidegate-traces".into()).spawn(send).ok();
+        Some(TraceThread { stop: Some(stop), thread })
     }
 }
 
@@ -94,8 +100,7 @@ struct Traces {
 
 /// Returns the value of the first variable that has one.
 fn first_set(names: [&str; 2]) -> Option<String> {
-    let mut values = names.iter().filter_map(|name| std::env::var(name).ok());
-    values.find(|value| !value.is_empty())
+    names.iter().filter_map(|name| std::env::var(name).ok()).find(|value| !value.is_empty())
 }
 
 fn time(ms: i64) -> SystemTime {
@@ -104,10 +109,11 @@ fn time(ms: i64) -> SystemTime {
 
 /// Returns the name under which the collector shows the traces: that of the environment, or `tidegate`.
 fn service_name(environment: &Resource) -> Value {
-    let name = environment.get(&Key::from_static_str("service.name"));
-    // Without a name in the environment, the crate sets `unknown_service` and the program's name.
-    let name = name.filter(|name| !name.as_str().starts_with("unknown_service"));
-    name.unwrap_or_else(|| "tidegate".into())
+    environment
+        .get(&Key::from_static_str("service.name"))
+        // Without a name in the environment, the crate sets `unknown_service` and the program's name.
+        .filter(|name| !name.as_str().starts_with("unknown_service"))
+        .unwrap_or_else(|| "tidegate".into())
 }
 
 impl Traces {
@@ -131,6 +137,7 @@ impl Traces {
             .with_batch_exporter(exporter)
             .with_resource(resource)
             .build();
+
         Ok(Traces {
             tracer: provider.tracer("tidegate"),
             provider,
@@ -150,22 +157,28 @@ impl Traces {
                 self.send_checkpoint(telemetry, checkpoint);
             }
         }
+
         for event in telemetry.journal.events(self.event) {
             self.event = event.number;
             if event.kind == EventKind::Failure {
                 self.failure.get_or_insert((event.at, event.text));
             }
         }
+
         let (status, attempt, changed) = telemetry.journal.status();
         if status == JobStatus::Running
             && let Some((failed, reason)) = self.failure.take()
         {
-            let restart = self.tracer.span_builder("restart");
-            let restart = restart.with_start_time(time(failed)).with_attributes([
+            let attributes = [
                 KeyValue::new("job", telemetry.job.name.clone()),
                 KeyValue::new("attempt", i64::from(attempt)),
                 KeyValue::new("reason", reason),
-            ]);
+            ];
+            let restart = self
+                .tracer
+                .span_builder("restart")
+                .with_start_time(time(failed))
+                .with_attributes(attributes);
             let mut span = self.tracer.build(restart);
             span.end_with_timestamp(time(changed));
         }
@@ -173,29 +186,32 @@ impl Traces {
 
     fn send_checkpoint(&self, telemetry: &Telemetry, checkpoint: &CheckpointFigures) {
         let began = checkpoint.trigger_timestamp;
-        let span = self.tracer.span_builder("checkpoint");
-        let span = span.with_start_time(time(began)).with_attributes([
-            KeyValue::new("job", telemetry.job.name.clone()),
-            KeyValue::new("checkpoint", checkpoint.id.0 as i64),
-            KeyValue::new("savepoint", checkpoint.is_savepoint),
-            KeyValue::new("bytes", checkpoint.state_size as i64),
-        ]);
+        let span =
+            self.tracer.span_builder("checkpoint").with_start_time(time(began)).with_attributes([
+                KeyValue::new("job", telemetry.job.name.clone()),
+                KeyValue::new("checkpoint", checkpoint.id.0 as i64),
+                KeyValue::new("savepoint", checkpoint.is_savepoint),
+                KeyValue::new("bytes", checkpoint.state_size as i64),
+            ]);
         let mut span = self.tracer.build(span);
         if let Some(reason) = &checkpoint.failure_message {
             span.set_status(Status::error(reason.clone()));
         }
+
         let context = Context::new().with_span(span);
         let mut subtasks: Vec<_> = checkpoint.subtasks.iter().collect();
         subtasks.sort_by_key(|subtask| -subtask.end_to_end_duration);
         for subtask in subtasks.into_iter().take(MAX_SUBTASK_SPANS) {
             let name = telemetry.job.tasks[subtask.who.task as usize].name.clone();
-            let snapshot = self.tracer.span_builder(format!("{name}/{}", subtask.who.subtask));
-            let snapshot = snapshot
+            let snapshot = self
+                .tracer
+                .span_builder(format!("{name}/{}", subtask.who.subtask))
                 .with_start_time(time(began))
                 .with_attributes([KeyValue::new("bytes", subtask.state_size as i64)]);
             let mut snapshot = self.tracer.build_with_context(snapshot, &context);
             snapshot.end_with_timestamp(time(subtask.ack_timestamp));
         }
+
         let ended = began + checkpoint.end_to_end_duration;
         context.span().end_with_timestamp(time(ended));
     }

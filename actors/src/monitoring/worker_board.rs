@@ -1,7 +1,7 @@
 //! The metrics that workers report to the master, for readers outside of actors.
 
 use crate::flame_graph::{FlameGraph, FlameGraphRequest, IN_USE};
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
@@ -33,37 +33,30 @@ struct PendingFlameGraph {
 }
 
 impl WorkerBoard {
-    fn lock(&self) -> MutexGuard<'_, BTreeMap<u32, Reported>> {
-        self.0.lock()
-    }
-
     /// Returns the metrics of user code and state, from all workers.
     pub fn metrics(&self) -> Vec<MetricSample> {
-        let board = self.lock();
-        let metrics = board.values().flat_map(|reported| &reported.metrics);
-        metrics.cloned().collect()
+        self.0.lock().values().flat_map(|reported| &reported.metrics).cloned().collect()
     }
 
     /// Returns the highest share of its memory that any worker uses, from 0 to 1.
     pub fn memory(&self) -> f64 {
-        let board = self.lock();
-        let shares = board.values().map(|reported| reported.memory);
-        shares.fold(0.0, f64::max)
+        self.0.lock().values().map(|reported| reported.memory).fold(0.0, f64::max)
     }
 
     pub(crate) fn set_metrics(&self, worker: u32, metrics: Vec<MetricSample>) {
-        self.lock().entry(worker).or_default().metrics = metrics;
+        self.0.lock().entry(worker).or_default().metrics = metrics;
     }
 
     /// Returns the processor time that all workers have used.
     pub fn cpu_time(&self) -> Duration {
-        self.lock().values().map(|reported| reported.cpu).sum()
+        self.0.lock().values().map(|reported| reported.cpu).sum()
     }
 
     pub(crate) fn set_usage(&self, worker: u32, memory: f64, cpu: Duration) {
-        let mut board = self.lock();
+        let mut board = self.0.lock();
         let reported = board.entry(worker).or_default();
-        (reported.memory, reported.cpu) = (memory, cpu);
+        reported.memory = memory;
+        reported.cpu = cpu;
     }
 
     /// Requests a flame graph from a worker, and waits for it.
@@ -74,13 +67,14 @@ impl WorkerBoard {
     ) -> Result<FlameGraph, String> {
         let (reply, answer) = oneshot::channel();
         {
-            let mut board = self.lock();
+            let mut board = self.0.lock();
             let pending = &mut board.entry(worker).or_default().flame_graph;
             if pending.as_ref().is_some_and(|p| !p.reply.is_closed()) {
                 return Err(IN_USE.to_owned());
             }
             *pending = Some(PendingFlameGraph { request, is_sent: false, reply });
         }
+
         match timeout(request.time() + SYMBOL_TIMEOUT, answer).await {
             Ok(Ok(answer)) => answer,
             _ => Err(format!(
@@ -91,13 +85,14 @@ impl WorkerBoard {
 
     /// Returns the request for a flame graph that must be sent to a worker. Each request is returned once.
     pub(crate) fn take_flame_graph_request(&self, worker: u32) -> Option<FlameGraphRequest> {
-        let mut board = self.lock();
+        let mut board = self.0.lock();
         let pending = board.get_mut(&worker)?.flame_graph.as_mut()?;
-        (!std::mem::replace(&mut pending.is_sent, true)).then_some(pending.request)
+        let was_sent = std::mem::replace(&mut pending.is_sent, true);
+        (!was_sent).then_some(pending.request)
     }
 
     pub(crate) fn set_flame_graph(&self, worker: u32, answer: Result<FlameGraph, String>) {
-        let pending = self.lock().entry(worker).or_default().flame_graph.take();
+        let pending = self.0.lock().entry(worker).or_default().flame_graph.take();
         if let Some(pending) = pending {
             // An error means that the request timed out.
             let _ = pending.reply.send(answer);

@@ -6,7 +6,7 @@ use crate::checkpoints::coordinator::CheckpointCoordinator;
 use crate::execution::supervisor::Supervisor;
 use crate::protocol::{Cancel, CheckpointEvent, TakeSavepoint};
 use actix::prelude::*;
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 use std::sync::{Arc, OnceLock};
 use tidegate_engine::checkpoint::{Event, SavepointKind};
 use tokio::sync::Notify;
@@ -30,13 +30,9 @@ struct Current {
 }
 
 impl JobControl {
-    fn current(&self) -> MutexGuard<'_, Current> {
-        self.current.lock()
-    }
-
     /// Cancels the job.
     pub fn cancel(&self) {
-        let mut current = self.current();
+        let mut current = self.current.lock();
         current.cancelled = true;
         if let Some(checkpointing) = &current.checkpointing {
             checkpointing.stop_waiting();
@@ -44,13 +40,14 @@ impl JobControl {
         if let Some(supervisor) = &current.supervisor {
             supervisor.do_send(Cancel);
         }
+
         // Unlike `notify_waiters`, this also ends a wait that starts later.
         self.cancelled.notify_one();
     }
 
     /// Returns the number of the latest attempt, from 1; 0 if none has started yet.
     pub fn attempt(&self) -> u32 {
-        self.current().attempt
+        self.current.lock().attempt
     }
 
     /// Takes a savepoint, waits until it is complete, and returns its location.
@@ -64,10 +61,11 @@ impl JobControl {
 
     /// Requests a checkpoint now. Returns `false` if the job is not running, or takes none.
     pub fn request_checkpoint(&self) -> bool {
-        self.coordinator().is_some_and(|coordinator| {
-            coordinator.do_send(CheckpointEvent(Event::CheckpointRequested));
-            true
-        })
+        let Some(coordinator) = self.coordinator() else {
+            return false;
+        };
+        coordinator.do_send(CheckpointEvent(Event::CheckpointRequested));
+        true
     }
 
     /// Takes a savepoint like [`JobControl::savepoint`]. If the savepoint ends the job, `location` is set before the
@@ -83,23 +81,23 @@ impl JobControl {
         let Some(coordinator) = self.coordinator() else {
             return Err("the job is not running now, or takes no checkpoints".to_owned());
         };
+
         coordinator.do_send(TakeSavepoint { kind, folder, reply, location });
-        let gone = |_| "the job ended before the savepoint was complete".to_owned();
-        answer.recv().map_err(gone)?
+        answer.recv().map_err(|_| "the job ended before the savepoint was complete".to_owned())?
     }
 
     /// Returns the checkpoint coordinator of the running attempt.
     pub(super) fn coordinator(&self) -> Option<Addr<CheckpointCoordinator>> {
-        self.current().coordinator.clone()
+        self.current.lock().coordinator.clone()
     }
 
     /// Returns `true` if an attempt is running that takes checkpoints.
     pub(crate) fn takes_savepoints(&self) -> bool {
-        self.current().coordinator.is_some()
+        self.current.lock().coordinator.is_some()
     }
 
     pub(crate) fn is_cancelled(&self) -> bool {
-        self.current().cancelled
+        self.current.lock().cancelled
     }
 
     /// Waits until the job is cancelled.
@@ -109,8 +107,10 @@ impl JobControl {
 
     /// Lets [`JobControl::cancel`] end waits for the ledger.
     pub(super) fn set_checkpointing(&self, checkpointing: Option<Checkpointing>) {
-        let mut current = self.current();
-        if let Some(checkpointing) = checkpointing.as_ref().filter(|_| current.cancelled) {
+        let mut current = self.current.lock();
+        if current.cancelled
+            && let Some(checkpointing) = &checkpointing
+        {
             checkpointing.stop_waiting();
         }
         current.checkpointing = checkpointing;
@@ -124,13 +124,14 @@ impl JobControl {
         coordinator: Option<Addr<CheckpointCoordinator>>,
     ) {
         let cancelled = {
-            let mut current = self.current();
+            let mut current = self.current.lock();
             // Savepoints are possible as soon as the new number is visible.
             current.attempt = attempt;
             current.supervisor = Some(supervisor.clone());
             current.coordinator = coordinator;
             current.cancelled
         };
+
         // `cancel` may have come before it knew this supervisor.
         if cancelled {
             supervisor.do_send(Cancel);
@@ -139,11 +140,11 @@ impl JobControl {
 
     /// Sets the number of an attempt in which only some subtasks restart.
     pub(super) fn set_attempt(&self, attempt: u32) {
-        self.current().attempt = attempt;
+        self.current.lock().attempt = attempt;
     }
 
     /// Rejects savepoints until the next attempt starts.
     pub(super) fn reject_savepoints(&self) {
-        self.current().coordinator = None;
+        self.current.lock().coordinator = None;
     }
 }

@@ -1,9 +1,9 @@
-//! Restarts one region of a job while the others keep running.
+//! Restarts one pipelined region of a job while the others keep running.
 
 use super::recovery::{InitialState, Ownership};
 use super::running::{PUBLICATION_TIMEOUT, RunningAttempt};
 use super::{AttemptHistory, Attempts};
-use crate::execution::supervisor::{PipelinedRegionEvent, RegionAnswer};
+use crate::execution::supervisor::{PipelinedRegionAnswer, PipelinedRegionEvent};
 use crate::monitoring::telemetry::Telemetry;
 use crate::protocol::CheckpointEvent;
 use crate::system::blocking::blocking;
@@ -14,7 +14,7 @@ use tidegate_engine::graph::TaskId;
 use tokio::time::timeout;
 
 impl RunningAttempt {
-    /// Returns `true` if the other subtasks are being stopped too, so that no region can restart alone.
+    /// Returns `true` if the other subtasks are being stopped too, so that no pipelined region can restart alone.
     fn is_stopping(&mut self) -> bool {
         self.region_events.try_recv().is_ok()
     }
@@ -25,6 +25,7 @@ impl RunningAttempt {
         if timeout(delay, self.region_events.recv()).await.is_ok() {
             return false;
         }
+
         let published = timeout(PUBLICATION_TIMEOUT, async {
             tokio::select! {
                 _ = self.region_events.recv() => None,
@@ -37,8 +38,8 @@ impl RunningAttempt {
 }
 
 impl Attempts<'_> {
-    /// Restarts regions that fail, until the attempt ends.
-    pub(super) async fn run_regions(
+    /// Restarts pipelined regions that fail, until the attempt ends.
+    pub(super) async fn run_pipelined_regions(
         &self,
         attempt: &mut RunningAttempt,
         ownership: &Ownership,
@@ -48,19 +49,20 @@ impl Attempts<'_> {
             let PipelinedRegionEvent::Ended { tasks, error } = event else {
                 continue;
             };
+
             let policy = history.policy.clone();
             let has_restarted =
-                self.restart_region(&tasks, &error, attempt, ownership, history).await;
+                self.restart_pipelined_region(&tasks, &error, attempt, ownership, history).await;
             if !has_restarted {
                 // The restart of the whole job counts this failure again.
                 history.policy = policy;
-                attempt.supervisor.do_send(RegionAnswer::Rejected);
+                attempt.supervisor.do_send(PipelinedRegionAnswer::Rejected);
             }
         }
     }
 
-    /// Restarts a region whose subtasks have ended. Returns `false` if the whole job has to restart instead.
-    async fn restart_region(
+    /// Restarts a pipelined region whose subtasks have ended. Returns `false` if the whole job has to restart instead.
+    async fn restart_pipelined_region(
         &self,
         region: &[TaskId],
         error: &Error,
@@ -73,10 +75,15 @@ impl Attempts<'_> {
         let Decision::RestartAfter(delay) = decision else {
             return false;
         };
-        let names = region.iter().map(|t| format!("'{}'", job.task_name(*t)));
-        let names = names.collect::<Vec<_>>().join(", ");
+
+        let names = region
+            .iter()
+            .map(|task| format!("'{}'", job.task_name(*task)))
+            .collect::<Vec<_>>()
+            .join(", ");
         self.telemetry.journal.fail(error);
-        let (run, attempt_number) = (self.settings.run, self.control.attempt());
+        let run = self.settings.run;
+        let attempt_number = self.control.attempt();
         tracing::debug!(
             job = job.name,
             run,
@@ -88,10 +95,11 @@ impl Attempts<'_> {
             "job '{}' failed: {error}; only {names} will restart, in {delay:?}",
             job.name
         );
+
         if !attempt.wait_for_restart(delay).await {
             return false;
         }
-        let state = match self.restore_region(region, ownership).await {
+        let state = match self.restore_pipelined_region(region, ownership).await {
             Ok(state) => state,
             Err(error) => {
                 tracing::warn!("could not restart {names} alone: {error}");
@@ -101,13 +109,14 @@ impl Attempts<'_> {
         if attempt.is_stopping() {
             return false;
         }
+
         self.note_progress(region, state.checkpoint(), history);
-        self.replace_region(region, &names, attempt, state);
+        self.replace_pipelined_region(region, &names, attempt, state);
         true
     }
 
-    /// Reads the newest checkpoint, and has the sinks of a region commit the output that it covers.
-    async fn restore_region(
+    /// Reads the newest checkpoint, and has the sinks of a pipelined region commit the output that it covers.
+    async fn restore_pipelined_region(
         &self,
         region: &[TaskId],
         ownership: &Ownership,
@@ -115,20 +124,23 @@ impl Attempts<'_> {
         let Some((checkpointing, _)) = self.checkpointing() else {
             return Ok(InitialState::default());
         };
-        let (job, region) = (self.telemetry.job.clone(), region.to_vec());
-        let (checkpointing, ownership) = (checkpointing.clone(), ownership.clone());
-        let work = move || {
+
+        let job = self.telemetry.job.clone();
+        let region = region.to_vec();
+        let checkpointing = checkpointing.clone();
+        let ownership = ownership.clone();
+        // Code of sources and sinks runs here, which may block or panic.
+        blocking(move || {
             ownership.token.verify()?;
             let restored = checkpointing.restore_again(&ownership.first)?;
             let begun = job.recover_tasks(&region, restored.as_ref().map(|r| &*r.job))?;
             Ok(InitialState { restored, begun })
-        };
-        // Code of sources and sinks runs here, which may block or panic.
-        blocking(work).await
+        })
+        .await
     }
 
-    /// Gives a region new subtasks, and reports them to the actors of the attempt.
-    fn replace_region(
+    /// Gives a pipelined region new subtasks, and reports them to the actors of the attempt.
+    fn replace_pipelined_region(
         &self,
         region: &[TaskId],
         names: &str,
@@ -145,13 +157,13 @@ impl Attempts<'_> {
             checkpoint = state.checkpoint().map(|id| id.0),
             "restarting only {names}"
         );
-        journal.begin_region(number, format!("{names} restart, the others keep running"));
+        journal.begin_pipelined_region(number, format!("{names} restart, the others keep running"));
         job.reset_stats(region, stats);
+
         // The supervisor must know of the new subtasks before their first message. It runs on this thread, so it handles none
         // before their addresses are known.
-        let answer = RegionAnswer::Restarted { attempt: number };
-        attempt.supervisor.do_send(answer);
-        self.rebuild_region(region, number, attempt, state);
+        attempt.supervisor.do_send(PipelinedRegionAnswer::Restarted { attempt: number });
+        self.rebuild_pipelined_region(region, number, attempt, state);
         if let Some(coordinator) = &attempt.coordinator {
             coordinator.do_send(CheckpointEvent(Event::SubtasksReplaced));
         }

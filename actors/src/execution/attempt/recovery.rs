@@ -68,11 +68,13 @@ impl Attempts<'_> {
         if self.workers.is_none() {
             self.telemetry.state.start(&job.settings.state)?;
         }
+
         let checkpoints = self.checkpointing().map(|(c, s)| (c.clone(), s.retained));
         let restores = self.settings.checkpointing.clone();
         let is_first = ownership.is_none();
 
-        let work = move || {
+        // Code of sources and sinks runs here, which may block or panic.
+        blocking(move || {
             let (restored, checkpoints) = match (checkpoints, &restores) {
                 (Some((checkpointing, retained)), _) => {
                     let (restored, setup) = read_checkpoint(&checkpointing, &job, ownership)?;
@@ -94,9 +96,8 @@ impl Attempts<'_> {
             }
 
             Ok(Recovered { state: InitialState { restored, begun }, checkpoints })
-        };
-        // Code of sources and sinks runs here, which may block or panic.
-        blocking(work).await
+        })
+        .await
     }
 }
 
@@ -109,23 +110,25 @@ fn read_checkpoint(
     // Older processes must be fenced before the newest checkpoint is read.
     let token = match &ownership {
         None => {
-            let token = FencingToken::acquire(checkpointing.storage.clone());
-            let token = token.map_err(|error| checkpointing.unreadable(error))?;
+            let token = FencingToken::acquire(checkpointing.storage.clone())
+                .map_err(|error| checkpointing.unreadable(error))?;
             checkpointing.abort_unrecorded()?;
             Arc::new(token)
         }
-        // A newer run owns the folder, and this one would delete its files.
+        // If a newer run owns the folder by now, this one would delete its files.
         Some(ownership) => {
             ownership.token.verify()?;
             ownership.token.clone()
         }
     };
+
     let (next_id, retained) = checkpointing.numbers()?;
     let restored = match &ownership {
         None => checkpointing.restore_first(job)?,
         Some(ownership) => checkpointing.restore_again(&ownership.first)?,
     };
-    // Sinks name their files by it, so it must also exceed the number of a savepoint in another folder.
+
+    // Sinks name their files by this number, so it must also exceed that of a savepoint in another folder.
     let after_restored = restored.as_ref().map(|restored| restored.job.id.next());
     let next_id = next_id.max(after_restored.unwrap_or_default());
     let ownership = ownership.unwrap_or_else(|| Ownership {
@@ -135,8 +138,7 @@ fn read_checkpoint(
             restored: restored.as_ref().map(|restored| restored.location.clone()),
         },
     });
-    let setup = CheckpointSetup { ownership, next_id, retained };
-    Ok((restored, setup))
+    Ok((restored, CheckpointSetup { ownership, next_id, retained }))
 }
 
 /// Lets sources and sinks recover. Sinks commit the output that the checkpoint covers.

@@ -31,7 +31,7 @@ pub(super) const PUBLICATION_TIMEOUT: Duration = Duration::from_secs(60);
 /// Names a checkpoint that is still being published, in the list of subtasks that have not ended.
 pub(super) const PUBLICATION: &str = "the publication of a checkpoint";
 
-/// The actors of an attempt, which outlive the subtasks of a region, and the channels on which they report.
+/// The actors of an attempt, which outlive the subtasks of a pipelined region, and the channels on which they report.
 pub(super) struct RunningAttempt {
     pub number: u32,
     pub directory: SubtaskAddresses,
@@ -39,11 +39,11 @@ pub(super) struct RunningAttempt {
     /// `None` if the job takes no checkpoints.
     pub coordinator: Option<Addr<CheckpointCoordinator>>,
     outcome: oneshot::Receiver<Outcome>,
-    /// Closed if no region may restart alone, and once the attempt has ended.
+    /// Closed if no pipelined region may restart alone, and once the attempt has ended.
     pub region_events: UnboundedReceiver<PipelinedRegionEvent>,
     /// Receives a message after each failure, as soon as no publication is pending: `true` if a savepoint has stopped the job.
     pub publications: UnboundedReceiver<bool>,
-    /// The last message of `publications`, until a region has restarted.
+    /// The last message of `publications`, until a pipelined region has restarted.
     pub published: Option<bool>,
 }
 
@@ -62,6 +62,7 @@ impl Attempts<'_> {
         let checkpointing = self.checkpointing();
         let restarts_regions = checkpointing.is_some_and(|(c, _)| c.restarts_regions);
         let name = AttemptNumber { run: self.settings.run, attempt: number };
+
         let supervisor = Supervisor::new(
             job.clone(),
             stats.clone(),
@@ -72,29 +73,31 @@ impl Attempts<'_> {
         )
         .with_number(name)
         .with_journal(self.telemetry.journal.clone())
-        // `run_regions` returns when all senders have been dropped.
-        .with_regions(restarts_regions.then_some(region_sender))
+        // `run_pipelined_regions` returns when all senders have been dropped.
+        .with_pipelined_regions(restarts_regions.then_some(region_sender))
         .start();
+
         let (sender, publications) = unbounded_channel();
-        let coordinator = checkpointing.zip(checkpoints).map(|(settings, setup)| {
-            let (checkpointing, settings) = settings;
-            let coordinator = CheckpointCoordinator::new(
-                settings.clone(),
-                (job.clone(), name),
-                (checkpointing.clone(), setup.ownership.token),
-                (setup.next_id, setup.retained),
-                (directory.clone(), supervisor.clone()),
-                self.settings.clock.clone(),
-                move |has_stopped| {
-                    let _ = sender.send(has_stopped);
-                },
-            );
-            let board = self.telemetry.checkpoints.clone();
-            coordinator.shown_on(board, restored).start()
-        });
+        let coordinator =
+            checkpointing.zip(checkpoints).map(|((checkpointing, settings), setup)| {
+                CheckpointCoordinator::new(
+                    settings.clone(),
+                    (job.clone(), name),
+                    (checkpointing.clone(), setup.ownership.token),
+                    (setup.next_id, setup.retained),
+                    (directory.clone(), supervisor.clone()),
+                    self.settings.clock.clone(),
+                    move |has_stopped| {
+                        let _ = sender.send(has_stopped);
+                    },
+                )
+                .shown_on(self.telemetry.checkpoints.clone(), restored)
+                .start()
+            });
         if let Some(coordinator) = coordinator.clone() {
             supervisor.do_send(Coordinated(coordinator));
         }
+
         RunningAttempt {
             number,
             directory,
@@ -115,19 +118,22 @@ impl Attempts<'_> {
                 self.start_actors(&all, attempt, state)
             }
             Some(workers) => {
-                let (supervisor, coordinator) =
-                    (attempt.supervisor.clone(), attempt.coordinator.clone());
-                let telemetry = self.telemetry.clone();
-                let receivers = Receivers::new(attempt.number, supervisor, coordinator, telemetry);
+                let receivers = Receivers::new(
+                    attempt.number,
+                    attempt.supervisor.clone(),
+                    attempt.coordinator.clone(),
+                    self.telemetry.clone(),
+                );
                 workers.begin(state.into_plan(attempt.number), receivers)
             }
         };
+
         // The supervisor runs on this thread, so it handles no message before the addresses are known.
         attempt.directory.set(subtasks);
     }
 
-    /// Builds new subtasks for a region of a running attempt. `number` counts this restart as an attempt.
-    pub(super) fn rebuild_region(
+    /// Builds new subtasks for a pipelined region of a running attempt. `number` counts this restart as an attempt.
+    pub(super) fn rebuild_pipelined_region(
         &self,
         region: &[TaskId],
         number: u32,
@@ -175,18 +181,22 @@ impl Attempts<'_> {
             source_rate: self.settings.source_rate,
             rehearsal: None,
         };
-        let start = |task: TaskId| {
-            let start = |number: u32| {
-                let shared = shared.clone();
-                // Subtasks with the same number share a thread, so records between them stay in its cache.
-                let arbiter = self.arbiters[number as usize % self.arbiters.len()].handle();
-                let start = move |_: &mut _| SubtaskActor::new(shared, task, number);
-                Mailbox::Here(SubtaskActor::start_in_arbiter(&arbiter, start))
-            };
-            let parallelism = job.tasks[task.0 as usize].parallelism;
-            (task, (0..parallelism).map(start).collect())
+
+        let start_subtask = |task: TaskId, number: u32| {
+            let shared = shared.clone();
+            // Subtasks with the same number share a thread, so records between them stay in its cache.
+            let arbiter = self.arbiters[number as usize % self.arbiters.len()].handle();
+            Mailbox::Here(SubtaskActor::start_in_arbiter(&arbiter, move |_| {
+                SubtaskActor::new(shared, task, number)
+            }))
         };
-        tasks.iter().copied().map(start).collect()
+        tasks
+            .iter()
+            .map(|&task| {
+                let parallelism = job.tasks[task.0 as usize].parallelism;
+                (task, (0..parallelism).map(|number| start_subtask(task, number)).collect())
+            })
+            .collect()
     }
 
     /// Returns the resident bytes at which the state in this process spills.
@@ -206,10 +216,10 @@ impl Attempts<'_> {
     ) -> Addr<BackPressureController> {
         let Telemetry { job, stats, pressure, began, .. } = self.telemetry;
         let mut memory = self.settings.memory.clone();
-        let state = self.telemetry.state.coordinator();
-        memory.state = state.map(|state| state.memory().clone());
+        memory.state = self.telemetry.state.coordinator().map(|state| state.memory().clone());
         memory.workers = self.telemetry.workers.clone();
         memory.spill_threshold = self.spill_threshold();
+
         BackPressureController::new(
             job.clone(),
             stats.clone(),
@@ -236,6 +246,7 @@ impl Attempts<'_> {
         });
         controller.do_send(Kill);
         self.control.reject_savepoints();
+
         // A pending publication may still succeed, and the next attempt must start from that checkpoint.
         if let Outcome::Failed { stuck, stopped, .. } = &mut outcome
             && coordinator.is_some()

@@ -18,10 +18,11 @@ impl Supervisor {
         if silence < STOPPED_AFTER {
             return;
         }
+
         self.resumed = Some(self.watched);
-        let region = self.failed_region.as_mut();
-        let region = region.and_then(|region| region.give_up_at.as_mut());
-        for deadline in self.give_up_at.iter_mut().chain(region) {
+        let region_deadline =
+            self.failed_region.as_mut().and_then(|region| region.give_up_at.as_mut());
+        for deadline in self.give_up_at.iter_mut().chain(region_deadline) {
             *deadline += silence;
         }
     }
@@ -29,6 +30,7 @@ impl Supervisor {
     /// Fails the job if a turn takes too long, and gives up on subtasks that don't stop.
     pub(super) fn watch(&mut self, ctx: &mut Context<Self>) {
         self.forgive_stop();
+
         let is_over = |at: Option<Instant>| at.is_some_and(|at| at <= Instant::now());
         if is_over(self.give_up_at) && !self.awaits_answer() {
             let stuck = self.running_subtasks();
@@ -39,6 +41,7 @@ impl Supervisor {
         {
             self.fail_attempt(region.cause.clone());
         }
+
         // After a failure, `give_up_at` limits the subtasks instead.
         if !self.is_stopping()
             && let Some((task, subtask, since)) = self.overdue_turn()
@@ -47,8 +50,8 @@ impl Supervisor {
                 "user code has not returned for {:.1} s; look for an endless loop or a \
                  blocking call",
                 since.as_secs_f64()
-            ));
-            let error = error.at(&self.job.task_name(task));
+            ))
+            .at(&self.job.task_name(task));
             self.cause = Some((error, self.name(task.0 as usize, subtask as usize)));
             self.report_failure(task.0, subtask);
             self.stop_all();
@@ -60,6 +63,7 @@ impl Supervisor {
         let now = self.began.elapsed().as_nanos() as u64;
         let limit = self.patience.turn.as_nanos() as u64;
         let resumed = self.resumed.map_or(u64::MAX, |at| at.elapsed().as_nanos() as u64);
+
         let mut found = None;
         self.stats.each(|vertex, subtask, stats| {
             // A subtask between two turns has 0 here.

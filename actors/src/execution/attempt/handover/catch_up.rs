@@ -53,7 +53,9 @@ impl CatchUp {
         let lag = now - std::mem::replace(&mut self.requested, now);
         let has_gained = lag.div_duration_f64(self.lowest_lag) <= MAX_KEPT_LAG;
         self.futile_rounds = if has_gained { 0 } else { self.futile_rounds + 1 };
-        (self.rounds, self.lowest_lag) = (self.rounds + 1, self.lowest_lag.min(lag));
+        self.rounds += 1;
+        self.lowest_lag = self.lowest_lag.min(lag);
+
         let may_gain = self.futile_rounds < MAX_FUTILE_ROUNDS && self.rounds < MAX_ROUNDS;
         self.rounds == 1 || (lag > MAX_LAG && may_gain)
     }

@@ -29,6 +29,7 @@ pub(super) fn check(
             "could not read the job's checkpoint {location}: {error}; give the new program the same --checkpoint-dir"
         ))
     })?;
+
     let problems = losses(job, &metadata, &restored.job, checkpointing.allow_non_restored_state);
     if problems.is_empty() {
         return Ok(restored.from);
@@ -71,17 +72,24 @@ fn missing_operators(
     let mut missing: Vec<&str> =
         restored.uids().filter(|uid| !known.iter().any(|known| known == uid)).collect();
     missing.sort_unstable();
-    let describe = |uid: &str| {
-        let operators = metadata.subtasks.iter().flat_map(|subtask| &subtask.index.operators);
-        let states =
-            operators.filter(|operator| operator.uid == uid).flat_map(|operator| &operator.states);
-        let size = describe_size(&states.collect::<Vec<_>>());
-        format!(
-            "'{uid}' ({size}) has no operator in the new program: give one the uid '{uid}', or leave it behind with \
-             --allow-non-restored-state"
-        )
-    };
-    missing.into_iter().map(describe).collect()
+
+    missing.into_iter().map(|uid| describe_missing_operator(metadata, uid)).collect()
+}
+
+fn describe_missing_operator(metadata: &CheckpointMetadata, uid: &str) -> String {
+    let states: Vec<_> = metadata
+        .subtasks
+        .iter()
+        .flat_map(|subtask| &subtask.index.operators)
+        .filter(|operator| operator.uid == uid)
+        .flat_map(|operator| &operator.states)
+        .collect();
+    let size = describe_size(&states);
+
+    format!(
+        "'{uid}' ({size}) has no operator in the new program: give one the uid '{uid}', or leave it behind with \
+         --allow-non-restored-state"
+    )
 }
 
 fn describe_size(states: &[&StateIndex]) -> String {
@@ -90,6 +98,7 @@ fn describe_size(states: &[&StateIndex]) -> String {
         bytes @ ..10_000_000 => format!("{} kB", bytes / 1_000),
         bytes => format!("{} MB", bytes / 1_000_000),
     };
+
     let keyed = states.iter().filter(|state| state.kind == StateKind::Keyed);
     match keyed.map(|state| state.data.entries()).sum::<u64>() {
         0 => size,
@@ -101,8 +110,8 @@ fn describe_size(states: &[&StateIndex]) -> String {
 fn changed_states(job: &Job, restored: &Arc<RestoredJob>) -> Vec<Error> {
     let stats = Arc::new(job_stats(job));
     let check_task = |task| {
-        let participant = Participant::new(0, job.settings.channels.mode, Some(restored.clone()));
-        let participant = participant.rehearsing(Some(Rehearsal::Check));
+        let participant = Participant::new(0, job.settings.channels.mode, Some(restored.clone()))
+            .rehearsing(Some(Rehearsal::Check));
         // Operators that spill declare further states. Their stores stay empty, so they need no database.
         let participant = match job.settings.state.rocksdb() {
             Some(_) => {
@@ -110,15 +119,18 @@ fn changed_states(job: &Job, restored: &Arc<RestoredJob>) -> Vec<Error> {
             }
             None => participant,
         };
+
         let waker = Waker::new(|| {});
         let mut context =
             BuildContext::new(job.graph().clone(), 0, Clock::System, stats.clone(), waker);
         context.participant = participant.clone();
+
         let built = catch(|| job.build(task, &mut context).map(drop));
-        // A chain is built from its end.
         let mut problems = participant.take_problems();
         problems.extend(built.err());
+        // A chain is built from its end, so this puts the problems in the order of its operators.
         problems.into_iter().rev()
     };
+
     job.task_ids().flat_map(check_task).collect()
 }

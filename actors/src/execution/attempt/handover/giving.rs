@@ -44,17 +44,21 @@ impl Attempts<'_> {
     ) -> Infallible {
         let mut orders = checkpointing.handover.orders();
         // The next run of the handover for which the subtasks are prepared.
-        let (mut next_run, mut progress) = (None, Progress::default());
+        let mut next_run = None;
+        let mut progress = Progress::default();
+
         loop {
             let order = orders.borrow_and_update().clone();
             let order = order.filter(|order| order.run > self.settings.run);
             let run = order.as_ref().map(|order| order.run);
             if next_run.is_some() && next_run != run {
+                // That handover has ended, or another one has replaced it.
                 checkpointing.hold_for_handover(None);
                 self.resume();
                 progress = Progress::default();
             }
             next_run = run;
+
             let step = async {
                 if let Some(order) = &order {
                     self.carry_out(order, checkpointing, &mut progress).await;
@@ -79,11 +83,9 @@ impl Attempts<'_> {
         match order.step {
             HandoverStep::Copy(rehearsal) => {
                 let began = Instant::now();
-                let content = match progress.is_loading {
-                    true => Content::Changes,
-                    false => Content::Whole,
-                };
+                let content = if progress.is_loading { Content::Changes } else { Content::Whole };
                 let copied = self.take_base(rehearsal, content, checkpointing).await;
+
                 progress.base_time = progress.base_time.max(began.elapsed());
                 progress.is_loading = rehearsal == Rehearsal::Preload;
                 board.set_result(order, copied);
@@ -99,7 +101,9 @@ impl Attempts<'_> {
                     }
                     Err(reason) => format!("could not pause the job: {reason}"),
                 };
-                // Resuming is always safe: the record switches only from its newest checkpoint, and then rejects ours.
+
+                // Resuming is always safe: the cluster state switches only from its newest checkpoint, and then rejects
+                // those of this run.
                 self.resume();
                 board.set_result(order, Err(reason));
             }
@@ -113,29 +117,34 @@ impl Attempts<'_> {
         content: Content,
         checkpointing: &Checkpointing,
     ) -> Result<HandoverStep, String> {
-        let (began, before) = (Instant::now(), records_read(&sources(self.telemetry)));
+        let began = Instant::now();
+        let before = records_read(&sources(self.telemetry));
+
         failpoint!("handover::before_base");
-        let taken =
-            self.request(|coordinator, reply| coordinator.do_send(TakeBase(content, reply)));
-        let taken = taken.await;
-        let checkpoint =
-            taken.map_err(|reason| format!("could not take a checkpoint: {reason}"))?;
+        let checkpoint = self
+            .request(|coordinator, reply| coordinator.do_send(TakeBase(content, reply)))
+            .await
+            .map_err(|reason| format!("could not take a checkpoint: {reason}"))?;
         match content {
             Content::Whole => failpoint!("handover::after_base"),
             Content::Changes => failpoint!("handover::after_changes"),
         }
+
         if let Some(coordinator) = self.control.coordinator() {
             coordinator.do_send(BaseIsLoading);
         }
+
         if rehearsal == Rehearsal::Trial {
             sleep_until((began + RATE_TIME).into()).await;
         }
         let read = records_read(&sources(self.telemetry)).saturating_sub(before);
         let rate = (read as f64 / began.elapsed().as_secs_f64()) as u64;
+
         Ok(HandoverStep::Rehearse {
             rehearsal,
             checkpoint: checkpoint.0,
             location: checkpointing.storage.location(&checkpoint_folder(checkpoint)),
+            // For a load, 0 would mean an older version, which can't be asked for further changes.
             rate: rate.max(u64::from(rehearsal == Rehearsal::Preload)),
         })
     }

@@ -30,8 +30,10 @@ impl Attempts<'_> {
         checkpointing: &Checkpointing,
         workers: &Workers,
     ) -> Result {
-        let (board, mut orders) = (&checkpointing.handover, checkpointing.handover.orders());
+        let board = &checkpointing.handover;
+        let mut orders = board.orders();
         let mut catch_up = CatchUp::start(Instant::now());
+
         // The board lives as long as `checkpointing`.
         while orders.changed().await.is_ok() {
             let Some(order) = orders.borrow_and_update().clone() else {
@@ -42,8 +44,10 @@ impl Attempts<'_> {
                 board.set_start(false, Some(checkpoint));
                 break;
             }
-            let next = self.prepare_step(&order, checkpointing, workers, &mut catch_up);
-            if let Some(next) = next.await? {
+
+            let next = self.prepare_step(&order, checkpointing, workers, &mut catch_up).await?;
+            if let Some(next) = next {
+                // The first round counts from the request for its checkpoint, without the steps before it.
                 if catch_up.rounds == 0 {
                     catch_up = CatchUp::start(Instant::now());
                 }
@@ -66,6 +70,7 @@ impl Attempts<'_> {
             if order.step != HandoverStep::Start {
                 return Ok(None);
             }
+
             failpoint!("handover::before_start");
             let rehearsal = self.first_rehearsal(order.options);
             if rehearsal != Rehearsal::Check {
@@ -73,7 +78,9 @@ impl Attempts<'_> {
             }
             return Ok(Some(HandoverStep::Copy(rehearsal)));
         };
-        let (job, settings) = (self.telemetry.job.clone(), checkpointing.clone());
+
+        let job = self.telemetry.job.clone();
+        let settings = checkpointing.clone();
         // User code runs here, which may block or panic.
         let (restored, begun) = blocking(move || {
             let restored = check(&job, &settings, CheckpointId(checkpoint), &location)?;
@@ -81,23 +88,28 @@ impl Attempts<'_> {
             Ok((restored, begun.transpose()?.unwrap_or_default()))
         })
         .await?;
+
         Ok(Some(match rehearsal {
             Rehearsal::Check => HandoverStep::Checked,
             Rehearsal::Trial => {
                 let trial = Trial { rate, allows_slower: order.options.allow_slower };
                 let verdict = trial.watch(self.telemetry);
-                let tried = self.rehearse(workers, 0, (rehearsal, restored, begun), verdict).await;
-                tried.map_err(|error| error.within("the trial run failed: ", ""))?;
+                self.rehearse(workers, 0, rehearsal, restored, begun, verdict)
+                    .await
+                    .map_err(|error| error.within("the trial run failed: ", ""))?;
                 HandoverStep::Copy(Rehearsal::Preload)
             }
             Rehearsal::Preload => {
                 catch_up.start_load(Instant::now());
                 self.preload(workers, catch_up.rounds, restored).await?;
+
                 let now = Instant::now();
                 checkpointing.handover.set_interval_start(catch_up.interval_start(now));
-                match rate > 0 && catch_up.repeat(now) {
-                    true => HandoverStep::Copy(Rehearsal::Preload),
-                    false => HandoverStep::Pause,
+                // A rate of 0 comes from an older version, which can't be asked for further changes.
+                if rate > 0 && catch_up.repeat(now) {
+                    HandoverStep::Copy(Rehearsal::Preload)
+                } else {
+                    HandoverStep::Pause
                 }
             }
         }))
@@ -109,9 +121,18 @@ impl Attempts<'_> {
             0 => failpoint!("handover::before_load"),
             _ => failpoint!("handover::before_changes"),
         }
-        let plan = (Rehearsal::Preload, restored, Begun::default());
-        let loaded = self.rehearse(workers, 1 + round, plan, std::future::pending()).await;
-        loaded.map_err(|error| error.within("could not load the state: ", ""))?;
+
+        let no_verdict = std::future::pending();
+        self.rehearse(
+            workers,
+            1 + round,
+            Rehearsal::Preload,
+            restored,
+            Begun::default(),
+            no_verdict,
+        )
+        .await
+        .map_err(|error| error.within("could not load the state: ", ""))?;
         failpoint!("handover::after_load");
         Ok(())
     }
@@ -121,10 +142,13 @@ impl Attempts<'_> {
         let calls = job.operators.iter().any(|o| CALLING_KINDS.contains(&o.kind.as_str()));
         // A trial would take the records of such a source away from the present run.
         let can_try = job.forgetful.is_empty();
-        match options {
-            HandoverOptions { check: true, .. } => Rehearsal::Check,
-            HandoverOptions { trial, .. } if can_try && trial.unwrap_or(!calls) => Rehearsal::Trial,
-            _ => Rehearsal::Preload,
+
+        if options.check {
+            Rehearsal::Check
+        } else if can_try && options.trial.unwrap_or(!calls) {
+            Rehearsal::Trial
+        } else {
+            Rehearsal::Preload
         }
     }
 
@@ -133,13 +157,17 @@ impl Attempts<'_> {
         &self,
         workers: &Workers,
         serial: u32,
-        (rehearsal, restored, begun): (Rehearsal, RestoredFrom, Begun),
+        rehearsal: Rehearsal,
+        restored: RestoredFrom,
+        begun: Begun,
         verdict: impl Future<Output = Result>,
     ) -> Result {
         workers.ready().await?;
+
         let telemetry = self.telemetry;
         telemetry.stats.reset();
-        let (directory, (sender, mut outcome)) = (SubtaskAddresses::default(), oneshot::channel());
+        let directory = SubtaskAddresses::default();
+        let (sender, mut outcome) = oneshot::channel();
         let supervisor = Supervisor::new(
             telemetry.job.clone(),
             telemetry.stats.clone(),
@@ -149,12 +177,14 @@ impl Attempts<'_> {
             move |outcome| drop(sender.send(outcome)),
         )
         .start();
+
         // Rehearsals don't count as attempts, and workers only need to tell them from all others.
         let number = u32::MAX - 1 - serial;
         let plan =
             AttemptPlan { number, restored: Some(restored), begun, rehearsal: Some(rehearsal) };
         let receivers = Receivers::new(number, supervisor.clone(), None, telemetry.clone());
         directory.set(workers.begin(plan, receivers));
+
         let (verdict, outcome) = tokio::select! {
             outcome = &mut outcome => (Ok(()), outcome),
             verdict = verdict => {
@@ -162,6 +192,7 @@ impl Attempts<'_> {
                 (verdict, outcome.await)
             }
         };
+
         match outcome.map_err(Error::internal)? {
             Outcome::Failed { fault, .. } => Err(fault),
             Outcome::Cancelled { stuck } if !stuck.is_empty() => {

@@ -44,23 +44,27 @@ impl Trial {
         while !sources(telemetry).iter().any(has_started) {
             sleep(START_POLL_INTERVAL).await;
         }
-        let (began, mut before) = (Instant::now(), sources(telemetry));
+
+        let began = Instant::now();
+        let mut before = sources(telemetry);
         loop {
             let since = Instant::now();
             sleep(MEASURE_INTERVAL).await;
+
             let now = sources(telemetry);
             let idle = now
                 .iter()
                 .zip(&before)
-                .map(|(now, before)| now.idle_ns.saturating_sub(before.idle_ns));
-            // A source that has ended counts no time at all.
-            let running = now.iter().zip(&before).map(|(now, before)| now != before);
-            let idle = idle.zip(running).filter(|(_, runs)| *runs).map(|(idle, _)| idle).min();
+                // A source that has ended counts no time at all.
+                .filter(|(now, before)| now != before)
+                .map(|(now, before)| now.idle_ns.saturating_sub(before.idle_ns))
+                .min();
             let measurement = Measurement {
                 time: began.elapsed(),
                 records: records_read(&now),
                 idle: idle.map_or(0.0, |idle| idle as f64 / since.elapsed().as_nanos() as f64),
             };
+
             if let Some(verdict) = self.judge(&measurement) {
                 return verdict;
             }
@@ -77,6 +81,7 @@ impl Trial {
         if has_caught_up || is_faster {
             return Some(Ok(()));
         }
+
         if measured.time < MAX_TRIAL_TIME {
             return None;
         }
@@ -86,6 +91,7 @@ impl Trial {
         {
             return Some(Ok(()));
         }
+
         Some(Err(Error::user(format_args!(
             "the program reads {rate:.0} records per second, and the present one {}; give it more --parallelism, or accept \
              that with --allow-slower",
