@@ -81,13 +81,15 @@ impl FlameGraphRequest {
     /// Samples the stacks of the thread, which is one of `threads`.
     pub async fn record(self, threads: SubtaskThreads) -> Result<FlameGraph, String> {
         let recording = tokio::task::spawn_blocking(move || {
-            let thread = threads.name_of(self.subtask);
-            let thread = thread.ok_or("the job has not started yet; try again in a moment")?;
+            let thread = threads
+                .name_of(self.subtask)
+                .ok_or("the job has not started yet; try again in a moment")?;
             let stacks = sampler::sample(thread, self.time())?;
             Ok(FlameGraph::new(thread, self.time(), stacks))
         });
-        let failed = |error| format!("could not record a flame graph: {error}");
-        recording.await.unwrap_or_else(|error| Err(failed(error)))
+        recording
+            .await
+            .unwrap_or_else(|error| Err(format!("could not record a flame graph: {error}")))
     }
 }
 
@@ -98,6 +100,7 @@ impl FlameGraph {
         let min_samples = (root.samples as f64 * MIN_FRAME_SHARE).ceil() as u64;
         let samples = root.samples;
         root.add_frames(min_samples, 0, 0, &mut frames);
+
         FlameGraph {
             thread: thread.to_owned(),
             lasted_ms: time.as_millis() as u64,
@@ -121,11 +124,11 @@ impl Call {
         let mut root = Call::default();
         for (stack, samples) in stacks {
             root.samples += samples;
-            let turn = stack.iter().rposition(|name| name.contains(TURN_FUNCTION));
-            let Some(turn) = turn else {
+            let Some(turn) = stack.iter().rposition(|name| name.contains(TURN_FUNCTION)) else {
                 root.call("between turns").samples += samples;
                 continue;
             };
+
             let mut call = &mut root;
             for name in stack[turn + 1..].iter().filter(|name| !is_hidden(name)) {
                 call = call.call(&short_name(name));
@@ -152,6 +155,7 @@ impl Call {
             if call.samples < min_samples {
                 return;
             }
+
             let samples = call.samples;
             frames.push(Frame { name: std::mem::take(&mut call.name), depth, begin, samples });
             call.add_frames(min_samples, depth + 1, begin, frames);
@@ -175,6 +179,7 @@ fn short_name(full: &str) -> String {
             is_closure = true;
             continue;
         }
+
         let name = match segment.strip_prefix('<') {
             // A type, perhaps with the trait whose function is called. Its path is split again.
             Some(inner) if segment.ends_with('>') => {
@@ -184,6 +189,8 @@ fn short_name(full: &str) -> String {
             }
             _ => Some(without_parameters(segment)),
         };
+
+        // The compiler ends a symbol with `h` and 16 hexadecimal digits.
         let is_hash = |name: &String| {
             name.len() == 17 && name[1..].bytes().all(|byte| byte.is_ascii_hexdigit())
         };
@@ -192,6 +199,7 @@ fn short_name(full: &str) -> String {
             names.push(name);
         }
     }
+
     let mut short = names[names.len().saturating_sub(2)..].join("::");
     if is_closure {
         short += "::{closure}";
@@ -201,8 +209,11 @@ fn short_name(full: &str) -> String {
 
 /// Splits a path at each `::` that is not within brackets.
 fn split_path(path: &str) -> Vec<&str> {
-    let (mut segments, mut begin, mut depth) = (Vec::new(), 0, 0i32);
+    let mut segments = Vec::new();
+    let mut begin = 0;
+    let mut depth = 0i32;
     let bytes = path.as_bytes();
+
     for (index, byte) in bytes.iter().enumerate() {
         match byte {
             b'<' | b'(' | b'[' | b'{' => depth += 1,
@@ -216,6 +227,7 @@ fn split_path(path: &str) -> Vec<&str> {
             _ => {}
         }
     }
+
     segments.push(path.get(begin..).unwrap_or_default());
     segments
 }

@@ -86,8 +86,8 @@ impl fmt::Debug for HttpSettings {
     /// Hides the token: a secret must never reach a log.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let token = self.token.as_ref().map(|_| "...");
-        let mut out = f.debug_struct("HttpSettings");
-        out.field("address", &self.address)
+        f.debug_struct("HttpSettings")
+            .field("address", &self.address)
             .field("token", &token)
             .field("show_records", &self.show_records)
             .field("tls", &self.tls)
@@ -137,6 +137,7 @@ impl HttpSocket {
         let mut settings = settings.clone();
         // An empty token protects nothing: any client can send it.
         settings.token = settings.token.filter(|token| !token.is_empty());
+
         let listener = match &settings.address {
             Some(address) => {
                 let address = resolve(address)?;
@@ -147,6 +148,7 @@ impl HttpSocket {
             }
             None => first_free()?,
         };
+
         let unspecified = SocketAddr::from((Ipv4Addr::UNSPECIFIED, 0));
         let address = listener
             .local_addr()
@@ -186,9 +188,12 @@ impl HttpSocket {
                 .configure(export::routes)
                 .configure(routes::routes)
         };
-        let server = HttpServer::new(app).workers(1).max_connections(MAX_CONNECTIONS);
-        // The job handles signals. By default, the server would stop at the first one.
-        let server = server.disable_signals();
+
+        let server = HttpServer::new(app)
+            .workers(1)
+            .max_connections(MAX_CONNECTIONS)
+            // The job handles signals. By default, the server would stop at the first one.
+            .disable_signals();
         if let Some(files) = &self.settings.tls {
             let config = files.server(Callers::Role(CertificateRole::JobManager))?;
             #[cfg(feature = "tls")]
@@ -200,15 +205,14 @@ impl HttpSocket {
     }
 }
 
-/// Binds the first free port of loopback from the default one on.
+/// Binds the first free port of loopback from the default one on, or else one that the system chooses.
 fn first_free() -> Result<TcpListener, HttpError> {
     let mut ports = JOB_MANAGER_HTTP_PORT..=JOB_MANAGER_HTTP_PORT + MAX_NEXT_PORTS;
     let bind = |port| {
         let address = SocketAddr::from((Ipv4Addr::LOCALHOST, port));
         TcpListener::bind(address).map_err(|cause| HttpError::Bind { address, cause })
     };
-    let free = ports.find_map(|port| bind(port).ok());
-    free.map_or_else(|| bind(0), Ok)
+    ports.find_map(|port| bind(port).ok()).map_or_else(|| bind(0), Ok)
 }
 
 fn resolve(address: &str) -> Result<SocketAddr, HttpError> {
@@ -216,11 +220,13 @@ fn resolve(address: &str) -> Result<SocketAddr, HttpError> {
     if let Ok(port) = address.strip_prefix(':').unwrap_or(address).parse::<u16>() {
         return Ok((Ipv4Addr::LOCALHOST, port).into());
     }
+
     // `localhost` may resolve to an IPv6 address, which clients of 127.0.0.1 don't reach.
     if let Some(port) = address.strip_prefix(DEFAULT_HOST).and_then(|rest| rest.strip_prefix(':')) {
         let port = port.parse::<u16>().map_err(|_| unknown())?;
         return Ok((Ipv4Addr::LOCALHOST, port).into());
     }
+
     address.to_socket_addrs().ok().and_then(|mut found| found.next()).ok_or_else(unknown)
 }
 

@@ -18,20 +18,23 @@ pub(super) fn sample(thread: &str, time: Duration) -> Result<Vec<Stack>, String>
     let Some(_profiler) = PROFILER.try_lock() else {
         return Err(IN_USE.to_owned());
     };
+
     warm_up()?;
     let profiler = start(SAMPLING_FREQUENCY)?;
     let end = Instant::now() + time;
     while let Some(rest) = end.checked_duration_since(Instant::now()) {
         pause(rest);
     }
+
     let report = profiler.report().build_unresolved();
     // Stop the signals before the names are looked up, which takes long.
     drop(profiler);
     let report = report.map_err(|error| format!("could not read the stacks: {error}"))?;
-    let of_thread = report.data.into_iter().filter(|(frames, _)| {
-        frames.thread_name[..frames.thread_name_length] == *thread.as_bytes()
-    });
-    let stacks: Vec<Stack> = of_thread
+
+    let stacks: Vec<Stack> = report
+        .data
+        .into_iter()
+        .filter(|(frames, _)| frames.thread_name[..frames.thread_name_length] == *thread.as_bytes())
         .map(|(frames, count)| (names(&Frames::from(frames)), count.max(0) as u64))
         .collect();
     if !stacks.is_empty() && stacks.iter().all(|(names, _)| names.is_empty()) {
@@ -44,8 +47,10 @@ pub(super) fn sample(thread: &str, time: Duration) -> Result<Vec<Stack>, String>
 }
 
 fn start(frequency: i32) -> Result<ProfilerGuard<'static>, String> {
-    let started = ProfilerGuardBuilder::default().frequency(frequency).build();
-    started.map_err(|error| format!("could not sample stacks: {error}"))
+    ProfilerGuardBuilder::default()
+        .frequency(frequency)
+        .build()
+        .map_err(|error| format!("could not sample stacks: {error}"))
 }
 
 /// Handles the first signal on this thread.
@@ -59,8 +64,12 @@ fn warm_up() -> Result<(), String> {
 
 /// Returns the names of a stack's functions, from the thread's start on.
 fn names(frames: &Frames) -> Vec<String> {
-    let frames = frames.frames.iter().rev();
-    let symbols = frames.flat_map(|inlined| inlined.iter().rev());
-    let named = symbols.filter(|symbol| symbol.name.is_some());
-    named.map(pprof::Symbol::name).collect()
+    frames
+        .frames
+        .iter()
+        .rev()
+        .flat_map(|inlined| inlined.iter().rev())
+        .filter(|symbol| symbol.name.is_some())
+        .map(pprof::Symbol::name)
+        .collect()
 }

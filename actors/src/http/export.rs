@@ -59,6 +59,7 @@ async fn metadata(
     let Some(export) = admit(&request, &job, &telemetry) else {
         return job_not_found(&job);
     };
+
     match read(move || export.read_metadata(CheckpointId(id))).await {
         Ok(bytes) => HttpResponse::Ok().body(bytes),
         Err(reason) => unreadable(id, &reason),
@@ -76,16 +77,24 @@ async fn files(
     let Some(export) = admit(&request, &job, &telemetry) else {
         return job_not_found(&job);
     };
-    let body = body.to_bytes_limited(MAX_REQUEST_BYTES).await;
-    let body = body.ok().and_then(Result::ok).unwrap_or_default();
+
+    let body = body
+        .to_bytes_limited(MAX_REQUEST_BYTES)
+        .await
+        .ok()
+        .and_then(Result::ok)
+        .unwrap_or_default();
     let Ok(paths) = serde_json::from_slice::<Vec<String>>(&body) else {
         return HttpResponse::BadRequest().body("invalid request: expected a list of paths\n");
     };
-    let (finder, checkpoint) = (export.clone(), CheckpointId(id));
+
+    let finder = export.clone();
+    let checkpoint = CheckpointId(id);
     let files = match read(move || finder.find_files(checkpoint, &paths)).await {
         Ok(files) => files.into(),
         Err(reason) => return unreadable(id, &reason),
     };
+
     let sender = FileSender { export, checkpoint, files, offset: 0 };
     HttpResponse::Ok().streaming(stream::try_unfold(sender, FileSender::next_chunk))
 }
@@ -104,24 +113,30 @@ impl FileSender {
         let Some(ExpectedFile { path, length, .. }) = self.files.front().cloned() else {
             return Ok(None);
         };
-        let (export, id, offset) = (self.export.clone(), self.checkpoint, self.offset);
+
+        let export = self.export.clone();
+        let id = self.checkpoint;
+        let offset = self.offset;
         let wanted = CHUNK_BYTES.min(length - offset);
-        let chunk = read(move || match wanted {
+        let mut chunk = read(move || match wanted {
             0 => Ok(Vec::new()),
             _ => export.read_chunk(id, &path, offset, wanted),
-        });
-        let chunk = chunk.await.and_then(|chunk| {
-            let is_whole = chunk.len() as u64 == wanted;
-            let cut = || "one of its files is shorter than its metadata says".to_owned();
-            is_whole.then_some(chunk).ok_or_else(cut)
-        });
+        })
+        .await
+        .and_then(|chunk| {
+            if chunk.len() as u64 == wanted {
+                Ok(chunk)
+            } else {
+                Err("one of its files is shorter than its metadata says".to_owned())
+            }
+        })
         // The receiver only sees that the response ends early.
-        let mut chunk = chunk
-            .inspect_err(|reason| tracing::warn!("could not send checkpoint {id}: {reason}"))
-            .map_err(io::Error::other)?;
+        .inspect_err(|reason| tracing::warn!("could not send checkpoint {id}: {reason}"))
+        .map_err(io::Error::other)?;
         if offset == 0 {
             chunk.splice(..0, length.to_be_bytes());
         }
+
         self.offset += wanted;
         if self.offset == length {
             self.files.pop_front();

@@ -39,20 +39,23 @@ impl Guard {
             };
             return Some(HttpResponse::Forbidden().body(reason));
         }
+
         let reads = [Method::GET, Method::HEAD].contains(request.method());
         if !reads && !request.path().starts_with(export::PREFIX) {
             return Some(HttpResponse::MethodNotAllowed().finish());
         }
+
         // The page itself contains no data, and prompts for the token.
         if page::is_page(request.path()) {
             return None;
         }
+
         let given = header_text(request, header::AUTHORIZATION).unwrap_or_default();
         let token = self.token.as_deref()?;
         (!has_token(given.as_bytes(), token)).then(|| {
-            let mut response = HttpResponse::Unauthorized();
-            response.insert_header((header::WWW_AUTHENTICATE, "Bearer"));
-            response.body("send the token: Authorization: Bearer TOKEN\n")
+            HttpResponse::Unauthorized()
+                .insert_header((header::WWW_AUTHENTICATE, "Bearer"))
+                .body("send the token: Authorization: Bearer TOKEN\n")
         })
     }
 }
@@ -79,6 +82,7 @@ impl ForeignPage {
         if address.ip().is_loopback() && !is_loopback(&host) {
             return Some(ForeignPage::Host(host));
         }
+
         let origin = header_text(request, header::ORIGIN)?;
         let is_own_page = origin.split_once("://").map(|(_, from)| from) == Some(host.as_str());
         (!is_own_page).then_some(ForeignPage::Origin(origin))
@@ -89,8 +93,10 @@ impl ForeignPage {
     pub fn with_link(request: &ServiceRequest) -> Option<Self> {
         let site = header_text(request, HeaderName::from_static("sec-fetch-site"))?;
         let is_foreign = ["cross-site", "same-site"].contains(&site.as_str());
-        let page = || header_text(request, header::REFERER);
-        is_foreign.then(|| ForeignPage::Origin(page().unwrap_or_else(|| "another site".to_owned())))
+        is_foreign.then(|| {
+            let page = header_text(request, header::REFERER);
+            ForeignPage::Origin(page.unwrap_or_else(|| "another site".to_owned()))
+        })
     }
 }
 
@@ -111,7 +117,9 @@ pub fn has_token(header: &[u8], token: &str) -> bool {
     if !scheme.is_some_and(|scheme| scheme.eq_ignore_ascii_case(SCHEME)) {
         return false;
     }
-    let (given, token) = (&header[SCHEME.len()..], token.as_bytes());
+
+    let given = &header[SCHEME.len()..];
+    let token = token.as_bytes();
     // No early exit: the time must not reveal how much of a token is right.
     let mut differ = u8::from(given.len() != token.len());
     for (i, expected) in token.iter().enumerate() {

@@ -20,6 +20,7 @@ pub fn end_stream_of_head(response: ServiceResponse<BoxBody>) -> ServiceResponse
     if response.request().method() != Method::HEAD || !is_stream {
         return response;
     }
+
     // An empty stream, unlike an empty body, leaves the headers as they are for GET.
     let empty = stream::empty::<Result<Bytes, Infallible>>();
     response.map_body(|_, _| BoxBody::new(BodyStream::new(empty)))

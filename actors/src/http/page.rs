@@ -33,14 +33,13 @@ pub fn is_page(path: &str) -> bool {
 pub fn routes(config: &mut web::ServiceConfig) {
     for (path, kind, content) in FILES {
         let answer = move || async move {
-            let mut response = HttpResponse::Ok();
-            response
+            HttpResponse::Ok()
                 .content_type(kind)
                 // The next version has other files at the same paths.
                 .insert_header((header::CACHE_CONTROL, "no-cache"))
                 .insert_header((header::X_CONTENT_TYPE_OPTIONS, "nosniff"))
-                .insert_header((header::CONTENT_SECURITY_POLICY, CONTENT_SECURITY_POLICY));
-            response.body(content)
+                .insert_header((header::CONTENT_SECURITY_POLICY, CONTENT_SECURITY_POLICY))
+                .body(content)
         };
         config.route(path, get().to(answer));
     }

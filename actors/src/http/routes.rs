@@ -25,8 +25,17 @@ use tokio::sync::watch;
 /// The longest wait for a sample of the records on an edge.
 const SAMPLE_TIMEOUT: Duration = Duration::from_secs(1);
 
+/// The time between two checks whether a sample is complete.
+const SAMPLE_POLL_INTERVAL: Duration = Duration::from_millis(20);
+
+/// The number of records in a sample if the request names none.
+const DEFAULT_SAMPLED_RECORDS: u32 = 100;
+
 /// The highest number of records in one sample.
 const MAX_SAMPLED_RECORDS: u32 = 1000;
+
+/// The number of the most frequent keys that a sample lists.
+const MAX_LISTED_KEYS: usize = 10;
 
 /// The highest number of rows in the history, so that its response stays below a few megabytes.
 const MAX_HISTORY_ROWS: usize = 20_000;
@@ -107,9 +116,7 @@ async fn metrics(names: Query<Names>, telemetry: Data<Telemetry>) -> HttpRespons
         MetricNames::Tidegate => telemetry.prometheus(),
         MetricNames::Flink => render_prometheus_as("flink", &flink_samples(&telemetry)),
     };
-    let mut response = HttpResponse::Ok();
-    response.content_type("text/plain; version=0.0.4; charset=utf-8");
-    response.body(text)
+    HttpResponse::Ok().content_type("text/plain; version=0.0.4; charset=utf-8").body(text)
 }
 
 async fn health() -> HttpResponse {
@@ -148,6 +155,7 @@ async fn live(id: Path<String>, telemetry: Data<Telemetry>) -> HttpResponse {
         if telemetry.live.latest().at != 0 {
             figures.mark_changed();
         }
+
         let events = stream::unfold(Some(figures), next_event);
         HttpResponse::Ok()
             .content_type("text/event-stream")
@@ -163,6 +171,7 @@ async fn next_event(
 ) -> Option<(Result<Bytes, Infallible>, Option<Figures>)> {
     let mut figures = figures?;
     figures.changed().await.ok()?;
+
     let latest = figures.borrow_and_update().clone();
     let text = serde_json::to_string(&*latest).ok()?;
     let event = Bytes::from(format!("event: figures\ndata: {text}\n\n"));
@@ -216,14 +225,17 @@ async fn sample(
     if ends.is_empty() {
         return HttpResponse::NotFound().body(format!("the job has no edge {edge}\n"));
     }
-    let count = count.count.unwrap_or(100).clamp(1, MAX_SAMPLED_RECORDS);
+
+    let count = count.count.unwrap_or(DEFAULT_SAMPLED_RECORDS).clamp(1, MAX_SAMPLED_RECORDS);
     let of_each = count.div_ceil(ends.len() as u32);
     ends.iter().for_each(|end| end.sampling.request(of_each));
+
     let deadline = Instant::now() + SAMPLE_TIMEOUT;
     // The timeout also ends the wait for an edge without records.
     while Instant::now() < deadline && ends.iter().any(|end| end.sampling.wanted() > 0) {
-        tokio::time::sleep(Duration::from_millis(20)).await;
+        tokio::time::sleep(SAMPLE_POLL_INTERVAL).await;
     }
+
     let taken = ends.iter().map(|end| {
         let taken = end.sampling.take();
         // Stops the sample, so that subtasks don't collect more records.
@@ -232,8 +244,8 @@ async fn sample(
     });
     let (_, consumer) = telemetry.job.ends(EdgeId(edge));
     let subtasks = telemetry.live.subtasks();
-    let consumers = subtasks.iter().filter(|s| s.vertex == consumer.0);
-    let rates: Vec<f64> = consumers.map(|s| s.in_rate).collect();
+    let rates: Vec<f64> =
+        subtasks.iter().filter(|s| s.vertex == consumer.0).map(|s| s.in_rate).collect();
     HttpResponse::Ok().json(summarize(taken.flatten().collect(), &rates))
 }
 
@@ -246,6 +258,7 @@ fn summarize(records: Vec<SampledRecord>, rates: &[f64]) -> RecordSample {
     for record in &records {
         *sampled.entry(record.to).or_default() += 1.0;
     }
+
     let rate = |to: u32| rates.get(to as usize).map_or(1.0, |rate| rate.max(1.0));
     let mut keys: HashMap<u64, (f64, &SampledRecord)> = HashMap::new();
     // The hash is 0 on edges without keys.
@@ -253,6 +266,7 @@ fn summarize(records: Vec<SampledRecord>, rates: &[f64]) -> RecordSample {
         let weight = rate(record.to) / sampled[&record.to];
         keys.entry(record.hash).or_insert((0.0, record)).0 += weight;
     }
+
     let all: f64 = sampled.keys().map(|to| rate(*to)).sum();
     let mut keys: Vec<KeyShare> = keys
         .into_iter()
@@ -264,7 +278,7 @@ fn summarize(records: Vec<SampledRecord>, rates: &[f64]) -> RecordSample {
         })
         .collect();
     keys.sort_by(|a, b| b.share.total_cmp(&a.share).then_with(|| a.hash.cmp(&b.hash)));
-    keys.truncate(10);
+    keys.truncate(MAX_LISTED_KEYS);
     RecordSample { records, keys }
 }
 

@@ -9,6 +9,9 @@ use actix_web::web::{Data, Path, Query};
 use serde::{Deserialize, Serialize};
 use tidegate_engine::graph::VertexId;
 
+/// The time over which a flame graph samples stacks if the request names none, in seconds.
+const DEFAULT_FLAME_GRAPH_SECONDS: u32 = 3;
+
 /// The longest time over which a flame graph samples stacks, in seconds.
 const MAX_FLAME_GRAPH_SECONDS: u32 = 30;
 
@@ -69,18 +72,21 @@ fn select<'a>(
 ) -> ChosenSubtasks<'a> {
     let job = &telemetry.job;
     let filter = query.filter.as_deref().unwrap_or_default().to_lowercase();
-    let names = (0..job.vertices.len() as u32).map(|v| job.vertex_name(VertexId(v)));
-    let names: Vec<String> = names.map(|name| name.to_lowercase()).collect();
+    let names: Vec<String> = (0..job.vertices.len() as u32)
+        .map(|vertex| job.vertex_name(VertexId(vertex)).to_lowercase())
+        .collect();
     let is_in_vertex = |s: &&SubtaskFigures| query.vertex.is_none_or(|vertex| vertex == s.vertex);
     let matches = |s: &&SubtaskFigures| {
         filter.is_empty() || format!("{}/{}", names[s.vertex as usize], s.subtask).contains(&filter)
     };
+
     let in_vertex = all.iter().filter(is_in_vertex);
-    let spread = query.vertex.map(|_| SubtaskSpread {
+    let spread = query.vertex.is_some().then(|| SubtaskSpread {
         in_rate: in_vertex.clone().map(|s| s.in_rate).collect(),
         busy: in_vertex.clone().map(|s| s.busy).collect(),
     });
     let mut selected: Vec<&SubtaskFigures> = in_vertex.filter(matches).collect();
+
     let measure: Option<fn(&SubtaskFigures) -> f64> = match query.sort.as_deref() {
         Some("busy") => Some(|s| s.busy),
         Some("blocked") => Some(|s| s.blocked),
@@ -94,6 +100,7 @@ fn select<'a>(
     if let Some(measure) = measure {
         selected.sort_by(|a, b| measure(b).total_cmp(&measure(a)));
     }
+
     let count = selected.len();
     selected.drain(..query.offset.min(count));
     selected.truncate(query.limit.unwrap_or(count));
@@ -114,14 +121,19 @@ pub(super) async fn flame_graph(
     let Some(found) = all.iter().find(|s| s.subtask == subtask) else {
         return HttpResponse::NotFound().body(format!("no task has a subtask {subtask}\n"));
     };
+
     let request = FlameGraphRequest {
         subtask,
-        seconds: seconds.seconds.unwrap_or(3).clamp(1, MAX_FLAME_GRAPH_SECONDS),
+        seconds: seconds
+            .seconds
+            .unwrap_or(DEFAULT_FLAME_GRAPH_SECONDS)
+            .clamp(1, MAX_FLAME_GRAPH_SECONDS),
     };
     let recorded = match found.worker {
         Some(worker) => telemetry.workers.flame_graph(worker, request).await,
         None => request.record(telemetry.threads.clone()).await,
     };
+
     match recorded {
         Ok(graph) => HttpResponse::Ok().json(graph),
         Err(reason) => HttpResponse::ServiceUnavailable().body(format!("{reason}\n")),

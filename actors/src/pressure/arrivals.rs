@@ -14,6 +14,9 @@ const NEIGHBOURS: usize = 10;
 /// The shortest time over which a rate is measured.
 const MIN_SECONDS: f64 = 30.0;
 
+/// The share of the longest pause between two jumps that a measured period has at least.
+const MIN_PERIOD_SHARE: f64 = 0.75;
+
 /// The time that a first burst is taken to cover. A long one avoids growth that the second burst would prove needless.
 const ASSUMED_SECONDS: f64 = 600.0;
 
@@ -68,30 +71,35 @@ impl Arrivals {
     fn is_jump(&self, index: usize) -> bool {
         let around =
             index.saturating_sub(NEIGHBOURS)..self.intervals.len().min(index + NEIGHBOURS + 1);
-        let mut around: Vec<f64> = self.intervals.range(around).map(|one| one.records).collect();
+        let mut around: Vec<f64> =
+            self.intervals.range(around).map(|arrival| arrival.records).collect();
         around.sort_by(f64::total_cmp);
-        self.intervals[index].records
-            >= MIN_JUMP_RECORDS.max(JUMP_FACTOR * around[around.len() / 2])
+        let median = around[around.len() / 2];
+
+        self.intervals[index].records >= MIN_JUMP_RECORDS.max(JUMP_FACTOR * median)
     }
 
     /// Returns the bursts; `None` if most records arrive steadily.
     pub fn bursts(&self) -> Option<Bursts> {
         let now = self.intervals.back()?.second;
-        let jumps: Vec<&Arrival> = self.intervals.iter().filter(|one| one.is_jump).collect();
+        let jumps: Vec<&Arrival> =
+            self.intervals.iter().filter(|arrival| arrival.is_jump).collect();
         let end = jumps.last()?.second;
 
         // Several producers commit at different times, so a whole period has the longest pause in it.
         let longest_pause =
             jumps.windows(2).map(|pair| pair[1].second - pair[0].second).fold(0.0, f64::max);
-        let shortest = MIN_SECONDS.max(0.75 * longest_pause);
-        let start = jumps.iter().map(|one| one.second).rfind(|second| end - second >= shortest);
+        let shortest = MIN_SECONDS.max(MIN_PERIOD_SHARE * longest_pause);
+        let start = jumps.iter().map(|jump| jump.second).rfind(|second| end - second >= shortest);
         let seconds = start.map_or(ASSUMED_SECONDS, |start| end - start);
 
-        let counted = jumps.iter().filter(|one| Some(one.second) > start);
-        let in_bursts = counted.map(|one| one.records).sum::<f64>() / seconds;
-        let between =
-            self.intervals.iter().filter(|one| !one.is_jump && now - one.second < MIN_SECONDS);
-        let steady = between.map(|one| one.records).sum::<f64>().max(0.0) / MIN_SECONDS;
+        let counted = jumps.iter().filter(|jump| Some(jump.second) > start);
+        let in_bursts = counted.map(|jump| jump.records).sum::<f64>() / seconds;
+        let between = self
+            .intervals
+            .iter()
+            .filter(|arrival| !arrival.is_jump && now - arrival.second < MIN_SECONDS);
+        let steady = between.map(|arrival| arrival.records).sum::<f64>().max(0.0) / MIN_SECONDS;
 
         let has_stopped = now - end > 2.0 * seconds;
         (in_bursts > steady && !has_stopped).then_some(Bursts {

@@ -18,7 +18,7 @@ use tidegate_engine::graph::TaskId;
 use tidegate_engine::job::Job;
 use tidegate_engine::observe::JobStats;
 
-/// The time without a missing credit after which the next one of the same stage is reported again.
+/// The time without a missing credit after which the next one of the same pipeline stage is reported again.
 const ALARM_INTERVAL: Duration = Duration::from_secs(10);
 
 /// The newest reports, for readers outside of actors. Clones share them.
@@ -33,8 +33,7 @@ impl PressureBoard {
 
     /// Returns the report of the vertex with the highest pressure.
     pub fn highest(&self) -> Option<PressureReport> {
-        let reports = self.latest().into_iter();
-        reports.max_by(|a, b| a.pressure.total_cmp(&b.pressure))
+        self.latest().into_iter().max_by(|a, b| a.pressure.total_cmp(&b.pressure))
     }
 
     fn publish(&self, reports: Vec<PressureReport>) {
@@ -58,9 +57,9 @@ pub struct BackPressureController {
     cores: f64,
     /// Processor time of the process at the last interval.
     cpu: Duration,
-    /// The last time at which stages under pressure were logged.
+    /// The last time at which pipeline stages under pressure were logged.
     logged: Instant,
-    /// The last time at which each stage got no credit.
+    /// The last time at which each pipeline stage got no credit.
     alarms: HashMap<String, Instant>,
 }
 
@@ -76,7 +75,6 @@ impl BackPressureController {
         began: Instant,
     ) -> Self {
         let monitor = PressureMonitor::new(JobTopology::of(&job), settings);
-        let last = began;
         BackPressureController {
             job,
             stats,
@@ -86,7 +84,7 @@ impl BackPressureController {
             monitor,
             board,
             began,
-            last,
+            last: began,
             journal: None,
             stages: StageControl::default(),
             // Read once, because each call reads several files.
@@ -124,11 +122,12 @@ impl BackPressureController {
         sums
     }
 
-    /// Measures the resources that all vertices and stages share.
+    /// Measures the resources that all vertices and pipeline stages share.
     fn surroundings(&mut self, elapsed: Duration) -> Surroundings {
         let cpu = cpu_time();
         let used = cpu.saturating_sub(std::mem::replace(&mut self.cpu, cpu));
         let state = self.memory.state.as_ref();
+
         Surroundings {
             memory: self.memory.share(),
             state: state.map_or(0.0, |state| state.pressure().min(1.0)),
@@ -140,18 +139,17 @@ impl BackPressureController {
     fn tick(&mut self, _: &mut Context<Self>) {
         let now = Instant::now();
         let elapsed = now.duration_since(std::mem::replace(&mut self.last, now));
+
         self.memory.watch_state();
         let surroundings = self.surroundings(elapsed);
         let tick = self.monitor.tick(&self.measure(now), elapsed, surroundings);
-        let network = tick.reports.iter().map(|report| report.sample.network);
-        self.stages.set_surroundings(Surroundings {
-            network: network.fold(0.0, f64::max),
-            ..surroundings
-        });
+        let network = tick.reports.iter().map(|report| report.sample.network).fold(0.0, f64::max);
+        self.stages.set_surroundings(Surroundings { network, ..surroundings });
+
         let job = &self.job.name;
         for (id, before) in tick.changes {
             let report = &tick.reports[id];
-            let (vertex, level) = (&report.vertex, report.level);
+            let PressureReport { vertex, level, .. } = report;
             tracing::info!(
                 job,
                 vertex,
@@ -159,21 +157,25 @@ impl BackPressureController {
                 "level changed from {before} to {level}"
             );
         }
+
         for decision in tick.decisions {
             self.carry_out(&decision);
         }
         self.board.publish(tick.reports);
+
         if now.duration_since(self.logged) >= PIPELINE_MONITORING_INTERVAL {
             self.logged = now;
             self.log_stages();
         }
     }
 
-    /// Logs the stages under high pressure.
+    /// Logs the pipeline stages under high pressure.
     fn log_stages(&self) {
         let stages = self.stages.stages().into_iter();
         for stage in stages.filter(|stage| stage.level >= PressureLevel::High) {
-            let (name, queue, latency_ms) = (stage.name, stage.queue, stage.latency_ms);
+            let name = stage.name;
+            let queue = stage.queue;
+            let latency_ms = stage.latency_ms;
             tracing::info!(job = self.job.name, stage = name, queue, latency_ms, "{}", stage.level);
         }
     }
@@ -184,7 +186,9 @@ impl BackPressureController {
             Decision::Release { vertex } => (vertex, None),
         };
         let topology = &self.monitor.topology().0[vertex];
-        let (job, vertex) = (&self.job.name, &topology.name);
+        let job = &self.job.name;
+        let vertex = &topology.name;
+
         match records_per_second {
             Some(rate) => {
                 tracing::warn!(
@@ -205,10 +209,11 @@ impl BackPressureController {
             };
             journal.add(EventKind::Throttle, text, Some(vertex.clone()));
         }
+
         // The task may have more subtasks than this vertex.
-        let (task, parallelism) = (TaskId(topology.task as u32), topology.parallelism as usize);
-        let order = Order::Throttle(records_per_second);
-        self.directory.order(task, parallelism, &order);
+        let task = TaskId(topology.task as u32);
+        let parallelism = topology.parallelism as usize;
+        self.directory.order(task, parallelism, &Order::Throttle(records_per_second));
     }
 }
 
@@ -217,8 +222,7 @@ impl Actor for BackPressureController {
 
     fn started(&mut self, ctx: &mut Self::Context) {
         let controller = ctx.address();
-        let alarm = move |stage: &str| controller.do_send(NoCredit(stage.to_owned()));
-        self.stages.on_refusal(alarm);
+        self.stages.on_refusal(move |stage: &str| controller.do_send(NoCredit(stage.to_owned())));
         ctx.run_interval(self.settings.interval, Self::tick);
     }
 }
@@ -237,6 +241,7 @@ impl Handler<NoCredit> for BackPressureController {
         if last.is_some_and(|last| now.duration_since(last) < ALARM_INTERVAL) {
             return;
         }
+
         tracing::info!(job = self.job.name, stage, "a stage waits for credit");
         if let Some(journal) = &self.journal {
             let text = format!("stage '{stage}' waits for credit: a later one is full");

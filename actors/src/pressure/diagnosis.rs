@@ -28,6 +28,8 @@ const FULL_CORES_SHARE: f64 = 0.85;
 const MIN_WORKING_RATIO: f64 = 0.4;
 /// Ratio of processor time to busy time that threads reach unless other programs use the processor.
 const MIN_SUPPLIED_RATIO: f64 = 0.7;
+/// Ratio of idle cores to missing processor time below which the threads wait for a free core.
+const MAX_IDLE_SHARE: f64 = 0.25;
 /// Advice for code that blocks its thread.
 const ASYNC_CALLS: &str = "Make the call with `async_map`, which runs many at the same time.";
 /// Advice for a hot key.
@@ -73,7 +75,7 @@ impl Interval<'_> {
     fn thread_use(&self, busy: f64) -> ThreadUse {
         let missing = busy - self.cpu;
         if self.cpu < MIN_SUPPLIED_RATIO * busy
-            && self.idle.is_some_and(|idle| idle < missing / 4.0)
+            && self.idle.is_some_and(|idle| idle < MAX_IDLE_SHARE * missing)
         {
             ThreadUse::Starved
         } else if self.cpu < MIN_WORKING_RATIO * busy {
@@ -118,7 +120,7 @@ pub(crate) fn diagnose_with_obstacle(
     let blocked = blocked::diagnose(&actors, interval);
     let has_back_pressure = blocked.is_some();
     // Back pressure stops event time, too.
-    let of_event_time = event_time::diagnose(job, interval).filter(|_| !has_back_pressure);
+    let of_event_time = if has_back_pressure { None } else { event_time::diagnose(job, interval) };
 
     let pace = match blocked {
         Some(found) if is_obstacle(&found) => found,
@@ -140,16 +142,19 @@ fn is_obstacle(found: &Diagnosis) -> bool {
     found.is_obstacle || matches!(found.kind, Skew | Outside | BlockingCode | RateLimit)
 }
 
-/// Replaces a stage that waits for credit, in a diagnosis, by the full stage of the pipeline for which it waits.
+/// Replaces a pipeline stage that waits for credit, in a diagnosis, by the full one for which it waits.
 pub fn blame_stage(found: Diagnosis, job: &JobGraph, stages: &StageControl) -> Diagnosis {
     let is_stage = |operator: u32| {
         let name = &job.operators[operator as usize].name;
         stages.stages().iter().any(|stage| stage.name == *name)
     };
-    let Some((name, why)) = stages.full_stage().filter(|_| found.operator.is_some_and(is_stage))
-    else {
+    let Some((name, why)) = stages.full_stage() else {
         return found;
     };
+    if !found.operator.is_some_and(is_stage) {
+        return found;
+    }
+
     let operator = job.operators.iter().position(|info| info.name == name);
     Diagnosis {
         operator: operator.map(|operator| operator as u32),

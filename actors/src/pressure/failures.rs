@@ -28,6 +28,7 @@ pub fn diagnose_end(
         }
         _ => return None,
     };
+
     let has_failed = |name: &str| failure.operator.as_deref() == Some(name);
     let operator = job.operators.iter().position(|o| has_failed(&o.name));
     Some(Diagnosis {
@@ -43,12 +44,14 @@ pub fn diagnose_end(
 
 /// Adds the failure of the latest checkpoint to a diagnosis.
 pub fn add_checkpoints(found: Diagnosis, checkpoints: &CheckpointHistory) -> Diagnosis {
-    let ended = checkpoints.history.iter().filter(|c| !c.is_savepoint);
-    let mut ended = ended.filter(|c| c.status != CheckpointStatus::InProgress);
-    let latest = ended.next();
+    let latest = checkpoints
+        .history
+        .iter()
+        .find(|c| !c.is_savepoint && c.status != CheckpointStatus::InProgress);
     let Some(failed) = latest.filter(|c| c.status == CheckpointStatus::Failed) else {
         return found;
     };
+
     let reason = failed.failure_message.as_deref().unwrap_or("no reason is known");
     if found.problem {
         // The obstacle of the records also delays the barriers, so it comes first.
@@ -57,6 +60,7 @@ pub fn add_checkpoints(found: Diagnosis, checkpoints: &CheckpointHistory) -> Dia
             ..found
         };
     }
+
     Diagnosis {
         kind: Bottleneck::Checkpoints,
         problem: true,

@@ -36,33 +36,35 @@ pub struct BackPressureHandle {
 }
 
 impl BackPressureHandle {
-    /// Requests credits for `n` records of a stage. Returns the granted credits; 0 means pressure: retry after a delay.
+    /// Requests credits for `n` records of a pipeline stage. Returns the granted credits; 0 means pressure: retry after
+    /// a delay.
     pub fn request_credits(&self, stage: &str, n: u32) -> u32 {
         self.stages.request_credits(stage, n)
     }
 
-    /// Gives back the credits of `n` records that a stage has processed. Returns the number of credits that were in use.
+    /// Gives back the credits of `n` records that a pipeline stage has processed. Returns the number of credits that
+    /// were in use.
     pub fn replenish_credits(&self, stage: &str, n: u32) -> u32 {
         self.stages.replenish_credits(stage, n)
     }
 
-    /// Returns `true` if a stage should pause before its next request.
+    /// Returns `true` if a pipeline stage should pause before its next request.
     pub fn should_throttle(&self, stage: &str) -> bool {
         self.stages.should_throttle(stage)
     }
 
-    /// Returns the recommended delay of a stage before its next request.
+    /// Returns the recommended delay of a pipeline stage before its next request.
     pub fn throttle_delay(&self, stage: &str) -> Duration {
         self.stages.throttle_delay(stage)
     }
 
-    /// Sets the pressures from which on stages pause.
+    /// Sets the pressures from which on pipeline stages pause.
     pub fn set_thresholds(&self, thresholds: PressureThresholds) {
         self.stages.set_thresholds(thresholds);
     }
 
-    /// Returns the pressure of all stages and vertices, and its cause. Stages come first, in the order in which records
-    /// pass them, with current metrics. The metrics of vertices are those of the last interval.
+    /// Returns the pressure of all pipeline stages and vertices, and its cause. The former come first, in the order in
+    /// which records pass them, with current metrics. The metrics of vertices are those of the last interval.
     pub fn pipeline_status(&self) -> PipelineStatus {
         let mut stages = self.stages.stages();
         stages.extend(self.board.latest().into_iter().map(|report| StageStatus {
@@ -77,14 +79,12 @@ impl BackPressureHandle {
             refused: false,
         }));
         let pressure = stages.iter().map(|stage| stage.pressure).fold(0.0, f64::max);
-        // Stages know their cause immediately. The diagnosis covers all operators, but waits until a cause has lasted.
+
+        // Pipeline stages know their cause immediately. The diagnosis covers all operators, but waits until a cause
+        // has lasted.
         let diagnosis = &self.live.latest().diagnosis;
-        let diagnosed = || diagnosis.problem.then(|| diagnosis.text.clone());
-        PipelineStatus {
-            pressure,
-            level: PressureLevel::of(pressure),
-            stages,
-            root_cause: self.stages.root_cause().or_else(diagnosed),
-        }
+        let root_cause =
+            self.stages.root_cause().or_else(|| diagnosis.problem.then(|| diagnosis.text.clone()));
+        PipelineStatus { pressure, level: PressureLevel::of(pressure), stages, root_cause }
     }
 }

@@ -28,7 +28,7 @@ struct Verdict {
 
 impl Verdict {
     fn update(&mut self, records: u64, late: u64) {
-        // The counters start again when the vertex's region restarts.
+        // The counters start again when the vertex's pipelined region restarts.
         if records < self.records {
             *self = Verdict::default();
         }
@@ -53,8 +53,11 @@ impl LateWatch {
 
         let (vertex, verdict) =
             (0..).zip(&self.0).find(|(_, verdict)| verdict.late_percent >= MIN_LATE_PERCENT)?;
-        let of_vertex = subtasks.iter().filter(|subtask| subtask.vertex == vertex);
-        let watermark = of_vertex.filter_map(|subtask| subtask.watermark).max();
+        let watermark = subtasks
+            .iter()
+            .filter(|subtask| subtask.vertex == vertex)
+            .filter_map(|subtask| subtask.watermark)
+            .max();
         let event_time = watermark.map(|at| format!(": event time is at {}", Timestamp(at)));
 
         Some(Diagnosis {

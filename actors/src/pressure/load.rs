@@ -71,20 +71,24 @@ pub fn measure_load(
     let is_source = |id: &usize| job.edges_into(VertexId(*id as u32)).next().is_none();
     let scalable =
         || ids.clone().map(|id| VertexId(id as u32)).filter(|id| !job.fixed.contains(id));
+
     let mut load = JobLoad {
         parallelism: scalable().map(|id| job.parallelism(id)).max().unwrap_or(0),
         key_groups: scalable().map(|id| job.max_parallelism(id)).max().unwrap_or(0),
         has_failing_checkpoints: window.latest().diagnosis.kind == Bottleneck::Checkpoints,
         is_bounded: job.bounded,
-        cpu: window.mean(|one| one.cpu),
+        cpu: window.mean(|figures| figures.cpu),
         ..JobLoad::default()
     };
+
     let mut factors = vec![1.0; job.vertices.len()];
     for source in ids.clone().filter(is_source) {
-        let (read, backlog) = (window.of_vertex(source, |v| v.in_rate), window.backlog(source));
+        let read = window.of_vertex(source, |v| v.in_rate);
+        let backlog = window.backlog(source);
         let bursts = window.latest().vertices.get(source).and_then(|vertex| vertex.input.bursts);
         let arriving =
             bursts.map_or_else(|| (read + window.growth(source)).max(0.0), |bursts| bursts.rate);
+
         load.processed += read;
         load.arriving += arriving;
         if let Some(backlog) = backlog {
@@ -96,10 +100,12 @@ pub fn measure_load(
         }
     }
     propagate(job, &window, &mut factors);
+
     let tasks = measure_tasks(job, &window, &factors);
     load.busy = tasks.iter().map(|task| task.busy).sum();
     load.busiest = tasks.iter().map(|task| task.busiest).sum::<f64>().min(1.0);
     load.needed_cores = tasks.iter().map(|task| task.busy * task.factor).sum();
+
     load.obstacle = window.obstacle().map(shortened);
     let sources = scalable().filter(|id| is_source(&(id.0 as usize)));
     load.partition_limit = find_partition_limit(job, window.latest(), sources);
@@ -118,12 +124,14 @@ impl<'a> Window<'a> {
     /// Returns the last `length` of the history, or more of it, to cover the time from one burst to the next.
     fn new(history: &'a [Arc<JobFigures>], length: Duration) -> Option<Self> {
         let latest = history.last()?;
-        let is_earlier = |one: &Arc<JobFigures>| {
-            one.status != JobStatus::Running || one.attempt != latest.attempt
+        let is_earlier = |figures: &Arc<JobFigures>| {
+            figures.status != JobStatus::Running || figures.attempt != latest.attempt
         };
         let attempt = history.rsplit(is_earlier).next()?;
         let start_of = |millis: u64| {
-            attempt.iter().rposition(|one| one.uptime_ms.saturating_add(millis) <= latest.uptime_ms)
+            attempt
+                .iter()
+                .rposition(|figures| figures.uptime_ms.saturating_add(millis) <= latest.uptime_ms)
         };
 
         let mut first = start_of(length.as_millis().max(1) as u64)?;
@@ -135,9 +143,9 @@ impl<'a> Window<'a> {
 
     /// Returns the latest obstacle, if the diagnosis has found one in most intervals.
     fn obstacle(&self) -> Option<String> {
-        let mut found = self.intervals.iter().filter_map(|one| one.obstacle.as_ref());
+        let mut found = self.intervals.iter().filter_map(|figures| figures.obstacle.as_ref());
         let is_lasting = 2 * found.clone().count() > self.intervals.len();
-        found.next_back().filter(|_| is_lasting).cloned()
+        if is_lasting { found.next_back().cloned() } else { None }
     }
 
     fn latest(&self) -> &JobFigures {
@@ -145,24 +153,25 @@ impl<'a> Window<'a> {
     }
 
     fn mean(&self, value: impl Fn(&JobFigures) -> f64) -> f64 {
-        let sum: f64 = self.intervals.iter().map(|one| value(one)).sum();
+        let sum: f64 = self.intervals.iter().map(|figures| value(figures)).sum();
         sum / self.intervals.len() as f64
     }
 
     fn of_vertex(&self, vertex: usize, value: impl Fn(&VertexFigures) -> f64) -> f64 {
-        self.mean(|one| one.vertices.get(vertex).map_or(0.0, &value))
+        self.mean(|figures| figures.vertices.get(vertex).map_or(0.0, &value))
     }
 
     /// Returns the records per second by which the backlog of a source grows.
     fn growth(&self, source: usize) -> f64 {
-        let known = |one: &JobFigures| {
-            Some((one.uptime_ms as f64, one.vertices.get(source)?.pending? as f64))
+        let known = |figures: &JobFigures| {
+            Some((figures.uptime_ms as f64, figures.vertices.get(source)?.pending? as f64))
         };
-        let later = self.intervals.iter().filter_map(|one| known(one));
+        let later = self.intervals.iter().filter_map(|figures| known(figures));
         let mut all = known(self.before).into_iter().chain(later);
+
         match (all.next(), all.next_back()) {
-            (Some(first), Some(last)) if last.0 > first.0 => {
-                (last.1 - first.1) / (last.0 - first.0) * 1000.0
+            (Some((start_ms, first)), Some((end_ms, last))) if end_ms > start_ms => {
+                (last - first) / (end_ms - start_ms) * 1000.0
             }
             _ => 0.0,
         }
@@ -171,18 +180,20 @@ impl<'a> Window<'a> {
     /// Returns the backlog of a source that has lasted. Records that arrive in bursts don't count.
     fn backlog(&self, source: usize) -> Option<u64> {
         let recent = self.intervals.iter().rev().take(self.intervals.len().div_ceil(3));
-        recent.filter_map(|one| one.vertices.get(source)?.overdue()).min()
+        recent.filter_map(|figures| figures.vertices.get(source)?.overdue()).min()
     }
 }
 
 /// Gives each vertex with inputs the factors of its producers, weighted by the rates of their edges.
 fn propagate(job: &JobGraph, window: &Window<'_>, factors: &mut [f64]) {
-    let edge = |edge: usize| {
-        let (from, to) = job.ends(EdgeId(edge as u32));
-        let rate = window.mean(|one| one.edges.get(edge).map_or(0.0, |edge| edge.rate));
-        (from.0 as usize, to.0 as usize, rate)
-    };
-    let edges: Vec<_> = (0..job.edges.len()).map(edge).collect();
+    let edges: Vec<_> = (0..job.edges.len())
+        .map(|edge| {
+            let (from, to) = job.ends(EdgeId(edge as u32));
+            let rate = window.mean(|figures| figures.edges.get(edge).map_or(0.0, |edge| edge.rate));
+            (from.0 as usize, to.0 as usize, rate)
+        })
+        .collect();
+
     // Each round carries the factors one edge further.
     for _ in 0..factors.len() {
         let mut inputs = vec![(0.0, 0.0); factors.len()];
@@ -190,6 +201,7 @@ fn propagate(job: &JobGraph, window: &Window<'_>, factors: &mut [f64]) {
             inputs[*to].0 += rate * factors[*from];
             inputs[*to].1 += rate;
         }
+
         let mut has_changed = false;
         for (factor, (needed, present)) in
             factors.iter_mut().zip(inputs).filter(|(_, input)| input.1 > 0.0)
@@ -212,24 +224,28 @@ struct TaskLoad {
 }
 
 fn measure_tasks(job: &JobGraph, window: &Window<'_>, factors: &[f64]) -> Vec<TaskLoad> {
-    let mut by_task = vec![Vec::new(); job.tasks.len()];
+    let mut by_task: Vec<Vec<VertexId>> = vec![Vec::new(); job.tasks.len()];
     for (id, vertex) in (0..).map(VertexId).zip(&job.vertices) {
         by_task[vertex.task.0 as usize].push(id);
     }
-    let measure = |vertices: &Vec<VertexId>| {
-        // The vertices of a task share actors, so they all report the same busy time.
-        let widest = *vertices.iter().max_by_key(|id| job.parallelism(**id))?;
-        let rate = |id: &VertexId| window.of_vertex(id.0 as usize, |v| v.in_rate);
-        let present: f64 = vertices.iter().map(rate).sum();
-        let needed: f64 = vertices.iter().map(|id| rate(id) * factors[id.0 as usize]).sum();
-        Some(TaskLoad {
-            busy: window.of_vertex(widest.0 as usize, |v| v.busy)
-                * f64::from(job.parallelism(widest)),
-            busiest: window.of_vertex(widest.0 as usize, |v| v.busiest),
-            factor: if present > 0.0 { needed / present } else { 1.0 },
+
+    by_task
+        .iter()
+        .filter_map(|vertices| {
+            // The vertices of a task share actors, so they all report the same busy time.
+            let widest = *vertices.iter().max_by_key(|id| job.parallelism(**id))?;
+            let rate = |id: &VertexId| window.of_vertex(id.0 as usize, |v| v.in_rate);
+            let present: f64 = vertices.iter().map(rate).sum();
+            let needed: f64 = vertices.iter().map(|id| rate(id) * factors[id.0 as usize]).sum();
+
+            Some(TaskLoad {
+                busy: window.of_vertex(widest.0 as usize, |v| v.busy)
+                    * f64::from(job.parallelism(widest)),
+                busiest: window.of_vertex(widest.0 as usize, |v| v.busiest),
+                factor: if present > 0.0 { needed / present } else { 1.0 },
+            })
         })
-    };
-    by_task.iter().filter_map(measure).collect()
+        .collect()
 }
 
 /// Returns the limit of a job whose `sources` all have partitions.
@@ -238,11 +254,12 @@ fn find_partition_limit(
     latest: &JobFigures,
     sources: impl Iterator<Item = VertexId>,
 ) -> Option<PartitionLimit> {
-    let partitions = |source: VertexId| {
-        let count = latest.vertices.get(source.0 as usize)?.input.partitions;
-        (count > 0).then_some((source, count))
-    };
-    let all: Vec<_> = sources.map(partitions).collect::<Option<_>>()?;
+    let all: Vec<_> = sources
+        .map(|source| {
+            let count = latest.vertices.get(source.0 as usize)?.input.partitions;
+            (count > 0).then_some((source, count))
+        })
+        .collect::<Option<_>>()?;
     let (source, count) = all.into_iter().max_by_key(|(_, count)| *count)?;
 
     // Readers share their actors with later operators, so only a try shows how much work other subtasks can take.

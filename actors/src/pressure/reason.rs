@@ -94,6 +94,7 @@ impl SteadyDiagnosis {
             self.intervals = 0;
             return false;
         }
+
         if self.intervals > 0 && reason(&seen) == reason(&self.candidate) {
             seen.since = self.candidate.since;
             self.intervals += 1;
@@ -101,6 +102,7 @@ impl SteadyDiagnosis {
             self.intervals = 1;
         }
         self.candidate = seen;
+
         let is_steady = self.intervals >= MIN_INTERVALS;
         if is_steady {
             self.current = std::mem::take(&mut self.candidate);

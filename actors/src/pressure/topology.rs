@@ -22,6 +22,46 @@ pub struct VertexTopology {
     pub mixed: bool,
 }
 
+impl VertexTopology {
+    fn new(job: &Job, id: usize) -> Self {
+        let number = VertexId(id as u32);
+        let mut topology = VertexTopology {
+            name: job.vertex_name(number),
+            task: job.vertices[id].task.0 as usize,
+            parallelism: job.parallelism(number),
+            producers: Vec::new(),
+            least_credits: 0,
+            most_credits: 0,
+            mixed: false,
+        };
+
+        for edge in job.edges_into(number) {
+            let (from, _) = job.ends(edge);
+            let producers = job.parallelism(from);
+            let (from_task, to_task) = job.tasks_of(edge);
+            // Within a task, subtask i calls subtask i directly, without a channel.
+            let direct = if from_task == to_task { producers.min(topology.parallelism) } else { 0 };
+            let channels = (producers * topology.parallelism).saturating_sub(direct);
+
+            let settings = job.settings.channels.shared_by(producers);
+            let sum = |sum: u32, credits: u32| sum.saturating_add(credits.saturating_mul(channels));
+            topology.least_credits = sum(topology.least_credits, settings.initial_credits);
+            topology.most_credits = sum(topology.most_credits, settings.max_credits);
+            if !topology.producers.contains(&(from.0 as usize)) {
+                topology.producers.push(from.0 as usize);
+            }
+        }
+
+        let has_consumers = job.edges.iter().any(|edge| edge.from == number);
+        let has_sink = job.vertices[id]
+            .operators
+            .iter()
+            .any(|operator| job.operators[operator.0 as usize].kind == "sink");
+        topology.mixed = has_consumers && has_sink;
+        topology
+    }
+}
+
 /// The vertices of a job, in the order of their ids.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct JobTopology(pub Vec<VertexTopology>);
@@ -29,47 +69,16 @@ pub struct JobTopology(pub Vec<VertexTopology>);
 impl JobTopology {
     /// Returns the topology of a job.
     pub fn of(job: &Job) -> Self {
-        let vertex = |id: usize| {
-            let number = VertexId(id as u32);
-            let mut topology = VertexTopology {
-                name: job.vertex_name(number),
-                task: job.vertices[id].task.0 as usize,
-                parallelism: job.parallelism(number),
-                producers: Vec::new(),
-                least_credits: 0,
-                most_credits: 0,
-                mixed: false,
-            };
-            for edge in job.edges_into(number) {
-                let (from, _) = job.ends(edge);
-                let producers = job.parallelism(from);
-                let (from_task, to_task) = job.tasks_of(edge);
-                // Within a task, subtask i calls subtask i directly, without a channel.
-                let direct =
-                    if from_task == to_task { producers.min(topology.parallelism) } else { 0 };
-                let channels = (producers * topology.parallelism).saturating_sub(direct);
-                let settings = job.settings.channels.shared_by(producers);
-                let sum = |sum: u32, each: u32| sum.saturating_add(each.saturating_mul(channels));
-                topology.least_credits = sum(topology.least_credits, settings.initial_credits);
-                topology.most_credits = sum(topology.most_credits, settings.max_credits);
-                if !topology.producers.contains(&(from.0 as usize)) {
-                    topology.producers.push(from.0 as usize);
-                }
-            }
-            let has_consumers = job.edges.iter().any(|edge| edge.from == number);
-            let mut operators = job.vertices[id].operators.iter();
-            let has_sink = operators.any(|o| job.operators[o.0 as usize].kind == "sink");
-            topology.mixed = has_consumers && has_sink;
-            topology
-        };
-        JobTopology((0..job.vertices.len()).map(vertex).collect())
+        JobTopology((0..job.vertices.len()).map(|id| VertexTopology::new(job, id)).collect())
     }
 
     /// Returns the vertices that receive records from `vertex`.
     pub fn consumers(&self, vertex: usize) -> impl Iterator<Item = usize> + '_ {
-        let consumes = move |(_, v): &(usize, &VertexTopology)| v.producers.contains(&vertex);
-        let consumers = self.0.iter().enumerate().filter(consumes);
-        consumers.map(|(id, _)| id)
+        self.0
+            .iter()
+            .enumerate()
+            .filter(move |(_, consumer)| consumer.producers.contains(&vertex))
+            .map(|(id, _)| id)
     }
 
     /// Returns `true` if a vertex is a source.
@@ -79,7 +88,10 @@ impl JobTopology {
 
     /// Returns the sources whose records reach `vertex`. A source reaches itself.
     pub fn sources_of(&self, vertex: usize) -> Vec<usize> {
-        let (mut found, mut seen, mut open) = (Vec::new(), vec![false; self.0.len()], vec![vertex]);
+        let mut found = Vec::new();
+        let mut seen = vec![false; self.0.len()];
+        let mut open = vec![vertex];
+
         while let Some(at) = open.pop() {
             if std::mem::replace(&mut seen[at], true) {
                 continue;
@@ -89,6 +101,7 @@ impl JobTopology {
             }
             open.extend(&self.0[at].producers);
         }
+
         found.sort_unstable();
         found
     }

@@ -17,6 +17,7 @@ const MIN_SILENCE_MS: u64 = 2_000;
 /// Returns the diagnosis for the operator or task that causes most blocked time; `None` if no subtask is blocked.
 pub(super) fn diagnose(actors: &Actors<'_>, interval: &Interval<'_>) -> Option<Diagnosis> {
     let culprits = actors.culprits();
+
     // Several subtasks of one task may hold the job back together.
     let mut by_task: HashMap<u32, f64> = HashMap::new();
     let mut by_operator: HashMap<u32, f64> = HashMap::new();
@@ -26,17 +27,18 @@ pub(super) fn diagnose(actors: &Actors<'_>, interval: &Interval<'_>) -> Option<D
             Culprit::Subtask(task, _) => *by_task.entry(*task).or_default() += weight,
         }
     }
+
     match (heaviest(by_operator), heaviest(by_task)) {
         (Some((operator, weight)), other) if other.is_none_or(|(_, other)| weight >= other) => {
-            let operator = OperatorId(operator);
-            Some(diagnose_external_system(actors, operator, interval))
+            Some(diagnose_external_system(actors, OperatorId(operator), interval))
         }
         (_, Some((task, weight))) => {
             let of_task = culprits.iter().filter_map(|(culprit, weight)| match culprit {
                 Culprit::Subtask(t, subtask) if *t == task => Some((*subtask, *weight)),
                 _ => None,
             });
-            let slow = SlowTask::new(actors, interval, task, heaviest(of_task)?, weight);
+            let (subtask, of_subtask) = heaviest(of_task)?;
+            let slow = SlowTask::new(actors, interval, task, subtask, of_subtask, weight);
             Some(slow.diagnose(interval))
         }
         _ => None,
@@ -45,9 +47,8 @@ pub(super) fn diagnose(actors: &Actors<'_>, interval: &Interval<'_>) -> Option<D
 
 /// Returns the entry with the highest weight.
 fn heaviest(weights: impl IntoIterator<Item = (u32, f64)>) -> Option<(u32, f64)> {
-    let weights = weights.into_iter();
     // The smaller number wins a tie: the order of a map would change the answer each second.
-    weights.max_by(|a, b| a.1.total_cmp(&b.1).then(b.0.cmp(&a.0)))
+    weights.into_iter().max_by(|a, b| a.1.total_cmp(&b.1).then(b.0.cmp(&a.0)))
 }
 
 /// Returns the diagnosis for an operator that takes no records although its thread is free.
@@ -58,9 +59,15 @@ fn diagnose_external_system(
 ) -> Diagnosis {
     let info = &actors.job.operators[operator.0 as usize];
     let vertex = info.vertex.0;
-    let of_vertex = interval.subtasks.iter().filter(|s| s.vertex == vertex);
-    let silence = of_vertex.map(|s| s.silence_ms).max().unwrap_or(0);
+    let silence = interval
+        .subtasks
+        .iter()
+        .filter(|s| s.vertex == vertex)
+        .map(|s| s.silence_ms)
+        .max()
+        .unwrap_or(0);
     let is_sink = info.kind == "sink";
+
     let reason = if silence >= MIN_SILENCE_MS {
         format!("its system has not answered for {} s", silence / 1000)
     } else if is_sink {
@@ -73,6 +80,7 @@ fn diagnose_external_system(
     } else {
         "Check the load of that system, or allow more calls at the same time."
     };
+
     Diagnosis {
         kind: Bottleneck::Outside,
         vertex: Some(vertex),
@@ -100,12 +108,13 @@ struct SlowTask {
 }
 
 impl SlowTask {
-    /// Measures a task that causes the blocked time `of_task`, and of that `weight` in one subtask.
+    /// Measures a task that causes the blocked time `of_task`, of which `subtask` causes `of_subtask`.
     fn new(
         actors: &Actors<'_>,
         interval: &Interval<'_>,
         task: u32,
-        (subtask, weight): (u32, f64),
+        subtask: u32,
+        of_subtask: f64,
         of_task: f64,
     ) -> Self {
         let siblings = &actors.by_task[task as usize];
@@ -114,16 +123,18 @@ impl SlowTask {
         let busiest = siblings.get(subtask as usize).map_or(0.0, busy);
         let all: f64 = siblings.iter().map(busy).sum();
         let others = (all - busiest) / (parallelism.saturating_sub(1)).max(1) as f64;
+
         let (vertex, share) = actors.highest_share(task, subtask, interval.subtasks);
         // With no more records than its siblings, a subtask is slow for another reason.
         let has_most_records = parallelism > 1 && share > SKEW_FACTOR / parallelism as f64;
+
         SlowTask {
             vertex,
             name: actors.job.vertex_name(VertexId(vertex)),
             subtask,
             share,
             is_skewed: has_most_records
-                && weight > MIN_SKEW_SHARE * of_task
+                && of_subtask > MIN_SKEW_SHARE * of_task
                 && busiest > SKEW_FACTOR * others,
             parallelism,
             busy: all / parallelism.max(1) as f64,
@@ -135,6 +146,7 @@ impl SlowTask {
         if self.is_skewed {
             return self.skew();
         }
+
         // Threads that are hardly busy can't tell how they spend their time.
         let threads = if self.busy >= MIN_BUSY_SHARE / 2.0 {
             interval.thread_use(self.busy_threads)

@@ -12,16 +12,20 @@ const MIN_STILL_MS: u64 = 10_000;
 /// Returns the diagnosis for the source that holds event time back; `None` if event time advances.
 pub(super) fn diagnose(job: &JobGraph, interval: &Interval<'_>) -> Option<Diagnosis> {
     // Idle and ended sources hold back no watermark.
-    let counts = |e: &&EventTime| !e.idle && e.watermark != Some(Timestamp::MAX.0);
-    let counting = interval.event_times.iter().filter(counts);
-    let latest = counting.clone().filter_map(|e| e.watermark).max()?;
+    let counting = interval
+        .event_times
+        .iter()
+        .filter(|time| !time.idle && time.watermark != Some(Timestamp::MAX.0));
+    let latest = counting.clone().filter_map(|time| time.watermark).max()?;
     // `None` is the minimum: a source without any watermark holds back all others.
-    let earliest = counting.min_by_key(|e| e.watermark)?;
+    let earliest = counting.min_by_key(|time| time.watermark)?;
+
     let is_late =
         earliest.watermark.is_none_or(|at| latest.saturating_sub(at) >= MIN_STILL_MS as i64);
     if !is_late || earliest.still_ms < MIN_STILL_MS {
         return None;
     }
+
     // An actor with a backlog reads late, but not for lack of records.
     let has_backlog = |s: &SubtaskFigures| {
         (s.vertex, s.subtask) == (earliest.vertex, earliest.subtask)
@@ -31,6 +35,7 @@ pub(super) fn diagnose(job: &JobGraph, interval: &Interval<'_>) -> Option<Diagno
     if interval.subtasks.iter().any(has_backlog) {
         return None;
     }
+
     Some(Diagnosis {
         kind: Bottleneck::EventTime,
         vertex: Some(earliest.vertex),
@@ -50,6 +55,7 @@ fn describe(job: &JobGraph, earliest: &EventTime) -> String {
         None => format!("subtask {} of '{name}'", earliest.subtask),
     };
     let still = earliest.still_ms / 1000;
+
     match earliest.watermark {
         Some(at) => format!(
             "Event time stands still at {}: {holder} has had no newer record for {still} s.",

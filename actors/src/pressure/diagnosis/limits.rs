@@ -104,16 +104,29 @@ impl FullTask<'_> {
         let busiest = self.actors[0];
 
         let subtasks = self.interval.subtasks.iter().filter(|subtask| subtask.vertex == vertex.0);
-        let own_rate = subtasks.clone().find(|one| one.subtask == busiest.subtask)?.in_rate;
-        let other_rates = subtasks.map(|one| one.in_rate).sum::<f64>() - own_rate;
+        let own_rate = subtasks.clone().find(|figures| figures.subtask == busiest.subtask)?.in_rate;
+        let other_rates = subtasks.map(|figures| figures.in_rate).sum::<f64>() - own_rate;
         let siblings = f64::from(self.job.parallelism(vertex) - 1);
 
-        (own_rate * siblings > SKEW_FACTOR * other_rates).then(|| Diagnosis {
-kind: Bottleneck::Skew, vertex: Some(vertex.0), subtask: Some(busiest.subtask),
-text: format!("The load of '{}' is skewed: subtask {} is busy {} % of the time, and the others {} %.", self.job.vertex_name(vertex), busiest.subtask, percent(busiest.busy), percent(others)),
-advice: advice.to_owned(),
-..Diagnosis::default()
-})
+        let is_skewed = own_rate * siblings > SKEW_FACTOR * other_rates;
+        if !is_skewed {
+            return None;
+        }
+
+        Some(Diagnosis {
+            kind: Bottleneck::Skew,
+            vertex: Some(vertex.0),
+            subtask: Some(busiest.subtask),
+            text: format!(
+                "The load of '{}' is skewed: subtask {} is busy {} % of the time, and the others {} %.",
+                self.job.vertex_name(vertex),
+                busiest.subtask,
+                percent(busiest.busy),
+                percent(others)
+            ),
+            advice: advice.to_owned(),
+            ..Diagnosis::default()
+        })
     }
 
     fn too_few_partitions(&self, source: VertexId) -> Option<Diagnosis> {
@@ -122,20 +135,21 @@ advice: advice.to_owned(),
         let has_all_readers = (1..=self.job.parallelism(source)).contains(&partitions);
         // Behind an exchange, subtasks without a partition may still take most of the work.
         let readers_do_the_work = has_no_exchange(self.job) || self.idle_rest(partitions).is_some();
+        if !has_all_readers || !readers_do_the_work || figures.overdue() == Some(0) {
+            return None;
+        }
 
-        (has_all_readers && readers_do_the_work && figures.overdue() != Some(0)).then(|| {
-            Diagnosis {
-                kind: Bottleneck::Skew,
-                vertex: Some(source.0),
-                text: format!(
-                    "{} The busiest works {} % of the time.",
-                    describe_partitions(self.job, source, partitions),
-                    percent(self.actors[0].busy)
-                ),
-                advice: "Add partitions, or put `rebalance()` before the expensive operators."
-                    .to_owned(),
-                ..Diagnosis::default()
-            }
+        Some(Diagnosis {
+            kind: Bottleneck::Skew,
+            vertex: Some(source.0),
+            text: format!(
+                "{} The busiest works {} % of the time.",
+                describe_partitions(self.job, source, partitions),
+                percent(self.actors[0].busy)
+            ),
+            advice: "Add partitions, or put `rebalance()` before the expensive operators."
+                .to_owned(),
+            ..Diagnosis::default()
         })
     }
 

@@ -38,8 +38,7 @@ impl<'a> Actors<'a> {
     }
 
     fn get(&self, task: u32, subtask: u32) -> Option<&'a SubtaskFigures> {
-        let actors = self.by_task.get(task as usize)?;
-        actors.get(subtask as usize).copied()
+        self.by_task.get(task as usize)?.get(subtask as usize).copied()
     }
 
     /// Returns the number of threads that all actors together keep busy.
@@ -96,10 +95,11 @@ impl<'a> Actors<'a> {
             if vertex.task.0 != task {
                 continue;
             }
+
             let siblings = all.iter().filter(|s| s.vertex as usize == id);
             let sum: f64 = siblings.clone().map(|s| s.in_rate).sum();
-            let rate = siblings.filter(|s| s.subtask == subtask).map(|s| s.in_rate);
-            let share = rate.sum::<f64>() / sum.max(1.0);
+            let rate: f64 = siblings.filter(|s| s.subtask == subtask).map(|s| s.in_rate).sum();
+            let share = rate / sum.max(1.0);
             if share >= found.1 {
                 found = (id as u32, share);
             }

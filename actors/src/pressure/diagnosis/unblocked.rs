@@ -24,6 +24,7 @@ fn diagnose_full_cores(interval: &Interval<'_>, busy_threads: f64) -> Diagnosis 
     if interval.thread_use(busy_threads) == ThreadUse::Starved {
         return starved(interval);
     }
+
     Diagnosis {
         kind: Bottleneck::Speed,
         text: "The job runs at full speed: all its cores are busy.".to_owned(),
@@ -34,8 +35,7 @@ fn diagnose_full_cores(interval: &Interval<'_>, busy_threads: f64) -> Diagnosis 
 /// Returns the diagnosis for a job that is as fast as its sources.
 fn diagnose_sources(actors: &Actors<'_>) -> Diagnosis {
     let sources = source_subtasks(actors);
-    let is_limited = |s: &&&SubtaskFigures| s.blocked_by == Some(BlockedBy::RateLimit);
-    if let Some(source) = sources.iter().find(is_limited) {
+    if let Some(source) = sources.iter().find(|s| s.blocked_by == Some(BlockedBy::RateLimit)) {
         return Diagnosis {
             kind: Bottleneck::RateLimit,
             vertex: Some(source.vertex),
@@ -43,6 +43,7 @@ fn diagnose_sources(actors: &Actors<'_>) -> Diagnosis {
             ..Diagnosis::default()
         };
     }
+
     let busiest = sources.iter().max_by(|a, b| a.busy.total_cmp(&b.busy));
     match busiest {
         Some(source) if source.busy >= MIN_BUSY_SHARE => Diagnosis {
@@ -67,11 +68,14 @@ fn diagnose_sources(actors: &Actors<'_>) -> Diagnosis {
 fn source_subtasks<'a>(actors: &Actors<'a>) -> Vec<&'a SubtaskFigures> {
     let job = actors.job;
     let is_source = |task: usize| {
-        let operators = job.operators.iter().filter(|o| o.kind == SOURCE_KIND);
-        let mut tasks = operators.map(|o| job.vertices[o.vertex.0 as usize].task.0 as usize);
-        tasks.any(|source| source == task)
+        job.operators
+            .iter()
+            .filter(|operator| operator.kind == SOURCE_KIND)
+            .any(|source| job.vertices[source.vertex.0 as usize].task.0 as usize == task)
     };
-    let sources = (0..actors.by_task.len()).filter(|task| is_source(*task));
-    let subtasks = sources.flat_map(|task| actors.by_task[task].iter().copied());
-    subtasks.collect()
+
+    (0..actors.by_task.len())
+        .filter(|task| is_source(*task))
+        .flat_map(|task| actors.by_task[task].iter().copied())
+        .collect()
 }
