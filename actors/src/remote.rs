@@ -7,15 +7,15 @@
 //!
 //! | file | has |
 //! |---|---|
-//! | `settings`, `ranges` | the number of workers, and the division of subtasks among them |
-//! | `assignment`, `process`, `output`, `exit` | the processes of workers: their environment, start, output and end |
+//! | `settings` | the number of workers, their slots, and the command that starts them |
+//! | `assignment`, `process`, `output` | the processes of workers: their environment, start, end and output |
 //! | `calls` | requests for workers that a cluster starts |
 //! | `master` | the master's side: starts workers and attempts, receives reports, replaces lost workers |
 //! | `worker` | the worker's side: connects to the others, and runs subtasks for the master |
-//! | `protocol` | the messages between master and workers |
-//! | `connection`, `socket`, `frame` | connections, and the frames that cross them |
-//! | `border`, `parcel`, `network_memory` | the records between workers, and the segments that hold them |
-//! | `board` | the latest metrics of all workers, for readers in the master |
+//! | `connection`, `socket` | the connections between the processes |
+//!
+//! The messages and frames on these connections are in `network/`. The division of subtasks among workers, and the latest
+//! metrics of each worker, are in `monitoring/`.
 
 mod assignment;
 mod calls;

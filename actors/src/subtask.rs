@@ -110,8 +110,7 @@ struct ExitGuard {
 impl Drop for ExitGuard {
     fn drop(&mut self) {
         let status = self.status.take().unwrap_or(ExitStatus::Lost);
-        let (task, subtask) = (self.task, self.subtask);
-        self.reports.exited.do_send(Exited { task, subtask, status });
+        self.reports.exited.do_send(Exited { task: self.task, subtask: self.subtask, status });
     }
 }
 
@@ -124,9 +123,15 @@ impl SubtaskActor {
     /// Creates the actor of subtask `number` of `task`.
     pub fn new(shared: Shared, task: TaskId, number: u32) -> Self {
         let job = &shared.job;
-        let vertices = job.vertices.iter().enumerate().filter(|(_, v)| v.task == task);
-        let stats = vertices.map(|(id, _)| shared.stats.subtask(id as u32, number)).collect();
+        let stats = job
+            .vertices
+            .iter()
+            .enumerate()
+            .filter(|(_, vertex)| vertex.task == task)
+            .map(|(id, _)| shared.stats.subtask(id as u32, number))
+            .collect();
         let reports = shared.reports.clone();
+
         SubtaskActor {
             subtask: None,
             outbox: ActorOutbox::new(job, shared.directory.clone(), shared.network.clone()),
@@ -147,9 +152,9 @@ impl SubtaskActor {
         let address = ctx.address();
         let waker = Waker::new(move || address.do_send(Wake));
         let Shared { job, stats, clock, .. } = &self.shared;
-        let (clock, stats) = (clock.clone(), stats.clone());
         let graph = job.graph().clone();
-        let mut build = BuildContext::new(graph, self.exit.subtask, clock, stats, waker);
+        let mut build =
+            BuildContext::new(graph, self.exit.subtask, clock.clone(), stats.clone(), waker);
         build.metrics = self.shared.metrics.clone();
         build.memory = self.shared.memory.clone();
         build.buffer_bytes = self.shared.process.buffer_bytes(job);
@@ -157,6 +162,7 @@ impl SubtaskActor {
         build.begun = self.shared.begun.clone();
         let participant = self.create_participant();
         build.participant = participant.clone();
+
         let head = job.build(TaskId(self.exit.task), &mut build)?;
         let mut subtask = Subtask::new(head, job.settings.slice, participant.clone());
         // The time that a record takes is still unknown, and a long slice holds up other subtasks.
@@ -164,6 +170,7 @@ impl SubtaskActor {
             subtask.begin_short();
         }
         subtask.open()?;
+
         participant.drop_preloaded_tables();
         if self.shared.rehearsal == Some(Rehearsal::Preload) {
             preloaded::keep(self.reference(), participant);
@@ -179,9 +186,9 @@ impl SubtaskActor {
 
     fn create_participant(&self) -> Participant {
         let Shared { job, restored, .. } = &self.shared;
-        let checkpoints = job.settings.checkpoints.as_ref();
-        let mode = checkpoints.map(|c| c.mode).unwrap_or_default();
-        let (rehearsal, predecessor) = (self.shared.rehearsal, preloaded::remove(self.reference()));
+        let mode = job.settings.checkpoints.as_ref().map(|c| c.mode).unwrap_or_default();
+        let rehearsal = self.shared.rehearsal;
+        let predecessor = preloaded::remove(self.reference());
         let deadline =
             rehearsal.map(|kind| preloaded::warm_up_deadline(kind, predecessor.is_some()));
         let participant = Participant::new(self.exit.subtask, mode, restored.clone())
@@ -189,6 +196,7 @@ impl SubtaskActor {
             .rehearsing(rehearsal)
             .warming_up(deadline)
             .following(predecessor);
+
         let Some(state) = &self.shared.state else {
             return participant;
         };
@@ -205,6 +213,7 @@ impl SubtaskActor {
         // The first status counts: an order to stop may follow a failure.
         self.exit.status.get_or_insert(status);
         self.account_rest(Instant::now());
+
         // Files and threads that the chain holds are released before the exit is reported.
         let subtask = self.subtask.take();
         // User code may run in `drop`, so the supervisor must notice if it hangs.
@@ -214,6 +223,7 @@ impl SubtaskActor {
             Ok(())
         });
         self.end_turn();
+
         // A panic in `drop` may have left output unwritten, so the subtask has failed.
         if let (Err(error), Some(ExitStatus::Finished)) = (dropped, &self.exit.status) {
             let task = self.shared.job.task_name(TaskId(self.exit.task));
@@ -226,8 +236,8 @@ impl SubtaskActor {
         self.end(ExitStatus::Failed(error), ctx);
     }
 
-    /// Adds the source's position to the error of a step. Other errors than a panic in the source's own slice know their
-    /// record, or that they have none.
+    /// Adds the source's position to the error of a step. Only a panic in the source's own slice needs it: all other
+    /// errors name their record already, or are marked as having none.
     fn on_current_record(&self, error: Error) -> Error {
         let position =
             self.subtask.as_ref().and_then(|s| catch(|| Ok(s.position())).ok().flatten());
@@ -240,6 +250,7 @@ impl SubtaskActor {
         if !self.started || std::mem::replace(&mut self.scheduled, true) {
             return;
         }
+
         ctx.spawn(wrap_future::<_, Self>(YieldOnce(false)).map(|(), actor, ctx| {
             actor.scheduled = false;
             actor.step(ctx);
@@ -251,6 +262,7 @@ impl SubtaskActor {
         if self.subtask.is_none() {
             return;
         }
+
         let began = Instant::now();
         self.account_rest(began);
         self.begin_turn(began);
@@ -258,6 +270,7 @@ impl SubtaskActor {
         #[cfg(feature = "failpoints")]
         self.apply_hold();
         let allowance = self.read_allowance(began);
+
         let Some(subtask) = &mut self.subtask else {
             return;
         };
@@ -265,16 +278,17 @@ impl SubtaskActor {
         let next = catch(|| {
             let next = subtask.step_at(now, self.shared.clock.monotonic(), &mut self.outbox)?;
             // `Outbox::send` returns no error, so the border keeps it until the step is over.
-            let sent = self.outbox.border.take_error();
-            sent.map_err(Error::without_record)?;
+            self.outbox.border.take_error().map_err(Error::without_record)?;
             Ok(next)
         });
+
         let took = began.elapsed();
         self.account_step(took);
         // Sinks may commit here, which is user code, so it belongs to the turn.
         let has_ended = next.is_ok()
             && self.handle_checkpoints(took, matches!(next, Ok(Next::Done { .. })), ctx);
         self.end_turn();
+
         match next {
             _ if has_ended => {}
             Ok(next) => self.schedule_next(next, now, allowance == Some(0), ctx),
@@ -295,8 +309,10 @@ impl SubtaskActor {
         let Some(subtask) = &mut self.subtask else {
             return;
         };
+
         let limit = Duration::from_micros(self.shared.job.settings.slice_micros);
         subtask.fit_step(took, limit);
+
         let queued = subtask.queued() as u64;
         let busy = took.as_nanos() as u64;
         for stats in &self.stats {
@@ -324,8 +340,10 @@ impl SubtaskActor {
             Next::Done { until } if until <= now => self.schedule(ctx),
             Next::Done { until } => self.rest(until, now, false, ctx),
             Next::Wait { until, blocked } => {
-                let limiter = self.rate_limiter.as_ref().filter(|_| is_limited);
-                let until = limiter.map_or(until, |limiter| until.min(now + limiter.pause()));
+                let until = match &self.rate_limiter {
+                    Some(limiter) if is_limited => until.min(now + limiter.pause()),
+                    _ => until,
+                };
                 let is_pressed = self.find_obstacle(blocked || is_limited, is_limited);
                 self.rest(until, now, is_pressed, ctx);
             }
@@ -344,6 +362,7 @@ impl Actor for SubtaskActor {
         self.begin_turn(Instant::now());
         let built = catch(|| self.build(ctx));
         self.end_turn();
+
         match built {
             Ok(()) => self.shared.reports.opened.do_send(Opened),
             Err(error) => self.end(ExitStatus::Failed(error), ctx),
@@ -392,9 +411,9 @@ impl Handler<Deliver> for SubtaskActor {
 impl Handler<ReceivedFrame> for SubtaskActor {
     type Result = ();
 
-    fn handle(&mut self, parcel: ReceivedFrame, ctx: &mut Self::Context) {
-        let edge = parcel.edge();
-        match catch(|| self.outbox.border.receive(parcel)) {
+    fn handle(&mut self, frame: ReceivedFrame, ctx: &mut Self::Context) {
+        let edge = frame.edge();
+        match catch(|| self.outbox.border.receive(frame)) {
             Ok(Some(message)) => self.receive(edge, message, ctx),
             // A batch may wait for the segments that are free now.
             Ok(None) => self.schedule(ctx),
@@ -412,6 +431,7 @@ impl SubtaskActor {
             failpoint!("subtask::after_overtaking");
             return;
         }
+
         let Some(subtask) = &mut self.subtask else {
             return;
         };
@@ -438,7 +458,11 @@ impl SubtaskActor {
         let read = self.records_read();
         let max = self.shared.source_rate;
         // The controller may only slow a source down further than its user does.
-        let rate = records_per_second.map_or(max, |r| Some(max.map_or(r, |max| max.min(r))));
+        let rate = match (records_per_second, max) {
+            (Some(rate), Some(max)) => Some(max.min(rate)),
+            _ => records_per_second.or(max),
+        };
+
         self.throttled = rate != max;
         self.rate_limiter = rate_limiter(rate, self.shared.began, read);
         self.schedule(ctx);

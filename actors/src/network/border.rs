@@ -35,8 +35,7 @@ impl Border {
 
     /// Returns `false` while the window of a channel to another process is full.
     pub fn can_send(&self, edge: EdgeId, to: u32) -> bool {
-        let window = self.windows.get(&(edge, to));
-        window.is_none_or(|window| window.max_frame_bytes() > 0)
+        self.windows.get(&(edge, to)).is_none_or(|window| window.max_frame_bytes() > 0)
     }
 
     /// Sends a message to subtask `to` at the other end of `edge`. Returns the batch, with the records that did not fit
@@ -72,11 +71,14 @@ impl Border {
         let mut window = is_batch.then(|| self.windows.entry((edge, to)).or_default());
         let max_bytes = window.as_ref().map_or(0, |window| window.max_frame_bytes());
         let mut encoded = encode(&self.job, &self.network, edge, message, max_bytes)?;
+
+        // The batch counts against its window, and tells the consumer how many segments to release after it.
         if let (Content::Batch { releases, .. }, Some(window), Some(records)) =
             (&mut encoded.content, &mut window, &encoded.records)
         {
             *releases = window.send(records.segments().len() as u32);
         }
+
         let header = Header {
             attempt: remote.attempt,
             edge,
@@ -142,8 +144,8 @@ fn encode(
         Message::Batch { from, mut batch, .. } => {
             let mut frame = network.frame();
             job.wire(edge)?.encode(&mut batch, &mut frame, max_bytes)?;
-            let (bytes, releases) = (frame.len() as u32, 0);
-            let content = Content::Batch { bytes, releases };
+            // `try_send` sets `releases`, from the window of the channel.
+            let content = Content::Batch { bytes: frame.len() as u32, releases: 0 };
             (from, content, Some(frame), Some(batch))
         }
         // The other process fills its own batches, so it needs no empty ones.

@@ -1,7 +1,7 @@
 //! Frames on the connections of a job's processes, and the task that writes them.
 //!
 //! A frame is `length u32 | message`, in little-endian order. The length is checked before anything is allocated. Between
-//! workers, the segments of a batch follow its message: see `parcel.rs`.
+//! workers, the segments of a batch follow its message: see `received_frame.rs`.
 
 use super::protocol::{ToWorker, WireOrder, encode_control};
 use crate::protocol::Order;
@@ -61,8 +61,7 @@ impl Link {
     /// Returns a link without a connection, and the receiver of its frames.
     pub(crate) fn without_connection() -> (Self, UnboundedReceiver<Frame>) {
         let (frames, sent) = unbounded_channel();
-        let writer = None;
-        (Link { frames, writer }, sent)
+        (Link { frames, writer: None }, sent)
     }
 
     /// Closes the connection without sending the frames that still wait: if the other end no longer reads, that would
@@ -106,14 +105,15 @@ async fn write_frames(
     while frames.recv_many(&mut waiting, MAX_FRAMES_PER_WRITE).await > 0 {
         let mut written = 0;
         while !waiting.is_empty() {
-            let parts = waiting.iter().flat_map(Frame::parts);
-            let mut parts: Vec<IoSlice<'_>> = parts.map(IoSlice::new).collect();
+            let mut parts: Vec<IoSlice<'_>> =
+                waiting.iter().flat_map(Frame::parts).map(IoSlice::new).collect();
             let mut rest = &mut parts[..];
             IoSlice::advance_slices(&mut rest, written);
             match to.write_vectored(rest).await? {
                 0 => return Err(io::ErrorKind::WriteZero.into()),
                 count => written += count,
             }
+
             // The receiver may release a frame now, so its segments must be free for the next one.
             let mut complete = 0;
             while let Some(frame) = waiting.get(complete).filter(|frame| frame.len() <= written) {
@@ -122,6 +122,7 @@ async fn write_frames(
             }
             waiting.drain(..complete);
         }
+
         // TLS may still buffer the last bytes.
         to.flush().await?;
     }

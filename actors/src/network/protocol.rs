@@ -83,8 +83,7 @@ impl AttemptOrder {
     /// Returns the number of workers on the same machine as `worker`, including it.
     pub fn workers_on_machine_of(&self, worker: u32) -> u32 {
         let host = self.workers.get(worker as usize).map(SocketAddr::ip);
-        let others = self.workers.iter().map(SocketAddr::ip);
-        others.filter(|other| Some(*other) == host).count().max(1) as u32
+        self.workers.iter().filter(|other| Some(other.ip()) == host).count().max(1) as u32
     }
 }
 
@@ -146,6 +145,7 @@ impl Storages {
         if let Some(storage) = self.0.get(location) {
             return Ok(storage.clone());
         }
+
         let storage = checkpoint_storage::open(Path::new(location)).map_err(Error::user)?;
         self.0.insert(location.to_owned(), storage.clone());
         Ok(storage)

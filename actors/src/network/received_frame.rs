@@ -65,15 +65,17 @@ impl ReceivedFrame {
         link: &Link,
     ) -> Result<Self> {
         let mut header = [0; MAX_HEADER_BYTES];
-        let length = from.read_u32_le().await.map_err(unread)?;
+        let length = from.read_u32_le().await.map_err(read_error)?;
         let header = header.get_mut(..length as usize).ok_or_else(too_long)?;
-        from.read_exact(header).await.map_err(unread)?;
+        from.read_exact(header).await.map_err(read_error)?;
         let header: Header = decode_control(header)?;
+
         let Content::Batch { bytes, releases } = header.content else {
-            let records = None;
-            return Ok(ReceivedFrame { header, records });
+            return Ok(ReceivedFrame { header, records: None });
         };
         let frame = read_records(from, bytes as usize, network).await?;
+
+        // This message goes back to the producer when the subtask drops the records.
         let release = Header {
             from: header.to,
             to: header.from,
@@ -81,8 +83,7 @@ impl ReceivedFrame {
             ..header
         };
         let _release = (releases > 0).then(|| Release(release, link.clone()));
-        let records = Some(Received { frame, _release });
-        Ok(ReceivedFrame { header, records })
+        Ok(ReceivedFrame { header, records: Some(Received { frame, _release }) })
     }
 
     /// Returns the edge of the two subtasks.
@@ -100,12 +101,13 @@ async fn read_records(
     if bytes > MAX_FRAME_BYTES {
         return Err(too_long());
     }
+
     let mut frame = network.frame();
     while frame.len() < bytes {
         let missing = bytes - frame.len();
         let room = frame.room();
         let count = missing.min(room.len());
-        from.read_exact(&mut room[..count]).await.map_err(unread)?;
+        from.read_exact(&mut room[..count]).await.map_err(read_error)?;
         frame.advance(count);
     }
     Ok(frame)
@@ -115,7 +117,7 @@ fn too_long() -> Error {
     Error::internal("damaged frame: it is too long")
 }
 
-fn unread(error: io::Error) -> Error {
+fn read_error(error: io::Error) -> Error {
     match error.kind() {
         io::ErrorKind::UnexpectedEof => Error::external("it was closed"),
         _ => Error::external(error),
@@ -132,8 +134,7 @@ pub(crate) struct Received {
 
 impl From<FrameBuffer> for Received {
     fn from(frame: FrameBuffer) -> Self {
-        let _release = None;
-        Received { frame, _release }
+        Received { frame, _release: None }
     }
 }
 
@@ -181,17 +182,17 @@ mod tests {
                 batch.send(&link, Some(frame)).expect("encodes");
             }
             let (back, mut answers) = Link::without_connection();
-            let mut parcels = Vec::new();
+            let mut held_frames = Vec::new();
             for size in sizes {
-                let parcel =
+                let received =
                     ReceivedFrame::read(&mut far, &receiver, &back).await.expect("is sound");
-                let frame = parcel.records.as_ref().expect("it is a batch").as_ref();
+                let frame = received.records.as_ref().expect("it is a batch").as_ref();
                 assert!(frame.segments().flatten().eq(&bytes(size)));
-                parcels.push(parcel);
+                held_frames.push(received);
             }
             assert_eq!((sender.stats().in_use, receiver.stats().in_use), (0, 7));
             assert!(answers.is_empty(), "nothing is processed yet");
-            drop(parcels);
+            drop(held_frames);
             assert_eq!(receiver.stats().in_use, 0);
             let answer = answers.try_recv().expect("the last frame asks for it");
             let answer: Vec<u8> = answer.parts().flatten().copied().collect();

@@ -72,8 +72,7 @@ pub fn worker_environment(
 /// assert_eq!(worker_slots(&variables), Some((1, 3)));
 /// ```
 pub fn worker_slots(environment: &[(String, String)]) -> Option<(u32, u32)> {
-    let mut variables = environment.iter();
-    let (_, assignment) = variables.find(|(name, _)| name == ASSIGNMENT_VARIABLE)?;
+    let (_, assignment) = environment.iter().find(|(name, _)| name == ASSIGNMENT_VARIABLE)?;
     let mut words = assignment.split(' ');
     let worker = words.next()?.parse().ok()?;
     let ranges: SubtaskRanges = words.next()?.parse().ok()?;
@@ -88,10 +87,13 @@ pub(super) fn count_channels(job: &JobGraph, assignment: &Assignment) -> u64 {
         let local = (0..all).filter(|n| assignment.has_subtask(*n)).count() as u64;
         (local, u64::from(all) - local)
     };
-    let channels_of = |edge| {
-        let (from, to) = job.ends(EdgeId(edge));
-        let (producers, consumers) = (local_and_remote(from), local_and_remote(to));
-        producers.0 * consumers.1 + producers.1 * consumers.0
-    };
-    (0..job.edges.len() as u32).map(channels_of).sum()
+
+    (0..job.edges.len() as u32)
+        .map(|edge| {
+            let (from, to) = job.ends(EdgeId(edge));
+            let (local_producers, remote_producers) = local_and_remote(from);
+            let (local_consumers, remote_consumers) = local_and_remote(to);
+            local_producers * remote_consumers + remote_producers * local_consumers
+        })
+        .sum()
 }

@@ -1,7 +1,7 @@
 //! Requests for workers that a cluster starts. The master lists the workers that it needs, and receives their exit
 //! status.
 
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::net::SocketAddr;
@@ -53,18 +53,14 @@ impl PartialEq for WorkerCalls {
 impl Eq for WorkerCalls {}
 
 impl WorkerCalls {
-    fn lock(&self) -> MutexGuard<'_, State> {
-        self.0.lock()
-    }
-
     /// Returns the workers that the master needs; `None` before it has requested any.
     pub fn wanted(&self) -> Option<WorkerCall> {
-        self.lock().call.clone()
+        self.0.lock().call.clone()
     }
 
     /// Adds processes that have ended.
     pub fn report(&self, ends: Vec<WorkerEnd>) {
-        let mut state = self.lock();
+        let mut state = self.0.lock();
         for end in ends {
             state.ends.insert((end.worker, end.life), end);
         }
@@ -72,17 +68,17 @@ impl WorkerCalls {
 
     /// Sets the workers whose TaskManager is lost.
     pub(crate) fn set_unreachable(&self, workers: Vec<u32>) {
-        self.lock().unreachable = workers;
+        self.0.lock().unreachable = workers;
     }
 
     /// Returns `true` if the TaskManager of a worker is lost.
     pub(super) fn is_unreachable(&self, worker: u32) -> bool {
-        self.lock().unreachable.contains(&worker)
+        self.0.lock().unreachable.contains(&worker)
     }
 
     /// Requests a new process for a worker, which connects to `master`. Returns the number of the process.
     pub(super) fn call(&self, worker: u32, master: SocketAddr, token: &str) -> u32 {
-        let mut state = self.lock();
+        let mut state = self.0.lock();
         let call = state.call.get_or_insert_with(|| WorkerCall {
             master,
             token: token.to_owned(),
@@ -91,6 +87,7 @@ impl WorkerCalls {
         });
         // The master listens at a new port each time it starts workers.
         call.master = master;
+
         let life = call.lives.entry(worker).or_default();
         *life += 1;
         *life
@@ -98,7 +95,7 @@ impl WorkerCalls {
 
     /// Adds a worker to the connected ones, or removes it.
     pub(super) fn set_connected(&self, worker: u32, connected: bool) {
-        if let Some(call) = &mut self.lock().call {
+        if let Some(call) = &mut self.0.lock().call {
             if connected {
                 call.connected.insert(worker);
             } else {
@@ -109,7 +106,7 @@ impl WorkerCalls {
 
     /// Returns the end of a worker's process; `None` while it runs.
     pub(super) fn end(&self, worker: u32, life: u32) -> Option<WorkerEnd> {
-        self.lock().ends.get(&(worker, life)).cloned()
+        self.0.lock().ends.get(&(worker, life)).cloned()
     }
 }
 

@@ -87,14 +87,16 @@ impl<G: Greeting> Acceptor<G> {
                 "could not open a Unix socket, so workers on this machine use TCP, which is slower: {error}"
             ),
         }
+
         Self::start(listeners, settings)
     }
 
     fn start(listeners: Vec<Listener>, settings: ConnectionSettings) -> Self {
         let (sender, accepted) = unbounded_channel();
-        let accept =
-            |listener| actix_rt::spawn(accept_all(listener, settings.clone(), sender.clone()));
-        let tasks = listeners.into_iter().map(accept).collect();
+        let tasks = listeners
+            .into_iter()
+            .map(|listener| actix_rt::spawn(accept_all(listener, settings.clone(), sender.clone())))
+            .collect();
         Acceptor { accepted, tasks }
     }
 
@@ -158,6 +160,7 @@ fn split_own(stream: UnixStream) -> io::Result<tls::Channel> {
     if stream.peer_cred()?.uid() != rustix::process::getuid().as_raw() {
         return Err(io::Error::other("it belongs to another user"));
     }
+
     // The system may limit the size to less.
     let _ = SockRef::from(&stream).set_send_buffer_size(SEND_BUFFER_BYTES);
     let (reader, writer) = stream.into_split();
@@ -178,7 +181,9 @@ async fn accept_all<G: Greeting>(
                 continue;
             }
         };
-        let (accepted, settings) = (accepted.clone(), settings.clone());
+
+        let accepted = accepted.clone();
+        let settings = settings.clone();
         // In a separate task, a silent connection doesn't delay the others.
         actix_rt::spawn(async move {
             let address = stream.to_string();
@@ -203,20 +208,25 @@ async fn receive_greeting<G: Greeting>(
         Stream::Unix(stream) => split_own(stream),
     };
     let (reader, writer) = accepted.map_err(Error::external)?;
+
+    // Until the other end has shown the token, its frames have the size limit of a greeting.
     let mut frames = frames(reader, G::READ_BUFFER_BYTES);
     frames.decoder_mut().set_max_frame_length(G::MAX_BYTES);
-    let first = timeout(GREETING_TIMEOUT, frames.next()).await;
-    let first = first.map_err(|_| {
-        Error::external(format_args!("it has sent no greeting for {GREETING_TIMEOUT:?}"))
-    })?;
-    let first = first.ok_or_else(|| Error::external("it was closed before its greeting"))?;
-    let greeting: G = decode_control(&first.map_err(Error::external)?)?;
+    let first = timeout(GREETING_TIMEOUT, frames.next())
+        .await
+        .map_err(|_| {
+            Error::external(format_args!("it has sent no greeting for {GREETING_TIMEOUT:?}"))
+        })?
+        .ok_or_else(|| Error::external("it was closed before its greeting"))?
+        .map_err(Error::external)?;
+
+    let greeting: G = decode_control(&first)?;
     if greeting.token() != settings.token {
         return Err(Error::external("its token is not that of this run"));
     }
+
     frames.decoder_mut().set_max_frame_length(MAX_FRAME_BYTES);
-    let link = Link::over(writer);
-    Ok(Incoming { greeting, link, frames })
+    Ok(Incoming { greeting, link: Link::over(writer), frames })
 }
 
 /// Connects to another process of this run, and also returns the local address. Retries until `retry_time` has passed
@@ -230,6 +240,7 @@ pub(super) async fn connect(
     let stream = socket::connect(to, retry_time).await?;
     set_options(&stream, settings.timeout);
     let local = stream.local_addr()?;
+
     let (reader, writer) = tls::connect(stream, settings.tls.as_ref()).await?;
     let frames = frames(reader, read_buffer_bytes);
     Ok((Link::over(writer), frames, local))

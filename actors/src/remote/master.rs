@@ -86,8 +86,7 @@ pub(crate) struct AttemptPlan {
 impl Workers {
     /// Prepares the workers of a job. [`Workers::ready`] starts them.
     pub fn new(job: Arc<Job>, settings: WorkerSettings) -> Result<Self> {
-        let widest = job.tasks.iter().map(|task| task.parallelism).max();
-        let widest = widest.unwrap_or(1);
+        let widest = job.tasks.iter().map(|task| task.parallelism).max().unwrap_or(1);
         if settings.slots.is_none() && settings.count > widest {
             return Err(Error::user(format_args!(
                 "{} workers are more than the {widest} subtasks of the job's widest operator; give at most --workers {widest}, \
@@ -95,11 +94,12 @@ impl Workers {
                 settings.count
             )));
         }
-        let token = || RandomState::new().hash_one(Instant::now());
+
+        let random = || RandomState::new().hash_one(Instant::now());
         Ok(Workers {
             job,
             ranges: settings.ranges(widest),
-            token: format!("{:016x}{:016x}", token(), token()),
+            token: format!("{:016x}{:016x}", random(), random()),
             start_timeout: START_TIMEOUT,
             connected: RefCell::new((0..settings.count).map(|_| None).collect()),
             settings,
@@ -109,10 +109,12 @@ impl Workers {
 
     /// Adds a worker that has built the job, and watches its connection.
     fn add(&self, hello: &Hello, mut process: WorkerProcess, link: Link, frames: Frames) {
-        let (job, worker) = (&self.job.name, hello.worker);
+        let job = &self.job.name;
+        let worker = hello.worker;
         tracing::debug!(job, worker, address = %hello.data, "a worker has connected");
         process.set_connected(true);
         process.set_machine(hello.data.ip());
+
         let process = Rc::new(RefCell::new(process));
         let lost = Rc::new(OnceCell::new());
         let connection = WorkerConnection {
@@ -125,6 +127,7 @@ impl Workers {
             current: self.current.clone(),
         };
         actix_rt::spawn(connection.run(frames, self.settings.timeout));
+
         self.connected.borrow_mut()[worker as usize] =
             Some(ConnectedWorker { link, data: hello.data, process, lost });
     }
@@ -138,18 +141,23 @@ impl Workers {
         let connected = self.connected.borrow();
         let order = AttemptOrder {
             number: plan.number,
-            workers: connected.iter().flatten().map(|w| w.data).collect(),
+            workers: connected.iter().flatten().map(|worker| worker.data).collect(),
             restored: plan.restored,
             begun: plan.begun,
             checkpoints: receivers.coordinator.is_some(),
             rehearsal: plan.rehearsal,
         };
         send_to_all(&connected, &ToWorker::StartAttempt(Box::new(order)), &receivers);
-        let tasks = self.job.task_ids().map(|task| {
-            let subtasks = self.addresses_of(task, plan.number, &connected, &mut receivers);
-            (task, subtasks)
-        });
-        let tasks = tasks.collect();
+
+        let tasks = self
+            .job
+            .task_ids()
+            .map(|task| {
+                let subtasks = self.addresses_of(task, plan.number, &connected, &mut receivers);
+                (task, subtasks)
+            })
+            .collect();
+
         self.report_lost(&connected, &mut receivers);
         *self.current.borrow_mut() = Some(receivers);
         tasks
@@ -157,10 +165,12 @@ impl Workers {
 
     /// Starts an attempt of some tasks, whose subtasks have ended. Returns the addresses of the new ones.
     pub fn restart(&self, tasks: &[TaskId], plan: AttemptPlan) -> Vec<(TaskId, Vec<Mailbox>)> {
-        let (connected, mut current) = (self.connected.borrow(), self.current.borrow_mut());
+        let connected = self.connected.borrow();
+        let mut current = self.current.borrow_mut();
         let Some(receivers) = &mut *current else {
             return Vec::new();
         };
+
         let number = plan.number;
         let order = RegionOrder {
             number,
@@ -169,12 +179,16 @@ impl Workers {
             begun: plan.begun,
         };
         send_to_all(&connected, &ToWorker::RestartRegion(Box::new(order)), receivers);
-        let restarted = tasks.iter().map(|task| {
-            receivers.attempts[task.0 as usize] = number;
-            let subtasks = self.addresses_of(*task, number, &connected, receivers);
-            (*task, subtasks)
-        });
-        let restarted = restarted.collect();
+
+        let restarted = tasks
+            .iter()
+            .map(|task| {
+                receivers.attempts[task.0 as usize] = number;
+                let subtasks = self.addresses_of(*task, number, &connected, receivers);
+                (*task, subtasks)
+            })
+            .collect();
+
         self.report_lost(&connected, receivers);
         restarted
     }
@@ -187,18 +201,19 @@ impl Workers {
         connected: &[Option<ConnectedWorker>],
         receivers: &mut Receivers,
     ) -> Vec<Mailbox> {
-        let subtask = |number| {
-            receivers.alive.insert((task.0, number));
-            let worker = connected[self.ranges.worker_of(number) as usize].as_ref();
-            Mailbox::There(RemoteSubtask {
-                link: worker.expect("all workers are ready").link.clone(),
-                attempt,
-                task,
-                number,
-            })
-        };
         let parallelism = self.job.tasks[task.0 as usize].parallelism;
-        (0..parallelism).map(subtask).collect()
+        (0..parallelism)
+            .map(|number| {
+                receivers.alive.insert((task.0, number));
+                let worker = connected[self.ranges.worker_of(number) as usize].as_ref();
+                Mailbox::There(RemoteSubtask {
+                    link: worker.expect("all workers are ready").link.clone(),
+                    attempt,
+                    task,
+                    number,
+                })
+            })
+            .collect()
     }
 
     /// Reports workers that were lost while they had no subtask that could fail.
@@ -216,6 +231,7 @@ impl Workers {
         // Without receivers, the end of a killed worker fails no attempt.
         let current = self.current.borrow_mut().take();
         let alive = current.map(|current| current.alive).unwrap_or_default();
+
         for (_, subtask) in alive {
             let number = self.ranges.worker_of(subtask);
             if let Some(worker) = self.connected.borrow_mut()[number as usize].take() {
@@ -234,8 +250,9 @@ impl Workers {
         *self.current.borrow_mut() = None;
         let workers: Vec<_> = self.connected.borrow_mut().drain(..).flatten().collect();
         if let Ok(frame) = encode_control(&ToWorker::Exit) {
-            workers.iter().for_each(|w| w.link.send(frame.clone()));
+            workers.iter().for_each(|worker| worker.link.send(frame.clone()));
         }
+
         let deadline = Instant::now() + EXIT_TIMEOUT;
         for worker in &workers {
             let has_ended = || worker.process.borrow_mut().exit_status().is_some();

@@ -39,7 +39,7 @@ pub(super) fn relay(
     to: Stream,
     marker: String,
 ) -> io::Result<JoinHandle<Vec<u8>>> {
-    let copy = move || {
+    thread::Builder::new().name("tidegate-output".into()).spawn(move || {
         let mut from = BufReader::with_capacity(MAX_STARTUP_BYTES, from);
         let mut early = Vec::new();
         loop {
@@ -50,11 +50,11 @@ pub(super) fn relay(
                 Ok(_) => drop(early.drain(..early.len().saturating_sub(MAX_STARTUP_BYTES))),
             }
         }
+
         // An error means that this process's output was closed. Dropping the pipe lets the worker fail, too.
         let _ = copy_lines(&mut from, to);
         Vec::new()
-    };
-    thread::Builder::new().name("tidegate-output".into()).spawn(copy)
+    })
 }
 
 fn copy_lines(from: &mut impl BufRead, to: Stream) -> io::Result<()> {
@@ -65,6 +65,7 @@ fn copy_lines(from: &mut impl BufRead, to: Stream) -> io::Result<()> {
         if length == 0 {
             return if unfinished.is_empty() { Ok(()) } else { to.write(&unfinished) };
         }
+
         // Workers share this stream, so incomplete lines would mix.
         match bytes.iter().rposition(|byte| *byte == b'\n') {
             Some(end) => {

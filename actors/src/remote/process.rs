@@ -53,18 +53,20 @@ impl WorkerProcess {
             let process = Process::InCluster { calls, life, machine: None };
             return Ok(WorkerProcess { number, process });
         }
+
         let failed = |error: io::Error| {
             Error::external(format_args!("could not start worker {number}: {error}"))
         };
         let mut command = worker_command(settings);
         command.envs(worker_environment(number, ranges, master, token));
         let mut child = command.spawn().map_err(failed)?;
-        let (stdout, stderr) = (child.stdout.take(), child.stderr.take());
-        let stdout = stdout.map(|from| relay(from, Stream::Output, start_marker(number)));
-        let stderr = stderr.map(|from| relay(from, Stream::Error, start_marker(number)));
+
+        let stdout =
+            child.stdout.take().map(|from| relay(from, Stream::Output, start_marker(number)));
+        let stderr =
+            child.stderr.take().map(|from| relay(from, Stream::Error, start_marker(number)));
         let output = [stdout.transpose().map_err(failed)?, stderr.transpose().map_err(failed)?];
-        let process = Process::Child { child, output };
-        Ok(WorkerProcess { number, process })
+        Ok(WorkerProcess { number, process: Process::Child { child, output } })
     }
 
     /// Returns the name for messages.
@@ -107,10 +109,7 @@ impl WorkerProcess {
     /// Returns the exit status of the process; `None` while it runs.
     pub fn exit_status(&mut self) -> Option<String> {
         match &mut self.process {
-            Process::Child { child, .. } => {
-                let status = exit_status_of(child);
-                status.map(|status| status.to_string())
-            }
+            Process::Child { child, .. } => exit_status_of(child).map(|status| status.to_string()),
             Process::InCluster { calls, life, .. } => {
                 calls.end(self.number, *life).map(|end| end.status)
             }
@@ -126,13 +125,13 @@ impl WorkerProcess {
         }
     }
 
-    /// Kills the process with all that it has started, and waits for its exit. The cluster kills its processes itself: when a worker's next process is
-    /// requested, or the job has ended.
+    /// Kills the process with all that it has started, and waits for its exit. The cluster kills its processes itself:
+    /// when a worker's next process is requested, or the job has ended.
     pub fn kill(&mut self) {
         if let Process::Child { child, .. } = &mut self.process {
             if exit_status_of(child).is_none() {
                 kill_group(child);
-                // It may have left its group.
+                // The child may have left its group.
                 let _ = child.kill();
             }
             let _ = child.wait();
@@ -143,14 +142,14 @@ impl WorkerProcess {
     pub fn last_words(&mut self) -> String {
         // `join` waits until the output ends, which it does with the process.
         self.kill();
+
         match &mut self.process {
             Process::Child { output, .. } => {
                 let error = output[1].take().and_then(|thread| thread.join().ok());
                 last_words(&String::from_utf8_lossy(&error.unwrap_or_default()))
             }
             Process::InCluster { calls, life, .. } => {
-                let end = calls.end(self.number, *life);
-                end.map(|end| end.last_words).unwrap_or_default()
+                calls.end(self.number, *life).map(|end| end.last_words).unwrap_or_default()
             }
         }
     }
@@ -165,7 +164,8 @@ impl Drop for WorkerProcess {
 /// Returns the exit status of a child; `None` while it runs. If it failed, this kills the processes that its user code has
 /// started: they could hold ports and files that the next worker needs.
 fn exit_status_of(child: &mut Child) -> Option<ExitStatus> {
-    // This leaves the id of the group to the child. After `try_wait`, the system may give it to another process.
+    // `NOWAIT` leaves the child unreaped, so it keeps the id of its group. After `try_wait`, the system may give that
+    // id to another process.
     let ended = WaitIdOptions::EXITED | WaitIdOptions::NOHANG | WaitIdOptions::NOWAIT;
     match waitid(WaitId::Pid(Pid::from_child(child)), ended) {
         // No `try_wait` here: it would reap a child that fails just now, and its group would survive.
@@ -173,6 +173,7 @@ fn exit_status_of(child: &mut Child) -> Option<ExitStatus> {
         Ok(Some(ended)) if ended.exit_status() != Some(0) => kill_group(child),
         _ => {}
     }
+
     child.try_wait().ok().flatten()
 }
 
@@ -190,6 +191,7 @@ fn worker_command(settings: &WorkerSettings) -> Command {
     if let Some(name) = arguments.next() {
         command.arg0(name);
     }
+
     // In a separate process group, workers don't get the terminal's Ctrl-C: the master decides what follows.
     command.process_group(0).stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::piped());
     match &settings.command {

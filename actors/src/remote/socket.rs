@@ -30,6 +30,7 @@ pub(super) async fn connect(address: SocketAddr, retry_time: Duration) -> io::Re
 /// small messages immediately.
 pub(super) fn set_options(connection: &TcpStream, timeout: Duration) {
     let _ = connection.set_nodelay(true);
+
     let socket = SockRef::from(connection);
     let keepalive =
         TcpKeepalive::new().with_time(KEEPALIVE_INTERVAL).with_interval(KEEPALIVE_INTERVAL);

@@ -47,6 +47,7 @@ pub fn serve(job: Job, settings: &RunSettings, assignment: Assignment) -> Result
     // A closed connection also ends the worker, unless user code blocks its thread.
     let _ = rustix::process::set_parent_process_death_signal(Some(rustix::process::Signal::KILL));
     print_start_marker(assignment.worker)?;
+
     let system = System::new();
     let worker = Worker::new(job, settings.clone(), assignment)?;
     system.block_on(Rc::new(worker).run())
@@ -116,9 +117,11 @@ impl Worker {
             Error::external(format_args!("could not reach the master at {master}: {error}"))
         };
         let settings = self.connection_settings();
-        let buffer = Hello::READ_BUFFER_BYTES;
-        let connected = connect(*master, MASTER_RETRY_TIME, buffer, &settings).await;
-        let (link, mut frames, local) = connected.map_err(failed)?;
+        let (link, mut frames, local) =
+            connect(*master, MASTER_RETRY_TIME, Hello::READ_BUFFER_BYTES, &settings)
+                .await
+                .map_err(failed)?;
+
         // The master has reached this address, so other workers can reach it, too.
         let listener = ports::listen_async(local.ip()).map_err(failed)?;
         let data = listener.local_addr().map_err(failed)?;
@@ -130,8 +133,10 @@ impl Worker {
             graph: JobGraph::clone(self.job.graph()),
             data,
         })?);
+
         let mut peers = Acceptor::with_unix_socket(listener, settings);
         actix_rt::spawn(self.clone().report_metrics(link.clone()));
+
         // Without its master, the worker exits.
         while let Some(Ok(frame)) = frames.next().await {
             match decode_control(&frame)? {
@@ -157,7 +162,7 @@ impl Worker {
             }
             ToWorker::RestartRegion(order) => {
                 let attempt = order.number;
-                if let Err(error) = self.restart_region(*order, master).await {
+                if let Err(error) = self.restart_pipelined_region(*order, master).await {
                     master.send(encode_control(&ToMaster::Failed { attempt, error })?);
                 }
             }

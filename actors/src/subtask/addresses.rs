@@ -46,10 +46,9 @@ impl SubtaskAddresses {
         }
     }
 
-    /// Returns the current addresses. Those of a subtask's own region don't change while it runs.
+    /// Returns the current addresses. Those of a subtask's own pipelined region don't change while it runs.
     pub(crate) fn now(&self) -> Arc<Mailboxes> {
-        let mailboxes = self.0.read();
-        mailboxes.clone()
+        self.0.read().clone()
     }
 
     /// Returns the actor of a subtask in this process. `None` for subtasks of other processes, and before they exist.

@@ -17,14 +17,19 @@ impl SubtaskActor {
         self.checkpoints = self.shared.reports.checkpoint.clone().map(|coordinator| {
             let me = self.reference();
             let job = &self.shared.job;
-            let group = self.shared.metrics.root().add_group("checkpoint");
-            let group = group.add_label("job", &job.name);
-            let group = group.add_label("task", job.task_name(TaskId(me.task)));
-            let group = group.add_label("subtask", me.subtask);
+            let group = self
+                .shared
+                .metrics
+                .root()
+                .add_group("checkpoint")
+                .add_label("job", &job.name)
+                .add_label("task", job.task_name(TaskId(me.task)))
+                .add_label("subtask", me.subtask);
             let figures = Figures {
                 pauses: group.histogram("barrier_turn_micros"),
                 persisted: group.counter("persisted_bytes"),
             };
+
             SubtaskCheckpointCoordinator::new(coordinator, me, self.shared.clock.clone(), figures)
         });
     }
@@ -39,10 +44,12 @@ impl SubtaskActor {
         let (Some(checkpoints), Some(subtask)) = (&mut self.checkpoints, &mut self.subtask) else {
             return false;
         };
+
         checkpoints.after_turn(subtask, took);
         if done {
             checkpoints.drained();
         }
+
         match catch(|| checkpoints.may_end(subtask)) {
             Ok(false) => return false,
             Ok(true) => self.end(ExitStatus::Finished, ctx),
@@ -60,6 +67,7 @@ impl SubtaskActor {
         if self.subtask.is_none() {
             return;
         }
+
         let began = Instant::now();
         // User code saves state and commits output here, so the supervisor must notice if it hangs.
         self.begin_turn(began);
@@ -71,6 +79,7 @@ impl SubtaskActor {
             checkpoints.after_turn(subtask, began.elapsed());
         }
         self.end_turn();
+
         match result {
             Ok(()) => self.schedule(ctx),
             Err(error) => self.fail(error, ctx),

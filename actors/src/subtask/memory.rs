@@ -38,8 +38,8 @@ impl ProcessMemory {
             of_subtask.saturating_mul(parallelism.min(self.slots).into())
         };
 
-        let operators = (0..job.operators.len() as u32).map(OperatorId);
-        let bytes = operators.map(share).fold(0, u64::saturating_add);
+        let bytes =
+            (0..job.operators.len() as u32).map(OperatorId).map(share).fold(0, u64::saturating_add);
         self.spill_threshold.is_none_or(|threshold| bytes <= threshold)
     }
 }

@@ -42,6 +42,7 @@ impl Outbox for ActorOutbox {
             EdgeMessage::Batch { .. } | EdgeMessage::Barrier { .. } => consumers,
             EdgeMessage::Credit { .. } => producers,
         };
+
         // `do_send` ignores the mailbox's limit, as credit bounds the records in it. It also ignores that a receiver
         // has ended: the supervisor then stops this subtask too.
         let mailboxes = self.mailboxes.get_or_init(|| self.directory.now());

@@ -72,23 +72,29 @@ impl SubtaskActor {
     /// Records the obstacle for which a subtask rests; `held` is `true` if it is a rate limit. Returns `true` if the subtask
     /// is under back pressure, which a limit set by the user is not.
     pub(super) fn find_obstacle(&self, blocked: bool, held: bool) -> bool {
-        let Some(subtask) = self.subtask.as_ref().filter(|_| blocked) else {
+        if !blocked {
+            return false;
+        }
+        let Some(subtask) = &self.subtask else {
             return false;
         };
+
         let job = &self.shared.job;
         // Operators of other tasks may have the same name.
-        let mine = |o: &OperatorInfo| job.vertices[o.vertex.0 as usize].task.0 == self.exit.task;
+        let is_in_task =
+            |o: &OperatorInfo| job.vertices[o.vertex.0 as usize].task.0 == self.exit.task;
         let obstacle = match subtask.obstacle() {
-            Some(Obstacle::Operator(name)) => {
-                let mut operators = job.operators.iter();
-                let found = operators.position(|o| *o.name == *name && mine(o));
-                found.map(|operator| BlockedBy::Operator(operator as u32))
-            }
+            Some(Obstacle::Operator(name)) => job
+                .operators
+                .iter()
+                .position(|operator| *operator.name == *name && is_in_task(operator))
+                .map(|operator| BlockedBy::Operator(operator as u32)),
             Some(Obstacle::Channel { edge, to }) => Some(BlockedBy::Channel { edge, to }),
             Some(Obstacle::Alignment) => Some(BlockedBy::Alignment),
             None if held && !self.throttled => Some(BlockedBy::RateLimit),
             None => None,
         };
+
         for stats in &self.stats {
             stats.obstacle.set(obstacle);
         }
@@ -98,6 +104,7 @@ impl SubtaskActor {
     fn begin_rest(&mut self, blocked: bool) {
         let now = Instant::now();
         self.resting = Some((now, blocked));
+
         let at = now.duration_since(self.shared.began).as_nanos().max(1) as u64;
         for stats in &self.stats {
             stats.rest_blocked.store(blocked, Relaxed);
@@ -109,6 +116,7 @@ impl SubtaskActor {
         let Some((since, blocked)) = self.resting.take() else {
             return;
         };
+
         let rest = now.duration_since(since).as_nanos() as u64;
         for stats in &self.stats {
             let counter = if blocked { &stats.backpressured_ns } else { &stats.idle_ns };

@@ -100,6 +100,7 @@ impl SubtaskCheckpointCoordinator {
             }
             Notice::Aborted { id } => id,
         };
+
         self.triggered.retain(|known, _| *known > id);
         self.early.retain(|snapshot| snapshot.barrier.id > id);
     }
@@ -124,9 +125,11 @@ impl SubtaskCheckpointCoordinator {
                 triggered.barrier_at = Instant::now();
             }
         }
+
         while let Some(snapshot) = subtask.take_snapshot(self.me.task) {
             self.early.push(snapshot);
         }
+        // Only the trigger names the location of the file, so a snapshot waits for it.
         for snapshot in std::mem::take(&mut self.early) {
             match self.triggered.get(&snapshot.barrier.id) {
                 Some(triggered) => self.write(snapshot, triggered),
@@ -146,7 +149,9 @@ impl SubtaskCheckpointCoordinator {
         self.figures.persisted.add(snapshot.timing.persisted);
         snapshot.timing.start_delay = triggered.delay;
         snapshot.timing.sync_micros = triggered.pause.as_micros() as u64;
-        let (target, subtask) = (triggered.order.target.clone(), self.me);
+
+        let target = triggered.order.target.clone();
+        let subtask = self.me;
         let coordinator = self.coordinator.clone();
         let barrier_at = triggered.barrier_at;
         // The subtask processes records while its snapshot is written.
@@ -155,6 +160,7 @@ impl SubtaskCheckpointCoordinator {
             failpoint!("snapshots::before_write");
             let written = write(&target, &mut snapshot, barrier_at);
             failpoint!("snapshots::after_write");
+
             let event = match written {
                 Ok((file, shared)) => Event::SnapshotAcknowledged {
                     id,
@@ -178,8 +184,7 @@ impl SubtaskCheckpointCoordinator {
     pub fn drained(&mut self) {
         if !std::mem::replace(&mut self.drained, true) {
             failpoint!("snapshots::before_drained");
-            let subtask = self.me;
-            self.coordinator.do_send(CheckpointEvent(Event::Drained { subtask }));
+            self.coordinator.do_send(CheckpointEvent(Event::Drained { subtask: self.me }));
             failpoint!("snapshots::after_drained");
         }
     }
@@ -204,9 +209,11 @@ fn write(
         BarrierKind::Checkpoint => storage,
         BarrierKind::Savepoint | BarrierKind::Stop => &savepoint_files,
     };
+
     failpoint!("snapshots::before_shared");
     let fresh = upload_files(files, snapshot.barrier.id, snapshot)?;
     failpoint!("snapshots::after_shared");
+
     snapshot.timing.save = barrier_at.elapsed().as_millis() as i64;
     match write_snapshot_to(storage, &target.folder, snapshot) {
         Ok(file) => Ok((file, fresh.iter().map(|file| file.length).sum())),

@@ -48,11 +48,11 @@ impl Receivers {
 
     /// Reports the remaining subtasks of a lost worker as failed.
     pub(super) fn fail_worker(&mut self, worker: u32, ranges: &SubtaskRanges, error: &Error) {
-        let is_lost = |subtask: u32| ranges.worker_of(subtask) == worker;
-        let lost = self.alive.extract_if(|(_, subtask)| is_lost(*subtask));
-        let lost: Vec<_> = lost.collect();
+        let lost: Vec<_> =
+            self.alive.extract_if(|(_, subtask)| ranges.worker_of(*subtask) == worker).collect();
+
         if !lost.is_empty() {
-            // No region can restart alone, as its subtasks need a worker.
+            // No pipelined region can restart alone, as its subtasks need a worker.
             self.supervisor.do_send(FailJob(error.clone()));
         }
         for (task, subtask) in lost {

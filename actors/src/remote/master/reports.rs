@@ -18,9 +18,11 @@ impl WorkerConnection {
         for edge in report.edges {
             self.publish_edge(edge, &current.telemetry);
         }
+
         let cpu = Duration::from_nanos(report.cpu_ns);
         let workers = &current.telemetry.workers;
         workers.set_usage(self.worker, report.memory, cpu);
+
         if let Some(request) = workers.take_flame_graph_request(self.worker) {
             self.send(&ToWorker::TakeFlameGraph(request));
         }
@@ -37,6 +39,7 @@ impl WorkerConnection {
         if !edge.sampled.is_empty() {
             stats.sampling.fill(edge.sampled);
         }
+
         let records = stats.sampling.wanted();
         if records > 0 {
             self.send(&ToWorker::SampleRecords {
@@ -53,6 +56,7 @@ impl WorkerConnection {
         if alignment.len() < self.ranges.workers() as usize {
             return;
         }
+
         let mut others: HashMap<&str, Timestamp> = HashMap::new();
         for (worker, groups) in alignment {
             for (group, lowest) in groups {
@@ -62,8 +66,9 @@ impl WorkerConnection {
                 }
             }
         }
-        let others = others.into_iter().map(|(g, at)| (g.to_owned(), at));
-        self.send(&ToWorker::AlignWatermarks(others.collect()));
+
+        let others = others.into_iter().map(|(group, at)| (group.to_owned(), at)).collect();
+        self.send(&ToWorker::AlignWatermarks(others));
     }
 
     fn send(&self, message: &ToWorker) {
@@ -75,8 +80,7 @@ impl WorkerConnection {
 
 fn publish_subtask(subtask: SubtaskReport, telemetry: &Telemetry) {
     let snapshot = &subtask.snapshot;
-    let stats = &telemetry.stats;
-    let stats = stats.subtask(snapshot.vertex_id, snapshot.subtask);
+    let stats = telemetry.stats.subtask(snapshot.vertex_id, snapshot.subtask);
     // The worker's clock started at another time, so only the duration of the turn is comparable.
     let turn_began = match subtask.turn {
         0 => 0,
@@ -85,9 +89,9 @@ fn publish_subtask(subtask: SubtaskReport, telemetry: &Telemetry) {
             now.saturating_sub(turn).max(1)
         }
     };
+
     stats.show(snapshot, turn_began);
-    let longest = subtask.longest_turn;
-    stats.longest_turn_ns.fetch_max(longest, Relaxed);
+    stats.longest_turn_ns.fetch_max(subtask.longest_turn, Relaxed);
     stats.splits.show(subtask.splits);
     stats.splits.set_pending(subtask.pending);
     stats.splits.set_partitions(subtask.partitions);

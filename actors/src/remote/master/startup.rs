@@ -31,6 +31,7 @@ impl Workers {
         if missing.is_empty() {
             return Ok(());
         }
+
         // The port is open only while workers are expected.
         let failed = |error: io::Error| {
             Error::external(format_args!("could not listen for workers: {error}"))
@@ -43,11 +44,13 @@ impl Workers {
             timeout: self.settings.timeout,
         };
         let mut acceptor: Acceptor<Hello> = Acceptor::new(listener, settings);
+
         let mut starting = HashMap::new();
         for number in missing {
             let worker = self.start(number, address, self.start_timeout)?;
             starting.insert(number, worker);
         }
+
         while !starting.is_empty() {
             // The wait is short, so that a process that has ended is noticed soon.
             let wait = 10 * PROCESS_POLL_INTERVAL;
@@ -58,6 +61,7 @@ impl Workers {
                 self.check_job(&hello, &worker.process)?;
                 self.add(&hello, worker.process, incoming.link, incoming.frames);
             }
+
             for (number, worker) in &mut starting {
                 self.check_start(*number, worker, address)?;
             }
@@ -83,12 +87,9 @@ impl Workers {
     }
 
     fn start(&self, number: u32, master: SocketAddr, timeout: Duration) -> Result<StartingWorker> {
-        let (settings, ranges) = (&self.settings, &self.ranges);
-        Ok(StartingWorker {
-            process: WorkerProcess::start(number, settings, ranges, master, &self.token)?,
-            started: Instant::now(),
-            timeout,
-        })
+        let process =
+            WorkerProcess::start(number, &self.settings, &self.ranges, master, &self.token)?;
+        Ok(StartingWorker { process, started: Instant::now(), timeout })
     }
 
     /// Fails if a worker has ended or needs too long to build the job. On a cluster, a slow worker is started again.
@@ -99,12 +100,15 @@ impl Workers {
         if worker.started.elapsed() < worker.timeout {
             return Ok(());
         }
-        let (name, timeout) = (worker.process.name(), worker.timeout);
+
+        let name = worker.process.name();
+        let timeout = worker.timeout;
         let late = format!("{name} has not built the job within {timeout:?}");
         if !worker.process.is_in_cluster() {
             return Err(Error::external(late));
         }
-        // It may wait for slots or still load the program, so the next process gets more time. It may also hang.
+
+        // The worker may wait for slots or still load the program, so the next process gets more time. It may also hang.
         tracing::warn!("{late}; starting it again");
         *worker = self.start(number, master, 2 * timeout)?;
         Ok(())
@@ -118,12 +122,14 @@ impl Workers {
                 "{name} runs another program than this process: {difference}"
             )))
         };
+
         if hello.version != VERSION {
             return differs(format!("version {} and not {VERSION}", hello.version));
         }
         if hello.program.as_deref() != program::identifier() {
             return differs("its executable was built from other sources".to_owned());
         }
+
         match difference(self.job.graph(), &hello.graph) {
             None => Ok(()),
             Some(difference) => Err(Error::user(format_args!(
@@ -136,8 +142,10 @@ impl Workers {
 
 /// Returns the error for a worker that ended before it had built the job.
 fn startup_error(process: &mut WorkerProcess, status: &str) -> Error {
-    let (name, output) = (process.name(), process.last_words());
+    let name = process.name();
+    let output = process.last_words();
     let text = format!("{name} could not start the job and ended with {status}: {output}");
+
     if is_crash(status) {
         Error::crashed(text)
     } else if was_killed(status) {
@@ -156,6 +164,7 @@ fn difference(expected: &JobGraph, found: &JobGraph) -> Option<String> {
     if expected.name != found.name {
         return Some(format!("its name is '{}'", found.name));
     }
+
     for (expected, found) in expected.operators.iter().zip(&found.operators) {
         if expected != found {
             return Some(format!(
@@ -168,10 +177,14 @@ fn difference(expected: &JobGraph, found: &JobGraph) -> Option<String> {
     if count != other {
         return Some(format!("it has {other} operators instead of {count}"));
     }
+
     let settings = |graph: &JobGraph| serde_json::to_value(&graph.settings).unwrap_or_default();
     let (expected, found) = (settings(expected), settings(found));
-    let mut settings = expected.as_object().into_iter().flatten();
-    let differs = settings.find(|(name, value)| found.get(name) != Some(value));
+    let differs = expected
+        .as_object()
+        .into_iter()
+        .flatten()
+        .find(|(name, value)| found.get(name) != Some(value));
     Some(match differs {
         Some((name, value)) => {
             let found = found.get(name).cloned().unwrap_or_default();

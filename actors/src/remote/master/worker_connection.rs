@@ -80,14 +80,20 @@ impl WorkerConnection {
                 }
             }
         };
+
+        // `replace_stuck` has killed this worker on purpose.
         if self.lost.get().is_some() {
             return;
         }
+
         self.log_loss(&reason);
         self.process.borrow().set_connected(false);
+
+        // While this worker counts as closing, `fail_attempt` holds back external errors: this loss may be their cause.
         self.count_closing(1);
         let error = self.find_cause(reason, is_closed).await;
         self.count_closing(-1);
+
         let error = self.lost.get_or_init(|| error);
         let mut current = self.current.borrow_mut();
         let Some(current) = &mut *current else { return };
@@ -95,7 +101,8 @@ impl WorkerConnection {
         current.fail_worker(self.worker, &self.ranges, error);
     }
 
-    /// Waits until the cluster has lost the TaskManager of this silent worker. Two such signs justify a shorter timeout.
+    /// Waits until the cluster has lost the TaskManager of this silent worker. If both are silent, their machine is
+    /// probably down, so the master doesn't wait for the full timeout.
     async fn wait_for_lost_machine(&self) {
         sleep(LOST_MACHINE_TIMEOUT).await;
         while !self.process.borrow().is_unreachable() {
@@ -104,7 +111,8 @@ impl WorkerConnection {
     }
 
     fn log_loss(&self, reason: &Error) {
-        let (job, worker) = (&self.job.name, self.worker);
+        let job = &self.job.name;
+        let worker = self.worker;
         // All workers disconnect after the last attempt.
         if let Some(Receivers { attempt, .. }) = &*self.current.borrow() {
             tracing::debug!(job, attempt, worker, %reason, "a worker is considered lost");
@@ -127,9 +135,12 @@ impl WorkerConnection {
             let longest = if is_in_cluster { CLUSTER_EXIT_TIMEOUT } else { CHILD_EXIT_TIMEOUT };
             wait_for(longest, || exit_status().is_some()).await;
         }
+
+        let last_status = exit_status();
         // The status of a hung process would only show that it is killed below.
-        let status = exit_status().filter(|_| is_closed);
+        let status = if is_closed { last_status } else { None };
         self.process.borrow_mut().kill();
+
         let name = self.process.borrow().name();
         let Some(status) = status else {
             let advice = if is_in_cluster && is_closed {
@@ -139,6 +150,7 @@ impl WorkerConnection {
             };
             return reason.within(format_args!("{name} was replaced: "), advice);
         };
+
         let text = format!("{name} ended: {status}");
         let error = if is_crash(&status) { Error::crashed(text) } else { Error::killed(text) };
         // The wait is limited, because a process that the worker has started may keep its output open forever.
@@ -146,6 +158,7 @@ impl WorkerConnection {
         wait_for(OUTPUT_TIMEOUT, has_printed).await;
         let output =
             if has_printed() { self.process.borrow_mut().last_words() } else { String::new() };
+
         if !output.is_empty() {
             error.within("", format_args!("; its last output: {output}"))
         } else if error.is_crash() && !is_in_cluster {
@@ -160,21 +173,25 @@ impl WorkerConnection {
     /// cause: the others only lose their connections to it.
     fn fail_attempt(&self, current: &Receivers, error: Error) {
         let error = self.name_worker(error);
-        let (supervisor, attempt) = (current.supervisor.clone(), current.attempt);
+        let supervisor = current.supervisor.clone();
+        let attempt = current.attempt;
         if error.kind() != ErrorKind::External {
             return supervisor.do_send(FailJob(error));
         }
+
         let current = self.current.clone();
         actix_rt::spawn(async move {
             sleep(CLOSING_TIMEOUT).await;
             let is_closing = || {
-                let current = current.borrow();
-                let mut current = current.iter();
-                current.any(|current| current.attempt == attempt && current.closing > 0)
+                current
+                    .borrow()
+                    .as_ref()
+                    .is_some_and(|current| current.attempt == attempt && current.closing > 0)
             };
             while is_closing() {
                 sleep(PROCESS_POLL_INTERVAL).await;
             }
+
             // The supervisor ignores all but the first failure.
             supervisor.do_send(FailJob(error));
         });
@@ -185,6 +202,7 @@ impl WorkerConnection {
         let Some(current) = &mut *current else {
             return Ok(());
         };
+
         match message {
             ToMaster::Opened { attempt } if current.attempts.contains(&attempt) => {
                 current.supervisor.do_send(Opened);
@@ -217,8 +235,7 @@ impl WorkerConnection {
                 current.telemetry.workers.set_metrics(self.worker, samples);
             }
             ToMaster::FlameGraph(answer) => {
-                let workers = &current.telemetry.workers;
-                workers.set_flame_graph(self.worker, answer);
+                current.telemetry.workers.set_flame_graph(self.worker, answer);
             }
             // These messages are about an earlier attempt.
             _ => {}

@@ -190,7 +190,7 @@ fn damaged_frames_are_errors_or_values() {
             0..3 => ReceivedFrame::read(&mut &frame[..], &network, &link)
                 .now_or_never()
                 .expect("all bytes are there")
-                .and_then(|parcel| border.receive(parcel))
+                .and_then(|frame| border.receive(frame))
                 .and_then(decode)
                 .is_ok(),
             3 => decode_control::<Hello>(&frame).is_ok(),

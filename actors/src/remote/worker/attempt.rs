@@ -49,6 +49,7 @@ impl Worker {
         self.attempt.set(order.number);
         self.stats.reset();
         self.stats.alignment.distribute();
+
         // The settings are those of a machine, whose workers share them.
         let workers = order.workers_on_machine_of(self.assignment.worker);
         self.arbiters.get_or_init(|| self.start_threads(workers));
@@ -70,7 +71,11 @@ impl Worker {
             directory: SubtaskAddresses::default(),
             reports: self.start_reporter(order.number, &all, order.checkpoints, master),
             // The counters of a rehearsal would add to those of the job.
-            metrics: order.rehearsal.map_or_else(|| self.metrics.clone(), |_| Default::default()),
+            metrics: if order.rehearsal.is_some() {
+                Default::default()
+            } else {
+                self.metrics.clone()
+            },
             stages: StageControl::default(),
             memory: self.memory.borrow().budget.clone(),
             process: own_memory.process,
@@ -82,6 +87,7 @@ impl Worker {
             source_rate: self.settings.source_rate,
             rehearsal: order.rehearsal,
         };
+
         *self.attempts.borrow_mut() = vec![order.number; all.len()];
         // The reporter runs on this thread, so the master gets no report before all subtasks have an address.
         let subtasks = self.start_subtasks(&all, order.number, &shared, &links);
@@ -99,32 +105,38 @@ impl Worker {
         shared: &Shared,
         master: &Link,
     ) -> Vec<JoinHandle<()>> {
-        let connected = peers.into_iter().enumerate();
-        let connected =
-            connected.filter_map(|(worker, peer)| Some((worker, peer.frames?, peer.link)));
-        let readers = connected.map(|(worker, frames, link)| {
-            let reader = PeerReader {
-                job: self.job.clone(),
-                subtasks: shared.directory.clone(),
-                network: shared.network.clone(),
-                link,
-                attempts: self.attempts.clone(),
-                master: master.clone(),
-                attempt,
-                worker: worker as u32,
-            };
-            actix_rt::spawn(reader.run(frames))
-        });
-        readers.collect()
+        peers
+            .into_iter()
+            .enumerate()
+            .filter_map(|(worker, peer)| Some((worker, peer.frames?, peer.link)))
+            .map(|(worker, frames, link)| {
+                let reader = PeerReader {
+                    job: self.job.clone(),
+                    subtasks: shared.directory.clone(),
+                    network: shared.network.clone(),
+                    link,
+                    attempts: self.attempts.clone(),
+                    master: master.clone(),
+                    attempt,
+                    worker: worker as u32,
+                };
+                actix_rt::spawn(reader.run(frames))
+            })
+            .collect()
     }
 
     /// Starts the subtasks of a pipelined region again, after they have ended in all workers.
-    pub(super) async fn restart_region(&self, order: RegionOrder, master: &Link) -> Result {
+    pub(super) async fn restart_pipelined_region(
+        &self,
+        order: RegionOrder,
+        master: &Link,
+    ) -> Result {
         let restored = self.restore(order.restored, None).await?;
         let running = self.running.borrow();
         let Some(RunningAttempt { shared, links, .. }) = &*running else {
             return Ok(());
         };
+
         let tasks = &order.tasks;
         self.job.reset_stats(tasks, &self.stats);
         let checkpoints = shared.reports.checkpoint.is_some();
@@ -134,6 +146,7 @@ impl Worker {
             begun: Arc::new(order.begun),
             ..shared.clone()
         };
+
         for TaskId(task) in tasks {
             self.attempts.borrow_mut()[*task as usize] = order.number;
         }
@@ -160,8 +173,9 @@ impl Worker {
             report: self.reports_of(self.attempt.get()),
             metrics: self.metrics.clone(),
             alive: subtasks.sum(),
-        };
-        let reporter = reporter.start();
+        }
+        .start();
+
         Reports {
             opened: reporter.clone().recipient(),
             exited: reporter.clone().recipient(),
@@ -188,16 +202,21 @@ impl Worker {
                     number,
                 });
             }
+
             let shared = shared.clone();
             let arbiter = &arbiters[number as usize % arbiters.len()];
-            let start = move |_: &mut _| SubtaskActor::new(shared, task, number);
-            Mailbox::Here(SubtaskActor::start_in_arbiter(&arbiter.handle(), start))
+            Mailbox::Here(SubtaskActor::start_in_arbiter(&arbiter.handle(), move |_| {
+                SubtaskActor::new(shared, task, number)
+            }))
         };
-        let start_all = |task: TaskId| {
-            let subtasks = 0..self.job.tasks[task.0 as usize].parallelism;
-            (task, subtasks.map(|number| start(task, number)).collect())
-        };
-        tasks.iter().copied().map(start_all).collect()
+
+        tasks
+            .iter()
+            .map(|&task| {
+                let subtasks = 0..self.job.tasks[task.0 as usize].parallelism;
+                (task, subtasks.map(|number| start(task, number)).collect())
+            })
+            .collect()
     }
 
     /// Reads the checkpoint from which an attempt resumes, if there is one.
@@ -209,20 +228,22 @@ impl Worker {
         let Some(from) = from else {
             return Ok(None);
         };
+
         let storage = self.storages.borrow_mut().open(&from.storage)?;
         let options = RestoreOptions {
             is_own: from.is_own,
             allow_non_restored_state: from.allow_non_restored_state,
             rewind: from.rewind,
         };
-        let read = move || {
+
+        blocking(move || {
             let folder = CheckpointSelector::Folder(&from.folder);
             let mut loaded = load_by_key_group(&*storage, folder).map_err(Error::user)?;
             if rehearsal.is_some() {
                 loaded.job = loaded.job.without_in_flight_records();
             }
             Ok(Some(Arc::new(restore_job(loaded, storage, options))))
-        };
-        blocking(read).await
+        })
+        .await
     }
 }

@@ -12,6 +12,10 @@ use tidegate_engine::memory::{DEFAULT_MAX_MEMORY, MemoryManager};
 use tidegate_engine::metrics::MetricSample;
 use tidegate_engine::state::{RocksDbSettings, StateBackend};
 
+/// The least memory for tables and for the block cache, however small the worker's budget is.
+const MIN_TABLE_BYTES: u64 = 1 << 10;
+const MIN_CACHE_BYTES: u64 = 1 << 20;
+
 /// The memory of a worker.
 pub(super) struct WorkerMemory {
     limits: MemoryLimits,
@@ -31,15 +35,15 @@ impl WorkerMemory {
 impl Worker {
     /// Returns a thread for each core of this worker. The `workers` of a job on one machine share its cores equally.
     pub(super) fn start_threads(&self, workers: u32) -> Vec<Arbiter> {
-        let widest = self.job.tasks.iter().map(|task| task.parallelism).max();
-        let cores = self.settings.cores / workers as usize;
-        let cores = cores.clamp(1, widest.unwrap_or(1) as usize);
+        let widest = self.job.tasks.iter().map(|task| task.parallelism).max().unwrap_or(1);
+        let cores = (self.settings.cores / workers as usize).clamp(1, widest as usize);
         self.threads.start(cores)
     }
 
     /// Divides the memory of this worker, which is one of the job's `workers` on its machine.
     pub(super) fn divide_memory(&self, workers: u32) -> WorkerMemory {
-        let (share, workers) = (MemoryShare::of_process(), u64::from(workers.max(1)));
+        let share = MemoryShare::of_process();
+        let workers = u64::from(workers.max(1));
         // Several TaskManagers without a limit each count the whole machine.
         let total = match &share {
             Some(share) => share.bytes.min(machine_memory().unwrap_or(u64::MAX) / workers),
@@ -48,10 +52,12 @@ impl Worker {
         let budget = self.assignment.fractions.divide(total);
         let limits = MemoryLimits { budget, workers };
         let channels = count_channels(&self.job, &self.assignment);
+
         let mut memory = self.memory.borrow_mut();
         memory.budget = MemoryManager::new(limits.user_bytes(memory.budget.stats().max_bytes));
         memory.spill_threshold = limits.spill_threshold(&self.job.settings.state);
         limits.log(&self.job.settings.state, channels);
+
         WorkerMemory {
             limits,
             network: NetworkMemory::new(budget.network, channels),
@@ -67,8 +73,7 @@ impl Worker {
     /// Returns the used share of this worker's memory, and spills state if that is necessary.
     pub(super) fn measure_memory(&self) -> f64 {
         // Full segments only mean that a receiver is slow. They must neither throttle sources nor push state to disk.
-        let own = self.own_memory.get();
-        let network = own.map_or(0, |own| own.network.allocated_bytes());
+        let network = self.own_memory.get().map_or(0, |own| own.network.allocated_bytes());
         let mut memory = self.memory.borrow_mut();
         memory.watch_state_without(network);
         memory.share_without(network)
@@ -79,7 +84,9 @@ impl Worker {
         let Some(own) = self.own_memory.get() else {
             return Vec::new();
         };
-        let (budget, segments) = (own.limits.budget, own.network.stats());
+
+        let budget = own.limits.budget;
+        let segments = own.network.stats();
         let state = self.state.coordinator().map(|state| state.report());
         let used = MemoryParts {
             state: state.map_or(0, |state| state.table_bytes + state.cache_bytes),
@@ -88,6 +95,7 @@ impl Worker {
         if let Some(share) = &own.share {
             share.publish(used);
         }
+
         let labels =
             [("job", self.job.name.clone()), ("worker", self.assignment.worker.to_string())];
         let values = [
@@ -97,8 +105,8 @@ impl Worker {
             ("segments.extra", segments.denied),
             ("segments.free", (segments.max - segments.in_use) as u64),
             ("segments.used", segments.in_use as u64),
-        ];
-        let values = values.map(|(name, value)| (name, value as f64));
+        ]
+        .map(|(name, value)| (name, value as f64));
         crate::monitoring::telemetry::gauges("worker", &labels, &values)
     }
 }
@@ -125,8 +133,7 @@ impl MemoryLimits {
         let StateBackend::Auto(auto) = state else {
             return None;
         };
-        let limit = self.chosen_table_bytes(state).unwrap_or(0);
-        let limit = limit.max(self.budget.state);
+        let limit = self.chosen_table_bytes(state).unwrap_or(0).max(self.budget.state);
         Some(auto.moves_at.map_or(limit, |at| limit.min(at / self.workers)))
     }
 
@@ -145,10 +152,11 @@ impl MemoryLimits {
             StateBackend::Auto(auto) => &mut auto.rocksdb,
             _ => return state,
         };
+
         let third = self.budget.state / 3;
         let tables = chosen.unwrap_or((rocksdb.table_memory / self.workers).min(2 * third));
-        rocksdb.table_memory = tables.max(1 << 10);
-        rocksdb.cache_size = (rocksdb.cache_size / self.workers).min(third).max(1 << 20);
+        rocksdb.table_memory = tables.max(MIN_TABLE_BYTES);
+        rocksdb.cache_size = (rocksdb.cache_size / self.workers).min(third).max(MIN_CACHE_BYTES);
         state
     }
 
@@ -156,6 +164,7 @@ impl MemoryLimits {
     fn log(&self, state: &StateBackend, channels: u64) {
         let budget = self.budget;
         tracing::info!("this worker has {budget}");
+
         if let Some(chosen) = self.chosen_table_bytes(state).filter(|c| *c > budget.state) {
             tracing::warn!(
                 "--state-memory gives this worker {} MiB for state, and its budget has {} MiB; lower the option, or raise \
@@ -164,6 +173,7 @@ impl MemoryLimits {
                 budget.state >> 20
             );
         }
+
         let needed = channels * SEGMENT_BYTES as u64;
         if needed > budget.network {
             tracing::warn!(

@@ -23,11 +23,13 @@ impl Worker {
     pub(super) async fn report_metrics(self: Rc<Self>, master: Link) {
         for count in 0u32.. {
             tokio::time::sleep(REPORT_INTERVAL).await;
-            let is_complete = count % REPORTS_PER_METRICS == 0;
+
             let mut report = self.reports_of(self.attempt.get())();
             report.memory = self.measure_memory();
             send(&master, &ToMaster::Report(report));
-            if is_complete {
+
+            let are_metrics_due = count % REPORTS_PER_METRICS == 0;
+            if are_metrics_due {
                 let mut samples = samples(&self.metrics, &self.state);
                 samples.extend(self.publish_memory());
                 send(&master, &ToMaster::Metrics(samples));
@@ -37,23 +39,31 @@ impl Worker {
 
     /// Returns a function that reports the present metrics of an attempt. Their memory use is 0.
     pub(super) fn reports_of(&self, attempt: u32) -> impl Fn() -> WorkerReport + 'static {
-        let (stats, began) = (self.stats.clone(), self.began);
+        let stats = self.stats.clone();
+        let began = self.began;
         let assignment = self.assignment.clone();
         let edges = self.job.edges.len() as u32;
+
         move || {
             let now = began.elapsed();
-            let subtasks = stats.snapshot_at(now).into_iter();
-            let subtasks = subtasks.filter(|snapshot| assignment.has_subtask(snapshot.subtask));
+            let subtasks = stats
+                .snapshot_at(now)
+                .into_iter()
+                .filter(|snapshot| assignment.has_subtask(snapshot.subtask));
             let edges = (0..edges).flat_map(|edge| {
-                let ends = stats.edge_ends(edge).iter().enumerate();
-                let ends = ends.filter(|(producer, _)| assignment.has_subtask(*producer as u32));
-                ends.map(move |(producer, end)| EdgeReport {
-                    edge,
-                    producer: producer as u32,
-                    snapshot: end.snapshot(),
-                    sampled: end.sampling.take(),
-                })
+                stats
+                    .edge_ends(edge)
+                    .iter()
+                    .enumerate()
+                    .filter(|(producer, _)| assignment.has_subtask(*producer as u32))
+                    .map(move |(producer, end)| EdgeReport {
+                        edge,
+                        producer: producer as u32,
+                        snapshot: end.snapshot(),
+                        sampled: end.sampling.take(),
+                    })
             });
+
             WorkerReport {
                 attempt,
                 subtasks: subtasks.map(|s| report_subtask(s, &stats, now)).collect(),
@@ -75,6 +85,7 @@ fn report_subtask(mut snapshot: SubtaskSnapshot, stats: &JobStats, now: Duration
         // A turn in progress lasts for at least 1 ns, as 0 means that there is none.
         began => (now.as_nanos() as u64).saturating_sub(began).max(1),
     };
+
     SubtaskReport {
         snapshot,
         turn,

@@ -38,38 +38,42 @@ impl PeerReader {
         let frames = frames.into_parts();
         let bytes = Cursor::new(frames.read_buf).chain(frames.io);
         let mut bytes = BufReader::with_capacity(PeerHello::READ_BUFFER_BYTES, bytes);
+
         let reason = loop {
-            let parcel = ReceivedFrame::read(&mut bytes, &self.network, &self.link).await;
-            if let Err(error) = parcel.and_then(|parcel| self.deliver(parcel)) {
+            let frame = ReceivedFrame::read(&mut bytes, &self.network, &self.link).await;
+            if let Err(error) = frame.and_then(|frame| self.deliver(frame)) {
                 break error;
             }
         };
+
         // The master ignores the report if this attempt has ended.
-        let (attempt, worker) = (self.attempt, self.worker);
+        let worker = self.worker;
         let error =
             Error::external(format_args!("the connection to worker {worker} broke: {reason}"));
-        send(&self.master, &ToMaster::Failed { attempt, error });
+        send(&self.master, &ToMaster::Failed { attempt: self.attempt, error });
     }
 
-    fn deliver(&self, parcel: ReceivedFrame) -> Result {
-        let header = parcel.header;
+    fn deliver(&self, frame: ReceivedFrame) -> Result {
+        let header = frame.header;
         // A damaged frame may name an unknown edge, for which `tasks_of` would panic.
         if header.edge.0 as usize >= self.job.edges.len() {
             return Err(Error::internal("damaged frame: the job has no such edge"));
         }
+
         let (producers, consumers) = self.job.tasks_of(header.edge);
         let task = match header.content {
             Content::Batch { .. } | Content::Barrier(_) => consumers,
             Content::Credit(_) | Content::Release { .. } => producers,
         };
-        // The frame was in flight when the region restarted.
+        // The frame was in flight when its pipelined region restarted.
         if self.attempts.borrow().get(task.0 as usize) != Some(&header.attempt) {
             return Ok(());
         }
+
         // The reader never waits: windows bound what can be in the subtask's mailbox.
         match self.subtasks.local(task, header.to) {
             Some(subtask) => {
-                subtask.do_send(parcel);
+                subtask.do_send(frame);
                 Ok(())
             }
             None => Err(Error::internal("damaged frame: the subtask is not in this process")),

@@ -67,13 +67,14 @@ impl Worker {
                 }
             });
         }
+
         while let Some(missing) = peers.iter().position(Option::is_none) {
-            let incoming = timeout(CONNECT_TIMEOUT, acceptor.next()).await;
-            let Some(incoming) = incoming.ok().flatten() else {
+            let Ok(Some(incoming)) = timeout(CONNECT_TIMEOUT, acceptor.next()).await else {
                 return Err(Error::external(format_args!(
                     "worker {missing} has not connected within {CONNECT_TIMEOUT:?}"
                 )));
             };
+
             // Connections of earlier attempts are dropped.
             if incoming.greeting.attempt == order.number
                 && let Some(peer) = peers.get_mut(incoming.greeting.worker as usize)
@@ -81,6 +82,7 @@ impl Worker {
                 *peer = Some(Peer { link: incoming.link, frames: Some(incoming.frames) });
             }
         }
+
         Ok(peers.into_iter().flatten().collect())
     }
 
@@ -90,8 +92,9 @@ impl Worker {
         let (link, frames) = match connect_locally(address, buffer, &settings).await {
             Some(connected) => connected,
             None => {
-                let connected = connect(address, CONNECT_TIMEOUT, buffer, &settings).await?;
-                (connected.0, connected.1)
+                let (link, frames, _) =
+                    connect(address, CONNECT_TIMEOUT, buffer, &settings).await?;
+                (link, frames)
             }
         };
         Ok(Peer { link, frames: Some(frames) })

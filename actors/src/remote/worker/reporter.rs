@@ -29,8 +29,7 @@ impl<F: Fn() -> WorkerReport + Unpin + 'static> Handler<Opened> for Reporter<F> 
     type Result = ();
 
     fn handle(&mut self, _: Opened, _: &mut Self::Context) {
-        let attempt = self.attempt;
-        send(&self.master, &ToMaster::Opened { attempt });
+        send(&self.master, &ToMaster::Opened { attempt: self.attempt });
     }
 }
 
@@ -45,10 +44,9 @@ impl<F: Fn() -> WorkerReport + Unpin + 'static> Handler<Exited> for Reporter<F> 
             let samples = samples(&self.metrics, &StateBoard::default());
             send(&self.master, &ToMaster::Metrics(samples));
         }
+
         let Exited { task, subtask, status } = exited;
-        let attempt = self.attempt;
-        let exited = ToMaster::Exited { attempt, task, subtask, status };
-        send(&self.master, &exited);
+        send(&self.master, &ToMaster::Exited { attempt: self.attempt, task, subtask, status });
     }
 }
 
