@@ -117,6 +117,7 @@ pub fn sweep_in_order(
         key.clone_into(&mut last);
         visit(key, value)
     })?;
+
     // A zero makes the smallest key after the last one.
     last.push(0);
     Ok((!has_ended).then_some(last))
@@ -217,8 +218,7 @@ impl StateMemory {
 
     /// Adds a reservation for one more table, which uses no memory yet.
     pub fn claim(&self) -> MemoryReservation {
-        let memory = self.clone();
-        MemoryReservation { memory, bytes: 0 }
+        MemoryReservation { memory: self.clone(), bytes: 0 }
     }
 }
 

@@ -71,8 +71,7 @@ impl Barrier {
 
     /// Returns the unaligned barrier of the same checkpoint.
     pub fn to_unaligned(self) -> Self {
-        let passing = AlignmentType::Unaligned;
-        Barrier { alignment: passing, ..self }
+        Barrier { alignment: AlignmentType::Unaligned, ..self }
     }
 
     /// Returns `true` if the barrier overtakes in-flight records.

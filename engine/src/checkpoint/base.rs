@@ -24,12 +24,16 @@ impl BaseCheckpoint {
     /// Returns the parts of `base` that these subtasks need; `None` if all have saved their whole state.
     pub fn of(base: &CheckpointMetadata, subtasks: &[SubtaskFile]) -> Option<Self> {
         let with_changes = subtasks.iter().filter(|subtask| {
-            let mut states = subtask.index.operators.iter().flat_map(|o| &o.states);
+            let mut states = subtask.index.operators.iter().flat_map(|operator| &operator.states);
             states.any(|state| changed_state(&state.name).is_some())
         });
-        let needed: HashSet<_> = with_changes.map(number).collect();
-        let files = base.all_subtasks().filter(|f| needed.contains(&number(f)));
-        let subtasks: Vec<SubtaskFile> = files.cloned().collect();
+        let needed: HashSet<_> = with_changes.map(subtask_key).collect();
+
+        let subtasks: Vec<SubtaskFile> = base
+            .all_subtasks()
+            .filter(|file| needed.contains(&subtask_key(file)))
+            .cloned()
+            .collect();
         (!subtasks.is_empty()).then_some(BaseCheckpoint { id: base.id, subtasks })
     }
 
@@ -40,8 +44,7 @@ impl BaseCheckpoint {
 
     /// Iterates over the subtasks' files, each with its folder in the job's storage.
     pub fn files(&self) -> impl Iterator<Item = (String, &SubtaskFile)> {
-        let folder = |file: &SubtaskFile| checkpoint_folder(file.index.barrier.id);
-        self.subtasks.iter().map(move |file| (folder(file), file))
+        self.subtasks.iter().map(|file| (checkpoint_folder(file.index.barrier.id), file))
     }
 
     /// Returns the paths of the subtasks' files in the job's storage.
@@ -62,13 +65,20 @@ impl BaseCheckpoint {
         subtask: &SubtaskFile,
         image: &mut TaskStateSnapshot,
     ) -> Result<(), CheckpointError> {
-        let files = self.files().filter(|(_, f)| number(f) == number(subtask));
-        let bases = files.map(|(folder, file)| Ok(read_index(storage, &folder, file)?.operators));
-        let mut bases = bases.collect::<Result<Vec<_>, CheckpointError>>()?;
+        let mut bases = self
+            .files()
+            .filter(|(_, file)| subtask_key(file) == subtask_key(subtask))
+            .map(|(folder, file)| Ok(read_index(storage, &folder, file)?.operators))
+            .collect::<Result<Vec<_>, CheckpointError>>()?;
+
         for operator in &mut image.operators {
-            let changed = operator.states.iter();
-            let changed = changed.filter_map(|state| changed_state(&state.name));
-            for name in changed.map(str::to_owned).collect::<Vec<_>>() {
+            let changed: Vec<_> = operator
+                .states
+                .iter()
+                .filter_map(|state| changed_state(&state.name))
+                .map(str::to_owned)
+                .collect();
+            for name in changed {
                 if !add_earlier(operator, &name, &mut bases) {
                     let reason = format!("operator '{}' has no state '{name}' in it", operator.uid);
                     let location = storage.location(&self.folder());
@@ -92,11 +102,13 @@ fn add_earlier(
         let Some(same) = base.iter_mut().find(|same| same.uid == operator.uid) else {
             return false;
         };
-        let mut take = |name: &str| same.states.extract_if(.., |s| s.name == name).next();
+
+        let mut take = |name: &str| same.states.extract_if(.., |state| state.name == name).next();
         if let Some(whole) = take(name) {
             operator.states.push(whole);
             return true;
         }
+
         layer = earlier(&layer);
         for (saved, name) in change_names(name).into_iter().zip(change_names(&layer)) {
             let Some(changes) = take(&saved) else {
@@ -109,6 +121,6 @@ fn add_earlier(
 }
 
 /// Returns the numbers that the files of one subtask have in all checkpoints.
-fn number(file: &SubtaskFile) -> (u32, u32) {
+fn subtask_key(file: &SubtaskFile) -> (u32, u32) {
     (file.index.task, file.index.subtask)
 }

@@ -56,9 +56,9 @@ impl<'de> Deserialize<'de> for Checksum {
         if !deserializer.is_human_readable() {
             return u64::deserialize(deserializer).map(Checksum);
         }
+
         let text = String::deserialize(deserializer)?;
-        let number = u64::from_str_radix(&text, 16);
-        number.map(Checksum).map_err(serde::de::Error::custom)
+        u64::from_str_radix(&text, 16).map(Checksum).map_err(serde::de::Error::custom)
     }
 }
 

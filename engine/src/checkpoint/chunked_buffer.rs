@@ -52,6 +52,7 @@ impl ChunkedBuffer {
         } else if self.last.capacity() < CHUNK_SIZE && self.last.len() >= GROWTH_LIMIT {
             self.last.reserve_exact(CHUNK_SIZE - self.last.len());
         }
+
         self.last.extend_from_slice(&self.recent);
         self.recent.clear();
     }
@@ -67,11 +68,13 @@ impl ChunkedBuffer {
     pub fn append(&mut self, other: ChunkedBuffer) {
         // The recent bytes end the buffer, so they must move before `other` can follow them.
         self.flush_recent();
+
         // Small buffers are copied. Otherwise many of them would become as many tiny chunks.
         if other.full.is_empty() {
             other.iter().for_each(|bytes| self.last.extend(bytes));
             return;
         }
+
         self.close_last();
         self.in_full += other.in_full;
         self.full.extend(other.full);
@@ -81,8 +84,7 @@ impl ChunkedBuffer {
 
     /// Returns the bytes, chunk by chunk.
     pub fn iter(&self) -> impl Iterator<Item = &[u8]> {
-        let rest = [&self.last, &self.recent].into_iter();
-        let rest = rest.filter(|bytes| !bytes.is_empty());
+        let rest = [&self.last, &self.recent].into_iter().filter(|bytes| !bytes.is_empty());
         self.full.iter().chain(rest).map(Vec::as_slice)
     }
 

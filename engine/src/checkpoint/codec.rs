@@ -121,6 +121,7 @@ fn varint_of<T: 'static>(value: &T) -> Option<u64> {
 fn encode_varint(number: u64, into: &mut Vec<u8>) {
     let mut bytes = [0; 9];
     bytes[1..].copy_from_slice(&number.to_le_bytes());
+
     // The marks of bincode: 251 for two bytes, 252 for four, 253 for eight. Smaller numbers need no mark.
     match number {
         0..=250 => into.push(bytes[1]),
@@ -175,6 +176,7 @@ fn decode_within<T: DeserializeOwned, const LIMIT: usize, const LARGE_LIMIT: usi
     if may_be_large && matches!(decoded, Err(DecodeError::LimitExceeded)) {
         decoded = bincode::serde::decode_from_slice(bytes, config::<LARGE_LIMIT>());
     }
+
     decoded.map_err(|error| {
         let name = std::any::type_name::<T>();
         Error::user(format_args!("a {name} can't be read from a checkpoint: {error}"))
@@ -187,7 +189,9 @@ pub fn decode<T: DeserializeOwned>(bytes: &[u8]) -> Result<T> {
     if taken == bytes.len() {
         return Ok(value);
     }
-    let (name, rest) = (std::any::type_name::<T>(), bytes.len() - taken);
+
+    let name = std::any::type_name::<T>();
+    let rest = bytes.len() - taken;
     Err(Error::user(format_args!(
         "a {name} can't be read from a checkpoint: {rest} bytes are left over"
     )))

@@ -115,7 +115,7 @@ impl<F: Clone> Coordinator<F> {
         next_id: CheckpointId,
         now: Timestamp,
     ) -> Self {
-        let due = settings.interval.map_or(Timestamp::MAX, |i| now + i);
+        let due = settings.interval.map_or(Timestamp::MAX, |interval| now + interval);
         Coordinator {
             history: CheckpointHistory::new(settings.history),
             settings,
@@ -187,10 +187,10 @@ impl<F: Clone> Coordinator<F> {
         match event {
             Event::Tick => {}
             Event::SnapshotAcknowledged { id, subtask, file, bytes, timing } => {
-                self.snapshot_done(id, subtask, (file, (bytes, timing)), now, out)
+                self.snapshot_done(id, subtask, file, (bytes, timing), now, out)
             }
             Event::SnapshotDeclined { id, subtask, reason, phase } => {
-                self.declined(id, subtask, (reason, phase), now, out)
+                self.declined(id, subtask, reason, phase, now, out)
             }
             Event::MetadataPublished { id, outcome } => self.published(id, outcome, now, out),
             Event::Drained { subtask } => self.drained(subtask),
@@ -204,15 +204,16 @@ impl<F: Clone> Coordinator<F> {
             }
             Event::SubtasksLost { subtasks, reason } => self.lost(subtasks, &reason, now, out),
             Event::SubtasksReplaced => {
-                // Only now no message of the lost ones can follow.
+                // Until now, a late `Drained` event of a lost subtask could still arrive.
                 for subtask in self.lost.take().into_iter().flat_map(|lost| lost.subtasks) {
                     self.drained.remove(&subtask);
                 }
-                // A checkpoint at once would look like progress of subtasks that have read nothing yet.
-                let interval = self.settings.interval;
-                self.due = interval.map_or(Timestamp::MAX, |interval| now + interval);
+
+                // An immediate checkpoint would look like progress of subtasks that have read nothing yet.
+                self.due = self.settings.interval.map_or(Timestamp::MAX, |interval| now + interval);
             }
         }
+
         // Any event may allow the next step: a snapshot completes a checkpoint, an abort makes room for one.
         self.advance(now, out);
         actions
@@ -220,9 +221,8 @@ impl<F: Clone> Coordinator<F> {
 
     /// Returns the time of the next [`Event::Tick`] if no other event comes before. `Timestamp::MAX` means never.
     pub fn next_wakeup(&self) -> Timestamp {
-        let pending = self.pending.iter().map(Pending::deadline).min();
-        let pending = pending.unwrap_or(Timestamp::MAX);
-        pending.min(self.next_trigger())
+        let deadline = self.pending.iter().map(Pending::deadline).min().unwrap_or(Timestamp::MAX);
+        deadline.min(self.next_trigger())
     }
 
     /// Returns the id of the next checkpoint. A later attempt in the same process begins with it.
@@ -244,7 +244,7 @@ impl<F: Clone> Coordinator<F> {
 
     /// Returns the pending checkpoints, oldest first.
     pub fn under_way(&self) -> impl Iterator<Item = (CheckpointId, BarrierKind)> + '_ {
-        self.pending.iter().map(|p| (p.id, p.purpose.kind()))
+        self.pending.iter().map(|pending| (pending.id, pending.purpose.kind()))
     }
 
     /// Returns the number of checkpoints that failed since the last complete one.
@@ -257,7 +257,7 @@ impl<F: Clone> Coordinator<F> {
         &self.history
     }
 
-    /// Tells the history where the files of a checkpoint lie.
+    /// Adds the location of a checkpoint's files to the history.
     pub fn locate(&mut self, id: CheckpointId, location: String) {
         self.history.locate(id, location);
     }

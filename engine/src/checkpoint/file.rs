@@ -50,6 +50,7 @@ pub(super) fn read_trailer(
     let location = storage.location(path);
     let damaged =
         |section: &str, reason: String| Err(CheckpointError::damaged(&location, section, reason));
+
     // One byte after the end shows if the file has grown.
     let beyond = storage.read_range(path, length, 1)?;
     let last = storage.read_range(path, length.saturating_sub(TRAILER as u64), TRAILER as u64)?;
@@ -59,6 +60,7 @@ pub(super) fn read_trailer(
     if last[24..] != END {
         return damaged("the end", "it is cut off, or overwritten".to_owned());
     }
+
     let index_length = read_u64(&last[..8]);
     // The length is not verified yet. It may be any number, and the sum must not overflow.
     let others = index_length.saturating_add((TRAILER + HEADER) as u64);
@@ -66,10 +68,12 @@ pub(super) fn read_trailer(
         let reason = format!("it claims {index_length} bytes, more than the file has");
         return damaged("the index", reason);
     };
+
     let mut bytes = storage.read_range(path, sections + HEADER as u64, index_length)?;
     check(&location, "the index", &bytes, Checksum(read_u64(&last[8..16])))?;
-    let index = codec::decode(&bytes);
-    let index = index.map_err(|error| CheckpointError::damaged(&location, "the index", error))?;
+    let index = codec::decode(&bytes)
+        .map_err(|error| CheckpointError::damaged(&location, "the index", error))?;
+
     bytes.extend(&last);
     Ok(Trailer { index, bytes, checksum: Checksum(read_u64(&last[16..24])) })
 }
@@ -116,6 +120,7 @@ pub(super) fn image(
 pub fn verify(path: &str, bytes: &[u8]) -> Result<(Checksum, SubtaskIndex), CheckpointError> {
     let damaged =
         |section: &str, reason: String| Err(CheckpointError::damaged(path, section, reason));
+
     if bytes.len() < HEADER + TRAILER {
         let reason = format!("{} bytes are fewer than the smallest one has", bytes.len());
         return damaged("the whole file", reason);
@@ -127,8 +132,9 @@ pub fn verify(path: &str, bytes: &[u8]) -> Result<(Checksum, SubtaskIndex), Chec
     if trailer[24..] != END {
         return damaged("the end", "it is cut off, or overwritten".to_owned());
     }
+
     let stored = Checksum(read_u64(&trailer[16..24]));
-    let found = Checksum::of(&bytes[..bytes.len() - 16]);
+    let found = Checksum::of(&bytes[..bytes.len() - END_BYTES]);
     let format = u32::from_le_bytes([bytes[8], bytes[9], bytes[10], bytes[11]]);
     // A wrong checksum means that the format number itself may be damaged.
     if !(WITHOUT_SHARED..=FORMAT).contains(&format) && stored == found {
@@ -139,6 +145,7 @@ pub fn verify(path: &str, bytes: &[u8]) -> Result<(Checksum, SubtaskIndex), Chec
             writer: String::new(),
         });
     }
+
     let length = read_u64(&trailer[..8]);
     if length > (body.len() - HEADER) as u64 {
         let reason = format!("it claims {length} bytes, more than the file has");
@@ -149,10 +156,11 @@ pub fn verify(path: &str, bytes: &[u8]) -> Result<(Checksum, SubtaskIndex), Chec
     check(path, "the index", index, expected)?;
     let index: SubtaskIndex =
         codec::decode(index).map_err(|error| CheckpointError::damaged(path, "the index", error))?;
+
     // The sections are checked before the whole file, so that an error names the damaged one.
     check_sections(path, sections, &index)?;
     // All sections and the index are intact, so only the header or the trailer can be damaged.
-    check(path, "its beginning or end", &bytes[..bytes.len() - 16], stored)?;
+    check(path, "its beginning or end", &bytes[..bytes.len() - END_BYTES], stored)?;
     Ok((stored, index))
 }
 
@@ -172,6 +180,7 @@ fn check(
     if found == expected {
         return Ok(());
     }
+
     let reason = format!("its checksum is {found} and was {expected} when it was written");
     Err(CheckpointError::damaged(path, section, reason))
 }
@@ -187,32 +196,36 @@ fn state_name(operator: &str, state: &StateIndex) -> String {
 /// Checks the sections. `bytes` is the file before its index, and the sections must fill it without a gap.
 fn check_sections(path: &str, bytes: &[u8], index: &SubtaskIndex) -> Result<(), CheckpointError> {
     let mut end = HEADER as u64;
-    let mut next = |name: String, section: &Section| {
+    let mut check_next = |name: String, section: &Section| {
         // A valid checksum doesn't make the index right, so its offsets may still be any numbers.
-        let after = end.checked_add(section.length);
-        let after = after.filter(|a| section.offset == end && *a <= bytes.len() as u64);
+        let after = end
+            .checked_add(section.length)
+            .filter(|after| section.offset == end && *after <= bytes.len() as u64);
         let Some(after) = after else {
             let reason = "the index puts it where it can't be";
             return Err(CheckpointError::damaged(path, &name, reason));
         };
+
         check(path, &name, &bytes[end as usize..after as usize], section.checksum)?;
         end = after;
         Ok(())
     };
+
     for operator in &index.operators {
         for state in &operator.states {
             match &state.data {
                 DataIndex::Groups(groups) => {
                     for group in groups {
-                        next(group_name(&operator.uid, state, group.group), &group.section)?;
+                        check_next(group_name(&operator.uid, state, group.group), &group.section)?;
                     }
                 }
                 DataIndex::Elements { section, .. } | DataIndex::Files { section, .. } => {
-                    next(state_name(&operator.uid, state), section)?;
+                    check_next(state_name(&operator.uid, state), section)?;
                 }
             }
         }
     }
+
     if end == bytes.len() as u64 {
         return Ok(());
     }

@@ -124,6 +124,7 @@ impl CheckpointFigures {
             self.clone_from(newer);
             return;
         }
+
         self.subtasks.extend_from_slice(&newer.subtasks[known..]);
         // Both texts are set only once, so they need to be cloned only once.
         if self.failure_message.is_none() {
@@ -132,6 +133,7 @@ impl CheckpointFigures {
         if self.external_path.is_none() {
             self.external_path.clone_from(&newer.external_path);
         }
+
         self.status = newer.status;
         self.latest_ack_timestamp = newer.latest_ack_timestamp;
         self.checkpoint_type = newer.checkpoint_type;
@@ -236,8 +238,12 @@ impl CheckpointHistory {
     /// Continues the history of an earlier attempt. Checkpoints that were in progress have failed with it.
     pub(super) fn follow(&mut self, earlier: CheckpointHistory, now: Timestamp) {
         *self = CheckpointHistory { keep: self.keep, ..earlier };
-        let in_progress = |f: &&mut CheckpointFigures| f.status == CheckpointStatus::InProgress;
-        for figures in self.history.iter_mut().filter(in_progress) {
+
+        let in_progress = self
+            .history
+            .iter_mut()
+            .filter(|figures| figures.status == CheckpointStatus::InProgress);
+        for figures in in_progress {
             self.counts.failed += 1;
             figures.status = CheckpointStatus::Failed;
             figures.failure_timestamp = Some(now.0);
@@ -249,16 +255,17 @@ impl CheckpointHistory {
 
     /// Sets the location of a checkpoint's files.
     pub(super) fn locate(&mut self, id: CheckpointId, location: String) {
-        let mut all = self.history.iter_mut();
-        if let Some(figures) = all.find(|figures| figures.id == id) {
+        if let Some(figures) = self.find(id) {
             figures.external_path = Some(location);
         }
     }
 
     /// Updates this history to `newer`, a later state of it. Copies only additions and changes.
     pub fn catch_up(&mut self, newer: &Self) {
-        (self.counts, self.keep) = (newer.counts, newer.keep);
+        self.counts = newer.counts;
+        self.keep = newer.keep;
         self.latest.restored = newer.latest.restored;
+
         for (shown, latest) in [
             (&mut self.latest.completed, &newer.latest.completed),
             (&mut self.latest.savepoint, &newer.latest.savepoint),
@@ -270,15 +277,20 @@ impl CheckpointHistory {
                 shown.clone_from(latest);
             }
         }
+
         let newest = self.history.front().map(CheckpointFigures::key);
-        let added = newer.history.iter();
         // If the newest known entry is gone, all entries count as added, and `truncate` drops the old ones.
-        let added = added.take_while(|figures| Some(figures.key()) != newest);
-        let added: Vec<_> = added.cloned().collect();
+        let added: Vec<_> = newer
+            .history
+            .iter()
+            .take_while(|figures| Some(figures.key()) != newest)
+            .cloned()
+            .collect();
         for figures in added.into_iter().rev() {
             self.history.push_front(figures);
         }
         self.history.truncate(newer.history.len());
+
         for (shown, newer) in self.history.iter_mut().zip(&newer.history) {
             shown.catch_up(newer);
         }
@@ -286,20 +298,27 @@ impl CheckpointHistory {
 
     /// Returns the longest turn that forwarded a barrier, among the remembered checkpoints.
     pub fn longest_pause(&self) -> Duration {
-        let subtasks = self.history.iter().flat_map(|f| &f.subtasks);
-        let longest = subtasks.map(|s| s.timing.sync_micros).max();
+        let longest = self
+            .history
+            .iter()
+            .flat_map(|figures| &figures.subtasks)
+            .map(|subtask| subtask.timing.sync_micros)
+            .max();
         Duration::from_micros(longest.unwrap_or(0))
     }
 
     /// Returns a summary of the complete checkpoints.
     pub fn summary(&self) -> CheckpointSummary {
-        let completed = |f: &&CheckpointFigures| f.status == CheckpointStatus::Completed;
-        let done = self.history.iter().filter(completed);
-        let duration = |f: &CheckpointFigures| u64::try_from(f.end_to_end_duration).unwrap_or(0);
+        let completed =
+            self.history.iter().filter(|figures| figures.status == CheckpointStatus::Completed);
+        let durations = completed
+            .clone()
+            .map(|figures| u64::try_from(figures.end_to_end_duration).unwrap_or(0));
+
         CheckpointSummary {
-            state_size: Spread::of(done.clone().map(|f| f.state_size)),
-            end_to_end_duration: Spread::of(done.clone().map(duration)),
-            persisted_data: Spread::of(done.map(|f| f.persisted_data)),
+            state_size: Spread::of(completed.clone().map(|figures| figures.state_size)),
+            end_to_end_duration: Spread::of(durations),
+            persisted_data: Spread::of(completed.map(|figures| figures.persisted_data)),
         }
     }
 
@@ -311,6 +330,7 @@ impl CheckpointHistory {
     pub(super) fn triggered(&mut self, barrier: Barrier, num_subtasks: usize, now: Timestamp) {
         self.counts.total += 1;
         self.counts.in_progress += 1;
+
         self.history.push_front(CheckpointFigures {
             id: barrier.id,
             status: CheckpointStatus::InProgress,
@@ -329,8 +349,10 @@ impl CheckpointHistory {
             failure_message: None,
             subtasks: Vec::with_capacity(num_subtasks),
         });
+
         // A checkpoint in progress is never forgotten: its statistics still change.
-        let is_finished = |f: &CheckpointFigures| f.status != CheckpointStatus::InProgress;
+        let is_finished =
+            |figures: &CheckpointFigures| figures.status != CheckpointStatus::InProgress;
         while self.history.len() > self.keep && self.history.back().is_some_and(is_finished) {
             self.history.pop_back();
         }
@@ -353,6 +375,7 @@ impl CheckpointHistory {
         let Some(figures) = self.find(id) else {
             return;
         };
+
         let end_to_end_duration = now.0.saturating_sub(figures.trigger_timestamp);
         figures.latest_ack_timestamp = now.0;
         figures.end_to_end_duration = end_to_end_duration;
@@ -373,6 +396,7 @@ impl CheckpointHistory {
         let Some(figures) = self.finish(id, CheckpointStatus::Completed, now) else {
             return;
         };
+
         if figures.is_savepoint {
             self.latest.savepoint = Some(figures);
         } else {
@@ -391,8 +415,9 @@ impl CheckpointHistory {
     }
 
     pub(super) fn discarded(&mut self, ids: &[CheckpointId]) {
-        let subsumed = self.history.iter_mut().filter(|f| ids.contains(&f.id));
-        subsumed.for_each(|figures| figures.discarded = true);
+        for figures in self.history.iter_mut().filter(|figures| ids.contains(&figures.id)) {
+            figures.discarded = true;
+        }
     }
 
     fn find(&mut self, id: CheckpointId) -> Option<&mut CheckpointFigures> {

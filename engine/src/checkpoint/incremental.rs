@@ -14,7 +14,7 @@ use super::metadata::FileRef;
 use super::snapshot::{StateData, TaskStateSnapshot};
 use super::storage::{CheckpointStorage, SHARED, join};
 use crate::error::{Error, Result};
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, HashMap};
 use std::fmt;
@@ -116,38 +116,33 @@ struct UploadedIndex {
 }
 
 fn by_name(files: &[SharedFile]) -> ByName {
-    let files = files.iter();
-    files.map(|f| (f.name.clone(), f.clone())).collect()
+    files.iter().map(|file| (file.name.clone(), file.clone())).collect()
 }
 
 impl UploadedFiles {
-    fn known(&self) -> MutexGuard<'_, UploadedIndex> {
-        self.0.lock()
-    }
-
     /// Sets the files that the store begins with. A complete checkpoint of the same job holds them.
     pub fn begin_with(&self, files: &[SharedFile]) {
-        self.known().complete = by_name(files);
+        self.0.lock().complete = by_name(files);
     }
 
     /// Forgets all files, so that the next checkpoint uploads its own.
     pub fn clear(&self) {
-        *self.known() = UploadedIndex::default();
+        *self.0.lock() = UploadedIndex::default();
     }
 
     /// Returns the uploaded file for a local name, if the newest checkpoint known to be complete holds it.
     pub fn find(&self, name: &str) -> Option<SharedFile> {
-        self.known().complete.get(name).cloned()
+        self.0.lock().complete.get(name).cloned()
     }
 
     /// Adds the files of a pending checkpoint, which are all uploaded.
     pub fn add(&self, id: CheckpointId, files: &[SharedFile]) {
-        self.known().under_way.insert(id, by_name(files));
+        self.0.lock().under_way.insert(id, by_name(files));
     }
 
     /// Handles the outcome of a checkpoint: the files of a complete one may be reused.
     pub fn notify_checkpoint(&self, notice: Notice) {
-        let mut known = self.known();
+        let mut known = self.0.lock();
         let id = match notice {
             Notice::Completed { id, .. } => {
                 if let Some(files) = known.under_way.remove(&id) {
@@ -158,6 +153,7 @@ impl UploadedFiles {
             }
             Notice::Aborted { id } => id,
         };
+
         // This may drop an older checkpoint that still completes. Then its files are only uploaded again.
         known.under_way.retain(|pending, _| *pending > id);
     }
@@ -173,12 +169,12 @@ pub fn upload_files(
     let mut uploaded = Vec::new();
     // A savepoint shares no files with other checkpoints.
     let is_savepoint = image.barrier.kind != BarrierKind::Checkpoint;
-    let states = image.operators.iter_mut().flat_map(|o| &mut o.states);
-    for state in states {
+
+    for state in image.operators.iter_mut().flat_map(|operator| &mut operator.states) {
         let StateData::Files(files) = &mut state.data else {
             continue;
         };
-        if let Err(error) = upload_state(storage, (id, is_savepoint), files, &mut uploaded) {
+        if let Err(error) = upload_state(storage, id, is_savepoint, files, &mut uploaded) {
             delete_files(storage, &uploaded);
             return Err(error);
         }
@@ -198,7 +194,8 @@ pub fn delete_files<'a>(
 
 fn upload_state(
     storage: &dyn CheckpointStorage,
-    (id, is_savepoint): (CheckpointId, bool),
+    id: CheckpointId,
+    is_savepoint: bool,
     image: &mut IncrementalSnapshot,
     uploaded: &mut Vec<FileRef>,
 ) -> Result<(), CheckpointError> {
@@ -212,6 +209,7 @@ fn upload_state(
         reason,
         advice: "make room on the disk of its folder, which --state-dir names for state",
     })?;
+
     for name in names {
         if !is_savepoint && let Some(known) = local.stored().find(&name) {
             image.index.files.push(known);
@@ -219,9 +217,9 @@ fn upload_state(
         }
         let file = upload_file(storage, &*local, &name)?;
         uploaded.push(file.clone());
-        let since = id;
-        image.index.files.push(SharedFile { name, since, file });
+        image.index.files.push(SharedFile { name, since: id, file });
     }
+
     // A savepoint belongs to its user, who may delete it. No checkpoint may depend on its files.
     if !is_savepoint {
         local.stored().add(id, &image.index.files);
@@ -242,21 +240,32 @@ fn upload_file(
         advice: "look at the disk of the state's folder",
     };
     let path = join(SHARED, &storage.fresh_name());
-    let (mut hash, mut length, mut chunk) = (Checksum::begin(), 0, Vec::new());
+
+    let mut hash = Checksum::begin();
+    let mut length = 0;
+    let mut chunk = Vec::new();
     storage.write_stream(&path, &mut |put| {
         let mut file = local.open(name).map_err(unreadable)?;
-        (hash, length) = (Checksum::begin(), 0);
+        hash = Checksum::begin();
+        length = 0;
+
         loop {
             chunk.clear();
-            let read = file.by_ref().take(UPLOAD_CHUNK_SIZE).read_to_end(&mut chunk);
-            if read.map_err(|error| unreadable(error.to_string()))? == 0 {
+            let read = file
+                .by_ref()
+                .take(UPLOAD_CHUNK_SIZE)
+                .read_to_end(&mut chunk)
+                .map_err(|error| unreadable(error.to_string()))?;
+            if read == 0 {
                 return Ok(());
             }
+
             hash.update(&chunk);
             length += chunk.len() as u64;
             put(&chunk)?;
         }
     })?;
+
     Ok(FileRef { path, length, checksum: Checksum::end(&hash) })
 }
 
@@ -326,7 +335,7 @@ const CHUNK_SIZE: u64 = 8 << 20;
 
 /// Checks the length and the checksum of a file. Only its store knows more about its content.
 pub fn check_shared(location: &str, bytes: &[u8], file: &FileRef) -> Result<(), CheckpointError> {
-    compare(location, (bytes.len() as u64, Checksum::of(bytes)), file)
+    compare(location, bytes.len() as u64, Checksum::of(bytes), file)
 }
 
 /// Checks a file chunk by chunk, so it may be larger than memory.
@@ -335,7 +344,8 @@ pub fn verify_shared(
     path: &str,
     file: &FileRef,
 ) -> Result<(), CheckpointError> {
-    let (mut hash, mut length) = (Checksum::begin(), 0);
+    let mut hash = Checksum::begin();
+    let mut length = 0;
     // A file that has grown is read only until it is longer than it was.
     while length <= file.length {
         let chunk = storage.read_range(path, length, CHUNK_SIZE)?;
@@ -345,14 +355,20 @@ pub fn verify_shared(
         hash.update(&chunk);
         length += chunk.len() as u64;
     }
-    compare(&storage.location(path), (length, Checksum::end(&hash)), file)
+
+    compare(&storage.location(path), length, Checksum::end(&hash), file)
 }
 
-fn compare(location: &str, found: (u64, Checksum), file: &FileRef) -> Result<(), CheckpointError> {
-    if found == (file.length, file.checksum) {
+fn compare(
+    location: &str,
+    length: u64,
+    checksum: Checksum,
+    file: &FileRef,
+) -> Result<(), CheckpointError> {
+    if length == file.length && checksum == file.checksum {
         return Ok(());
     }
-    let (length, checksum) = found;
+
     let reason = format!(
         "it has {length} bytes with checksum {checksum} and had {} with {} when it was written",
         file.length, file.checksum

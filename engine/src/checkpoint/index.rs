@@ -82,7 +82,7 @@ impl DataIndex {
     /// Returns the sections, in the order of the file.
     pub fn sections(&self) -> Vec<Section> {
         match self {
-            DataIndex::Groups(groups) => groups.iter().map(|g| g.section).collect(),
+            DataIndex::Groups(groups) => groups.iter().map(|group| group.section).collect(),
             DataIndex::Elements { section, .. } | DataIndex::Files { section, .. } => {
                 vec![*section]
             }
@@ -92,7 +92,7 @@ impl DataIndex {
     /// Returns the number of entries or elements.
     pub fn entries(&self) -> u64 {
         match self {
-            DataIndex::Groups(groups) => groups.iter().map(|g| g.entries).sum(),
+            DataIndex::Groups(groups) => groups.iter().map(|group| group.entries).sum(),
             DataIndex::Elements { count, .. } => *count,
             DataIndex::Files { index, .. } => index.entries,
         }
@@ -178,8 +178,7 @@ mod as_stored {
     pub fn serialize<S: Serializer>(timing: &Timing, to: S) -> Result<S::Ok, S::Error> {
         // The file holds no field names, so another field would make old files unreadable.
         let Timing { start_delay, alignment, sync_micros, save, .. } = *timing;
-        let stored = Stored { start_delay, alignment, sync_micros, save };
-        stored.serialize(to)
+        Stored { start_delay, alignment, sync_micros, save }.serialize(to)
     }
 
     pub fn deserialize<'a, D: Deserializer<'a>>(from: D) -> Result<Timing, D::Error> {
@@ -218,6 +217,7 @@ impl SubtaskIndex {
                 })
                 .collect(),
         });
+
         SubtaskIndex {
             barrier: image.barrier,
             task: image.task,
@@ -245,6 +245,7 @@ impl SubtaskIndex {
                     data,
                 });
             }
+
             operators.push(OperatorSnapshot {
                 uid: operator.uid,
                 name: operator.name,
@@ -254,6 +255,7 @@ impl SubtaskIndex {
                 states,
             });
         }
+
         Ok(TaskStateSnapshot {
             barrier: self.barrier,
             task: self.task,
@@ -267,13 +269,18 @@ impl SubtaskIndex {
 
     /// Returns the shared files of all states.
     pub fn shared(&self) -> impl Iterator<Item = &SharedFile> {
-        let states = self.operators.iter().flat_map(|operator| &operator.states);
-        states.flat_map(|state| state.data.shared())
+        self.operators
+            .iter()
+            .flat_map(|operator| &operator.states)
+            .flat_map(|state| state.data.shared())
     }
 
     /// Returns all sections, in the order of the file.
     pub fn sections(&self) -> Vec<Section> {
-        let states = self.operators.iter().flat_map(|operator| &operator.states);
-        states.flat_map(|state| state.data.sections()).collect()
+        self.operators
+            .iter()
+            .flat_map(|operator| &operator.states)
+            .flat_map(|state| state.data.sections())
+            .collect()
     }
 }

@@ -101,6 +101,7 @@ impl EncodedEntries {
             self.bytes.truncate(self.ends.last().map_or(0, |(_, end)| *end));
             return encoded;
         }
+
         self.ends.push((hash, self.bytes.len()));
         Ok(())
     }
@@ -114,8 +115,7 @@ impl EncodedEntries {
     pub fn append(&mut self, other: EncodedEntries) {
         let before = self.bytes.len();
         self.bytes.extend(other.bytes);
-        let ends = other.ends.into_iter();
-        self.ends.extend(ends.map(|(hash, end)| (hash, before + end)));
+        self.ends.extend(other.ends.into_iter().map(|(hash, end)| (hash, before + end)));
     }
 
     /// Returns the hash and the bytes of each entry.
@@ -273,10 +273,11 @@ impl KeyedSection {
             if entries == 0 {
                 continue;
             }
-            let target = self.group(group);
-            target.0 += entries;
-            encode_into(&(header, bytes.len() as u64), target.1.end())?;
-            target.1.append(bytes);
+
+            let (group_entries, group_bytes) = self.group(group);
+            *group_entries += entries;
+            encode_into(&(header, bytes.len() as u64), group_bytes.end())?;
+            group_bytes.append(bytes);
         }
         Ok(())
     }
@@ -284,9 +285,9 @@ impl KeyedSection {
     /// Adds the entries of another section.
     pub fn append(&mut self, other: KeyedSection) {
         for (group, (entries, bytes)) in (0..).zip(other.groups) {
-            let target = self.group(group);
-            target.0 += entries;
-            target.1.append(bytes);
+            let (group_entries, group_bytes) = self.group(group);
+            *group_entries += entries;
+            group_bytes.append(bytes);
         }
     }
 
@@ -306,9 +307,13 @@ impl KeyedSection {
         if let Some(streamed) = self.streamed {
             return StateData::Streamed(streamed);
         }
-        let groups = (0..).zip(self.groups).filter(|(_, group)| group.0 > 0);
-        let image = |(group, (entries, bytes))| KeyGroupSnapshot { group, entries, bytes };
-        StateData::Groups(groups.map(image).collect())
+
+        let groups = (0..)
+            .zip(self.groups)
+            .filter(|(_, (entries, _))| *entries > 0)
+            .map(|(group, (entries, bytes))| KeyGroupSnapshot { group, entries, bytes })
+            .collect();
+        StateData::Groups(groups)
     }
 }
 
@@ -373,11 +378,13 @@ impl<'a> Entries<'a> {
         let Some((header, length)) = self.take_next::<(H, u64)>()? else {
             return Ok(None);
         };
-        let length = usize::try_from(length).ok();
-        let split = length.and_then(|length| self.left.split_at_checked(length));
+
+        let split =
+            usize::try_from(length).ok().and_then(|length| self.left.split_at_checked(length));
         let Some((section, rest)) = split else {
             return Err(Error::user("a section of a keyed state is cut short"));
         };
+
         self.left = rest;
         Ok(Some((header, Entries::new(section).owned_by(self.share))))
     }

@@ -81,24 +81,27 @@ fn load_with(
         CheckpointSelector::Folder(folder) => folder.to_owned(),
     };
     let metadata = read_metadata(storage, &folder)?;
+
     let mut operators = Vec::new();
     for subtask in &metadata.subtasks {
         let mut image = read(storage, &folder, subtask)?;
         if let Some(base) = &metadata.base {
             base.complete(storage, subtask, &mut image)?;
         }
+
         // Paths of files start at the storage in a checkpoint, and at its folder in a savepoint.
         if metadata.kind != BarrierKind::Checkpoint {
-            let operators = image.operators.iter_mut();
-            for state in operators.flat_map(|operator| &mut operator.states) {
+            for state in image.operators.iter_mut().flat_map(|operator| &mut operator.states) {
                 if let StateData::Stored(stored) = &mut state.data {
                     stored.start_at(&folder);
                 }
             }
         }
+
         let number = image.subtask;
-        operators.extend(image.operators.into_iter().map(|o| (number, o)));
+        operators.extend(image.operators.into_iter().map(|operator| (number, operator)));
     }
+
     let mut job = RestoredJob::new(metadata.id, operators);
     job.base = metadata.base.as_ref().map(|base| base.id);
     job.parameters.clone_from(&metadata.parameters);
@@ -133,9 +136,11 @@ pub fn newest(storage: &dyn CheckpointStorage) -> Result<Option<Newest>, Checkpo
 
 /// Lists the complete checkpoints, oldest first, without savepoints.
 fn list_checkpoints(storage: &dyn CheckpointStorage) -> Result<Vec<CheckpointId>, CheckpointError> {
-    let all = checkpoints(storage)?.into_iter();
-    let complete = all.filter(|l| l.complete && l.kind == BarrierKind::Checkpoint);
-    Ok(complete.map(|listed| listed.id).collect())
+    Ok(checkpoints(storage)?
+        .into_iter()
+        .filter(|listed| listed.complete && listed.kind == BarrierKind::Checkpoint)
+        .map(|listed| listed.id)
+        .collect())
 }
 
 /// Loads the checkpoint that a job resumes from. Fails if it is damaged: only a person may choose
@@ -144,6 +149,7 @@ pub fn latest(storage: &dyn CheckpointStorage) -> Result<Loaded, CheckpointError
     let Some(newest) = newest(storage)? else {
         return Err(CheckpointError::NoCheckpoint { location: storage.location("") });
     };
+
     // Updated on the way, so that an error names the folder that was tried last.
     let mut location = String::new();
     let loaded = match newest {
@@ -153,8 +159,8 @@ pub fn latest(storage: &dyn CheckpointStorage) -> Result<Loaded, CheckpointError
         }
         Newest::Stopped(id) => stopped_at(storage, id, &mut location),
     };
-    let others = list_checkpoints(storage)?.into_iter().rev();
-    let others = others.filter(|id| *id < newest.id());
+
+    let others = list_checkpoints(storage)?.into_iter().rev().filter(|id| *id < newest.id());
     loaded.map_err(|cause| CheckpointError::NewestUnusable {
         what: match newest {
             Newest::Checkpoint(_) => "checkpoint",
@@ -175,9 +181,11 @@ fn stopped_at(
     *location = storage.location(&stopped::path(id));
     let stopped = Stopped::read(storage, id)?;
     let located = stopped.savepoint(storage)?;
+
     let (storage, folder) = located.storage_and_folder();
     *location = storage.location(folder);
     let mut loaded = load(storage, CheckpointSelector::Folder(folder))?;
+
     // The user may have named the folder, so its name doesn't tell the number.
     if loaded.metadata.id == id {
         if let Located::InOther(storage, _) = &located {
@@ -185,6 +193,7 @@ fn stopped_at(
         }
         return Ok(loaded);
     }
+
     let metadata = storage.location(&join(folder, METADATA));
     let reason = format!("it is that of checkpoint {}", loaded.metadata.id);
     Err(CheckpointError::damaged(&metadata, "the number", reason))
@@ -200,6 +209,7 @@ pub fn read_snapshot(
     if subtask.file.length > stream::READ_WHOLE {
         return stream::read_large(storage, folder, subtask);
     }
+
     let path = join(folder, &subtask.file.path);
     let location = storage.location(&path);
     let bytes = storage.read(&path, subtask.file.length)?;
@@ -215,12 +225,15 @@ pub fn verify_bytes(
 ) -> Result<SubtaskIndex, CheckpointError> {
     let damaged =
         |section: &str, reason: String| Err(CheckpointError::damaged(location, section, reason));
-    let (found, expected) = (bytes.len() as u64, subtask.file.length);
+
+    let found = bytes.len() as u64;
+    let expected = subtask.file.length;
     // The length comes first: its error tells more than that of a wrong checksum.
     if found != expected {
         let reason = format!("it has {found} bytes and had {expected} when it was written");
         return damaged("the whole file", reason);
     }
+
     let (checksum, index) = file::verify(location, bytes)?;
     if checksum != subtask.file.checksum || index != subtask.index {
         let reason = "it is intact and not the one that the metadata names: files were mixed up";

@@ -138,17 +138,22 @@ impl CheckpointMetadata {
 
     /// Collects the shared files from the indexes of all subtasks, and chooses the format.
     pub fn name_shared(&mut self) {
-        let files = self.all_subtasks().flat_map(|s| s.index.shared());
         // After a rescaling, several subtasks may name the same file. It must count once.
-        let files: BTreeMap<_, _> = files.map(|f| (&f.file.path, &f.file)).collect();
+        let files: BTreeMap<_, _> = self
+            .all_subtasks()
+            .flat_map(|subtask| subtask.index.shared())
+            .map(|shared| (&shared.file.path, &shared.file))
+            .collect();
         self.shared = files.into_values().cloned().collect();
+
         let format = match (&self.base, self.shared.is_empty()) {
             (Some(base), _) if base.has_base() => FORMAT,
             (Some(_), _) => WITH_ONE_BASE,
             (None, false) => WITHOUT_BASE,
             (None, true) => WITHOUT_SHARED,
         };
-        (self.format_version, self.min_reader_version) = (format, format);
+        self.format_version = format;
+        self.min_reader_version = format;
     }
 
     /// Returns the path of a shared file in the storage that holds `folder`.
@@ -181,23 +186,26 @@ impl CheckpointMetadata {
         if !bytes.starts_with(MAGIC.as_bytes()) {
             return damaged("the first line", "it is not that of a checkpoint");
         }
+
         // The first and the last line have a fixed width, whatever numbers they hold.
-        let empty = header(0, 0).len();
-        let end = trailer(&[]).len();
-        if bytes.len() < empty + end {
+        let header_bytes = header(0, 0).len();
+        let trailer_bytes = trailer(&[]).len();
+        if bytes.len() < header_bytes + trailer_bytes {
             return damaged("the whole file", "it is cut off");
         }
-        let (content, last) = bytes.split_at(bytes.len() - end);
+
+        let (content, last) = bytes.split_at(bytes.len() - trailer_bytes);
         if trailer(content).as_bytes() != last {
-            let expected = content.len().checked_sub(empty);
+            let found = content.len().checked_sub(header_bytes);
             let promised = promised_length(content);
-            let reason = match (promised, expected) {
+            let reason = match (promised, found) {
                 (Some(promised), Some(found)) if promised > found as u64 => "it is cut off",
                 _ => "its checksum is wrong",
             };
             return damaged("the whole file", reason);
         }
-        let body = &content[empty..];
+
+        let body = &content[header_bytes..];
         // The version first: later formats may have changed every other field.
         let version: Version = parse(path, body)?;
         if version.min_reader_version > FORMAT {
@@ -208,6 +216,7 @@ impl CheckpointMetadata {
                 writer: version.tidegate_version,
             });
         }
+
         let metadata: CheckpointMetadata = parse(path, body)?;
         metadata.check(path)?;
         Ok(metadata)
@@ -222,6 +231,7 @@ impl CheckpointMetadata {
                 supported: KEY_HASH_VERSION,
             });
         }
+
         let mut paths = BTreeSet::new();
         for (subtask, file) in self.all_subtasks().map(|s| (s.index.subtask, &s.file)) {
             check_path(&file.path)?;
@@ -230,13 +240,15 @@ impl CheckpointMetadata {
                 return Err(CheckpointError::damaged(path, "the files", reason));
             }
         }
+
         let named: BTreeSet<_> = self.shared.iter().map(|file| &file.path).collect();
-        for file in self.all_subtasks().flat_map(|s| s.index.shared()) {
+        for file in self.all_subtasks().flat_map(|subtask| subtask.index.shared()) {
             if !named.contains(&file.file.path) {
                 let reason = format!("'{}' is not named", file.file.path);
                 return Err(CheckpointError::damaged(path, "the shared files", reason));
             }
         }
+
         self.shared.iter().try_for_each(|file| check_path(&file.path))
     }
 }

@@ -22,21 +22,23 @@ pub(super) fn load(
     name: &str,
     state: &mut (impl CheckpointedState + ?Sized),
 ) -> Result {
-    let (key, mut value) = (state.types().0, state.value_type());
+    let (key, _) = state.types();
+    let mut value = state.value_type();
     // A state that fails the check of its type still counts as declared.
     from.skip(&[name]);
+
     let mut converts = false;
     if let Some(saved) = from.value_type(name)
         && !is_compatible(saved, &value)
     {
-        let accepted = state.accept(saved);
-        converts = accepted.map_err(|error| from.in_state(name, error))?;
+        converts = state.accept(saved).map_err(|error| from.in_state(name, error))?;
         if converts {
             // The state converts the entries itself, so the check of the types must accept the saved one.
             value = saved.into();
         }
     }
     let groups = from.groups(name, (key, &value))?;
+
     let mut is_table = false;
     state.visit_table(&mut |_| {
         is_table = true;
@@ -46,6 +48,8 @@ pub(super) fn load(
     if rehearsal == Some(Rehearsal::Check) || rehearsal == Some(Rehearsal::Preload) && !is_table {
         return Ok(());
     }
+
+    // A preloaded table lacks only the newest changes. Any other state needs its base and all changes.
     let mut layers = vec![name.to_owned()];
     if !adopt_preloaded(from, name, state)? {
         // Some subtasks may have spilled and others not. Files go first, because an import replaces all entries.
@@ -55,25 +59,32 @@ pub(super) fn load(
             Some(files) => load_entries(from, name, state, &files)?,
             None => {}
         }
+
         state.visit_table(&mut |table| {
             table.reserve(expected_entries(from, &groups));
             Ok(())
         })?;
         each_group(from, name, &groups, &mut |entries| load_group(state, entries))?;
-        let all = successors(Some(name.to_owned()), |layer| Some(earlier(layer)));
-        layers = all.take_while(|layer| from.has_changes(layer)).collect();
+
+        layers = successors(Some(name.to_owned()), |layer| Some(earlier(layer)))
+            .take_while(|layer| from.has_changes(layer))
+            .collect();
     }
+
+    // The oldest changes go first, so that newer ones overwrite them.
     for layer in layers.iter().rev() {
         let [changed, removed] = from.changes(layer, (key, &value))?;
         if !is_table && !removed.is_empty() {
             let reason = "its operator can't apply the changes of a handover; start from an earlier or later checkpoint";
             return Err(from.in_state(name, Error::user(reason)));
         }
+
         each_group(from, name, &removed, &mut |keys| {
             state.visit_table(&mut |table| table.remove_keys(keys))
         })?;
         each_group(from, name, &changed, &mut |entries| load_group(state, entries))?;
     }
+
     finish_table(from, name, state)
 }
 
@@ -86,6 +97,7 @@ fn finish_table(
     if let Some(deadline) = from.participant.warm_up_deadline() {
         state.visit_table(&mut |table| table.warm_up(deadline))?;
     }
+
     if from.participant.rehearsal() == Some(Rehearsal::Preload) {
         state.visit_table(&mut |table| {
             from.participant.keep_table(from.uid(), name, table.move_out());
@@ -103,12 +115,8 @@ fn load_group(state: &mut (impl CheckpointedState + ?Sized), entries: &mut Entri
 
 /// Estimates the entries of these key groups that the subtask owns.
 fn expected_entries(from: &RestoredOperator<'_>, groups: &[RestoredGroup<'_>]) -> usize {
-    let entries = groups.iter().map(RestoredGroup::entries);
-    let entries = entries.fold(0, u64::saturating_add);
-    let readers = match from.is_same_program() {
-        true => 1,
-        false => from.share().parallelism.max(1),
-    };
+    let entries = groups.iter().map(RestoredGroup::entries).fold(0, u64::saturating_add);
+    let readers = if from.is_same_program() { 1 } else { from.share().parallelism.max(1) };
     (entries / u64::from(readers)) as usize
 }
 
@@ -120,6 +128,7 @@ fn adopt_preloaded(
 ) -> Result<bool> {
     let base = from.base_of(name);
     let mut preloaded = base.and_then(|base| from.participant.take_table(base, from.uid(), name));
+
     let mut is_adopted = false;
     state.visit_table(&mut |table| {
         is_adopted = preloaded.take().is_some_and(|loaded| table.adopt(loaded));
@@ -128,17 +137,17 @@ fn adopt_preloaded(
     Ok(is_adopted)
 }
 
-/// Reads key groups of a state, and calls `take` with the entries of each.
+/// Reads key groups of a state, and calls `visit` with the entries of each.
 fn each_group<'a>(
     from: &RestoredOperator<'a>,
     name: &str,
     groups: &[RestoredGroup<'a>],
-    take: &mut dyn FnMut(&mut Entries<'_>) -> Result,
+    visit: &mut dyn FnMut(&mut Entries<'_>) -> Result,
 ) -> Result {
     for group in groups {
         let bytes = from.read(*group)?;
-        let taken = take(&mut Entries::new(&bytes).owned_by(from.share()));
-        taken.map_err(|error| from.in_state(name, error))?;
+        visit(&mut Entries::new(&bytes).owned_by(from.share()))
+            .map_err(|error| from.in_state(name, error))?;
     }
     Ok(())
 }
@@ -157,13 +166,14 @@ fn load_entries(
             let mut section = KeyedSection::new(from.share().max_parallelism);
             ended = entries.next(&mut section, ENTRIES)?;
             progress::step_done();
+
             let StateData::Groups(groups) = section.into_data() else {
                 continue;
             };
             for group in groups {
                 let bytes = group.bytes.joined();
-                let loaded = load_group(state, &mut Entries::new(&bytes).owned_by(from.share()));
-                loaded.map_err(|error| from.in_state(name, error))?;
+                load_group(state, &mut Entries::new(&bytes).owned_by(from.share()))
+                    .map_err(|error| from.in_state(name, error))?;
             }
         }
     }

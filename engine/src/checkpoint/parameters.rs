@@ -79,7 +79,8 @@ impl StateParameters {
 
     /// Replaces the value of a parameter, for a part that wraps another one.
     pub(crate) fn map_value(mut self, name: &str, map: impl FnOnce(&str) -> String) -> Self {
-        if let Some(parameter) = self.parameters.iter_mut().find(|one| one.name == name) {
+        if let Some(parameter) = self.parameters.iter_mut().find(|parameter| parameter.name == name)
+        {
             parameter.value = map(&parameter.value);
         }
         self
@@ -114,18 +115,23 @@ impl StateParameters {
 
     /// Describes each saved value from which the operator can't resume.
     pub fn differences(&self, saved: &SavedParameters) -> Vec<String> {
-        let kind = self.parameters.iter().find(|one| one.name == KIND);
-        let kind = kind.map_or("another one", |kind| &kind.value);
+        let kind = self
+            .parameters
+            .iter()
+            .find(|parameter| parameter.name == KIND)
+            .map_or("another one", |kind| &kind.value);
         if let Some(saved) = saved.get(KIND).filter(|saved| *saved != kind) {
             return vec![format!("its kind was {saved} and is {kind} now")];
         }
 
-        let describe = |Parameter { name, value, accepts }: &Parameter| {
-            let saved = saved.get(name)?;
-            let fits = saved == value || accepts(saved);
-            (!fits).then(|| format!("its {name} was {saved} and is {value} now"))
-        };
-        self.parameters.iter().filter_map(describe).collect()
+        self.parameters
+            .iter()
+            .filter_map(|Parameter { name, value, accepts }| {
+                let saved = saved.get(name)?;
+                let fits = saved == value || accepts(saved);
+                (!fits).then(|| format!("its {name} was {saved} and is {value} now"))
+            })
+            .collect()
     }
 }
 

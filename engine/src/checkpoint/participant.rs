@@ -112,8 +112,7 @@ impl Participant {
 
     /// Returns `true` if state spills from the start. Restored files always require that.
     pub fn must_spill_from_start(&self) -> bool {
-        let restored = self.0.restored.as_ref();
-        !self.0.spills_when_short || restored.is_some_and(|job| job.has_files())
+        !self.0.spills_when_short || self.0.restored.as_ref().is_some_and(|job| job.has_files())
     }
 
     /// Sets the listener for the progress of loads and spills. Must be called before any stage has a clone.
@@ -174,9 +173,10 @@ impl Participant {
         if barrier.id <= self.0.last_finished.get() {
             return None;
         }
+
         let mut all = self.0.pending.borrow_mut();
         // Channels deliver their barriers in any order: the first one opens the checkpoint.
-        let index = match all.iter().position(|u| u.barrier.id == barrier.id) {
+        let index = match all.iter().position(|pending| pending.barrier.id == barrier.id) {
             Some(index) => index,
             None => {
                 all.push_back(PendingCheckpoint {
@@ -193,6 +193,7 @@ impl Participant {
                 all.len() - 1
             }
         };
+
         all[index].unaligned |= barrier.is_unaligned();
         Some(change(&mut all[index]))
     }
@@ -200,14 +201,14 @@ impl Participant {
     /// Registers a stage that starts to save. Returns `false` if the checkpoint was aborted.
     pub fn begin(&self, barrier: Barrier) -> bool {
         self.0.barrier_passed.set(true);
-        self.update(barrier, |u| u.saving += 1).is_some()
+        self.update(barrier, |pending| pending.saving += 1).is_some()
     }
 
     /// Registers that a stage has saved everything. `image` is `None` if the stage has no state.
     pub fn saved(&self, barrier: Barrier, image: Option<OperatorSnapshot>) {
-        self.update(barrier, |u| {
-            u.saving = u.saving.saturating_sub(1);
-            u.operators.extend(image);
+        self.update(barrier, |pending| {
+            pending.saving = pending.saving.saturating_sub(1);
+            pending.operators.extend(image);
         });
     }
 
@@ -220,28 +221,28 @@ impl Participant {
     /// Registers that the head of the chain was told about this checkpoint.
     pub fn triggered(&self, barrier: Barrier) {
         self.0.newest.set(barrier.id);
-        self.update(barrier, |u| u.triggered = true);
+        self.update(barrier, |pending| pending.triggered = true);
     }
 
     /// Registers that the barrier has reached a leaf.
     pub fn reach_leaf(&self, barrier: Barrier) {
         self.0.barrier_passed.set(true);
-        self.update(barrier, |u| u.leaves = u.leaves.saturating_sub(1));
+        self.update(barrier, |pending| pending.leaves = pending.leaves.saturating_sub(1));
     }
 
     /// Registers the time that a gate waited for the last barrier, in milliseconds.
     pub fn aligned(&self, barrier: Barrier, millis: i64) {
-        self.update(barrier, |u| u.alignment = u.alignment.max(millis));
+        self.update(barrier, |pending| pending.alignment = pending.alignment.max(millis));
     }
 
     /// Registers the read positions of the source's splits.
     pub fn positions(&self, barrier: Barrier, positions: Vec<String>) {
-        self.update(barrier, |u| u.positions = positions);
+        self.update(barrier, |pending| pending.positions = positions);
     }
 
     /// Adds in-flight bytes that were saved for an unaligned barrier.
     pub fn persisted(&self, barrier: Barrier, bytes: u64) {
-        self.update(barrier, |u| u.persisted += bytes);
+        self.update(barrier, |pending| pending.persisted += bytes);
     }
 
     /// Returns `true` if the checkpoint was aborted and its barriers can be ignored.
@@ -279,15 +280,18 @@ impl Participant {
     pub fn abort(&self, id: CheckpointId) {
         // Notices may arrive out of order.
         self.0.last_finished.set(self.0.last_finished.get().max(id));
-        self.0.pending.borrow_mut().retain(|u| u.barrier.id > id);
+        self.0.pending.borrow_mut().retain(|pending| pending.barrier.id > id);
     }
 
     /// Removes and returns the oldest snapshot that is complete in this subtask.
     pub fn take_snapshot(&self, task: u32) -> Option<TaskStateSnapshot> {
         let mut all = self.0.pending.borrow_mut();
-        let is_complete = |u: &PendingCheckpoint| u.triggered && u.leaves == 0 && u.saving == 0;
+        let is_complete = |pending: &PendingCheckpoint| {
+            pending.triggered && pending.leaves == 0 && pending.saving == 0
+        };
         let index = all.iter().position(is_complete)?;
         let done = all.remove(index)?;
+
         Some(TaskStateSnapshot {
             barrier: done.barrier,
             task,

@@ -47,27 +47,32 @@ const EPOCH_BYTES: usize = 8;
 impl PendingCommits {
     /// Adds a committable of the epoch that ends with this barrier. An epoch may have several.
     pub fn prepared(&mut self, epoch: CheckpointId, bytes: Vec<u8>) {
-        let after = |last: &Committable| last.epoch <= epoch;
-        debug_assert!(self.pending.back().is_none_or(after), "epochs come in order");
+        debug_assert!(
+            self.pending.back().is_none_or(|last| last.epoch <= epoch),
+            "epochs come in order"
+        );
         self.pending.push_back(Committable { epoch, bytes });
     }
 
     /// Iterates over the committables that this checkpoint covers and that are not known to be
     /// committed.
     pub fn covered(&self, id: CheckpointId) -> impl Iterator<Item = &[u8]> {
-        let covered = self.pending.iter().filter(move |c| c.epoch <= id);
-        covered.map(|c| c.bytes.as_slice())
+        self.pending
+            .iter()
+            .filter(move |committable| committable.epoch <= id)
+            .map(|committable| committable.bytes.as_slice())
     }
 
     /// Returns the elements to save in the snapshot of this checkpoint: every covered committable
     /// that is not known to be committed.
     pub fn to_save(&self, id: CheckpointId) -> Vec<Vec<u8>> {
-        let covered = self.pending.iter().filter(|c| c.epoch <= id);
-        covered
-            .map(|c| {
-                let mut saved = Vec::with_capacity(EPOCH_BYTES + c.bytes.len());
-                saved.extend(c.epoch.0.to_le_bytes());
-                saved.extend(&c.bytes);
+        self.pending
+            .iter()
+            .filter(|committable| committable.epoch <= id)
+            .map(|committable| {
+                let mut saved = Vec::with_capacity(EPOCH_BYTES + committable.bytes.len());
+                saved.extend(committable.epoch.0.to_le_bytes());
+                saved.extend(&committable.bytes);
                 saved
             })
             .collect()
@@ -78,12 +83,16 @@ impl PendingCommits {
     /// repeated or lost.
     pub fn completed(&mut self, id: CheckpointId) -> Vec<Vec<u8>> {
         let from = self.handed_out;
-        let to_commit = self.pending.iter().take_while(|c| c.epoch <= id).count();
+        let to_commit =
+            self.pending.iter().take_while(|committable| committable.epoch <= id).count();
         // A late notice covers less than was handed out before, and must not take any of it back.
         self.handed_out = from.max(to_commit);
-        let to_commit = self.pending.range(from..self.handed_out);
+
         // Clones, because snapshots must hold the committables until their commit is confirmed.
-        to_commit.map(|c| c.bytes.clone()).collect()
+        self.pending
+            .range(from..self.handed_out)
+            .map(|committable| committable.bytes.clone())
+            .collect()
     }
 
     /// Removes the `count` oldest committables that were handed out: they are committed.
@@ -96,7 +105,9 @@ impl PendingCommits {
     /// Removes all committables that were handed out up to this epoch: they are committed.
     pub fn committed(&mut self, id: CheckpointId) {
         // Output that was never handed out can't be committed, even if its epoch is covered.
-        while self.handed_out > 0 && self.pending.front().is_some_and(|c| c.epoch <= id) {
+        while self.handed_out > 0
+            && self.pending.front().is_some_and(|committable| committable.epoch <= id)
+        {
             self.pending.pop_front();
             self.handed_out -= 1;
         }
@@ -105,8 +116,7 @@ impl PendingCommits {
     /// Returns the committables that were handed out and are not known to be committed, for another
     /// try.
     pub fn unconfirmed(&self) -> Vec<Vec<u8>> {
-        let handed_out = self.pending.range(..self.handed_out);
-        handed_out.map(|c| c.bytes.clone()).collect()
+        self.pending.range(..self.handed_out).map(|committable| committable.bytes.clone()).collect()
     }
 
     /// Restores the committables of a checkpoint. Returns all of them: they must be committed
@@ -129,8 +139,9 @@ impl PendingCommits {
                 bytes: bytes.to_vec(),
             });
         }
+
         // After rescaling, the output of several writers may come together, each in order.
-        self.pending.make_contiguous().sort_by_key(|c| c.epoch);
+        self.pending.make_contiguous().sort_by_key(|committable| committable.epoch);
         self.handed_out = self.pending.len();
         Ok(self.unconfirmed())
     }

@@ -14,8 +14,7 @@ pub struct PrefixStorage {
 impl PrefixStorage {
     /// Creates a storage for `folder`. An empty path means the root of `storage`.
     pub fn new(storage: Arc<dyn CheckpointStorage>, folder: impl Into<String>) -> Self {
-        let folder = folder.into();
-        PrefixStorage { storage, folder }
+        PrefixStorage { storage, folder: folder.into() }
     }
 
     fn full_path(&self, path: &str) -> String {
@@ -73,6 +72,7 @@ impl CheckpointStorage for PrefixStorage {
             // The slash after the folder.
             prefix += 1;
         }
+
         let relative = all.into_iter().map(|stored| Stored {
             path: stored.path.get(prefix..).unwrap_or_default().to_owned(),
             ..stored

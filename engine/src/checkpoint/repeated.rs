@@ -39,6 +39,7 @@ impl RepeatedFailures {
     pub fn add(&mut self, error: &Error) -> Option<String> {
         self.0.truncate(MAX_FAILURES - 1);
         self.0.push_front(error.clone());
+
         let count = |is_same: fn(&Error, &Error) -> bool| {
             self.0.iter().filter(|known| is_same(known, error)).count() as u32
         };
@@ -47,7 +48,9 @@ impl RepeatedFailures {
             let crashes = count(|known, _| known.is_crash());
             return (crashes >= MAX_CRASHES).then(|| crash_reason(crashes));
         }
-        let (same_record, same_cause) = (count(Error::eq), count(Error::has_cause_of));
+
+        let same_record = count(Error::eq);
+        let same_cause = count(Error::has_cause_of);
         let too_often = match error.kind() {
             ErrorKind::External => same_cause >= EXTERNAL_LIMIT,
             _ => same_record >= RECORD_LIMIT || same_cause >= CAUSE_LIMIT,

@@ -86,17 +86,21 @@ impl Default for ExponentialDelay {
 impl RestartStrategy {
     /// Checks the options. An error describes the invalid one for the user.
     pub fn check(&self) -> Result<(), String> {
-        let RestartStrategy::ExponentialDelay(e) = self else {
+        let RestartStrategy::ExponentialDelay(backoff) = self else {
             return Ok(());
         };
+
         // The negated condition also rejects NaN.
-        if !(e.multiplier >= 1.0 && e.multiplier.is_finite()) {
-            return Err(format!("restart multiplier is {}; it has to be at least 1", e.multiplier));
+        if !(backoff.multiplier >= 1.0 && backoff.multiplier.is_finite()) {
+            return Err(format!(
+                "restart multiplier is {}; it has to be at least 1",
+                backoff.multiplier
+            ));
         }
-        if !(0.0..=1.0).contains(&e.jitter) {
-            return Err(format!("restart jitter is {}; it has to be from 0 to 1", e.jitter));
+        if !(0.0..=1.0).contains(&backoff.jitter) {
+            return Err(format!("restart jitter is {}; it has to be from 0 to 1", backoff.jitter));
         }
-        if e.initial > e.max {
+        if backoff.initial > backoff.max {
             return Err("the first restart pause is longer than the longest".into());
         }
         Ok(())
@@ -186,6 +190,7 @@ impl RestartPolicy {
                 self.restart_if_rare(now, max_failures, interval, delay)
             }
         };
+
         if matches!(decision, Decision::RestartAfter(_)) {
             self.restarts = self.restarts.saturating_add(1);
         }
@@ -202,6 +207,7 @@ impl RestartPolicy {
         if ran >= millis(backoff.reset_after) {
             self.restarts = 0;
         }
+
         let delay = self.next_pause(backoff);
         self.restart_at_most(backoff.attempts.unwrap_or(u32::MAX), delay)
     }
@@ -224,6 +230,7 @@ impl RestartPolicy {
         let begin = now - interval;
         while self.recent.pop_front_if(|at| *at <= begin).is_some() {}
         self.recent.push_back(now);
+
         if self.recent.len() <= max_failures as usize {
             return Decision::RestartAfter(delay);
         }
@@ -238,6 +245,7 @@ impl RestartPolicy {
         // After many restarts the factor is infinite, and `min` limits the delay.
         let factor = backoff.multiplier.powf(f64::from(self.restarts));
         let pause = (backoff.initial.as_secs_f64() * factor).min(max);
+
         let shift = 1.0 + backoff.jitter * (2.0 * self.next_random() - 1.0);
         // The jitter must not extend a delay beyond the longest one.
         let seconds = (pause * shift).clamp(0.0, max);

@@ -10,7 +10,7 @@ pub(crate) use group::RestoredGroup;
 use super::barrier::CheckpointId;
 use super::handover::is_change;
 use super::identity::{Identity, TIME_TO_LIVE};
-use super::incremental::{FilesOrigin, IncrementalSnapshot, RestoredFiles};
+use super::incremental::{FilesOrigin, RestoredFiles};
 use super::parameters::SavedParameters;
 use super::participant::Participant;
 use super::schema::{abbreviated, compare, is_compatible, paths_only};
@@ -53,6 +53,7 @@ impl RestoredJob {
         let mut all: Vec<(u32, OperatorSnapshot)> = images.into_iter().collect();
         // All new subtasks must see the same order, otherwise round robin would lose or repeat elements.
         all.sort_by_key(|(subtask, _)| *subtask);
+
         let mut operators: HashMap<String, Vec<OperatorSnapshot>> = HashMap::new();
         for (_, image) in all {
             operators.entry(image.uid.clone()).or_default().push(image);
@@ -105,28 +106,34 @@ impl RestoredJob {
 
     /// Returns `true` if any state is in files that only its backing store can read.
     pub fn has_files(&self) -> bool {
-        let images = self.operators.values().flatten();
-        let states = images.flat_map(|image| &image.states);
-        // Sinks name files too, but read them without a backing store.
-        let mut keyed = states.filter(|state| state.kind == StateKind::Keyed);
-        keyed.any(|state| matches!(state.data, StateData::Files(_)))
+        self.operators
+            .values()
+            .flatten()
+            .flat_map(|image| &image.states)
+            // Sinks name files too, but read them without a backing store.
+            .filter(|state| state.kind == StateKind::Keyed)
+            .any(|state| matches!(state.data, StateData::Files(_)))
     }
 
     /// Returns all elements of an operator's state without keys, from all subtasks.
     pub fn all_elements(&self, uid: &str, state: &str) -> Vec<&[u8]> {
         let images = self.operators.get(uid).into_iter().flatten();
-        let states = images.flat_map(|image| &image.states);
-        states.filter(|s| s.name == state).flat_map(elements).collect()
+        images
+            .flat_map(|image| &image.states)
+            .filter(|saved| saved.name == state)
+            .flat_map(elements)
+            .collect()
     }
 
     /// Reads and verifies a file of an operator's incremental snapshot, from any subtask.
     pub fn read_file(&self, uid: &str, state: &str, file: &str) -> Result<Vec<u8>> {
         let images = self.operators.get(uid).into_iter().flatten();
-        let states = images.flat_map(|image| &image.states);
-        let mut files = states.filter(|s| s.name == state).flat_map(|s| match &s.data {
+        let states = images.flat_map(|image| &image.states).filter(|saved| saved.name == state);
+        let mut files = states.flat_map(|saved| match &saved.data {
             StateData::Files(files) => files.index.files.as_slice(),
             _ => &[],
         });
+
         match (files.find(|found| found.name == file), &self.origin) {
             (Some(found), Some(origin)) => origin.read(&found.file),
             _ => Err(Error::user(format_args!(
@@ -154,8 +161,9 @@ impl RestoredJob {
         let Some(images) = self.operators.get(uid) else {
             return Ok(None);
         };
+
         for image in images {
-            let keyed = image.states.iter().any(|s| s.kind == StateKind::Keyed);
+            let keyed = image.states.iter().any(|state| state.kind == StateKind::Keyed);
             if keyed && image.max_parallelism != max_parallelism {
                 return Err(Error::user(format_args!(
                     "its state was saved with max_parallelism {} and the job has {max_parallelism}; \
@@ -164,6 +172,7 @@ impl RestoredJob {
                 )));
             }
         }
+
         Ok(Some(RestoredOperator {
             uid: uid.to_owned(),
             images,
@@ -210,8 +219,7 @@ pub struct RestoredOperator<'a> {
 impl<'a> RestoredOperator<'a> {
     /// Returns the value type that a state was saved with.
     pub(super) fn value_type(&self, name: &str) -> Option<&'a str> {
-        let first = self.states(name).into_iter().next();
-        first.map(|state| state.value_type.as_str())
+        self.states(name).into_iter().next().map(|state| state.value_type.as_str())
     }
 
     /// Returns the keys that the subtask owns now.
@@ -236,16 +244,18 @@ impl<'a> RestoredOperator<'a> {
         types: (&str, &str),
     ) -> Result<Vec<RestoredGroup<'a>>> {
         self.requested.push(name.to_owned());
+
         let mut groups = Vec::new();
         for state in self.states(name) {
             self.check_types(state, StateKind::Keyed, types)?;
             match &state.data {
                 StateData::Groups(all) => {
-                    let mine = all.iter().filter(|g| self.may_have_keys_in(g.group));
+                    let mine = all.iter().filter(|saved| self.may_have_keys_in(saved.group));
                     groups.extend(mine.map(RestoredGroup::Here));
                 }
                 StateData::Stored(stored) => {
-                    let mine = stored.groups().filter(|g| self.may_have_keys_in(g.index.group));
+                    let mine =
+                        stored.groups().filter(|saved| self.may_have_keys_in(saved.index.group));
                     groups.extend(mine.map(RestoredGroup::Stored));
                 }
                 // `files` returns them.
@@ -255,6 +265,7 @@ impl<'a> RestoredOperator<'a> {
                 }
             }
         }
+
         self.warn_of_unknown_fields(name, types);
         self.has_loaded_entries |= !groups.is_empty();
         Ok(groups)
@@ -281,15 +292,18 @@ impl<'a> RestoredOperator<'a> {
             (0..self.share.max_parallelism).filter(|group| self.may_have_keys_in(*group));
         let first = mine.next().unwrap_or_default();
         let groups = first..mine.next_back().unwrap_or(first) + 1;
-        let images = self.states(name).into_iter().filter_map(|s| match &s.data {
-            StateData::Files(files) => Some(files),
-            _ => None,
-        });
-        let mine = |image: &&IncrementalSnapshot| {
-            let occupied = image.index.groups;
-            occupied.is_some_and(|(from, to)| from < groups.end && to >= groups.start)
-        };
-        let images: Vec<_> = images.filter(mine).collect();
+
+        let images: Vec<_> = self
+            .states(name)
+            .into_iter()
+            .filter_map(|state| match &state.data {
+                StateData::Files(files) => Some(files),
+                _ => None,
+            })
+            .filter(|image| {
+                image.index.groups.is_some_and(|(from, to)| from < groups.end && to >= groups.start)
+            })
+            .collect();
         (!images.is_empty()).then_some(RestoredFiles { images, groups, origin: self.origin })
     }
 
@@ -301,6 +315,7 @@ impl<'a> RestoredOperator<'a> {
         type_name: &str,
     ) -> Result<Vec<&'a [u8]>> {
         self.requested.push(name.to_owned());
+
         let mut all = Vec::new();
         for state in self.states(name) {
             self.check_types(state, kind, ("", type_name))?;
@@ -311,26 +326,30 @@ impl<'a> RestoredOperator<'a> {
             }
         }
         self.warn_of_unknown_fields(name, ("", type_name));
+
         // Round robin: element `n` goes to subtask `n % parallelism`.
         if kind == StateKind::List {
             let KeyShare { me, parallelism, .. } = self.share;
-            let (me, parallelism) = (me as usize, parallelism as usize);
-            all = all.into_iter().skip(me).step_by(parallelism).collect();
+            all = all.into_iter().skip(me as usize).step_by(parallelism as usize).collect();
         }
         Ok(all)
     }
 
     /// Returns the parallelism of the checkpoint if it differs from the current one.
     pub(super) fn rescaled_from(&self) -> Option<u32> {
-        let saved = self.images.first().map(|image| image.parallelism);
-        saved.filter(|saved| *saved != self.share.parallelism)
+        self.images
+            .first()
+            .map(|image| image.parallelism)
+            .filter(|saved| *saved != self.share.parallelism)
     }
 
     /// Warns that union state was rescaled: each subtask gets the elements of all, which may be
     /// wrong for another parallelism.
     pub(super) fn warn_of_union(&self, name: &str) {
         // Subtask 0 warns for all subtasks.
-        if let (Some(saved), 0) = (self.rescaled_from(), self.share.me) {
+        if self.share.me == 0
+            && let Some(saved) = self.rescaled_from()
+        {
             tracing::warn!(
                 operator = self.uid,
                 state = name,
@@ -346,6 +365,7 @@ impl<'a> RestoredOperator<'a> {
         if self.same_program {
             return;
         }
+
         let fields = self.unknown_fields(name, types);
         // Subtask 0 warns for all subtasks.
         if !fields.is_empty() && self.share.me == 0 {
@@ -361,14 +381,13 @@ impl<'a> RestoredOperator<'a> {
 
     /// Returns the fields of a state whose saved or current types are unknown.
     fn unknown_fields(&self, name: &str, types: (&str, &str)) -> Vec<String> {
-        let mut states = self.states(name).into_iter();
-        let Some(state) = states.find(|state| state.data.bytes() > 0) else {
+        let Some(state) = self.states(name).into_iter().find(|state| state.data.bytes() > 0) else {
             return Vec::new();
         };
+
         let compared = [(&state.key_type, types.0), (&state.value_type, types.1)];
         let [key, value] = compared.map(|(old, new)| compare(old, new).unwrap_or_default());
-        let key = key.into_iter().map(|field| format!("{field} of the key"));
-        key.chain(value).collect()
+        key.into_iter().map(|field| format!("{field} of the key")).chain(value).collect()
     }
 
     /// Accepts that the caller asks for none of the saved state.
@@ -386,7 +405,9 @@ impl<'a> RestoredOperator<'a> {
         if error.kind() != ErrorKind::User {
             return error;
         }
-        let (uid, saved) = (&self.uid, self.value_type(name).unwrap_or_default());
+
+        let uid = &self.uid;
+        let saved = self.value_type(name).unwrap_or_default();
         Error::user(format_args!(
             "operator '{uid}', state '{name}', which was saved as {}: {error}",
             abbreviated(saved)
@@ -395,14 +416,19 @@ impl<'a> RestoredOperator<'a> {
 
     /// Fails if there is saved state that the operator has not asked for, as it would be lost.
     pub(super) fn check_non_restored_state(&self) -> Result {
-        let states = self.images.iter().flat_map(|image| &image.states);
-        // Dropping empty state loses nothing.
-        let left = states.filter(|s| !self.requested.contains(&s.name) && s.data.bytes() > 0);
-        let left = left.filter(|s| self.base.is_none() || !is_change(&s.name));
-        let left = left.filter(|s| !s.name.ends_with(TIME_TO_LIVE));
-        let mut names: Vec<String> = left.map(|s| format!("'{}'", s.name)).collect();
+        let mut names: Vec<String> = self
+            .images
+            .iter()
+            .flat_map(|image| &image.states)
+            // Dropping empty state loses nothing.
+            .filter(|state| !self.requested.contains(&state.name) && state.data.bytes() > 0)
+            .filter(|state| self.base.is_none() || !is_change(&state.name))
+            .filter(|state| !state.name.ends_with(TIME_TO_LIVE))
+            .map(|state| format!("'{}'", state.name))
+            .collect();
         names.sort_unstable();
         names.dedup();
+
         if names.is_empty() || self.allows_non_restored {
             return Ok(());
         }
@@ -415,9 +441,10 @@ impl<'a> RestoredOperator<'a> {
     }
 
     fn states(&self, name: &str) -> Vec<&'a StateSnapshot> {
-        let images: &'a [OperatorSnapshot] = self.images;
-        let named = |image: &'a OperatorSnapshot| image.states.iter().find(|s| s.name == name);
-        images.iter().filter_map(named).collect()
+        self.images
+            .iter()
+            .filter_map(|image| image.states.iter().find(|state| state.name == name))
+            .collect()
     }
 
     fn kind_error(&self, state: &StateSnapshot, kind: StateKind) -> Error {
@@ -431,6 +458,7 @@ impl<'a> RestoredOperator<'a> {
         if state.kind != kind {
             return Err(self.kind_error(state, kind));
         }
+
         let changed = |what: &str, old: &str, new: &str, advice: &str| {
             // The schemas matter only if the paths are equal. Otherwise they would make the message hard to read.
             let paths = (paths_only(old), paths_only(new));
@@ -444,6 +472,7 @@ impl<'a> RestoredOperator<'a> {
                 self.uid, state.name
             )))
         };
+
         if !is_compatible(&state.key_type, types.0) {
             let advice = "go back to the old type, or give the state a new name";
             return changed("key", &state.key_type, types.0, advice);

@@ -21,7 +21,7 @@ use super::error::CheckpointError;
 use super::metadata::{CheckpointMetadata, SubtaskFile};
 use super::stopped;
 use super::storage::{
-    ABORTED, CLAIMS, CheckpointStorage, Listed, METADATA, SHARED, Stored, abort, checkpoints, join,
+    ABORTED, CLAIMS, CheckpointStorage, METADATA, SHARED, Stored, abort, checkpoints, join,
     parse_folder, publish_to, read_metadata,
 };
 use crate::time::Timestamp;
@@ -49,13 +49,14 @@ pub struct Recorded {
 impl Recorded {
     /// Creates the record of the checkpoint in `folder`.
     pub fn of(folder: &str, metadata: &CheckpointMetadata, completed: Timestamp) -> Self {
-        let subtask_files = metadata.subtasks.iter().map(|s| join(folder, &s.file.path));
-        let shared = metadata.shared.iter();
-        let shared = shared.map(|file| metadata.shared_path(folder, file));
+        let subtask_files =
+            metadata.subtasks.iter().map(|subtask| join(folder, &subtask.file.path));
+        let shared = metadata.shared.iter().map(|file| metadata.shared_path(folder, file));
         let mut files: BTreeSet<String> = subtask_files.chain(shared).collect();
         files.extend(metadata.base.iter().flat_map(BaseCheckpoint::paths));
         // Otherwise the metadata itself would be deleted as an orphan.
         files.insert(join(folder, METADATA));
+
         Recorded {
             id: metadata.id,
             kind: metadata.kind,
@@ -67,7 +68,7 @@ impl Recorded {
 }
 
 /// Records the complete checkpoints of a job. A checkpoint exists once it is recorded. On one
-/// machine the storage is the registry; a cluster uses its replicated log.
+/// machine the storage is the registry; a cluster uses its Raft log.
 pub trait CheckpointRegistry: Send + Sync {
     /// Records a complete checkpoint durably. Its files must have been written.
     fn record(&self, folder: &str, metadata: &CheckpointMetadata) -> Result<(), CheckpointError>;
@@ -106,6 +107,7 @@ impl CheckpointRegistry for StorageRegistry {
             if !listed.complete || listed.kind != BarrierKind::Checkpoint {
                 continue;
             }
+
             let recorded = match known.remove(&listed.folder) {
                 Some(recorded) => recorded,
                 None => {
@@ -115,8 +117,9 @@ impl CheckpointRegistry for StorageRegistry {
             };
             all.push(recorded);
         }
+
         // Checkpoints that were deleted meanwhile are not listed, so they leave the map here.
-        *known = all.iter().map(|r| (r.folder.clone(), r.clone())).collect();
+        *known = all.iter().map(|recorded| (recorded.folder.clone(), recorded.clone())).collect();
         Ok(all)
     }
 
@@ -153,24 +156,25 @@ pub fn subsumed<'a>(
     now: Timestamp,
 ) -> Vec<&'a Recorded> {
     let mut ours: Vec<&Recorded> =
-        recorded.iter().filter(|r| r.kind == BarrierKind::Checkpoint).collect();
-    ours.sort_by_key(|r| r.id);
+        recorded.iter().filter(|checkpoint| checkpoint.kind == BarrierKind::Checkpoint).collect();
+    ours.sort_by_key(|checkpoint| checkpoint.id);
+
     let retain = retention.retain.max(1);
     let Some(first_kept) = ours.len().checked_sub(retain).filter(|old| *old > 0) else {
         return Vec::new();
     };
     let (old, kept) = ours.split_at(first_kept);
+
     // A checkpoint is subsumed from the moment when `retain` newer ones are complete.
     let newer = |at: usize| old.iter().chain(kept).skip(at + 1).take(retain);
-    let since = |at: usize| newer(at).map(|r| r.completed).max();
+    let since = |at: usize| newer(at).map(|checkpoint| checkpoint.completed).max();
     let due = |at: &usize| since(*at).is_some_and(|since| since + retention.grace <= now);
     (0..old.len()).filter(due).map(|at| old[at]).collect()
 }
 
 /// Returns the files that these checkpoints need.
 pub fn files_of<'a>(recorded: impl IntoIterator<Item = &'a Recorded>) -> BTreeSet<&'a str> {
-    let all = recorded.into_iter().flat_map(|r| &r.files);
-    all.map(String::as_str).collect()
+    recorded.into_iter().flat_map(|checkpoint| &checkpoint.files).map(String::as_str).collect()
 }
 
 /// Returns the shared files that a new checkpoint takes over from earlier ones and that no recorded
@@ -179,8 +183,9 @@ pub fn lost_files(
     registry: &dyn CheckpointRegistry,
     metadata: &CheckpointMetadata,
 ) -> Result<Vec<String>, CheckpointError> {
-    let shared = metadata.all_subtasks().flat_map(|s| s.index.shared());
-    let named: Vec<String> = shared
+    let named: Vec<String> = metadata
+        .all_subtasks()
+        .flat_map(|subtask| subtask.index.shared())
         // Files that were uploaded for this checkpoint are in no recorded one yet.
         .filter(|file| file.since != metadata.id)
         .map(|file| file.file.path.clone())
@@ -189,10 +194,10 @@ pub fn lost_files(
     if named.is_empty() {
         return Ok(Vec::new());
     }
+
     let recorded = registry.recorded()?;
     let held = files_of(&recorded);
-    let lost = named.into_iter().filter(|path| !held.contains(path.as_str()));
-    Ok(lost.collect())
+    Ok(named.into_iter().filter(|path| !held.contains(path.as_str())).collect())
 }
 
 /// The result of a deletion, or of its dry run.
@@ -236,20 +241,22 @@ pub fn delete_subsumed_except(
     if old.is_empty() {
         return Ok(DeletedFiles::default());
     }
-    let gone = |r: &&Recorded| old.iter().any(|o| o.folder == r.folder);
-    let needed = files_of(recorded.iter().filter(|r| !gone(r)));
+
+    let is_old = |checkpoint: &&Recorded| old.iter().any(|old| old.folder == checkpoint.folder);
+    let needed = files_of(recorded.iter().filter(|checkpoint| !is_old(checkpoint)));
     let named = files_of(old.iter().copied());
-    let ours = |path: &str| {
+    let belongs_to_old = |path: &str| {
         let folder = path.split('/').next().unwrap_or_default();
         // The whole folder goes: it may hold temporary files that no metadata names.
-        named.contains(path) || old.iter().any(|o| o.folder == folder)
+        named.contains(path) || old.iter().any(|old| old.folder == folder)
     };
     let mut deleted = DeletedFiles::default();
     for file in storage.list("")? {
-        if ours(&file.path) && !needed.contains(file.path.as_str()) {
+        if belongs_to_old(&file.path) && !needed.contains(file.path.as_str()) {
             deleted.files.push(file);
         }
     }
+
     for checkpoint in &old {
         // Metadata first: a crash on the way leaves orphans, not a checkpoint without its files.
         registry.forget(checkpoint)?;
@@ -258,9 +265,12 @@ pub fn delete_subsumed_except(
     for file in &deleted.files {
         storage.delete(&file.path)?;
     }
+
     // The job never resumes from a stop savepoint that is older than all remaining checkpoints.
-    let kept = recorded.iter().filter(|r| !gone(r) && r.kind == BarrierKind::Checkpoint);
-    if let Some(oldest) = kept.map(|r| r.id).min() {
+    let kept = recorded
+        .iter()
+        .filter(|checkpoint| !is_old(checkpoint) && checkpoint.kind == BarrierKind::Checkpoint);
+    if let Some(oldest) = kept.map(|checkpoint| checkpoint.id).min() {
         for id in stopped::recorded(storage)? {
             if id < oldest {
                 storage.delete(&stopped::path(id))?;
@@ -279,14 +289,17 @@ pub fn delete_aborted<'a>(
 ) -> Result<(), CheckpointError> {
     let mut deleted = Ok(());
     for SubtaskFile { file, index, .. } in files {
-        // Earlier checkpoints hold the other shared files.
-        let fresh = index.shared().filter(|f| f.since == index.barrier.id);
         // The shared files of a savepoint are in its own folder.
         let root = match index.barrier.kind {
             BarrierKind::Checkpoint => "",
             BarrierKind::Savepoint | BarrierKind::Stop => folder,
         };
-        let fresh = fresh.map(|shared| join(root, &shared.file.path));
+        // Earlier checkpoints hold the other shared files.
+        let fresh = index
+            .shared()
+            .filter(|shared| shared.since == index.barrier.id)
+            .map(|shared| join(root, &shared.file.path));
+
         for path in fresh.chain([join(folder, &file.path)]) {
             // After a failure, the other files are deleted nevertheless.
             deleted = deleted.and(storage.delete(&path));
@@ -300,13 +313,17 @@ pub fn delete_aborted<'a>(
 /// a store that is overloaded, may publish their metadata later.
 pub fn abort_incomplete(storage: &dyn CheckpointStorage) -> Result<(), CheckpointError> {
     let all = checkpoints(storage)?;
-    let is_ours = |listed: &&Listed| listed.kind == BarrierKind::Checkpoint;
-    let (complete, incomplete): (Vec<_>, Vec<_>) =
-        all.iter().filter(is_ours).partition(|listed| listed.complete);
+    let (complete, incomplete): (Vec<_>, Vec<_>) = all
+        .iter()
+        .filter(|listed| listed.kind == BarrierKind::Checkpoint)
+        .partition(|listed| listed.complete);
     let stopped = stopped::recorded(storage)?;
     let newest = complete.iter().map(|listed| listed.id).chain(stopped).max();
-    let mut incomplete = incomplete.iter().filter(|l| Some(l.id) > newest);
-    incomplete.try_for_each(|listed| abort(storage, &listed.folder))
+
+    incomplete
+        .iter()
+        .filter(|listed| Some(listed.id) > newest)
+        .try_for_each(|listed| abort(storage, &listed.folder))
 }
 
 /// Marks all checkpoints after `id` as aborted, complete ones too.
@@ -314,9 +331,10 @@ pub fn abort_after(
     storage: &dyn CheckpointStorage,
     id: CheckpointId,
 ) -> Result<(), CheckpointError> {
-    let all = checkpoints(storage)?;
-    let mut later = all.iter().filter(|l| l.kind == BarrierKind::Checkpoint && l.id > id);
-    later.try_for_each(|listed| abort(storage, &listed.folder))
+    checkpoints(storage)?
+        .iter()
+        .filter(|listed| listed.kind == BarrierKind::Checkpoint && listed.id > id)
+        .try_for_each(|listed| abort(storage, &listed.folder))
 }
 
 /// Deletes a checkpoint or savepoint: first its metadata, then the files in its folder. Shared files
@@ -328,6 +346,7 @@ pub fn discard(storage: &dyn CheckpointStorage, folder: &str) -> Result<(), Chec
             reason: "it is not the folder of a checkpoint",
         });
     }
+
     storage.delete(&join(folder, METADATA))?;
     let files = storage.list(folder)?;
     files.iter().try_for_each(|file| storage.delete(&file.path))
@@ -337,15 +356,16 @@ pub fn discard(storage: &dyn CheckpointStorage, folder: &str) -> Result<(), Chec
 /// stay, as they need none of these files.
 pub fn discard_all(storage: &dyn CheckpointStorage) -> Result<(), CheckpointError> {
     let all = checkpoints(storage)?;
-    let ours = all.iter().filter(|l| l.kind == BarrierKind::Checkpoint);
-    for listed in ours {
+    for listed in all.iter().filter(|listed| listed.kind == BarrierKind::Checkpoint) {
         discard(storage, &listed.folder)?;
     }
+
     for folder in [SHARED, CLAIMS] {
         for file in storage.list(folder)? {
             storage.delete(&file.path)?;
         }
     }
+
     // Without a savepoint here or elsewhere, only the id of the job is left.
     let left = storage.list("")?;
     let of_savepoint =
@@ -367,10 +387,11 @@ pub fn orphans(
     now: Timestamp,
 ) -> Vec<Stored> {
     let needed = files_of(recorded);
-    let orphan = |file: &Stored| {
+    let is_orphan = |file: &Stored| {
         let Some((folder, name)) = file.path.split_once('/') else {
             return false;
         };
+
         let kind = parse_folder(folder).map(|(_, kind)| kind);
         // Fencing tokens stay. Other names are temporary files of tokens that were never published.
         let unpublished_claim = folder == CLAIMS && name.parse::<u64>().is_err();
@@ -378,7 +399,8 @@ pub fn orphans(
         let old = file.modified + retention.orphan_age < now;
         ours && old && !needed.contains(file.path.as_str())
     };
-    let (mut orphans, kept): (Vec<_>, Vec<_>) = stored.into_iter().partition(orphan);
+    let (mut orphans, kept): (Vec<_>, Vec<_>) = stored.into_iter().partition(is_orphan);
+
     // An aborted checkpoint without its mark would count. So the mark stays as long as the metadata, and goes last.
     let metadata: BTreeSet<&str> = kept.iter().map(|file| file.path.as_str()).collect();
     let mark_of = |file: &Stored| file.path.strip_suffix(ABORTED).map(str::to_owned);
@@ -401,6 +423,7 @@ pub fn delete_orphans(
     // The registry first: files of a checkpoint that completes meanwhile are too young to be orphans.
     let recorded = registry.recorded()?;
     let files = orphans(storage.list("")?, &recorded, retention, now);
+
     if !dry {
         files.iter().try_for_each(|file| storage.delete(&file.path))?;
     }

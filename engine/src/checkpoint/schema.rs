@@ -17,7 +17,7 @@ pub(crate) use compare::{compare, is_compatible, of_any_path};
 pub use compare::{has_same_schema, unknown_fields};
 
 use crate::error::{Error, Result};
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 use serde::de::DeserializeOwned;
 use std::any::{TypeId, type_name};
 use std::borrow::Cow;
@@ -42,28 +42,27 @@ pub fn stored_name<T: DeserializeOwned + 'static>() -> &'static str {
     if !has_foreign_path(path) {
         return path;
     }
+
     let known = KNOWN.get_or_init(Mutex::default);
-    if let Some(name) = lock(known).get(&TypeId::of::<T>()) {
+    if let Some(name) = known.lock().get(&TypeId::of::<T>()) {
         return name;
     }
+
     // Without the lock, because this runs the type's own code. The name is leaked once per type.
     let root = trace::<T>(Rules::Present);
     let schema = root.schema();
-    if schema.as_ref().is_some_and(|s| s.len() > MAX_SCHEMA_BYTES) {
+    if schema.as_ref().is_some_and(|schema| schema.len() > MAX_SCHEMA_BYTES) {
         keep_earlier_schema::<T>();
     }
+
     let name: &'static str = match schema {
         Some(schema) => format!("{path}{MARK}{schema}").leak(),
         None => path,
     };
     if root.is_unreadable() {
-        lock(&UNREADABLE).insert(name);
+        UNREADABLE.lock().insert(name);
     }
-    lock(known).entry(TypeId::of::<T>()).or_insert(name)
-}
-
-fn lock<T>(shared: &Mutex<T>) -> MutexGuard<'_, T> {
-    shared.lock()
+    known.lock().entry(TypeId::of::<T>()).or_insert(name)
 }
 
 /// The names of types that bincode writes and can't read.
@@ -71,9 +70,10 @@ static UNREADABLE: Mutex<BTreeSet<&str>> = Mutex::new(BTreeSet::new());
 
 /// Fails if values of the type with this name can't be read back from a checkpoint.
 pub(crate) fn check_readable(name: &str) -> Result {
-    if !lock(&UNREADABLE).contains(name) {
+    if !UNREADABLE.lock().contains(name) {
         return Ok(());
     }
+
     Err(Error::user(format_args!(
         "could not write a {} to a checkpoint: it could not be read back; remove serde's `flatten`, `untagged` and \
          `tag` from the type, and store a `serde_json::Value` as text",
@@ -91,13 +91,13 @@ fn keep_earlier_schema<T: DeserializeOwned>() {
         && let Some(schema) = long(Rules::EarlierByName)
     {
         let sum = format!("h{:016x}", super::Checksum::of(schema.as_bytes()).0);
-        lock(&EARLIER).insert(sum, schema.leak());
+        EARLIER.lock().insert(sum, schema.leak());
     }
 }
 
 /// Returns the earlier schema with this checksum, if one of the program's types has it.
 fn earlier_schema(sum: &str) -> Option<&'static str> {
-    lock(&EARLIER).get(sum).copied()
+    EARLIER.lock().get(sum).copied()
 }
 
 fn is_in_path(c: char) -> bool {
@@ -117,9 +117,8 @@ fn has_foreign_path(path: &str) -> bool {
 }
 
 /// Returns `true` if a name contains such a path, apart from those of the standard library.
-fn has_path(name: &str, is: impl Fn(&str) -> bool) -> bool {
-    let mut paths = name.split(|c| !is_in_path(c));
-    paths.any(|path| below_crate(path).is_some() && is(path))
+fn has_path(name: &str, predicate: impl Fn(&str) -> bool) -> bool {
+    name.split(|c| !is_in_path(c)).any(|path| below_crate(path).is_some() && predicate(path))
 }
 
 /// Removes the schemas from a stored name.
@@ -192,10 +191,12 @@ fn skip(text: &mut &str) {
     if strip_char(text, '?') {
         return;
     }
+
     word(text);
     if strip_char(text, ':') {
         return skip(text);
     }
+
     for (open, close) in [('{', '}'), ('(', ')'), ('<', '>')] {
         if strip_char(text, open) {
             while !text.is_empty() && !strip_char(text, close) {

@@ -71,8 +71,7 @@ impl CheckpointSettings {
 
     /// Returns the minimum pause between checkpoints.
     pub fn pause(&self) -> Duration {
-        let half = || self.interval.unwrap_or_default() / 2;
-        self.min_pause.unwrap_or_else(half)
+        self.min_pause.unwrap_or_else(|| self.interval.unwrap_or_default() / 2)
     }
 
     /// Checks the settings. An error describes the invalid one for the user.
@@ -89,6 +88,7 @@ impl CheckpointSettings {
         if self.timeout.is_zero() {
             return Err("the checkpoint timeout is 0: no checkpoint could be taken".into());
         }
+
         if self.unaligned && self.mode == CheckpointMode::AtLeastOnce {
             return Err("at-least-once checkpoints have no alignment: leave out unaligned \
                         or at_least_once"

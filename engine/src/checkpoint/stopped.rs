@@ -50,10 +50,10 @@ impl Stopped {
         (storage, folder): (&dyn CheckpointStorage, &str),
     ) -> Self {
         // Another process reads the record, perhaps in another working folder.
-        let (job_location, location) =
-            (job_storage.permanent_location(""), storage.permanent_location(folder));
-        let inside = location.strip_prefix(&job_location);
-        match inside.and_then(|rest| rest.strip_prefix('/')) {
+        let job_location = job_storage.permanent_location("");
+        let location = storage.permanent_location(folder);
+
+        match location.strip_prefix(&job_location).and_then(|rest| rest.strip_prefix('/')) {
             Some(folder) => Stopped { id, folder: Some(folder.to_owned()), location: None },
             None => Stopped { id, folder: None, location: Some(location) },
         }
@@ -88,12 +88,14 @@ impl Stopped {
         let damaged = |reason: &str| {
             CheckpointError::damaged(&job_storage.location(&path), "the record", reason)
         };
+
         let text = std::str::from_utf8(&bytes).map_err(|_| damaged("it is not UTF-8 text"))?;
-        let body = text.strip_prefix(FIRST_LINE);
-        let body = body.ok_or_else(|| damaged("its first line is wrong"))?;
+        let body =
+            text.strip_prefix(FIRST_LINE).ok_or_else(|| damaged("its first line is wrong"))?;
         let (body, _) = body.split_once('\n').unwrap_or((body, ""));
         let stopped: Stopped =
             serde_json::from_str(body).map_err(|error| damaged(&error.to_string()))?;
+
         // Encodes it again, which also checks the checksum and everything after the body.
         if stopped.encode() != bytes {
             return Err(damaged("its checksum is wrong"));
@@ -157,7 +159,7 @@ pub fn parse(path: &str) -> Option<CheckpointId> {
     let number = path.strip_prefix(PREFIX)?;
     // `parse` alone would also accept `+8`.
     let digits = number.bytes().all(|b| b.is_ascii_digit());
-    digits.then(|| number.parse().ok().map(CheckpointId)).flatten()
+    if digits { number.parse().ok().map(CheckpointId) } else { None }
 }
 
 /// Returns the numbers of all records in a job's folder, smallest first.

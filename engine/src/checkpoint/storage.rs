@@ -178,7 +178,8 @@ pub fn publish_to(
     folder: &str,
     metadata: &CheckpointMetadata,
 ) -> Result<(), CheckpointError> {
-    let (path, bytes) = (join(folder, METADATA), metadata.encode());
+    let path = join(folder, METADATA);
+    let bytes = metadata.encode();
     if bytes.len() as u64 > LARGEST_METADATA {
         return Err(CheckpointError::Failed {
             action: "write",
@@ -187,6 +188,7 @@ pub fn publish_to(
             advice: "lower the parallelism or the number of states",
         });
     }
+
     storage.publish(&path, &bytes)
 }
 
@@ -208,6 +210,7 @@ pub fn read_metadata(
     let path = join(folder, METADATA);
     let bytes = storage.read(&path, LARGEST_METADATA)?;
     let metadata = CheckpointMetadata::decode(&storage.location(&path), &bytes)?;
+
     // Intact metadata may still be that of another checkpoint, for example after a copy by hand.
     match parse_folder(folder) {
         Some((id, _)) if id != metadata.id => {
@@ -243,8 +246,9 @@ pub struct Listed {
 pub fn parse_folder(folder: &str) -> Option<(CheckpointId, BarrierKind)> {
     let number = |text: &str| {
         let digits = !text.is_empty() && text.bytes().all(|b| b.is_ascii_digit());
-        digits.then(|| text.parse().ok().map(CheckpointId)).flatten()
+        if digits { text.parse().ok().map(CheckpointId) } else { None }
     };
+
     if let Some(id) = folder.strip_prefix("chk-") {
         return Some((number(id)?, BarrierKind::Checkpoint));
     }
@@ -263,6 +267,7 @@ pub fn checkpoints(storage: &dyn CheckpointStorage) -> Result<Vec<Listed>, Check
         let Some((id, kind)) = parse_folder(folder) else {
             continue;
         };
+
         let listed = found.entry(folder.to_owned()).or_insert_with(|| Listed {
             folder: folder.to_owned(),
             id,
@@ -282,11 +287,14 @@ pub fn checkpoints(storage: &dyn CheckpointStorage) -> Result<Vec<Listed>, Check
             }
         }
     }
+
+    // The mark overrides the metadata, whichever was listed first.
     for folder in aborted {
         if let Some(listed) = found.get_mut(&folder) {
             listed.complete = false;
         }
     }
+
     let mut all: Vec<Listed> = found.into_values().collect();
     // The map is sorted by name, in which `chk-10` comes before `chk-9`.
     all.sort_by(|a, b| (a.id, &a.folder).cmp(&(b.id, &b.folder)));

@@ -44,9 +44,7 @@ impl Streamed {
 
     /// Takes the entries out. Fails if they have been taken before.
     pub fn take(&self) -> Result<Unread> {
-        let mut unread = self.0.lock();
-        let taken = unread.take();
-        taken.ok_or_else(|| Error::internal("a state was read twice"))
+        self.0.lock().take().ok_or_else(|| Error::internal("a state was read twice"))
     }
 
     /// Reads all entries into memory.
@@ -89,8 +87,8 @@ impl StoredGroups {
 
     /// Makes the path start at `folder` instead of the storage.
     pub(super) fn start_at(&mut self, folder: &str) {
-        let inside = self.path.strip_prefix(folder);
-        if let Some(inside) = inside.and_then(|path| path.strip_prefix('/')) {
+        if let Some(inside) = self.path.strip_prefix(folder).and_then(|path| path.strip_prefix('/'))
+        {
             self.path = inside.to_owned();
         }
     }
@@ -123,9 +121,10 @@ fn read_section(
 ) -> Result<Vec<u8>, CheckpointError> {
     let bytes = storage.read_range(path, section.offset, section.length)?;
     let found = Checksum::of(&bytes);
-    if (bytes.len() as u64, found) == (section.length, section.checksum) {
+    if bytes.len() as u64 == section.length && found == section.checksum {
         return Ok(bytes);
     }
+
     let what = format!("{} bytes from {} on", section.length, section.offset);
     let reason =
         format!("their checksum is {found} and was {} when they were written", section.checksum);
@@ -146,6 +145,7 @@ pub fn read_large(
         let reason = "it is intact and not the one that the metadata names: files were mixed up";
         return Err(CheckpointError::damaged(&location, "the whole file", reason));
     }
+
     // The checksum covers the whole file, but only one section at a time is in memory.
     let mut hash = Checksum::begin();
     let header = storage.read_range(&path, 0, file::HEADER as u64)?;
@@ -160,11 +160,13 @@ pub fn read_large(
         hash.update(&read_section(storage, &path, &section)?);
         end += section.length;
     }
+
     hash.update(&tail[..tail.len() - file::END_BYTES]);
     if end + tail.len() as u64 != length || Checksum::end(&hash) != checksum {
         let reason = "its parts are not those that were written";
         return Err(CheckpointError::damaged(&location, "the whole file", reason));
     }
+
     read_index(storage, folder, subtask)
 }
 
@@ -177,13 +179,13 @@ pub fn read_index(
 ) -> Result<TaskStateSnapshot, CheckpointError> {
     let path = join(folder, &subtask.file.path);
     let location = storage.location(&path);
+
     subtask.index.clone().into_image(|_, state| match &state.data {
         DataIndex::Groups(groups) => {
             Ok(StateData::Stored(StoredGroups { path: path.clone(), groups: groups.clone() }))
         }
         other => {
-            let sections = other.sections();
-            let section = sections.first().copied().unwrap_or(Section {
+            let section = other.sections().first().copied().unwrap_or(Section {
                 offset: 0,
                 length: 0,
                 checksum: Checksum::of(&[]),

@@ -25,11 +25,14 @@ pub fn expected_files(metadata: &CheckpointMetadata, folder: &str) -> Vec<Expect
         checksum: file.checksum,
         has_end,
     };
-    let of_subtasks = metadata.subtasks_in(folder);
-    let of_subtasks = of_subtasks
+
+    let of_subtasks = metadata
+        .subtasks_in(folder)
         .map(|(folder, subtask)| expected(join(&folder, &subtask.file.path), &subtask.file, true));
-    let shared = metadata.shared.iter();
-    let shared = shared.map(|file| expected(metadata.shared_path(folder, file), file, false));
+    let shared = metadata
+        .shared
+        .iter()
+        .map(|file| expected(metadata.shared_path(folder, file), file, false));
     of_subtasks.chain(shared).collect()
 }
 
@@ -54,6 +57,7 @@ impl<'a> FileVerifier<'a> {
         let covered = self.file.length.saturating_sub(end_bytes as u64);
         let left = covered.saturating_sub(self.length).min(chunk.len() as u64);
         let (covered, end) = chunk.split_at(left as usize);
+
         self.checksum.update(covered);
         self.end.extend(end.iter().take(end_bytes - self.end.len()));
         self.length += chunk.len() as u64;

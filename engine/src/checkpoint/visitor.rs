@@ -60,7 +60,7 @@ impl CheckpointedList for Opaque {
     }
 
     fn load(&mut self, elements: &[&[u8]]) -> Result {
-        self.0.extend(elements.iter().map(|e| e.to_vec()));
+        self.0.extend(elements.iter().map(|element| element.to_vec()));
         Ok(())
     }
 }
@@ -117,14 +117,15 @@ impl SnapshotBuilder {
 
     /// Returns `true` if every incomplete snapshot waits for another thread.
     pub fn waits(&self) -> bool {
-        let mut open = self.states.iter().filter(|s| !s.complete);
-        open.all(|s| s.section.as_ref().is_some_and(KeyedSection::waits))
+        self.states
+            .iter()
+            .filter(|state| !state.complete)
+            .all(|state| state.section.as_ref().is_some_and(KeyedSection::waits))
     }
 
     /// Returns the size in bytes of the keyed state that has been saved.
     pub fn bytes(&self) -> usize {
-        let sections = self.states.iter().filter_map(|s| s.section.as_ref());
-        sections.map(KeyedSection::bytes).sum()
+        self.states.iter().filter_map(|state| state.section.as_ref()).map(KeyedSection::bytes).sum()
     }
 
     /// Returns `true` if every state has been saved completely.
@@ -134,31 +135,34 @@ impl SnapshotBuilder {
 
     /// Returns the snapshots, in the order in which the operator named its states.
     pub fn into_states(self) -> Vec<StateSnapshot> {
-        let images = self.states.into_iter().map(|state| {
-            let data = state.section.map(KeyedSection::into_data);
-            let data = data.unwrap_or(state.image.data);
-            StateSnapshot { data, ..state.image }
-        });
-        images.collect()
+        self.states
+            .into_iter()
+            .map(|state| {
+                let data = state.section.map_or(state.image.data, KeyedSection::into_data);
+                StateSnapshot { data, ..state.image }
+            })
+            .collect()
     }
 
     fn add_state(
         &mut self,
         name: &str,
         kind: StateKind,
-        types: (&str, &str),
+        key_type: &str,
+        value_type: &str,
     ) -> Result<&mut Captured> {
         // A restore finds states by name, so the second one would get the content of the first.
-        if self.states.iter().any(|s| s.image.name == name) {
+        if self.states.iter().any(|state| state.image.name == name) {
             return Err(Error::internal(format_args!("two states are named '{name}'")));
         }
+
         let keyed = kind == StateKind::Keyed;
         self.states.push(Captured {
             image: StateSnapshot {
                 name: name.to_owned(),
                 kind,
-                key_type: types.0.to_owned(),
-                value_type: types.1.to_owned(),
+                key_type: key_type.to_owned(),
+                value_type: value_type.to_owned(),
                 // Only a placeholder: `elements` replaces it, and keyed state is in `section`.
                 data: StateData::Elements(Vec::new()),
             },
@@ -169,14 +173,18 @@ impl SnapshotBuilder {
             }),
             complete: !keyed,
         });
+
         let last = self.states.len() - 1;
         Ok(&mut self.states[last])
     }
 
     /// Starts the snapshot of a keyed state, or of its changes.
     fn start_keyed(&mut self, name: &str, state: &mut (impl CheckpointedState + ?Sized)) -> Result {
-        let (key, value) = (state.types().0, state.value_type());
-        let (tracking, mut has_changes) = (self.tracking, false);
+        let (key, _) = state.types();
+        let value = state.value_type();
+
+        let tracking = self.tracking;
+        let mut has_changes = false;
         state.visit_table(&mut |table| {
             has_changes = match tracking {
                 Tracking::Unchanged | Tracking::Stop => false,
@@ -189,13 +197,16 @@ impl SnapshotBuilder {
             }
             Ok(())
         })?;
+
         if !has_changes {
-            self.add_state(name, StateKind::Keyed, (key, &value))?;
+            self.add_state(name, StateKind::Keyed, key, &value)?;
             return state.start_snapshot();
         }
+
+        // Changes are saved as two adjacent states: the changed entries, then the removed keys.
         self.changed.push((name.to_owned(), self.states.len()));
         for (name, value) in change_names(name).into_iter().zip([&*value, NO_VALUE]) {
-            self.add_state(&name, StateKind::Keyed, (key, value))?;
+            self.add_state(&name, StateKind::Keyed, key, value)?;
         }
         Ok(())
     }
@@ -219,22 +230,25 @@ impl SnapshotBuilder {
             }
             return Ok(());
         }
+
         let captured = self.find(name)?;
-        if let (false, Some(section)) = (captured.complete, &mut captured.section) {
+        if !captured.complete
+            && let Some(section) = &mut captured.section
+        {
             // `write_snapshot` sets this again while it waits for another thread.
             section.wait(false);
             captured.complete = state.write_snapshot(section, budget)?;
             if captured.complete && section.bytes() > 0 {
                 let (key, value) = state.types();
-                check_readable(key).and_then(|()| check_readable(value))?;
+                check_readable(key)?;
+                check_readable(value)?;
             }
         }
         Ok(())
     }
 
     fn find(&mut self, name: &str) -> Result<&mut Captured> {
-        let found = self.states.iter_mut().find(|s| s.image.name == name);
-        found.ok_or_else(|| {
+        self.states.iter_mut().find(|state| state.image.name == name).ok_or_else(|| {
             Error::internal(format_args!("the state '{name}' was not there at the barrier"))
         })
     }
@@ -409,6 +423,7 @@ impl<'a> StateVisitor<'a> {
             _ => vec![value.clone()],
         };
         self.elements(name, StateKind::Union, &mut all)?;
+
         if self.loads()
             && let Some(merged) = all.into_iter().reduce(merge)
         {
@@ -429,7 +444,7 @@ impl<'a> StateVisitor<'a> {
                 if !elements.is_empty() {
                     check_readable(state.type_name())?;
                 }
-                let captured = builder.add_state(name, kind, ("", state.type_name()))?;
+                let captured = builder.add_state(name, kind, "", state.type_name())?;
                 captured.image.data = StateData::Elements(elements);
                 Ok(())
             }
@@ -439,10 +454,8 @@ impl<'a> StateVisitor<'a> {
             | Mode::Spill(_)
             | Mode::EnforceMemoryLimit => Ok(()),
             Mode::Load(from) => {
-                let elements = from.elements(name, kind, state.type_name());
-                let loaded = elements.and_then(|elements| {
-                    let loaded = state.load(&elements);
-                    loaded.map_err(|error| from.in_state(name, error))
+                let loaded = from.elements(name, kind, state.type_name()).and_then(|elements| {
+                    state.load(&elements).map_err(|error| from.in_state(name, error))
                 });
                 from.collect_problem(loaded)
             }

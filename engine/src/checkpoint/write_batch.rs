@@ -71,10 +71,10 @@ impl WriteBatch {
             std::mem::swap(self, other);
             return;
         }
+
         let before = self.bytes.len();
         self.bytes.append(&mut other.bytes);
-        let ends = other.ends.drain(..);
-        self.ends.extend(ends.map(|(key, end)| {
+        self.ends.extend(other.ends.drain(..).map(|(key, end)| {
             let end = match end {
                 End::Put(end, replaced) => End::Put(before + end, replaced),
                 End::Delete(replaced) => End::Delete(replaced),
@@ -109,6 +109,7 @@ impl WriteBatch {
                 End::Put(end, _) | End::DeleteRange(end) => *end,
                 End::Delete(_) => *key_end,
             };
+
             match end {
                 End::Put(end, _) => WriteOp::Put(key, rest(*end)),
                 End::Delete(_) => WriteOp::Delete(key),

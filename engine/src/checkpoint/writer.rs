@@ -27,6 +27,7 @@ pub fn write_snapshot_to(
     let name = storage.fresh_name();
     let path = join(folder, &name);
     let location = storage.location(&path);
+
     let mut written = None;
     storage.write_stream(&path, &mut |put| {
         let mut writer = Writer { location: &location, put, length: 0, hash: Checksum::begin() };
@@ -36,6 +37,7 @@ pub fn write_snapshot_to(
     let Some((length, checksum, index)) = written else {
         return Err(defect(&location, &Error::internal("nothing was written")));
     };
+
     Ok(SubtaskFile {
         file: FileRef { path: name, length, checksum },
         index,
@@ -68,6 +70,7 @@ impl Writer<'_, '_> {
     ) -> Result<(u64, Checksum, SubtaskIndex), CheckpointError> {
         self.put(&MAGIC)?;
         self.put(&format_of(image).to_le_bytes())?;
+
         // The closure can't fail: it keeps the first error and writes nothing more.
         let mut result = Ok(());
         let index = SubtaskIndex::of(image, |data| {
@@ -81,10 +84,12 @@ impl Writer<'_, '_> {
             })
         });
         result?;
+
         let encoded = codec::encode(&index).map_err(|error| defect(self.location, &error))?;
         let section = self.put(&encoded)?;
         self.put(&section.length.to_le_bytes())?;
         self.put(&section.checksum.0.to_le_bytes())?;
+
         let checksum = Checksum::end(&self.hash);
         self.put(&checksum.0.to_le_bytes())?;
         self.put(&END)?;
@@ -99,13 +104,15 @@ impl Writer<'_, '_> {
         &mut self,
         chunks: impl IntoIterator<Item = &'p [u8]>,
     ) -> Result<Section, CheckpointError> {
-        let (offset, mut checksum) = (self.length, Checksum::begin());
+        let offset = self.length;
+        let mut checksum = Checksum::begin();
         for chunk in chunks {
             checksum.update(chunk);
             self.hash.update(chunk);
             self.length += chunk.len() as u64;
             (self.put)(chunk)?;
         }
+
         Ok(Section { offset, length: self.length - offset, checksum: Checksum::end(&checksum) })
     }
 
@@ -153,6 +160,7 @@ impl Writer<'_, '_> {
             reason: error.to_string(),
             advice: "look at the disk of the state's folder",
         };
+
         let mut index = Vec::new();
         let (empty, mut entries) = streamed.take().map_err(failed)?;
         let mut ended = false;
@@ -162,6 +170,7 @@ impl Writer<'_, '_> {
             while !ended && section.bytes() < SECTION {
                 ended = entries.next(&mut section, ENTRIES).map_err(failed)?;
             }
+
             let groups = section.into_groups().map_err(failed)?;
             self.write_groups(&groups, &mut index)?;
         }
@@ -170,7 +179,7 @@ impl Writer<'_, '_> {
 }
 
 fn format_of(image: &TaskStateSnapshot) -> u32 {
-    let mut states = image.operators.iter().flat_map(|o| &o.states);
+    let mut states = image.operators.iter().flat_map(|operator| &operator.states);
     // The older format is enough without shared files, and older versions can read it.
     if states.any(|state| matches!(state.data, StateData::Files(_))) {
         FORMAT

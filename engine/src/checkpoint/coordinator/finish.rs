@@ -17,7 +17,8 @@ impl<F: Clone> Coordinator<F> {
         &mut self,
         id: CheckpointId,
         subtask: SubtaskRef,
-        (file, figures): (F, (u64, Timing)),
+        file: F,
+        figures: (u64, Timing),
         now: Timestamp,
         out: &mut Vec<Action<F>>,
     ) {
@@ -25,13 +26,12 @@ impl<F: Clone> Coordinator<F> {
             self.ignored.stranger += 1;
             return;
         }
-        let Some(pending) = self.pending.iter_mut().find(|p| p.id == id) else {
+        let Some(pending) = self.pending.iter_mut().find(|pending| pending.id == id) else {
             self.ignored.late += 1;
             // Only files of aborted checkpoints: this may be a second message about a complete one, whose files are in
             // use.
             if self.aborted.contains(&id) {
-                let files = vec![(subtask, file)];
-                out.push(Action::Discard { id, files });
+                out.push(Action::Discard { id, files: vec![(subtask, file)] });
             }
             return;
         };
@@ -39,6 +39,7 @@ impl<F: Clone> Coordinator<F> {
             self.ignored.duplicate += 1;
             return;
         }
+
         pending.snapshots.insert(subtask, file);
         self.history.acknowledged(id, subtask, figures, self.on_wall_clock(now));
     }
@@ -47,7 +48,8 @@ impl<F: Clone> Coordinator<F> {
         &mut self,
         id: CheckpointId,
         subtask: SubtaskRef,
-        (reason, phase): (String, Phase),
+        reason: String,
+        phase: Phase,
         now: Timestamp,
         out: &mut Vec<Action<F>>,
     ) {
@@ -55,14 +57,15 @@ impl<F: Clone> Coordinator<F> {
             self.ignored.stranger += 1;
             return;
         }
+
         let reason = format!("{subtask}: {reason}");
         // The operator's state can't be trusted any more, so the job must restart from an earlier checkpoint.
         if phase == Phase::Sync {
             self.fail(&format!("checkpoint {id}: {reason}"), now, out);
             return;
         }
-        let can_abort = |p: &Pending<F>| p.id == id && p.can_abort();
-        match self.pending.iter().position(can_abort) {
+
+        match self.pending.iter().position(|pending| pending.id == id && pending.can_abort()) {
             Some(index) => self.abort(index, &reason, now, out),
             None => self.ignored.late += 1,
         }
@@ -75,11 +78,12 @@ impl<F: Clone> Coordinator<F> {
         now: Timestamp,
         out: &mut Vec<Action<F>>,
     ) {
-        let is_publishing = |p: &Pending<F>| p.id == id && !p.can_abort();
+        let is_publishing = |pending: &Pending<F>| pending.id == id && !pending.can_abort();
         let Some(index) = self.pending.iter().position(is_publishing) else {
             self.ignored.outcome += 1;
             return;
         };
+
         match outcome {
             Outcome::Published => self.complete(index, now, out),
             Outcome::Failed(reason) => self.abort(index, &reason, now, out),
@@ -100,23 +104,24 @@ impl<F: Clone> Coordinator<F> {
         let Some(done) = self.pending.remove(index) else {
             return;
         };
-        let (id, purpose) = (done.id, done.purpose);
+        let Pending { id, purpose, .. } = done;
         self.history.completed(id, self.on_wall_clock(now));
+
         // A failed attempt has no subtask left to notify, but the checkpoint counts.
-        let goes_on = !self.has_failed();
+        let is_alive = !self.has_failed();
         // After a savepoint the job may still recover from an older checkpoint, so no sink may commit.
-        if goes_on && !matches!(purpose, Purpose::Savepoint(_)) {
-            let last = purpose.is_last();
-            out.push(Action::Notify(Notice::Completed { id, last }));
+        if is_alive && !matches!(purpose, Purpose::Savepoint(_)) {
+            out.push(Action::Notify(Notice::Completed { id, last: purpose.is_last() }));
             let reason = format!("checkpoint {id} was complete before it");
             self.end_older(id, &reason, now, out);
         }
+
         // Even if the attempt has failed meanwhile: the user is told that the job has stopped.
         self.stopped |= matches!(purpose, Purpose::Stop(_));
         if let Some(request) = purpose.request() {
-            let result = Ok(id);
-            out.push(Action::ReplySavepoint { request, result });
+            out.push(Action::ReplySavepoint { request, result: Ok(id) });
         }
+
         if purpose.can_subsume() {
             self.failures = 0;
         }
@@ -124,9 +129,10 @@ impl<F: Clone> Coordinator<F> {
             self.pause_until = now + self.settings.pause();
             self.retain(id, out);
         }
-        if goes_on && purpose.is_last() {
+
+        if is_alive && purpose.is_last() {
             self.life = Life::Finished;
-            self.refuse_requests("the job has ended", out);
+            self.reject_requests("the job has ended", out);
             out.push(Action::Finish);
         }
     }
@@ -139,13 +145,15 @@ impl<F: Clone> Coordinator<F> {
         now: Timestamp,
         out: &mut Vec<Action<F>>,
     ) {
-        let is_older = |p: &Pending<F>| p.id < newer && p.can_abort();
+        let is_older = |pending: &Pending<F>| pending.id < newer && pending.can_abort();
         // The notice of the newer checkpoint includes all earlier ones, so they need none.
         while let Some(index) = self.pending.iter().position(is_older) {
             let Some(older) = self.pending.remove(index) else {
                 return;
             };
-            let (id, files) = (older.id, older.files());
+
+            let id = older.id;
+            let files = older.files();
             self.history.failed(id, reason, self.on_wall_clock(now));
             self.remember_aborted(id);
             if !files.is_empty() {
@@ -156,6 +164,7 @@ impl<F: Clone> Coordinator<F> {
 
     fn retain(&mut self, id: CheckpointId, out: &mut Vec<Action<F>>) {
         self.retained.push_back(id);
+
         let keep = self.settings.retained.max(1) as usize;
         let excess = self.retained.len().saturating_sub(keep);
         if excess > 0 {
@@ -179,18 +188,20 @@ impl<F: Clone> Coordinator<F> {
         if self.has_failed() {
             return;
         }
+
         // A failed checkpoint has slowed the stream down too, so the minimum pause follows.
-        self.pause_until = match purpose {
-            Purpose::Periodic => now + self.settings.pause(),
-            _ => self.pause_until,
-        };
+        if purpose == Purpose::Periodic {
+            self.pause_until = now + self.settings.pause();
+        }
+
         // A failed savepoint is reported to its user and doesn't count against the job.
         if !purpose.can_subsume() {
             return;
         }
         self.failures += 1;
         if self.failures > self.settings.tolerable_failures {
-            let (count, allowed) = (self.failures, self.settings.tolerable_failures);
+            let count = self.failures;
+            let allowed = self.settings.tolerable_failures;
             let text = format!(
                 "{count} checkpoints failed in a row and {allowed} are tolerated; the last one: \
                  {reason}"
@@ -211,24 +222,28 @@ impl<F: Clone> Coordinator<F> {
         out: &mut Vec<Action<F>>,
     ) -> Option<Purpose> {
         let dropped = self.pending.remove(index)?;
-        let (id, purpose, files) = (dropped.id, dropped.purpose, dropped.files());
+        let Pending { id, purpose, .. } = dropped;
+        let files = dropped.files();
+
         if !self.has_failed() {
             out.push(Action::Notify(Notice::Aborted { id }));
             // At this notice, subtasks also drop their snapshots of earlier checkpoints, which would only time out.
             let reason = format!("it was aborted together with checkpoint {id}");
             self.end_older(id, &reason, now, out);
         }
+
         self.remember_aborted(id);
         self.history.failed(id, reason, self.on_wall_clock(now));
         if !files.is_empty() {
             out.push(Action::Discard { id, files });
         }
+
         // The last checkpoint of a drained job is retried, and its request waits for the result.
         let retried = matches!(purpose, Purpose::Final(_)) && !self.has_failed();
-        if let Some(request) = purpose.request().filter(|_| !retried) {
-            let result = Err(reason.to_owned());
-            out.push(Action::ReplySavepoint { request, result });
+        if !retried && let Some(request) = purpose.request() {
+            Self::reject(request, reason, out);
         }
+
         Some(purpose)
     }
 
@@ -259,15 +274,16 @@ impl<F: Clone> Coordinator<F> {
             Life::Failed { .. } => return,
         };
         self.life = Life::Failed { done: false };
+
         // A pending savepoint of the drain answers the request itself. It must not be answered twice.
-        let answers = |p: &Pending<F>| p.purpose.request() == draining;
-        let answered = self.pending.iter().any(answers);
+        let answered = self.pending.iter().any(|pending| pending.purpose.request() == draining);
         while let Some(index) = self.pending.iter().position(Pending::can_abort) {
             self.drop_pending(index, reason, now, out);
         }
-        self.refuse_requests(reason, out);
-        if draining.is_some() && !answered {
-            self.refuse(draining, reason, out);
+
+        self.reject_requests(reason, out);
+        if !answered && let Some(request) = draining {
+            Self::reject(request, reason, out);
         }
     }
 
@@ -280,29 +296,28 @@ impl<F: Clone> Coordinator<F> {
         now: Timestamp,
         out: &mut Vec<Action<F>>,
     ) {
-        let ends = |p: &Pending<F>| p.purpose.is_last() && !p.can_abort();
-        if self.life != Life::Running || self.lost.is_some() || self.pending.iter().any(ends) {
+        let is_publishing_last =
+            self.pending.iter().any(|pending| pending.purpose.is_last() && !pending.can_abort());
+        if self.life != Life::Running || self.lost.is_some() || is_publishing_last {
             out.push(Action::FailAttempt);
             self.stop(reason, now, out);
             return;
         }
+
         while let Some(index) = self.pending.iter().position(Pending::can_abort) {
             self.drop_pending(index, reason, now, out);
         }
         self.lost = Some(Lost { subtasks, announced: false });
     }
 
-    fn refuse_requests(&mut self, reason: &str, out: &mut Vec<Action<F>>) {
+    fn reject_requests(&mut self, reason: &str, out: &mut Vec<Action<F>>) {
         for (request, _) in std::mem::take(&mut self.requests) {
-            self.refuse(Some(request), reason, out);
+            Self::reject(request, reason, out);
         }
     }
 
-    fn refuse(&self, request: Option<RequestId>, reason: &str, out: &mut Vec<Action<F>>) {
-        out.extend(
-            request
-                .map(|request| Action::ReplySavepoint { request, result: Err(reason.to_owned()) }),
-        );
+    fn reject(request: RequestId, reason: &str, out: &mut Vec<Action<F>>) {
+        out.push(Action::ReplySavepoint { request, result: Err(reason.to_owned()) });
     }
 
     pub(super) fn requested(
@@ -311,15 +326,17 @@ impl<F: Clone> Coordinator<F> {
         kind: SavepointKind,
         out: &mut Vec<Action<F>>,
     ) {
-        let under_way = |p: &Pending<F>| p.purpose.request() == Some(request);
-        let queued = self.requests.iter().any(|(queued, _)| *queued == request);
-        if queued || self.pending.iter().any(under_way) || self.life == Life::Draining(request) {
-            return; // the message came twice
+        // The same request may arrive twice, and gets one answer.
+        let is_queued = self.requests.iter().any(|(queued, _)| *queued == request);
+        let is_pending =
+            self.pending.iter().any(|pending| pending.purpose.request() == Some(request));
+        if is_queued || is_pending || self.life == Life::Draining(request) {
+            return;
         }
-        let ends = |kind: &SavepointKind| *kind != SavepointKind::Savepoint;
-        let ending = self.requests.iter().any(|(_, kind)| ends(kind))
-            || self.pending.iter().any(|p| p.purpose.is_last());
-        let refusal = match self.life {
+
+        let ending = self.requests.iter().any(|(_, kind)| *kind != SavepointKind::Savepoint)
+            || self.pending.iter().any(|pending| pending.purpose.is_last());
+        let reason = match self.life {
             Life::Failed { .. } => "the job has failed and is not running now",
             Life::Finished => "the job has ended",
             Life::Draining(_) => "the job is being drained",
@@ -329,7 +346,7 @@ impl<F: Clone> Coordinator<F> {
                 return;
             }
         };
-        self.refuse(Some(request), refusal, out);
+        Self::reject(request, reason, out);
     }
 
     pub(super) fn request_aborted(
@@ -342,13 +359,14 @@ impl<F: Clone> Coordinator<F> {
         let before = self.requests.len();
         self.requests.retain(|(queued, _)| *queued != request);
         if self.requests.len() < before {
-            self.refuse(Some(request), reason, out);
+            Self::reject(request, reason, out);
             return;
         }
-        let can_abort = |p: &Pending<F>| {
+
+        let can_abort = |pending: &Pending<F>| {
             // The sources have ended for good, so the last checkpoint can't be withdrawn.
-            let drained = matches!(p.purpose, Purpose::Final(_));
-            p.purpose.request() == Some(request) && p.can_abort() && !drained
+            let drained = matches!(pending.purpose, Purpose::Final(_));
+            pending.purpose.request() == Some(request) && pending.can_abort() && !drained
         };
         if let Some(index) = self.pending.iter().position(can_abort) {
             self.abort(index, reason, now, out);

@@ -18,7 +18,8 @@ pub(super) struct Pause {
 impl<F: Clone> Coordinator<F> {
     /// Returns `true` if records flow and further checkpoints will follow.
     pub fn can_hand_over(&self) -> bool {
-        let is_ending = self.all_drained() || self.pending.iter().any(|p| p.purpose.is_last());
+        let is_ending =
+            self.all_drained() || self.pending.iter().any(|pending| pending.purpose.is_last());
         self.life == Life::Running && self.lost.is_none() && !is_ending
     }
 
@@ -49,8 +50,10 @@ impl<F: Clone> Coordinator<F> {
 
     /// Returns the time at which the checkpoint of the pause is triggered, unless an event comes first.
     pub(super) fn pause_due(&self) -> Timestamp {
-        let pause = self.pause.filter(|_| self.life == Life::Running && self.pending.is_empty());
-        pause.map_or(Timestamp::MAX, |pause| pause.due)
+        match self.pause {
+            Some(pause) if self.life == Life::Running && self.pending.is_empty() => pause.due,
+            _ => Timestamp::MAX,
+        }
     }
 
     pub(super) fn trigger_pause(&mut self, now: Timestamp, out: &mut Vec<Action<F>>) {
@@ -58,7 +61,7 @@ impl<F: Clone> Coordinator<F> {
             && let Some(pause) = &mut self.pause
         {
             pause.due = Timestamp::MAX;
-            // It stays aligned, so that no record follows it, and the next program needs no in-flight records.
+            // The barrier stays aligned, so that no record follows it, and the next program needs no in-flight records.
             let pending = Pending::new(self.next_id, Purpose::Periodic, now, pause.timeout);
             self.start(pending, now, out);
         }

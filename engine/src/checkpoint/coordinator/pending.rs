@@ -80,7 +80,7 @@ pub(super) struct Pending<F> {
     pub expires: Timestamp,
     pub stage: Stage,
     /// The alignment type of the barrier; `unaligned_at` is the time at which it becomes unaligned.
-    pub passing: AlignmentType,
+    pub alignment: AlignmentType,
     pub unaligned_at: Timestamp,
     pub snapshots: BTreeMap<SubtaskRef, F>,
     /// The delay before the outcome is looked up again.
@@ -95,7 +95,7 @@ impl<F: Clone> Pending<F> {
             triggered: now,
             expires: now + timeout,
             stage: Stage::Triggered,
-            passing: AlignmentType::Aligned,
+            alignment: AlignmentType::Aligned,
             unaligned_at: Timestamp::MAX,
             snapshots: BTreeMap::new(),
             resolve_pause: RESOLVE_DELAY,
@@ -103,23 +103,22 @@ impl<F: Clone> Pending<F> {
     }
 
     pub fn barrier(&self) -> Barrier {
-        Barrier { id: self.id, kind: self.purpose.kind(), alignment: self.passing }
+        Barrier { id: self.id, kind: self.purpose.kind(), alignment: self.alignment }
     }
 
     /// Makes the barrier unaligned, immediately or `after` some time.
     pub fn overtaking(mut self, after: Duration) -> Self {
         if after.is_zero() {
-            self.passing = AlignmentType::Unaligned;
+            self.alignment = AlignmentType::Unaligned;
         } else {
-            self.passing = AlignmentType::AlignedWithTimeout;
+            self.alignment = AlignmentType::AlignedWithTimeout;
             self.unaligned_at = self.triggered + after;
         }
         self
     }
 
     pub fn files(&self) -> Vec<(SubtaskRef, F)> {
-        let snapshots = self.snapshots.iter();
-        snapshots.map(|(who, file)| (*who, file.clone())).collect()
+        self.snapshots.iter().map(|(subtask, file)| (*subtask, file.clone())).collect()
     }
 
     /// Returns `true` until the publication is requested. After that, only the registry knows the outcome.
@@ -139,8 +138,7 @@ impl<F: Clone> Pending<F> {
 
     /// Schedules the next lookup of an unknown outcome.
     pub fn schedule_lookup(&mut self, now: Timestamp) {
-        let again = now + self.resolve_pause;
-        self.stage = Stage::Unknown { again };
+        self.stage = Stage::Unknown { again: now + self.resolve_pause };
         self.resolve_pause = (self.resolve_pause * 2).min(MAX_RESOLVE_DELAY);
     }
 }

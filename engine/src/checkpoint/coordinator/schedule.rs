@@ -18,6 +18,8 @@ impl<F: Clone> Coordinator<F> {
         if matches!(self.life, Life::Running | Life::Draining(_)) && self.lost.is_none() {
             self.trigger_next(now, out);
         }
+
+        // A restart waits for this action: a pending publication may still become the newest checkpoint.
         if let Some(lost) = &mut self.lost
             && !lost.announced
             && self.life == Life::Running
@@ -57,19 +59,22 @@ impl<F: Clone> Coordinator<F> {
     }
 
     fn expire(&mut self, now: Timestamp, out: &mut Vec<Action<F>>) {
-        let has_expired = |p: &Pending<F>| p.can_abort() && p.expires <= now;
+        let has_expired = |pending: &Pending<F>| pending.can_abort() && pending.expires <= now;
         while let Some(index) = self.pending.iter().position(has_expired) {
-            let (acknowledged, total) = (self.pending[index].snapshots.len(), self.subtasks.len());
+            let pending = &self.pending[index];
+            let acknowledged = pending.snapshots.len();
+            let total = self.subtasks.len();
             let missing =
-                self.subtasks.iter().find(|s| !self.pending[index].snapshots.contains_key(s));
+                self.subtasks.iter().find(|subtask| !pending.snapshots.contains_key(subtask));
             // All subtasks may have answered, because a checkpoint waits while an earlier one is published.
-            let who = missing.map_or("the publication of an earlier one".into(), |s| s.to_string());
-            let Pending { expires, triggered, .. } = self.pending[index];
-            let after = Duration::from_millis(expires.0.abs_diff(triggered.0));
+            let who =
+                missing.map_or("the publication of an earlier one".into(), ToString::to_string);
+            let after = Duration::from_millis(pending.expires.0.abs_diff(pending.triggered.0));
             let reason = format!(
                 "not complete after {after:?}: {acknowledged} of {total} subtasks had answered, still waiting \
                  for {who}"
             );
+
             self.abort(index, &reason, now, out);
         }
     }
@@ -80,7 +85,7 @@ impl<F: Clone> Coordinator<F> {
             if pending.can_abort() && pending.unaligned_at <= now {
                 // `MAX` prevents another trigger at the next event.
                 pending.unaligned_at = Timestamp::MAX;
-                pending.passing = AlignmentType::Unaligned;
+                pending.alignment = AlignmentType::Unaligned;
                 self.history.turned(pending.id);
                 out.push(Action::Trigger(pending.barrier()));
             }
@@ -99,12 +104,14 @@ impl<F: Clone> Coordinator<F> {
     /// Requests the publication of the oldest checkpoint that is ready, one at a time.
     fn publish_next(&mut self, out: &mut Vec<Action<F>>) {
         // Two publications at once could be recorded in the wrong order.
-        if self.pending.iter().any(|p| !p.can_abort()) {
+        if self.pending.iter().any(|pending| !pending.can_abort()) {
             return;
         }
+
         let all = self.subtasks.len();
         // A newer checkpoint may be ready first. Its completion ends the older ones.
-        let Some(index) = self.pending.iter().position(|p| p.snapshots.len() == all) else {
+        let Some(index) = self.pending.iter().position(|pending| pending.snapshots.len() == all)
+        else {
             return;
         };
 
@@ -125,6 +132,7 @@ impl<F: Clone> Coordinator<F> {
         if self.pause.is_some() {
             return self.trigger_pause(now, out);
         }
+
         // While a request waits, no periodic checkpoint starts. Otherwise the savepoint could wait forever.
         if let Some(&(request, kind)) = self.requests.front() {
             if self.pending.is_empty() {
@@ -146,8 +154,7 @@ impl<F: Clone> Coordinator<F> {
             self.trigger(Purpose::Periodic, now, out);
             self.checkpoint_requested = false;
             // The interval begins now and not at `due`, so missed checkpoints are skipped.
-            let interval = self.settings.interval;
-            self.due = interval.map_or(Timestamp::MAX, |i| now + i);
+            self.due = self.settings.interval.map_or(Timestamp::MAX, |interval| now + interval);
         }
     }
 
@@ -182,8 +189,7 @@ impl<F: Clone> Coordinator<F> {
     /// Sends the barrier of the next checkpoint.
     pub(super) fn start(&mut self, pending: Pending<F>, now: Timestamp, out: &mut Vec<Action<F>>) {
         self.next_id = pending.id.next();
-        let subtasks = self.subtasks.len();
-        self.history.triggered(pending.barrier(), subtasks, self.on_wall_clock(now));
+        self.history.triggered(pending.barrier(), self.subtasks.len(), self.on_wall_clock(now));
         out.push(Action::Trigger(pending.barrier()));
         self.pending.push_back(pending);
     }
@@ -193,7 +199,7 @@ impl<F: Clone> Coordinator<F> {
             && !self.all_drained()
             && self.requests.is_empty()
             && self.pending.len() < self.settings.max_concurrent as usize
-            && !self.pending.iter().any(|p| p.purpose.is_alone())
+            && !self.pending.iter().any(|pending| pending.purpose.is_alone())
     }
 
     /// Returns `true` if nothing is left to do but the last checkpoint.
@@ -205,7 +211,7 @@ impl<F: Clone> Coordinator<F> {
     }
 
     fn needs_last(&self) -> bool {
-        let wanted = matches!(self.life, Life::Draining(_));
-        wanted || self.two_phase_sinks || self.settings.interval.is_some()
+        let is_draining = matches!(self.life, Life::Draining(_));
+        is_draining || self.two_phase_sinks || self.settings.interval.is_some()
     }
 }

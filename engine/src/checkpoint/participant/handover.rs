@@ -121,7 +121,9 @@ impl Participant {
         let predecessor = self.0.handover.predecessor.as_ref()?;
         let name = (uid.to_owned(), state.to_owned());
         let table = predecessor.0.handover.tables.borrow_mut().remove(&name);
-        table.filter(|_| predecessor.restored().is_some_and(|job| job.id == base))
+
+        let has_loaded_base = predecessor.restored().is_some_and(|job| job.id == base);
+        if has_loaded_base { table } else { None }
     }
 
     /// Drops the predecessor's tables that this subtask has not taken.

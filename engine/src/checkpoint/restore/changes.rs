@@ -26,7 +26,9 @@ impl<'a> RestoredOperator<'a> {
         if self.base.is_none() {
             return Ok(Default::default());
         }
-        let ([changed, removed], had_entries) = (change_names(name), self.has_loaded_entries);
+
+        let [changed, removed] = change_names(name);
+        let had_entries = self.has_loaded_entries;
         let groups =
             [self.groups(&changed, (key, value))?, self.groups(&removed, (key, NO_VALUE))?];
         // The operator's other states are as new as the changes, so nothing has to be derived from them.
@@ -49,7 +51,7 @@ impl<'a> RestoredOperator<'a> {
     pub(in crate::checkpoint) fn base_of(&self, name: &str) -> Option<CheckpointId> {
         let [changed, _] = change_names(name);
         let subtasks = self.states(&changed).len();
-        self.base.filter(|_| subtasks > 0 && subtasks == self.states(name).len())
+        if subtasks > 0 && subtasks == self.states(name).len() { self.base } else { None }
     }
 
     /// Passes an error on, unless the subtask only checks its state: it then reports all errors together.

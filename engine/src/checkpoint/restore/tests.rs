@@ -1,7 +1,7 @@
 //! Rescaling restores every key and element exactly once, in the subtask that owns it.
 
 use super::*;
-use crate::checkpoint::incremental::FilesIndex;
+use crate::checkpoint::incremental::{FilesIndex, IncrementalSnapshot};
 use crate::checkpoint::snapshot::KeyGroupSnapshot;
 use crate::hash::owner_of_group;
 use proptest::prelude::*;

@@ -44,15 +44,17 @@ pub(crate) fn compare<'a>(mut saved: &'a str, mut now: &'a str) -> Option<Vec<St
     if has_own_types && ![saved, now].iter().any(|name| name.contains(MARK)) {
         fields.add_all();
     }
+
     loop {
-        let (marked, marks) = (saved.starts_with(MARK), now.starts_with(MARK));
-        if marked && marks {
+        let saved_has_schema = saved.starts_with(MARK);
+        let now_has_schema = now.starts_with(MARK);
+        if saved_has_schema && now_has_schema {
             advance(&mut saved, MARK.len());
             advance(&mut now, MARK.len());
             if !fields.same_schema(&mut saved, &mut now) {
                 return None;
             }
-        } else if marked || marks {
+        } else if saved_has_schema || now_has_schema {
             // One name comes from a version without schemas, so only the paths are compared.
             if has_own_types {
                 fields.add_all();
@@ -70,7 +72,8 @@ pub(crate) fn compare<'a>(mut saved: &'a str, mut now: &'a str) -> Option<Vec<St
                 return None;
             }
         } else if saved.starts_with(is_in_path) && now.starts_with(is_in_path) {
-            let (old, new) = (current(path(&mut saved)), current(path(&mut now)));
+            let old = current(path(&mut saved));
+            let new = current(path(&mut now));
             // Only the name of the crate may differ, and never for types of the standard library.
             let same = match (below_crate(old), below_crate(new)) {
                 (Some(old), Some(new)) => old == new,
@@ -136,6 +139,7 @@ impl Fields {
         if name.is_empty() {
             return inside(self);
         }
+
         self.path.push(name.to_owned());
         let result = inside(self);
         self.path.pop();
@@ -147,15 +151,16 @@ impl Fields {
         let Some(sum) = checksum(saved) else {
             return self.same_node(saved, now);
         };
+
         advance(saved, CHECKSUM);
         if now.starts_with(sum) {
             advance(now, CHECKSUM);
             self.add_all();
             return true;
         }
+
         // Only the type that was saved has this checksum, so its earlier schema is the one that was saved.
-        let earlier = earlier_schema(sum);
-        earlier.is_some_and(|mut schema| self.same_node(&mut schema, now))
+        earlier_schema(sum).is_some_and(|mut schema| self.same_node(&mut schema, now))
     }
 
     /// Compares the schema nodes at the beginning of both texts, and removes them.
@@ -168,10 +173,12 @@ impl Fields {
             skip(now);
             return true;
         }
+
         let name = word(saved);
         if name != word(now) {
             return false;
         }
+
         // One side could not trace the type of this field or variant, so any type matches.
         if saved.starts_with(":?") || now.starts_with(":?") {
             self.within(name, Self::add_present);
@@ -179,11 +186,13 @@ impl Fields {
             skip(now);
             return true;
         }
+
         match (strip_char(saved, ':'), strip_char(now, ':')) {
             (true, true) => return self.within(name, |fields| fields.same_node(saved, now)),
             (false, false) => {}
             _ => return false,
         }
+
         for (open, close) in [('{', '}'), ('(', ')'), ('<', '>')] {
             match (strip_char(saved, open), strip_char(now, open)) {
                 (true, true) => return self.same_children(saved, now, name, close),
@@ -202,6 +211,7 @@ impl Fields {
             name if name.starts_with("tuple") => ("", &[""]),
             name => (name, &[]),
         };
+
         self.within(variant, |fields| {
             for index in 0.. {
                 match (strip_char(saved, close), strip_char(now, close)) {
@@ -218,6 +228,7 @@ impl Fields {
                     (false, false) => {}
                     _ => return false,
                 }
+
                 let child = match (close, children.get(index)) {
                     (')', Some(child)) => (*child).to_owned(),
                     (')', None) => index.to_string(),
@@ -227,6 +238,7 @@ impl Fields {
                 if !fields.within(&child, |fields| fields.same_node(saved, now)) {
                     return false;
                 }
+
                 separator(saved);
                 separator(now);
             }

@@ -54,8 +54,8 @@ impl Node {
                 children.iter().any(Node::is_unreadable)
             }
             Node::Enum(variants) => {
-                let mut contents = variants.iter().map(|variant| &variant.content);
-                !variants.is_empty() && contents.all(Node::is_unreadable)
+                !variants.is_empty()
+                    && variants.iter().all(|variant| variant.content.is_unreadable())
             }
             // An option may be empty, and a list, too.
             Node::Unseen | Node::Itself(_) | Node::Plain(..) | Node::Many(..) => false,
@@ -122,20 +122,19 @@ fn list<T>(
     f: &mut fmt::Formatter<'_>,
     (open, between, close): (char, char, char),
     items: impl IntoIterator<Item = T>,
-    mut one: impl FnMut(&mut fmt::Formatter<'_>, T) -> fmt::Result,
+    mut write_item: impl FnMut(&mut fmt::Formatter<'_>, T) -> fmt::Result,
 ) -> fmt::Result {
     write!(f, "{open}")?;
     for (index, item) in items.into_iter().enumerate() {
         if index > 0 {
             write!(f, "{between}")?;
         }
-        one(f, item)?;
+        write_item(f, item)?;
     }
     write!(f, "{close}")
 }
 
 /// Replaces special characters, which serde allows in renamed fields.
 fn plain_word(name: &str) -> String {
-    let plain = |c: char| if c.is_alphanumeric() { c } else { '_' };
-    name.chars().map(plain).collect()
+    name.chars().map(|c| if c.is_alphanumeric() { c } else { '_' }).collect()
 }

@@ -39,10 +39,14 @@ pub(super) fn trace<T: DeserializeOwned>(rules: Rules) -> Node {
     let mut budget = Budget { rules, ..Budget::default() };
     let present = rules == Rules::Present;
     let (passes, panics) = if present { (PASSES, PANICS) } else { (EARLIER_PASSES, 1) };
+
     let mut panicked = 0;
     for _ in 0..passes {
-        // A panic leaves them as they were at that moment.
-        (budget.within, budget.cut, budget.last) = (Vec::new(), 0, None);
+        // A panic in the previous pass may have left these fields set.
+        budget.within = Vec::new();
+        budget.cut = 0;
+        budget.last = None;
+
         let from = Tracer { node: &mut root, budget: &mut budget };
         // User code may panic on made-up values.
         let result = catch_unwind(AssertUnwindSafe(|| T::deserialize(from).is_ok()));
@@ -53,6 +57,7 @@ pub(super) fn trace<T: DeserializeOwned>(rules: Rules) -> Node {
             }
             return Node::Unseen;
         }
+
         if let (Some(last), Ok(false) | Err(_)) = (&budget.last, result) {
             last.reject();
         }
@@ -60,6 +65,7 @@ pub(super) fn trace<T: DeserializeOwned>(rules: Rules) -> Node {
             break;
         }
     }
+
     root
 }
 

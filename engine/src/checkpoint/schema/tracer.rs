@@ -17,17 +17,19 @@ const TUPLE: usize = 16;
 
 /// Chooses the variant to try next.
 fn choose(variants: &[Variant], rules: Rules) -> usize {
-    let find = |is: &dyn Fn(&Variant) -> bool| variants.iter().position(is);
+    let find = |predicate: &dyn Fn(&Variant) -> bool| variants.iter().position(predicate);
     if rules == Rules::Present {
-        let open = (0..variants.len()).filter(|index| variants[*index].is_open());
-        let next = open.min_by_key(|index| variants[*index].tries);
-        return next.or_else(|| find(&|v| v.good)).unwrap_or(0);
+        let next = (0..variants.len())
+            .filter(|index| variants[*index].is_open())
+            .min_by_key(|index| variants[*index].tries);
+        return next.or_else(|| find(&|variant| variant.good)).unwrap_or(0);
     }
-    find(&|v| v.tries == 0)
-        .or_else(|| find(&|v| v.good && v.is_open()))
+
+    find(&|variant| variant.tries == 0)
+        .or_else(|| find(&|variant| variant.good && variant.is_open()))
         // Failed variants get their second try late, because more is known of their types by then.
-        .or_else(|| find(&|v| v.is_open() && v.tries < 2))
-        .or_else(|| find(&|v| v.good))
+        .or_else(|| find(&|variant| variant.is_open() && variant.tries < 2))
+        .or_else(|| find(&|variant| variant.good))
         .unwrap_or(0)
 }
 
@@ -69,7 +71,8 @@ impl Tracer<'_, '_> {
     /// Enters a type with a name and fields, or variants.
     fn enter<R>(
         mut self,
-        (name, names): (&'static str, &'static [&'static str]),
+        name: &'static str,
+        names: &'static [&'static str],
         new: impl FnOnce() -> Node,
         inside: impl FnOnce(&mut Node, &mut Budget) -> Result<R, Untraceable>,
     ) -> Result<R, Untraceable> {
@@ -78,30 +81,36 @@ impl Tracer<'_, '_> {
             self.budget.last = None;
             return Err(Untraceable);
         }
+
         // `Pair<Pair<u8>>` is not recursive, and only the full name tells its two types apart.
         let full_name = match self.budget.rules {
             Rules::EarlierByName => name,
             Rules::Present | Rules::Earlier => type_name::<R>(),
         };
-        let mut outer = self.budget.within.iter();
-        let outer = outer.find(|(known, other, _)| *known == full_name && *other == names);
+        let outer = self
+            .budget
+            .within
+            .iter()
+            .find(|(known, other, _)| *known == full_name && *other == names);
         // Tuples and containers have no name, so one inside of another doesn't count as recursion.
-        let known = outer.filter(|_| !name.is_empty()).copied();
+        let known = if name.is_empty() { None } else { outer.copied() };
         let entered = known.unwrap_or((full_name, names, None));
         self.budget.within.push(entered);
+
         let cut = known.is_some() || self.budget.cut > 0;
         let done = if cut {
             self.set_if_unseen(|| Node::Itself(Box::new(Node::Unseen)));
             // The value must still be made, but its schema is known already and is not shown.
             let mut fresh = Node::Unseen;
             let scratch = match self.node {
-                // It knows which values the type has rejected.
+                // The kept node knows which values the type has rejected.
                 Node::Itself(kept) if self.budget.rules == Rules::Present => &mut **kept,
                 _ => &mut fresh,
             };
             if matches!(scratch, Node::Unseen) {
                 *scratch = new();
             }
+
             self.budget.cut += 1;
             let done = inside(scratch, self.budget);
             self.budget.cut -= 1;
@@ -110,6 +119,7 @@ impl Tracer<'_, '_> {
             self.set_if_unseen(new);
             inside(self.node, self.budget)
         };
+
         self.budget.within.pop();
         done
     }
@@ -127,7 +137,7 @@ impl Tracer<'_, '_> {
                 Node::Tuple(Node::unseen(length))
             }
         };
-        self.enter((name, &[]), new, |node, budget| match node {
+        self.enter(name, &[], new, |node, budget| match node {
             Node::Many(_, children) | Node::Tuple(children) => {
                 visitor.visit_seq(Children { children, position: 0, length, budget })
             }
@@ -143,7 +153,7 @@ impl Tracer<'_, '_> {
     ) -> Result<V::Value, Untraceable> {
         let new = || Node::Struct(fields, Node::unseen(fields.len()));
         // Fields come in order and without names, as bincode stores them.
-        self.enter((name, fields), new, |node, budget| match node {
+        self.enter(name, fields, new, |node, budget| match node {
             Node::Struct(_, children) => {
                 visitor.visit_seq(Children { children, position: 0, length: fields.len(), budget })
             }
@@ -160,7 +170,7 @@ impl Tracer<'_, '_> {
         inside: impl FnOnce(&mut Vec<Node>, &mut Budget, bool) -> Result<R, Untraceable>,
     ) -> Result<R, Untraceable> {
         let new = || Node::Many(what.to_owned(), Node::unseen(count));
-        self.enter(("", &[]), new, |node, budget| {
+        self.enter("", &[], new, |node, budget| {
             let empty = budget.cut > 0;
             match node {
                 Node::Many(_, children) => inside(children, budget, empty),
@@ -292,7 +302,7 @@ impl<'de> Deserializer<'de> for Tracer<'_, '_> {
         let variant =
             |name: &&'static str| Variant { name, tries: 0, good: false, content: Node::Unseen };
         let new = || Node::Enum(variants.iter().map(variant).collect());
-        self.enter((name, variants), new, |node, budget| hand_out(node, budget, visitor))
+        self.enter(name, variants, new, |node, budget| hand_out(node, budget, visitor))
     }
 
     fn deserialize_identifier<V: Visitor<'de>>(mut self, _: V) -> Result<V::Value, Untraceable> {
@@ -321,14 +331,16 @@ fn hand_out<'de, V: Visitor<'de>>(
     let Node::Enum(variants) = node else {
         return Err(Untraceable);
     };
+
     let cut = budget.cut > 0;
     let known = budget.within.last().and_then(|(_, _, good)| *good);
     // Inside of a recursive type, another variant could contain the type again and never end.
     let index = if cut { known.unwrap_or(0) } else { choose(variants, budget.rules) };
-    let first_good = variants.iter().position(|v| v.good);
-    if let (false, Some((_, _, good))) = (cut, budget.within.last_mut()) {
+    let first_good = variants.iter().position(|variant| variant.good);
+    if !cut && let Some((_, _, good)) = budget.within.last_mut() {
         *good = first_good;
     }
+
     let chosen = variants.get_mut(index).ok_or(Untraceable)?;
     // The try counts before its outcome, otherwise a failing variant would be tried in every pass.
     chosen.tries += 1;
@@ -356,11 +368,11 @@ impl Children<'_, '_> {
         if self.position >= self.length {
             return Ok(None);
         }
+
         let index = self.position.min(self.children.len().saturating_sub(1));
         self.position += 1;
         let node = self.children.get_mut(index).ok_or(Untraceable)?;
-        let budget = &mut *self.budget;
-        seed.deserialize(Tracer { node, budget }).map(Some)
+        seed.deserialize(Tracer { node, budget: self.budget }).map(Some)
     }
 }
 
@@ -409,8 +421,7 @@ impl<'de, 'n, 'b> EnumAccess<'de> for Choice<'n, 'b> {
         seed: S,
     ) -> Result<(S::Value, Self::Variant), Untraceable> {
         let index: U32Deserializer<Untraceable> = self.index.into_deserializer();
-        let (node, budget) = (self.content, self.budget);
-        Ok((seed.deserialize(index)?, Tracer { node, budget }))
+        Ok((seed.deserialize(index)?, Tracer { node: self.content, budget: self.budget }))
     }
 }
 
@@ -430,8 +441,8 @@ impl<'de> VariantAccess<'de> for Tracer<'_, '_> {
         let Node::Tuple(children) = self.node else {
             return Err(Untraceable);
         };
-        let (node, budget) = (children.first_mut().ok_or(Untraceable)?, self.budget);
-        seed.deserialize(Tracer { node, budget })
+        let node = children.first_mut().ok_or(Untraceable)?;
+        seed.deserialize(Tracer { node, budget: self.budget })
     }
 
     fn tuple_variant<V: Visitor<'de>>(
