@@ -124,6 +124,7 @@ impl<K: Serialize, V: Serialize> Serialize for Windowed<K, V> {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         // Formats for people begin with the window. Checkpoints hold the fields in their order.
         let window_first = serializer.is_human_readable();
+
         let mut fields = serializer.serialize_struct("Windowed", 3)?;
         if window_first {
             fields.serialize_field("window", &self.window)?;
@@ -190,7 +191,8 @@ impl Sliding {
     /// Creates event-time windows of length `size`, one every `slide`. `slide` must not be longer
     /// than `size`.
     pub fn event_time(size: Duration, slide: Duration) -> AlignedWindows {
-        let (size, slide) = (millis(size), millis(slide));
+        let size = millis(size);
+        let slide = millis(slide);
         AlignedWindows { time: TimeKind::Event, size, slide, offset: 0 }
     }
 
@@ -229,6 +231,7 @@ impl AlignedWindows {
         if self.slide <= 0 {
             return Some("windows every 0 ms never end; give a slide of at least 1 ms".to_owned());
         }
+
         (self.slide > self.size).then(|| {
             format!(
                 "a slide of {} ms is longer than the size of {} ms, so records would fall between \

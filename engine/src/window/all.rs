@@ -61,10 +61,9 @@ pub struct PartialAggregation<T, A: Aggregator<T>> {
 
 impl<T, A: Aggregator<T>> Clone for PartialAggregation<T, A> {
     fn clone(&self) -> Self {
-        let (aggregator, current) = (self.aggregator.clone(), self.aggregator.create());
         PartialAggregation {
-            aggregator,
-            current,
+            aggregator: self.aggregator.clone(),
+            current: self.aggregator.create(),
             spec: self.spec,
             layout: self.layout,
             lateness: self.lateness,
@@ -119,6 +118,7 @@ impl<T: 'static, A: Aggregator<T>> PartialAggregation<T, A> {
         if at == Timestamp::MIN {
             return Err(super::no_event_time());
         }
+
         let number = self.layout.slice_of(at);
         if self.layout.cleanup_time(self.layout.last_window(number), self.lateness)
             <= self.watermark
@@ -130,19 +130,23 @@ impl<T: 'static, A: Aggregator<T>> PartialAggregation<T, A> {
                 Ok(())
             };
         }
+
         let (first, last) = self.layout.span(number);
         if last <= self.watermark {
             // The slice was sent before. Within the allowed lateness, the merging subtask adds the
             // record to it.
             return self.emit_single(last, value, out);
         }
+
         self.park();
         // Otherwise the empty accumulator that `park` has left serves the new slice.
         if let Some(acc) = self.others.remove(&number) {
             self.current = acc;
         }
         self.aggregator.add(&mut self.current, value);
-        (self.number, self.first) = (number, first.0);
+
+        self.number = number;
+        self.first = first.0;
         self.length = (last.0.wrapping_sub(first.0) as u64).saturating_add(1);
         Ok(())
     }
@@ -188,6 +192,7 @@ impl<T: 'static, A: Aggregator<T>> Operator<T> for PartialAggregation<T, A> {
         if self.length > 0 && self.layout.span(self.number).1 <= self.watermark {
             self.park();
         }
+
         let mut budget = EmitBudget::default();
         while let Some(oldest) = self.others.first_entry() {
             let (_, last) = self.layout.span(*oldest.key());
@@ -219,8 +224,7 @@ impl<T: 'static, A: Aggregator<T>> CheckpointedList for PartialAggregation<T, A>
 
     fn write_snapshot(&self) -> Result<Vec<Vec<u8>>> {
         let current = (self.length > 0).then_some((&self.number, &self.current));
-        let slices = self.others.iter().chain(current);
-        slices.map(|slice| encode(&slice)).collect()
+        self.others.iter().chain(current).map(|slice| encode(&slice)).collect()
     }
 
     fn load(&mut self, elements: &[&[u8]]) -> Result {
@@ -288,8 +292,11 @@ where
 
 impl<T: 'static, A: Aggregator<T>> Clone for FinalAggregation<T, A> {
     fn clone(&self) -> Self {
-        let (windows, late_output) = (self.windows.clone(), self.late_output.clone());
-        FinalAggregation { windows, late_output, late: SideBuffer::default() }
+        FinalAggregation {
+            windows: self.windows.clone(),
+            late_output: self.late_output.clone(),
+            late: SideBuffer::default(),
+        }
     }
 }
 

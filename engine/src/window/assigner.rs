@@ -54,13 +54,15 @@ impl<T: 'static> WindowAssigner<T> for AlignedWindows {
     type DefaultEvictor = NoEvictor;
 
     fn assign(&self, _value: &T, at: Timestamp, windows: &mut Vec<TimeWindow>) -> Result {
-        let (size, slide) = (self.size, self.slide);
+        let AlignedWindows { size, slide, .. } = *self;
         // `i128`, because the difference may not fit into 64 bits at the ends of time.
         let into_slide = (i128::from(at.0) - i128::from(self.offset)).rem_euclid(slide.into());
+
         let mut start = at.0.saturating_sub(into_slide as i64);
         while at.0.saturating_sub(start) < size {
             let end = Timestamp(start.saturating_add(size));
             windows.push(TimeWindow { start: Timestamp(start), end });
+
             // No window begins before the first timestamp.
             let Some(before) = start.checked_sub(slide) else {
                 break;

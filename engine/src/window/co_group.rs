@@ -151,6 +151,7 @@ where
             self.slices.entry(index, hash, key, JoinBuffer::new)?.add(value);
             return Ok(true);
         }
+
         if at == Timestamp::MIN {
             return Err(super::no_event_time());
         }
@@ -160,6 +161,7 @@ where
             self.late.emit(at, record.value);
             return Ok(true);
         }
+
         let first = self.schedule.layout.first_window(slice);
         // After a restore, some keys may have fired more windows than others.
         let no_key_ahead = self.slices.fired_windows.has_no_key_ahead(first);
@@ -167,27 +169,33 @@ where
             self.late.emit(at, record.value);
             return Ok(true);
         }
+
         let (index, new) = self.slices.enter(slice);
         // Empty windows that have ended count as fired. Otherwise this record would fire them late.
         if new {
             self.schedule.skip_ended_windows();
         }
+
         let Keyed { hash, key, value } = record;
         let refines =
             self.schedule.lateness > 0 && (first < self.schedule.next_window || !no_key_ahead);
         if refines {
             let has_fired = |k| self.slices.fired_windows.has_fired(k, hash, &key);
-            let fired = (first..=last).filter(|k| *k < self.schedule.next_window || has_fired(*k));
-            let kept = fired.filter(|k| self.schedule.cleanup_time(*k) > self.schedule.watermark);
-            let again: Vec<_> = kept.map(|k| (k, hash, key.clone())).collect();
+            let again: Vec<_> = (first..=last)
+                .filter(|k| *k < self.schedule.next_window || has_fired(*k))
+                .filter(|k| self.schedule.cleanup_time(*k) > self.schedule.watermark)
+                .map(|k| (k, hash, key.clone()))
+                .collect();
             // A group can have many results, so `emit` sends them while there is room.
             self.refined.extend(again);
         }
+
         self.slices.entry(index, hash, key, JoinBuffer::new)?.add(value);
         // Only a new slice can bring the next firing forward.
         if new {
             self.schedule.update(&self.slices);
         }
+
         if refines {
             return self.emit(out);
         }
@@ -211,6 +219,7 @@ where
             self.suspended = true;
             return Ok(Progress::Suspended);
         }
+
         self.suspended = false;
         // These records came after the windows were due, so they join their slices only now.
         for (at, record) in std::mem::take(&mut self.waiting) {
@@ -247,6 +256,7 @@ where
             table.get_or_insert_with(hash, key, JoinBuffer::new).add(value);
             return Ok(());
         }
+
         if self.suspended {
             self.waiting.push((at, record));
             return Ok(());
@@ -286,8 +296,8 @@ where
 
     fn state(&mut self, state: &mut StateVisitor<'_>) -> Result {
         let reached = self.schedule.layout.first_open(self.schedule.watermark);
-        let (slices, values) = (&mut self.slices, stored_name::<(A, B)>());
-        slices.state(state, &mut self.schedule.next_window, reached, None, values)?;
+        let values = stored_name::<(A, B)>();
+        self.slices.state(state, &mut self.schedule.next_window, reached, None, values)?;
 
         if let Some(to) = state.rewound_event_time() {
             self.schedule.rewind(to, &mut self.slices);

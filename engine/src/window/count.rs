@@ -116,8 +116,13 @@ impl<K, T, A: Aggregator<T>> CountWindows<K, T, A> {
     /// Creates the operator that aggregates each window of `spec`.
     pub fn new(spec: CountWindow, aggregator: A) -> Self {
         let slice = gcd(spec.size, spec.slide).max(1);
-        let counted = BackedTable::default();
-        CountWindows { aggregator, spec, slice, counted, records: PhantomData }
+        CountWindows {
+            aggregator,
+            spec,
+            slice,
+            counted: BackedTable::default(),
+            records: PhantomData,
+        }
     }
 }
 
@@ -149,17 +154,20 @@ where
             Some(kept) => kept,
             None => self.counted.insert_new(hash, key.clone(), make())?,
         };
+
         aggregator.add(&mut kept.current, value);
         kept.filled += 1;
         if kept.filled < self.slice {
             return Ok(());
         }
+
         kept.filled = 0;
         let slice = std::mem::replace(&mut kept.current, aggregator.create());
         // A tumbling window is one slice, so nothing needs to be stored or merged.
         if self.spec.size == self.slice && self.spec.slide == self.slice {
             return emit(aggregator, at, key, &slice, out);
         }
+
         kept.slices.push_back(slice);
         if kept.slices.len() as u64 > self.spec.size / self.slice {
             kept.slices.pop_front();
@@ -168,6 +176,7 @@ where
         if kept.since < self.spec.slide / self.slice {
             return Ok(());
         }
+
         kept.since = 0;
         // There is at least one slice, because a window is never shorter than a slice.
         let mut total = kept.slices[0].clone();

@@ -110,6 +110,7 @@ impl<K: Key> DeadlineQueue<K> {
     /// Saves or loads the queue. Returns `true` if the caller must rebuild it from the state.
     pub fn state(&mut self, visitor: &mut StateVisitor<'_>, name: &str) -> Result<bool> {
         let rebuild = self.spilled.state(visitor, name)?;
+
         // The backing store is open now, so the entries in memory move there.
         if visitor.spills() {
             for due in self.heap.drain() {

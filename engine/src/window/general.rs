@@ -48,7 +48,8 @@ where
     Fun: PaneFunction<K, T>,
 {
     fn clone(&self) -> Self {
-        let (assigner, trigger) = (self.assigner.clone(), self.trigger.clone());
+        let assigner = self.assigner.clone();
+        let trigger = self.trigger.clone();
         GeneralWindows {
             lateness: self.lateness,
             late: self.late.clone(),
@@ -116,6 +117,7 @@ where
         if let Some(pane) = self.panes.find(hash, key, window) {
             return pane;
         }
+
         let pane = self.panes.create(hash, key, window, self.function.create());
         self.set_cleanup_timer(pane, window);
         pane
@@ -123,19 +125,23 @@ where
 
     /// Merges all windows that `window` touches and returns the pane of the result.
     fn merged_pane(&mut self, hash: u64, key: &K, window: TimeWindow) -> Result<PaneId> {
-        let (by_event, watermark) = (self.assigner.time() == Some(TimeKind::Event), self.watermark);
+        let by_event = self.assigner.time() == Some(TimeKind::Event);
+        let watermark = self.watermark;
         // While firing waits for room, windows stay open after their cleanup time.
         let gone = |w: TimeWindow| by_event && self.cleanup_time(w) <= watermark;
         let touched = self.panes.touching(hash, key, window, gone);
         let Some((first, others)) = touched.split_first() else {
             return Ok(self.pane(hash, key, window));
         };
+
         let before = self.panes.get(*first).window;
         let mut cover = before;
-        for w in [window].into_iter().chain(others.iter().map(|id| self.panes.get(*id).window)) {
-            cover.start = cover.start.min(w.start);
-            cover.end = cover.end.max(w.end);
+        for merged in [window].into_iter().chain(others.iter().map(|id| self.panes.get(*id).window))
+        {
+            cover.start = cover.start.min(merged.start);
+            cover.end = cover.end.max(merged.end);
         }
+
         for other in others {
             let other = self.panes.remove(*other);
             let into = self.panes.get(*first);
@@ -144,13 +150,14 @@ where
             into.filled |= other.filled;
             into.newest = into.newest.max(other.newest);
         }
+
         if cover != before {
             // All timers belong to the old window. `on_merge` and `set_cleanup_timer` set new ones.
             self.panes.clear_timers(*first);
             self.panes.move_to(*first, cover);
             let now = self.now();
-            self.call_trigger(*first, now, |trigger, state, cx| {
-                trigger.on_merge(cover, state, cx);
+            self.call_trigger(*first, now, |trigger, state, context| {
+                trigger.on_merge(cover, state, context);
                 TriggerResult::Continue
             });
             self.set_cleanup_timer(*first, cover);
@@ -165,11 +172,12 @@ where
         now: Timestamp,
         call: impl FnOnce(&mut Tr, &mut Tr::State, &mut TriggerContext<'_>) -> TriggerResult,
     ) -> TriggerResult {
-        let watermark = self.watermark;
         // The trigger borrows its state from `panes`, so its timers can only be set afterwards.
-        let mut context = TriggerContext { watermark, now, requests: &mut self.requests };
+        let mut context =
+            TriggerContext { watermark: self.watermark, now, requests: &mut self.requests };
         let state = &mut self.panes.get(pane).state;
         let result = call(&mut self.trigger, state, &mut context);
+
         if !self.requests.is_empty() {
             self.apply_timers(pane, now);
         }
@@ -183,15 +191,18 @@ where
         value: T,
         out: &mut C,
     ) -> Result {
-        let (now, window) = (self.now(), self.panes.get(id).window);
+        let now = self.now();
+        let window = self.panes.get(id).window;
         // The pane takes the value, so the trigger must see it first.
         let result = self.call_trigger(id, now, |trigger, state, context| {
             trigger.on_element(&value, at, window, state, context)
         });
+
         let pane = self.panes.get(id);
         self.function.add(&mut pane.contents, at, value);
         pane.filled = true;
         pane.newest = pane.newest.max(at);
+
         self.apply_result(id, now, result, out)
     }
 
@@ -205,21 +216,28 @@ where
         if result == TriggerResult::Continue {
             return Ok(());
         }
+
         let pane = self.panes.get(id);
         if result.fires() && pane.filled {
             let window = pane.window;
             // A global window never ends, so its end says nothing about the time of the result.
             let at =
                 if window == GlobalWindows::WINDOW { pane.newest } else { window.max_timestamp() };
-            let watermark = self.watermark;
-            let context =
-                PaneContext { key: &pane.key, window, at, watermark, processing_time: now };
+            let context = PaneContext {
+                key: &pane.key,
+                window,
+                at,
+                watermark: self.watermark,
+                processing_time: now,
+            };
             self.function.fire(&context, &mut pane.contents, out)?;
         }
+
         // As in Flink, the trigger keeps its state and its timers.
         if result.purges() {
             pane.contents = self.function.create();
-            (pane.filled, pane.newest) = (false, Timestamp::MIN);
+            pane.filled = false;
+            pane.newest = Timestamp::MIN;
         }
         Ok(())
     }
@@ -249,6 +267,7 @@ where
         if let Some(problem) = can_not_merge::<T, _, _>(&self.assigner, &self.trigger) {
             return Err(Error::user(problem));
         }
+
         self.clock = context.clock();
         self.late.open(context);
         Ok(())
@@ -265,27 +284,32 @@ where
         if kind == Some(TimeKind::Event) && at == Timestamp::MIN {
             return Err(super::no_event_time());
         }
+
         let time = if kind == Some(TimeKind::Processing) { self.now() } else { at };
         let mut windows = std::mem::take(&mut self.windows);
         windows.clear();
         self.assigner.assign(&value, time, &mut windows)?;
         let assigned = windows.len();
+
         self.panes.open_key(hash, &key)?;
         let merges = self.assigner.merges();
         if kind == Some(TimeKind::Event) {
             let watermark = self.watermark;
-            let gone = |w: TimeWindow| self.cleanup_time(w) <= watermark;
+            let gone = |window: TimeWindow| self.cleanup_time(window) <= watermark;
             // A late window is still needed if it touches one that isn't late.
-            windows.retain(|w| {
-                !gone(*w) || merges && !self.panes.touching(hash, &key, *w, gone).is_empty()
+            windows.retain(|window| {
+                !gone(*window)
+                    || merges && !self.panes.touching(hash, &key, *window, gone).is_empty()
             });
         }
+
         // An assigner may choose no window at all. Such a record is ignored, not late.
         if windows.is_empty() && assigned > 0 {
             self.late.emit(at, value);
             self.windows = windows;
             return self.panes.close_key();
         }
+
         let mut value = Some(value);
         for (i, window) in windows.iter().enumerate() {
             let last = i + 1 == windows.len();
@@ -300,6 +324,7 @@ where
             };
             self.add(pane, at, value, out)?;
         }
+
         self.windows = windows;
         self.panes.close_key()
     }

@@ -89,6 +89,7 @@ where
             }
             self.next = (self.next.0 + 1, 0);
         }
+
         self.next = (0, 0);
         Ok(true)
     }
@@ -140,12 +141,14 @@ where
             results.reverse();
             results
         });
+
         let at = group.window.max_timestamp();
         while !results.is_empty() && budget.allows(out) {
             if let Some(value) = results.pop() {
                 out.collect(at, value)?;
             }
         }
+
         let done = results.is_empty();
         if done {
             self.spare = results;

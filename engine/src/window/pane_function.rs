@@ -89,7 +89,8 @@ where
         pane: &mut A::Acc,
         out: &mut C,
     ) -> Result {
-        let (key, window) = (context.key.clone(), context.window);
+        let key = context.key.clone();
+        let window = context.window;
         out.collect(context.at, Windowed { key, window, value: self.0.result(pane) })
     }
 
@@ -217,15 +218,18 @@ where
         out: &mut C,
     ) -> Result {
         self.evictor.evict_before(pane, context.window);
+
         let mut at = context.at;
         if context.window == GlobalWindows::WINDOW {
             // The evictor may have removed the record from which `context` has its time.
             at = pane.iter().map(|(at, _)| *at).max().unwrap_or(at);
         }
         let context = PaneContext { at, ..*context };
+
         self.output.at = at;
         self.function.process(&context, pane, &mut self.output)?;
         self.evictor.evict_after(pane, context.window);
+
         for (at, result) in self.output.results.drain(..) {
             out.collect(at, result)?;
         }
@@ -259,12 +263,17 @@ where
         if elements.is_empty() {
             return Ok(());
         }
+
         let mut acc = self.0.create();
         for (_, value) in elements {
             self.0.add(&mut acc, value.clone());
         }
-        let (key, window) = (context.key.clone(), context.window);
-        out.emit(Windowed { key, window, value: self.0.result(&acc) });
+
+        out.emit(Windowed {
+            key: context.key.clone(),
+            window: context.window,
+            value: self.0.result(&acc),
+        });
         Ok(())
     }
 }

@@ -104,8 +104,11 @@ impl<K: Hash + Eq + Clone, C, S: Default> Panes<K, C, S> {
         gone: impl Fn(TimeWindow) -> bool,
     ) -> Vec<PaneId> {
         let list = self.by_key.get(hash, key).map(Vec::as_slice).unwrap_or_default();
-        let touches = |w: TimeWindow| w.start <= window.end && window.start <= w.end;
-        list.iter().filter(|(w, _)| touches(*w) && !gone(*w)).map(|(_, id)| *id).collect()
+        let touches = |other: TimeWindow| other.start <= window.end && window.start <= other.end;
+        list.iter()
+            .filter(|(other, _)| touches(*other) && !gone(*other))
+            .map(|(_, id)| *id)
+            .collect()
     }
 
     pub fn create(&mut self, hash: u64, key: &K, window: TimeWindow, contents: C) -> PaneId {
@@ -119,12 +122,14 @@ impl<K: Hash + Eq + Clone, C, S: Default> Panes<K, C, S> {
             state: S::default(),
             timers: Vec::new(),
         };
+
         let id = self.free.pop().unwrap_or(self.slots.len());
         if id == self.slots.len() {
             self.slots.push(Some(pane));
         } else {
             self.slots[id] = Some(pane);
         }
+
         self.list(id);
         id
     }
@@ -156,6 +161,7 @@ impl<K: Hash + Eq + Clone, C, S: Default> Panes<K, C, S> {
         let Some(list) = self.by_key.get_mut(pane.hash, &pane.key) else {
             return;
         };
+
         list.retain(|(_, other)| *other != id);
         if list.is_empty() {
             self.by_key.remove(pane.hash, &pane.key);
@@ -221,10 +227,12 @@ impl<K: Key, C: StateValue, S: StateValue + Default> Panes<K, C, S> {
     fn insert_restored(&mut self, hash: u64, key: &K, saved: SavedPane<C, S>) {
         let id = self.create(hash, key, saved.window, saved.contents);
         let pane = self.get(id);
-        (pane.filled, pane.newest, pane.state) = (saved.filled, saved.newest, saved.state);
+        pane.filled = saved.filled;
+        pane.newest = saved.newest;
+        pane.state = saved.state;
+
         for (kind, at, drops) in saved.timers {
-            let pane = id;
-            self.set_timer(kind, Timer { at, drops, pane });
+            self.set_timer(kind, Timer { at, drops, pane: id });
         }
     }
 }
@@ -251,15 +259,19 @@ where
         if let Some(spilled) = &mut self.spilled {
             return spilled.write_snapshot(into, budget);
         }
+
         for pane in self.slots.iter().flatten() {
-            let timers = pane.timers.iter();
             let saved = SavedPane {
                 window: pane.window,
                 contents: &pane.contents,
                 filled: pane.filled,
                 newest: pane.newest,
                 state: &pane.state,
-                timers: timers.map(|(kind, t)| (*kind, t.at, t.drops)).collect(),
+                timers: pane
+                    .timers
+                    .iter()
+                    .map(|(kind, timer)| (*kind, timer.at, timer.drops))
+                    .collect(),
             };
             into.put(pane.hash, &(&pane.key, saved))?;
         }
@@ -287,6 +299,7 @@ where
         if let Some(spilled) = &mut self.spilled {
             return spilled.load(entries);
         }
+
         while let Some((hash, key, saved)) = entries.next_owned::<K, SavedPane<C, S>>()? {
             self.insert_restored(hash, &key, saved);
         }

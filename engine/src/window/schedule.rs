@@ -69,13 +69,12 @@ impl WindowSchedule {
 
     /// Computes the time of the next firing or cleanup.
     pub fn update<K: Key, V: StateValue>(&mut self, slices: &Slices<K, V>) {
-        let fires = self.next_to_fire(slices);
-        let fires = fires.map(|k| self.layout.completes(k));
+        let fires = self.next_to_fire(slices).map(|k| self.layout.completes(k));
         // With an allowed lateness, slices outlive the last firing of their windows.
         let oldest = slices.first_from(i64::MIN);
         let drops = oldest.map(|slice| self.cleanup_time(self.layout.last_window(slice)));
-        let due = fires.into_iter().chain(drops).min();
-        self.due = due.unwrap_or(Timestamp::MAX);
+
+        self.due = fires.into_iter().chain(drops).min().unwrap_or(Timestamp::MAX);
     }
 
     /// Drops slices that no window needs any more, and schedules the next firing.

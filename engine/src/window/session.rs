@@ -118,7 +118,9 @@ where
         out: &mut C,
     ) -> Result {
         let Keyed { hash, key, value } = record;
-        let (gone, aggregator) = (self.gone, &self.aggregator);
+        let gone = self.gone;
+        let aggregator = &self.aggregator;
+
         // `KeySessions::insert` consumes the list, so it leaves the table meanwhile.
         let known = self.sessions.remove(hash, &key)?;
         let alone = known.as_ref().is_none_or(|known| known.stands_alone(window, gone));
@@ -129,22 +131,24 @@ where
             self.late.emit(at, value);
             return Ok(());
         }
+
         let (known, index) = match known {
             None => (KeySessions::new(LiveSession::new(window, aggregator.create())), 0),
             Some(known) => {
                 let merge = |into: &mut A::Acc, other: &A::Acc| aggregator.merge(into, other);
                 let make = || aggregator.create();
                 let (known, inserted) = known.insert(window, gone, make, merge);
-                let swallowed = inserted.swallowed.unwrap_or(0);
-                self.live = self.live.saturating_sub(swallowed);
+                self.live = self.live.saturating_sub(inserted.swallowed.unwrap_or(0));
                 (known, inserted.at)
             }
         };
+
         // A session that grows keeps its deadline. `advance` moves it once it is due.
         if alone {
             self.live += 1;
             self.due.push(window.end.0 - 1, hash, key.clone())?;
         }
+
         let emitted = {
             let known = self.sessions.insert_new(hash, key.clone(), known)?;
             let session = known.at(index);
@@ -152,6 +156,7 @@ where
             apply_action(session, self.fired_until, aggregator, hash, key, &mut self.due)?
         };
         self.bound_due()?;
+
         match emitted {
             Some(result) => out.collect(result.window.max_timestamp(), result),
             None => Ok(()),
@@ -177,10 +182,15 @@ where
                 due.enforce_memory_limit()
             });
         }
+
         let mut entries = Vec::new();
         self.sessions.each(|key, sessions| {
             let hash = key_hash(key);
-            entries.extend(sessions.iter().map(|s| Deadline { at: s.due, hash, key: key.clone() }));
+            entries.extend(sessions.iter().map(|session| Deadline {
+                at: session.due,
+                hash,
+                key: key.clone(),
+            }));
             Ok(())
         })?;
         self.due.rebuild(entries.into_iter());
@@ -197,21 +207,26 @@ where
         if self.due.spills() {
             return self.advance_spilled(now, out);
         }
+
         let mut budget = EmitBudget::default();
         while let Some(mut entry) = self.due.first_until(now) {
-            let found = self.sessions.get_mut(entry.hash, &entry.key)?;
-            let found = found.and_then(|s| s.find_due(entry.at).map(|index| (s, index)));
+            let found = self
+                .sessions
+                .get_mut(entry.hash, &entry.key)?
+                .and_then(|sessions| sessions.find_due(entry.at).map(|index| (sessions, index)));
             let Some((sessions, index)) = found else {
                 // A session that has merged or got another deadline left this entry behind.
                 PeekMut::pop(entry);
                 continue;
             };
+
             let session = sessions.at(index);
             let (next, fires) = session.comes_due(entry.at, self.lateness);
             let result = fires.then(|| {
                 let value = self.aggregator.result(&session.acc);
                 session.windowed(entry.key.clone(), value)
             });
+
             if next > entry.at {
                 // The drop moves the entry to its new place in the heap.
                 entry.at = next;
@@ -223,6 +238,7 @@ where
                     self.sessions.remove(entry.hash, &entry.key)?;
                 }
             }
+
             if let Some(result) = result {
                 out.collect(result.window.max_timestamp(), result)?;
                 budget.spend();
@@ -252,6 +268,7 @@ where
                     let value = self.aggregator.result(&session.acc);
                     session.windowed(key.clone(), value)
                 });
+
                 if next > at {
                     self.due.push(next, hash, key.clone())?;
                 } else {
@@ -261,10 +278,12 @@ where
                         self.sessions.remove(hash, &key)?;
                     }
                 }
+
                 if let Some(result) = result {
                     out.collect(result.window.max_timestamp(), result)?;
                 }
             }
+
             budget.spend();
             if budget.is_spent() {
                 // Many sessions may end at once, and each of them was loaded into memory.
@@ -331,12 +350,14 @@ where
         if gap <= 0 || start == Timestamp::MIN {
             return Err(invalid_window(window));
         }
+
         let known = self.sessions.get_mut(record.hash, &record.key)?;
-        let Some(session) = known.and_then(|s| s.only_last(window, self.gone)) else {
+        let Some(session) = known.and_then(|known| known.only_last(window, self.gone)) else {
             return self.insert(at, record, window, out);
         };
         session.extend(window);
         self.aggregator.add(&mut session.acc, record.value);
+
         // The deadline may be too early now, which `advance` corrects.
         if !session.fired && session.end > self.fired_until {
             return Ok(());
@@ -363,6 +384,7 @@ where
             };
             return self.resume(out);
         }
+
         Ok(Progress::Forward)
     }
 
@@ -392,6 +414,7 @@ where
     fn state(&mut self, state: &mut StateVisitor<'_>) -> Result {
         let types = (stored_name::<K>(), stored_name::<A::Acc>());
         state.keyed("sessions", &mut Named(&mut self.sessions, types))?;
+
         if self.due.state(state, "due")? {
             self.rebuild_due()?;
             // A queue that was rebuilt in memory has one entry for each session.

@@ -71,6 +71,7 @@ impl<A> LiveSession<A> {
         let last = self.end - 1;
         let fires = !self.fired && last <= now;
         self.fired |= fires;
+
         let next = if self.fired { last.saturating_add(lateness) } else { last };
         if next > now {
             self.due = next;
@@ -85,11 +86,13 @@ impl<A> LiveSession<A> {
             self.fired = true;
             return SessionAction::Emit;
         }
+
         // A fired session that now ends after the watermark must fire once more.
         self.fired = false;
         if self.due < self.end {
             return SessionAction::Waits;
         }
+
         // Only the deadline that drops a fired session can be this late.
         self.due = self.end - 1;
         SessionAction::Enter(self.due)
@@ -130,6 +133,7 @@ impl<A> KeySessions<A> {
     ) -> (Self, Inserted) {
         let mut list = self.earlier;
         list.push_back(self.last);
+
         let touched = touching(&list, window, gone);
         let inserted = if touched.is_empty() {
             // Removed sessions may still be in the list, so the end decides.
@@ -137,14 +141,15 @@ impl<A> KeySessions<A> {
             list.insert(at, LiveSession::new(window, make()));
             Inserted { at, swallowed: None }
         } else {
-            let (at, first) = (touched.start, &mut list[touched.start]);
-            first.extend(window);
+            let at = touched.start;
+            list[at].extend(window);
             for _ in 1..touched.len() {
                 let next = list.remove(at + 1).expect("what is touched is in the list");
                 list[at].merge(&next, &merge);
             }
             Inserted { at, swallowed: Some(touched.len() - 1) }
         };
+
         let last = list.pop_back().expect("one was inserted");
         (KeySessions { last, earlier: list }, inserted)
     }
@@ -178,6 +183,7 @@ impl<A> KeySessions<A> {
             self.earlier.remove(at);
             return true;
         }
+
         match self.earlier.pop_back() {
             Some(before) => {
                 self.last = before;
@@ -198,8 +204,8 @@ pub(super) struct Inserted {
 
 /// Returns the indexes of the sessions that the window touches, without removed ones.
 fn touching<A>(list: &VecDeque<LiveSession<A>>, window: TimeWindow, gone: i64) -> Range<usize> {
-    let first = list.partition_point(|s| s.end < window.start.0 || s.end <= gone);
-    let touched = list.range(first..).take_while(|s| s.start <= window.end.0).count();
+    let first = list.partition_point(|session| session.end < window.start.0 || session.end <= gone);
+    let touched = list.range(first..).take_while(|session| session.start <= window.end.0).count();
     first..first + touched
 }
 

@@ -126,11 +126,13 @@ where
     {
         // `process` only finds the current slice if it is in memory.
         if let Some(index) = self.slices.current_spilled(at) {
-            let (aggregator, Keyed { hash, key, value }) = (&self.aggregator, record);
+            let aggregator = &self.aggregator;
+            let Keyed { hash, key, value } = record;
             let acc = self.slices.entry(index, hash, key, || aggregator.create())?;
             aggregator.add(acc, value);
             return Ok(());
         }
+
         // Windows that are due but not emitted yet must not change any more.
         if self.suspended {
             self.waiting.push((at, record));
@@ -139,12 +141,14 @@ where
         if at == Timestamp::MIN {
             return Err(super::no_event_time());
         }
+
         let slice = self.schedule.layout.slice_of(at);
         let last = self.schedule.layout.last_window(slice);
         if self.schedule.cleanup_time(last) <= self.schedule.watermark {
             self.late.emit(at, record.value);
             return Ok(());
         }
+
         let first = self.schedule.layout.first_window(slice);
         // After a restore, some keys may have fired more windows than others.
         let no_key_ahead = self.slices.fired_windows.has_no_key_ahead(first);
@@ -152,22 +156,27 @@ where
             self.late.emit(at, record.value);
             return Ok(());
         }
+
         let (index, new) = self.slices.enter(slice);
         // Empty windows that have ended count as fired. Otherwise this record would fire them late.
         if new {
             self.schedule.skip_ended_windows();
         }
+
         let refines =
             self.schedule.lateness > 0 && (first < self.schedule.next_window || !no_key_ahead);
-        let key = refines.then(|| (record.hash, record.key.clone()));
-        let (aggregator, Keyed { hash, key: k, value }) = (&self.aggregator, record);
-        let acc = self.slices.entry(index, hash, k, || aggregator.create())?;
+        let refined_key = refines.then(|| (record.hash, record.key.clone()));
+
+        let aggregator = &self.aggregator;
+        let Keyed { hash, key, value } = record;
+        let acc = self.slices.entry(index, hash, key, || aggregator.create())?;
         aggregator.add(acc, value);
         // Only a new slice can bring the next firing forward.
         if new {
             self.schedule.update(&self.slices);
         }
-        match key {
+
+        match refined_key {
             Some((hash, key)) => self.refine(first..=last, hash, &key, out),
             None => {
                 // Records of the current slice skip the checks above, so no key may be ahead in it.
@@ -210,15 +219,17 @@ where
     ) -> Result {
         let at = if self.in_processing_time { self.stamp() } else { at };
         if let Some(table) = self.slices.current(at) {
-            let (aggregator, Keyed { hash, key, value }) = (&self.aggregator, record);
+            let aggregator = &self.aggregator;
+            let Keyed { hash, key, value } = record;
             let first = |value| {
                 let mut acc = aggregator.create();
                 aggregator.add(&mut acc, value);
                 acc
             };
-            table.merge_or_insert(hash, key, value, |acc, v| aggregator.add(acc, v), first);
+            table.merge_or_insert(hash, key, value, |acc, value| aggregator.add(acc, value), first);
             return Ok(());
         }
+
         self.add_to_other_slice(at, record, out)
     }
 
@@ -231,6 +242,7 @@ where
         if self.in_processing_time && at != Timestamp::MAX {
             return Ok(Progress::Forward);
         }
+
         // A timer may have run out of room. Its results must go before this watermark.
         if self.suspended && !self.resume_firing(out)? {
             self.upcoming = at;
@@ -256,6 +268,7 @@ where
         if self.suspended {
             return Some(Timestamp::MIN);
         }
+
         // Records may still arrive in the last millisecond of a window.
         let due = self.schedule.due;
         (due != Timestamp::MAX).then(|| Timestamp(due.0 + 1))
@@ -279,10 +292,11 @@ where
             // Fired windows must stay closed, even if the clock of this machine is behind.
             state.value("clock", &mut self.schedule.watermark, Timestamp::max)?;
         }
+
         let by_clock = self.in_processing_time.then(|| self.schedule.next_to_fire(&self.slices));
         let reached = self.schedule.layout.first_open(self.schedule.watermark);
-        let (slices, values) = (&mut self.slices, stored_name::<A::Acc>());
-        slices.state(state, &mut self.schedule.next_window, reached, by_clock, values)?;
+        let values = stored_name::<A::Acc>();
+        self.slices.state(state, &mut self.schedule.next_window, reached, by_clock, values)?;
 
         if let Some(to) = state.rewound_event_time()
             && !self.in_processing_time

@@ -41,7 +41,8 @@ impl SliceLayout {
     /// Creates the layout for windows of `size` ms every `slide` ms, one of which begins at
     /// `offset`. `size` and `slide` must be greater than 0.
     pub(super) fn new(size: i64, slide: i64, offset: i64) -> Self {
-        let (step, offset) = (gcd(size, slide), offset.rem_euclid(slide));
+        let step = gcd(size, slide);
+        let offset = offset.rem_euclid(slide);
         SliceLayout { size, slide, offset, step, per_window: size / step, per_slide: slide / step }
     }
 
@@ -179,9 +180,12 @@ impl<K: Hash + Eq, V> Slices<K, V> {
     /// Makes the slice `number` the current one; `index` is its index in the ring.
     pub fn set_current(&mut self, layout: &SliceLayout, number: i64, index: usize) {
         self.forget_current();
+
         let (first, last) = layout.span(number);
         let length = (last.0.wrapping_sub(first.0) as u64).saturating_add(1);
-        (self.first, self.current_index) = (first.0, index);
+        self.first = first.0;
+        self.current_index = index;
+
         if self.spilled.is_some() {
             self.spilled_length = length;
             return;
@@ -212,8 +216,10 @@ impl<K: Hash + Eq, V> Slices<K, V> {
     /// Returns the tables of the slices in a range, the oldest first.
     pub fn tables(&self, range: Range<i64>) -> impl Iterator<Item = &KeyTable<K, V>> {
         let from = self.find_slice(range.start).unwrap_or_else(|index| index);
-        let slices = self.ring.range(from..);
-        slices.take_while(move |slice| slice.number < range.end).map(|slice| &slice.table)
+        self.ring
+            .range(from..)
+            .take_while(move |slice| slice.number < range.end)
+            .map(|slice| &slice.table)
     }
 
     /// Takes back an emptied table, which held `keys` keys, so that its memory is used again.
@@ -243,12 +249,13 @@ impl<K: Key, V: StateValue> Slices<K, V> {
         if let Some(spilled) = &mut self.spilled {
             return spilled.enter(number);
         }
+
         match self.find_slice(number) {
             Ok(index) => (index, false),
             Err(index) => {
-                let table = self.spare.pop();
                 // A table that grows step by step moves its entries several times.
-                let table = table.unwrap_or_else(|| KeyTable::with_capacity(self.expected_keys));
+                let table =
+                    self.spare.pop().unwrap_or_else(|| KeyTable::with_capacity(self.expected_keys));
                 self.ring.insert(index, Slice { number, table });
                 (index, true)
             }
@@ -281,8 +288,7 @@ impl<K: Key, V: StateValue> Slices<K, V> {
     ) -> Result {
         match &mut self.spilled {
             None => {
-                let tables = self.tables(range);
-                tables.filter_map(|table| table.get(hash, key)).for_each(visit);
+                self.tables(range).filter_map(|table| table.get(hash, key)).for_each(visit);
                 Ok(())
             }
             Some(spilled) => spilled.each_of_key(range, hash, key, visit),
@@ -295,8 +301,7 @@ impl<K: Key, V: StateValue> Slices<K, V> {
     where
         V: Clone,
     {
-        let spilled = self.spilled.as_mut();
-        spilled.map(|spilled| spilled.fire(range, needed)).transpose()
+        self.spilled.as_mut().map(|spilled| spilled.fire(range, needed)).transpose()
     }
 
     /// Adds the next keys of a firing window to `into`, with their values. Returns `true` once
@@ -333,6 +338,7 @@ impl<K: Key, V: StateValue> Slices<K, V> {
         if let Some(spilled) = &mut self.spilled {
             return spilled.drop_before(until);
         }
+
         while self.ring.front().is_some_and(|oldest| oldest.number < until) {
             if let Some(table) = self.take_oldest()? {
                 let keys = table.len();

@@ -35,10 +35,11 @@ pub(super) struct PendingSliceSnapshot {
 impl PendingSliceSnapshot {
     /// Saves a slice that is about to be removed, if the snapshot still needs it.
     pub fn rescue<K: Key, V: StateValue>(&mut self, slice: &mut Slice<K, V>) -> Result {
-        let Some(at) = self.left.iter().position(|n| *n == slice.number) else {
+        let Some(at) = self.left.iter().position(|number| *number == slice.number) else {
             return Ok(());
         };
         self.left.remove(at);
+
         let Some(rescued) = &mut self.rescued else {
             return Err(Error::internal("a slice went before anything was saved"));
         };
@@ -98,11 +99,11 @@ impl<K: Hash + Eq> FiredWindows<K> {
         if self.has_no_key_ahead(window) {
             return false;
         }
-        let groups = &self.groups;
-        let of_group = || groups.get(&key_group(hash, self.max_parallelism));
+
         // After several restores, both maps may have the key. Then the later window counts.
-        let first = self.keys.get(hash, key).max(of_group());
-        first.is_some_and(|first| window < *first)
+        let of_key = self.keys.get(hash, key);
+        let of_group = self.groups.get(&key_group(hash, self.max_parallelism));
+        of_key.max(of_group).is_some_and(|first| window < *first)
     }
 
     fn insert(&mut self, hash: u64, key: K, first: i64) {
@@ -151,6 +152,7 @@ impl<K: Key, V: StateValue> Slices<K, V> {
         values: &'static str,
     ) -> Result {
         let types = (stored_name::<K>(), values);
+
         // `next_window` lags behind while no window has anything to emit.
         let fired = reached.max(*next_window);
         let mut unfired = match by_clock {
@@ -159,11 +161,15 @@ impl<K: Key, V: StateValue> Slices<K, V> {
             Some(upcoming) => upcoming.map(|k| (fired, k)),
         };
         state.value("unfired", &mut unfired, pairwise_min)?;
+
         // In processing time, windows without records count as fired once the clock has passed them.
         let least = unfired.map(|(fired, upcoming)| fired.max(upcoming.min(reached)));
-        let mut fired_windows =
-            CheckpointedFiredWindows(&mut self.fired_windows, least.unwrap_or(i64::MAX));
+        let mut fired_windows = CheckpointedFiredWindows {
+            fired: &mut self.fired_windows,
+            unfired: least.unwrap_or(i64::MAX),
+        };
         state.keyed("settled", &mut fired_windows)?;
+
         let loads = state.loads();
         let mut checkpointed = CheckpointedSlices {
             unfired: match least {
@@ -176,6 +182,7 @@ impl<K: Key, V: StateValue> Slices<K, V> {
             furthest: i64::MIN,
         };
         state.keyed("slices", &mut Named(&mut checkpointed, types))?;
+
         if loads {
             *next_window = least.unwrap_or(checkpointed.furthest);
         }
@@ -207,30 +214,34 @@ impl<K: Key, V: StateValue> CheckpointedState for CheckpointedSlices<'_, K, V> {
             spilled.start_snapshot(self.unfired, &self.slices.fired_windows.groups);
             return Ok(());
         }
+
         self.slices.forget_current();
         for slice in &mut self.slices.ring {
             slice.table.start_snapshot()?;
         }
+
         let left = self.slices.ring.iter().map(|slice| slice.number).collect();
         self.slices.saving =
             Some(PendingSliceSnapshot { left, unfired: self.unfired, rescued: None });
         Ok(())
     }
 
-    fn write_snapshot(&mut self, into: &mut KeyedSection, budget: usize) -> Result<bool> {
+    fn write_snapshot(&mut self, into: &mut KeyedSection, mut budget: usize) -> Result<bool> {
         if let Some(spilled) = &mut self.slices.spilled {
             return spilled.write_snapshot(into, budget);
         }
+
         self.slices.forget_current();
         let Some(mut saving) = self.slices.saving.take() else {
             return Ok(true);
         };
+
         if let Some(rescued) = saving.rescued.take() {
             into.append(rescued);
         }
         // Only the caller's section knows the number of key groups.
         saving.rescued = Some(into.fresh());
-        let mut budget = budget;
+
         while let Some(number) = saving.left.front() {
             let mut whole = true;
             if let Ok(index) = self.slices.find_slice(*number) {
@@ -239,6 +250,7 @@ impl<K: Key, V: StateValue> CheckpointedState for CheckpointedSlices<'_, K, V> {
                 budget = budget.saturating_sub(section.entries() as usize);
                 into.append_section(&(*number, saving.unfired), section)?;
             }
+
             // The next call continues this slice, in another section with the same header.
             if !whole {
                 self.slices.saving = Some(saving);
@@ -253,6 +265,7 @@ impl<K: Key, V: StateValue> CheckpointedState for CheckpointedSlices<'_, K, V> {
         if let Some(spilled) = &mut self.slices.spilled {
             return spilled.abort_snapshot();
         }
+
         self.slices.forget_current();
         for slice in &mut self.slices.ring {
             slice.table.abort_snapshot();
@@ -269,9 +282,11 @@ impl<K: Key, V: StateValue> CheckpointedState for CheckpointedSlices<'_, K, V> {
                 if unfired > self.unfired {
                     self.slices.fired_windows.insert(hash, key.clone(), unfired);
                 }
+
                 // Only slices with keys of this subtask are created.
                 let (index, _) = self.slices.enter(number);
                 self.slices.entry(index, hash, key, || value)?;
+
                 loaded += 1;
                 if loaded % LOADED_AT_ONCE == 0 {
                     self.enforce_memory_limit()?;
@@ -285,9 +300,11 @@ impl<K: Key, V: StateValue> CheckpointedState for CheckpointedSlices<'_, K, V> {
         if self.slices.spilled.is_some() {
             return Ok(());
         }
+
         self.slices.forget_current();
         let (max_parallelism, backing, claim) = open()?;
         let mut spilled = Box::new(SpilledSlices::new(backing, claim, max_parallelism));
+
         // State never spills during a snapshot, so no table has entries that must still be saved.
         for slice in self.slices.ring.drain(..) {
             let (index, _) = spilled.enter(slice.number);
@@ -296,6 +313,7 @@ impl<K: Key, V: StateValue> CheckpointedState for CheckpointedSlices<'_, K, V> {
                 progress::entry_moved();
             }
         }
+
         // Restored files record fired windows by key group, which `has_fired` must compute.
         self.slices.fired_windows.max_parallelism = max_parallelism;
         self.slices.spilled = Some(spilled);
@@ -313,6 +331,7 @@ impl<K: Key, V: StateValue> CheckpointedState for CheckpointedSlices<'_, K, V> {
         let Some(spilled) = &mut self.slices.spilled else {
             return Err(files.in_memory());
         };
+
         let fired = spilled.load_files(files)?;
         self.furthest = fired.values().copied().fold(self.furthest, i64::max);
         for (group, unfired) in fired {
@@ -335,35 +354,39 @@ impl<K: Key, V: StateValue> CheckpointedState for CheckpointedSlices<'_, K, V> {
     }
 }
 
-/// Fired windows as checkpointed state, and the window up to which all keys have fired.
-struct CheckpointedFiredWindows<'a, K>(&'a mut FiredWindows<K>, i64);
+/// Fired windows as checkpointed state.
+struct CheckpointedFiredWindows<'a, K> {
+    fired: &'a mut FiredWindows<K>,
+    /// First window that has not fired for all keys.
+    unfired: i64,
+}
 
 impl<K: Key> CheckpointedState for CheckpointedFiredWindows<'_, K> {
     fn types(&self) -> (&'static str, &'static str) {
-        self.0.keys.types()
+        self.fired.keys.types()
     }
 
     fn start_snapshot(&mut self) -> Result {
-        self.0.frozen = true;
-        self.0.keys.start_snapshot()
+        self.fired.frozen = true;
+        self.fired.keys.start_snapshot()
     }
 
     fn write_snapshot(&mut self, into: &mut KeyedSection, budget: usize) -> Result<bool> {
-        let whole = self.0.keys.write_snapshot(into, budget)?;
-        self.0.frozen = !whole;
+        let whole = self.fired.keys.write_snapshot(into, budget)?;
+        self.fired.frozen = !whole;
         Ok(whole)
     }
 
     fn abort_snapshot(&mut self) {
-        self.0.frozen = false;
-        self.0.keys.abort_snapshot();
+        self.fired.frozen = false;
+        self.fired.keys.abort_snapshot();
     }
 
     fn load(&mut self, entries: &mut Entries<'_>) -> Result {
         while let Some((hash, key, first)) = entries.next_owned()? {
-            // All keys have fired the windows before `self.1`, so a smaller number says nothing new.
-            if first > self.1 {
-                self.0.insert(hash, key, first);
+            // All keys have fired the windows before `unfired`, so a smaller number says nothing new.
+            if first > self.unfired {
+                self.fired.insert(hash, key, first);
             }
         }
         Ok(())

@@ -90,7 +90,9 @@ impl<K: Key, V: StateValue> SpilledSlices<K, V> {
         key: K,
         make: impl FnOnce() -> V,
     ) -> Result<&mut V> {
-        let (slots, behind) = (&mut self.ring[index].slots, &mut self.behind);
+        let slots = &mut self.ring[index].slots;
+        let behind = &mut self.behind;
+
         let mut found = slots.find(hash, &key);
         if found.is_none() && may_be_evicted(slots, hash, behind) {
             found = slots.fetch(behind, hash, &key)?;
@@ -99,6 +101,7 @@ impl<K: Key, V: StateValue> SpilledSlices<K, V> {
             Some(bucket) => bucket,
             None => slots.make_new(behind.epoch, hash, key, make(), false),
         };
+
         let slot = slots.prepare_change(behind, bucket)?;
         Ok(slot.value.as_mut().expect("no slot of a slice is empty"))
     }
@@ -112,8 +115,8 @@ impl<K: Key, V: StateValue> SpilledSlices<K, V> {
         mut visit: impl FnMut(&V),
     ) -> Result {
         let from = self.find_slice(range.start).unwrap_or_else(|index| index);
-        let slices = self.ring.range(from..);
-        for SpilledSlice { slots, .. } in slices.take_while(|slice| slice.number < range.end) {
+        let slices = self.ring.range(from..).take_while(|slice| slice.number < range.end);
+        for SpilledSlice { slots, .. } in slices {
             let slot = slots.table.find(hash, |slot| slot.key == *key);
             if let Some(value) = slot.and_then(|slot| slot.value.as_ref()) {
                 visit(value);
@@ -170,12 +173,14 @@ impl<K: Key, V: StateValue> SpilledSlices<K, V> {
             // The store can't take writes now. The new slots count again in the next turn.
             return Ok(());
         }
-        let slices = self.ring.iter_mut().map(|slice| &mut slice.slots.added);
-        let made: usize = slices.map(std::mem::take).sum();
+
+        let made: usize =
+            self.ring.iter_mut().map(|slice| &mut slice.slots.added).map(std::mem::take).sum();
         let over = match need {
             EvictionNeed::Over(over) if !self.ring.is_empty() => over,
             _ => return self.behind.write_gathered(),
         };
+
         // Eviction must keep up with new slots, however many a turn adds.
         let mut steps = STEP.max(made * 8);
         let mut evict = over.div_ceil(Slots::<K, V>::slot_bytes(&self.behind));
@@ -184,10 +189,10 @@ impl<K: Key, V: StateValue> SpilledSlices<K, V> {
             let index = self.find_slice(self.clock_hand).unwrap_or_else(|index| index);
             let index = if index < self.ring.len() { index } else { 0 };
             let slice = &mut self.ring[index];
-            let behind = &mut self.behind;
+
             // If the budget ends in this slice, the next turn continues with it.
             self.clock_hand = slice.number;
-            if !slice.slots.evict(behind, &mut steps, &mut evict)? {
+            if !slice.slots.evict(&mut self.behind, &mut steps, &mut evict)? {
                 break;
             }
             if !self.pinned {
@@ -195,6 +200,7 @@ impl<K: Key, V: StateValue> SpilledSlices<K, V> {
             }
             self.clock_hand = slice.number.saturating_add(1);
         }
+
         // While a snapshot delays writes, only clean slots are evicted, so nothing is lost.
         if !self.behind.must_delay_writes() {
             self.behind.write_changes()?;

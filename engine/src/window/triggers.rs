@@ -58,6 +58,7 @@ impl<T> Trigger<T> for TimeTrigger {
         if end <= context.time(self.0) {
             return TriggerResult::Fire;
         }
+
         context.register(self.0, end);
         TriggerResult::Continue
     }
@@ -284,6 +285,7 @@ where
                 false
             }
         };
+
         if fires {
             *last = Some(value.clone());
         }
@@ -350,6 +352,7 @@ impl ContinuousTrigger {
             }
             return TriggerResult::Fire;
         }
+
         fire_if(at == window.max_timestamp())
     }
 
@@ -375,12 +378,14 @@ impl<T> Trigger<T> for ContinuousTrigger {
         if self.kind == TimeKind::Event && window.max_timestamp() <= time {
             return TriggerResult::Fire;
         }
+
         // Before the first watermark, event time is still `MIN`. The next multiple of the interval
         // would be far in the past.
         let from = if self.kind == TimeKind::Event { at.max(time) } else { time };
         if next.is_none() {
             self.set(self.next(from), next, context);
         }
+
         // The clock may have passed the end of an event-time window before its first record.
         if window.max_timestamp() > time {
             context.register(self.kind, window.max_timestamp());

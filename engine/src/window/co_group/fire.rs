@@ -29,16 +29,19 @@ where
     /// Emits all results that are due. Returns `false` if the rest must wait for room.
     pub(super) fn emit<C: Collector<G::Out>>(&mut self, out: &mut C) -> Result<bool> {
         self.slices.forget_current();
+
         loop {
             if let Some(group) = &self.group
                 && !self.function.emit(group, &mut self.budget, out)?
             {
                 return Ok(false);
             }
+
             self.group = self.next_group()?;
             if self.group.is_some() {
                 continue;
             }
+
             match self.schedule.next_to_fire(&self.slices) {
                 Some(k) if self.schedule.layout.completes(k) <= self.schedule.watermark => {
                     self.fire(k)?
@@ -46,6 +49,7 @@ where
                 _ => break,
             }
         }
+
         if self.schedule.watermark >= self.schedule.due {
             self.schedule.finish_firing(&mut self.slices)?;
         }
@@ -56,11 +60,14 @@ where
     fn fire(&mut self, k: i64) -> Result {
         // This must come first: `first_needed` counts from the next window.
         self.schedule.next_window = k.saturating_add(1);
-        let (slices, needed) = (self.schedule.layout.slices_of(k), self.schedule.first_needed());
+        let slices = self.schedule.layout.slices_of(k);
+        let needed = self.schedule.first_needed();
+
         if let Some(firing) = self.slices.fire(slices.clone(), needed)? {
             self.firing = Some(Firing::Spilled(k, Vec::new(), Some(Box::new(firing))));
             return Ok(());
         }
+
         if let Some(mut table) = self.slices.take_sole(slices.clone(), needed)? {
             let mut groups: Vec<_> = table.drain().collect();
             self.slices.recycle(table, groups.len());
@@ -71,15 +78,18 @@ where
             self.firing = Some(Firing::Sole(self.schedule.layout.window(k), groups));
             return Ok(());
         }
+
+        // Only the keys are collected. `next_group` gathers their records one key at a time.
         let mut keys = KeyTable::default();
         for table in self.slices.tables(slices) {
             for (key, _) in table.iter() {
                 keys.upsert(key_hash(key), key, |()| (), || ());
             }
         }
-        let keys = keys.drain().map(|(key, ())| key);
+
         let fired = &self.slices.fired_windows;
-        let keys = keys.filter(|key| !fired.has_fired(k, key_hash(key), key));
+        let keys =
+            keys.drain().map(|(key, ())| key).filter(|key| !fired.has_fired(k, key_hash(key), key));
         self.firing = Some(Firing::Merged(k, keys.collect()));
         Ok(())
     }
@@ -92,24 +102,23 @@ where
                 return Ok(Some(group));
             }
         }
+
         while let Some(firing) = &mut self.firing {
             let group = match firing {
                 Firing::Sole(window, groups) => {
                     let window = *window;
-                    let next = groups.pop();
-                    next.map(|(key, both)| both.into_group(key, window))
+                    groups.pop().map(|(key, both)| both.into_group(key, window))
                 }
                 Firing::Merged(k, keys) => {
-                    let (k, key) = (*k, keys.pop());
-                    let gather = |key: K| self.gather(k, key_hash(&key), key);
-                    key.map(gather).transpose()?
+                    let k = *k;
+                    keys.pop().map(|key| self.gather(k, key_hash(&key), key)).transpose()?
                 }
                 Firing::Spilled(k, ..) => {
                     let window = self.schedule.layout.window(*k);
-                    let next = self.next_spilled()?;
-                    next.map(|(key, both)| both.into_group(key, window))
+                    self.next_spilled()?.map(|(key, both)| both.into_group(key, window))
                 }
             };
+
             match group {
                 Some(group) if has_output::<K, A, B, G>(&group) => return Ok(Some(group)),
                 Some(_) => {}
@@ -136,10 +145,14 @@ where
         let Some(Firing::Spilled(k, keys, left)) = &mut self.firing else {
             return Ok(None);
         };
-        while let (true, Some(firing)) = (keys.is_empty(), left.as_mut()) {
+
+        while keys.is_empty()
+            && let Some(firing) = left.as_mut()
+        {
             if self.slices.next_piece(firing, JoinBuffer::extend, keys)? {
                 *left = None;
             }
+
             let fired = &self.slices.fired_windows;
             if !fired.has_no_key_ahead(*k) {
                 keys.retain(|(key, _)| !fired.has_fired(*k, key_hash(key), key));
@@ -151,6 +164,7 @@ where
 
 /// Returns `true` if the function can emit something for the group.
 fn has_output<K, A, B, G: GroupFunction<K, A, B>>(group: &Group<K, A, B>) -> bool {
-    let (first, second) = (!group.first.is_empty(), !group.second.is_empty());
-    if G::INNER { first && second } else { first || second }
+    let has_first = !group.first.is_empty();
+    let has_second = !group.second.is_empty();
+    if G::INNER { has_first && has_second } else { has_first || has_second }
 }

@@ -26,6 +26,7 @@ where
             // No record is late in processing time, so the allowed lateness has no effect.
             Some(TimeKind::Processing) => (TimeKind::Processing, window.max_timestamp()),
         };
+
         // Only the end of the input reaches this time, and nothing needs cleaning up after it.
         if at < Timestamp::MAX {
             self.panes.set_timer(kind, Timer { at, drops: true, pane });
@@ -56,6 +57,7 @@ where
     ) -> Result<bool> {
         let now = if kind == TimeKind::Event { self.now() } else { after(until) };
         let mut budget = EmitBudget::default();
+
         while self.panes.spills()
             && let Some(at) = self.panes.open_next_due(kind, until)?
         {
@@ -64,6 +66,7 @@ where
                 self.fire(kind, timer, now, out)?;
             }
             self.panes.close_key()?;
+
             budget.spend();
             if budget.is_spent() {
                 self.panes.enforce_spilled_limit()?;
@@ -72,6 +75,7 @@ where
                 }
             }
         }
+
         while let Some(timer) = self.panes.next_due(kind, until) {
             // A window that is only dropped emits nothing, so it needs no check for room.
             if !self.fire(kind, timer, now, out)? {
@@ -100,6 +104,7 @@ where
             self.trigger.clear(window, &mut pane.state);
             return Ok(false);
         }
+
         let result = self.call_trigger(pane, now, |trigger, state, context| match kind {
             TimeKind::Event => trigger.on_event_time(at, window, state, context),
             TimeKind::Processing => trigger.on_processing_time(at, window, state, context),

@@ -76,6 +76,7 @@ impl<K: Key, C: StateValue, S: StateValue + Default> Panes<K, C, S> {
         let Some(spilled) = &mut self.spilled else {
             return Ok(());
         };
+
         spilled.open = Some((hash, key.clone()));
         spilled.known.clear();
         let saved = match spilled.table.get_mut(hash, key)? {
@@ -83,6 +84,7 @@ impl<K: Key, C: StateValue, S: StateValue + Default> Panes<K, C, S> {
             Some(saved) => std::mem::take(saved),
             None => Vec::new(),
         };
+
         let timers = saved.iter().flat_map(|saved| &saved.timers);
         spilled.known.extend(timers.map(|(kind, at, _)| (*kind, *at)));
         for saved in saved {
@@ -109,12 +111,14 @@ impl<K: Key, C: StateValue, S: StateValue + Default> Panes<K, C, S> {
             }
         }
         self.close_all();
+
         let Some(spilled) = &mut self.spilled else {
             return Ok(());
         };
         let Some((hash, key)) = spilled.open.take() else {
             return Ok(());
         };
+
         for saved in &all {
             spilled.enter_timers(hash, &key, saved)?;
         }
@@ -133,6 +137,7 @@ impl<K: Key, C: StateValue, S: StateValue + Default> Panes<K, C, S> {
         let Some(next) = spilled.due(kind).pop(now.0)? else {
             return Ok(None);
         };
+
         self.open_spilled(next.hash, &next.key)?;
         if let Some(spilled) = &mut self.spilled {
             // Its deadline was removed, so a new timer for the same time needs another one.
@@ -169,10 +174,12 @@ impl<K: Key, C: StateValue, S: StateValue + Default> Panes<K, C, S> {
         let Some(spilled) = &mut self.spilled else {
             return Ok(());
         };
+
         let rebuild = spilled.event.state(state, "event due")?;
         // `state` must visit both queues, so `rebuild` comes second.
         if spilled.processing.state(state, "processing due")? || rebuild {
-            let (event, processing) = (&mut spilled.event, &mut spilled.processing);
+            let event = &mut spilled.event;
+            let processing = &mut spilled.processing;
             spilled.table.each(|key, all| {
                 for (kind, at, _) in all.iter().flat_map(|saved| &saved.timers) {
                     let due = match kind {
@@ -186,6 +193,7 @@ impl<K: Key, C: StateValue, S: StateValue + Default> Panes<K, C, S> {
                 Ok(())
             })?;
         }
+
         if state.spills() {
             // Windows that were in memory until now.
             self.move_all()?;
@@ -197,14 +205,16 @@ impl<K: Key, C: StateValue, S: StateValue + Default> Panes<K, C, S> {
         let Some(mut spilled) = self.spilled.take() else {
             return Ok(());
         };
+
         for pane in self.slots.drain(..).flatten() {
-            let (hash, key) = (pane.hash, pane.key.clone());
+            let hash = pane.hash;
+            let key = pane.key.clone();
             let saved = to_saved(pane);
             spilled.known.clear();
             spilled.enter_timers(hash, &key, &saved)?;
-            let all = spilled.table.get_or_insert_with(hash, key, Vec::new)?;
-            all.push(saved);
+            spilled.table.get_or_insert_with(hash, key, Vec::new)?.push(saved);
         }
+
         self.close_all();
         self.spilled = Some(spilled);
         Ok(())
@@ -255,6 +265,7 @@ where
     let StateData::Groups(groups) = data else {
         return Err(Error::internal("keyed state without key groups"));
     };
+
     for group in groups {
         let bytes = group.bytes.joined();
         let mut entries = Entries::new(&bytes);
@@ -268,8 +279,7 @@ where
 }
 
 fn to_saved<K, C, S>(pane: Pane<K, C, S>) -> SavedPane<C, S> {
-    let timers = pane.timers.iter();
-    let timers = timers.map(|(kind, Timer { at, drops, .. })| (*kind, *at, *drops));
+    let timers = pane.timers.iter().map(|(kind, Timer { at, drops, .. })| (*kind, *at, *drops));
     SavedPane {
         window: pane.window,
         filled: pane.filled,
@@ -300,6 +310,7 @@ where
         let whole = self.table.write_snapshot(&mut all, budget)?;
         // The caller only sees `into`, which must show that an export is still running.
         into.wait(all.waits());
+
         match all.into_data() {
             StateData::Streamed(streamed) => {
                 let (_, keys) = streamed.take()?;
@@ -326,8 +337,8 @@ where
     fn load(&mut self, entries: &mut Entries<'_>) -> Result {
         let mut loaded = 0;
         while let Some((hash, key, saved)) = entries.next_owned::<K, SavedPane<C, S>>()? {
-            let all = self.table.get_or_insert_with(hash, key, Vec::new)?;
-            all.push(saved);
+            self.table.get_or_insert_with(hash, key, Vec::new)?.push(saved);
+
             loaded += 1;
             if loaded % LOADED_AT_ONCE == 0 {
                 self.table.enforce_memory_limit()?;

@@ -39,12 +39,14 @@ where
             if !fired || self.schedule.cleanup_time(k) <= self.schedule.watermark {
                 continue;
             }
+
             let mut total = self.aggregator.create();
             let aggregator = &self.aggregator;
             let slices = self.schedule.layout.slices_of(k);
-            let merge = |acc: &A::Acc| aggregator.merge(&mut total, acc);
-            self.slices.each_of_key(slices, hash, key, merge)?;
-            let (window, value) = (self.schedule.layout.window(k), self.aggregator.result(&total));
+            self.slices.each_of_key(slices, hash, key, |acc| aggregator.merge(&mut total, acc))?;
+
+            let window = self.schedule.layout.window(k);
+            let value = self.aggregator.result(&total);
             out.collect(window.max_timestamp(), Windowed { key: key.clone(), window, value })?;
         }
         Ok(())
@@ -59,6 +61,7 @@ where
         if self.schedule.watermark < self.schedule.due {
             return Ok(true);
         }
+
         // Firing needs the table in the ring, and the next record of this slice may be late.
         self.slices.forget_current();
         self.fire_due(out)
@@ -71,10 +74,12 @@ where
         if self.slices.spilled.is_some() {
             return self.fire_spilled(out);
         }
+
         while let Some(k) = self.schedule.next_to_fire(&self.slices) {
             if self.schedule.layout.completes(k) > self.schedule.watermark {
                 break;
             }
+
             // This must come first: `table_of` drops the slices that no window from here on needs.
             self.schedule.next_window = k.saturating_add(1);
             self.window = self.schedule.layout.window(k);
@@ -84,6 +89,7 @@ where
                 return Ok(false);
             }
         }
+
         self.schedule.finish_firing(&mut self.slices)?;
         Ok(true)
     }
@@ -102,21 +108,25 @@ where
                 self.suspended = true;
                 return Ok(false);
             }
+
             if let Some(firing) = &mut self.firing {
-                let (aggregator, unsent) = (&self.aggregator, &mut self.unsent);
+                let aggregator = &self.aggregator;
                 let merge = |into: &mut A::Acc, acc: &A::Acc| aggregator.merge(into, acc);
-                if self.slices.next_piece(firing, merge, unsent)? {
+                if self.slices.next_piece(firing, merge, &mut self.unsent)? {
                     self.firing = None;
                     // The window reads its slices piece by piece, so they are only dropped now.
                     self.slices.drop_before(self.schedule.first_needed())?;
                 }
+
                 // `next_window` already follows the window that fires.
-                let (k, fired) = (self.schedule.next_window - 1, &self.slices.fired_windows);
+                let k = self.schedule.next_window - 1;
+                let fired = &self.slices.fired_windows;
                 if !fired.has_no_key_ahead(k) {
                     self.unsent.retain(|(key, _)| !fired.has_fired(k, key_hash(key), key));
                 }
                 continue;
             }
+
             match self.schedule.next_to_fire(&self.slices) {
                 Some(k) if self.schedule.layout.completes(k) <= self.schedule.watermark => {
                     self.schedule.next_window = k.saturating_add(1);
@@ -127,6 +137,7 @@ where
                 _ => break,
             }
         }
+
         self.schedule.finish_firing(&mut self.slices)?;
         Ok(true)
     }
@@ -134,20 +145,28 @@ where
     /// Returns all keys of a window, and `true` if slices were merged. Drops slices that are no
     /// longer needed.
     fn table_of(&mut self, k: i64) -> Result<(KeyTable<K, A::Acc>, bool)> {
-        let (slices, needed) = (self.schedule.layout.slices_of(k), self.schedule.first_needed());
+        let slices = self.schedule.layout.slices_of(k);
+        let needed = self.schedule.first_needed();
         if let Some(mut table) = self.slices.take_sole(slices.clone(), needed)? {
             self.retain_unfired(k, &mut table);
             return Ok((table, false));
         }
-        let (aggregator, mut total) = (&self.aggregator, std::mem::take(&mut self.total));
+
+        let aggregator = &self.aggregator;
+        let mut total = std::mem::take(&mut self.total);
         for table in self.slices.tables(slices) {
             // Neighbouring slices often have the same keys, so only the difference needs space.
             total.reserve(table.len().saturating_sub(total.len()));
             for (key, acc) in table.iter() {
-                let add = |into: &mut A::Acc| aggregator.merge(into, acc);
-                total.upsert(key_hash(key), key, add, || acc.clone());
+                total.upsert(
+                    key_hash(key),
+                    key,
+                    |into| aggregator.merge(into, acc),
+                    || acc.clone(),
+                );
             }
         }
+
         self.slices.drop_before(needed)?;
         self.retain_unfired(k, &mut total);
         Ok((total, true))
@@ -168,8 +187,9 @@ where
     {
         let keys = table.len();
         let mut results = table.drain();
-        let (aggregator, budget) = (&self.aggregator, &mut self.budget);
-        let done = emit_results(&mut results, self.window, aggregator, budget, out)?;
+        let done =
+            emit_results(&mut results, self.window, &self.aggregator, &mut self.budget, out)?;
+
         // The table is used again, so the results that wait for room must leave it.
         self.unsent.extend(results);
         if merged {
@@ -185,9 +205,8 @@ where
     where
         C: Collector<Windowed<K, A::Out>>,
     {
-        let (aggregator, budget) = (&self.aggregator, &mut self.budget);
         let mut results = std::iter::from_fn(|| self.unsent.pop());
-        emit_results(&mut results, self.window, aggregator, budget, out)
+        emit_results(&mut results, self.window, &self.aggregator, &mut self.budget, out)
     }
 
     /// Continues after a lack of room. Returns `true` once everything due is emitted.
@@ -201,11 +220,13 @@ where
         if !self.fire_due(out)? {
             return Ok(false);
         }
+
         self.suspended = false;
         // These records came after the windows were due, so they join their slices only now.
         for (at, record) in std::mem::take(&mut self.waiting) {
             self.add_to_other_slice(at, record, out)?;
         }
+
         self.advance(self.upcoming, out)
     }
 }

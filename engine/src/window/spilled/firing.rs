@@ -45,8 +45,8 @@ impl<K: Key, V: StateValue + Clone> SpilledSlices<K, V> {
     /// Starts to fire the window with these slices. Slices before `needed` are not needed after it.
     pub fn fire(&mut self, slices: Range<i64>, needed: i64) -> Result<Firing<K, V>> {
         let first = self.find_slice(slices.start).unwrap_or_else(|index| index);
-        let count = self.ring.range(first..);
-        let count = count.take_while(|s| s.number < slices.end).count();
+        let count = self.ring.range(first..).take_while(|slice| slice.number < slices.end).count();
+
         if first == 0 && count == 1 && self.ring[0].number < needed {
             let slice = self.take_oldest()?.expect("there is one");
             let mut groups = Vec::new();
@@ -56,7 +56,10 @@ impl<K: Key, V: StateValue + Clone> SpilledSlices<K, V> {
             }
             return Ok(Firing::Sole(Sole { slice, groups, from: Vec::new(), bucket: 0 }));
         }
-        let (mut slots, mut groups) = (Vec::<Vec<_>>::new(), GroupSet::default());
+
+        // `next_piece` merges one key group at a time, so the slots in memory are listed by key group.
+        let mut slots: Vec<Vec<_>> = Vec::new();
+        let mut groups = GroupSet::default();
         for (index, slice) in self.ring.range(first..first + count).enumerate() {
             groups.extend(&slice.slots.groups);
             for bucket in 0..slice.slots.table.num_buckets() {
@@ -70,6 +73,7 @@ impl<K: Key, V: StateValue + Clone> SpilledSlices<K, V> {
                 }
             }
         }
+
         let mut groups: Vec<u32> = groups.iter().collect();
         groups.reverse();
         self.pinned = true;
@@ -97,6 +101,7 @@ impl<K: Key, V: StateValue + Clone> SpilledSlices<K, V> {
                 merged.groups.is_empty()
             }
         };
+
         if done {
             self.pinned = false;
             // This slice has left the ring, so `drop_before` would not delete its entries.
@@ -115,11 +120,16 @@ impl<K: Key, V: StateValue + Clone> SpilledSlices<K, V> {
         merge: &impl Fn(&mut V, &V),
         total: &mut KeyTable<K, V>,
     ) -> Result {
-        let first = self.find_slice(merged.slices.start);
-        let first = first.unwrap_or_else(|index| index);
+        let first = self.find_slice(merged.slices.start).unwrap_or_else(|index| index);
         let end = self.find_slice(merged.slices.end).unwrap_or_else(|index| index);
-        let found = merged.slots.get_mut(group as usize).map(std::mem::take);
-        let mut found = found.unwrap_or_default().into_iter().peekable();
+        let mut found = merged
+            .slots
+            .get_mut(group as usize)
+            .map(std::mem::take)
+            .unwrap_or_default()
+            .into_iter()
+            .peekable();
+
         for index in first..end {
             let slots = &self.ring[index].slots;
             if slots.evicted > 0 && slots.groups.contains(group) {
@@ -130,10 +140,15 @@ impl<K: Key, V: StateValue + Clone> SpilledSlices<K, V> {
                 };
                 while !read_evicted(&mut self.behind, slots, &mut from, &until, &mut add)? {}
             }
-            while let Some((_, bucket)) = found.next_if(|(p, _)| *p as usize == index - first) {
+
+            while let Some((_, bucket)) =
+                found.next_if(|(slice, _)| *slice as usize == index - first)
+            {
                 // A slot that was evicted meanwhile was read from the backing store above.
                 let slot = slots.table.get_bucket(bucket as usize);
-                if let Some((key, value)) = slot.and_then(|s| Some((&s.key, s.value.as_ref()?))) {
+                if let Some((key, value)) =
+                    slot.and_then(|slot| Some((&slot.key, slot.value.as_ref()?)))
+                {
                     let hash = key_hash(key);
                     total.upsert(hash, key, |into| merge(into, value), || value.clone());
                 }
@@ -145,18 +160,21 @@ impl<K: Key, V: StateValue + Clone> SpilledSlices<K, V> {
 
 impl<K: Key, V: StateValue> Sole<K, V> {
     fn next_piece(&mut self, behind: &mut WriteBackStore, into: &mut Vec<(K, V)>) -> Result<bool> {
-        while let (true, Some(group)) = (into.len() < PIECE, self.groups.last()) {
+        while into.len() < PIECE
+            && let Some(group) = self.groups.last()
+        {
             let (first, until) = range_of(self.slice.number, *group);
             if self.from.is_empty() {
                 self.from = first;
             }
+
             let mut add = |key, value| into.push((key, value));
-            let slots = &self.slice.slots;
-            if read_evicted(behind, slots, &mut self.from, &until, &mut add)? {
+            if read_evicted(behind, &self.slice.slots, &mut self.from, &until, &mut add)? {
                 self.groups.pop();
                 self.from.clear();
             }
         }
+
         let table = &mut self.slice.slots.table;
         // Slots leave last: until then, they show which entries of the store are outdated.
         while self.groups.is_empty() && self.bucket < table.num_buckets() {
@@ -186,6 +204,7 @@ fn read_evicted<K: Key, V: StateValue>(
     let ended = behind.walk(from, until, PIECE, &mut |bytes, value| {
         last.clear();
         last.extend_from_slice(bytes);
+
         let Some((_, key)) = split_number(split_group(bytes).1) else {
             return Ok(());
         };
@@ -196,6 +215,7 @@ fn read_evicted<K: Key, V: StateValue>(
         }
         Ok(())
     })?;
+
     if !last.is_empty() {
         *from = next_key(last);
     }

@@ -89,7 +89,7 @@ impl<K: Key, V: StateValue> SpilledSlices<K, V> {
     /// `true` once the snapshot is complete.
     fn flush(&mut self, into: &mut KeyedSection, mut budget: usize) -> Result<bool> {
         loop {
-            let index = self.find_slice(self.frozen.flushed).unwrap_or_else(|p| p);
+            let index = self.find_slice(self.frozen.flushed).unwrap_or_else(|index| index);
             let Some(slice) = self.ring.get_mut(index) else {
                 break;
             };
@@ -100,6 +100,7 @@ impl<K: Key, V: StateValue> SpilledSlices<K, V> {
             }
             self.frozen.flushed = slice.number.saturating_add(1);
         }
+
         self.mark()?;
         let frozen = &self.frozen;
         self.behind.finish_flush(into, || Box::new(frozen.sections()))
@@ -110,9 +111,9 @@ impl<K: Key, V: StateValue> SpilledSlices<K, V> {
         let mut slices: BTreeMap<u32, Vec<(i64, u64)>> = BTreeMap::new();
         // Slices that were removed after the barrier still belong to this snapshot.
         let mut all = std::mem::take(&mut self.frozen.left);
-        let ring = self.ring.iter();
-        all.extend(ring.map(|slice| (slice.number, slice.slots.groups.clone())));
+        all.extend(self.ring.iter().map(|slice| (slice.number, slice.slots.groups.clone())));
         all.sort_by_key(|(number, _)| *number);
+
         for (number, groups) in &all {
             for group in groups.iter() {
                 let runs = slices.entry(group).or_default();
@@ -125,10 +126,12 @@ impl<K: Key, V: StateValue> SpilledSlices<K, V> {
                 }
             }
         }
+
         // A key group can be ahead of others without having slices.
         for group in self.frozen.ahead.keys() {
             slices.entry(*group).or_default();
         }
+
         let changes = &mut self.behind.changes;
         let before = std::mem::take(&mut self.marked);
         for (group, runs) in slices {
@@ -142,6 +145,7 @@ impl<K: Key, V: StateValue> SpilledSlices<K, V> {
                 Ok(key_end)
             })?;
         }
+
         // An outdated marker would restore slices that were deleted.
         for group in before.iter().filter(|group| !self.marked.contains(*group)) {
             changes.delete(|bytes| {
@@ -155,6 +159,7 @@ impl<K: Key, V: StateValue> SpilledSlices<K, V> {
     /// Restores the state from files. Returns the first unfired window of each key group.
     pub fn load_files(&mut self, files: &RestoredFiles<'_>) -> Result<GroupsFired> {
         self.behind.import(files)?;
+
         let mut fired = GroupsFired::new();
         for group in files.groups.clone() {
             let Some(marker) = self.behind.get_encoded(&marker_key(group))? else {
@@ -163,6 +168,7 @@ impl<K: Key, V: StateValue> SpilledSlices<K, V> {
             let (unfired, runs): Marker = decode(marker)?;
             fired.insert(group, unfired);
             self.marked.insert(group);
+
             for (first, count) in runs {
                 for number in first..first.saturating_add_unsigned(count) {
                     let (index, _) = self.enter(number);
@@ -206,14 +212,16 @@ impl Transform for SliceSections {
             self.ahead.insert(group, unfired);
             return Ok(());
         };
-        let fits = |(g, n, _, bytes): &(u32, i64, KeyedSection, usize)| {
-            (*g, *n) == (group, number) && *bytes < SECTION_BYTES
+
+        let fits = |(current_group, current_number, _, bytes): &(u32, i64, KeyedSection, usize)| {
+            (*current_group, *current_number) == (group, number) && *bytes < SECTION_BYTES
         };
         if !self.current.as_ref().is_some_and(fits) {
             self.end(into)?;
         }
-        let begin = || (group, number, into.fresh(), 0);
-        let (_, _, section, bytes) = self.current.get_or_insert_with(begin);
+
+        let (_, _, section, bytes) =
+            self.current.get_or_insert_with(|| (group, number, into.fresh(), 0));
         section.put_encoded(group, &[key, value]);
         *bytes += key.len() + value.len();
         Ok(())
