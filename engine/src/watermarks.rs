@@ -168,10 +168,9 @@ where
 impl<T, G> WatermarkStrategy<T, G> {
     /// Creates a strategy with a custom watermark generator.
     pub fn custom(generator: G) -> Self {
-        let assigner = SourceTimestamps;
         WatermarkStrategy {
             generator,
-            assigner,
+            assigner: SourceTimestamps,
             idle_after: None,
             alignment: None,
             record: PhantomData,

@@ -6,9 +6,8 @@ use crate::channel::Signal;
 use crate::checkpoint::incremental::Local;
 use crate::checkpoint::visitor::{Opaque, SnapshotBuilder};
 use crate::checkpoint::{
-    Barrier, CheckpointId, FilesIndex, Identity, IncrementalSnapshot, LocalFiles, Notice,
-    OperatorSnapshot, Participant, PendingCommits, StateData, StateKind, StateSnapshot,
-    StateVisitor, UploadedFiles,
+    Barrier, CheckpointId, FilesIndex, Identity, IncrementalSnapshot, Notice, OperatorSnapshot,
+    Participant, PendingCommits, StateData, StateKind, StateSnapshot, StateVisitor, UploadedFiles,
 };
 use crate::error::{Error, HookMark, PanicMark, Result};
 use crate::observe::{Obstacle, SubtaskStats};
@@ -21,7 +20,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
-/// Interval at which a full writer is looked at, in case its checkpoint has failed.
+/// Interval at which a full writer is checked, in case its checkpoint has failed.
 const FULL_CHECK_INTERVAL: Duration = Duration::from_millis(100);
 
 /// The last stage of a chain.
@@ -76,9 +75,10 @@ impl<T, W: SinkWriter<T>> SinkStage<T, W> {
     /// Joins the subtask's checkpoints, and restores the writer's state of an earlier attempt.
     pub fn participate(mut self, participant: Participant, identity: Identity) -> Result<Self> {
         participant.add_leaf();
+
         if let Some(job) = participant.restored() {
-            let restored = job.share_of(&identity);
-            if let Some(mut saved) = restored.map_err(|error| self.named(error))? {
+            let restored = job.share_of(&identity).map_err(|error| self.named(error))?;
+            if let Some(mut saved) = restored {
                 self.guarded(|writer| {
                     let mut visitor = StateVisitor::load(&mut saved);
                     // The sink's recovery has read these, for all subtasks together.
@@ -88,6 +88,7 @@ impl<T, W: SinkWriter<T>> SinkStage<T, W> {
                 })?;
             }
         }
+
         self.participant = participant;
         self.identity = Some(identity);
         Ok(self)
@@ -104,6 +105,7 @@ impl<T, W: SinkWriter<T>> SinkStage<T, W> {
         let Some(writer) = &mut self.writer else {
             return Ok(None);
         };
+
         let mark = HookMark::new(&self.name);
         let result = hook(writer);
         mark.disarm();
@@ -126,11 +128,13 @@ impl<T, W: SinkWriter<T>> SinkStage<T, W> {
                 Some(phases) => phases.prepare_commit(barrier.id),
                 None => writer.flush(),
             })?;
+
             // Records that follow the barrier must not be part of the state.
             let state = self.writer_state()?;
             self.epochs.preparing.push_back((barrier, state));
             self.prepare()?;
         }
+
         self.participant.reach_leaf(barrier);
         Ok(())
     }
@@ -161,10 +165,12 @@ impl<T, W: SinkWriter<T>> SinkStage<T, W> {
             let Some(committable) = durable.flatten() else {
                 return Ok(());
             };
+
             let state = self.epochs.preparing.pop_front();
             if !committable.is_empty() {
                 self.epochs.commits.prepared(barrier.id, committable);
             }
+
             // Output that is committed by now would only make the snapshot larger.
             self.confirm()?;
             let state = state.map_or_else(Vec::new, |(_, state)| state);
@@ -181,6 +187,7 @@ impl<T, W: SinkWriter<T>> SinkStage<T, W> {
         };
         let Epochs { commits, stored, .. } = &self.epochs;
         let covered: Vec<&[u8]> = commits.covered(id).collect();
+
         let mark = PanicMark::new(&self.name);
         let files = match writer.two_phase() {
             Some(phases) if !covered.is_empty() => phases.files(&covered, stored),
@@ -188,7 +195,8 @@ impl<T, W: SinkWriter<T>> SinkStage<T, W> {
         };
         mark.disarm();
         let files = files.map_err(|error| self.named(error))?;
-        let image = |local: Arc<dyn LocalFiles>| IncrementalSnapshot {
+
+        Ok(files.map(|local| IncrementalSnapshot {
             index: FilesIndex {
                 format: FILES.to_owned(),
                 entries: local.names().map_or(0, |names| names.len() as u64),
@@ -196,8 +204,7 @@ impl<T, W: SinkWriter<T>> SinkStage<T, W> {
             },
             manifest: Vec::new(),
             local: Local(Some(local)),
-        };
-        Ok(files.map(image))
+        }))
     }
 
     /// Returns the snapshot of the sink: the writer's own `state`, and what is not committed yet.
@@ -210,10 +217,11 @@ impl<T, W: SinkWriter<T>> SinkStage<T, W> {
         let Some(identity) = &self.identity else {
             return Ok(None);
         };
-        let mut open = Opaque(self.epochs.commits.to_save(id));
-        let mut capture = SnapshotBuilder::new(identity.max_parallelism);
-        StateVisitor::start_snapshot(&mut capture).union(COMMITTABLES, &mut open)?;
-        let mut states = capture.into_states();
+
+        let mut uncommitted = Opaque(self.epochs.commits.to_save(id));
+        let mut builder = SnapshotBuilder::new(identity.max_parallelism);
+        StateVisitor::start_snapshot(&mut builder).union(COMMITTABLES, &mut uncommitted)?;
+        let mut states = builder.into_states();
         states.extend(files.map(|files| StateSnapshot {
             name: FILES.to_owned(),
             kind: StateKind::Union,
@@ -221,7 +229,9 @@ impl<T, W: SinkWriter<T>> SinkStage<T, W> {
             value_type: "bytes".to_owned(),
             data: StateData::Files(files),
         }));
-        let is_empty = open.0.is_empty() && state.iter().all(|state| state.data.bytes() == 0);
+
+        let is_empty =
+            uncommitted.0.is_empty() && state.iter().all(|state| state.data.bytes() == 0);
         states.extend(state);
         Ok((!is_empty).then(|| identity.image(&self.name, Timestamp::MIN, states)))
     }
@@ -240,6 +250,7 @@ impl<T, W: SinkWriter<T>> SinkStage<T, W> {
             }
             Ok(())
         })?;
+
         self.epochs.over |= last;
         self.epochs.asked = Some(upto);
         Ok(())
@@ -247,13 +258,14 @@ impl<T, W: SinkWriter<T>> SinkStage<T, W> {
 
     /// Removes the committables that the writer has committed. Returns `true` if no commit is left.
     fn confirm(&mut self) -> Result<bool> {
-        let done = self.guarded(|writer| match writer.two_phase() {
+        let progress = self.guarded(|writer| match writer.two_phase() {
             Some(phases) => Ok((phases.committed()?, phases.newly_committed()?)),
             None => Ok((true, 0)),
         })?;
-        let (done, count) = done.unwrap_or((true, 0));
+        let (done, count) = progress.unwrap_or((true, 0));
+
         self.epochs.commits.oldest_committed(count);
-        if let (true, Some(id)) = (done, self.epochs.asked) {
+        if done && let Some(id) = self.epochs.asked {
             self.epochs.commits.committed(id);
             self.epochs.asked = None;
         }
@@ -267,9 +279,11 @@ impl<T, W: SinkWriter<T>> Collector<T> for SinkStage<T, W> {
         let Some(writer) = &mut self.writer else {
             return Ok(());
         };
+
         let mark = PanicMark::new(&self.name);
         let result = writer.write(at, value);
         mark.disarm();
+
         self.written += 1;
         result.map_err(|error| self.named(error))
     }
@@ -315,11 +329,13 @@ impl<T, W: SinkWriter<T>> Stage for SinkStage<T, W> {
         if let Some(wake_at) = self.guarded(|writer| writer.turn(now))? {
             turn.wake_at(wake_at);
         }
+
         self.prepare()?;
         // Ask early, because each checkpoint saves the committables that are not confirmed.
         if self.epochs.asked.is_some() {
             self.confirm()?;
         }
+
         if self.waits_for_commit() {
             // A commit in progress makes room without another checkpoint.
             if self.epochs.asked.is_none() {

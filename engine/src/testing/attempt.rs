@@ -73,7 +73,8 @@ impl Attempt {
 
     /// Sets the subtask's number and the parallelism. Keyed records of other subtasks must not be pushed.
     pub fn subtask(mut self, index: u32, parallelism: u32) -> Self {
-        (self.index, self.parallelism) = (index, parallelism);
+        self.index = index;
+        self.parallelism = parallelism;
         self
     }
 
@@ -117,8 +118,9 @@ impl Attempt {
     /// Connects a side output and returns the buffer that receives its records.
     pub fn side<S: 'static>(&mut self, tag: &SideOutput<S>) -> SideBuffer<S> {
         let buffer = SideBuffer::connected();
-        let (id, registered) = (tag.id(), buffer.clone());
-        self.sides.push(Box::new(move |c| c.register_side(id, registered)));
+        let id = tag.id();
+        let registered = buffer.clone();
+        self.sides.push(Box::new(move |context| context.register_side(id, registered)));
         buffer
     }
 
@@ -151,18 +153,18 @@ impl Attempt {
         lift: impl Fn(T) -> In + 'static,
     ) -> Result<OperatorHarness<T, In, Op>> {
         let graph = GraphRef::default();
-        graph.edit(|g| {
-            let task = g.add_task();
-            let vertex = g.add_vertex(task);
-            let settings = g.vertex_mut(vertex);
+        graph.edit(|graph| {
+            let task = graph.add_task();
+            let vertex = graph.add_vertex(task);
+            let settings = graph.vertex_mut(vertex);
             settings.parallelism = Some(self.parallelism);
             settings.max_parallelism = Some(self.max_parallelism);
             // As after a source, every operator is allowed here.
-            g.add_operator(vertex, "operator", SOURCE_KIND);
-            g.set_factory(task, Arc::new(|_| unreachable!("a harness runs no task")));
+            graph.add_operator(vertex, "operator", SOURCE_KIND);
+            graph.set_factory(task, Arc::new(|_| unreachable!("a harness runs no task")));
         });
-        let job = graph.finish("harness", JobSettings::default());
-        let job = job.map_err(Error::user)?;
+        let job = graph.finish("harness", JobSettings::default()).map_err(Error::user)?;
+
         let stats = JobStats::new([("operator".to_owned(), self.parallelism)]);
         let clock = Clock::manual(self.now);
         let mut context = BuildContext::new(
@@ -172,6 +174,7 @@ impl Attempt {
             Arc::new(stats),
             Waker::none(),
         );
+
         let same = self.is_same_program;
         let restored = (!self.snapshots.is_empty())
             .then(|| RestoredJob::new(CheckpointId(1), self.snapshots).of_same_program(same))
@@ -182,6 +185,7 @@ impl Attempt {
             Some(spill) => participant.spilling(spill),
             None => participant,
         };
+
         // Before the operator opens, because it looks for its side outputs then.
         for register in self.sides {
             register(&mut context);

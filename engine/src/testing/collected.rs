@@ -27,11 +27,10 @@ impl<T> Collected<T> {
 
 impl<T> Default for Collected<T> {
     fn default() -> Self {
-        let room = Rc::new(Cell::new(true));
         Collected {
             records: Rc::default(),
             signals: Rc::default(),
-            room,
+            room: Rc::new(Cell::new(true)),
             participant: Participant::default(),
         }
     }
@@ -39,10 +38,9 @@ impl<T> Default for Collected<T> {
 
 impl<T> Clone for Collected<T> {
     fn clone(&self) -> Self {
-        let (records, signals) = (self.records.clone(), self.signals.clone());
         Collected {
-            records,
-            signals,
+            records: self.records.clone(),
+            signals: self.signals.clone(),
             room: self.room.clone(),
             participant: self.participant.clone(),
         }

@@ -70,16 +70,17 @@ pub(crate) fn script() -> impl Strategy<Value = Vec<Step<Numbered>>> {
     let step = (0u8..20, 0i64..30, -25i64..25, 0u8..9);
     prop::collection::vec(step, 0..150).prop_map(|raw| {
         let mut time = 0;
-        let steps = raw.into_iter().zip(0u32..);
-        let step = |((kind, forward, off, key), position)| match kind {
-            0..3 => {
-                time += forward;
-                Step::Watermark(time)
-            }
-            3..6 => Step::Advance(forward as u64),
-            _ => Step::Record(time + off, (key, position)),
-        };
-        steps.map(step).collect()
+        raw.into_iter()
+            .zip(0u32..)
+            .map(|((kind, forward, off, key), position)| match kind {
+                0..3 => {
+                    time += forward;
+                    Step::Watermark(time)
+                }
+                3..6 => Step::Advance(forward as u64),
+                _ => Step::Record(time + off, (key, position)),
+            })
+            .collect()
     })
 }
 
@@ -111,7 +112,8 @@ where
     fn begin(
         &self,
         attempt: Attempt,
-        (index, parallelism): (u32, u32),
+        index: u32,
+        parallelism: u32,
         now: i64,
         kept: Kept,
     ) -> Driven<T, K, Op, S> {
@@ -123,6 +125,7 @@ where
         if kept == Kept::Moves {
             attempt = attempt.spill_on_request();
         }
+
         let side = attempt.side(self.tag);
         let harness = attempt.keyed((self.make)(), self.key).expect("begins");
         (harness, side)
@@ -136,18 +139,23 @@ where
         kept: Kept,
     ) -> Outcome<Op::Out, S> {
         let mut outcome = Outcome { emitted: Vec::new(), late_records: Vec::new(), late: 0 };
-        let (mut now, mut cuts, hashes) = (0, cuts.iter().peekable(), OtherHashes);
-        let mut all = vec![self.begin(Attempt::new(), (0, 1), now, kept)];
+        let mut now = 0;
+        let mut cuts = cuts.iter().peekable();
+        let hashes = OtherHashes;
+        let mut all = vec![self.begin(Attempt::new(), 0, 1, now, kept)];
+
         for (position, step) in script.iter().enumerate() {
             while let Some((at, parallelism)) = cuts.next_if(|(at, _)| *at <= position) {
                 // At even positions, another program continues.
                 let other = (at % 2 == 0).then_some(&hashes);
-                all = self.cut(all, (*parallelism, other), (now, kept), &mut outcome);
+                all = self.cut(all, *parallelism, other, now, kept, &mut outcome);
             }
+
             if let Step::Advance(by) = step {
                 now += *by as i64;
             }
             self.step(&mut all, step);
+
             if position >= script.len() / 2 {
                 all.iter().for_each(|(harness, _)| harness.request_spill());
             }
@@ -157,9 +165,11 @@ where
                 }
             }
         }
+
         for (harness, _) in &mut all {
             harness.end().expect("ends");
         }
+
         self.gather(&mut all, &mut outcome);
         outcome.emitted.sort_unstable();
         outcome.late_records.sort_unstable();
@@ -175,6 +185,7 @@ where
             all[owner].0.push(*at, value.clone()).expect("takes it");
             return;
         }
+
         for (harness, _) in all {
             match step {
                 Step::Watermark(at) => harness.watermark(*at).expect("passes"),
@@ -189,8 +200,10 @@ where
     fn cut(
         &self,
         mut all: Vec<Driven<T, K, Op, S>>,
-        (parallelism, other): (u32, Option<&OtherHashes>),
-        (now, kept): (i64, Kept),
+        parallelism: u32,
+        other: Option<&OtherHashes>,
+        now: i64,
+        kept: Kept,
         outcome: &mut Outcome<Op::Out, S>,
     ) -> Vec<Driven<T, K, Op, S>> {
         let mut snapshots = Vec::new();
@@ -199,17 +212,19 @@ where
         }
         self.gather(&mut all, outcome);
         drop(all);
+
         if let Some(hashes) = other {
             hashes.change();
         }
-        let begin = |index| {
-            let attempt = Attempt::new().restored(snapshots.clone());
-            let attempt = attempt.of_same_program(other.is_none());
-            let mut begun = self.begin(attempt, (index, parallelism), now, kept);
-            assert!(begun.0.records().is_empty(), "emitted while loading");
-            begun
-        };
-        (0..parallelism).map(begin).collect()
+        (0..parallelism)
+            .map(|index| {
+                let attempt =
+                    Attempt::new().restored(snapshots.clone()).of_same_program(other.is_none());
+                let mut begun = self.begin(attempt, index, parallelism, now, kept);
+                assert!(begun.0.records().is_empty(), "emitted while loading");
+                begun
+            })
+            .collect()
     }
 
     fn gather(&self, all: &mut [Driven<T, K, Op, S>], outcome: &mut Outcome<Op::Out, S>) {
@@ -225,9 +240,12 @@ where
     where
         Outcome<Op::Out, S>: Debug + PartialEq,
     {
-        let position = |at: &prop::sample::Index| at.index(script.len() + 1);
-        let mut cuts: Vec<_> = cuts.iter().map(|(at, p)| (position(at), *p)).collect();
+        let mut cuts: Vec<_> = cuts
+            .iter()
+            .map(|(at, parallelism)| (at.index(script.len() + 1), *parallelism))
+            .collect();
         cuts.sort_unstable();
+
         let whole = self.run(script, &[], Kept::InMemory);
         for kept in [Kept::InMemory, Kept::Copied, Kept::Files, Kept::Moves] {
             let cut = self.run(script, &cuts, kept);

@@ -53,6 +53,7 @@ impl<D: Stage> Stage for GrammarCheck<D> {
         if self.ended && !matches!(signal, Signal::Barrier(_)) {
             return Err(Error::internal(format_args!("{signal:?} after the end of input")));
         }
+
         match signal {
             Signal::Watermark(at) if at < self.watermark => {
                 return Err(Error::internal(format_args!(
@@ -67,6 +68,7 @@ impl<D: Stage> Stage for GrammarCheck<D> {
             }
             Signal::EndOfInput => self.ended = true,
         }
+
         Stage::signal(&mut self.down, signal)
     }
 

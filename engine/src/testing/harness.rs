@@ -91,10 +91,12 @@ impl<T, In, Op: Operator<In>> OperatorHarness<T, In, Op> {
         let mut opening = context.open(id);
         operator.open(&mut opening)?;
         opening.check_states()?;
+
         let participant = context.participant.clone();
         let collected = Collected::leaf(participant.clone());
         let down = GrammarCheck::new(collected.clone());
         let node = Node::new(operator, context.name(id), down);
+
         Ok(OperatorHarness {
             node: node.participate(participant, context.identity(id))?,
             lift,
@@ -133,6 +135,7 @@ impl<T, In, Op: Operator<In>> OperatorHarness<T, In, Op> {
         let Some(mut image) = turns.find_map(Result::transpose).transpose()? else {
             return Err(Error::internal("no barrier has come through the operator"));
         };
+
         let identity = self.context.identity(OperatorId(0));
         Ok(image.operators.pop().unwrap_or_else(|| OperatorSnapshot {
             name: self.context.name(OperatorId(0)).to_string(),
@@ -177,6 +180,7 @@ impl<T, In, Op: Operator<In>> OperatorHarness<T, In, Op> {
             let mut turn = Turn::new(self.clock.now(), &mut outbox);
             turn.held_back = std::mem::take(&mut self.held_back);
             self.node.turn(&mut turn)?;
+
             self.wake_at = turn.wake_at;
             if !turn.again {
                 return Ok(());

@@ -6,7 +6,7 @@ use crate::checkpoint::backing_store::{
 use crate::checkpoint::codec::{decode, encode};
 use crate::checkpoint::{FilesIndex, IncrementalSnapshot, RestoredFiles};
 use crate::error::Result;
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::ops::Bound;
 use std::sync::Arc;
@@ -65,13 +65,9 @@ impl MapBacking {
         self.busy.store(busy, Ordering::Relaxed);
     }
 
-    fn map(&self) -> MutexGuard<'_, Map> {
-        self.map.lock()
-    }
-
     /// Returns the number of entries.
     pub fn len(&self) -> usize {
-        self.map().len()
+        self.map.lock().len()
     }
 
     /// Returns the number of look-ups of single keys.
@@ -88,7 +84,7 @@ impl MapBacking {
 impl BackingStore for MapBacking {
     fn get(&mut self, key: &[u8], into: &mut Vec<u8>) -> Result<bool> {
         self.look_ups.fetch_add(1, Ordering::Relaxed);
-        let map = self.map();
+        let map = self.map.lock();
         let found = map.get(key);
         into.clear();
         into.extend(found.into_iter().flatten());
@@ -100,7 +96,7 @@ impl BackingStore for MapBacking {
     }
 
     fn write(&mut self, changes: &WriteBatch) -> Result {
-        let mut map = self.map();
+        let mut map = self.map.lock();
         for (change, replaced) in changes.iter().zip(changes.replaced()) {
             let old = match change {
                 WriteOp::Put(key, value) => map.insert(key.to_vec(), value.to_vec()),
@@ -110,6 +106,7 @@ impl BackingStore for MapBacking {
                     None
                 }
             };
+
             if let Some(length) = replaced {
                 assert_eq!(old.map(|old| old.len()), Some(length.into()), "as promised");
             }
@@ -128,12 +125,13 @@ impl BackingStore for MapBacking {
         budget: usize,
         visit: &mut dyn FnMut(&[u8], &[u8]) -> Result,
     ) -> Result<bool> {
-        let map = self.map();
+        let map = self.map.lock();
         let until = match until {
             [] => Bound::Unbounded,
             // `range` panics if the end lies before the beginning.
             until => Bound::Excluded(until.max(from)),
         };
+
         let mut entries = map.range::<[u8], _>((Bound::Included(from), until));
         for (key, value) in entries.by_ref().take(budget) {
             visit(key, value)?;
@@ -143,7 +141,7 @@ impl BackingStore for MapBacking {
 
     fn scan(&mut self) -> Result<Box<dyn Scan>> {
         // A copy, because later writes must not change the scan.
-        Ok(Box::new(MapScan(self.map().clone())))
+        Ok(Box::new(MapScan(self.map.lock().clone())))
     }
 
     fn export(&mut self) -> Result<Option<Box<dyn Export>>> {
@@ -151,16 +149,16 @@ impl BackingStore for MapBacking {
             return Ok(None);
         }
         // An export to real files may take several polls, so this one does too.
-        Ok(Some(Box::new(MapExport(self.map().clone(), 2))))
+        Ok(Some(Box::new(MapExport { map: self.map.lock().clone(), polls_left: 2 })))
     }
 
     fn import(&mut self, files: &RestoredFiles<'_>) -> Result {
         for image in &files.images {
-            let entries = decode::<Map>(&image.manifest)?.into_iter();
             // The files may hold key groups that other subtasks own now.
-            let mine =
-                entries.filter(|(key, _)| group(key).is_some_and(|g| files.groups.contains(&g)));
-            self.map().extend(mine);
+            let mine = decode::<Map>(&image.manifest)?
+                .into_iter()
+                .filter(|(key, _)| group(key).is_some_and(|group| files.groups.contains(&group)));
+            self.map.lock().extend(mine);
         }
         Ok(())
     }
@@ -180,23 +178,27 @@ fn group(key: &[u8]) -> Option<u32> {
 }
 
 /// A map that is being exported, and the number of polls until it is complete.
-struct MapExport(Map, u32);
+struct MapExport {
+    map: Map,
+    polls_left: u32,
+}
 
 impl Export for MapExport {
     fn poll(&mut self, wait: bool) -> Result<Option<IncrementalSnapshot>> {
-        self.1 = self.1.saturating_sub(1);
-        if self.1 > 0 && !wait {
+        self.polls_left = self.polls_left.saturating_sub(1);
+        if self.polls_left > 0 && !wait {
             return Ok(None);
         }
-        let groups = || self.0.keys().filter_map(|key| group(key));
+
+        let groups = || self.map.keys().filter_map(|key| group(key));
         Ok(Some(IncrementalSnapshot {
             index: FilesIndex {
                 format: "map".to_owned(),
                 groups: groups().min().zip(groups().max()),
-                entries: self.0.len() as u64,
+                entries: self.map.len() as u64,
                 files: Vec::new(),
             },
-            manifest: encode(&self.0)?,
+            manifest: encode(&self.map)?,
             local: Default::default(),
         }))
     }

@@ -3,7 +3,7 @@
 use crate::checkpoint::storage::{Make, Stored};
 use crate::checkpoint::{CheckpointError, CheckpointStorage};
 use crate::time::Timestamp;
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 use std::collections::BTreeMap;
 
 /// Files in memory. Their names are numbered, so that a test can expect them.
@@ -20,30 +20,26 @@ struct Disk {
 }
 
 impl MemoryStorage {
-    fn disk(&self) -> MutexGuard<'_, Disk> {
-        self.0.lock()
-    }
-
     /// Sets the modification time of files that are written from now on.
     pub fn set_time(&self, now: Timestamp) {
-        self.disk().now = now.0;
+        self.0.lock().now = now.0;
     }
 
     /// Limits the bytes that can be written from now on.
     pub fn set_room(&self, bytes: u64) {
-        self.disk().room = Some(bytes);
+        self.0.lock().room = Some(bytes);
     }
 
     /// Changes the bytes of a file, as a damaged disk does. Does nothing if there is no such file.
     pub fn damage(&self, path: &str, change: impl FnOnce(&mut Vec<u8>)) {
-        if let Some((bytes, _)) = self.disk().files.get_mut(path) {
+        if let Some((bytes, _)) = self.0.lock().files.get_mut(path) {
             change(bytes);
         }
     }
 
     /// Returns the paths of all files.
     pub fn paths(&self) -> Vec<String> {
-        self.disk().files.keys().cloned().collect()
+        self.0.lock().files.keys().cloned().collect()
     }
 }
 
@@ -70,27 +66,28 @@ impl CheckpointStorage for MemoryStorage {
     }
 
     fn publish(&self, path: &str, bytes: &[u8]) -> Result<(), CheckpointError> {
-        let mut disk = self.disk();
+        let mut disk = self.0.lock();
         if disk.files.contains_key(path) {
             return Err(CheckpointError::Exists { path: self.location(path) });
         }
-        let left = disk.room.map(|room| room.checked_sub(bytes.len() as u64));
-        if left == Some(None) {
-            return Err(CheckpointError::Failed {
-                action: "write",
-                path: self.location(path),
-                reason: "no room is left".to_owned(),
-                advice: "call set_room",
-            });
+
+        if let Some(room) = &mut disk.room {
+            *room =
+                room.checked_sub(bytes.len() as u64).ok_or_else(|| CheckpointError::Failed {
+                    action: "write",
+                    path: self.location(path),
+                    reason: "no room is left".to_owned(),
+                    advice: "call set_room",
+                })?;
         }
-        disk.room = left.flatten();
+
         let now = Timestamp(disk.now);
         disk.files.insert(path.to_owned(), (bytes.to_vec(), now));
         Ok(())
     }
 
     fn read(&self, path: &str, at_most: u64) -> Result<Vec<u8>, CheckpointError> {
-        let disk = self.disk();
+        let disk = self.0.lock();
         match disk.files.get(path) {
             None => Err(CheckpointError::Missing { path: self.location(path) }),
             Some((bytes, _)) if bytes.len() as u64 > at_most => Err(CheckpointError::Damaged {
@@ -103,12 +100,13 @@ impl CheckpointStorage for MemoryStorage {
     }
 
     fn list(&self, folder: &str) -> Result<Vec<Stored>, CheckpointError> {
-        let disk = self.disk();
+        let disk = self.0.lock();
         let inside = |path: &str| {
             let rest = path.strip_prefix(folder);
             // The slash keeps the folder `1` from listing the files of `10`.
             folder.is_empty() || rest.is_some_and(|rest| rest.starts_with('/'))
         };
+
         let files = disk.files.iter().filter(|(path, _)| inside(path));
         let stored = files.map(|(path, (bytes, modified))| Stored {
             path: path.clone(),
@@ -119,12 +117,12 @@ impl CheckpointStorage for MemoryStorage {
     }
 
     fn delete(&self, path: &str) -> Result<(), CheckpointError> {
-        self.disk().files.remove(path);
+        self.0.lock().files.remove(path);
         Ok(())
     }
 
     fn fresh_name(&self) -> String {
-        let mut disk = self.disk();
+        let mut disk = self.0.lock();
         disk.names += 1;
         format!("{:032x}", disk.names)
     }

@@ -54,6 +54,7 @@ impl AlignedSource {
         } else {
             self.member.publish(emitted);
         }
+
         self.waits = !idle && emitted != Timestamp::MAX && self.member.is_ahead(emitted);
         self.checked_at = now;
     }
@@ -120,10 +121,12 @@ impl<T, G: WatermarkGenerator<T>, A> AssignWatermarks<T, G, A> {
             Combined::At(least) => (least, false),
             Combined::Waiting => (Timestamp::MIN, false),
         };
+
         let was_idle = std::mem::take(&mut self.idle);
-        let back = std::mem::take(&mut self.unannounced) || was_idle && !all_idle;
-        let newer = self.newer(at);
-        let watermark = newer.or_else(|| back.then_some(Signal::Watermark(self.emitted)));
+        let must_announce = std::mem::take(&mut self.unannounced) || was_idle && !all_idle;
+        let watermark =
+            self.newer(at).or_else(|| must_announce.then_some(Signal::Watermark(self.emitted)));
+
         // Only one signal can leave at a time: first the watermark, then the idleness.
         self.idle_next = all_idle && watermark.is_some();
         self.idle = all_idle && watermark.is_none();
@@ -155,24 +158,27 @@ impl<T, G: WatermarkGenerator<T>, A> AssignWatermarks<T, G, A> {
         if self.emitted == Timestamp::MAX {
             return None; // nothing follows the end of input
         }
+
         let fresh = std::mem::take(&mut self.fresh);
         if self.splits.has_reports() {
-            let (idle_after, generator) = (self.strategy.idle_after, &self.strategy.generator);
-            let combined = self.splits.advance(generator, now, idle_after);
+            let combined =
+                self.splits.advance(&self.strategy.generator, now, self.strategy.idle_after);
             return self.split_signal(combined);
         }
+
         if fresh {
             self.active_since = now;
             // Both flags must be cleared, so `||`, which short-circuits, would be wrong.
-            let back = std::mem::take(&mut self.idle) | std::mem::take(&mut self.unannounced);
-            let periodic = self.strategy.generator.periodic();
-            return match periodic {
-                Some(at) => {
-                    self.newer(at).or_else(|| back.then_some(Signal::Watermark(self.emitted)))
-                }
-                None => back.then_some(Signal::Watermark(self.emitted)),
+            let must_announce =
+                std::mem::take(&mut self.idle) | std::mem::take(&mut self.unannounced);
+            return match self.strategy.generator.periodic() {
+                Some(at) => self
+                    .newer(at)
+                    .or_else(|| must_announce.then_some(Signal::Watermark(self.emitted))),
+                None => must_announce.then_some(Signal::Watermark(self.emitted)),
             };
         }
+
         let timeout = self.strategy.idle_after?;
         if !self.idle && self.active_since + timeout <= now && self.emitted != Timestamp::MAX {
             self.idle = true;
@@ -195,6 +201,7 @@ where
         self.active_since = self.clock.monotonic();
         self.board = context.stats().splits.clone();
         self.splits = PerSplit::new(context.split_tracker()).shown_on(self.board.clone());
+
         if let Some(alignment) = &self.strategy.alignment {
             self.aligned = Some(AlignedSource {
                 member: context.align(alignment)?,
@@ -211,11 +218,13 @@ where
         if !self.fresh {
             self.wake(out)?;
         }
+
         let watermark = if self.splits.has_reports() {
             self.splits.on_record(&self.strategy.generator, &value, at)
         } else {
             self.strategy.generator.on_record(&value, at)
         };
+
         match watermark {
             None => out.collect(at, value),
             Some(watermark) => {
@@ -236,27 +245,32 @@ where
             self.emitted = at;
             // Nothing follows the last watermark, not even the news that this subtask is active again.
             self.idle = false;
+
             if let Some(aligned) = &mut self.aligned {
                 aligned.member.end();
                 aligned.waits = false;
             }
             return Ok(Progress::Forward);
         }
+
         Ok(Progress::Swallow)
     }
 
     fn idle<C: Collector<T>>(&mut self, out: &mut C) -> Result {
         self.emit_now(out)?;
         self.splits.fall_idle();
-        (self.idle, self.idle_next) = (true, false);
+        self.idle = true;
+        self.idle_next = false;
         Ok(())
     }
 
     fn turn(&mut self, now: Timestamp) -> Option<Signal> {
         let signal = self.generate(now);
+
         if !self.splits.has_reports() && self.published_at + PUBLISH_INTERVAL <= now {
             self.publish(now);
         }
+
         if let Some(aligned) = &mut self.aligned {
             aligned.align(now, self.emitted, self.idle);
             let holds_split = self.splits.has_reports() && self.splits.hold(aligned.member.limit());
@@ -284,13 +298,16 @@ where
         if self.idle_next {
             return Some(Timestamp::MIN);
         }
-        if let Some(aligned) = self.aligned.as_ref().filter(|a| a.waits) {
+        if let Some(aligned) = &self.aligned
+            && aligned.waits
+        {
             return Some(aligned.checked_at + LOOK_INTERVAL);
         }
+
         let timeout = self.strategy.idle_after?;
         if self.splits.has_reports() {
             let next = self.splits.next_idle(timeout);
-            return next.filter(|_| self.emitted != Timestamp::MAX);
+            return if self.emitted == Timestamp::MAX { None } else { next };
         }
         (!self.idle && self.emitted != Timestamp::MAX)
             .then(|| self.active_since + timeout + Duration::from_millis(1))
@@ -309,12 +326,12 @@ where
 
     fn state(&mut self, state: &mut StateVisitor<'_>) -> Result {
         let mut reached = (self.idle, self.emitted);
-        state.value("emitted", &mut reached, behind)?;
+        state.value("emitted", &mut reached, merge_restored)?;
 
         match state.rewound_event_time() {
             None => self.strategy.generator.state(state)?,
             Some(to) => {
-                // The generator remembers the time that is left behind, so a clone takes its state.
+                // The saved state has the event time before the rewind, so a clone loads it and is dropped.
                 self.strategy.generator.clone().state(state)?;
                 reached.1 = reached.1.min(to);
             }
@@ -325,7 +342,8 @@ where
             self.emitted = reached.1;
             // Later stages receive the restored watermark at the end of the first turn, as from a subtask that was
             // idle. `idle` is still `false`, because a checkpoint may come before that turn.
-            (self.idle, self.unannounced) = (false, true);
+            self.idle = false;
+            self.unannounced = true;
             self.fresh = true;
         }
         Ok(())
@@ -334,7 +352,7 @@ where
 
 /// Merges the restored idleness and watermark of two subtasks. The slower active one wins; an idle one only if both
 /// are.
-fn behind(one: (bool, Timestamp), other: (bool, Timestamp)) -> (bool, Timestamp) {
+fn merge_restored(one: (bool, Timestamp), other: (bool, Timestamp)) -> (bool, Timestamp) {
     // `false` is less than `true`, so an active subtask comes before an idle one.
     if one.0 && other.0 { one.max(other) } else { one.min(other) }
 }

@@ -75,8 +75,8 @@ impl<T, G: WatermarkGenerator<T>> PerSplit<T, G> {
     #[cold]
     fn publish(&mut self, now: Timestamp) {
         self.published_at = now;
-        let open = self.splits.iter().zip(&self.names);
-        let open = open.filter(|(split, _)| !split.ended);
+
+        let open = self.splits.iter().zip(&self.names).filter(|(split, _)| !split.ended);
         let shown = open.map(|(split, name)| SplitSnapshot {
             name: name.clone(),
             watermark: (split.watermark != Timestamp::MIN).then_some(split.watermark.0),
@@ -94,17 +94,25 @@ impl<T, G: WatermarkGenerator<T>> PerSplit<T, G> {
 
     /// Handles a record of the current split. Returns the watermark that leaves after it.
     #[inline(always)]
-    pub(super) fn on_record(&mut self, fresh: &G, value: &T, at: Timestamp) -> Option<Timestamp> {
+    pub(super) fn on_record(
+        &mut self,
+        prototype: &G,
+        value: &T,
+        at: Timestamp,
+    ) -> Option<Timestamp> {
         let current = self.track.current();
         // The source may have added splits since the last turn.
         if current >= self.splits.len() {
-            self.update_splits(fresh, Timestamp::MIN);
+            self.update_splits(prototype, Timestamp::MIN);
         }
+
         let split = self.splits.get_mut(current)?;
         split.fresh = true;
         let watermark = split.generator.on_record(value, at)?;
         split.watermark = split.watermark.max(watermark);
-        (split.idle, split.ended) = (false, false);
+        split.idle = false;
+        split.ended = false;
+
         match self.combined() {
             Combined::At(at) => Some(at),
             Combined::Idle(_) | Combined::Waiting => None,
@@ -113,15 +121,16 @@ impl<T, G: WatermarkGenerator<T>> PerSplit<T, G> {
 
     /// Copies the list of splits from the tracker.
     #[cold]
-    fn update_splits(&mut self, fresh: &G, now: Timestamp) {
+    fn update_splits(&mut self, prototype: &G, now: Timestamp) {
         // Read before the list, so that a change in between is noticed next time.
         self.version = self.track.version();
         let known = self.track.known();
         self.complete = known.complete;
         self.names = known.names;
+
         for _ in self.splits.len()..known.ended.len() {
             self.splits.push(Split {
-                generator: fresh.clone(),
+                generator: prototype.clone(),
                 watermark: Timestamp::MIN,
                 fresh: false,
                 active_since: now,
@@ -138,16 +147,18 @@ impl<T, G: WatermarkGenerator<T>> PerSplit<T, G> {
     /// Ends a turn, and returns the combined watermark.
     pub(super) fn advance(
         &mut self,
-        fresh: &G,
+        prototype: &G,
         now: Timestamp,
         idle_after: Option<Duration>,
     ) -> Combined {
         if self.version != self.track.version() {
-            self.update_splits(fresh, now);
+            self.update_splits(prototype, now);
         }
+
         for split in &mut self.splits {
             if std::mem::take(&mut split.fresh) {
-                (split.active_since, split.idle) = (now, false);
+                split.active_since = now;
+                split.idle = false;
                 let watermark = split.generator.periodic();
                 split.watermark = split.watermark.max(watermark.unwrap_or(Timestamp::MIN));
             } else if split.held || split.active_since == Timestamp::MIN {
@@ -155,13 +166,16 @@ impl<T, G: WatermarkGenerator<T>> PerSplit<T, G> {
                 split.active_since = now;
             }
         }
+
         if self.track.is_stalled() {
             for split in &mut self.splits {
-                (split.active_since, split.idle) = (now, false);
+                split.active_since = now;
+                split.idle = false;
             }
         } else if let Some(timeout) = idle_after {
             self.find_idle(now, timeout);
         }
+
         if self.published_at + PUBLISH_INTERVAL <= now {
             self.publish(now);
         }
@@ -176,7 +190,7 @@ impl<T, G: WatermarkGenerator<T>> PerSplit<T, G> {
     /// Marks splits without a record for `timeout` as idle.
     fn find_idle(&mut self, now: Timestamp, timeout: Duration) {
         for split in &mut self.splits {
-            // One that had a record in this very turn is not idle, however short the timeout.
+            // A split that had a record in this very turn is not idle, however short the timeout.
             split.idle |= split.active_since < now && split.active_since + timeout <= now;
         }
     }
