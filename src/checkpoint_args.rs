@@ -63,6 +63,7 @@ impl CheckpointArgs {
         if self.checkpoint_dir.is_some() {
             return None;
         }
+
         let given = [
             ("--checkpoint-interval", self.checkpoint_interval.is_some()),
             ("--savepoint-dir", self.savepoint_dir.is_some()),
@@ -70,8 +71,7 @@ impl CheckpointArgs {
             ("--at-least-once", self.at_least_once),
             ("--unaligned", self.unaligned),
         ];
-        let mut given = given.into_iter().filter(|(_, given)| *given);
-        given.next().map(|(name, _)| name)
+        given.into_iter().find(|(_, is_given)| *is_given).map(|(name, _)| name)
     }
 
     /// Returns the checkpoint settings of the job, or `None` if it takes no checkpoints.
@@ -91,6 +91,7 @@ impl CheckpointArgs {
     /// ```
     pub fn settings(&self) -> Option<CheckpointSettings> {
         self.checkpoint_dir.as_ref()?;
+
         let interval = self.checkpoint_interval.map(Duration::from_millis);
         let mut settings =
             CheckpointSettings::every(interval.unwrap_or(DEFAULT_CHECKPOINT_INTERVAL));
@@ -129,6 +130,7 @@ impl CheckpointArgs {
                 Restore::From(CheckpointLocation { storage, folder })
             }
         };
+
         let mut checkpointing = match (&self.checkpoint_dir, restore) {
             (Some(folder), restore) => {
                 if !matches!(restore, Restore::From(_)) {
@@ -146,6 +148,7 @@ impl CheckpointArgs {
             }
             (None, Restore::From(target)) => Checkpointing::restoring(target),
         };
+
         checkpointing.allow_non_restored_state = self.allow_non_restored_state;
         if let Some(restart) = &self.restart {
             checkpointing.restart = restart.clone();
@@ -171,11 +174,11 @@ impl CheckpointArgs {
         &self,
         job: &str,
     ) -> Result<Option<CheckpointLocation>, checkpoint::CheckpointError> {
-        let folder = self.savepoint_dir.as_ref();
-        let storage = folder.map(|folder| open_job_folder(folder, job));
-        Ok(storage
-            .transpose()?
-            .map(|storage| CheckpointLocation { storage, folder: String::new() }))
+        let Some(folder) = &self.savepoint_dir else {
+            return Ok(None);
+        };
+        let storage = open_job_folder(folder, job)?;
+        Ok(Some(CheckpointLocation { storage, folder: String::new() }))
     }
 }
 
@@ -183,10 +186,10 @@ impl CheckpointArgs {
 pub(crate) fn restart_strategy(text: &str) -> Result<RestartStrategy, String> {
     let fields: Vec<&str> = text.split(':').collect();
     let number = |text: &str| {
-        let parsed = text.parse::<u32>();
-        parsed.map_err(|error| format!("invalid number '{text}': {error}"))
+        text.parse::<u32>().map_err(|error| format!("invalid number '{text}': {error}"))
     };
     let millis = |text: &str| Ok::<_, String>(Duration::from_millis(number(text)?.into()));
+
     match fields.as_slice() {
         ["none"] => Ok(RestartStrategy::None),
         ["exponential"] => Ok(RestartStrategy::ExponentialDelay(ExponentialDelay::default())),

@@ -103,6 +103,7 @@ impl Config {
     /// ```
     pub fn with_environment(file: Option<&Path>) -> Result<Self, ConfigError> {
         let mut config = file.map(Self::of_file).transpose()?.unwrap_or_default();
+
         for key in KEYS {
             let variables = key.variable.map(str::to_owned).into_iter();
             // Tidegate's variable comes last, so it overrides one that other programs use, too.
@@ -112,14 +113,18 @@ impl Config {
                 }
             }
         }
+
         let text = |text: OsString| text.to_string_lossy().into_owned();
-        let variables = std::env::vars_os().map(|(name, value)| (text(name), text(value)));
-        let variables: Vec<(String, String)> = variables.collect();
+        let variables: Vec<(String, String)> =
+            std::env::vars_os().map(|(name, value)| (text(name), text(value))).collect();
         for (variable, value) in &variables {
-            if let Some(name) = region_setting(variable).as_deref().and_then(regions::parse_name) {
-                config.set_of_region(name, value, variable)?;
+            if let Some((region, field)) =
+                region_setting(variable).as_deref().and_then(regions::parse_name)
+            {
+                config.set_of_region(region, field, value, variable)?;
             }
         }
+
         let mut errors = find_misspelled(variables.into_iter());
         errors.extend(config.memory_fractions().err());
         ConfigError::join(errors).map_or(Ok(config), Err)
@@ -130,11 +135,13 @@ impl Config {
         let text = std::env::var(SETTINGS_VARIABLE).unwrap_or_default();
         let values: BTreeMap<String, String> = serde_json::from_str(&text).unwrap_or_default();
         let mut config = Config::default();
+
         // A TaskManager names its volume for state in this way.
         let origin = "ROCKSDB_DATA_DIR";
         if let Ok(folder) = std::env::var(origin) {
             config.set(find("state.backend.rocksdb.localdir", origin)?, &folder, origin)?;
         }
+
         for (name, value) in values {
             config.set(find(&name, SETTINGS_VARIABLE)?, &value, SETTINGS_VARIABLE)?;
         }
@@ -144,11 +151,14 @@ impl Config {
     /// Returns the environment variable that passes these settings to the processes of a job.
     pub(crate) fn as_variable(&self) -> (String, String) {
         // Tokens and certificates stay on this machine, and only JobManagers need the settings of single regions.
-        let others = self.0.iter().filter(|(name, _)| {
-            !name.starts_with("security.") && regions::parse_name(name).is_none()
-        });
-        let values = others.map(|(name, setting)| (name.as_str(), &setting.value));
-        let values: BTreeMap<&str, &String> = values.collect();
+        let values: BTreeMap<&str, &String> = self
+            .0
+            .iter()
+            .filter(|(name, _)| {
+                !name.starts_with("security.") && regions::parse_name(name).is_none()
+            })
+            .map(|(name, setting)| (name.as_str(), &setting.value))
+            .collect();
         let text = serde_json::to_string(&values).expect("names and values are texts");
         (SETTINGS_VARIABLE.to_owned(), text)
     }
@@ -166,59 +176,66 @@ impl Config {
     /// # Ok::<(), Box<dyn std::error::Error>>(())
     /// ```
     pub fn of_file(path: &Path) -> Result<Self, ConfigError> {
-        let unread =
+        let unreadable =
             |reason: String| ConfigError::File { path: path.display().to_string(), reason };
-        let length = std::fs::metadata(path).map_err(|error| unread(error.to_string()))?;
-        if length.len() > MAX_FILE_BYTES {
-            return Err(unread(format!("the file is larger than {MAX_FILE_BYTES} bytes")));
+        let metadata = std::fs::metadata(path).map_err(|error| unreadable(error.to_string()))?;
+        if metadata.len() > MAX_FILE_BYTES {
+            return Err(unreadable(format!("the file is larger than {MAX_FILE_BYTES} bytes")));
         }
-        let bytes = std::fs::read(path).map_err(|error| unread(error.to_string()))?;
-        let text = text::decode(bytes).map_err(unread)?;
+
+        let bytes = std::fs::read(path).map_err(|error| unreadable(error.to_string()))?;
+        let text = text::decode(bytes).map_err(unreadable)?;
 
         let mut config = Config::default();
         // The parser rejects a file without values, but a file may contain only comments.
         if text.lines().all(|line| line.trim().is_empty() || line.trim().starts_with('#')) {
             return Ok(config);
         }
-        let added = config.add_all(path, &text);
+
         // Without the space, YAML reads `rest.port:8081` as one text, and the error would be about something else.
-        added.map_err(|error| find_missing_space(&text).map_or(error, unread))?;
+        config
+            .add_all(path, &text)
+            .map_err(|error| find_missing_space(&text).map_or(error, unreadable))?;
         Ok(config)
     }
 
     /// Adds the settings of a file.
     fn add_all(&mut self, path: &Path, text: &str) -> Result<(), ConfigError> {
-        let unread =
+        let unreadable =
             |reason: String| ConfigError::File { path: path.display().to_string(), reason };
         let value: Value =
-            serde_saphyr::from_str(text).map_err(|error| unread(error.to_string()))?;
+            serde_saphyr::from_str(text).map_err(|error| unreadable(error.to_string()))?;
         // A file with only `---` sets nothing.
         if value.is_null() {
             return Ok(());
         }
         if !value.is_object() {
             let expected = "expected a setting on each line, such as `parallelism.default: 4`";
-            return Err(unread(expected.to_owned()));
+            return Err(unreadable(expected.to_owned()));
         }
+
         let mut found = Vec::new();
         flatten("", &value, &mut found);
-        let found = found.into_iter();
-        let added = found.map(|(name, value)| self.add(path, &name, value));
-        let errors = added.filter_map(Result::err).collect();
+        let errors = found
+            .into_iter()
+            .filter_map(|(name, value)| self.add(path, &name, value).err())
+            .collect();
         ConfigError::join(errors).map_or(Ok(()), Err)
     }
 
     /// Adds a setting of a file.
     fn add(&mut self, path: &Path, name: &str, mut value: String) -> Result<(), ConfigError> {
         let origin = path.display().to_string();
-        if let Some(name) = regions::parse_name(name) {
-            return self.set_of_region(name, &value, &origin);
+        if let Some((region, field)) = regions::parse_name(name) {
+            return self.set_of_region(region, field, &value, &origin);
         }
+
         let key = find(name, &origin)?;
         // For the parser, the nested and the dotted form of a name are different keys.
         if self.0.contains_key(key.name) {
             return Err(ConfigError::File { path: origin, reason: format!("{name} is set twice") });
         }
+
         if let Some(folder) = path.parent()
             && key.kind == Kind::File
             && !value.is_empty()
@@ -241,6 +258,7 @@ impl Config {
         {
             value = (*word).to_owned();
         }
+
         if let Err(reason) = check(key.kind, &value).and_then(|()| check_limits(key.name, &value)) {
             return Err(ConfigError::Value {
                 origin: origin.to_owned(),
@@ -249,12 +267,12 @@ impl Config {
                 reason,
             });
         }
-        let origin = origin.to_owned();
+
         // An empty variable unsets what the file sets.
         if value.is_empty() {
             self.0.remove(key.name);
         } else {
-            self.0.insert(key.name.to_owned(), Setting { value, origin });
+            self.0.insert(key.name.to_owned(), Setting { value, origin: origin.to_owned() });
         }
         Ok(())
     }
@@ -378,6 +396,7 @@ impl Config {
             };
             let _ = writeln!(text, "{}: {value}{origin}", key.name);
         }
+
         text.push_str(regions::ABOUT);
         let of_regions = self.0.iter().filter(|(name, _)| regions::parse_name(name).is_some());
         for (name, Setting { value, origin }) in of_regions {
@@ -399,6 +418,7 @@ impl Config {
 }
 
 fn find(name: &str, origin: &str) -> Result<&'static Key, ConfigError> {
-    let found = KEYS.iter().find(|key| key.name == name);
-    found.ok_or_else(|| ConfigError::Unknown { origin: origin.to_owned(), name: name.to_owned() })
+    KEYS.iter()
+        .find(|key| key.name == name)
+        .ok_or_else(|| ConfigError::Unknown { origin: origin.to_owned(), name: name.to_owned() })
 }

@@ -46,7 +46,7 @@ fn exit_like_sigpipe() -> ! {
     std::process::exit(128 + SIGPIPE)
 }
 
-fn unprinted(error: std::io::Error) -> Error {
+fn stdout_error(error: std::io::Error) -> Error {
     Error::external(format_args!("could not write to standard output: {error}"))
 }
 
@@ -303,6 +303,8 @@ impl StreamEnv {
             logging::install();
         }
         let graph = self.graph(name)?;
+
+        // Workers and masters run the same program. They serve their role here and never return.
         if let Some(assignment) = Assignment::from_environment() {
             let fractions = self.config.memory_fractions().map_err(Error::user)?;
             let assignment = assignment.with_fractions(fractions);
@@ -311,6 +313,7 @@ impl StreamEnv {
         if let Some(role) = MasterRole::from_environment() {
             end_process("master", self.lead(&role, graph))
         }
+
         let runs_program_again = |workers: &WorkerSettings| workers.command.is_none();
         let workers = self.run.workers.as_ref();
         if workers.is_some_and(runs_program_again) && DISTRIBUTED.swap(true, Relaxed) {
@@ -319,6 +322,7 @@ impl StreamEnv {
                  the whole program; write one program per job, or run them without --workers"
             )));
         }
+
         self.runner(name)?.start(graph)
     }
 
@@ -344,7 +348,7 @@ impl StreamEnv {
                 PlanFormat::Picture => stdout::print(format_args!("{plan}")),
                 PlanFormat::Json => stdout::print(format_args!("{}\n", plan.to_json())),
             };
-            printed.map_err(unprinted)?;
+            printed.map_err(stdout_error)?;
             return Ok(JobResult {
                 job: name.to_owned(),
                 elapsed: Duration::ZERO,
@@ -354,10 +358,12 @@ impl StreamEnv {
                 metrics: Vec::new(),
             });
         }
+
         // Processes that the cluster starts don't have this argument.
         if let Some(url) = &self.args.jobmanager {
             return self.submit(name, url);
         }
+
         let result = match self.start(name)?.wait() {
             Err(error) if error.kind() == ErrorKind::Unread && self.args.is_command_line() => {
                 exit_like_sigpipe()
@@ -365,14 +371,16 @@ impl StreamEnv {
             result => result?,
         };
         if let Some(path) = &result.savepoint {
-            stdout::print(format_args!("savepoint: {path}\n")).map_err(unprinted)?;
+            stdout::print(format_args!("savepoint: {path}\n")).map_err(stdout_error)?;
         }
         Ok(result)
     }
 
     /// Returns the runner for a job, whose checkpoints go into a folder named after it.
     fn runner(&self, name: &str) -> Result<LocalRunner> {
-        let (mut run, name) = (self.run.clone(), &*job_name(name));
+        let mut run = self.run.clone();
+        let name = &*job_name(name);
+
         if run.checkpointing.is_none() {
             run.checkpointing = self.args.checkpoints.checkpointing(name)?;
             if let Some(checkpointing) = &mut run.checkpointing {
@@ -383,13 +391,15 @@ impl StreamEnv {
         if run.stop_on_signal.is_none() {
             run.stop_on_signal = self.args.checkpoints.savepoints(name)?;
         }
+
         Ok(LocalRunner::new(run))
     }
 }
 
 /// Returns the job's name: that of [`JOB_NAME_VARIABLE`], or the one in the program.
 fn job_name(name: &str) -> String {
-    let chosen = std::env::var(JOB_NAME_VARIABLE).ok();
-    let chosen = chosen.filter(|chosen| !chosen.trim().is_empty());
-    chosen.unwrap_or_else(|| name.to_owned())
+    std::env::var(JOB_NAME_VARIABLE)
+        .ok()
+        .filter(|chosen| !chosen.trim().is_empty())
+        .unwrap_or_else(|| name.to_owned())
 }

@@ -36,25 +36,30 @@ pub fn install() {
             let lines = tracing_subscriber::fmt::layer()
                 .with_ansi(io::stderr().is_terminal())
                 .with_writer(|| Stderr);
-            let log = tracing_subscriber::registry().with(without_failures(targets.clone()));
-            log.with(lines).try_init()
+            tracing_subscriber::registry()
+                .with(without_failures(targets.clone()))
+                .with(lines)
+                .try_init()
         }
         _ => {
             let lines = tracing_subscriber::fmt::layer()
                 .event_format(ShortLine)
                 .with_ansi(false)
                 .with_writer(|| Stderr);
-            let log = tracing_subscriber::registry().with(without_failures(default_targets()));
-            log.with(lines).try_init()
+            tracing_subscriber::registry()
+                .with(without_failures(default_targets()))
+                .with(lines)
+                .try_init()
         }
     };
+
     // `installed` is an error if the program has its own subscriber, which may read RUST_LOG in another way.
     if let (Ok(()), Err(reason)) = (installed, configured) {
         stderr::print_line(format_args!("warning: {reason}"));
     }
 }
 
-/// Returns the filter in `RUST_LOG`, or `default`. An invalid one is the second value, in words.
+/// Returns the filter in `RUST_LOG`, or `default`. If the variable is invalid, the second value says why.
 #[doc(hidden)]
 pub fn targets_or(default: Targets) -> (Targets, Option<String>) {
     match configured_targets(env::var(VARIABLE)) {
@@ -63,7 +68,7 @@ pub fn targets_or(default: Targets) -> (Targets, Option<String>) {
     }
 }
 
-/// Returns the filter for programs without `RUST_LOG`. It hides what Raft logs about elections, as that is normal.
+/// Returns the filter for programs without `RUST_LOG`.
 fn default_targets() -> Targets {
     Targets::new().with_default(LevelFilter::WARN)
 }
@@ -81,8 +86,8 @@ fn configured_targets(variable: Result<String, VarError>) -> Result<Option<Targe
         Ok(text) => text,
         Err(VarError::NotUnicode(text)) => text.to_string_lossy().into_owned(),
     };
-    let targets = text.parse::<Targets>();
-    targets.map(Some).map_err(|error| {
+
+    text.parse::<Targets>().map(Some).map_err(|error| {
         format!(
             "could not read {VARIABLE} '{text}': {error}; give a level, such as info, or one for each module, such as \
              info,tidegate=debug"

@@ -36,6 +36,7 @@ impl StateArgs {
         if let Some(megabytes) = self.state_memory {
             rocksdb.table_memory = megabytes << 20;
         }
+
         match self.state_backend {
             Some(StateBackendName::Memory) => StateBackend::Memory,
             Some(StateBackendName::Rocksdb) if rocksdb.table_memory < STATELESS_PROCESS_BYTES => {

@@ -121,6 +121,7 @@ where
     let env = StreamEnv::with_parallelism(parallelism);
     let collect = Collect::new();
     define(&env).operate("grammar", Grammar::default()).sink("output", collect.clone());
+
     let result = env.execute("test")?;
     let records = collect.take();
     Ok(Output { records, result })
@@ -174,6 +175,7 @@ where
             }
         }
     }
+
     Ok(first.map(|(_, values)| values).unwrap_or_default())
 }
 
@@ -181,6 +183,7 @@ where
 fn difference<'a, T: Ord>(left: &'a [T], right: &'a [T]) -> (Vec<&'a T>, Vec<&'a T>) {
     let (mut only_left, mut only_right) = (Vec::new(), Vec::new());
     let (mut left, mut right) = (left.iter().peekable(), right.iter().peekable());
+
     while let (Some(l), Some(r)) = (left.peek(), right.peek()) {
         if l <= r {
             if l == r {
@@ -194,6 +197,7 @@ fn difference<'a, T: Ord>(left: &'a [T], right: &'a [T]) -> (Vec<&'a T>, Vec<&'a
             right.next();
         }
     }
+
     only_left.extend(left);
     only_right.extend(right);
     (only_left, only_right)

@@ -1,6 +1,6 @@
 //! The folder of a job's checkpoints, named after the job.
 //!
-//! A name such as `orders/eu` can't be a folder name. Its special characters become dashed, and a checksum of the name
+//! A name such as `orders/eu` can't be a folder name. Its special characters become dashes, and a checksum of the name
 //! keeps `orders.eu` apart. Earlier versions wrote no checksum, so the folder without one is used if it holds the job's
 //! checkpoints.
 
@@ -21,6 +21,7 @@ pub(super) fn open_job_folder(parent: &Path, job: &str) -> Result<Storage, Check
     if plain.is_empty() || plain.len() > MAX_NAME_BYTES {
         return open_below(parent, &distinct);
     }
+
     let shared = open_below(parent, &plain)?;
     let uses_plain = match owner(&*shared) {
         Owner::Job(owner) => owner == job || without_special_characters(&owner) != plain,
@@ -83,12 +84,13 @@ fn owner(storage: &dyn CheckpointStorage) -> Owner {
 /// can be read.
 fn newest_job(storage: &dyn CheckpointStorage) -> Result<Option<String>, CheckpointError> {
     let mut failed = None;
-    for listed in checkpoints(storage)?.iter().rev().filter(|l| l.complete) {
+    for listed in checkpoints(storage)?.iter().rev().filter(|listed| listed.complete) {
         match read_metadata(storage, &listed.folder) {
             Ok(metadata) => return Ok(Some(metadata.job)),
             Err(error) => failed = Some(error),
         }
     }
+
     // The savepoint that ended a job may be in another folder, and the checkpoints before it are gone.
     if let Some(id) = stopped::recorded(storage)?.pop() {
         let stopped = Stopped::read(storage, id)?;
@@ -96,6 +98,7 @@ fn newest_job(storage: &dyn CheckpointStorage) -> Result<Option<String>, Checkpo
         let (storage, folder) = located.storage_and_folder();
         return Ok(Some(read_metadata(storage, folder)?.job));
     }
+
     failed.map_or(Ok(None), Err)
 }
 

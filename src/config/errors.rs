@@ -6,6 +6,12 @@ use super::keys::KEYS;
 /// Start of all environment variables of Tidegate.
 const VARIABLES: &str = "TIDEGATE_";
 
+/// Similarity, from 0 to 1, above which a setting is suggested: more than half of the characters match.
+const MIN_SIMILARITY: f64 = 0.5;
+
+/// Weight of a match with only the last words of a setting. It is below 1, so a match with a whole name wins.
+const SUFFIX_WEIGHT: f64 = 0.9;
+
 /// The reason why a configuration is rejected.
 #[derive(Debug, thiserror::Error)]
 pub enum ConfigError {
@@ -63,14 +69,13 @@ impl ConfigError {
 }
 
 fn lines(errors: &[ConfigError]) -> String {
-    let lines = errors.iter().map(ToString::to_string);
-    lines.collect::<Vec<_>>().join("\n")
+    errors.iter().map(ToString::to_string).collect::<Vec<_>>().join("\n")
 }
 
 /// Returns the most similar setting as advice, or how to list all of them. `origin` is a file or an environment variable.
 fn advice(name: &str, origin: &str) -> String {
     let nearest = KEYS.iter().max_by(|a, b| similarity(name, a).total_cmp(&similarity(name, b)));
-    match nearest.filter(|key| similarity(name, key) > 0.5) {
+    match nearest.filter(|key| similarity(name, key) > MIN_SIMILARITY) {
         Some(key) if origin.to_uppercase().starts_with(VARIABLES) => {
             let variable = key.environment_variable();
             format!("; did you mean '{}', which is {variable}?", key.name)
@@ -82,9 +87,10 @@ fn advice(name: &str, origin: &str) -> String {
 
 /// Compares a name with a setting, from 0 to 1. The first words of the setting may be missing, as in `checkpoint.dir`.
 fn similarity(name: &str, key: &Key) -> f64 {
-    let ends = key.name.match_indices('.').map(|(dot, _)| &key.name[dot + 1..]);
-    // Of two settings with the same end, the one that has no more words is nearer.
-    let ends = ends.map(|end| 0.9 * strsim::normalized_damerau_levenshtein(name, end));
     let whole = strsim::normalized_damerau_levenshtein(name, key.name);
-    ends.fold(whole, f64::max)
+    key.name
+        .match_indices('.')
+        .map(|(dot, _)| &key.name[dot + 1..])
+        .map(|suffix| SUFFIX_WEIGHT * strsim::normalized_damerau_levenshtein(name, suffix))
+        .fold(whole, f64::max)
 }

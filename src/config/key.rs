@@ -51,11 +51,13 @@ pub(super) const fn count(groups: &[&[Key]]) -> usize {
 
 /// Returns the `N` settings of all groups, because `concat` doesn't work in constants.
 pub(super) const fn join<const N: usize>(mut groups: &[&[Key]]) -> [Key; N] {
-    let (mut all, mut filled) = ([key("", "", Kind::Text, ""); N], 0);
+    let mut all = [key("", "", Kind::Text, ""); N];
+    let mut filled = 0;
     while let [group, rest @ ..] = groups {
         let target = all.split_at_mut(filled).1.split_at_mut(group.len()).0;
         target.copy_from_slice(group);
-        (groups, filled) = (rest, filled + group.len());
+        filled += group.len();
+        groups = rest;
     }
     all
 }
@@ -80,14 +82,17 @@ pub(super) struct NumberText {
 
 impl NumberText {
     pub(super) const fn new(mut number: u64, unit: &str) -> Self {
+        // The text is written from its end: first the unit, then the digits.
         let mut bytes = [0; 24];
         let mut start = bytes.len();
+
         let mut left = unit.len();
         while left > 0 {
             left -= 1;
             start -= 1;
             bytes[start] = unit.as_bytes()[left];
         }
+
         loop {
             start -= 1;
             bytes[start] = b'0' + (number % 10) as u8;

@@ -10,6 +10,7 @@ use tidegate_actors::ports::PortRange;
 pub(super) fn check_limits(name: &str, value: &str) -> Result<(), String> {
     let is_within =
         |range: RangeInclusive<f64>| value.parse().is_ok_and(|number| range.contains(&number));
+
     let (fits, expected) = match name {
         _ if value.is_empty() => return Ok(()),
         "taskmanager.data.bind-port" => {
@@ -52,7 +53,8 @@ pub(super) fn check_limits(name: &str, value: &str) -> Result<(), String> {
         }
         _ => return Ok(()),
     };
-    fits.then_some(()).ok_or_else(|| format!("expected {expected}"))
+
+    if fits { Ok(()) } else { Err(format!("expected {expected}")) }
 }
 
 /// Returns `true` for a name that Kubernetes accepts.

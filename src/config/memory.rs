@@ -12,19 +12,19 @@ impl Config {
     pub fn memory_fractions(&self) -> Result<MemoryFractions, ConfigError> {
         let all = self.with_defaults();
         let [managed, network] = [MANAGED_FRACTION, NETWORK_FRACTION].map(|name| &all.0[name]);
-        let fractions = format!("{},{}", managed.value, network.value).parse();
-        fractions.map_err(|_| {
+
+        format!("{},{}", managed.value, network.value).parse().map_err(|_| {
             let mut both = [(MANAGED_FRACTION, managed), (NETWORK_FRACTION, network)];
             // The error names the one that the user has set.
             both.sort_by_key(|(name, _)| self.text(name).is_none());
-            let [(name, setting), (other, its)] = both;
+            let [(name, setting), (other, other_setting)] = both;
             ConfigError::Value {
                 origin: setting.origin.clone(),
                 name: name.to_owned(),
                 value: setting.value.clone(),
                 reason: format!(
                     "expected at most 0.9 together with {other}, which is {}",
-                    its.value
+                    other_setting.value
                 ),
             }
         })

@@ -42,19 +42,25 @@ impl Config {
     /// Sets a setting of a region, as [`parse_name`] has returned it. An empty value unsets it.
     pub(super) fn set_of_region(
         &mut self,
-        (region, field): (&str, &str),
+        region: &str,
+        field: &str,
         value: &str,
         origin: &str,
     ) -> Result<(), ConfigError> {
-        let (name, value) = (format!("{PREFIX}{region}.{field}"), value.trim().to_owned());
+        let name = format!("{PREFIX}{region}.{field}");
+        let value = value.trim().to_owned();
         let origin = origin.to_owned();
+
+        // The earlier value may be stored under another spelling of the region.
         self.0.retain(|known, _| {
-            parse_name(known)
-                .is_none_or(|known| known.1 != field || !is_same_region(known.0, region))
+            parse_name(known).is_none_or(|(known_region, known_field)| {
+                known_field != field || !is_same_region(known_region, region)
+            })
         });
         if value.is_empty() {
             return Ok(());
         }
+
         if let Err(reason) = check(region, field, &value) {
             return Err(ConfigError::Value { origin, name, value, reason });
         }
@@ -78,14 +84,16 @@ impl Config {
     /// Returns the endpoints by region.
     #[doc(hidden)]
     pub fn region_endpoints(&self, known: &[String]) -> BTreeMap<String, RegionEndpoint> {
-        let all = self.of_regions(ENDPOINT, known);
-        all.filter_map(|(region, url)| Some((region, url.parse().ok()?))).collect()
+        self.of_regions(ENDPOINT, known)
+            .filter_map(|(region, url)| Some((region, url.parse().ok()?)))
+            .collect()
     }
 
     /// Returns the paths at which endpoints are checked, by region.
     #[doc(hidden)]
     pub fn region_check_paths(&self, known: &[String]) -> BTreeMap<String, String> {
-        let all = self.of_regions(HEALTH_CHECK_PATH, known);
-        all.map(|(region, path)| (region, path.to_owned())).collect()
+        self.of_regions(HEALTH_CHECK_PATH, known)
+            .map(|(region, path)| (region, path.to_owned()))
+            .collect()
     }
 }

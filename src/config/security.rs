@@ -27,10 +27,10 @@ impl Config {
             name: name.to_owned(),
             needed_by: needed_by.to_owned(),
         };
+
         let internal = if is_on("security.ssl.internal.enabled") {
             let file = |name| {
-                let file = self.file(name);
-                file.ok_or_else(|| missing(name, "security.ssl.internal.enabled"))
+                self.file(name).ok_or_else(|| missing(name, "security.ssl.internal.enabled"))
             };
             Some(TlsFiles {
                 keystore: Some(file("security.ssl.internal.keystore")?),
@@ -43,19 +43,16 @@ impl Config {
         if internal.is_none() && !is_on("security.ssl.rest.enabled") {
             return Ok(None);
         }
-        let truststore = "security.ssl.rest.truststore";
-        let inherited = internal.clone();
-        let trusted =
-            self.file(truststore).or(inherited.as_ref().map(|files| files.truststore.clone()));
-        let keystore = self.file("security.ssl.rest.keystore");
-        Ok(Some(TlsSettings {
-            rest: TlsFiles {
-                keystore: keystore.or(inherited.and_then(|files| files.keystore)),
-                truststore: trusted
-                    .ok_or_else(|| missing(truststore, "security.ssl.rest.enabled"))?,
-            },
-            internal,
-        }))
+
+        let inherited = internal.as_ref();
+        let keystore = self
+            .file("security.ssl.rest.keystore")
+            .or(inherited.and_then(|files| files.keystore.clone()));
+        let truststore = self
+            .file("security.ssl.rest.truststore")
+            .or(inherited.map(|files| files.truststore.clone()))
+            .ok_or_else(|| missing("security.ssl.rest.truststore", "security.ssl.rest.enabled"))?;
+        Ok(Some(TlsSettings { rest: TlsFiles { keystore, truststore }, internal }))
     }
 
     /// Returns a client for the cluster of this URL, with the token and the certificates of this configuration.
@@ -70,13 +67,14 @@ impl Config {
     pub fn jobmanagers(&self, url: &str) -> Result<JobManagers> {
         let tls = self.tls().map_err(Error::user)?;
         tls.as_ref().map_or(Ok(()), TlsSettings::check)?;
+
         let token = self.file("security.token-file").map(|file| {
-            let read = std::fs::read_to_string(&file);
-            read.map(|token| token.trim().to_owned()).map_err(|error| {
+            std::fs::read_to_string(&file).map(|token| token.trim().to_owned()).map_err(|error| {
                 let file = file.display();
                 Error::user(format_args!("could not read the token in {file}: {error}"))
             })
         });
+
         let tls = tls.as_ref().map(TlsSettings::to_jobmanager);
         Ok(JobManagers::find(url, token.transpose()?, tls))
     }

@@ -5,7 +5,7 @@ pub(super) fn decode(bytes: Vec<u8>) -> Result<String, String> {
     let utf16 = |unit: fn([u8; 2]) -> u16| {
         let (pairs, rest) = bytes.as_chunks();
         let units: Vec<u16> = pairs.iter().copied().map(unit).collect();
-        String::from_utf16(&units).ok().filter(|_| rest.is_empty())
+        if rest.is_empty() { String::from_utf16(&units).ok() } else { None }
     };
     let text = match bytes[..] {
         [0xff, 0xfe, ..] => utf16(u16::from_le_bytes),
@@ -25,8 +25,8 @@ pub(super) fn find_missing_space(text: &str) -> Option<String> {
         let is_part = |c: char| c.is_ascii_alphanumeric() || matches!(c, '.' | '-' | '_');
         !name.is_empty() && name.chars().all(is_part)
     };
-    let mut lines = text.lines().zip(1..);
-    lines.find_map(|(line, number)| {
+
+    text.lines().zip(1..).find_map(|(line, number)| {
         let (name, value) = line.trim().split_once(':')?;
         // A URL may continue the value of the line before.
         let is_joined = !value.is_empty() && !value.starts_with([' ', '\t', '/', ':']);

@@ -35,12 +35,14 @@ pub(super) fn time(text: &str) -> Option<Duration> {
     if let Ok(ms) = text.parse() {
         return Some(Duration::from_millis(ms));
     }
+
     let parse = |text: &str| -> Option<Duration> {
         text.parse::<jiff::SignedDuration>().ok()?.try_into().ok()
     };
     if let Some(time) = parse(text) {
         return Some(time);
     }
+
     // Flink's units may be in capitals, too.
     let text = text.to_lowercase();
     let Some((days, rest)) = split_days(&text) else {
@@ -73,7 +75,12 @@ pub(super) fn check(kind: Kind, value: &str) -> Result<(), String> {
         Kind::Flag => value.parse::<bool>().is_ok(),
         Kind::OneOf(words) => words.contains(&value),
     };
-    let expected = || match kind {
+
+    if fits {
+        return Ok(());
+    }
+
+    Err(match kind {
         Kind::Text => "expected text".to_owned(),
         Kind::File => "expected a path".to_owned(),
         Kind::Number => "expected a whole number from 1 on".to_owned(),
@@ -82,8 +89,7 @@ pub(super) fn check(kind: Kind, value: &str) -> Result<(), String> {
         Kind::OneOf(words) => {
             format!("expected one of {}{}", words.join(", "), suggest(value, words))
         }
-    };
-    fits.then_some(()).ok_or_else(expected)
+    })
 }
 
 /// Returns the most similar word as advice; nothing if none is similar.

@@ -20,10 +20,11 @@ pub(super) fn find_misspelled(
         .map(|(name, _)| name)
         .collect();
     misspelled.sort_unstable();
-    let errors = misspelled
+
+    misspelled
         .into_iter()
-        .map(|variable| ConfigError::Unknown { name: setting_name(&variable), origin: variable });
-    errors.collect()
+        .map(|variable| ConfigError::Unknown { name: setting_name(&variable), origin: variable })
+        .collect()
 }
 
 /// Returns `true` for variables with the prefix of settings, and for `TIDEGATE_PARALLELISM_DEFAULT=4`: it has the words of
@@ -40,8 +41,10 @@ fn is_meant_as_setting(variable: &str, value: &str) -> bool {
 
 /// Returns the name of the setting of a single region, if a variable is one.
 pub(super) fn region_setting(variable: &str) -> Option<String> {
-    let name = variable.starts_with(PREFIX).then(|| setting_name(variable));
-    name.filter(|name| parse_name(name).is_some())
+    variable
+        .starts_with(PREFIX)
+        .then(|| setting_name(variable))
+        .filter(|name| parse_name(name).is_some())
 }
 
 /// Returns the name that a variable would have in a file.

@@ -93,11 +93,11 @@ impl EnvArgs {
     pub(super) fn complete(&mut self, config: &Config) -> Result<(), ConfigError> {
         let ms = |name: &str| config.time(name).map(|time| time.as_millis() as u64);
         self.parallelism = self.parallelism.or(config.number("parallelism.default"));
-        let max_parallelism = config.number("pipeline.max-parallelism");
-        self.max_parallelism = self.max_parallelism.or(max_parallelism);
-        let flush_interval = ms("execution.buffer-timeout.interval");
-        self.flush_interval = self.flush_interval.or(flush_interval);
+        self.max_parallelism = self.max_parallelism.or(config.number("pipeline.max-parallelism"));
+        self.flush_interval = self.flush_interval.or(ms("execution.buffer-timeout.interval"));
+
         self.complete_checkpoints(config)?;
+
         let backend = config.text("state.backend.type").map(|name| match name {
             "auto" => StateBackendName::Auto,
             "memory" | "hashmap" => StateBackendName::Memory,
@@ -105,8 +105,7 @@ impl EnvArgs {
         });
         self.state.state_backend = self.state.state_backend.or(backend);
         let folder = config.text("state.backend.rocksdb.localdir");
-        let state_dir = self.state.state_dir.take();
-        self.state.state_dir = state_dir.or(folder.map(PathBuf::from));
+        self.state.state_dir = self.state.state_dir.take().or(folder.map(PathBuf::from));
         Ok(())
     }
 
@@ -114,22 +113,25 @@ impl EnvArgs {
         let ms = |name: &str| config.time(name).map(|time| time.as_millis() as u64);
         let folder = |name: &str| config.text(name).map(PathBuf::from);
         let checkpoints = &mut self.checkpoints;
+
         if checkpoints.checkpoint_dir.is_none() {
             checkpoints.checkpoint_dir = folder("execution.checkpointing.dir");
         }
         if checkpoints.savepoint_dir.is_none() {
             checkpoints.savepoint_dir = folder("execution.checkpointing.savepoint-dir");
         }
-        let interval = checkpoints.checkpoint_interval;
-        checkpoints.checkpoint_interval = interval.or(ms("execution.checkpointing.interval"));
+        checkpoints.checkpoint_interval =
+            checkpoints.checkpoint_interval.or(ms("execution.checkpointing.interval"));
+
         // An option of the command line overrides its opposite in the configuration.
-        let is_weak = config.text("execution.checkpointing.mode") == Some("AT_LEAST_ONCE");
-        checkpoints.at_least_once |= is_weak && !checkpoints.unaligned;
+        let is_at_least_once = config.text("execution.checkpointing.mode") == Some("AT_LEAST_ONCE");
+        checkpoints.at_least_once |= is_at_least_once && !checkpoints.unaligned;
         let is_unaligned = config.flag("execution.checkpointing.unaligned.enabled") == Some(true);
         checkpoints.unaligned |= is_unaligned && !checkpoints.at_least_once;
-        let aligned = checkpoints.aligned_timeout;
-        let name = "execution.checkpointing.aligned-checkpoint-timeout";
-        checkpoints.aligned_timeout = aligned.or(ms(name));
+        checkpoints.aligned_timeout = checkpoints
+            .aligned_timeout
+            .or(ms("execution.checkpointing.aligned-checkpoint-timeout"));
+
         if let Some(strategy) = config.text("restart-strategy")
             && checkpoints.restart.is_none()
         {
@@ -138,9 +140,10 @@ impl EnvArgs {
                 name: "restart-strategy".to_owned(),
                 value: strategy.to_owned(),
                 reason,
-            });
-            checkpoints.restart = Some(parsed?);
+            })?;
+            checkpoints.restart = Some(parsed);
         }
+
         Ok(())
     }
 }

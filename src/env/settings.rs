@@ -22,13 +22,15 @@ const CHECK_WIRE: &str = "TIDEGATE_CHECK_WIRE";
 /// Adds the configuration to the options of a program with a command line. Exits if either is invalid, as clap does.
 pub(super) fn configure(args: &mut EnvArgs) -> Config {
     let reject = |kind, text: String| -> ! { clap::Error::raw(kind, text).exit() };
+
     // All processes of a job must build the same graph, so those on a cluster ignore their machine's configuration.
     let loaded =
         if env::var_os(SETTINGS_VARIABLE).is_some() { Config::of_job() } else { Config::load() };
-    let completed = loaded.and_then(|config| args.complete(&config).map(|()| config));
-    let config = completed.unwrap_or_else(|error| {
-        reject(clap::error::ErrorKind::ValueValidation, format!("{error}\n"))
-    });
+    let config =
+        loaded.and_then(|config| args.complete(&config).map(|()| config)).unwrap_or_else(|error| {
+            reject(clap::error::ErrorKind::ValueValidation, format!("{error}\n"))
+        });
+
     if let Some(option) = args.checkpoints.without_folder() {
         let text = format!(
             "{option} needs a folder of checkpoints: give --checkpoint-dir DIR, or set execution.checkpointing.dir\n"
@@ -46,14 +48,17 @@ pub(super) fn job_settings(args: &EnvArgs, config: &Config) -> JobSettings {
     if let Some(ms) = args.flush_interval {
         settings.channels.flush_interval_ms = ms;
     }
+
     // A cluster sets the variable for jobs that were rescaled.
     let rescaled = env::var(PARALLELISM_VARIABLE).unwrap_or_default();
     settings.rescaled = serde_json::from_str(&rescaled).unwrap_or_default();
+
     settings.checkpoints = args.checkpoints.settings();
     if let Some(checkpoints) = &mut settings.checkpoints {
         configure_checkpoints(checkpoints, config);
     }
     settings.state = args.state.backend();
+
     settings.channels.check_grammar = env::var_os(CHECK_GRAMMAR).is_some();
     settings.channels.check_wire = env::var_os(CHECK_WIRE).is_some();
     settings
@@ -64,29 +69,24 @@ fn configure_checkpoints(settings: &mut CheckpointSettings, config: &Config) {
     if let Some(timeout) = config.time("execution.checkpointing.timeout") {
         settings.timeout = timeout;
     }
-    let pause = config.time("execution.checkpointing.min-pause");
-    settings.min_pause = pause.or(settings.min_pause);
+    settings.min_pause = config.time("execution.checkpointing.min-pause").or(settings.min_pause);
     if let Some(retained) = config.number("execution.checkpointing.num-retained") {
         settings.retained = retained;
     }
-    let name = "execution.checkpointing.tolerable-failed-checkpoints";
-    if let Some(failures) = config.number(name) {
+    if let Some(failures) = config.number("execution.checkpointing.tolerable-failed-checkpoints") {
         settings.tolerable_failures = failures;
     }
 }
 
 /// Returns the ends of a job after which its checkpoints are deleted.
 pub(super) fn discard_after(config: &Config, is_on_cluster: bool) -> DiscardAfter {
-    let name = "execution.checkpointing.externalized-checkpoint-retention";
-    let (deletes_all, deletes_cancelled) = match config.text(name) {
-        Some("NO_EXTERNALIZED_CHECKPOINTS") => (true, true),
-        Some("DELETE_ON_CANCELLATION") => (false, true),
-        _ => (false, false),
-    };
+    let retention = config.text("execution.checkpointing.externalized-checkpoint-retention");
+    let deletes_all = retention == Some("NO_EXTERNALIZED_CHECKPOINTS");
+
     DiscardAfter {
-        // In a single process, `--restore latest` also goes on with new input after the end of the job.
+        // In a single process, `--restore latest` also resumes with new input after the end of the job.
         finish: deletes_all || is_on_cluster,
-        cancel: deletes_cancelled,
+        cancel: deletes_all || retention == Some("DELETE_ON_CANCELLATION"),
         failure: deletes_all,
     }
 }

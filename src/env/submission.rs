@@ -19,18 +19,20 @@ use tidegate_engine::job::Job;
 static SUBMITTED: AtomicBool = AtomicBool::new(false);
 
 /// Hands a running job over to this program, and waits for the result.
-fn upgrade(managers: &JobManagers, id: &str, program: (&Job, &Submission)) -> Result {
+fn upgrade(managers: &JobManagers, id: &str, job: &Job, submission: &Submission) -> Result {
     if let Some(upgrade) = Upgrade::from_environment() {
-        upgrade.request(managers, id, Some(program))?;
+        upgrade.request(managers, id, Some((job, submission)))?;
         // `tidegate upgrade` follows the handover.
         end_process("client", Ok(()))
     }
+
     let upgrade = Upgrade {
         id: random_id(),
         options: HandoverOptions::default(),
         allow_non_restored_state: false,
     };
-    upgrade.request(managers, id, Some(program))?;
+    upgrade.request(managers, id, Some((job, submission)))?;
+
     match follow_handover(managers, id, &upgrade.id, |step| eprintln!("{step}"))? {
         Some(Ok(result)) => {
             eprintln!("{result}");
@@ -49,7 +51,7 @@ fn start_by_name(managers: &JobManagers, job: &Job, submission: &Submission) -> 
     submit_by_name(managers, job, submission, without_state).or_else(|refusal| {
         // Another submission may have been faster.
         let running = find_running_job(managers, &job.name)?.ok_or(refusal)?;
-        upgrade(managers, &running.id, (job, submission)).map(|()| running.id)
+        upgrade(managers, &running.id, job, submission).map(|()| running.id)
     })
 }
 
@@ -90,18 +92,27 @@ impl StreamEnv {
         logging::install();
         self.check_restore()?;
         self.check_locations().map_err(Error::user)?;
+
         let managers = self.config.jobmanagers(url)?;
         let upgraded = later_options::upgraded_job();
-        let running = upgraded.as_ref().map(|job| find_running_job(&managers, job));
-        let running = running.transpose()?.flatten();
-        // Sinks may know the job by its name, so it keeps that.
-        let kept = running.as_ref().map(|job| job.name.clone()).or(upgraded.clone());
-        let chosen = kept.unwrap_or_else(|| super::job_name(name));
+        let running = match &upgraded {
+            Some(job) => find_running_job(&managers, job)?,
+            None => None,
+        };
+
+        // Sinks may know the job by its name, so an upgraded job keeps its name.
+        let chosen = running
+            .as_ref()
+            .map(|job| job.name.clone())
+            .or(upgraded.clone())
+            .unwrap_or_else(|| super::job_name(name));
         let job = self.graph_named(&chosen)?;
         let submission = self.submission((chosen != name).then_some(chosen));
+
         let id = match running {
             Some(running) => {
-                upgrade(&managers, &running.id, (&job, &submission)).map(|()| running.id)?
+                upgrade(&managers, &running.id, &job, &submission)?;
+                running.id
             }
             None if Upgrade::from_environment().is_some() => {
                 return Err(Error::user("could not upgrade the job: it has ended"));
@@ -109,13 +120,15 @@ impl StreamEnv {
             None if upgraded.is_some() => start_by_name(&managers, &job, &submission)?,
             None => submit(&managers, &job, &submission)?,
         };
+
         if self.args.detach {
             if upgraded.is_some() {
                 wait_for_start(&managers, &id)?;
             }
-            stdout::print(format_args!("{id}\n")).map_err(super::unprinted)?;
+            stdout::print(format_args!("{id}\n")).map_err(super::stdout_error)?;
             end_process("client", Ok(()))
         }
+
         eprintln!("submitted job {id}; `tidegate cancel {id}` cancels it");
         follow(&managers, &id)
     }
@@ -123,22 +136,28 @@ impl StreamEnv {
     /// Returns the command line and environment of the job's processes. `name` overrides the one in the program.
     fn submission(&self, name: Option<String>) -> Submission {
         let value = |name: &str| Some((name.to_owned(), std::env::var(name).ok()?));
-        let environment = self.args.env.iter().filter_map(|given| match given.split_once('=') {
-            Some((name, value)) => Some((name.to_owned(), value.to_owned())),
-            None => value(given),
-        });
         let reserved = [JOB_REGION_VARIABLE, JOB_NAME_VARIABLE];
-        let environment = environment.filter(|(name, _)| !reserved.contains(&name.as_str()));
-        let environment = environment.chain(name.map(|name| (JOB_NAME_VARIABLE.to_owned(), name)));
-        let environment = environment.chain(value(JOB_REGION_VARIABLE));
-        Submission {
-            arguments: without_submission(std::env::args().skip(1)),
-            environment: environment.chain([self.config.as_variable()]).collect(),
-            // Only the first job of a program gets the chosen id.
-            id: std::env::var(super::JOB_ID_VARIABLE)
-                .ok()
-                .filter(|_| !SUBMITTED.swap(true, Relaxed)),
-        }
+        let environment = self
+            .args
+            .env
+            .iter()
+            .filter_map(|given| match given.split_once('=') {
+                Some((name, value)) => Some((name.to_owned(), value.to_owned())),
+                None => value(given),
+            })
+            .filter(|(name, _)| !reserved.contains(&name.as_str()))
+            .chain(name.map(|name| (JOB_NAME_VARIABLE.to_owned(), name)))
+            .chain(value(JOB_REGION_VARIABLE))
+            .chain([self.config.as_variable()])
+            .collect();
+
+        // Only the first job of a program gets the chosen id.
+        let id = match std::env::var(super::JOB_ID_VARIABLE) {
+            Ok(id) if !SUBMITTED.swap(true, Relaxed) => Some(id),
+            _ => None,
+        };
+
+        Submission { arguments: without_submission(std::env::args().skip(1)), environment, id }
     }
 
     /// Fails for URLs that the job's master could not use.
@@ -158,8 +177,8 @@ impl StreamEnv {
         if checkpoints.restore.as_deref() != Some("latest") {
             return Ok(());
         }
-        let folder = checkpoints.checkpoint_dir.as_deref();
-        let folder = folder.unwrap_or("DIR".as_ref()).display();
+
+        let folder = checkpoints.checkpoint_dir.as_deref().unwrap_or("DIR".as_ref()).display();
         Err(Error::user(format_args!(
             "could not restore 'latest': on a cluster, each submission has its own folder of checkpoints; give the \
              checkpoint as {folder}/JOB/chk-N, or the savepoint that `tidegate stop` printed"
@@ -170,14 +189,21 @@ impl StreamEnv {
     /// may have the same name.
     pub(super) fn lead(&self, role: &MasterRole, job: Job) -> Result {
         self.check_restore()?;
-        let mut run = self.run.clone();
-        let (mut checkpoints, mut folder) = (self.args.checkpoints.clone(), role.job.clone());
-        let storage = checkpoints.checkpoint_dir.as_deref().map(Location::parse).transpose()?;
-        let storage = storage.map(Location::into_absolute);
+
+        let mut checkpoints = self.args.checkpoints.clone();
+        let mut folder = role.job.clone();
+        let storage = checkpoints
+            .checkpoint_dir
+            .as_deref()
+            .map(Location::parse)
+            .transpose()?
+            .map(Location::into_absolute);
         if let Some((region, storage)) = role.region.as_ref().zip(storage.as_ref()) {
             checkpoints.checkpoint_dir = Some(storage_in(storage, &region.name).into());
             folder = epoch_folder(&role.job, region.epoch);
         }
+
+        let mut run = self.run.clone();
         run.checkpointing = checkpoints.checkpointing(&folder)?;
         if let Some(checkpointing) = &mut run.checkpointing {
             checkpointing.discard_after = super::discard_after(&self.config, true);
@@ -187,6 +213,7 @@ impl StreamEnv {
                 checkpointing.go_on();
             }
         }
+
         lead(role, job, run, storage.unwrap_or_default())
     }
 }

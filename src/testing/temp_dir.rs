@@ -23,7 +23,7 @@ use tidegate_engine::hash::random;
 pub struct TempDir(PathBuf);
 
 impl TempDir {
-    /// Creates a folder in that for temporary files, which `TMPDIR` can change. Other users can't read it.
+    /// Creates a folder in the directory for temporary files, which `TMPDIR` can change. Other users can't read it.
     ///
     /// ```
     /// use tidegate::testing::TempDir;
@@ -34,14 +34,12 @@ impl TempDir {
     /// ```
     pub fn new() -> io::Result<Self> {
         let path = std::env::temp_dir().join(format!("tidegate-{:016x}", random()));
-        let created = DirBuilder::new().mode(0o700).create(&path);
-        let failed = |error: io::Error| {
+        DirBuilder::new().mode(0o700).create(&path).map_err(|error| {
             let path = path.display();
             let why =
                 format!("could not create the folder {path}: {error}; set TMPDIR to another one");
             io::Error::new(error.kind(), why)
-        };
-        created.map_err(failed)?;
+        })?;
         Ok(TempDir(path))
     }
 

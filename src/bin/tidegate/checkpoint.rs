@@ -92,13 +92,15 @@ fn find(folder: &Path) -> Result<Vec<Found>, CheckpointError> {
     if is_checkpoint(&*parent, &name)? {
         return Ok(vec![complete(parent, name)?]);
     }
+
     // With such a name, the parent is the folder of a job. Another parent may contain anything.
-    if name.starts_with("chk-") || name.starts_with("savepoint-") {
-        let one = of_storage(&parent)?.into_iter().find(|found| found.listed.folder == name);
-        if let Some(found) = one {
-            return Ok(vec![found]);
-        }
+    if (name.starts_with("chk-") || name.starts_with("savepoint-"))
+        && let Some(found) =
+            of_storage(&parent)?.into_iter().find(|found| found.listed.folder == name)
+    {
+        return Ok(vec![found]);
     }
+
     let mut all = of_storage(&open(folder)?)?;
     if all.is_empty() {
         for job in folders(folder)? {
@@ -112,10 +114,11 @@ fn find(folder: &Path) -> Result<Vec<Found>, CheckpointError> {
 }
 
 fn of_storage(storage: &Storage) -> Result<Vec<Found>, CheckpointError> {
-    let found = checkpoints(&**storage)?
+    let mut found: Vec<Found> = checkpoints(&**storage)?
         .into_iter()
-        .map(|listed| Found { storage: storage.clone(), listed });
-    let mut found: Vec<Found> = found.collect();
+        .map(|listed| Found { storage: storage.clone(), listed })
+        .collect();
+
     // The savepoint that stopped a job may be in another folder. `verify` reports it if it was deleted.
     for id in stopped::recorded(&**storage)? {
         let stopped = Stopped::read(&**storage, id)?;
@@ -123,13 +126,16 @@ fn of_storage(storage: &Storage) -> Result<Vec<Found>, CheckpointError> {
             (Some(folder), _) => (storage.clone(), folder),
             (None, location) => storage.open_location(&location.unwrap_or_default())?,
         };
+
         let home = other.permanent_location("");
-        let listed =
-            |f: &Found| f.storage.permanent_location("") == home && f.listed.folder == folder;
-        if !found.iter().any(listed) {
+        let is_listed = found.iter().any(|known| {
+            known.storage.permanent_location("") == home && known.listed.folder == folder
+        });
+        if !is_listed {
             found.push(stored(other, folder, id, BarrierKind::Stop)?);
         }
     }
+
     found.sort_by_key(|found| found.listed.id);
     Ok(found)
 }
@@ -142,14 +148,14 @@ fn stored(
     kind: BarrierKind,
 ) -> Result<Found, CheckpointError> {
     let stored = storage.list(&folder)?;
-    let files = stored.iter().filter(|f| f.path != join(&folder, METADATA));
+    let files = stored.iter().filter(|file| file.path != join(&folder, METADATA));
     let listed = Listed {
         id,
         kind,
         complete: true,
         files: files.clone().count(),
         bytes: files.map(|file| file.length).sum(),
-        modified: stored.iter().map(|f| f.modified).max().unwrap_or(Timestamp(0)),
+        modified: stored.iter().map(|file| file.modified).max().unwrap_or(Timestamp(0)),
         folder,
     };
     Ok(Found { storage, listed })
@@ -157,9 +163,8 @@ fn stored(
 
 /// Returns the checkpoint or savepoint in a folder with metadata. The folder may have any name.
 fn complete(storage: Storage, folder: String) -> Result<Found, CheckpointError> {
-    let of_name = parse_folder(&folder);
     // If the metadata is damaged, the folder's name has the number.
-    let (id, kind) = match (read_metadata(&*storage, &folder), of_name) {
+    let (id, kind) = match (read_metadata(&*storage, &folder), parse_folder(&folder)) {
         (Ok(metadata), _) => (metadata.id, metadata.kind),
         (Err(_), Some(named)) => named,
         (Err(error), None) => return Err(error),
@@ -186,6 +191,7 @@ fn list(all: &[Found], as_json: bool) -> Result<Report, CheckpointError> {
             (true, None) => "unreadable",
             (true, Some(_)) => "yes",
         };
+
         table.row([
             listed.id.to_string(),
             kind_name(kind).to_owned(),
@@ -201,15 +207,16 @@ fn list(all: &[Found], as_json: bool) -> Result<Report, CheckpointError> {
             "job": metadata.map(|m| m.job),
         }));
     }
+
     let text = if as_json { pretty(&Value::Array(values)) } else { table.render() };
     Ok(Report { text, good: true })
 }
 
 fn inspect(all: Vec<Found>, args: &LocationArgs) -> Result<Report, CheckpointError> {
-    let newest = all.into_iter().rfind(|found| found.listed.complete);
-    let Some(found) = newest else {
+    let Some(found) = all.into_iter().rfind(|found| found.listed.complete) else {
         return Err(CheckpointError::NoCheckpoint { location: args.folder.display().to_string() });
     };
+
     let metadata = found.metadata()?;
     let text = if args.json {
         pretty(&json!({ "folder": found.location(), "metadata": metadata }))
@@ -227,7 +234,8 @@ struct Verified {
 }
 
 fn verify(all: &[Found], as_json: bool) -> Result<Report, CheckpointError> {
-    let (mut files, mut unknown) = (Vec::new(), Vec::new());
+    let mut files = Vec::new();
+    let mut unknown = Vec::new();
     let mut incomplete = Vec::new();
     for found in all {
         if found.listed.complete {
@@ -236,16 +244,20 @@ fn verify(all: &[Found], as_json: bool) -> Result<Report, CheckpointError> {
             incomplete.push(found.location());
         }
     }
+
     let without_parameters = without_parameters(all);
-    let damaged: Vec<&Verified> = files.iter().filter(|f| f.problem.is_some()).collect();
+    let damaged: Vec<&Verified> = files.iter().filter(|file| file.problem.is_some()).collect();
     let good = damaged.is_empty();
     let complete = all.len() - incomplete.len();
+
     let text = if as_json {
-        let file = |f: &Verified| {
-            let problem = f.problem.as_ref().map(ToString::to_string);
-            json!({ "file": f.location, "bytes": f.length, "problem": problem })
-        };
-        let files: Vec<Value> = files.iter().map(file).collect();
+        let files: Vec<Value> = files
+            .iter()
+            .map(|file| {
+                let problem = file.problem.as_ref().map(ToString::to_string);
+                json!({ "file": file.location, "bytes": file.length, "problem": problem })
+            })
+            .collect();
         let unknown: Vec<Value> = unknown.iter().map(UnknownTypes::to_json).collect();
         pretty(&json!({
             "good": good, "complete": complete, "incomplete": incomplete, "files": files,
@@ -269,14 +281,17 @@ fn verify(all: &[Found], as_json: bool) -> Result<Report, CheckpointError> {
             text += &format!("older    {location}: {LACKS_PARAMETERS}\n");
         }
         text += &unknown_types::render(&unknown);
-        let names: Vec<&str> = damaged.iter().map(|f| f.location.as_str()).collect();
-        let (count, sum) = (files.len(), files.iter().map(|f| f.length).sum());
+
+        let names: Vec<&str> = damaged.iter().map(|file| file.location.as_str()).collect();
+        let count = files.len();
+        let sum = files.iter().map(|file| file.length).sum();
         text += &match names.as_slice() {
             [] => format!("intact: {complete} checkpoints, {count} files, {}\n", bytes(sum)),
             names => format!("damaged: {} of {count} files: {}\n", names.len(), names.join(", ")),
         };
         text
     };
+
     Ok(Report { text, good })
 }
 
@@ -285,20 +300,21 @@ const LACKS_PARAMETERS: &str = "it lacks the parameters of its operators, such a
 
 /// Returns the locations of the checkpoints that earlier versions took.
 fn without_parameters(all: &[Found]) -> Vec<String> {
-    let lacks_them =
-        |found: &&Found| found.metadata().is_ok_and(|metadata| metadata.parameters.is_none());
-    all.iter().filter(lacks_them).map(Found::location).collect()
+    all.iter()
+        .filter(|found| found.metadata().is_ok_and(|metadata| metadata.parameters.is_none()))
+        .map(Found::location)
+        .collect()
 }
 
 /// Checks the files of a checkpoint. Returns its states with unknown types.
 fn verify_checkpoint(found: &Found, into: &mut Vec<Verified>) -> Vec<UnknownTypes> {
-    let (storage, folder) = (&found.storage, &found.listed.folder);
+    let storage = &found.storage;
+    let folder = &found.listed.folder;
     let path = join(folder, METADATA);
     let stored = storage.list(folder).unwrap_or_default();
-    let length = stored.iter().find(|file| file.path == path);
-    let length = length.map_or(0, |file| file.length);
-    let metadata = found.metadata();
-    let (metadata, problem) = match metadata {
+    let length = stored.iter().find(|file| file.path == path).map_or(0, |file| file.length);
+
+    let (metadata, problem) = match found.metadata() {
         Ok(metadata) => (Some(metadata), None),
         Err(error) => (None, Some(error)),
     };
@@ -306,6 +322,7 @@ fn verify_checkpoint(found: &Found, into: &mut Vec<Verified>) -> Vec<UnknownType
     let Some(metadata) = metadata else {
         return Vec::new();
     };
+
     for (folder, subtask) in metadata.subtasks_in(folder) {
         into.push(Verified {
             location: storage.location(&join(&folder, &subtask.file.path)),
@@ -313,6 +330,7 @@ fn verify_checkpoint(found: &Found, into: &mut Vec<Verified>) -> Vec<UnknownType
             problem: read_snapshot(&**storage, &folder, subtask).err(),
         });
     }
+
     for file in &metadata.shared {
         let path = metadata.shared_path(folder, file);
         let location = storage.location(&path);
@@ -326,5 +344,6 @@ fn verify_checkpoint(found: &Found, into: &mut Vec<Verified>) -> Vec<UnknownType
             problem: verify_shared(&**storage, &path, file).err(),
         });
     }
+
     UnknownTypes::find(&found.location(), &metadata)
 }

@@ -28,17 +28,17 @@ pub(crate) fn run(command: &ConfigCommand) -> Result<String, String> {
         command;
     let named = std::env::var_os(FILE_VARIABLE).filter(|path| !path.is_empty());
     let file = file.clone().or(named.map(PathBuf::from));
-    let config = Config::with_environment(file.as_deref());
-    let config = config.map_err(|error| error.to_string())?;
+    let config = Config::with_environment(file.as_deref()).map_err(|error| error.to_string())?;
     if matches!(command, ConfigCommand::Show(_)) {
         return Ok(config.show());
     }
-    let tls = config.tls().map_err(|error| error.to_string())?;
-    if let Some(tls) = tls {
+
+    if let Some(tls) = config.tls().map_err(|error| error.to_string())? {
         tls.check().map_err(|error| error.to_string())?;
     }
     #[cfg(feature = "cluster")]
     crate::cluster::processes::check_config(&config)?;
+
     let name = match &file {
         Some(file) => file.display().to_string(),
         None => format!("no file ({FILE_VARIABLE} is not set)"),

@@ -76,13 +76,15 @@ impl Selection {
         let failed = |error: io::Error| {
             format!("could not read the dead letters in {}: {error}", self.path.display())
         };
+
         let mut letters = StoredLetters::open(&self.path).map_err(failed)?;
         while let Some(next) = letters.next() {
             let (letter, line) = next.map_err(failed)?;
             let is_from_operator =
                 self.operator.as_ref().is_none_or(|name| *name == letter.operator);
-            let reason = self.reason.as_ref();
-            if is_from_operator && reason.is_none_or(|text| letter.reason.contains(text.as_str())) {
+            let has_reason =
+                self.reason.as_ref().is_none_or(|text| letter.reason.contains(text.as_str()));
+            if is_from_operator && has_reason {
                 visit(letter, line);
             }
         }
@@ -90,8 +92,7 @@ impl Selection {
     }
 
     fn states(&self) -> Result<HashMap<String, State>, String> {
-        let states = Marks::of(&self.path).states();
-        states.map_err(|error| {
+        Marks::of(&self.path).states().map_err(|error| {
             format!("could not read the marks in {}: {error}", self.path.display())
         })
     }
@@ -118,7 +119,9 @@ pub(crate) fn run(command: &DeadLettersCommand) -> Result<String, String> {
 
 fn list(args: &ListArgs) -> Result<String, String> {
     let states = args.selection.states()?;
-    let (mut kept, mut count) = (BTreeMap::new(), 0);
+
+    let mut kept = BTreeMap::new();
+    let mut count = 0;
     args.selection.each(|letter, _| {
         count += 1;
         kept.insert((letter.failed_at, count), letter);
@@ -128,6 +131,7 @@ fn list(args: &ListArgs) -> Result<String, String> {
         }
     })?;
     let kept: Vec<StoredLetter> = kept.into_values().collect();
+
     if args.json {
         let lines = kept.iter().map(|letter| {
             let mut value = json!(letter);
@@ -139,6 +143,7 @@ fn list(args: &ListArgs) -> Result<String, String> {
     if kept.is_empty() {
         return Ok(format!("no dead letters in {}\n", args.selection.path.display()));
     }
+
     let mut table =
         Table::new(&["id", "failed at", "operator", ">attempts", "origin", "state", "reason"]);
     let shown = kept.len();
@@ -153,6 +158,7 @@ fn list(args: &ListArgs) -> Result<String, String> {
             shortened(&letter.reason),
         ]);
     }
+
     let more = match count - shown {
         0 => String::new(),
         more => format!("{more} older ones are not shown; --last 0 shows all\n"),
@@ -182,7 +188,8 @@ fn check_found(path: &Path, wanted: &[String], found: &HashSet<String>) -> Resul
 }
 
 fn show(args: &ShowArgs) -> Result<String, String> {
-    let (mut text, mut found) = (String::new(), HashSet::new());
+    let mut text = String::new();
+    let mut found = HashSet::new();
     args.selection.each(|letter, line| {
         if !args.ids.contains(&letter.id) {
             return;
@@ -192,6 +199,7 @@ fn show(args: &ShowArgs) -> Result<String, String> {
         text.push_str(&format!("{value:#}\n"));
         found.insert(letter.id);
     })?;
+
     check_found(&args.selection.path, &args.ids, &found)?;
     Ok(text)
 }
@@ -205,8 +213,11 @@ fn retry(args: &RetryArgs) -> Result<String, String> {
             path.display()
         ));
     }
+
     let states = args.selection.states()?;
-    let (mut lines, mut found, mut marked) = (Vec::new(), HashSet::new(), 0);
+    let mut lines = Vec::new();
+    let mut found = HashSet::new();
+    let mut marked = 0;
     args.selection.each(|letter, line| {
         // `--all` skips letters that were marked before; ids select them again.
         let is_selected =
@@ -222,12 +233,15 @@ fn retry(args: &RetryArgs) -> Result<String, String> {
             lines.push(b'\n');
         }
     })?;
+
     check_found(path, &args.ids, &found)?;
     if marked == 0 {
         return Ok("no dead letter to mark\n".to_owned());
     }
-    let added = Marks::of(path).add(&lines);
-    added.map_err(|error| format!("could not mark dead letters in {}: {error}", path.display()))?;
+
+    Marks::of(path)
+        .add(&lines)
+        .map_err(|error| format!("could not mark dead letters in {}: {error}", path.display()))?;
     let letters = if marked == 1 { "letter" } else { "letters" };
     Ok(format!(
         "marked {marked} dead {letters}: a running job retries them within a second, others after their next start\n"

@@ -13,8 +13,12 @@ pub(crate) fn text() -> String {
         ("built for", format!("{ARCH} on {OS}")),
         ("cores", available_cores().to_string()),
     ];
-    let lines = build.into_iter().chain(defaults()).chain(ports());
-    lines.map(|(name, value)| format!("{name:<22}{value}\n")).collect()
+    build
+        .into_iter()
+        .chain(defaults())
+        .chain(ports())
+        .map(|(name, value)| format!("{name:<22}{value}\n"))
+        .collect()
 }
 
 fn defaults() -> Vec<(&'static str, String)> {
@@ -39,12 +43,12 @@ fn defaults() -> Vec<(&'static str, String)> {
         check_wire: _,
         mode: _,
     } = channels;
-    let credits = format!("{initial_credits} to {max_credits} records");
+
     vec![
         ("parallelism", parallelism.to_string()),
         ("max parallelism", max_parallelism.to_string()),
         ("source slice", format!("{slice} records in {slice_micros} µs")),
-        ("channel credits", credits),
+        ("channel credits", format!("{initial_credits} to {max_credits} records")),
         ("credit", format!("{credit_bytes} bytes")),
         ("batch", format!("{batch_records} records")),
         ("flush interval", format!("{flush_interval_ms} ms")),

@@ -111,6 +111,7 @@ struct CheckpointArgs {
 
 fn main() -> ExitCode {
     let command = Arguments::parse().command;
+
     // JobManagers and TaskManagers have another log.
     #[cfg(feature = "cluster")]
     let is_service = matches!(command, Command::JobManager(_) | Command::TaskManager(_));
@@ -119,6 +120,7 @@ fn main() -> ExitCode {
     if !is_service {
         logging::install();
     }
+
     match command {
         Command::New(arguments) => end(new::run(&arguments)),
         Command::Info(arguments) => match cluster::info(&arguments) {
@@ -197,6 +199,7 @@ fn checkpoint(command: &CheckpointCommand) -> ExitCode {
             return ExitCode::FAILURE;
         }
     };
+
     match stdout::print(format_args!("{}", report.text)) {
         Err(error) => {
             eprintln!("error: could not print: {error}");

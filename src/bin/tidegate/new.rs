@@ -77,6 +77,7 @@ pub(crate) fn run(arguments: &NewArgs) -> Result<String, String> {
     let name = name.to_string_lossy();
     name::check_name(&name)?;
     let dependency = Dependency::find(arguments)?;
+
     fs::create_dir(folder).map_err(|error| match error.kind() {
         ErrorKind::AlreadyExists => {
             format!("could not create {}: it already exists; choose another name", folder.display())
@@ -91,12 +92,14 @@ pub(crate) fn run(arguments: &NewArgs) -> Result<String, String> {
         ),
         _ => failed("create", folder, &error),
     })?;
+
     if let Err(error) = write_files(folder, &name, &dependency) {
         return Err(match fs::remove_dir_all(folder) {
             Ok(()) => error,
             Err(_) => format!("{error}; delete the incomplete folder {}", folder.display()),
         });
     }
+
     Ok(format!(
         "Created {0}: a job with its data and a test. Run it:\n\n    cd {0}\n    cargo run\n{1}",
         folder.display(),
@@ -108,6 +111,8 @@ fn write_files(folder: &Path, name: &str, dependency: &Dependency) -> Result<(),
     for (path, text) in FILES {
         write(&folder.join(path), &text.replace("{name}", name))?;
     }
+
+    // The manifest is written twice: cargo needs it to find the workspace, which decides how the manifest ends.
     let manifest =
         MANIFEST.replace("{name}", name).replace("{tidegate}", &dependency.manifest_line());
     let path = folder.join("Cargo.toml");
@@ -118,6 +123,7 @@ fn write_files(folder: &Path, name: &str, dependency: &Dependency) -> Result<(),
         Workspace::Foreign => format!("{PROFILE}{OWN_WORKSPACE}"),
     };
     write(&path, &format!("{manifest}{end}"))?;
+
     // With these versions, the sources passed their tests. Cargo removes the crates that the job doesn't need.
     if let Dependency::Path(sources) = dependency
         && let Ok(versions) = fs::read_to_string(sources.join("Cargo.lock"))
@@ -128,9 +134,10 @@ fn write_files(folder: &Path, name: &str, dependency: &Dependency) -> Result<(),
 }
 
 fn write(path: &Path, text: &str) -> Result<(), String> {
-    let parent = path.parent().map_or(Ok(()), fs::create_dir_all);
-    let written = parent.and_then(|()| fs::write(path, text));
-    written.map_err(|error| failed("write", path, &error))
+    path.parent()
+        .map_or(Ok(()), fs::create_dir_all)
+        .and_then(|()| fs::write(path, text))
+        .map_err(|error| failed("write", path, &error))
 }
 
 /// Asks cargo whether the new crate belongs to a workspace. Its manifest must exist.
@@ -138,10 +145,10 @@ fn find_workspace(folder: &Path) -> Workspace {
     let Ok(folder) = folder.canonicalize() else {
         return Workspace::None;
     };
-    let mut above = folder.ancestors().skip(1);
-    if !above.any(|folder| folder.join("Cargo.toml").exists()) {
+    if !folder.ancestors().skip(1).any(|folder| folder.join("Cargo.toml").exists()) {
         return Workspace::None;
     }
+
     let located = Command::new("cargo")
         .args(["locate-project", "--workspace", "--message-format=plain"])
         .current_dir(&folder)
@@ -167,8 +174,11 @@ fn missing_tools(path: impl AsRef<OsStr>) -> String {
     ];
     let is_missing =
         |tool: &str| !std::env::split_paths(&path).any(|folder| folder.join(tool).is_file());
-    let missing = tools.iter().filter(|(tool, _)| is_missing(tool));
-    missing.map(|(tool, advice)| format!("\n`{tool}` was not found. Install {advice}.\n")).collect()
+    tools
+        .iter()
+        .filter(|(tool, _)| is_missing(tool))
+        .map(|(tool, advice)| format!("\n`{tool}` was not found. Install {advice}.\n"))
+        .collect()
 }
 
 /// Returns the error of an operation on a file or folder.

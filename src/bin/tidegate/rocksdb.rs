@@ -36,9 +36,11 @@ pub fn run(arguments: &RocksDbArgs) -> Result<String, String> {
             format!("could not put RocksDB {version} into {}: {why}", lib.display())
         })?;
     }
+
     let config = root.join(CONFIG_FILE);
     let is_linked =
         configure(&config).map_err(|why| format!("could not set {}: {why}", config.display()))?;
+
     let library = library.display();
     if !is_linked {
         let config = config.display();
@@ -70,13 +72,16 @@ fn requirements(folder: &Path) -> Result<(PathBuf, String), String> {
         let folder = folder.display();
         format!("could not read the dependencies of the crate in '{folder}': {why}")
     };
-    let mut cargo = Command::new("cargo");
-    cargo.args(["metadata", "--format-version", "1", "--all-features"]);
-    let output = cargo.current_dir(folder).output();
-    let output = output.map_err(|error| failed(format!("cargo didn't start: {error}")))?;
+
+    let output = Command::new("cargo")
+        .args(["metadata", "--format-version", "1", "--all-features"])
+        .current_dir(folder)
+        .output()
+        .map_err(|error| failed(format!("cargo didn't start: {error}")))?;
     if !output.status.success() {
         return Err(failed(String::from_utf8_lossy(&output.stderr).trim().to_owned()));
     }
+
     let metadata: Value =
         serde_json::from_slice(&output.stdout).map_err(|error| failed(error.to_string()))?;
     let root = metadata["workspace_root"].as_str().unwrap_or_default();
@@ -88,8 +93,10 @@ fn requirements(folder: &Path) -> Result<(PathBuf, String), String> {
 
 /// Returns the version of RocksDB in the output of `cargo metadata`: 11.8.1 for the crate's version 0.19.0+11.8.1.
 fn version(metadata: &Value) -> Option<String> {
-    let mut packages = metadata["packages"].as_array()?.iter();
-    let package = packages.find(|package| package["name"] == "librocksdb-sys")?;
+    let package = metadata["packages"]
+        .as_array()?
+        .iter()
+        .find(|package| package["name"] == "librocksdb-sys")?;
     let (_, version) = package["version"].as_str()?.split_once('+')?;
     Some(version.to_owned())
 }
@@ -98,19 +105,24 @@ fn version(metadata: &Value) -> Option<String> {
 fn provide(version: &str, lib: &Path) -> Result<(), String> {
     let ignored = lib.join(".gitignore");
     if !ignored.exists() {
-        let written = fs::create_dir_all(lib).and_then(|()| fs::write(ignored, "librocksdb.so\n"));
-        written.map_err(|error| error.to_string())?;
+        fs::create_dir_all(lib)
+            .and_then(|()| fs::write(ignored, "librocksdb.so\n"))
+            .map_err(|error| error.to_string())?;
     }
+
     let program = std::env::current_exe().unwrap_or_default();
     if let Some(library) = installed_library(&program, version) {
         let unfinished = lib.join("librocksdb.so.new");
-        let copied = fs::copy(&library, &unfinished)
-            .and_then(|_| fs::rename(unfinished, lib.join("librocksdb.so")));
-        return copied.map_err(|error| error.to_string());
+        return fs::copy(&library, &unfinished)
+            .and_then(|_| fs::rename(unfinished, lib.join("librocksdb.so")))
+            .map_err(|error| error.to_string());
     }
-    let mut fetch = Command::new("sh");
-    fetch.args(["-c", FETCH, "fetch", version]).arg(lib);
-    let output = fetch.output().map_err(|error| error.to_string())?;
+
+    let output = Command::new("sh")
+        .args(["-c", FETCH, "fetch", version])
+        .arg(lib)
+        .output()
+        .map_err(|error| error.to_string())?;
     if output.status.success() {
         return Ok(());
     }
@@ -120,10 +132,9 @@ fn provide(version: &str, lib: &Path) -> Result<(), String> {
 /// Returns `true` if a file is RocksDB's library of this version.
 fn is_version(library: &Path, version: &str) -> bool {
     let bytes = fs::read(library).unwrap_or_default();
-    let mut texts = bytes.split(|byte| *byte == 0);
-    texts.any(|text| {
-        let tag = text.strip_prefix(b"rocksdb_build_git_tag:");
-        tag.and_then(|tag| tag.strip_suffix(version.as_bytes()))
+    bytes.split(|byte| *byte == 0).any(|text| {
+        text.strip_prefix(b"rocksdb_build_git_tag:")
+            .and_then(|tag| tag.strip_suffix(version.as_bytes()))
             .is_some_and(|tag| tag.ends_with(b"v"))
     })
 }

@@ -33,16 +33,15 @@ pub struct Table {
 impl Table {
     /// Creates a table with these headings. Columns whose heading starts with '>' are aligned to the right.
     pub(crate) fn new(headings: &[&str]) -> Self {
-        let right = headings.iter().map(|h| h.starts_with('>')).collect();
-        let names = headings.iter().map(|h| h.trim_start_matches('>').to_owned());
+        let right = headings.iter().map(|heading| heading.starts_with('>')).collect();
+        let names = headings.iter().map(|heading| heading.trim_start_matches('>').to_owned());
         Table { rows: vec![names.collect()], right }
     }
 
     /// Adds a row.
     pub(crate) fn row(&mut self, cells: impl IntoIterator<Item = String>) {
         // Names from users may contain line breaks, which would break the table.
-        let clean = |cell: String| cell.replace(char::is_control, "?");
-        self.rows.push(cells.into_iter().map(clean).collect());
+        self.rows.push(cells.into_iter().map(|cell| cell.replace(char::is_control, "?")).collect());
     }
 
     /// Returns `true` if there is no row.
@@ -52,11 +51,13 @@ impl Table {
 
     /// Returns the lines, with two spaces between columns.
     pub(crate) fn render(&self) -> String {
-        let width = |column: usize| {
-            let cells = self.rows.iter().filter_map(|row| row.get(column));
-            cells.map(|cell| cell.chars().count()).max().unwrap_or(0)
-        };
-        let widths: Vec<usize> = (0..self.right.len()).map(width).collect();
+        let widths: Vec<usize> = (0..self.right.len())
+            .map(|column| {
+                let cells = self.rows.iter().filter_map(|row| row.get(column));
+                cells.map(|cell| cell.chars().count()).max().unwrap_or(0)
+            })
+            .collect();
+
         let mut text = String::new();
         for row in &self.rows {
             let mut line = String::new();
@@ -85,6 +86,7 @@ pub(crate) fn bytes(count: u64) -> String {
         value /= 1024.0;
         unit = next;
     }
+
     match unit {
         "B" => format!("{count} B"),
         unit => format!("{value:.1} {unit}"),

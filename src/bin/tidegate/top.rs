@@ -20,6 +20,8 @@ use tidegate::show_default::ShowDefault;
 const CLEAR: &str = "\x1b[H\x1b[2J";
 /// Maximum number of subtasks in the table.
 const MAX_SUBTASKS: usize = 10;
+/// Share of its time that a subtask must wait before the table names the cause. Shorter waits would only be noise.
+const MIN_BLOCKED_SHARE: f64 = 0.05;
 
 /// The options of `tidegate top`.
 #[derive(Args)]
@@ -75,19 +77,18 @@ impl Server<'_> {
 /// Shows the metrics of a job until it ends.
 pub(crate) fn run(arguments: &TopArgs) -> Result<(), String> {
     let config = Config::load().map_err(|error| error.to_string())?;
-    let url = arguments.url.clone();
-    let url = url.unwrap_or_else(|| default_url(&config));
-    let client = config.jobmanagers(&url);
-    let mut client = client.map_err(|error| error.to_string())?;
+    let url = arguments.url.clone().unwrap_or_else(|| default_url(&config));
+    let mut client = config.jobmanagers(&url).map_err(|error| error.to_string())?;
     // Fails immediately instead of retrying: the user can run the command again.
     client.patience = Duration::ZERO;
-    let job = &arguments.job;
-    let server = Server { client, url, job };
-    let unprinted = |error| format!("could not print: {error}");
+    let server = Server { client, url, job: &arguments.job };
+
+    let print_error = |error| format!("could not print: {error}");
     if arguments.json {
         let text = server.get("/figures")?;
-        return tidegate::stdout::print(format_args!("{text}\n")).map_err(unprinted);
+        return tidegate::stdout::print(format_args!("{text}\n")).map_err(print_error);
     }
+
     let job: JobDescription = server.read("")?;
     let once = arguments.once || !stdout().is_terminal();
     loop {
@@ -95,7 +96,8 @@ pub(crate) fn run(arguments: &TopArgs) -> Result<(), String> {
         let figures: JobFigures = server.read("/figures")?;
         let clear = if once { "" } else { CLEAR };
         let page = page(&job, &figures);
-        tidegate::stdout::print(format_args!("{clear}{page}")).map_err(unprinted)?;
+        tidegate::stdout::print(format_args!("{clear}{page}")).map_err(print_error)?;
+
         if once || figures.status.has_ended() {
             return Ok(());
         }
@@ -115,6 +117,7 @@ fn short(value: f64) -> String {
         rest /= 1000.0;
         unit = next;
     }
+
     let digits = match (unit, rest) {
         ("", _) => 0,
         (_, ..10.0) => 2,
@@ -146,25 +149,25 @@ fn watermark(at: Option<i64>) -> String {
 
 fn name(job: &JobDescription, vertex: u32) -> String {
     let operators = &job.plan.vertices[vertex as usize].operators;
-    let names: Vec<&str> = operators.iter().map(|o| o.name.as_str()).collect();
+    let names: Vec<&str> = operators.iter().map(|operator| operator.name.as_str()).collect();
     names.join(" -> ")
 }
 
 /// Returns the cause for which a subtask waits: an operator, a channel, a checkpoint or a limit.
 fn obstacle(job: &JobDescription, subtask: &SubtaskFigures) -> String {
-    if subtask.blocked < 0.05 {
+    if subtask.blocked < MIN_BLOCKED_SHARE {
         return String::new();
     }
+
     match subtask.blocked_by {
         None => String::new(),
         Some(BlockedBy::Operator(operator)) => {
-            let found = job.operators.get(operator as usize);
-            found.cloned().unwrap_or_default()
+            job.operators.get(operator as usize).cloned().unwrap_or_default()
         }
-        Some(BlockedBy::Channel { edge, to }) => {
-            let found = job.edges.get(edge as usize);
-            found.map_or_else(String::new, |edge| format!("{}/{to}", name(job, edge.to)))
-        }
+        Some(BlockedBy::Channel { edge, to }) => job
+            .edges
+            .get(edge as usize)
+            .map_or_else(String::new, |edge| format!("{}/{to}", name(job, edge.to))),
         Some(BlockedBy::Alignment) => "barriers".to_owned(),
         Some(BlockedBy::RateLimit) => "its rate limit".to_owned(),
     }
@@ -209,6 +212,7 @@ fn page(job: &JobDescription, now: &JobFigures) -> String {
     if !diagnosis.advice.is_empty() {
         text.push_str(&format!("  {}\n", diagnosis.advice));
     }
+
     let tables = [vertex_table(job, now), stage_table(&now.stages), subtask_table(job, now)];
     for table in tables.iter().filter(|table| !table.is_empty()) {
         text.push('\n');
@@ -219,9 +223,12 @@ fn page(job: &JobDescription, now: &JobFigures) -> String {
 
 /// Returns the first line: name, status and load of the job.
 fn summary(job: &JobDescription, now: &JobFigures) -> String {
-    let sources = job.plan.vertices.iter().filter(|v| v.inputs.is_empty());
-    let read: f64 =
-        sources.filter_map(|v| now.vertices.get(v.id as usize)).map(|v| v.in_rate).sum();
+    let sources = job.plan.vertices.iter().filter(|vertex| vertex.inputs.is_empty());
+    let read: f64 = sources
+        .filter_map(|vertex| now.vertices.get(vertex.id as usize))
+        .map(|vertex| vertex.in_rate)
+        .sum();
+
     format!(
         "{}  {}  {}  attempt {}  reads {}/s  processor {:.1} of {}  memory {}\n\n",
         job.job.name,
@@ -269,8 +276,9 @@ fn vertex_table(job: &JobDescription, now: &JobFigures) -> Table {
 /// Returns the subtasks with the highest load.
 fn subtask_table(job: &JobDescription, now: &JobFigures) -> Table {
     let mut subtasks = now.worst.clone();
-    let load = |s: &SubtaskFigures| s.busy.max(s.blocked);
+    let load = |subtask: &SubtaskFigures| subtask.busy.max(subtask.blocked);
     subtasks.sort_by(|a, b| load(b).total_cmp(&load(a)));
+
     let mut table = Table::new(&[
         "actor",
         ">busy",

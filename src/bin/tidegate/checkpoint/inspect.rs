@@ -37,10 +37,11 @@ fn head(location: &str, metadata: &CheckpointMetadata) -> String {
             format!("{files} ({} shared), {}", metadata.shared.len(), bytes(metadata.bytes())),
         ),
     ];
-    let line = |(name, value): (&str, String)| {
-        format!("{name:<12}{}\n", value.replace(char::is_control, "?"))
-    };
-    lines.into_iter().map(line).collect()
+
+    lines
+        .into_iter()
+        .map(|(name, value)| format!("{name:<12}{}\n", value.replace(char::is_control, "?")))
+        .collect()
 }
 
 fn all_operators(metadata: &CheckpointMetadata) -> impl Iterator<Item = &OperatorIndex> {
@@ -50,20 +51,22 @@ fn all_operators(metadata: &CheckpointMetadata) -> impl Iterator<Item = &Operato
 fn operators(metadata: &CheckpointMetadata) -> Table {
     let mut table =
         Table::new(&["operator", "name", ">parallelism", ">key groups", ">bytes", "watermark"]);
+
     let mut by_uid: BTreeMap<&str, Vec<&OperatorIndex>> = BTreeMap::new();
     for operator in all_operators(metadata) {
         by_uid.entry(&operator.uid).or_default().push(operator);
     }
+
     for (uid, subtasks) in by_uid {
         let states = subtasks.iter().flat_map(|subtask| &subtask.states);
-        let least = subtasks.iter().map(|subtask| subtask.watermark).min();
+        let watermark = subtasks.iter().map(|subtask| subtask.watermark).min();
         table.row([
             uid.to_owned(),
             subtasks[0].name.clone(),
             subtasks[0].parallelism.to_string(),
             subtasks[0].max_parallelism.to_string(),
             bytes(states.map(|state| state.data.bytes()).sum()),
-            least.map_or_else(String::new, watermark_text),
+            watermark.map_or_else(String::new, watermark_text),
         ]);
     }
     table
@@ -90,13 +93,14 @@ fn states(metadata: &CheckpointMetadata) -> Table {
         ">groups",
         "largest group",
     ]);
+
     let mut by_name: BTreeMap<(&str, &str), Vec<&StateIndex>> = BTreeMap::new();
     for operator in all_operators(metadata) {
         for state in &operator.states {
-            let indexes = by_name.entry((&operator.uid, &state.name)).or_default();
-            indexes.push(state);
+            by_name.entry((&operator.uid, &state.name)).or_default().push(state);
         }
     }
+
     for ((uid, name), indexes) in by_name {
         let (groups, largest) = groups(&indexes);
         table.row([
@@ -120,11 +124,15 @@ fn sum(indexes: &[&StateIndex], of: impl Fn(&DataIndex) -> u64) -> u64 {
 
 /// Returns the number of key groups that are not empty, and the largest one.
 fn groups(indexes: &[&StateIndex]) -> (String, String) {
-    let all = indexes.iter().filter_map(|state| match &state.data {
-        DataIndex::Groups(groups) => Some(groups),
-        _ => None,
-    });
-    let all: Vec<_> = all.flatten().collect();
+    let all: Vec<_> = indexes
+        .iter()
+        .filter_map(|state| match &state.data {
+            DataIndex::Groups(groups) => Some(groups),
+            _ => None,
+        })
+        .flatten()
+        .collect();
+
     let Some(largest) = all.iter().max_by_key(|group| group.section.length) else {
         let files: usize = indexes.iter().map(|state| state.data.shared().len()).sum();
         let text = match files {
@@ -142,6 +150,7 @@ fn groups(indexes: &[&StateIndex]) -> (String, String) {
         };
         return (String::new(), text);
     };
+
     let text = format!("{}: {}", largest.group, bytes(largest.section.length));
     (all.len().to_string(), text)
 }
@@ -172,10 +181,9 @@ fn is_splits(state: &StateIndex) -> bool {
 fn positions(metadata: &CheckpointMetadata) -> Table {
     let mut table = Table::new(&["source", ">subtask", "position"]);
     for subtask in &metadata.subtasks {
-        let operators = &subtask.index.operators;
         // Only a source keeps splits.
-        let of_splits = |o: &&OperatorIndex| o.states.iter().any(is_splits);
-        let source = operators.iter().find(of_splits);
+        let source =
+            subtask.index.operators.iter().find(|operator| operator.states.iter().any(is_splits));
         for position in &subtask.positions {
             table.row([
                 source.map_or_else(String::new, |source| source.uid.clone()),

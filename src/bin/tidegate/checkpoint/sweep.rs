@@ -9,7 +9,7 @@ use std::time::Duration;
 use tidegate::actors::checkpoint_storage::{Storage, folders, open};
 use tidegate::engine::checkpoint::CheckpointError;
 use tidegate::engine::checkpoint::retention::{Retention, StorageRegistry, delete_orphans};
-use tidegate::engine::checkpoint::storage::{Stored, checkpoints};
+use tidegate::engine::checkpoint::storage::checkpoints;
 use tidegate::engine::clock::Clock;
 
 /// The options of the command.
@@ -36,23 +36,29 @@ pub(crate) fn run(order: &Sweep) -> Result<Report, CheckpointError> {
         ..Retention::default()
     };
     let now = Clock::System.now();
+
     let mut files = Vec::new();
     for storage in jobs(&order.folder)? {
         let registry = StorageRegistry::new(storage.clone());
         let swept = delete_orphans(&*storage, &registry, &retention, now, order.dry_run)?;
-        let location = |path: &str| storage.location(path);
-        files.extend(swept.files.into_iter().map(|f| (location(&f.path), f)));
+        files.extend(swept.files.into_iter().map(|file| (storage.location(&file.path), file)));
     }
+
     let sum = files.iter().map(|(_, file)| file.length).sum();
     let text = if order.json {
-        let to_json = |(location, file): &(String, Stored)| json!({ "file": location, "bytes": file.length, "modified": file.modified });
-        let files: Vec<_> = files.iter().map(to_json).collect();
+        let files: Vec<_> = files
+            .iter()
+            .map(|(location, file)| {
+                json!({ "file": location, "bytes": file.length, "modified": file.modified })
+            })
+            .collect();
         pretty(&json!({ "deleted": !order.dry_run, "bytes": sum, "files": files }))
     } else {
         let mut table = Table::new(&["modified", ">size", "file"]);
         for (location, file) in &files {
             table.row([file.modified.to_string(), bytes(file.length), location.clone()]);
         }
+
         let count = files.len();
         let action = if order.dry_run { "would delete" } else { "deleted" };
         let table = if count > 0 { table.render() } else { String::new() };
@@ -63,6 +69,7 @@ pub(crate) fn run(order: &Sweep) -> Result<Report, CheckpointError> {
             bytes(sum)
         )
     };
+
     Ok(Report { text, good: true })
 }
 
@@ -72,6 +79,7 @@ fn jobs(folder: &Path) -> Result<Vec<Storage>, CheckpointError> {
     if !checkpoints(&*storage)?.is_empty() {
         return Ok(vec![storage]);
     }
+
     let mut found = Vec::new();
     for job in folders(folder)? {
         if !checkpoints(&*job)?.is_empty() {

@@ -20,26 +20,29 @@ impl UnknownTypes {
     /// Finds the states of a checkpoint that have unknown fields. `location` is the checkpoint's folder.
     pub(super) fn find(location: &str, metadata: &CheckpointMetadata) -> Vec<Self> {
         let mut found: BTreeMap<(&str, &str), BTreeSet<String>> = BTreeMap::new();
-        let operators = metadata.subtasks.iter().flat_map(|s| &s.index.operators);
-        for operator in operators {
-            for state in operator.states.iter().filter(|s| s.data.bytes() > 0) {
-                let key = unknown_fields(&state.key_type).into_iter();
-                let key = key.map(|field| format!("{field} of the key"));
-                let mut fields = key.chain(unknown_fields(&state.value_type)).peekable();
+        for operator in metadata.subtasks.iter().flat_map(|subtask| &subtask.index.operators) {
+            for state in operator.states.iter().filter(|state| state.data.bytes() > 0) {
+                let mut fields = unknown_fields(&state.key_type)
+                    .into_iter()
+                    .map(|field| format!("{field} of the key"))
+                    .chain(unknown_fields(&state.value_type))
+                    .peekable();
                 if fields.peek().is_some() {
                     let state = (operator.uid.as_str(), state.name.as_str());
                     found.entry(state).or_default().extend(fields);
                 }
             }
         }
-        let found = found.into_iter();
-        let found = found.map(|((operator, state), fields)| UnknownTypes {
-            checkpoint: location.to_owned(),
-            operator: operator.to_owned(),
-            state: state.to_owned(),
-            fields,
-        });
-        found.collect()
+
+        found
+            .into_iter()
+            .map(|((operator, state), fields)| UnknownTypes {
+                checkpoint: location.to_owned(),
+                operator: operator.to_owned(),
+                state: state.to_owned(),
+                fields,
+            })
+            .collect()
     }
 
     pub(super) fn to_json(&self) -> Value {
@@ -63,6 +66,7 @@ pub(super) fn render(all: &[UnknownTypes]) -> String {
             fields.join(", ")
         );
     }
+
     if !all.is_empty() {
         text += "Fields of unknown types are misread if their type has changed since. Continue the job with the program \
                  that took the checkpoint: the next checkpoint records the types.\n";

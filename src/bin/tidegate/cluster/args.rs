@@ -23,12 +23,13 @@ pub(crate) fn default_url(config: &Config) -> String {
     if let Ok(url) = std::env::var(VARIABLE) {
         return url;
     }
+
     let members = config.text("jobmanager.members").unwrap_or_default();
     let first = members.split(',').next().filter(|url| !url.is_empty());
-    let configured = first.or_else(|| config.text("rest.address"));
-    if let Some(url) = configured {
+    if let Some(url) = first.or_else(|| config.text("rest.address")) {
         return url.trim().to_owned();
     }
+
     // Without a scheme, the client finds out whether this machine's cluster uses TLS.
     match config.number("rest.port") {
         Some(port) => format!("127.0.0.1:{port}"),
@@ -38,15 +39,13 @@ pub(crate) fn default_url(config: &Config) -> String {
 
 impl ClusterArgs {
     pub(super) fn url(&self, config: &Config) -> String {
-        let chosen = self.jobmanager.clone();
-        chosen.unwrap_or_else(|| default_url(config))
+        self.jobmanager.clone().unwrap_or_else(|| default_url(config))
     }
 
     /// Returns a client for the cluster.
     pub(super) fn managers(&self) -> Result<JobManagers, CallError> {
         let config = Config::load().map_err(super::failed)?;
-        let managers = config.jobmanagers(&self.url(&config));
-        managers.map(JobManagers::for_command).map_err(super::failed)
+        config.jobmanagers(&self.url(&config)).map(JobManagers::for_command).map_err(super::failed)
     }
 }
 

@@ -22,15 +22,17 @@ const RESCALE_TIMEOUT: Duration = Duration::from_secs(120);
 pub(crate) fn rescale(arguments: &RescaleArgs) -> Outcome {
     let RescaleArgs { job, parallelism, in_place } = arguments;
     let managers = job.cluster.managers()?.waiting_for(RESCALE_TIMEOUT);
-    let (id, handover) = (&job.job, random_id());
+    let id = &job.job;
+    let handover = random_id();
     let path =
         format!("/tidegate/v1/jobs/{id}/parallelism?handover={handover}&in-place={in_place}");
+
     let text = match managers.post(&path, parallelism)? {
         Some(Rescaled::Unchanged) => format!("job {id} already has parallelism {parallelism}\n"),
         Some(Rescaled::Handover) => {
-            // In a script, this command prints only errors there.
+            // In a script, this command prints only errors on stderr.
             let shows_steps = io::stderr().is_terminal();
-            let result = follow(&managers, (id, &handover), "rescale", shows_steps)?;
+            let result = follow(&managers, id, &handover, "rescale", shows_steps)?;
             format!("{result}\njob {id} runs with parallelism {parallelism}\n")
         }
         Some(Rescaled::InPlace(reason)) if !in_place => {
@@ -41,6 +43,7 @@ pub(crate) fn rescale(arguments: &RescaleArgs) -> Outcome {
         // Older JobManagers answer with nothing.
         _ => format!("job {id} resumes with parallelism {parallelism}\n"),
     };
+
     Ok(job.render("parallelism", &parallelism.to_string(), text))
 }
 
@@ -48,6 +51,7 @@ pub(crate) fn rescale(arguments: &RescaleArgs) -> Outcome {
 pub(crate) fn upgrade(arguments: &UpgradeArgs) -> Outcome {
     let managers = arguments.job.cluster.managers()?;
     let job: ListedJob = summary(&managers, &arguments.job.job)?;
+
     let options = HandoverOptions {
         check: arguments.check,
         trial: arguments.trial.as_ref().map(|when| when == "always"),
@@ -60,30 +64,35 @@ pub(crate) fn upgrade(arguments: &UpgradeArgs) -> Outcome {
         options,
         allow_non_restored_state: arguments.allow_non_restored_state,
     };
+
     match arguments.program.split_first() {
         None => upgrade.request(&managers, &job.id, None).map_err(failed)?,
         Some((program, words)) => {
             let url = arguments.job.cluster.url(&Config::load().map_err(failed)?);
-            let mut command = Command::new(program);
-            command.args(words).args(["--jobmanager", &url, "--job-upgrade", &job.id]);
-            let status = command.envs([upgrade.environment()]).status();
-            let status = status.map_err(|error| failed(start_error(Path::new(program), &error)))?;
+            let status = Command::new(program)
+                .args(words)
+                .args(["--jobmanager", &url, "--job-upgrade", &job.id])
+                .envs([upgrade.environment()])
+                .status()
+                .map_err(|error| failed(start_error(Path::new(program), &error)))?;
             if !status.success() {
-                // The program has said why.
+                // The program has printed the reason.
                 return Err(failed(format_args!(
                     "{program} ended with {status}\nThe job keeps running as before."
                 )));
             }
         }
     }
-    let result = follow(&managers, (&job.id, &upgrade.id), "upgrade", true)?;
+
+    let result = follow(&managers, &job.id, &upgrade.id, "upgrade", true)?;
     Ok(arguments.job.render("result", &result, format!("{result}\n")))
 }
 
 /// Waits for the end of a handover, and returns its result.
 fn follow(
     managers: &JobManagers,
-    (job, handover): (&str, &str),
+    job: &str,
+    handover: &str,
     action: &str,
     shows_steps: bool,
 ) -> Outcome {
@@ -92,9 +101,10 @@ fn follow(
             eprintln!("{step}");
         }
     };
-    let result = follow_handover(managers, job, handover, show)?;
-    let result = result.unwrap_or_else(|| {
-        Err("the cluster has no such request; does the program call `execute`?".to_owned())
-    });
-    result.map_err(|reason| failed(format_args!("could not {action} job {job}: {reason}")))
+
+    follow_handover(managers, job, handover, show)?
+        .unwrap_or_else(|| {
+            Err("the cluster has no such request; does the program call `execute`?".to_owned())
+        })
+        .map_err(|reason| failed(format_args!("could not {action} job {job}: {reason}")))
 }

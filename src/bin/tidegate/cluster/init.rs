@@ -50,13 +50,14 @@ impl ClusterFiles {
 
     /// Returns the configuration for a kind of process: `jobmanager` or `taskmanager`.
     pub(super) fn config(&self, kind: &str) -> Option<PathBuf> {
-        let named = |path: &PathBuf| {
-            let name = path.file_name().unwrap_or_default().to_string_lossy();
-            name.starts_with(kind)
-        };
-        let folders = fs::read_dir(&self.0).ok()?.flatten().map(|entry| entry.path());
         // Any of several will do on this machine: each JobManager's certificate is also valid for `localhost`.
-        Some(folders.filter(named).min()?.join("config.yaml"))
+        let folder = fs::read_dir(&self.0)
+            .ok()?
+            .flatten()
+            .map(|entry| entry.path())
+            .filter(|path| path.file_name().unwrap_or_default().to_string_lossy().starts_with(kind))
+            .min()?;
+        Some(folder.join("config.yaml"))
     }
 
     /// Returns the certificates with which users connect to JobManagers.
@@ -77,10 +78,10 @@ fn url(host: &str) -> String {
 /// Fails if a certificate can't name this host.
 fn check_host(host: &str) -> Result<(), String> {
     let is_name = |c: char| c.is_ascii_alphanumeric() || "-.".contains(c);
-    let is_host = host.parse::<IpAddr>().is_ok() || (!host.is_empty() && host.chars().all(is_name));
-    is_host.then_some(()).ok_or_else(|| {
-        format!("invalid host '{host}': expected a name or IP address, without scheme and port")
-    })
+    if host.parse::<IpAddr>().is_ok() || (!host.is_empty() && host.chars().all(is_name)) {
+        return Ok(());
+    }
+    Err(format!("invalid host '{host}': expected a name or IP address, without scheme and port"))
 }
 
 /// The settings with which processes of the cluster prove their role.
@@ -113,12 +114,14 @@ impl Issuer<'_> {
                 .map_err(|error| format!("could not write {}: {error}", file.display()))
         };
         let exists = |name: &str| folder.join(name).exists();
+
         if self.renew || !exists("keystore.pem") {
-            let issued = self.authority.issue(role, names);
-            write("keystore.pem", &issued.map_err(|error| error.to_string())?)?;
+            let keystore = self.authority.issue(role, names).map_err(|error| error.to_string())?;
+            write("keystore.pem", &keystore)?;
         }
         write("ca.pem", &self.authority.certificate)?;
         write("token", self.token)?;
+
         // Keeps settings that the user has added.
         if !exists("config.yaml") {
             write("config.yaml", &format!("{HEAD}{}{settings}", self.members))?;
@@ -128,8 +131,7 @@ impl Issuer<'_> {
 
     /// Issues the certificate of the JobManager on `host`; `None` is a cluster on this machine.
     fn issue_jobmanager(&self, host: Option<&str>) -> Result<(), String> {
-        let names = host.into_iter().chain(LOCAL);
-        let names: Vec<String> = names.map(str::to_owned).collect();
+        let names: Vec<String> = host.into_iter().chain(LOCAL).map(str::to_owned).collect();
         let address = host.map(|host| {
             let any = match host.parse() {
                 Ok(IpAddr::V6(_)) => "\"::\"",
@@ -141,18 +143,18 @@ impl Issuer<'_> {
             )
         });
         let settings = format!("{}{INTERNAL_SETTINGS}", address.unwrap_or_default());
-        let role = CertificateRole::JobManager;
-        self.issue(&folder_of(host), role, &names, &settings)
+
+        self.issue(&folder_of(host), CertificateRole::JobManager, &names, &settings)
     }
 }
 
 /// Creates the missing certificates and configurations, and describes the next steps.
 pub(super) fn run(arguments: &InitArgs) -> Result<String, String> {
-    let mut new_hosts = arguments.host.iter();
-    new_hosts.try_for_each(|host| check_host(host))?;
+    arguments.host.iter().try_for_each(|host| check_host(host))?;
     if let Some(name) = &arguments.secret {
         return secrets::write(name, &arguments.host, arguments.renew);
     }
+
     let directory = arguments.directory.path()?;
     let failed = |error: io::Error| format!("could not use {}: {error}", directory.display());
     let token = token_of(&directory.join("token")).map_err(failed)?;
@@ -171,13 +173,14 @@ pub(super) fn run(arguments: &InitArgs) -> Result<String, String> {
         },
         renew: arguments.renew,
     };
+
     for host in &hosts {
         issuer.issue_jobmanager(host.as_deref())?;
     }
-    let role = CertificateRole::TaskManager;
-    issuer.issue("taskmanager", role, &[], INTERNAL_SETTINGS)?;
+    issuer.issue("taskmanager", CertificateRole::TaskManager, &[], INTERNAL_SETTINGS)?;
     let settings = INTERNAL_SETTINGS.replace("internal", "rest");
     issuer.issue("client", CertificateRole::Client, &[], &settings)?;
+
     for url in &urls {
         let known = KnownCluster {
             jobmanagers: urls.clone(),
@@ -186,6 +189,7 @@ pub(super) fn run(arguments: &InitArgs) -> Result<String, String> {
         };
         known.remember(url).map_err(failed)?;
     }
+
     Ok(next_steps(&directory, &files.0, &hosts))
 }
 
@@ -195,14 +199,14 @@ fn folder_of(host: Option<&str>) -> String {
 
 /// Returns the hosts of JobManagers: the new ones, and those that have certificates. `None` is this machine.
 fn hosts(files: &Path, new: &[String]) -> Vec<Option<String>> {
-    let known = fs::read_dir(files).into_iter().flatten().flatten();
-    let known = known.filter_map(|entry| {
+    let known = fs::read_dir(files).into_iter().flatten().flatten().filter_map(|entry| {
         let name = entry.file_name().into_string().ok()?;
         match name.strip_prefix("jobmanager")? {
             "" => Some(None),
             host => Some(Some(host.strip_prefix('-')?.to_owned())),
         }
     });
+
     let mut hosts: Vec<_> = known.chain(new.iter().cloned().map(Some)).collect();
     if hosts.is_empty() {
         hosts.push(None);
@@ -221,6 +225,7 @@ fn next_steps(directory: &Path, files: &Path, hosts: &[Option<String>]) -> Strin
             "\n`tidegate cluster start --directory {directory}` starts a cluster on this machine that uses them\n"
         ));
     }
+
     let mut table = Table::new(&["copy", "to", "and run there"]);
     for host in hosts.iter().flatten() {
         let folder = folder_of(Some(host));
@@ -242,6 +247,7 @@ fn next_steps(directory: &Path, files: &Path, hosts: &[Option<String>]) -> Strin
         ]);
         text.push_str(&format!("\n{}", table.render()));
     }
+
     text.push_str(
         "\nkeep the folder 'authority' here: its key lets any process join the cluster\n",
     );

@@ -50,6 +50,10 @@ struct Loss {
 impl Job {
     /// Returns why the job has failed, waits, is handed over, needs attention, or was restarted not long ago.
     fn note(&self, now: i64) -> String {
+        if let Some(reason) = self.error.as_ref().or(self.waits.as_ref()) {
+            return reason.clone();
+        }
+
         let is_recent = |loss: &&Loss| now - loss.at < RECENT_LOSS_MS;
         let loss = self.loss.as_ref().filter(is_recent).map(|loss| {
             if self.status != JobStatus::Running {
@@ -59,11 +63,7 @@ impl Job {
             format!("restarted {ago} ago: {}", loss.reason)
         });
         let handover = self.handover.iter().map(|step| format!("handover: {step}"));
-        let ended_or_waits = self.error.clone().or_else(|| self.waits.clone());
-        let notes = match ended_or_waits {
-            Some(reason) => vec![reason],
-            None => handover.chain(self.problem.clone()).chain(loss).collect(),
-        };
+        let notes: Vec<String> = handover.chain(self.problem.clone()).chain(loss).collect();
         notes.join("; ")
     }
 }
@@ -92,11 +92,12 @@ pub(super) fn duration_text(ms: i64) -> String {
 pub(crate) fn list(arguments: &ListArgs) -> Outcome {
     let managers = arguments.cluster.managers()?;
     let found: Vec<serde_json::Value> = managers.get("/tidegate/v1/jobs")?;
-    let shown = found.into_iter().filter(|job| arguments.all || job["ended"].is_null());
-    let shown: Vec<serde_json::Value> = shown.collect();
+    let shown: Vec<serde_json::Value> =
+        found.into_iter().filter(|job| arguments.all || job["ended"].is_null()).collect();
     if arguments.json {
         return Ok(format!("{}\n", serde_json::Value::Array(shown)));
     }
+
     let jobs = shown.into_iter().filter_map(|job| serde_json::from_value::<Job>(job).ok());
     let mut table = Table::new(&["job", "id", "status", ">runs", ">slots", ">attempt", "note"]);
     let now = Clock::System.now().0;
@@ -112,6 +113,7 @@ pub(crate) fn list(arguments: &ListArgs) -> Outcome {
             note,
         ]);
     }
+
     if table.is_empty() {
         let advice = if arguments.all { "" } else { "; --all also lists jobs that have ended" };
         return Ok(format!("no job runs{advice}\n"));
@@ -125,6 +127,7 @@ fn order(arguments: &JobArgs, action: &OrderAction) -> Outcome {
     let orders = format!("/tidegate/v1/jobs/{}/orders", arguments.job);
     // The client repeats a request until a JobManager answers. The id keeps the order from being carried out twice.
     let id: String = managers.post(&format!("{orders}?id={}", random_id()), action)?;
+
     loop {
         let result: Option<Result<String, String>> = managers.get(&format!("{orders}/{id}"))?;
         match result {
@@ -154,6 +157,7 @@ pub(crate) fn cancel(arguments: &JobArgs) -> Outcome {
     let job: Job = summary(&managers, &arguments.job)?;
     let orders = format!("/tidegate/v1/jobs/{}/orders", job.id);
     let _: String = managers.post(&orders, &OrderAction::Cancel)?;
+
     let ended = wait_for_end(&managers, &job.id)?.ok_or_else(|| {
         failed(format_args!(
             "job {0} has not ended within {1} s; `tidegate logs {0}` may show why",
@@ -161,6 +165,7 @@ pub(crate) fn cancel(arguments: &JobArgs) -> Outcome {
             END_TIMEOUT.as_secs()
         ))
     })?;
+
     let status = ended.status.to_string();
     let text = format!("{}: {status}\n", ended.id);
     Ok(arguments.render("status", &status, text))
@@ -204,12 +209,12 @@ pub(crate) fn checkpoint(job: String, cluster: ClusterArgs, json: bool) -> Outco
 pub(crate) fn stop(arguments: &StopArgs) -> Outcome {
     let managers = arguments.job.cluster.managers()?;
     let job: Job = summary(&managers, &arguments.job.job)?;
-    let folder = arguments.savepoint_path.as_deref();
-    let action =
-        OrderAction::Stop { folder: folder.map(absolute).transpose()?, drain: arguments.drain };
-    let location = order(&arguments.job, &action)?;
+
+    let folder = arguments.savepoint_path.as_deref().map(absolute).transpose()?;
+    let location = order(&arguments.job, &OrderAction::Stop { folder, drain: arguments.drain })?;
     // The job can be resumed once it has ended. The savepoint is complete in either case.
     wait_for_end(&managers, &job.id)?;
+
     let text = format!("savepoint: {location}\n");
     Ok(arguments.job.render("savepoint", &location, text))
 }
@@ -226,18 +231,23 @@ pub(crate) fn resume(arguments: &JobArgs) -> Outcome {
 
 /// Returns the latest log lines of a job's processes, of a JobManager or of a TaskManager.
 pub(crate) fn logs(arguments: &LogsArgs) -> Outcome {
-    let (name, managers) = (&arguments.name, arguments.cluster.managers()?);
+    let name = &arguments.name;
+    let managers = arguments.cluster.managers()?;
+
     let of_process = || managers.get_text(&format!("/tidegate/v1/logs/{name}"));
     let is_jobmanager = name.parse::<u16>().is_ok() && name.len() < MIN_ID_CHARS;
     let text = if is_jobmanager {
         of_process()?
     } else {
-        let of_job = managers.get_text(&format!("/tidegate/v1/jobs/{name}/logs"));
-        of_job.or_else(|error| match error {
-            CallError::Refused { status: 404, .. } => of_process().map_err(|_| error),
-            error => Err(error),
-        })?
+        match managers.get_text(&format!("/tidegate/v1/jobs/{name}/logs")) {
+            // The name may be that of a TaskManager.
+            Err(error @ CallError::Refused { status: 404, .. }) => {
+                of_process().map_err(|_| error)?
+            }
+            of_job => of_job?,
+        }
     };
+
     if arguments.json {
         return Ok(format!("{}\n", serde_json::json!({ "job": name, "logs": text })));
     }

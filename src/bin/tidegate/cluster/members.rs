@@ -73,6 +73,7 @@ pub(crate) fn members(arguments: &MembersArgs) -> Outcome {
     if let Some(folder) = &arguments.revive {
         return super::revival::run(folder, arguments.yes);
     }
+
     let managers = arguments.cluster.managers()?;
     if let Some(id) = arguments.remove {
         let managers = managers.waiting_for(REMOVAL_TIMEOUT);
@@ -82,6 +83,7 @@ pub(crate) fn members(arguments: &MembersArgs) -> Outcome {
     if let Some(id) = arguments.lead {
         return transfer_leadership(&managers, id);
     }
+
     let found: serde_json::Value = match managers.get("/tidegate/v1/members") {
         Err(error @ CallError::NoLeader { .. }) => return Err(name_silent(&managers, &error)),
         found => found?,
@@ -89,12 +91,16 @@ pub(crate) fn members(arguments: &MembersArgs) -> Outcome {
     if arguments.json {
         return Ok(format!("{found}\n"));
     }
+
     let members: Vec<Member> = serde_json::from_value(found).unwrap_or_default();
     let taskmanagers: Vec<TaskManager> = managers.get("/tidegate/v1/taskmanagers")?;
     // An older cluster has no such route.
     let history: History = managers.get("/tidegate/v1/history").unwrap_or_default();
-    let problems = super::scale::problems(&managers).into_iter();
-    let problems: String = problems.map(|problem| format!("{problem}\n")).collect();
+    let problems: String = super::scale::problems(&managers)
+        .into_iter()
+        .map(|problem| format!("{problem}\n"))
+        .collect();
+
     Ok(format!(
         "{}{}\n{}{problems}",
         jobmanager_table(members),
@@ -115,18 +121,19 @@ fn leader_changes(leaders: &[LeaderChange]) -> String {
     )
 }
 
-/// Adds to an error which JobManagers answer and which don't. Without a leader, nobody else knows it.
+/// Adds to an error which JobManagers answer and which don't. Without a leader, the cluster can't report that.
 fn name_silent(managers: &JobManagers, error: &CallError) -> CallError {
     let statuses = managers.urls().into_iter().map(|url| {
-        let mut one = managers.only(url.clone()).waiting_for(STATUS_TIMEOUT);
-        one.patience = Duration::ZERO;
-        let member: Result<Member, CallError> = one.get("/tidegate/v1/members/self");
+        let mut client = managers.only(url.clone()).waiting_for(STATUS_TIMEOUT);
+        client.patience = Duration::ZERO;
+        let member: Result<Member, CallError> = client.get("/tidegate/v1/members/self");
         match member {
             Ok(member) => format!("\n  {url} answers: JobManager {}", member.id),
             Err(CallError::Refused { text, .. }) => format!("\n  {url} answers: {text}"),
             Err(_) => format!("\n  {url} does not answer"),
         }
     });
+
     failed(format_args!("{error}{}", statuses.collect::<String>()))
 }
 
@@ -140,6 +147,7 @@ fn jobmanager_table(members: Vec<Member>) -> String {
             (true, false, obstacle) => obstacle.unwrap_or("follows".to_owned()),
         };
         let warning = member.warning.map(|warning| format!("; {warning}"));
+
         table.row([
             member.id.to_string(),
             member.url,
@@ -170,12 +178,12 @@ fn taskmanager_table(taskmanagers: Vec<TaskManager>, lost: Vec<LostTaskManager>)
             },
         ]);
     }
+
     let now = Clock::System.now().0;
     for lost in lost {
         let ago = duration_text(now - lost.at);
-        let none = String::new;
         let status = format!("was lost {ago} ago: {}", lost.reason);
-        table.row([lost.id, lost.host, none(), none(), none(), status]);
+        table.row([lost.id, lost.host, String::new(), String::new(), String::new(), status]);
     }
     table.render()
 }
@@ -183,15 +191,16 @@ fn taskmanager_table(taskmanagers: Vec<TaskManager>, lost: Vec<LostTaskManager>)
 /// Transfers leadership to a JobManager, and waits until it leads.
 fn transfer_leadership(managers: &JobManagers, id: u64) -> Outcome {
     let () = managers.post(&format!("/tidegate/v1/members/{id}/lead"), &())?;
+
     let began = Instant::now();
     while began.elapsed() < LEADERSHIP_TIMEOUT {
         let members: Vec<Member> = managers.get("/tidegate/v1/members")?;
-        let leads = |member: &Member| member.leader && member.id == id;
-        if members.iter().any(leads) {
+        if members.iter().any(|member| member.leader && member.id == id) {
             return Ok(format!("JobManager {id} leads\n"));
         }
         pause(POLL_INTERVAL);
     }
+
     Err(failed(format_args!(
         "could not transfer leadership to JobManager {id} within {} s; `tidegate members` shows if it answers",
         LEADERSHIP_TIMEOUT.as_secs()

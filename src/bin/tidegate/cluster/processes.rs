@@ -49,7 +49,7 @@ const CREATED_FILES: [&str; 13] = [
     "taskmanager.log",
     "taskmanager.log.1",
     "token",
-    local::RECORD,
+    local::PROCESS_LIST,
 ];
 
 const DAY: Duration = Duration::from_secs(24 * 60 * 60);
@@ -77,8 +77,12 @@ impl ConfigArgs {
 
 /// Returns values that are separated by commas.
 fn list(text: Option<&str>) -> Vec<String> {
-    let values = text.unwrap_or_default().split(',').map(str::trim);
-    values.filter(|value| !value.is_empty()).map(str::to_owned).collect()
+    text.unwrap_or_default()
+        .split(',')
+        .map(str::trim)
+        .filter(|value| !value.is_empty())
+        .map(str::to_owned)
+        .collect()
 }
 
 /// Fails if the settings of a JobManager contradict each other, or name something that is missing.
@@ -89,6 +93,7 @@ pub(crate) fn check_config(config: &Config) -> Result<(), String> {
         shared_folder: config.text("taskmanager.orchestrator").map(|_| PathBuf::new()),
         ..InstanceOptions::default()
     };
+
     availability::settings(config, options.members.len())?;
     regions::settings(config, config.text("jobmanager.region").unwrap_or_default())?;
     autoscaler::settings(config)?;
@@ -97,11 +102,12 @@ pub(crate) fn check_config(config: &Config) -> Result<(), String> {
 
 /// Returns the IP address in a setting, or `None` if the setting isn't set.
 fn address<T: FromStr>(config: &Config, name: &str) -> Result<Option<T>, String> {
-    let text = config.text(name);
-    let parsed = text.map(|text| {
-        text.parse().map_err(|_| format!("invalid {name} '{text}': expected an IP address"))
-    });
-    parsed.transpose()
+    config
+        .text(name)
+        .map(|text| {
+            text.parse().map_err(|_| format!("invalid {name} '{text}': expected an IP address"))
+        })
+        .transpose()
 }
 
 /// The options of `tidegate jobmanager`.
@@ -232,13 +238,13 @@ pub(super) fn token_of(file: &Path) -> io::Result<String> {
         Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
         _ => {}
     }
+
     let token = new_secret()?;
     if let Some(folder) = file.parent() {
         private_file::create_missing_dirs(folder)?;
     }
     // `create_new` fails if another process writes a token at the same moment.
-    let mut options = OpenOptions::new();
-    let mut out = private_file::open(file, options.write(true).create_new(true))?;
+    let mut out = private_file::open(file, OpenOptions::new().write(true).create_new(true))?;
     out.write_all(token.as_bytes())?;
     Ok(token)
 }
@@ -263,8 +269,8 @@ fn check_exposure(config: &Config, ip: IpAddr, is_encrypted: bool) -> Result<(),
 /// Returns the certificates of a process after a check, and starts a thread that logs when one must be renewed.
 fn certificates(config: &Config) -> Result<Option<TlsSettings>, String> {
     let tls = config.tls().map_err(|error| error.to_string())?;
-    let checked = tls.as_ref().map_or(Ok(()), TlsSettings::check);
-    checked.map_err(|error| error.to_string())?;
+    tls.as_ref().map_or(Ok(()), TlsSettings::check).map_err(|error| error.to_string())?;
+
     if let Some(tls) = tls.clone() {
         // The files are read again for each connection and each check, so renewed ones are used without a restart.
         let watch = move || {
@@ -279,10 +285,12 @@ fn certificates(config: &Config) -> Result<Option<TlsSettings>, String> {
                 pause(DAY);
             }
         };
-        let started = thread::Builder::new().name("certificates".to_owned());
-        let started = started.spawn(watch);
-        started.map_err(|error| format!("could not start a thread: {error}"))?;
+        thread::Builder::new()
+            .name("certificates".to_owned())
+            .spawn(watch)
+            .map_err(|error| format!("could not start a thread: {error}"))?;
     }
+
     Ok(tls)
 }
 
@@ -319,24 +327,31 @@ fn cluster_token(
 
 /// Runs a JobManager.
 pub(crate) fn run_jobmanager(mut arguments: JobManagerArgs) -> Result<(), String> {
-    // The record contains the environment variables of jobs, and RocksDB would let other users read its files.
+    // The cluster state contains the environment variables of jobs, and RocksDB would let other users read its files.
     private_file::restrict_new_files();
     let config = arguments.config.read()?;
     log::install(&config, &arguments.directory.join("jobmanager.log"))?;
     restrict_created_files(&arguments.directory);
+
     let listen = arguments.listen.unwrap_or(listen_address(&config)?);
     if arguments.members.is_empty() {
         arguments.members = list(config.text("jobmanager.members"));
     }
-    let region = arguments.region.as_deref().or(config.text("jobmanager.region"));
-    let region = region.unwrap_or_default().to_owned();
+    let region = arguments
+        .region
+        .as_deref()
+        .or(config.text("jobmanager.region"))
+        .unwrap_or_default()
+        .to_owned();
     let timeout = config.time("heartbeat.timeout").unwrap_or(DEFAULT_TASK_MANAGER_TIMEOUT);
     let chosen_url = config.text("rest.address").map(str::to_owned);
     let directory = arguments.directory;
+
     let tls = certificates(&config)?;
     check_exposure(&config, listen.ip(), tls.is_some())?;
     let (token_file, token) = cluster_token(&config, arguments.token_file, &directory)?;
-    let url = |url: &String| url.trim_end_matches('/').to_owned();
+
+    let trim_url = |url: &String| url.trim_end_matches('/').to_owned();
     let scheme = if tls.is_some() { "https" } else { "http" };
     let default_url = || format!("{scheme}://{listen}");
     let artifacts = arguments.programs.unwrap_or_else(|| directory.join("programs"));
@@ -348,6 +363,7 @@ pub(crate) fn run_jobmanager(mut arguments: JobManagerArgs) -> Result<(), String
         token_file,
         members: arguments.members.clone(),
     };
+
     let mut settings = JobManagerSettings {
         regions: None,
         region_endpoint: None,
@@ -355,9 +371,9 @@ pub(crate) fn run_jobmanager(mut arguments: JobManagerArgs) -> Result<(), String
         autoscaler: autoscaler::settings(&config)?,
         availability: availability::settings(&config, arguments.members.len())?,
         listen,
-        url: arguments.url.or(chosen_url).as_ref().map_or_else(default_url, url),
+        url: arguments.url.or(chosen_url).as_ref().map_or_else(default_url, trim_url),
         region,
-        members: arguments.members.iter().map(url).collect(),
+        members: arguments.members.iter().map(trim_url).collect(),
         artifacts,
         folder: directory,
         token,
@@ -370,6 +386,7 @@ pub(crate) fn run_jobmanager(mut arguments: JobManagerArgs) -> Result<(), String
         log_retention: log::retention(&config),
     };
     regions::configure(&config, &mut settings)?;
+
     jobmanager::serve(settings).map_err(|error| error.to_string())
 }
 
@@ -378,6 +395,7 @@ pub(crate) fn run_taskmanager(mut arguments: TaskManagerArgs) -> Result<(), Stri
     let config = arguments.config.read()?;
     let logs_output = log::install(&config, &arguments.directory.join("taskmanager.log"))?;
     restrict_created_files(&arguments.directory);
+
     if arguments.jobmanager.is_empty() {
         arguments.jobmanager = list(config.text("jobmanager.members"));
     }
@@ -389,12 +407,13 @@ pub(crate) fn run_taskmanager(mut arguments: TaskManagerArgs) -> Result<(), Stri
         };
         arguments.jobmanager.push(url);
     }
+
     let host =
         address(&config, "taskmanager.host")?.unwrap_or(Host::Fixed(Ipv4Addr::LOCALHOST.into()));
-    let slots = arguments.slots.or(config.number("taskmanager.numberOfTaskSlots"));
     let host = arguments.host.unwrap_or(host).resolve(&arguments.jobmanager)?;
     let is_encrypted = tls.as_ref().is_some_and(|tls| tls.internal.is_some());
     check_exposure(&config, host, is_encrypted)?;
+
     let token_file = config.text("security.token-file").map(PathBuf::from);
     let token = match &arguments.token_file.or(token_file) {
         // Doesn't create a token, because no JobManager would know it.
@@ -403,11 +422,14 @@ pub(crate) fn run_taskmanager(mut arguments: TaskManagerArgs) -> Result<(), Stri
             .map_err(|error| unreadable(file, &error))?,
         None => {
             let known = || Some(KnownCluster::find(arguments.jobmanager.first()?)?.token);
-            let token = std::env::var(tidegate::actors::http::TOKEN_VARIABLE).ok().or_else(known);
-            token
+            std::env::var(tidegate::actors::http::TOKEN_VARIABLE)
+                .ok()
+                .or_else(known)
                 .ok_or("token of this cluster not found; give --token-file or set TIDEGATE_TOKEN")?
         }
     };
+
+    let slots = arguments.slots.or(config.number("taskmanager.numberOfTaskSlots"));
     let cores = tidegate::actors::threads::available_cores() as u32;
     let directory = arguments.directory;
     let fractions = config.memory_fractions().map_err(|error| error.to_string())?;
@@ -427,6 +449,7 @@ pub(crate) fn run_taskmanager(mut arguments: TaskManagerArgs) -> Result<(), Stri
         log_retention: log::retention(&config),
         logs_output,
     };
+
     taskmanager::run(settings).map_err(|error| format!("could not run a TaskManager: {error}"))
 }
 
@@ -435,9 +458,11 @@ impl DirectoryArgs {
         if let Some(directory) = &self.directory {
             return std::path::absolute(directory).map_err(|error| error.to_string());
         }
-        let state = std::env::var_os("XDG_STATE_HOME").map(PathBuf::from);
-        let home = || Some(PathBuf::from(std::env::var_os("HOME")?).join(".local/state"));
-        let state = state.or_else(home).ok_or("HOME is not set; give --directory DIR")?;
+
+        let state = std::env::var_os("XDG_STATE_HOME")
+            .map(PathBuf::from)
+            .or_else(|| Some(PathBuf::from(std::env::var_os("HOME")?).join(".local/state")))
+            .ok_or("HOME is not set; give --directory DIR")?;
         Ok(state.join("tidegate/cluster"))
     }
 }

@@ -57,8 +57,8 @@ pub(crate) fn info(arguments: &InfoArgs) -> Option<Outcome> {
             return Some(job);
         }
     }
-    let mut command = Command::new(program);
-    let error = command.args(&arguments.arguments).arg("--plan").exec();
+
+    let error = Command::new(program).args(&arguments.arguments).arg("--plan").exec();
     Some(Err(super::failed(start_error(program, &error))))
 }
 
@@ -68,8 +68,8 @@ fn job_info(arguments: &InfoArgs, job: &str) -> Outcome {
     if arguments.json {
         return Ok(format!("{found}\n"));
     }
-    let info = serde_json::from_value::<JobInfo>(found);
-    let info = info.map_err(|error| CallError::Refused {
+
+    let info = serde_json::from_value::<JobInfo>(found).map_err(|error| CallError::Refused {
         status: 0,
         text: format!(
             "could not read the answer: {error}; use the cluster's version of `tidegate`"
@@ -82,8 +82,8 @@ fn render(info: JobInfo) -> String {
     let Summary { id, name, status, attempt, slots, started, ended, waits, error, problem } =
         info.summary;
     let now = Clock::System.now().0;
-    let configuration = info.configuration.iter();
-    let configuration = configuration.map(|(name, value)| format!("{name}: {value}"));
+    let configuration = info.configuration.iter().map(|(name, value)| format!("{name}: {value}"));
+
     let text = lines(&[
         ("job", vec![name]),
         ("id", vec![id]),
@@ -101,6 +101,7 @@ fn render(info: JobInfo) -> String {
         ("checkpoint", info.checkpoint.into_iter().collect()),
         ("savepoints", info.savepoints),
     ]);
+
     let mut restarts = Table::new(&["restarted at", ">run", ">attempt", "reason"]);
     for restart in info.restarts {
         restarts.row([
@@ -110,6 +111,7 @@ fn render(info: JobInfo) -> String {
             restart.reason,
         ]);
     }
+
     if restarts.is_empty() {
         return text;
     }

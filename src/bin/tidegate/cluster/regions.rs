@@ -23,7 +23,8 @@ pub(crate) fn region(command: &RegionCommand) -> Outcome {
             Ok(render(&status))
         }
         RegionCommand::Register(arguments) => {
-            let (region, endpoint) = (&arguments.region, &arguments.endpoint);
+            let region = &arguments.region;
+            let endpoint = &arguments.endpoint;
             let managers = arguments.cluster.managers()?;
             managers.register_region(region, endpoint)?;
             Ok(format!("registered {endpoint} as the endpoint of {region}\n"))
@@ -35,14 +36,16 @@ pub(crate) fn region(command: &RegionCommand) -> Outcome {
 
 /// Orders the jobs to move, and waits until all have that can.
 fn switch(arguments: &SwitchArgs, action: &str) -> Outcome {
-    let (region, managers) = (&arguments.region, arguments.cluster.managers()?);
+    let region = &arguments.region;
+    let managers = arguments.cluster.managers()?;
     let _: bool = managers.post(&format!("/tidegate/v1/regions/{region}/{action}"), &())?;
+
     let began = Instant::now();
-    let moves = |job: &JobRegionStatus| {
+    let is_moving = |job: &JobRegionStatus| {
         job.target_region.as_ref() == Some(region) && job.obstacle.is_none()
     };
     let mut status = managers.region_status()?;
-    while !arguments.detach && status.jobs.iter().any(moves) {
+    while !arguments.detach && status.jobs.iter().any(is_moving) {
         if began.elapsed() > MOVE_TIMEOUT {
             return Err(failed(format_args!(
                 "not all jobs have moved to {region} within {} s; they keep trying, and `tidegate region status` shows \
@@ -54,6 +57,7 @@ fn switch(arguments: &SwitchArgs, action: &str) -> Outcome {
         pause(POLL_INTERVAL);
         status = managers.region_status()?;
     }
+
     let active = &status.active_region;
     Ok(format!("{active} is the active region\n{}", render(&status)))
 }
@@ -64,8 +68,10 @@ fn render(status: &RegionsStatus) -> String {
     for warning in &status.warnings {
         text += &line(&format!("warning: {warning}"));
     }
+
     if status.enabled {
-        let (healthy, all) = (status.healthy_regions, status.total_regions);
+        let healthy = status.healthy_regions;
+        let all = status.total_regions;
         let primary = &status.primary_region;
         text +=
             &line(&format!("{healthy} of {all} regions are healthy; the primary one is {primary}"));
@@ -74,6 +80,7 @@ fn render(status: &RegionsStatus) -> String {
     if !status.jobs.is_empty() {
         text += &format!("\n{}", job_table(&status.jobs));
     }
+
     let now = Clock::System.now().0;
     for job in &status.jobs {
         if let Some(change) = &job.last_move {
@@ -116,8 +123,8 @@ fn region_table(regions: &[RegionStatus]) -> String {
 }
 
 fn job_table(jobs: &[JobRegionStatus]) -> String {
-    let headings = ["job", "name", "region", "standby", ">checkpoint", ">copy", "status"];
-    let mut table = Table::new(&headings);
+    let mut table =
+        Table::new(&["job", "name", "region", "standby", ">checkpoint", ">copy", "status"]);
     let number = |id: Option<u64>| id.map(|id| id.to_string()).unwrap_or_default();
     for job in jobs {
         table.row([

@@ -1,4 +1,4 @@
-//! `tidegate members --revive`: a new cluster from the record of one JobManager, after most of the others were lost.
+//! `tidegate members --revive`: a new cluster from the cluster state of one JobManager, after most of the others were lost.
 
 use super::{Outcome, failed};
 use serde::Deserialize;
@@ -14,7 +14,7 @@ struct Health {
     leader: u64,
 }
 
-/// Shows the record in the folder of a JobManager. With `is_sure`, creates a new cluster from it.
+/// Shows the cluster state in the folder of a JobManager. With `is_sure`, creates a new cluster from it.
 pub(super) fn run(folder: &Path, is_sure: bool) -> Outcome {
     let survivor = revive(folder, false).map_err(failed)?;
     let shown = describe(&survivor);
@@ -23,6 +23,7 @@ pub(super) fn run(folder: &Path, is_sure: bool) -> Outcome {
             "{shown}\nnothing was changed; compare the records of all JobManagers, and repeat this with --yes for the latest\n"
         ));
     }
+
     check_lost(&survivor)?;
     revive(folder, true).map_err(failed)?;
     Ok(format!(
@@ -32,9 +33,10 @@ pub(super) fn run(folder: &Path, is_sure: bool) -> Outcome {
 
 fn describe(survivor: &Survivor) -> String {
     let registry = &survivor.registry;
-    let url = registry.members.get(&survivor.id).map(|me| &me.url);
+    let url = registry.members.get(&survivor.id).map(|member| &member.url);
     let jobs = registry.jobs.values().filter(|job| job.end.is_none());
     let (term, index) = survivor.last;
+
     format!(
         "JobManager {} at {}: latest change {index} in term {term}, {} running jobs",
         survivor.id,

@@ -24,6 +24,7 @@ pub(crate) fn run(arguments: &RunArgs) -> Result<ExitCode, CallError> {
     let config = tidegate::config::Config::load().map_err(failed)?;
     let url = arguments.cluster.url(&config);
     let submission = Submission::new(config.jobmanagers(&url).map_err(failed)?.for_command());
+
     let mut command = Command::new(&arguments.program);
     command
         .args(&arguments.arguments)
@@ -40,9 +41,11 @@ pub(crate) fn run(arguments: &RunArgs) -> Result<ExitCode, CallError> {
         command.env(JOB_REGION_VARIABLE, region);
         command.args(["--env", JOB_REGION_VARIABLE]);
     }
-    let start_error = |error| failed(start_error(&arguments.program, &error));
-    let mut child = command.spawn().map_err(start_error)?;
+
+    let mut child =
+        command.spawn().map_err(|error| failed(start_error(&arguments.program, &error)))?;
     forward_signals(child.id()).map_err(failed)?;
+
     let program = arguments.program.display();
     let timeout = Duration::from_secs(arguments.start_timeout);
     let Some(status) = wait_for_submission(&mut child, &submission, timeout).map_err(failed)?
@@ -55,6 +58,7 @@ pub(crate) fn run(arguments: &RunArgs) -> Result<ExitCode, CallError> {
             timeout.as_secs()
         )));
     };
+
     let prints = |argument: &String| PRINTING.iter().any(|option| argument.starts_with(option));
     if status.success() && !arguments.arguments.iter().any(prints) && !submission.has_arrived() {
         return Err(failed(format_args!(
@@ -76,7 +80,7 @@ fn wait_for_submission(
             return Ok(Some(status));
         }
         if began.elapsed() > timeout {
-            // It waits for the end of its job.
+            // A program that has submitted its job may be waiting for the job's end.
             return if submission.has_arrived() { child.wait().map(Some) } else { Ok(None) };
         }
         pause(POLL_INTERVAL);
@@ -110,19 +114,18 @@ impl Submission {
 /// Returns the ids of all jobs; `None` if no JobManager answers.
 fn jobs(managers: &JobManagers) -> Option<BTreeSet<String>> {
     let jobs: Vec<serde_json::Value> = managers.get("/tidegate/v1/jobs").ok()?;
-    let ids = jobs.iter().filter_map(|job| job["id"].as_str());
-    Some(ids.map(str::to_owned).collect())
+    Some(jobs.iter().filter_map(|job| job["id"].as_str()).map(str::to_owned).collect())
 }
 
 /// Passes the signals that end this process on to the program, whose exit then ends this one.
 fn forward_signals(program: u32) -> io::Result<()> {
-    let runtime = tokio::runtime::Builder::new_current_thread();
-    let runtime = { runtime }.enable_io().build()?;
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_io().build()?;
     let entered = runtime.enter();
     let mut terminate = signal(SignalKind::terminate())?;
     let mut interrupt = signal(SignalKind::interrupt())?;
     let mut hangup = signal(SignalKind::hangup())?;
     drop(entered);
+
     let forward = move || {
         runtime.block_on(async {
             loop {
@@ -138,8 +141,7 @@ fn forward_signals(program: u32) -> io::Result<()> {
             }
         });
     };
-    let thread = thread::Builder::new().name("tidegate-signals".into());
-    thread.spawn(forward).map(drop)
+    thread::Builder::new().name("tidegate-signals".into()).spawn(forward).map(drop)
 }
 
 /// Returns the exit code of a program, or 128 plus its signal, as shells do.

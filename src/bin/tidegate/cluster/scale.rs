@@ -50,12 +50,13 @@ pub(crate) fn scale(arguments: &ScaleArgs) -> Outcome {
     let path = "/tidegate/v1/taskmanagers";
     let size: PoolSize = managers.post(&format!("{path}/count"), &arguments.taskmanagers)?;
     let wanted = size.own + size.others;
+
     let began = Instant::now();
     loop {
         let found: Vec<TaskManager> = managers.get(path)?;
-        let reporting = found.iter().filter(|one| one.slots > 0).count() as u32;
+        let reporting = found.iter().filter(|taskmanager| taskmanager.slots > 0).count() as u32;
         if reporting == wanted {
-            let slots: u32 = found.iter().map(|one| one.slots).sum();
+            let slots: u32 = found.iter().map(|taskmanager| taskmanager.slots).sum();
             let kept = if wanted > arguments.taskmanagers {
                 "; somebody has started these, so the cluster does not stop them"
             } else {
@@ -63,9 +64,13 @@ pub(crate) fn scale(arguments: &ScaleArgs) -> Outcome {
             };
             return Ok(format!("{wanted} TaskManagers, {slots} slots{kept}\n"));
         }
+
         let problems = problems(&managers);
-        let problem =
-            problems.iter().max_by_key(|problem| problem.is_lasting).filter(|_| reporting < wanted);
+        let problem = if reporting < wanted {
+            problems.iter().max_by_key(|problem| problem.is_lasting)
+        } else {
+            None
+        };
         if began.elapsed() > TIMEOUT || problem.is_some_and(|problem| problem.is_lasting) {
             let reason = match problem {
                 Some(problem) => problem.to_string(),
@@ -79,6 +84,7 @@ pub(crate) fn scale(arguments: &ScaleArgs) -> Outcome {
                 "{reporting} TaskManagers report instead of {wanted}, and the cluster keeps trying; {reason}"
             )));
         }
+
         pause(POLL_INTERVAL);
     }
 }

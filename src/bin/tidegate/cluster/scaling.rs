@@ -17,7 +17,7 @@ pub(crate) fn scaling(arguments: &ScalingArgs) -> Outcome {
     let mut status: ScalingStatus = managers.get("/tidegate/v1/scaling")?;
     if let Some(job) = &arguments.job {
         let id = find_job(&managers, job)?;
-        status.jobs.retain(|one| one.id == id);
+        status.jobs.retain(|scaling| scaling.id == id);
         status.decisions.clear();
         if status.jobs.is_empty() {
             return Err(failed(format_args!(
@@ -25,9 +25,11 @@ pub(crate) fn scaling(arguments: &ScalingArgs) -> Outcome {
             )));
         }
     }
+
     if arguments.json {
         return Ok(serde_json::to_string(&status).map_err(failed)? + "\n");
     }
+
     let mut text = format!("{}\n", status.text);
     if !status.jobs.is_empty() {
         text += &format!("\n{}", job_table(&status.jobs));
@@ -71,7 +73,9 @@ fn decision_table(status: &ScalingStatus) -> Table {
     let of_jobs = status.jobs.iter().flat_map(|job| &job.decisions);
     let mut decisions: Vec<_> = of_jobs.chain(&status.decisions).collect();
     decisions.sort_by_key(|decision| decision.at);
-    let (mut table, now) = (Table::new(&[">ago", "decision"]), Clock::System.now().0);
+
+    let now = Clock::System.now().0;
+    let mut table = Table::new(&[">ago", "decision"]);
     for decision in &decisions[decisions.len().saturating_sub(MAX_DECISIONS)..] {
         table.row([duration_text(now - decision.at), decision.text.clone()]);
     }

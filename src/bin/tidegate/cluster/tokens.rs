@@ -36,10 +36,12 @@ pub(crate) fn token(command: &TokenCommand) -> Outcome {
             if arguments.json {
                 return Ok(format!("{found}\n"));
             }
+
             let tokens: Vec<Token> = serde_json::from_value(found).unwrap_or_default();
             if tokens.is_empty() {
                 return Ok("no tokens; `tidegate token create` creates one\n".to_owned());
             }
+
             let mut table = Table::new(&["token", "role", "created"]);
             for token in tokens {
                 table.row([token.name, token.role, Timestamp(token.created).to_string()]);

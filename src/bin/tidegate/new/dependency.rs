@@ -27,6 +27,7 @@ impl Dependency {
         if let Some(folder) = &arguments.path {
             return from_path(folder);
         }
+
         let command = std::env::current_exe().and_then(|path| path.canonicalize());
         let above = command.ok().and_then(|path| Some(path.parent()?.parent()?.to_owned()));
         find_installed(above.as_deref(), Path::new(CHECKOUT))
@@ -55,15 +56,17 @@ fn from_git(url: &str, arguments: &NewArgs) -> Result<Dependency, String> {
             "invalid URL '{url}': expected a form like https://host/tidegate.git, ssh://git@host/tidegate.git or file:///folder"
         ));
     }
+
     let revisions =
         [("branch", &arguments.branch), ("tag", &arguments.tag), ("rev", &arguments.rev)];
-    let mut given = revisions.into_iter().filter_map(|(kind, name)| Some((kind, name.clone()?)));
-    Ok(Dependency::Git(url.to_owned(), given.next()))
+    let revision = revisions.into_iter().find_map(|(kind, name)| Some((kind, name.clone()?)));
+    Ok(Dependency::Git(url.to_owned(), revision))
 }
 
 fn from_path(folder: &Path) -> Result<Dependency, String> {
     let absolute =
         folder.canonicalize().map_err(|error| failed("find the sources in", folder, &error))?;
+
     if !has_crate(&absolute) {
         return Err(format!(
             "could not find the crate 'tidegate' in {}: its Cargo.toml is missing or belongs to another crate; \
@@ -85,10 +88,13 @@ fn find_installed(prefix: Option<&Path>, checkout: &Path) -> Result<Dependency, 
     let installed = prefix.map(|prefix| prefix.join(INSTALLED_CRATES));
     // Cargo deletes its own checkouts after a while, and a crate that depends on them would no longer compile.
     let is_lasting = !checkout.to_string_lossy().contains("/git/checkouts/");
-    let candidates = installed.iter().map(PathBuf::as_path);
-    let candidates = candidates.chain(is_lasting.then_some(checkout));
-    let mut found = candidates.filter(|folder| has_crate(folder));
-    match found.next() {
+    let found = installed
+        .iter()
+        .map(PathBuf::as_path)
+        .chain(is_lasting.then_some(checkout))
+        .find(|folder| has_crate(folder));
+
+    match found {
         Some(folder) => from_path(folder),
         None => Err(format!(
             "could not find the sources of Tidegate: neither {} nor {} has them; \

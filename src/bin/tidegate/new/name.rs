@@ -34,12 +34,14 @@ pub(super) fn check_name(name: &str) -> Result<(), String> {
     let Some(reason) = find_fault(name) else {
         return Ok(());
     };
-    let words = name.split(|c: char| !c.is_ascii_alphanumeric());
-    let words: Vec<&str> = words.filter(|word| !word.is_empty()).collect();
+
+    let words: Vec<&str> =
+        name.split(|c: char| !c.is_ascii_alphanumeric()).filter(|word| !word.is_empty()).collect();
     let mut valid = words.join("-");
     if find_fault(&valid).is_some() {
         valid = format!("job-{valid}");
     }
+
     Err(format!(
         "invalid crate name '{name}': {reason}; choose another one, such as {}",
         valid.trim_end_matches('-')

@@ -12,10 +12,12 @@ use tidegate_cluster::orchestrator::{Secret, Secrets};
 pub(super) fn write(name: &str, hosts: &[String], renew: bool) -> Result<String, String> {
     check_host(name)
         .map_err(|_| format!("invalid name '{name}': expected letters, digits and hyphens"))?;
+
     let api = kubernetes::api(&Config::load().map_err(|error| error.to_string())?)?;
     let namespace = api.namespace.clone();
     let secrets = Secrets::open(api).map_err(|error| error.to_string())?;
     let (authority, token) = open_authority(&secrets, name)?;
+
     let add = |secret: &mut Secret, file: &str, role, names: &[String]| {
         // Certificates of a CA that was deleted are useless.
         if secret
@@ -26,6 +28,7 @@ pub(super) fn write(name: &str, hosts: &[String], renew: bool) -> Result<String,
                 "the Secrets of '{name}' have different CAs; restore {name}-authority, or delete all four and restart all pods"
             ));
         }
+
         if renew || !secret.contains_key(file) {
             secret.insert(
                 file.to_owned(),
@@ -35,27 +38,29 @@ pub(super) fn write(name: &str, hosts: &[String], renew: bool) -> Result<String,
         secret.entry("token".to_owned()).or_insert_with(|| token.clone());
         Ok(())
     };
+
     // Clients reach each JobManager through the Service that is named after the cluster.
     let service = ["", ".svc", ".svc.cluster.local"].map(|end| format!("{name}.{namespace}{end}"));
     secrets.update(&format!("{name}-jobmanager"), |secret| {
         hosts.iter().try_for_each(|host| {
-            let names =
-                [host, name].into_iter().chain(LOCAL).map(str::to_owned).chain(service.clone());
+            let names: Vec<_> = [host, name]
+                .into_iter()
+                .chain(LOCAL)
+                .map(str::to_owned)
+                .chain(service.clone())
+                .collect();
             let pod = host.split('.').next().unwrap_or(host);
-            add(
-                secret,
-                &format!("{pod}.pem"),
-                CertificateRole::JobManager,
-                &names.collect::<Vec<_>>(),
-            )
+            add(secret, &format!("{pod}.pem"), CertificateRole::JobManager, &names)
         })
     })?;
+
     for (kind, role, settings) in other_roles(&service[1]) {
         secrets.update(&format!("{name}-{kind}"), |secret| {
             secret.entry("config.yaml".to_owned()).or_insert(format!("{HEAD}{settings}"));
             add(secret, "keystore.pem", role, &[])
         })?;
     }
+
     Ok(format!(
         "the Secrets {name}-jobmanager, {name}-taskmanager and {name}-client in {namespace} have their certificates\n"
     ))
@@ -95,11 +100,13 @@ fn open_authority(
         }
         Ok(())
     })?;
+
     let mut take = |file| {
         secret
             .remove(file)
             .ok_or_else(|| format!("{file} not found in the Secret {name}; restore it"))
     };
-    let authority = CertificateAuthority::from_pem(take("ca.pem")?, &take("ca.key")?);
-    Ok((authority.map_err(|error| error.to_string())?, take("token")?))
+    let authority = CertificateAuthority::from_pem(take("ca.pem")?, &take("ca.key")?)
+        .map_err(|error| error.to_string())?;
+    Ok((authority, take("token")?))
 }

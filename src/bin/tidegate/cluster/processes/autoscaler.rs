@@ -10,6 +10,7 @@ pub(super) fn settings(config: &Config) -> Result<AutoscalerSettings, String> {
     let has_orchestrator = config.text("taskmanager.orchestrator").is_some();
     let number = |name| config.number(name).unwrap_or(u32::MAX);
     let time = |name| config.time(name).unwrap_or_default();
+
     let settings = AutoscalerSettings {
         is_enabled: config.flag("job.autoscaler.enabled").unwrap_or(has_orchestrator),
         is_dry_run: config.flag("job.autoscaler.scaling.enabled") == Some(false),

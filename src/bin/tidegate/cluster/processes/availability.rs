@@ -8,6 +8,7 @@ pub(super) fn settings(config: &Config, members: usize) -> Result<AvailabilitySe
     let config = config.with_defaults();
     let members = members.max(1);
     let majority = members / 2 + 1;
+
     let electors = config.number("high-availability.min-instances-for-election");
     if let Some(electors) = electors.filter(|electors| *electors as usize != majority) {
         return Err(format!(
@@ -20,6 +21,7 @@ pub(super) fn settings(config: &Config, members: usize) -> Result<AvailabilitySe
             "high-availability.enabled needs 3 JobManagers to survive the loss of one; jobmanager.members has {members}"
         ));
     }
+
     let time = |name| config.time(name).unwrap_or_default();
     Ok(AvailabilitySettings {
         is_standby: config.text("jobmanager.role") != Some("primary"),

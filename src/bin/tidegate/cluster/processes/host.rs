@@ -36,18 +36,22 @@ impl Host {
         if let Host::Fixed(address) = self {
             return Ok(address);
         }
+
         let began = Instant::now();
         while began.elapsed() < SEARCH_TIMEOUT {
-            let mut addresses =
-                jobmanagers.iter().flat_map(|url| host_and_port(url).to_socket_addrs()).flatten();
-            let connect = |address| {
-                TcpStream::connect_timeout(&address, CONNECT_TIMEOUT).ok()?.local_addr().ok()
-            };
-            if let Some(local) = addresses.find_map(connect) {
+            let local = jobmanagers
+                .iter()
+                .flat_map(|url| host_and_port(url).to_socket_addrs())
+                .flatten()
+                .find_map(|address| {
+                    TcpStream::connect_timeout(&address, CONNECT_TIMEOUT).ok()?.local_addr().ok()
+                });
+            if let Some(local) = local {
                 return Ok(local.ip());
             }
             pause(RETRY_DELAY);
         }
+
         Err(format!(
             "could not find this machine's address: no JobManager answers at {}; start one, or give --host IP",
             jobmanagers.join(", ")
@@ -68,6 +72,7 @@ fn host_and_port(url: &str) -> (&str, u16) {
 pub(super) fn is_one_machine(urls: &[String]) -> bool {
     let is_local =
         |host: &str| host == "localhost" || host.parse().is_ok_and(|ip: IpAddr| ip.is_loopback());
-    let hosts = urls.iter().map(|url| host_and_port(url).0);
-    hosts.filter(|host| !is_local(host)).collect::<BTreeSet<_>>().len() <= 1
+    let remote_hosts: BTreeSet<_> =
+        urls.iter().map(|url| host_and_port(url).0).filter(|host| !is_local(host)).collect();
+    remote_hosts.len() <= 1
 }

@@ -42,6 +42,7 @@ impl InstanceOptions {
             return Err("processes and containers run on the leader's machine, and the JobManagers have several; set \
                  taskmanager.orchestrator to Kubernetes, or start TaskManagers yourself".to_owned());
         }
+
         let mut arguments = vec!["--token-file".to_owned(), absolute(&self.token_file)];
         if let Some(folder) = self.security_folder() {
             arguments.extend(["--config".to_owned(), absolute(&folder.join("config.yaml"))]);
@@ -67,6 +68,7 @@ pub(super) fn settings(
 ) -> Result<Option<OrchestratorSettings>, String> {
     let config = &config.with_defaults();
     let (min_instances, max_instances) = limits(config)?;
+
     let platform = config.text("taskmanager.orchestrator");
     let (deployment, mut arguments) = match platform {
         Some("Kubernetes") => (
@@ -89,10 +91,13 @@ pub(super) fn settings(
             )
         }
     };
+
     // Without a platform, new TaskManagers are like those of `tidegate cluster start`: each may use the whole machine.
     let cores = decimal(config, "taskmanager.cpu.cores");
-    let slots = options.slots.or(config.number("taskmanager.numberOfTaskSlots"));
-    let slots = slots.or(platform.map(|_| cores.ceil() as u32));
+    let slots = options
+        .slots
+        .or(config.number("taskmanager.numberOfTaskSlots"))
+        .or(platform.map(|_| cores.ceil() as u32));
     if let Some(slots) = slots {
         arguments.extend(["--slots".to_owned(), slots.to_string()]);
     }
@@ -100,7 +105,7 @@ pub(super) fn settings(
 
     Ok(Some(OrchestratorSettings {
         deployment,
-        min_instances: platform.map_or(0, |_| min_instances),
+        min_instances: if platform.is_some() { min_instances } else { 0 },
         max_instances,
         instance: InstanceSettings {
             arguments,
@@ -147,12 +152,14 @@ fn docker(config: &Config, options: &InstanceOptions) -> Result<DockerSettings, 
             "socket of Docker not found at {socket}; start Docker, or set docker.socket"
         ));
     }
+
     let mut volumes = list(config.text("docker.volumes"));
     for volume in volumes.iter_mut().filter(|volume| !volume.contains(':')) {
         *volume = format!("{0}:{0}", absolute(Path::new(volume)));
     }
     let credentials = options.security_folder().into_iter().chain([options.token_file.clone()]);
     volumes.extend(credentials.map(|path| format!("{0}:{0}:ro", absolute(&path))));
+
     let image =
         config.text("docker.image").unwrap_or(concat!("tidegate:", env!("CARGO_PKG_VERSION")));
     Ok(DockerSettings {

@@ -28,6 +28,7 @@ pub(in crate::cluster) fn api(config: &Config) -> Result<KubernetesApi, String> 
     if let Some(namespace) = config.text("kubernetes.namespace") {
         api.namespace = namespace.to_owned();
     }
+
     api.check().map_err(|error| error.to_string())?;
     Ok(api)
 }
@@ -35,14 +36,21 @@ pub(in crate::cluster) fn api(config: &Config) -> Result<KubernetesApi, String> 
 /// Returns the settings in a configuration with its defaults.
 pub(super) fn settings(config: &Config) -> Result<KubernetesSettings, String> {
     let text = |name| config.text(name).map(str::to_owned);
-    let template = config.text("kubernetes.pod-template-file.taskmanager");
-    let template = template.map(read_template).transpose()?.unwrap_or_default();
+    let template = config
+        .text("kubernetes.pod-template-file.taskmanager")
+        .map(read_template)
+        .transpose()?
+        .unwrap_or_default();
     let api = api(config)?;
+
     // The owner of a pod must be in the same namespace.
     let is_inside = KubernetesApi::from_pod()
         .is_some_and(|own| own.url == api.url && own.namespace == api.namespace);
-    let own_pod = std::env::var("POD_NAME").or_else(|_| std::env::var("HOSTNAME"));
-    let own_pod = own_pod.ok().filter(|_| is_inside);
+    let own_pod = if is_inside {
+        std::env::var("POD_NAME").or_else(|_| std::env::var("HOSTNAME")).ok()
+    } else {
+        None
+    };
     let image = text("kubernetes.container.image.ref");
     if own_pod.is_none() && image.is_none() {
         return Err(format!(
@@ -50,6 +58,7 @@ pub(super) fn settings(config: &Config) -> Result<KubernetesSettings, String> {
             api.namespace
         ));
     }
+
     Ok(KubernetesSettings {
         cluster_id: text("kubernetes.cluster-id").unwrap_or_default(),
         state_folder: text("state.backend.rocksdb.localdir").unwrap_or_default(),
@@ -62,8 +71,10 @@ pub(super) fn settings(config: &Config) -> Result<KubernetesSettings, String> {
 }
 
 fn read_template(path: &str) -> Result<PodTemplate, String> {
-    let text = File::open(path).and_then(|file| read_to_string(file.take(MAX_TEMPLATE_BYTES + 1)));
-    let text = text.map_err(|error| format!("could not read the pod template {path}: {error}"))?;
+    let text = File::open(path)
+        .and_then(|file| read_to_string(file.take(MAX_TEMPLATE_BYTES + 1)))
+        .map_err(|error| format!("could not read the pod template {path}: {error}"))?;
+
     let invalid = |reason: String| format!("invalid pod template {path}: {reason}");
     if text.len() as u64 > MAX_TEMPLATE_BYTES {
         return Err(invalid(format!("expected at most {MAX_TEMPLATE_BYTES} bytes")));

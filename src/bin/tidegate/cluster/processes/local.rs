@@ -24,7 +24,7 @@ const START_TIMEOUT: Duration = Duration::from_secs(30);
 const GRACE_PERIOD: Duration = Duration::from_secs(10);
 
 /// The file that lists the processes of a cluster.
-pub(super) const RECORD: &str = "cluster.json";
+pub(super) const PROCESS_LIST: &str = "cluster.json";
 
 /// The folder of the TaskManagers that JobManagers have started.
 const INSTANCES: &str = "instances";
@@ -37,6 +37,7 @@ fn is_running(process: &LocalProcess) -> bool {
     if process.is_alive() {
         return true;
     }
+
     let began = Instant::now();
     while process.is_exiting() && began.elapsed() < GRACE_PERIOD {
         pause(POLL_INTERVAL);
@@ -72,19 +73,24 @@ impl Process {
     /// Adds the options for certificates, unless the process has them.
     fn use_certificates(&mut self, files: &ClusterFiles) {
         let arguments = &self.process.arguments;
-        let config = files.config(&arguments[0]);
-        let Some(config) = config.filter(|_| !arguments.contains(&"--config".to_owned())) else {
+        let Some(config) = files.config(&arguments[0]) else {
             return;
         };
+        if arguments.iter().any(|argument| argument == "--config") {
+            return;
+        }
+
         for argument in &mut self.process.arguments {
             *argument = argument.replace("http://", "https://");
         }
+
         // The configuration may name another machine's address.
-        let url = self.listens_at().map(|address| format!("https://{address}"));
-        let url = url.into_iter().flat_map(|url| ["--url".to_owned(), url]);
+        if let Some(address) = self.listens_at() {
+            let url = format!("https://{address}");
+            self.process.arguments.extend(["--url".to_owned(), url]);
+        }
         let config = config.to_string_lossy().into_owned();
-        let more: Vec<String> = url.chain(["--config".to_owned(), config]).collect();
-        self.process.arguments.extend(more);
+        self.process.arguments.extend(["--config".to_owned(), config]);
     }
 
     fn log(&self, directory: &Path) -> PathBuf {
@@ -107,15 +113,15 @@ struct Running {
 
 impl Running {
     fn read(directory: &Path) -> Result<Self, String> {
-        let record = directory.join(RECORD);
-        match fs::read(&record) {
+        let file = directory.join(PROCESS_LIST);
+        match fs::read(&file) {
             Ok(text) => {
                 let mut running: Running = serde_json::from_slice(&text).unwrap_or_default();
                 running.follow_move(directory);
                 Ok(running)
             }
             Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(Self::default()),
-            Err(error) => Err(format!("could not read {}: {error}", record.display())),
+            Err(error) => Err(format!("could not read {}: {error}", file.display())),
         }
     }
 
@@ -124,7 +130,9 @@ impl Running {
         if self.processes.iter().any(Process::is_alive) {
             return;
         }
+
         for process in &mut self.processes {
+            // The token is in the cluster's folder, so its path shows where that folder was.
             let token_file = process.value_of("--token-file").map(PathBuf::from);
             let old = token_file.as_deref().and_then(Path::parent);
             let Some(old) = old.filter(|old| *old != directory) else {
@@ -140,8 +148,9 @@ impl Running {
 
     /// Adds the options for certificates to all processes.
     fn use_certificates(&mut self, files: &ClusterFiles) {
-        let processes = self.processes.iter_mut();
-        processes.for_each(|process| process.use_certificates(files));
+        for process in &mut self.processes {
+            process.use_certificates(files);
+        }
         for url in &mut self.urls {
             *url = url.replace("http://", "https://");
         }
@@ -160,12 +169,15 @@ impl Running {
 
     /// Returns the log of each process that doesn't run, with its length.
     fn ends_of_stopped_logs(&self, directory: &Path) -> Vec<(PathBuf, usize)> {
-        let end_of_log = |process: &Process| {
-            let log = process.log(directory);
-            let length = fs::metadata(&log).map_or(0, |file| file.len() as usize);
-            (log, length)
-        };
-        self.processes.iter().filter(|process| !process.is_alive()).map(end_of_log).collect()
+        self.processes
+            .iter()
+            .filter(|process| !process.is_alive())
+            .map(|process| {
+                let log = process.log(directory);
+                let length = fs::metadata(&log).map_or(0, |file| file.len() as usize);
+                (log, length)
+            })
+            .collect()
     }
 
     /// Starts the processes that don't run.
@@ -191,16 +203,18 @@ impl Running {
     fn forget_removed(&mut self, pid: u32, directory: &Path) -> bool {
         let removed = JobManagerError::Removed.to_string();
         let has_left = |process: &Process| {
-            let log = fs::read_to_string(process.log(directory));
-            let log = log.unwrap_or_default();
+            let log = fs::read_to_string(process.log(directory)).unwrap_or_default();
             log.lines().next_back() == Some(&format!("error: {removed}"))
         };
-        let mut processes = self.processes.iter();
-        let index = processes.position(|process| process.process.pid == pid);
-        let index = index.filter(|index| has_left(&self.processes[*index]));
-        let Some(index) = index.filter(|_| self.urls.len() > 1) else {
+
+        let Some(index) = self.processes.iter().position(|process| process.process.pid == pid)
+        else {
             return false;
         };
+        if !has_left(&self.processes[index]) || self.urls.len() <= 1 {
+            return false;
+        }
+
         let process = self.processes.remove(index);
         let is_own = |url: &String| process.listens_at().is_some_and(|at| url.ends_with(at));
         self.urls.retain(|url| !is_own(url));
@@ -208,7 +222,7 @@ impl Running {
     }
 
     fn write(&self, directory: &Path) -> io::Result<()> {
-        private_file::write(&directory.join(RECORD), &serde_json::to_vec(self)?)
+        private_file::write(&directory.join(PROCESS_LIST), &serde_json::to_vec(self)?)
     }
 }
 
@@ -219,6 +233,7 @@ pub(super) fn start(arguments: &StartArgs) -> Result<String, String> {
     restrict_created_files(&directory);
     let token_file = directory.join("token");
     let token = token_of(&token_file).map_err(failed)?;
+
     let mut running = Running::read(&directory)?;
     if running.processes.iter().all(Process::is_alive) && !running.processes.is_empty() {
         return Err(format!(
@@ -227,29 +242,33 @@ pub(super) fn start(arguments: &StartArgs) -> Result<String, String> {
             running.urls[0]
         ));
     }
+
     // A cluster that was stopped or lost a process keeps its processes and ports.
     if running.processes.is_empty() {
         running = plan(arguments, &directory, &token_file);
     }
     let files = ClusterFiles::find(&directory);
     let is_stopped = !running.processes.iter().any(Process::is_alive);
-    if let Some(files) = files.as_ref().filter(|_| is_stopped) {
+    if is_stopped && let Some(files) = &files {
         running.use_certificates(files);
     }
     running.check_ports()?;
+
     // A cluster that was started before its certificates were created doesn't use TLS yet.
     let is_encrypted = running.urls.iter().all(|url| url.starts_with("https:"));
-    let tls = files.as_ref().filter(|_| is_encrypted);
     let known = KnownCluster {
         jobmanagers: running.urls.clone(),
         token: token.clone(),
-        tls: tls.map(ClusterFiles::client),
+        tls: if is_encrypted { files.as_ref().map(ClusterFiles::client) } else { None },
     };
-    let mut remembered = running.urls.iter().map(|url| known.remember(url));
-    remembered.try_for_each(|written| written).map_err(failed)?;
+    for url in &running.urls {
+        known.remember(url).map_err(failed)?;
+    }
+
     let log_ends = running.ends_of_stopped_logs(&directory);
     let mut children = running.start_missing(&directory).map_err(failed)?;
     let is_new = children.len() == running.processes.len();
+
     let managers = JobManagers::new(running.urls.clone(), Some(token)).with_tls(known.tls);
     match wait_until_ready(&managers, &mut children, &mut running, &directory) {
         Ok((taskmanagers, slots)) => {
@@ -275,8 +294,9 @@ pub(super) fn start(arguments: &StartArgs) -> Result<String, String> {
 fn plan(arguments: &StartArgs, directory: &Path, token_file: &Path) -> Running {
     let ports = (0..arguments.jobmanagers).map(|n| arguments.port.saturating_add(n));
     let addresses: Vec<String> = ports.map(|port| format!("127.0.0.1:{port}")).collect();
-    let urls: Vec<String> = addresses.iter().map(|a| format!("http://{a}")).collect();
+    let urls: Vec<String> = addresses.iter().map(|address| format!("http://{address}")).collect();
     let programs = directory.join("programs");
+
     let process = |kind: &str, number: usize, options: Vec<(&str, String)>| {
         let name = format!("{kind}-{number}");
         let path = |path: &Path| path.to_string_lossy().into_owned();
@@ -285,15 +305,18 @@ fn plan(arguments: &StartArgs, directory: &Path, token_file: &Path) -> Running {
             ("--programs", path(&programs)),
             ("--token-file", path(token_file)),
         ];
-        let options = options.into_iter().chain(common);
-        let options = options.flat_map(|(option, value)| [option.to_owned(), value]);
+
+        let options = options
+            .into_iter()
+            .chain(common)
+            .flat_map(|(option, value)| [option.to_owned(), value]);
         let arguments = std::iter::once(kind.to_owned()).chain(options).collect();
-        let process = LocalProcess { pid: 0, arguments };
-        Process { name, process }
+        Process { name, process: LocalProcess { pid: 0, arguments } }
     };
+
     let jobmanagers = addresses.iter().enumerate().map(|(n, address)| {
         let mut options = vec![("--listen", address.clone()), ("--members", urls.join(","))];
-        // With them, `tidegate scale` starts more TaskManagers.
+        // With these options, `tidegate scale` starts more TaskManagers.
         let instances = directory.join(INSTANCES).to_string_lossy().into_owned();
         options.push(("--instances", instances));
         options.extend(arguments.slots.map(|slots| ("--instance-slots", slots.to_string())));
@@ -304,6 +327,7 @@ fn plan(arguments: &StartArgs, directory: &Path, token_file: &Path) -> Running {
         let options = slots.into_iter().chain([("--jobmanager", urls.join(","))]);
         process("taskmanager", n, options.collect())
     });
+
     Running { processes: jobmanagers.chain(taskmanagers).collect(), urls: urls.clone() }
 }
 
@@ -316,28 +340,32 @@ fn wait_until_ready(
 ) -> Result<(usize, u64), String> {
     let began = Instant::now();
     loop {
-        let ended = |child: &mut Child| Some((child.id(), child.try_wait().ok()??));
-        if let Some((pid, status)) = children.iter_mut().find_map(ended) {
+        let exited =
+            children.iter_mut().find_map(|child| Some((child.id(), child.try_wait().ok()??)));
+        if let Some((pid, status)) = exited {
             if !running.forget_removed(pid, directory) {
                 return Err(format!("process {pid} exited with {status}"));
             }
             children.retain(|child| child.id() != pid);
         }
+
         let (jobmanagers, taskmanagers) = running.counts();
         let request = |path: &str| managers.get::<Vec<serde_json::Value>>(path);
         let found = request("/tidegate/v1/members").and_then(|members| {
-            let votes =
-                |member: &&serde_json::Value| member["votes"] == true && member["alive"] == true;
-            let voters = members.iter().filter(votes).count();
+            let voters = members
+                .iter()
+                .filter(|member| member["votes"] == true && member["alive"] == true)
+                .count();
             Ok((voters, request("/tidegate/v1/taskmanagers")?))
         });
         if let Ok((voters, found)) = &found
             && *voters >= jobmanagers
             && found.len() >= taskmanagers
         {
-            let slots = found.iter().filter_map(|one| one["slots"].as_u64());
+            let slots = found.iter().filter_map(|taskmanager| taskmanager["slots"].as_u64());
             return Ok((found.len(), slots.sum()));
         }
+
         if began.elapsed() > START_TIMEOUT {
             let reason = found.err().map(|error| error.to_string());
             return Err(reason.unwrap_or_else(|| "some processes don't report".to_owned()));
@@ -346,7 +374,7 @@ fn wait_until_ready(
     }
 }
 
-/// Returns the first error after these ends of logs. What lies before them belongs to earlier starts.
+/// Returns the first error after these ends of logs. The lines before them belong to earlier starts.
 fn logged_error(log_ends: &[(PathBuf, usize)]) -> Option<String> {
     log_ends.iter().find_map(|(log, end)| {
         let bytes = fs::read(log).ok()?;
@@ -361,10 +389,12 @@ pub(super) fn stop(directory: &Path) -> Result<String, String> {
     let mut running = Running::read(directory)?;
     // TaskManagers stop first, so that JobManagers don't move their jobs.
     running.processes.reverse();
-    let mut alive: Vec<&Process> = running.processes.iter().filter(|p| p.is_alive()).collect();
+    let mut alive: Vec<&Process> =
+        running.processes.iter().filter(|process| process.is_alive()).collect();
     if alive.is_empty() {
         return Err(format!("no cluster runs in {}", directory.display()));
     }
+
     let count = alive.len() + stop_instances(directory);
     alive.iter().for_each(|process| process.process.signal(Signal::TERM));
     let began = Instant::now();
@@ -375,7 +405,8 @@ pub(super) fn stop(directory: &Path) -> Result<String, String> {
             alive.iter().for_each(|process| process.process.signal(Signal::KILL));
         }
     }
-    // The last JobManager may have replaced some.
+
+    // The last JobManager may have replaced some of the stopped TaskManagers.
     stop_instances(directory);
     running.urls.iter().for_each(|url| KnownCluster::forget(url));
     Ok(format!("stopped {} processes\n", count + stop_containers(directory)?))
@@ -396,6 +427,7 @@ fn stop_instances(directory: &Path) -> usize {
     let mut alive = processes(&folder);
     alive.retain(|_, process| is_running(process));
     let count = alive.len();
+
     // After SIGTERM, they would wait for their replacements.
     alive.values().for_each(|process| process.signal(Signal::INT));
     let began = Instant::now();
@@ -406,6 +438,7 @@ fn stop_instances(directory: &Path) -> usize {
             alive.values().for_each(|process| process.signal(Signal::KILL));
         }
     }
+
     for name in processes(&folder).keys() {
         // Without its file, a TaskManager counts as not started.
         let _ = fs::remove_file(folder.join(format!("{name}.json")));

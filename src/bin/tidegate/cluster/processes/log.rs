@@ -71,26 +71,40 @@ pub(super) fn install(config: &Config, file: &Path) -> Result<bool, String> {
     let default = LOG_LEVEL.parse().map_err(|error| format!("{error}"))?;
     let (targets, problem) = targets_or(default);
     let without_output: Targets = targets.clone().with_target(OUTPUT, LevelFilter::OFF);
+
     let needs_copy = is_json || log_file::own_file().is_none();
-    if let Some(folder) = file.parent().filter(|_| needs_copy) {
+    if needs_copy && let Some(folder) = file.parent() {
         create_missing_dirs(folder)
             .map_err(|error| format!("could not create {}: {error}", folder.display()))?;
     }
+
     let copy = Copy(file.to_owned());
     let copy = needs_copy.then(|| {
-        let lines = layer().with_ansi(false).with_writer(move || copy.clone());
-        lines.with_filter(without_output.clone().and(WithoutFalseAlarms))
+        layer()
+            .with_ansi(false)
+            .with_writer(move || copy.clone())
+            .with_filter(without_output.clone().and(WithoutFalseAlarms))
     });
     let text = (!is_json).then(|| {
-        let lines = layer().with_ansi(io::stderr().is_terminal());
-        lines.with_writer(|| Stderr).with_filter(without_output.and(WithoutFalseAlarms))
+        layer()
+            .with_ansi(io::stderr().is_terminal())
+            .with_writer(|| Stderr)
+            .with_filter(without_output.and(WithoutFalseAlarms))
     });
     let json = is_json.then(|| {
-        let lines = layer().json().flatten_event(true);
-        lines.with_writer(io::stdout).with_filter(targets.and(WithoutFalseAlarms))
+        layer()
+            .json()
+            .flatten_event(true)
+            .with_writer(io::stdout)
+            .with_filter(targets.and(WithoutFalseAlarms))
     });
-    let installed = registry().with(copy).with(text).with(json).try_init();
-    installed.map_err(|error| format!("could not start the log: {error}"))?;
+
+    registry()
+        .with(copy)
+        .with(text)
+        .with(json)
+        .try_init()
+        .map_err(|error| format!("could not start the log: {error}"))?;
     if let Some(problem) = problem {
         print_line(format_args!("warning: {problem}"));
     }

@@ -13,15 +13,19 @@ fn is_enabled(config: &Config) -> bool {
 /// Returns the settings for regions of a JobManager in `region`; `None` if the cluster has none.
 pub(super) fn settings(config: &Config, region: &str) -> Result<Option<RegionSettings>, String> {
     let config = config.with_defaults();
+    if !is_enabled(&config) {
+        return Ok(None);
+    }
+
     let mut known = list(config.text("cross-region.known-regions"));
     let primary = config.text("cross-region.primary-region").map(str::to_owned);
-    let primary = primary.or_else(|| known.first().cloned());
-    let Some(primary) = primary.filter(|_| is_enabled(&config)) else {
+    let Some(primary) = primary.or_else(|| known.first().cloned()) else {
         return Ok(None);
     };
     if known.is_empty() {
         known.push(primary.clone());
     }
+
     if !known.contains(&primary) {
         let known = known.join(", ");
         return Err(format!(
@@ -34,6 +38,7 @@ pub(super) fn settings(config: &Config, region: &str) -> Result<Option<RegionSet
             return Err(format!("invalid cross-region.known-regions: {name} is listed twice"));
         }
     }
+
     if !region.is_empty() {
         check_region_name(region)?;
     }
@@ -42,6 +47,7 @@ pub(super) fn settings(config: &Config, region: &str) -> Result<Option<RegionSet
             "jobmanager.role is standby-region, but {region} is the primary region; set the role to primary or standby"
         ));
     }
+
     let time = |name| config.time(name).unwrap_or_default();
     let rate = config.number("cross-region.replication-rate");
     Ok(Some(RegionSettings {
@@ -72,6 +78,7 @@ pub(super) fn configure(
         }
         return Ok(());
     }
+
     jobmanager.region_endpoint = endpoint(config, jobmanager)?;
     // The TaskManagers that a JobManager starts are in its region.
     if let Some(orchestrator) = &mut jobmanager.orchestrator
@@ -98,19 +105,20 @@ fn endpoint(
                 .to_owned(),
         );
     }
+
     let port = config.number("cross-region.endpoint.port").unwrap_or_default();
     let port = u16::try_from(port).map_err(|_| {
         format!("invalid cross-region.endpoint.port '{port}': expected at most 65535")
     })?;
-    let protocol = jobmanager.tls.as_ref().map_or("http", |_| "https");
+    let protocol = if jobmanager.tls.is_some() { "https" } else { "http" };
     let endpoint = RegionEndpoint { host: host.to_owned(), port, protocol: protocol.to_owned() };
     endpoint.to_string().parse().map(Some)
 }
 
 /// Returns the region of a TaskManager: that of its option, or else of the configuration; empty for none.
 pub(super) fn of_taskmanager(config: &Config, option: Option<String>) -> Result<String, String> {
-    let configured = || config.text("taskmanager.region").map(str::to_owned);
-    let Some(region) = option.or_else(configured) else {
+    let Some(region) = option.or_else(|| config.text("taskmanager.region").map(str::to_owned))
+    else {
         return Ok(String::new());
     };
     check_region_name(&region).map(|()| region)
