@@ -68,19 +68,20 @@ pub struct CertificateAuthority {
 impl CertificateAuthority {
     /// Opens the CA in a folder, which consists of `ca.pem` and `ca.key`. Creates it if `ca.pem` is missing.
     pub fn open(folder: &Path) -> Result<Self, AuthorityError> {
-        let paths = [folder.join("ca.pem"), folder.join("ca.key")];
-        let [certificate, key] = &paths;
+        let certificate = &folder.join("ca.pem");
+        let key = &folder.join("ca.key");
         let failed =
             |path: &Path, cause| AuthorityError::File { path: path.display().to_string(), cause };
+
         // A CA without `ca.key` is kept, because its key may be stored at a safer place.
         if !certificate.exists() {
             let (new_certificate, new_key) = Self::generate()?;
-            let written = private_file::write(key, new_key.as_bytes());
-            written.map_err(|cause| failed(key, cause))?;
+            private_file::write(key, new_key.as_bytes()).map_err(|cause| failed(key, cause))?;
             // The certificate is written last, because its presence marks the CA as complete.
-            let written = private_file::write(certificate, new_certificate.as_bytes());
-            written.map_err(|cause| failed(certificate, cause))?;
+            private_file::write(certificate, new_certificate.as_bytes())
+                .map_err(|cause| failed(certificate, cause))?;
         }
+
         let read = |path: &Path| fs::read_to_string(path).map_err(|cause| failed(path, cause));
         Self::from_pem(read(certificate)?, &read(key)?)
     }
@@ -104,6 +105,7 @@ impl CertificateAuthority {
             name: hosts.first().map_or(role.name(), |host| host).to_owned(),
             cause,
         };
+
         let mut names = vec![role.name().to_owned()];
         names.extend_from_slice(hosts);
         let mut parameters = CertificateParams::new(names).map_err(invalid)?;
@@ -115,15 +117,15 @@ impl CertificateAuthority {
             CertificateRole::Client => vec![ExtendedKeyUsagePurpose::ClientAuth],
             _ => vec![ExtendedKeyUsagePurpose::ClientAuth, ExtendedKeyUsagePurpose::ServerAuth],
         };
+
         let key = KeyPair::generate().map_err(invalid)?;
-        let made = parameters.signed_by(&key, &self.issuer).map_err(invalid)?;
-        Ok(format!("{}{}", made.pem(), key.serialize_pem()))
+        let certificate = parameters.signed_by(&key, &self.issuer).map_err(invalid)?;
+        Ok(format!("{}{}", certificate.pem(), key.serialize_pem()))
     }
 }
 
 fn invalid_authority(cause: rcgen::Error) -> AuthorityError {
-    let name = "the CA".to_owned();
-    AuthorityError::Certificate { name, cause }
+    AuthorityError::Certificate { name: "the CA".to_owned(), cause }
 }
 
 /// Returns the parameters of the CA. They never change, so they aren't read from its certificate.
@@ -143,7 +145,6 @@ fn distinguished_name(name: &str) -> DistinguishedName {
 }
 
 fn validity_period(validity: Duration) -> (OffsetDateTime, OffsetDateTime) {
-    let now = Duration::milliseconds(Clock::System.now().0);
-    let now = OffsetDateTime::UNIX_EPOCH + now;
+    let now = OffsetDateTime::UNIX_EPOCH + Duration::milliseconds(Clock::System.now().0);
     (now - MAX_CLOCK_SKEW, now + validity)
 }

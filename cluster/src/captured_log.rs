@@ -12,8 +12,7 @@ pub(crate) fn capture(level: Level, log: impl FnOnce()) -> Vec<String> {
     let messages = Arc::default();
     let capture = Capture(level, Arc::clone(&messages));
     tracing::subscriber::with_default(capture, log);
-    let messages = messages.lock();
-    messages.clone()
+    messages.lock().clone()
 }
 
 struct Capture(Level, Arc<Mutex<Vec<String>>>);

@@ -3,7 +3,7 @@
 //! Files never change, and the metadata comes last. So a copy fetches what is missing or damaged, and an interrupted one
 //! resumes.
 
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::io::{self, Read};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
@@ -78,12 +78,6 @@ pub(crate) struct Progress {
 #[derive(Default)]
 pub(crate) struct Verified(Mutex<BTreeMap<String, (Timestamp, Instant)>>);
 
-impl Verified {
-    fn lock(&self) -> MutexGuard<'_, BTreeMap<String, (Timestamp, Instant)>> {
-        self.0.lock()
-    }
-}
-
 /// One copy of a checkpoint.
 pub(crate) struct CheckpointCopy<'a> {
     pub task: &'a FetchTask,
@@ -94,28 +88,34 @@ pub(crate) struct CheckpointCopy<'a> {
 }
 
 impl CheckpointCopy<'_> {
-    /// Makes the copy whole, and returns its entry for the record.
+    /// Makes the copy whole, and returns its entry for the cluster state.
     pub fn run(&self, origin: &dyn Origin) -> Result<CheckpointEntry, CopyError> {
         let id = CheckpointId(self.task.checkpoint);
         let folder = checkpoint_folder(id);
         let (metadata, bytes) = fetch_metadata(origin, id)?;
         failpoints::reach("copier::after_metadata");
+
         let is_shared = has_master(self.storage)?;
         if !is_shared {
             self.delete_unfinished(id)?;
         }
+
         let files = expected_files(&metadata, &folder);
         let missing = self.find_missing(&files)?;
         if !missing.is_empty() {
             self.fetch_files(origin, &missing)?;
         }
         self.remember(&files, &missing)?;
+
+        // The metadata makes the copy whole, so it is written after all other files.
         failpoints::reach("copier::before_publish");
         self.publish(&join(&folder, METADATA), &bytes)?;
         failpoints::reach("copier::after_publish");
+
         if !is_shared && let Err(error) = self.delete_older() {
             tracing::warn!(job = self.task.job, "could not delete older copies: {error}");
         }
+
         Ok(CheckpointEntry {
             run: self.task.run,
             id: id.0,
@@ -134,21 +134,29 @@ impl CheckpointCopy<'_> {
     /// Deletes the files of earlier copies that never became whole. They could fill the storage.
     fn delete_unfinished(&self, id: CheckpointId) -> Result<(), CheckpointError> {
         let storage = &**self.storage;
-        let all = checkpoints(storage)?.into_iter();
-        let (whole, others): (Vec<_>, Vec<_>) =
-            all.filter(|one| one.kind == BarrierKind::Checkpoint).partition(|one| one.complete);
+        let (whole, others): (Vec<_>, Vec<_>) = checkpoints(storage)?
+            .into_iter()
+            .filter(|listed| listed.kind == BarrierKind::Checkpoint)
+            .partition(|listed| listed.complete);
+
         // The copy of a handover's pause needs files in the folders of its bases, which have no metadata here.
-        let bases = whole.iter().filter_map(|one| read_metadata(storage, &one.folder).ok()?.base);
-        let bases = bases.flat_map(|base| base.subtasks);
-        let bases: Vec<CheckpointId> = bases.map(|file| file.index.barrier.id).collect();
-        let mut unfinished = others.iter().filter(|one| one.id < id && !bases.contains(&one.id));
-        unfinished.try_for_each(|one| retention::discard(storage, &one.folder))
+        let bases: Vec<CheckpointId> = whole
+            .iter()
+            .filter_map(|listed| read_metadata(storage, &listed.folder).ok()?.base)
+            .flat_map(|base| base.subtasks)
+            .map(|file| file.index.barrier.id)
+            .collect();
+
+        others
+            .iter()
+            .filter(|listed| listed.id < id && !bases.contains(&listed.id))
+            .try_for_each(|listed| retention::discard(storage, &listed.folder))
     }
 
     /// Returns the length and the time of the last change of all stored files.
     fn list(&self) -> Result<BTreeMap<String, (u64, Timestamp)>, CheckpointError> {
-        let stored = self.storage.list("")?.into_iter();
-        Ok(stored.map(|f| (f.path, (f.length, f.modified))).collect())
+        let stored = self.storage.list("")?;
+        Ok(stored.into_iter().map(|file| (file.path, (file.length, file.modified))).collect())
     }
 
     /// Returns the files that this region lacks, or has with other content.
@@ -164,21 +172,24 @@ impl CheckpointCopy<'_> {
                 missing.push(file);
                 continue;
             };
-            let known = self.verified.lock().get(&file.path).copied();
+
+            let known = self.verified.0.lock().get(&file.path).copied();
             if known
                 .is_some_and(|(then, at)| then == *changed && at.elapsed() < VERIFICATION_INTERVAL)
             {
                 continue;
             }
+
             if self.is_intact(file)? {
-                self.verified.lock().insert(file.path.clone(), (*changed, Instant::now()));
+                self.verified.0.lock().insert(file.path.clone(), (*changed, Instant::now()));
             } else {
                 let path = self.storage.location(&file.path);
                 tracing::warn!("the copy {path} is damaged; fetching it again");
                 missing.push(file);
             }
         }
-        let bytes = missing.iter().fold(0, |sum: u64, f| sum.saturating_add(f.length));
+
+        let bytes = missing.iter().fold(0, |sum: u64, file| sum.saturating_add(file.length));
         self.progress.missing_bytes.store(bytes, Relaxed);
         Ok(missing)
     }
@@ -200,13 +211,16 @@ impl CheckpointCopy<'_> {
     /// Notes that the `fetched` files are intact, and forgets all but those of this checkpoint. Fails if another file has
     /// changed since its check.
     fn remember(&self, files: &[ExpectedFile], fetched: &[&ExpectedFile]) -> Result<(), CopyError> {
-        let (stored, now) = (self.list()?, Instant::now());
-        let mut verified = self.verified.lock();
+        let stored = self.list()?;
+        let now = Instant::now();
+        let mut verified = self.verified.0.lock();
         let mut known = std::mem::take(&mut *verified);
         let changed = |file: &ExpectedFile| stored.get(&file.path).map(|(_, changed)| *changed);
+
         for file in fetched {
             known.extend(changed(file).map(|changed| (file.path.clone(), (changed, now))));
         }
+
         let mut result = Ok(());
         for file in files {
             match known.get(&file.path) {
@@ -226,14 +240,15 @@ impl CheckpointCopy<'_> {
             buffer: vec![0; RECEIVED_BYTES],
             due: Instant::now(),
         };
+
         for file in files {
             let mut failure = None;
             // After an error, the storage keeps nothing of the file.
             let stored = self.storage.write_stream(&file.path, &mut |put| {
                 self.receive(&mut download, file, put).map_err(|error| {
+                    // The storage accepts only its own errors. It gets a placeholder, and the caller the cause.
                     failure = Some(error);
-                    let path = file.path.clone();
-                    CheckpointError::Missing { path }
+                    CheckpointError::Missing { path: file.path.clone() }
                 })
             });
             if let Some(failure) = failure {
@@ -242,6 +257,7 @@ impl CheckpointCopy<'_> {
             stored?;
             failpoints::reach("copier::after_file");
         }
+
         // Only a response that was read to its end leaves its connection to the next copy.
         let _ = download.response.read(&mut download.buffer);
         Ok(())
@@ -259,12 +275,15 @@ impl CheckpointCopy<'_> {
             CopyError::Fetch(format!("the transfer of {path} broke off: {error}"))
         };
         let damaged = || CopyError::Fetch(format!("{path} differs from its metadata"));
+
         let mut length = [0; 8];
         download.response.read_exact(&mut length).map_err(broken)?;
         if u64::from_be_bytes(length) != file.length {
             return Err(damaged());
         }
-        let (mut left, mut verifier) = (file.length, FileVerifier::new(file));
+
+        let mut left = file.length;
+        let mut verifier = FileVerifier::new(file);
         while left > 0 {
             self.check_cancelled()?;
             let length = left.min(RECEIVED_BYTES as u64);
@@ -272,12 +291,14 @@ impl CheckpointCopy<'_> {
             download.response.read_exact(chunk).map_err(broken)?;
             verifier.update(chunk);
             put(chunk)?;
+
             left -= length;
             self.progress.fetched_bytes.fetch_add(length, Relaxed);
             self.progress.missing_bytes.fetch_sub(length, Relaxed);
             download.throttle(length, self.progress.rate.load(Relaxed));
         }
-        verifier.is_intact().then_some(()).ok_or_else(damaged)
+
+        if verifier.is_intact() { Ok(()) } else { Err(damaged()) }
     }
 
     /// Publishes the metadata, unless an earlier copy or the storage's own replication has.
@@ -292,11 +313,13 @@ impl CheckpointCopy<'_> {
         Ok(self.storage.publish(path, bytes)?)
     }
 
-    /// Deletes all but the last whole copies, and those that the record may name.
+    /// Deletes all but the last whole copies, and those that the cluster state may name.
     fn delete_older(&self) -> Result<(), CheckpointError> {
-        let (storage, now) = (&**self.storage, Clock::System.now());
-        let state = StorageRegistry::new(self.storage.clone());
+        let storage = &**self.storage;
+        let now = Clock::System.now();
+        let registry = StorageRegistry::new(self.storage.clone());
         let kept: Vec<CheckpointId> = self.task.kept.iter().copied().map(CheckpointId).collect();
+
         // One damaged metadata file would keep all copies from being deleted.
         for listed in checkpoints(storage)? {
             let is_old = listed.id.0 < self.task.checkpoint && !kept.contains(&listed.id);
@@ -307,10 +330,11 @@ impl CheckpointCopy<'_> {
                 }
             }
         }
+
         let retention =
             Retention { retain: KEPT_COPIES, grace: Duration::ZERO, ..Retention::default() };
-        retention::delete_subsumed_except(storage, &state, &retention, Timestamp::MAX, &kept)?;
-        retention::delete_orphans(storage, &state, &retention, now, false).map(drop)
+        retention::delete_subsumed_except(storage, &registry, &retention, Timestamp::MAX, &kept)?;
+        retention::delete_orphans(storage, &registry, &retention, now, false).map(drop)
     }
 }
 
@@ -340,8 +364,12 @@ fn fetch_metadata(
     id: CheckpointId,
 ) -> Result<(CheckpointMetadata, Vec<u8>), CopyError> {
     let mut bytes = Vec::new();
-    let read = origin.metadata()?.take(LARGEST_METADATA).read_to_end(&mut bytes);
-    read.map_err(|error| CopyError::Fetch(error.to_string()))?;
+    origin
+        .metadata()?
+        .take(LARGEST_METADATA)
+        .read_to_end(&mut bytes)
+        .map_err(|error| CopyError::Fetch(error.to_string()))?;
+
     let metadata = CheckpointMetadata::decode("the metadata that the job's master sent", &bytes)?;
     if (metadata.id, metadata.kind) != (id, BarrierKind::Checkpoint) {
         let reason = "the job's master sent the metadata of another checkpoint";

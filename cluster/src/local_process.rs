@@ -51,8 +51,8 @@ impl LocalProcess {
 
     /// Sends a signal to the process, if it still runs.
     pub fn signal(&self, signal: rustix::process::Signal) {
-        if let Some(pid) =
-            rustix::process::Pid::from_raw(self.pid as i32).filter(|_| self.is_alive())
+        if let Some(pid) = rustix::process::Pid::from_raw(self.pid as i32)
+            && self.is_alive()
         {
             let _ = rustix::process::kill_process(pid, signal);
         }

@@ -15,11 +15,9 @@ static OWN_COPY: OnceLock<PathBuf> = OnceLock::new();
 /// Appends to a log that is rotated at this size, and removes all other permissions than these from its file.
 pub(crate) fn append(path: &Path, mode: u32, text: &[u8], max_bytes: u64) -> io::Result<()> {
     // The file is opened each time, because another thread may have rotated it.
-    let open = || {
-        let mut options = OpenOptions::new();
-        options.create(true).append(true).mode(mode).open(path)
-    };
+    let open = || OpenOptions::new().create(true).append(true).mode(mode).open(path);
     let mut log = open()?;
+
     let found = log.metadata()?;
     if found.mode() & 0o777 & !mode != 0 {
         // An earlier version created readable logs. Some file systems can't change permissions, so an error is ignored.
@@ -29,6 +27,7 @@ pub(crate) fn append(path: &Path, mode: u32, text: &[u8], max_bytes: u64) -> io:
         fs::rename(path, path.with_extension("log.1"))?;
         log = open()?;
     }
+
     log.write_all(text)
 }
 
@@ -57,6 +56,8 @@ pub(crate) fn read_end(path: &Path, max_bytes: u64) -> String {
     let length = fs::metadata(path).map_or(0, |found| found.len());
     let begin = length.saturating_sub(max_bytes);
     let text = read_from(path, begin, max_bytes).unwrap_or_default();
+
+    // The text may start in the middle of a line.
     match text.split_once('\n') {
         Some((_, whole)) if begin > 0 => whole.to_owned(),
         _ => text,

@@ -29,17 +29,20 @@ pub(crate) fn delete_old(folder: &Path, limits: LogRetention, is_used: impl Fn(&
     let mut sum: u64 = logs.iter().map(|log| log.bytes).sum();
     logs.retain(|log| !is_used(&log.path));
     logs.sort_by_key(|log| log.changed);
+
     for log in logs {
         let age = log.changed.elapsed().unwrap_or_default();
         if age < limits.age && sum <= limits.bytes {
             return;
         }
+
         sum -= log.bytes;
         if let Err(error) = fs::remove_file(&log.path) {
             tracing::warn!("could not delete the old log {}: {error}", log.path.display());
             continue;
         }
-        // This fails while a folder has other files.
+
+        // Remove the folders that have become empty. `remove_dir` fails for all others.
         let mut above = log.path.parent();
         while let Some(parent) = above.filter(|parent| *parent != folder) {
             if fs::remove_dir(parent).is_err() {

@@ -60,6 +60,7 @@ impl LogSender {
     pub fn send(&mut self, logs: &[LogSource]) {
         let urls = self.managers.urls();
         self.receivers.retain(|url, _| urls.contains(url));
+
         for url in urls {
             let receiver = self.receivers.entry(url.clone()).or_insert_with(|| {
                 let mut client = self.managers.only(url).waiting_for(SEND_TIMEOUT);
@@ -74,8 +75,9 @@ impl LogSender {
 impl Receiver {
     fn send(&mut self, logs: &[LogSource]) {
         self.received.retain(|name, _| logs.iter().any(|log| log.name == *name));
-        let new = logs.iter().filter_map(|log| self.new_lines(log));
-        let (pieces, lengths): (Vec<LogPiece>, Vec<u64>) = new.unzip();
+        let (pieces, lengths): (Vec<LogPiece>, Vec<u64>) =
+            logs.iter().filter_map(|log| self.new_lines(log)).unzip();
+
         // A JobManager that doesn't answer gets the lines later.
         if !pieces.is_empty() && self.client.post::<_, ()>(PATH, &pieces).is_ok() {
             let names = pieces.into_iter().map(|piece| piece.log);
@@ -92,13 +94,14 @@ impl Receiver {
         if received == length {
             return None;
         }
+
         let begin = received.max(length.saturating_sub(MAX_PIECE_BYTES));
         let mut text = read_from(&log.path, begin, length - begin).ok()?;
         if begin > received {
             let missing = begin - received;
             text.insert_str(0, &format!("({missing} bytes are only in the log on its machine)\n"));
         }
-        let log = log.name.clone();
-        Some((LogPiece { log, text }, length))
+
+        Some((LogPiece { log: log.name.clone(), text }, length))
     }
 }

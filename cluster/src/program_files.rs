@@ -23,8 +23,7 @@ pub(crate) fn keep(path: &Path) -> io::Result<()> {
 
 /// Returns the programs in a folder that are not among the needed ones. Other files in the folder don't count.
 pub(crate) fn find_unneeded(folder: &Path, needed: &BTreeSet<String>) -> Vec<PathBuf> {
-    let files = fs::read_dir(folder).into_iter().flatten().flatten();
-    let unneeded = files.filter(|file| {
+    let is_unneeded = |file: &fs::DirEntry| {
         let name = file.file_name().to_string_lossy().into_owned();
         let is_program = name.len() == 64 && name.bytes().all(|byte| byte.is_ascii_hexdigit());
         let min_age = if name.ends_with(".part") {
@@ -36,8 +35,10 @@ pub(crate) fn find_unneeded(folder: &Path, needed: &BTreeSet<String>) -> Vec<Pat
         };
         let changed = file.metadata().and_then(|data| data.modified());
         changed.is_ok_and(|changed| changed.elapsed().is_ok_and(|age| age > min_age))
-    });
-    unneeded.map(|file| file.path()).collect()
+    };
+
+    let files = fs::read_dir(folder).into_iter().flatten().flatten();
+    files.filter(is_unneeded).map(|file| file.path()).collect()
 }
 
 /// Deletes programs, and logs which.

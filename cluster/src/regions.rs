@@ -1,5 +1,5 @@
-//! Decides what happens between the regions of a cluster. All decisions are pure: they follow from the settings, the record,
-//! and the silence of each region.
+//! Decides what happens between the regions of a cluster. All decisions are pure: they follow from the settings, the
+//! cluster state, and the silence of each region.
 //!
 //! A job runs in one region. Its *standby* pulls copies of its checkpoints, and takes it over: by a planned move from its
 //! newest checkpoint, or by a failover from the newest copy.
@@ -56,7 +56,7 @@ pub struct RegionSettings {
     pub copy_retention: Duration,
     /// The time between two checks of the endpoints.
     pub health_check_interval: Duration,
-    /// The endpoints by region. One that is registered in the record overrides them.
+    /// The endpoints by region. One that is registered in the cluster state overrides them.
     pub endpoints: BTreeMap<String, RegionEndpoint>,
     /// The paths at which endpoints are checked, by region.
     pub health_check_paths: BTreeMap<String, String>,
@@ -74,7 +74,7 @@ impl RegionSettings {
         Checksum::of(&serde_json::to_vec(&compared).unwrap_or_default()).to_string()
     }
 
-    /// Returns the active region. Until the record has regions, it is the primary one.
+    /// Returns the active region. Until the cluster state has regions, it is the primary one.
     pub(crate) fn active<'a>(&'a self, cluster_state: &'a ClusterState) -> &'a str {
         match cluster_state.regions.active.as_str() {
             "" => &self.primary,
@@ -190,29 +190,27 @@ impl<'a> RegionView<'a> {
     }
 
     fn free_slots(&self) -> BTreeMap<&'a str, u32> {
-        let regions = self.contacts.regions.iter();
-        regions.map(|(name, one)| (&**name, one.free)).collect()
+        self.contacts.regions.iter().map(|(name, contact)| (&**name, contact.free)).collect()
     }
 
     /// Returns the jobs that have not ended, those that were submitted first at the start.
     fn jobs(&self) -> Vec<(&'a String, &'a JobRecord)> {
-        let jobs = self.cluster_state.jobs.iter();
-        let mut jobs: Vec<_> = jobs.filter(|(_, job)| job.end.is_none()).collect();
+        let mut jobs: Vec<_> =
+            self.cluster_state.jobs.iter().filter(|(_, job)| job.end.is_none()).collect();
         jobs.sort_by_key(|(_, job)| job.submitted);
         jobs
     }
 
     /// Returns the jobs that have had a run in a region.
     fn placed_jobs(&self) -> impl Iterator<Item = (&'a String, &'a JobRecord)> + use<'a> {
-        let jobs = self.jobs().into_iter();
-        jobs.filter(|(_, job)| job.run > 0 && !job.placement.region.is_empty())
+        self.jobs().into_iter().filter(|(_, job)| job.run > 0 && !job.placement.region.is_empty())
     }
 
     /// Returns `true` if a TaskManager or master of a region has reported within the failover delay.
     fn reports(&self, region: &str) -> bool {
-        let reports =
-            |one: &Contact| one.has_reported && one.silence < self.settings.failover_delay;
-        self.contact(region).is_some_and(reports)
+        self.contact(region).is_some_and(|contact| {
+            contact.has_reported && contact.silence < self.settings.failover_delay
+        })
     }
 
     /// Returns `true` if a region has had TaskManagers, and neither they nor its masters report.
@@ -220,44 +218,49 @@ impl<'a> RegionView<'a> {
         let Some(state) = self.state(region).filter(|state| state.has_reported) else {
             return false;
         };
-        let is_silent = |one: &Contact| one.silence >= self.settings.failover_delay;
-        let is_silent =
-            self.contacts.has_all_reports && self.contact(region).is_some_and(is_silent);
+
+        let is_silent = self.contacts.has_all_reports
+            && self
+                .contact(region)
+                .is_some_and(|contact| contact.silence >= self.settings.failover_delay);
+        // A recorded loss holds until the region reports, also under a new leader.
         is_silent || state.lost.is_some() && !self.reports(region)
     }
 
     /// Returns the time at which a lost region fell silent.
     fn silent_since(&self, region: &str) -> i64 {
-        let silence = self.contact(region).map_or(0, |one| millis(one.silence));
+        let silence = self.contact(region).map_or(0, |contact| millis(contact.silence));
         let recorded = self.state(region).and_then(|state| state.lost);
         recorded.unwrap_or(self.now - silence)
     }
 
     /// Returns `true` if a region can run jobs now.
     fn is_live(&self, region: &str) -> bool {
-        let has_taskmanagers = |one: &Contact| !one.taskmanagers.is_empty();
-        self.reports(region) && self.contact(region).is_some_and(has_taskmanagers)
+        self.reports(region)
+            && self.contact(region).is_some_and(|contact| !contact.taskmanagers.is_empty())
     }
 
     /// Returns the region that takes over from this one: the active one, or else the first one that is live.
     fn standby_of(&self, region: &str) -> Option<&'a str> {
-        let mut all = std::iter::once(self.active()).chain(self.names());
-        all.find(|other| *other != region && self.is_live(other))
+        std::iter::once(self.active())
+            .chain(self.names())
+            .find(|other| *other != region && self.is_live(other))
     }
 
     /// Returns the region that gets the copies of a job.
     fn standby_for(&self, job: &'a JobRecord) -> Option<&'a str> {
         let target = job.placement.target.as_ref().map(|to| to.region.as_str());
         let region = self.settings.of_job(self.cluster_state, job);
-        let target = target.filter(|target| self.is_live(target));
-        target.or_else(|| self.standby_of(region))
+        target.filter(|target| self.is_live(target)).or_else(|| self.standby_of(region))
     }
 
     /// Returns the programs of the jobs that a region would take over.
     pub fn standby_programs(&self, region: &str) -> Vec<String> {
-        let jobs = self.placed_jobs();
-        let jobs = jobs.filter(|(_, job)| self.standby_for(job) == Some(region));
-        let mut programs: Vec<String> = jobs.map(|(_, job)| job.spec.artifact.clone()).collect();
+        let mut programs: Vec<String> = self
+            .placed_jobs()
+            .filter(|(_, job)| self.standby_for(job) == Some(region))
+            .map(|(_, job)| job.spec.artifact.clone())
+            .collect();
         programs.sort_unstable();
         programs.dedup();
         programs
@@ -271,7 +274,7 @@ fn millis(time: Duration) -> i64 {
 /// Returns the reason why a job can't run in any other region.
 fn lasting_obstacle(job: &JobRecord) -> Option<String> {
     let placement = &job.placement;
-    if let Some(bound) = placement.traits.as_ref().and_then(|one| one.bound.as_ref()) {
+    if let Some(bound) = placement.traits.as_ref().and_then(|traits| traits.bound.as_ref()) {
         return Some(format!("its {bound} of {}", placement.region));
     }
     if job.has_never_started() {
@@ -284,6 +287,7 @@ fn lasting_obstacle(job: &JobRecord) -> Option<String> {
     if job.has_stopped() {
         return Some("a savepoint has stopped it".to_owned());
     }
+
     let is_old = placement.traits.is_some() && placement.storage().is_none();
     let name = &job.spec.name;
     is_old.then(|| format!("its program is too old for copies; build job {name} anew"))
@@ -291,7 +295,8 @@ fn lasting_obstacle(job: &JobRecord) -> Option<String> {
 
 /// Returns the reason why a job doesn't fit into the free slots of a region.
 fn slot_obstacle(job: &JobRecord, region: &str, free: &BTreeMap<&str, u32>) -> Option<String> {
-    let (needed, free) = (job.spec.slots.max(1), free.get(region).copied().unwrap_or(0));
+    let needed = job.spec.slots.max(1);
+    let free = free.get(region).copied().unwrap_or(0);
     (free < needed).then(|| format!("it needs {needed} slots, and {free} are free in {region}"))
 }
 

@@ -1,8 +1,8 @@
-//! The record of a cluster: its jobs, programs, tokens and JobManagers. It holds the desired state, which the scheduler
+//! The cluster state: jobs, programs, tokens and JobManagers. It holds the desired state, which the scheduler
 //! decides on, and the actual state, which masters report.
 //!
-//! The record is a pure state machine. So all JobManagers that apply the same commands in the same order have the same
-//! record.
+//! The cluster state is a pure state machine. So all JobManagers that apply the same commands in the same order have the same
+//! cluster state.
 
 pub(crate) mod arguments;
 mod command;
@@ -36,19 +36,19 @@ use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use tidegate_actors::cluster_client::{MasterReport, ScalingDecision};
 
-/// The first version of the record that counts crashes.
+/// The first version of the cluster state that counts crashes.
 const CRASHES_VERSION: u32 = 2;
 
-/// The first version of the record that lists TaskManagers and leaders, starts TaskManagers, and forgets old jobs.
+/// The first version of the cluster state that lists TaskManagers and leaders, starts TaskManagers, and forgets old jobs.
 const HISTORY_VERSION: u32 = 3;
 
-/// The first version of the record that has regions, handovers and decisions of the autoscaler.
+/// The first version of the cluster state that has regions, handovers and decisions of the autoscaler.
 const REGIONS_VERSION: u32 = 4;
 
-/// The first version of the record that knows which job continues which, and which program a copy fits.
+/// The first version of the cluster state that knows which job continues which, and which program a copy fits.
 const LINEAGE_VERSION: u32 = 5;
 
-/// The record of a cluster.
+/// The state of a cluster, which Raft replicates among its JobManagers.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct ClusterState {
     /// The version that all JobManagers understand; 0 until they have reported theirs.
@@ -92,8 +92,8 @@ pub struct ClusterState {
 pub type Registry = ClusterState;
 
 impl ClusterState {
-    /// Applies a command, or returns the reason why the record rejects it. Each command has one method, in the file of its
-    /// subject.
+    /// Applies a command, or returns the reason why the cluster state rejects it. Each command has one method, in the file
+    /// of its subject.
     #[rustfmt::skip] // One line for each command.
     pub fn apply(&mut self, command: Command) -> Result<(), Refused> {
         match command {
@@ -114,12 +114,14 @@ impl ClusterState {
             }
             Command::Move { job, run, worker, taskmanager } => self.move_worker(&job, run, worker, taskmanager)?,
             Command::Report { job, run, status, attempt, checkpoints, address, call, answers, restart, at } => {
-                let (problem, end, support, handover, load, pace) = (None, None, None, None, None, None);
-                let report = MasterReport { run, status, attempt, checkpoints, address, call, answers, restart, problem, end, support, handover, load, pace };
+                let report = MasterReport {
+                    run, status, attempt, checkpoints, address, call, answers, restart,
+                    problem: None, end: None, support: None, handover: None, load: None, pace: None,
+                };
                 self.record_report(&job, report, at)?;
             }
             Command::Rescale { job, run, parallelism, slots, subtasks } => {
-                self.rescale_job(&job, run, parallelism, (slots, subtasks))?;
+                self.rescale_job(&job, run, parallelism, slots, subtasks)?;
             }
             Command::Complete { job, checkpoint } => self.complete_checkpoint(&job, checkpoint)?,
             Command::CountCrash { job, run, attempt } => self.count_crash(&job, run, attempt)?,
@@ -150,27 +152,27 @@ impl ClusterState {
         self.version = self.version.max(version);
     }
 
-    /// Returns `true` if all JobManagers of this record understand [`Command::CountCrash`].
+    /// Returns `true` if all JobManagers understand [`Command::CountCrash`].
     pub fn counts_crashes(&self) -> bool {
         self.version >= CRASHES_VERSION
     }
 
-    /// Returns `true` if all JobManagers of this record understand [`Command::Forget`] and the commands after it.
+    /// Returns `true` if all JobManagers understand [`Command::Forget`] and the commands after it.
     pub fn keeps_history(&self) -> bool {
         self.version >= HISTORY_VERSION
     }
 
-    /// Returns `true` if all JobManagers of this record understand [`Command::ConfigureRegions`] and the commands after it.
+    /// Returns `true` if all JobManagers understand [`Command::ConfigureRegions`] and the commands after it.
     pub fn knows_regions(&self) -> bool {
         self.version >= REGIONS_VERSION
     }
 
-    /// Returns `true` if all JobManagers of this record understand [`Command::Handover`] and [`Command::Decide`].
+    /// Returns `true` if all JobManagers understand [`Command::Handover`] and [`Command::Decide`].
     pub fn knows_handovers(&self) -> bool {
         self.knows_regions()
     }
 
-    /// Returns `true` if all JobManagers of this record understand [`Command::Continue`].
+    /// Returns `true` if all JobManagers understand [`Command::Continue`].
     pub fn knows_lineage(&self) -> bool {
         self.version >= LINEAGE_VERSION
     }

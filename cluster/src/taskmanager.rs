@@ -147,9 +147,12 @@ pub fn run(settings: TaskManagerSettings) -> io::Result<()> {
         usage: Usage::default(),
         measured: None,
     };
-    let (id, slots) = (&taskmanager.id, taskmanager.settings.slots);
+
+    let id = &taskmanager.id;
+    let slots = taskmanager.settings.slots;
     let jobmanagers = taskmanager.settings.jobmanagers.join(", ");
     tracing::info!(id, slots, "reporting to {jobmanagers}");
+
     loop {
         match events.recv_timeout(POLL_INTERVAL) {
             Ok(Event::Answered(answer)) => taskmanager.receive(answer),
@@ -157,6 +160,7 @@ pub fn run(settings: TaskManagerSettings) -> io::Result<()> {
             Ok(Event::Interrupted) => taskmanager.must_exit = true,
             Err(_) => {}
         }
+
         if taskmanager.must_exit || taskmanager.has_drained() {
             taskmanager.leave(&events);
             return Ok(());
@@ -201,13 +205,19 @@ impl TaskManager {
         }
         self.memory.check(&mut self.processes);
         self.measure();
-        let is_expired =
-            |p: &Process| p.unwanted.is_some_and(|at| at.elapsed() > ENDED_PROCESS_RETENTION);
+
+        let is_expired = |process: &Process| {
+            process.unwanted.is_some_and(|at| at.elapsed() > ENDED_PROCESS_RETENTION)
+        };
         self.processes.retain(|_, process| process.end.is_none() || !is_expired(process));
-        let logs = self.processes.iter().filter(|(_, process)| !process.is_errand);
-        let logs =
-            logs.map(|(key, process)| LogSource { name: key.clone(), path: process.log.clone() });
-        self.process_logs.set(logs.collect());
+        let logs = self
+            .processes
+            .iter()
+            .filter(|(_, process)| !process.is_errand)
+            .map(|(key, process)| LogSource { name: key.clone(), path: process.log.clone() })
+            .collect();
+        self.process_logs.set(logs);
+
         self.copies.check();
         if self.reporter.is_ready() {
             let report = self.report();
@@ -220,11 +230,17 @@ impl TaskManager {
             return;
         }
         self.measured = Some(Instant::now());
+
         let is_own = |pid| self.processes.values().any(|process| process.pid() == Some(pid));
         system::collect_orphans(is_own);
-        let children = self.processes.values().filter_map(Process::pid);
-        let pids = children.chain([std::process::id()]);
-        let used: Vec<(u64, Duration)> = pids.filter_map(usage_of).collect();
+
+        let used: Vec<(u64, Duration)> = self
+            .processes
+            .values()
+            .filter_map(Process::pid)
+            .chain([std::process::id()])
+            .filter_map(usage_of)
+            .collect();
         let memory_total = total_memory().unwrap_or(0);
         self.memory.update(memory_total);
         self.usage = Usage {
@@ -240,8 +256,10 @@ impl TaskManager {
     fn report(&self) -> TaskManagerReport {
         let processes = self.processes.iter().map(|(key, process)| {
             let log = fs::metadata(&process.log).ok();
-            let changed = log.as_ref().and_then(|log| log.modified().ok());
-            let changed = changed.and_then(|at| at.duration_since(UNIX_EPOCH).ok());
+            let changed = log
+                .as_ref()
+                .and_then(|log| log.modified().ok())
+                .and_then(|at| at.duration_since(UNIX_EPOCH).ok());
             ProcessReport {
                 key: key.clone(),
                 end: process.end.clone(),
@@ -249,6 +267,7 @@ impl TaskManager {
                 log_changed: changed.map_or(0, |since| since.as_millis() as i64),
             }
         });
+
         TaskManagerReport {
             host: self.settings.host,
             pid: std::process::id(),
@@ -290,9 +309,11 @@ impl TaskManager {
         if orders.term < self.term {
             return;
         }
+
         if orders.term > self.term {
             tracing::debug!(term = orders.term, "a new leader sends the desired state");
         }
+        // The first answer shows that a JobManager has accepted this TaskManager.
         if self.term == 0
             && let Err(error) = private_file::write(&self.settings.ready_file, b"")
         {
@@ -301,6 +322,7 @@ impl TaskManager {
         self.term = orders.term;
         self.managers.update_urls(orders.jobmanagers);
         self.must_exit |= orders.exit;
+
         for (key, process) in &mut self.processes {
             let is_wanted = orders.processes.iter().any(|order| order.key == *key);
             if !is_wanted {
@@ -311,6 +333,7 @@ impl TaskManager {
                 process.kill();
             }
         }
+
         for mut order in orders.processes {
             // An ended process stays in the map while it is desired, so it is not started again.
             if self.is_leaving || self.processes.contains_key(&order.key) {
@@ -323,11 +346,13 @@ impl TaskManager {
                 self.processes.insert(order.key, process);
             }
         }
+
         self.copies.reconcile(orders.copies, &self.settings);
         for program in orders.programs {
             // A download that fails now is repeated, at the latest when the job arrives.
             let _ = self.programs.get(&program, &self.settings, &self.managers);
         }
+
         for key in orders.logs {
             let text = match self.processes.get(&key) {
                 Some(process) => process.last_output(),
@@ -341,26 +366,32 @@ impl TaskManager {
     /// Starts a process; returns `None` while its program is downloaded.
     fn start(&mut self, order: &ProcessOrder) -> Option<Process> {
         let log = self.settings.folder.join(format!("{}.log", order.key));
-        let fetched = self.programs.get(&order.artifact, &self.settings, &self.managers);
-        let program = match fetched? {
+        let program = match self.programs.get(&order.artifact, &self.settings, &self.managers)? {
             Ok(program) => program,
             // The JobManagers receive this error as the end of the process.
             Err(error) => return Some(Process::failed(log, error)),
         };
-        let tls = self.settings.tls.as_ref().map(TlsSettings::environment);
-        let tls = tls.map(|(name, value)| (name.to_owned(), value));
+
+        let tls = self
+            .settings
+            .tls
+            .as_ref()
+            .map(TlsSettings::environment)
+            .map(|(name, value)| (name.to_owned(), value));
         let share = self.memory.share_of(&order.environment);
-        let more = self
+        let variables = self
             .memory
             .environment(&share)
             .into_iter()
             .chain(tls)
             .chain([dns::environment(), self.settings.ports.environment()]);
-        let started = Process::start(&program, order, more, &log, self.settings.logs_output);
+
+        let started = Process::start(&program, order, variables, &log, self.settings.logs_output);
         // A process that was started during the download keeps the file open for a moment.
         if started.as_ref().is_err_and(|error| error.kind() == ErrorKind::ExecutableFileBusy) {
             return None;
         }
+
         let mut process = started.unwrap_or_else(|error| {
             let reason = format!("could not start the job's program: {error}");
             Process::failed(log, reason)

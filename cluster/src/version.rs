@@ -1,11 +1,11 @@
-//! The version of the record, and of the messages between JobManagers.
+//! The version of the cluster state, and of the messages between JobManagers.
 //!
-//! During a rolling update, two versions of this program share one record. The record has the latest version that all
-//! JobManagers understand. The leader raises it automatically when the last JobManager runs the newer program. Until then, each
-//! of them can be rolled back; afterwards, the older program refuses to start.
+//! During a rolling update, two versions of this program share one cluster state. The cluster state has the latest version
+//! that all JobManagers understand. The leader raises it automatically when the last JobManager runs the newer program.
+//! Until then, each of them can be rolled back; afterwards, the older program refuses to start.
 //!
 //! If you add a command, a field that older programs must not ignore, or another kind of message, raise [`LATEST_VERSION`],
-//! and write the new form only if the record has that version.
+//! and write the new form only if the cluster state has that version.
 
 use std::sync::OnceLock;
 
@@ -19,21 +19,23 @@ const VERSION_VARIABLE: &str = "TIDEGATE_TEST_VERSION";
 pub(crate) fn supported() -> u32 {
     static SUPPORTED: OnceLock<u32> = OnceLock::new();
     *SUPPORTED.get_or_init(|| {
-        let chosen = std::env::var(VERSION_VARIABLE).ok();
-        chosen.and_then(|text| text.parse().ok()).unwrap_or(LATEST_VERSION)
+        std::env::var(VERSION_VARIABLE)
+            .ok()
+            .and_then(|text| text.parse().ok())
+            .unwrap_or(LATEST_VERSION)
     })
 }
 
 /// Returns the higher version that all members understand, if there is one. `known` returns the version that a member has
 /// reported.
 pub(crate) fn next(
-    record: u32,
+    current: u32,
     members: impl IntoIterator<Item = u64>,
     known: impl Fn(u64) -> Option<u32>,
 ) -> Option<u32> {
     // `None` is the minimum: a member without a report may run any version.
     let lowest = members.into_iter().map(known).min()??;
-    (lowest > record).then_some(lowest)
+    (lowest > current).then_some(lowest)
 }
 
 #[cfg(test)]

@@ -19,7 +19,7 @@ pub(super) const DISTANT_ELECTION_TICK: usize = 20;
 /// The upper limit of all election timeouts, in ticks.
 pub(super) const MAX_ELECTION_TICK: usize = 250;
 
-/// Returns the options of a member whose record in memory has all changes up to the index `applied`.
+/// Returns the options of a member whose cluster state in memory has all changes up to the index `applied`.
 pub(super) fn config_of(id: u64, applied: u64, election_tick: usize) -> Config {
     Config {
         id,

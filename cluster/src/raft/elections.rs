@@ -1,8 +1,8 @@
 //! Election timeouts. Each member has a rank, and campaigns after those of lower ranks: members that campaign together split
 //! the votes.
 //!
-//! The ranks follow from the record, so they change with it. Members of the active region come first: a leader in another
-//! region would add a round trip between regions to each change.
+//! The ranks follow from the cluster state, so they change with it. Members of the active region come first: a leader in
+//! another region would add a round trip between regions to each change.
 
 use crate::registry::ClusterState;
 use std::ops::RangeInclusive;
@@ -13,6 +13,15 @@ const MAX_ACTIVE_RANK: usize = 3;
 /// The highest rank with its own timeout in the other regions.
 const MAX_STANDBY_RANK: usize = 10;
 
+/// Ticks between two ranks in the active region. The timeouts of the ranks must not overlap.
+const ACTIVE_RANK_TICKS: usize = 4;
+
+/// Ticks between two ranks in the other regions, whose messages take longer.
+const STANDBY_RANK_TICKS: usize = 20;
+
+/// Ticks for which the other regions wait, so that all ranks of the active region campaign first.
+const STANDBY_DELAY_TICKS: usize = (MAX_ACTIVE_RANK + 1) * ACTIVE_RANK_TICKS;
+
 /// Returns the ticks without a leader after which a member campaigns. `leader` led last: it is lost then, so it has no rank.
 pub(super) fn election_timeout(
     state: &ClusterState,
@@ -20,30 +29,39 @@ pub(super) fn election_timeout(
     me: u64,
     leader: u64,
 ) -> RangeInclusive<usize> {
-    let (members, recorded) = (&state.members, &state.regions);
-    // Without regions in the record, that of the first member is the active one, and the others follow with their members.
+    let members = &state.members;
+    let recorded = &state.regions;
+
+    // Without regions in the cluster state, that of the first member is the active one, and the others follow with their
+    // members.
     let active = recorded.is_enabled().then_some(&recorded.active);
     let of_members = members.values().map(|member| &member.region);
-    let regions = active.into_iter().chain(&recorded.known).chain(of_members);
-    let regions: Vec<&String> = regions.collect();
+    let regions: Vec<&String> =
+        active.into_iter().chain(&recorded.known).chain(of_members).collect();
+
+    // Members are ordered by the position of their region, and then by their number.
     let position = |id: u64| {
         let region = &members.get(&id)?.region;
-        let region = active.filter(|_| region.is_empty()).unwrap_or(region);
+        let region = if region.is_empty() { active.unwrap_or(region) } else { region };
         Some((regions.iter().position(|known| *known == region)?, id))
     };
-    let others = members.keys().filter(|id| **id != me && **id != leader);
-    let others: Vec<(usize, u64)> = others.filter_map(|id| position(*id)).collect();
-    let (active, standby): (Vec<_>, Vec<_>) =
-        others.into_iter().partition(|(region, _)| *region == 0);
-    // A member that joins is not in its own record yet, so it comes last.
+    let (active, standby): (Vec<_>, Vec<_>) = members
+        .keys()
+        .filter(|id| **id != me && **id != leader)
+        .filter_map(|id| position(*id))
+        .partition(|(region, _)| *region == 0);
+    // A member that joins is not in its own cluster state yet, so it comes last.
     let mine = position(me).unwrap_or((usize::MAX, me));
-    let before = |others: &[(usize, u64)]| others.iter().filter(|other| **other < mine).count();
+    let rank = |others: &[(usize, u64)]| others.iter().filter(|other| **other < mine).count();
+
     if mine.0 == 0 {
-        let first = election_tick + 4 * before(&active).min(MAX_ACTIVE_RANK);
+        let first = election_tick + ACTIVE_RANK_TICKS * rank(&active).min(MAX_ACTIVE_RANK);
         // The others may have counted one tick less, and would not vote yet.
         first + 1..=first + 2
     } else {
-        let first = election_tick + 16 + 20 * before(&standby).min(MAX_STANDBY_RANK);
+        let first = election_tick
+            + STANDBY_DELAY_TICKS
+            + STANDBY_RANK_TICKS * rank(&standby).min(MAX_STANDBY_RANK);
         first..=first + 10
     }
 }

@@ -4,7 +4,7 @@ use slog::{Drain, KV, Key, Level, OwnedKVList, Record, Serializer};
 use std::convert::Infallible;
 use std::fmt::{self, Write};
 
-/// The target of all forwarded records.
+/// The target of all forwarded messages.
 const TARGET: &str = "tidegate_cluster::raft";
 
 /// Returns the logger for the library.
@@ -12,10 +12,10 @@ pub(super) fn logger() -> slog::Logger {
     slog::Logger::root(TracingDrain, slog::o!())
 }
 
-/// Hands records to `tracing`, with the member and the term as fields.
+/// Hands log messages to `tracing`, with the member and the term as fields.
 struct TracingDrain;
 
-/// Emits an event if `tracing` wants this level. Only then the record is formatted.
+/// Emits an event if `tracing` wants this level. Only then is the message formatted.
 macro_rules! forward {
     ($level:ident, $record:expr, $logger:expr) => {
         if tracing::enabled!(target: TARGET, tracing::Level::$level) {
@@ -43,7 +43,7 @@ impl Drain for TracingDrain {
     }
 }
 
-/// The key-value pairs of a record.
+/// The key-value pairs of a log message.
 #[derive(Default)]
 struct Pairs {
     member: Option<u64>,

@@ -1,4 +1,4 @@
-//! The log of one member, with all other state that must survive a restart, in its own database.
+//! The Raft log of one member, with all other state that must survive a restart, in its own database.
 //!
 //! The log is short, because each snapshot compacts it. So memory holds all of it, and the database is read only when the
 //! member starts.
@@ -22,7 +22,7 @@ const COMPACTED_KEY: &[u8] = b"cut";
 const MEMBER_KEY: &[u8] = b"member";
 const ENTRY_PREFIX: u8 = b'e';
 
-/// The reasons why the log can't be read or written. The member must end then, because it can't store what it confirms to
+/// The reasons why the Raft log can't be read or written. The member must end then, because it can't store what it confirms to
 /// others.
 #[derive(Debug, thiserror::Error)]
 pub enum LogError {
@@ -32,13 +32,13 @@ pub enum LogError {
          folder, and let this JobManager join again"
     )]
     Database(#[from] rocksdb::Error),
-    /// A newer version of this program has written the record.
+    /// A newer version of this program has written the cluster state.
     #[error(
         "the cluster's record has version {found}, and this program understands version {known} at most: the cluster was \
          upgraded; start its JobManagers with the newer program"
     )]
     Newer {
-        /// The version of the record.
+        /// The version of the cluster state.
         found: u32,
         /// The latest version that this program understands.
         known: u32,
@@ -50,12 +50,12 @@ pub enum LogError {
     Damaged(String),
 }
 
-/// The log.
+/// The Raft log, in memory and in its database.
 pub(super) struct Log {
     database: DB,
     /// The number of the member whose log this is.
     pub member: u64,
-    /// `true` if the next round must take a snapshot: a follower needs a newer one, or the record has a new version.
+    /// `true` if the next round must take a snapshot: a follower needs a newer one, or the cluster state has a new version.
     pub wants_snapshot: Cell<bool>,
     hard: HardState,
     conf: ConfState,
@@ -85,7 +85,7 @@ fn entry_key(index: u64) -> [u8; 9] {
 }
 
 impl Log {
-    /// Opens the log in a folder. `first` returns the member's number and the snapshot with which a new log starts; if it returns
+    /// Opens the Raft log in a folder. `first` returns the member's number and the snapshot with which a new log starts; if it returns
     /// `None`, only an existing log is opened.
     pub fn open(
         folder: &Path,
@@ -105,6 +105,7 @@ impl Log {
         // confirmed to others.
         options.set_wal_recovery_mode(DBRecoveryMode::TolerateCorruptedTailRecords);
         let database = DB::open(&options, folder)?;
+
         match database.get(SNAPSHOT_KEY)? {
             Some(snapshot) => Self::read(database, &snapshot).map(Some),
             None => first()
@@ -124,6 +125,7 @@ impl Log {
             compacted: (0, 0),
             entries: VecDeque::new(),
         };
+
         let mut changes = Changes::default();
         changes.0.put(MEMBER_KEY, encode(&member)?);
         log.install(snapshot, &mut changes)?;
@@ -136,6 +138,7 @@ impl Log {
         let mut hard = HardState::default();
         (hard.term, hard.vote, hard.commit) = decode(&read(HARD_KEY)?)?;
         let compacted = decode(&read(COMPACTED_KEY)?)?;
+
         Ok(Log {
             member: decode(&read(MEMBER_KEY)?)?,
             wants_snapshot: Cell::new(false),
@@ -158,11 +161,13 @@ impl Log {
         let Some(first) = entries.first().map(|entry| entry.index) else {
             return Ok(());
         };
+
         let kept = first.saturating_sub(self.compacted.0 + 1) as usize;
         // A new leader's entries replace those that were never committed.
         for replaced in self.entries.drain(kept.min(self.entries.len())..) {
             changes.0.delete(entry_key(replaced.index));
         }
+
         for entry in entries {
             let wire = encode(&WireEntry::from(entry.clone()))?;
             changes.0.put(entry_key(entry.index), wire);
@@ -197,13 +202,17 @@ impl Log {
         for entry in self.entries.drain(..) {
             changes.0.delete(entry_key(entry.index));
         }
+
         let metadata = snapshot.get_metadata();
-        let (index, term) = (metadata.index, metadata.term);
+        let index = metadata.index;
+        let term = metadata.term;
         let mut hard = self.hard.clone();
         // With a lower term, this member could vote twice in the same term.
-        (hard.term, hard.commit) = (hard.term.max(term), hard.commit.max(index));
+        hard.term = hard.term.max(term);
+        hard.commit = hard.commit.max(index);
         self.set_hard(hard, changes)?;
         self.set_conf(metadata.get_conf_state().clone(), changes)?;
+
         self.compacted = (index, term);
         changes.0.put(COMPACTED_KEY, encode(&self.compacted)?);
         changes.0.put(SNAPSHOT_KEY, encode(&WireSnapshot::from(&snapshot))?);
@@ -211,8 +220,8 @@ impl Log {
         Ok(())
     }
 
-    /// Stores a snapshot of the record at an applied index, and removes the entries before it. The latest `keep` entries stay,
-    /// so followers that lag a little need no snapshot.
+    /// Stores a snapshot of the cluster state at an applied index, and removes the entries before it. The latest `keep`
+    /// entries stay, so followers that lag a little need no snapshot.
     pub fn compact(
         &mut self,
         data: Vec<u8>,
@@ -224,10 +233,12 @@ impl Log {
         let mut snapshot = Snapshot::default();
         snapshot.set_data(data.into());
         let metadata = snapshot.mut_metadata();
-        (metadata.index, metadata.term) = (applied, term);
+        metadata.index = applied;
+        metadata.term = term;
         metadata.set_conf_state(self.conf.clone());
         changes.0.put(SNAPSHOT_KEY, encode(&WireSnapshot::from(&snapshot))?);
         self.snapshot = snapshot;
+
         // The snapshot lacks the entries that are not applied yet.
         while self.entries.len() as u64 > keep && self.compacted.0 < applied {
             let Some(first) = self.entries.pop_front() else {
@@ -267,6 +278,7 @@ fn read_entries(database: &DB, first: u64) -> Result<VecDeque<Entry>, LogError> 
         if key.first() != Some(&ENTRY_PREFIX) || key.len() != 9 {
             break;
         }
+
         let entry: Entry = decode::<WireEntry>(&value)?.into();
         if entry.index != first + entries.len() as u64 {
             let reason = format!("log entries before {} are missing", entry.index);
@@ -293,12 +305,14 @@ impl Storage for Log {
         if low <= self.compacted.0 {
             return Err(raft::Error::Store(StorageError::Compacted));
         }
+
         let begin = (low - self.compacted.0 - 1) as usize;
         let count = high.saturating_sub(low) as usize;
         let mut found: Vec<Entry> = self.entries.iter().skip(begin).take(count).cloned().collect();
         if found.len() < count {
             return Err(raft::Error::Store(StorageError::Unavailable));
         }
+
         limit_size(&mut found, max_size.into());
         Ok(found)
     }
@@ -310,8 +324,11 @@ impl Storage for Log {
         if index < self.compacted.0 {
             return Err(raft::Error::Store(StorageError::Compacted));
         }
-        let found = self.entries.get((index - self.compacted.0 - 1) as usize);
-        found.map(|entry| entry.term).ok_or(raft::Error::Store(StorageError::Unavailable))
+
+        self.entries
+            .get((index - self.compacted.0 - 1) as usize)
+            .map(|entry| entry.term)
+            .ok_or(raft::Error::Store(StorageError::Unavailable))
     }
 
     fn first_index(&self) -> raft::Result<u64> {

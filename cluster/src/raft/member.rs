@@ -8,7 +8,7 @@ use super::elections::{choose_tick, election_timeout};
 use super::library_log;
 use super::log::{Changes, Log, LogError};
 use super::node::{Applied, Group, Input, Leadership, MemberChange, Replica};
-use super::record::{Proposal, check_version, read_registry};
+use super::record::{Proposal, check_version, read_cluster_state};
 use super::wire::WireMessage;
 use crate::registry::ClusterState;
 use parking_lot::RwLock;
@@ -30,7 +30,7 @@ const CATCH_UP_TICKS: u64 = 4;
 const MAX_LEARNER_LAG: u64 = 20;
 /// The missing entries from which a voter is too far behind to get the leadership.
 const MAX_SUCCESSOR_LAG: u64 = 128;
-/// The entries after which the log is compacted. The simulation needs many snapshots.
+/// The entries after which the Raft log is compacted. The simulation needs many snapshots.
 const SNAPSHOT_AFTER: usize = if cfg!(test) { 20 } else { 1000 };
 /// The latest entries that stay after that, for followers that lag a little.
 const KEPT_ENTRIES: u64 = if cfg!(test) { 5 } else { 200 };
@@ -56,7 +56,7 @@ pub(super) struct Member {
     must_apply: Option<u64>,
     /// The term since which this member leads.
     led_since: Option<u64>,
-    // These are dropped after the log: `Replica::closed` waits for that.
+    // These are dropped after the Raft log: `Replica::closed` waits for that.
     leadership: watch::Sender<Leadership>,
     applied_index: watch::Sender<u64>,
     group: watch::Sender<Group>,
@@ -64,20 +64,20 @@ pub(super) struct Member {
 }
 
 impl Member {
-    /// Creates a member from its log, and the handle for other threads.
+    /// Creates a member from its Raft log, and the handle for other threads.
     pub fn new(
         log: Log,
         election_tick: usize,
         send: Box<dyn Fn(WireMessage) + Send>,
     ) -> Result<(Self, Replica), LogError> {
         let id = log.member;
-        let cluster_state = read_registry(log.first_snapshot())?;
-        let cluster_state = Arc::new(RwLock::new(cluster_state));
-        // The record in memory starts with the snapshot, so later entries are applied again.
+        let cluster_state = Arc::new(RwLock::new(read_cluster_state(log.first_snapshot())?));
+        // The cluster state in memory starts with the snapshot, so later entries are applied again.
         let applied = log.first_snapshot().get_metadata().index;
         let config = config_of(id, applied, election_tick);
         let node = RawNode::new(&config, log, &library_log::logger())
             .map_err(|error| LogError::Damaged(error.to_string()))?;
+
         let (inputs, received) = channel();
         let member = Member {
             node,
@@ -100,6 +100,7 @@ impl Member {
         };
         // Messages of members that have left may arrive before the first tick.
         member.update_group(false);
+
         let replica = Replica {
             inputs,
             cluster_state,
@@ -128,8 +129,8 @@ impl Member {
             tracing::error!("could not keep this JobManager running: {reason}");
             end_process();
         };
-        let thread = thread::Builder::new().name("tidegate-raft".into());
-        thread.spawn(run).map(drop)
+
+        thread::Builder::new().name("tidegate-raft".into()).spawn(run).map(drop)
     }
 
     fn run(mut self) -> Result<(), LogError> {
@@ -147,12 +148,14 @@ impl Member {
                 Err(RecvTimeoutError::Timeout) => {}
                 Err(RecvTimeoutError::Disconnected) => return Ok(()),
             }
+
             let now = Instant::now();
             if now >= due {
                 self.tick();
                 // After a suspension of the machine, the time must not count as silence of the leader.
                 due = now + TICK_INTERVAL;
             }
+
             // An error ends this member: it must not vote or confirm entries that it can't store.
             self.process_ready()?;
             self.update_leadership();
@@ -162,17 +165,23 @@ impl Member {
     /// Counts one tick. The library then sends heartbeats, or campaigns after the election timeout.
     fn tick(&mut self) {
         let raft = &mut self.node.raft;
-        let (me, leader) = (raft.id, raft.leader_id);
+        let me = raft.id;
+        let leader = raft.leader_id;
         if leader != 0 {
             self.last_leader = leader;
         }
-        let ticks = {
-            let cluster_state = self.cluster_state.read();
-            election_timeout(&cluster_state, raft.election_timeout(), me, self.last_leader)
-        };
+
+        let ticks = election_timeout(
+            &self.cluster_state.read(),
+            raft.election_timeout(),
+            me,
+            self.last_leader,
+        );
         raft.set_randomized_election_timeout(choose_tick(&ticks, me, raft.term));
         self.node.tick();
         self.ticks += 1;
+
+        // After a start, request the leader's commit index: this member has caught up once it has applied that entry.
         if self.must_apply.is_none() && leader != 0 && self.ticks.is_multiple_of(CATCH_UP_TICKS) {
             // The context of a linearizable read is a number of 8 bytes, so this longer one can't be taken for a read.
             self.node.read_index(format!("start of {me}").into_bytes());
@@ -243,6 +252,7 @@ impl Member {
         let mut data = format!("{{\"number\":{number},\"command\":").into_bytes();
         data.extend(command);
         data.push(b'}');
+
         // After an error, dropping `reply` reports to the proposer that the change is unconfirmed.
         if self.node.propose(Vec::new(), data).is_ok() {
             self.proposers.insert(number, reply);
@@ -254,9 +264,12 @@ impl Member {
         if !self.node.has_ready() {
             return Ok(());
         }
+
         let mut ready = self.node.ready();
-        // Only a leader has messages here: it counts itself after its own disk is synced.
+        // Only a leader has messages here. It may send entries before it stores them, because it counts itself towards
+        // the quorum only after its own disk is synced.
         self.send_all(ready.take_messages());
+
         let mut changes = Changes::default();
         // The library has an empty snapshot where there is none.
         let snapshot = ready.snapshot();
@@ -265,8 +278,11 @@ impl Member {
         }
         self.confirm_reads(ready.take_read_states());
         self.apply(ready.take_committed_entries(), &mut changes)?;
+
+        // Votes and acknowledgements leave only after the sync, so a restart can't take them back.
         self.store(&mut ready, changes)?;
         self.send_all(ready.take_persisted_messages());
+
         self.advance(ready)?;
         self.report_applied();
         Ok(())
@@ -278,13 +294,13 @@ impl Member {
         }
     }
 
-    /// Replaces the record by the snapshot that the leader has sent.
+    /// Replaces the cluster state by the snapshot that the leader has sent.
     fn install_snapshot(
         &mut self,
         snapshot: Snapshot,
         changes: &mut Changes,
     ) -> Result<(), LogError> {
-        let cluster_state = read_registry(&snapshot)?;
+        let cluster_state = read_cluster_state(&snapshot)?;
         self.applied = snapshot.get_metadata().index;
         self.node.mut_store().install(snapshot, changes)?;
         *self.cluster_state.write() = cluster_state;
@@ -295,6 +311,7 @@ impl Member {
     fn confirm_reads(&mut self, reads: Vec<ReadState>) {
         for read in reads {
             let Ok(number) = read.request_ctx.try_into().map(u64::from_be_bytes) else {
+                // This is not a read, but the answer to the request in `tick`.
                 self.must_apply.get_or_insert(read.index);
                 continue;
             };
@@ -323,25 +340,23 @@ impl Member {
         }
         self.send_all(light.take_messages());
         self.apply(light.take_committed_entries(), &mut changes)?;
+
         let is_wanted = self.node.store().wants_snapshot.take();
         if is_wanted || self.node.store().len() > SNAPSHOT_AFTER + KEPT_ENTRIES as usize {
             self.compact(&mut changes)?;
         }
+
         // The commit index can be found again, so this write needs no sync.
         self.node.store().write(changes, false)?;
         self.node.advance_apply();
         Ok(())
     }
 
-    /// Replaces old entries by a snapshot of the record.
+    /// Replaces old entries by a snapshot of the cluster state.
     fn compact(&mut self, changes: &mut Changes) -> Result<(), LogError> {
-        let data = {
-            let cluster_state = self.cluster_state.read();
-            serde_json::to_vec(&*cluster_state)
-        };
-        let data = data.map_err(|error| LogError::Damaged(error.to_string()))?;
-        let log = self.node.mut_store();
-        log.compact(data, self.applied, KEPT_ENTRIES, changes)
+        let data = serde_json::to_vec(&*self.cluster_state.read())
+            .map_err(|error| LogError::Damaged(error.to_string()))?;
+        self.node.mut_store().compact(data, self.applied, KEPT_ENTRIES, changes)
     }
 
     /// Publishes the applied index, and answers the reads that waited for it.
@@ -351,6 +366,7 @@ impl Member {
         if self.must_apply.is_some_and(|index| index <= applied) {
             self.has_caught_up.send_if_modified(|known| !std::mem::replace(known, true));
         }
+
         let ready = self.confirmed_reads.extract_if(.., |(index, _)| *index <= applied);
         for (_, reply) in ready {
             let _ = reply.send(());
@@ -367,14 +383,18 @@ impl Member {
                     Ok(change) => change.as_change(),
                     Err(_) => ConfChangeV2::default(),
                 };
-                let conf = self.node.apply_conf_change(&change);
-                let conf = conf.map_err(|error| LogError::Damaged(error.to_string()))?;
+                let conf = self
+                    .node
+                    .apply_conf_change(&change)
+                    .map_err(|error| LogError::Damaged(error.to_string()))?;
                 self.node.mut_store().set_conf(conf, changes)?;
                 continue;
             }
+            // Each new leader appends an empty entry.
             if entry.get_data().is_empty() {
                 continue;
             }
+
             let proposal = Proposal::read(&entry)?;
             let applied = {
                 let mut cluster_state = self.cluster_state.write();
@@ -411,6 +431,7 @@ impl Member {
             // A short log has fewer entries than `MAX_LEARNER_LAG`, and a new learner has none of them.
             group.learners.insert(*id, leads && is_near && progress.matched > 0);
         }
+
         self.group.send_if_modified(|known| {
             let has_changed = *known != group;
             if has_changed {
@@ -423,7 +444,8 @@ impl Member {
     /// Publishes the leader and the term, if they have changed. A new leader reports itself only after it has applied all
     /// changes that were committed before it.
     fn update_leadership(&mut self) {
-        let (leads, term) = (self.leads(), self.node.raft.term);
+        let leads = self.leads();
+        let term = self.node.raft.term;
         if !leads || self.led_since.is_some_and(|since| since != term) {
             // The next leader may commit these changes or drop them. Their proposers learn that they are unconfirmed.
             self.proposers.clear();
@@ -435,9 +457,11 @@ impl Member {
             self.led_since = Some(term);
         }
         self.update_group(leads);
+
         let store = self.node.store();
         // The first entry of a term is applied after all that earlier leaders have committed.
-        let is_current = raft::Storage::term(store, self.applied).is_ok_and(|of| of == term);
+        let is_current =
+            raft::Storage::term(store, self.applied).is_ok_and(|applied_term| applied_term == term);
         let now = Leadership { leader: self.node.raft.leader_id, term, leads: leads && is_current };
         let member = self.node.raft.id;
         self.leadership.send_if_modified(|known| {

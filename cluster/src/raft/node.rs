@@ -24,7 +24,7 @@ const PROPOSAL_TIMEOUT: Duration = Duration::from_secs(5);
 pub struct RaftSettings {
     /// The folder of the member's database.
     pub folder: PathBuf,
-    /// The number and the first record of a new member; `None` for one that has a database.
+    /// The number and the first cluster state of a new member; `None` for one that has a database.
     pub birth: Option<Birth>,
     /// `true` if the members are in several regions, so that elections wait longer for messages.
     pub spans_regions: bool,
@@ -36,20 +36,20 @@ pub struct RaftSettings {
 pub struct Birth {
     /// The member's number, which no other member has had.
     pub id: u64,
-    /// The record with which a new group starts, including all of its first members. Empty for a member that joins a group: the
-    /// leader sends it the record.
+    /// The cluster state with which a new group starts, including all of its first members. Empty for a member that joins a
+    /// group: the leader sends it the cluster state.
     pub first: ClusterState,
 }
 
-/// The members of the group after all committed changes that this member has applied. The record may list others, which are
-/// about to join or leave.
+/// The members of the group after all committed changes that this member has applied. The cluster state may list others,
+/// which are about to join or leave.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Group {
     /// The members that count towards the quorum.
     pub voters: BTreeSet<u64>,
-    /// The members that only receive the log. On the leader, `true` marks those that have nearly all of it.
+    /// The members that only receive the Raft log. On the leader, `true` marks those that have nearly all of it.
     pub learners: BTreeMap<u64, bool>,
-    /// On the leader, the voters that lack much of the log.
+    /// On the leader, the voters that lack much of the Raft log.
     pub lagging: BTreeSet<u64>,
 }
 
@@ -95,10 +95,10 @@ pub(super) enum Input {
     Change(MemberChange),
 }
 
-/// A change of the group's members, as the log stores it.
+/// A change of the group's members, as the Raft log stores it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum MemberChange {
-    /// Adds a learner, which only receives the log, or makes a voter one.
+    /// Adds a learner, which only receives the Raft log, or makes a voter one.
     Listen(u64),
     /// Makes a learner a voter.
     Vote(u64),
@@ -116,6 +116,7 @@ impl MemberChange {
         };
         single.node_id = member;
         single.set_change_type(kind);
+
         let mut change = ConfChangeV2::default();
         change.set_changes(vec![single].into());
         change
@@ -146,6 +147,7 @@ impl Replica {
         let Some(log) = Log::open(&settings.folder, first)? else {
             return Ok(None);
         };
+
         let election_tick =
             if settings.spans_regions { DISTANT_ELECTION_TICK } else { ELECTION_TICK };
         let (member, replica) = Member::new(log, election_tick, Box::new(send))?;
@@ -176,7 +178,8 @@ impl Replica {
         self.group.borrow().clone()
     }
 
-    /// Reads this member's copy of the record, which may be outdated. Call [`Replica::confirm`] first for a linearizable read.
+    /// Reads this member's copy of the cluster state, which may be outdated. Call [`Replica::confirm`] first for a
+    /// linearizable read.
     pub fn read<R>(&self, read: impl FnOnce(&ClusterState) -> R) -> R {
         read(&self.cluster_state.read())
     }
@@ -198,11 +201,13 @@ impl Replica {
         self.applied.clone()
     }
 
-    /// Proposes a change, and waits until it is applied. A quorum has stored it then. The inner result is that of the record.
+    /// Proposes a change, and waits until it is applied. A quorum has stored it then. The inner result is that of the
+    /// cluster state.
     pub async fn propose(&self, command: Command) -> Result<Applied, Unconfirmed> {
         let (reply, applied) = oneshot::channel();
         let encoded = serde_json::to_vec(&command).map_err(|_| Unconfirmed::NotLeader)?;
         let _ = self.inputs.send(Input::Propose(encoded, reply));
+
         match tokio::time::timeout(PROPOSAL_TIMEOUT, applied).await {
             Ok(Ok(applied)) => Ok(applied),
             Ok(Err(_)) => Err(Unconfirmed::NotLeader),
@@ -215,6 +220,7 @@ impl Replica {
     pub async fn confirm(&self) -> Result<(), Unconfirmed> {
         let (reply, confirmed) = oneshot::channel();
         let _ = self.inputs.send(Input::Confirm(reply));
+
         match tokio::time::timeout(PROPOSAL_TIMEOUT, confirmed).await {
             Ok(Ok(())) => Ok(()),
             Ok(Err(_)) => Err(Unconfirmed::NotLeader),

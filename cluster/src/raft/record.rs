@@ -1,4 +1,4 @@
-//! The stored forms of the record and its changes, in snapshots and in entries of the log.
+//! The stored forms of the cluster state and its changes, in snapshots and in entries of the Raft log.
 
 use super::log::LogError;
 use crate::registry::{ClusterState, Command};
@@ -6,7 +6,7 @@ use crate::version;
 use raft::eraftpb::{Entry, Snapshot};
 use serde::{Deserialize, Serialize};
 
-/// A command in the log, with the number under which its proposer waits for the result.
+/// A command in the Raft log, with the number under which its proposer waits for the result.
 #[derive(Serialize, Deserialize)]
 pub(super) struct Proposal {
     pub number: u64,
@@ -27,36 +27,40 @@ pub(super) fn first_snapshot(state: &ClusterState) -> Snapshot {
     if state.members.is_empty() {
         return snapshot;
     }
+
     let data = serde_json::to_vec(state).expect("a record has only strings and numbers as keys");
     snapshot.set_data(data.into());
+
     let metadata = snapshot.mut_metadata();
     // With index 0, a new group would look like a member that has lost its disk.
-    (metadata.index, metadata.term) = (1, 1);
+    metadata.index = 1;
+    metadata.term = 1;
     let voters = state.members.keys().copied().collect();
     metadata.mut_conf_state().set_voters(voters);
     snapshot
 }
 
-/// Reads the record of a snapshot.
-pub(super) fn read_registry(snapshot: &Snapshot) -> Result<ClusterState, LogError> {
+/// Reads the cluster state of a snapshot.
+pub(super) fn read_cluster_state(snapshot: &Snapshot) -> Result<ClusterState, LogError> {
     if snapshot.get_data().is_empty() {
         return Ok(ClusterState::default());
     }
-    // A newer record may have other fields, so its version is checked before they are read.
-    let version: RecordVersion = serde_json::from_slice(snapshot.get_data()).unwrap_or_default();
+
+    // A newer cluster state may have other fields, so its version is checked before they are read.
+    let version: StateVersion = serde_json::from_slice(snapshot.get_data()).unwrap_or_default();
     check_version(version.version)?;
-    let read = serde_json::from_slice(snapshot.get_data());
-    read.map_err(|error| LogError::Damaged(format!("could not read its snapshot: {error}")))
+    serde_json::from_slice(snapshot.get_data())
+        .map_err(|error| LogError::Damaged(format!("could not read its snapshot: {error}")))
 }
 
-/// The only field that records of all versions have.
+/// The only field that the cluster state has in all versions.
 #[derive(Default, Deserialize)]
-struct RecordVersion {
+struct StateVersion {
     #[serde(default)]
     version: u32,
 }
 
-/// Fails if this program is too old for a record of this version.
+/// Fails if this program is too old for a cluster state of this version.
 pub(super) fn check_version(found: u32) -> Result<(), LogError> {
     let known = version::supported();
     if found <= known { Ok(()) } else { Err(LogError::Newer { found, known }) }

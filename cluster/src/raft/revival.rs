@@ -1,7 +1,7 @@
-//! Founds a new group from the record of one member, for a cluster that has lost its quorum for good.
+//! Founds a new group from the cluster state of one member, for a cluster that has lost its quorum for good.
 
 use super::log::{Changes, Log, LogError};
-use super::record::{Proposal, first_snapshot, read_registry};
+use super::record::{Proposal, first_snapshot, read_cluster_state};
 use crate::registry::{ClusterState, Member};
 use raft::eraftpb::EntryType;
 use raft::{GetEntriesContext, Storage};
@@ -11,29 +11,29 @@ use std::path::{Path, PathBuf};
 /// the old one.
 const ELECTION_BITS: u32 = 20;
 
-/// The numbers that new members skip. The old group may have assigned them to members that this record doesn't list.
+/// The numbers that new members skip. The old group may have assigned them to members that this cluster state doesn't list.
 const SKIPPED_MEMBERS: u64 = 100;
 
-/// The record of a stopped JobManager.
+/// The cluster state of a stopped JobManager.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Survivor {
     /// The JobManager's number.
     pub id: u64,
-    /// Term and index of its last change. The survivor with the highest has the newest record.
+    /// Term and index of its last change. The survivor with the highest has the newest cluster state.
     pub last: (u64, u64),
-    /// The record with all changes, including those that the old group may not have committed.
+    /// The cluster state with all changes, including those that the old group may not have committed.
     pub registry: ClusterState,
 }
 
-/// The reasons why a record can't be read, or can't found a group.
+/// The reasons why a cluster state can't be read, or can't found a group.
 #[derive(Debug, thiserror::Error)]
 pub enum RevivalError {
-    /// The folder has no record.
+    /// The folder has no cluster state.
     #[error(
         "could not find a record in {0}; name the folder that `tidegate jobmanager --directory` gives to a JobManager"
     )]
     Missing(PathBuf),
-    /// The record's JobManager has left the cluster.
+    /// The JobManager of this folder has left the cluster.
     #[error(
         "could not use this record: its JobManager {0} had left the cluster; take that of another one"
     )]
@@ -48,18 +48,24 @@ pub fn generation_of(term: u64) -> u64 {
     term >> ELECTION_BITS
 }
 
-/// Reads the record in the folder of a JobManager. With `found`, this JobManager becomes the only member of a new group.
+/// Reads the cluster state in the folder of a JobManager. With `found`, this JobManager becomes the only member of a new group.
 pub fn revive(folder: &Path, found: bool) -> Result<Survivor, RevivalError> {
-    let record = folder.join("record");
+    let database = folder.join("record");
     // Opening a missing database would create one.
-    if !record.join("CURRENT").is_file() {
+    if !database.join("CURRENT").is_file() {
         return Err(RevivalError::Missing(folder.to_owned()));
     }
-    let log = Log::open(&record, || None)?;
-    let mut log = log.ok_or_else(|| RevivalError::Missing(folder.to_owned()))?;
+
+    let mut log =
+        Log::open(&database, || None)?.ok_or_else(|| RevivalError::Missing(folder.to_owned()))?;
     let survivor = read(&log)?;
-    let me = survivor.registry.members.get(&survivor.id).cloned();
-    let me = me.ok_or(RevivalError::Removed(survivor.id))?;
+    let me = survivor
+        .registry
+        .members
+        .get(&survivor.id)
+        .cloned()
+        .ok_or(RevivalError::Removed(survivor.id))?;
+
     if found {
         found_group(&mut log, &survivor, me)?;
     }
@@ -71,37 +77,41 @@ fn read_error(error: raft::Error) -> LogError {
 }
 
 fn read(log: &Log) -> Result<Survivor, LogError> {
-    let mut registry = read_registry(log.first_snapshot())?;
-    let (first, last) = (log.first_index(), log.last_index());
-    let (first, last) = (first.map_err(read_error)?, last.map_err(read_error)?);
-    let first = first.max(log.first_snapshot().get_metadata().index + 1);
+    let mut registry = read_cluster_state(log.first_snapshot())?;
+    let after_snapshot = log.first_snapshot().get_metadata().index + 1;
+    let first = log.first_index().map_err(read_error)?.max(after_snapshot);
+    let last = log.last_index().map_err(read_error)?;
     let context = GetEntriesContext::empty(false);
     let entries = if first <= last {
         log.entries(first, last + 1, None, context).map_err(read_error)?
     } else {
         Vec::new()
     };
+
     for entry in entries {
         if entry.get_entry_type() == EntryType::EntryNormal && !entry.get_data().is_empty() {
-            // A command that the record rejected is rejected again.
+            // A command that the cluster state rejected is rejected again.
             let _ = registry.apply(Proposal::read(&entry)?.command);
         }
     }
+
     Ok(Survivor { id: log.member, last: (log.term(last).map_err(read_error)?, last), registry })
 }
 
-/// Replaces the log by a snapshot of the record for a group of one.
+/// Replaces the Raft log by a snapshot of the cluster state for a group of one.
 fn found_group(log: &mut Log, survivor: &Survivor, me: Member) -> Result<(), LogError> {
     let mut registry = survivor.registry.clone();
     let newest = registry.members.keys().last().copied().unwrap_or(0);
     registry.last_member = registry.last_member.max(newest) + SKIPPED_MEMBERS;
     registry.members = [(survivor.id, me)].into();
+
     let hard = log.initial_state().map_err(read_error)?.hard_state;
     let (term, index) = survivor.last;
     let mut snapshot = first_snapshot(&registry);
     let metadata = snapshot.mut_metadata();
     metadata.term = (generation_of(term.max(hard.term)) + 1) << ELECTION_BITS;
     metadata.index = index + 1;
+
     let mut changes = Changes::default();
     log.install(snapshot, &mut changes)?;
     log.write(changes, true)
@@ -137,7 +147,7 @@ mod tests {
         replica
     }
 
-    /// Reads a record as soon as its thread has closed it.
+    /// Reads a cluster state as soon as its thread has closed it.
     fn survivor(folder: &Path, found: bool) -> Survivor {
         let began = Instant::now();
         loop {

@@ -5,7 +5,7 @@
 use raft::eraftpb;
 use serde::{Deserialize, Serialize};
 
-/// An entry of the log.
+/// An entry of the Raft log.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct WireEntry {
     kind: u8,
@@ -25,7 +25,7 @@ pub struct WireConf {
     auto_leave: bool,
 }
 
-/// A snapshot of the record.
+/// A snapshot of the cluster state.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct WireSnapshot {
     data: Vec<u8>,
@@ -99,7 +99,8 @@ mod protobuf_free {
             let mut entry = Entry::default();
             let kind = ENTRY_KINDS.get(wire.kind as usize).copied();
             entry.set_entry_type(kind.unwrap_or(EntryType::EntryNormal));
-            (entry.term, entry.index) = (wire.term, wire.index);
+            entry.term = wire.term;
+            entry.index = wire.index;
             entry.set_data(wire.data.into());
             entry.set_context(wire.context.into());
             entry
@@ -145,8 +146,10 @@ mod protobuf_free {
     impl From<WireSnapshot> for Snapshot {
         fn from(wire: WireSnapshot) -> Self {
             let mut metadata = SnapshotMetadata::default();
-            (metadata.index, metadata.term) = (wire.index, wire.term);
+            metadata.index = wire.index;
+            metadata.term = wire.term;
             metadata.set_conf_state(wire.conf.into());
+
             let mut snapshot = Snapshot::default();
             snapshot.set_data(wire.data.into());
             snapshot.set_metadata(metadata);
@@ -160,6 +163,7 @@ mod protobuf_free {
             let kind = MESSAGE_KINDS.iter().position(|known| *known == kind);
             let snapshot = message.has_snapshot().then(|| message.get_snapshot().into());
             let entries = message.take_entries().into_iter();
+
             WireMessage {
                 // Other kinds never leave a member. If one did, the receiver would drop it.
                 kind: kind.map_or(u8::MAX, |kind| kind as u8),
@@ -186,17 +190,23 @@ mod protobuf_free {
         pub(in crate::raft) fn into_message(self) -> Option<Message> {
             let mut message = Message::default();
             message.set_msg_type(*MESSAGE_KINDS.get(self.kind as usize)?);
-            (message.to, message.from) = (self.to, self.from);
-            (message.term, message.log_term) = (self.term, self.log_term);
-            (message.index, message.commit) = (self.index, self.commit);
+            message.to = self.to;
+            message.from = self.from;
+            message.term = self.term;
+            message.log_term = self.log_term;
+            message.index = self.index;
+            message.commit = self.commit;
             message.commit_term = self.commit_term;
+
             let entries: Vec<Entry> = self.entries.into_iter().map(Entry::from).collect();
             message.set_entries(entries.into());
             if let Some(snapshot) = self.snapshot {
                 message.set_snapshot(snapshot.into());
             }
+
             message.request_snapshot = self.request_snapshot;
-            (message.reject, message.reject_hint) = (self.reject, self.reject_hint);
+            message.reject = self.reject;
+            message.reject_hint = self.reject_hint;
             message.set_context(self.context.into());
             message.priority = self.priority;
             Some(message)

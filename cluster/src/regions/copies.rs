@@ -115,7 +115,8 @@ impl Copies {
         let Command::RecordCopy { job, region, checkpoint, .. } = command else {
             return;
         };
-        let copies = self.jobs.get_mut(job).filter(|one| one.region == *region);
+
+        let copies = self.jobs.get_mut(job).filter(|copies| copies.region == *region);
         let completed = copies.and_then(|copies| copies.recording.remove(&checkpoint.id));
         if is_applied {
             let stats = self.stats.entry(region.clone()).or_default();
@@ -134,8 +135,10 @@ impl Copies {
 
     /// Returns the bytes that unfinished copies into a region lack.
     pub fn missing_bytes(&self, region: &str) -> u64 {
-        let copies = self.jobs.values().filter(|one| one.region == region);
-        copies.fold(0, |sum, one| sum.saturating_add(one.missing_bytes))
+        self.jobs
+            .values()
+            .filter(|copies| copies.region == region)
+            .fold(0, |sum, copies| sum.saturating_add(copies.missing_bytes))
     }
 
     /// Handles the report of a TaskManager. Returns all of its orders, and the commands for those that have ended.
@@ -145,22 +148,34 @@ impl Copies {
         copier: Copier<'_>,
     ) -> (Vec<CopyOrder>, Vec<Command>) {
         let mut commands = Vec::new();
-        self.follow_record(view);
+        self.cancel_outdated(view);
         self.receive_copies(view.now, copier, &mut commands);
         self.receive_deletion(view.now, copier, &mut commands);
+
         self.start_copies(view, copier);
-        // The record has the folder until the command is applied.
+        // The cluster state has the folder until the command is applied.
         if commands.is_empty() {
             self.start_deletion(view, copier);
         }
-        let into_region = self.jobs.values().filter(|one| one.region == copier.region);
-        let copies: Vec<&Running> = into_region.flat_map(|one| &one.running).collect();
-        let rate = view.settings.replication_rate;
-        let rate = rate.map(|rate| (rate / copies.len().max(1) as u64).max(1));
-        let deletions = self.deletions.get(copier.region);
-        let all = copies.into_iter().chain(deletions.and_then(|one| one.running.as_ref()));
-        let assigned = all.filter(|running| running.taskmanager == copier.id);
-        let mut orders: Vec<CopyOrder> = assigned.map(|running| running.order.clone()).collect();
+
+        // All running copies into the region share its rate, on whichever TaskManager they run.
+        let copies: Vec<&Running> = self
+            .jobs
+            .values()
+            .filter(|copies| copies.region == copier.region)
+            .flat_map(|copies| &copies.running)
+            .collect();
+        let rate =
+            view.settings.replication_rate.map(|rate| (rate / copies.len().max(1) as u64).max(1));
+
+        let deletion =
+            self.deletions.get(copier.region).and_then(|deletions| deletions.running.as_ref());
+        let mut orders: Vec<CopyOrder> = copies
+            .into_iter()
+            .chain(deletion)
+            .filter(|running| running.taskmanager == copier.id)
+            .map(|running| running.order.clone())
+            .collect();
         for order in &mut orders {
             if let CopyTask::Fetch(task) = &mut order.task {
                 task.rate = rate;
@@ -170,7 +185,7 @@ impl Copies {
     }
 
     /// Cancels the copies of jobs that have ended, have moved, or have another standby, and those of silent TaskManagers.
-    fn follow_record(&mut self, view: &RegionView<'_>) {
+    fn cancel_outdated(&mut self, view: &RegionView<'_>) {
         let running = |id: &String| view.cluster_state.jobs.get(id).filter(|job| job.end.is_none());
         self.completions.retain(|id, _| running(id).is_some());
         self.jobs.retain(|id, copies| {
@@ -180,8 +195,9 @@ impl Copies {
                 job.placement.epoch == copies.epoch && standby == copies.region
             })
         });
-        let copies = self.jobs.values_mut().map(|one| &mut one.running);
-        let deletions = self.deletions.values_mut().map(|one| &mut one.running);
+
+        let copies = self.jobs.values_mut().map(|copies| &mut copies.running);
+        let deletions = self.deletions.values_mut().map(|deletions| &mut deletions.running);
         for running in copies.chain(deletions) {
             running.take_if(|running| (view.now - running.seen).abs() > self.timeout_ms);
         }
@@ -192,15 +208,18 @@ impl Copies {
             let Some((running, report)) = find_report(&mut copies.running, copier, now) else {
                 continue;
             };
+
             let stats = self.stats.entry(copies.region.clone()).or_default();
             let fetched = report.fetched_bytes.saturating_sub(running.fetched_bytes);
             stats.bytes = stats.bytes.saturating_add(fetched);
             running.fetched_bytes = report.fetched_bytes;
             copies.missing_bytes = report.missing_bytes;
+
             match &report.end {
                 None | Some(CopyEnd::Deleted) => continue,
                 Some(CopyEnd::Copied(checkpoint)) => {
-                    (copies.failures, copies.failure) = (0, None);
+                    copies.failures = 0;
+                    copies.failure = None;
                     copies.recording.insert(checkpoint.id, copies.completed);
                     commands.push(Command::RecordCopy {
                         job: job.clone(),
@@ -225,7 +244,9 @@ impl Copies {
         let Some((running, report)) = find_report(&mut deletions.running, copier, now) else {
             return;
         };
-        let (region, folder) = (copier.region.to_owned(), running.order.folder.clone());
+
+        let region = copier.region.to_owned();
+        let folder = running.order.folder.clone();
         match report.end {
             None => return,
             Some(CopyEnd::Deleted) => commands.push(Command::ForgetFolder { region, folder }),
@@ -241,13 +262,14 @@ impl Copies {
             view.standby_for(job) == Some(copier.region)
                 && is_responsible(view, copier, id)
                 && needs_copy(view, job, copier.region)
-                && self.jobs.get(*id).is_none_or(|one| one.is_ready(view, job))
+                && self.jobs.get(*id).is_none_or(|copies| copies.is_ready(view, job))
         });
         due.sort_by_key(|(_, job)| {
             let copy = job.placement.copies.get(copier.region);
             (job.placement.target.is_none(), copy.map(|copy| copy.created))
         });
-        let running = self.jobs.values().flat_map(|one| &one.running).count();
+
+        let running = self.jobs.values().flat_map(|copies| &copies.running).count();
         for (id, job) in due.into_iter().take(MAX_RUNNING.saturating_sub(running)) {
             self.start_copy(id, job, copier, view.now);
         }
@@ -258,12 +280,19 @@ impl Copies {
         let Some((newest, storage)) = job.checkpoints.last().zip(placement.storage()) else {
             return;
         };
+
         let key = self.next_key();
         let copies = self.jobs.entry(id.to_owned()).or_default();
-        (copies.region, copies.epoch) = (copier.region.to_owned(), placement.epoch);
-        let mut completions = self.completions.get(id).into_iter().flatten();
-        let completion = completions.find(|(checkpoint, _)| *checkpoint == newest.id);
-        copies.completed = completion.map(|(_, at)| *at);
+        copies.region = copier.region.to_owned();
+        copies.epoch = placement.epoch;
+        copies.completed = self
+            .completions
+            .get(id)
+            .into_iter()
+            .flatten()
+            .find(|(checkpoint, _)| *checkpoint == newest.id)
+            .map(|(_, at)| *at);
+
         let recorded = placement.copies.get(copier.region).map(|copy| copy.id);
         let task = FetchTask {
             job: id.to_owned(),
@@ -288,14 +317,18 @@ impl Copies {
         if deletions.running.is_some() || !is_responsible(view, copier, copier.region) {
             return;
         }
+
         let limit = view.now.saturating_sub(millis(view.settings.copy_retention));
-        let leftovers = view.cluster_state.regions.leftovers.iter();
-        let mut due = leftovers.filter(|one| one.region == copier.region && one.since <= limit);
-        let found =
-            due.find(|one| !deletions.failed.contains_key(&one.folder) && !is_needed(view, one));
-        let Some(leftover) = found else {
+        let due = view.cluster_state.regions.leftovers.iter().find(|leftover| {
+            leftover.region == copier.region
+                && leftover.since <= limit
+                && !deletions.failed.contains_key(&leftover.folder)
+                && !is_needed(view, leftover)
+        });
+        let Some(leftover) = due else {
             return;
         };
+
         let order = CopyOrder {
             key: self.next_key(),
             storage: leftover.storage.clone(),
@@ -329,9 +362,11 @@ impl JobCopies {
         let has_waited = |(at, _): &(i64, String)| {
             !(0..delay.min(MAX_RETRY_DELAY_MS)).contains(&(view.now - at))
         };
+
         // Until the last copy is recorded, the age of an older one makes the next one seem due.
         let wants_each = view.settings.replication_interval.is_zero();
         let max_recording = if wants_each { MAX_RECORDING } else { 1 };
+
         self.running.is_none()
             && self.recording.len() < max_recording
             && !self.recording.contains_key(&job.newest_checkpoint())
@@ -345,42 +380,49 @@ fn find_report<'a, 'b>(
     copier: Copier<'b>,
     now: i64,
 ) -> Option<(&'a mut Running, &'b CopyReport)> {
-    let running = running.as_mut().filter(|one| one.taskmanager == copier.id)?;
+    let running = running.as_mut().filter(|running| running.taskmanager == copier.id)?;
     running.seen = now;
-    let mut reports = copier.reports.iter();
-    let report = reports.find(|report| report.key == running.order.key)?;
+    let report = copier.reports.iter().find(|report| report.key == running.order.key)?;
     Some((running, report))
 }
 
 /// Returns `true` if this TaskManager of its region does the work on a subject. A job keeps its TaskManager, which
 /// remembers the files that it has verified.
 fn is_responsible(view: &RegionView<'_>, copier: Copier<'_>, subject: &str) -> bool {
-    let all = view.contact(copier.region).map(|one| &one.taskmanagers);
-    let weight = |id: &&String| Checksum::of(format!("{id}/{subject}").as_bytes()).0;
-    let chosen = all.into_iter().flatten().max_by_key(weight);
-    chosen.is_some_and(|id| id == copier.id)
+    // Rendezvous hashing: when TaskManagers come and go, most subjects keep theirs.
+    view.contact(copier.region)
+        .into_iter()
+        .flat_map(|contact| &contact.taskmanagers)
+        .max_by_key(|id| Checksum::of(format!("{id}/{subject}").as_bytes()).0)
+        .is_some_and(|id| id == copier.id)
 }
 
 /// Returns `true` if a region should get the newest checkpoint of a job now.
 fn needs_copy(view: &RegionView<'_>, job: &JobRecord, region: &str) -> bool {
-    let (placement, newest) = (&job.placement, job.newest_checkpoint());
+    let placement = &job.placement;
+    let newest = job.newest_checkpoint();
+
     // A master only sends the checkpoints in the folder of its epoch.
     let can_send = job.address.is_some()
         && newest > placement.last_checkpoint
         && !job.has_stopped()
         && !view.is_lost(&placement.region);
-    can_send
-        && placement.copies.get(region).is_none_or(|copy| {
-            // A clock that was set back must not stop the copies.
-            let age = (view.now - copy.created).abs();
-            // A region may come back with an older state of its storage.
-            let returned = view.state(region).and_then(|state| state.returned);
-            let is_due = returned > Some(copy.created)
-                || age >= millis(view.settings.replication_interval)
-                || placement.target.is_some()
-                || copy.id <= placement.last_checkpoint.max(placement.upgraded_after);
-            copy.id < newest && is_due
-        })
+    if !can_send {
+        return false;
+    }
+    let Some(copy) = placement.copies.get(region) else {
+        return true;
+    };
+
+    // A clock that was set back must not stop the copies.
+    let age = (view.now - copy.created).abs();
+    // A region may come back with an older state of its storage.
+    let returned = view.state(region).and_then(|state| state.returned);
+    let is_due = returned > Some(copy.created)
+        || age >= millis(view.settings.replication_interval)
+        || placement.target.is_some()
+        || copy.id <= placement.last_checkpoint.max(placement.upgraded_after);
+    copy.id < newest && is_due
 }
 
 /// Returns `true` if a job may still resume from a checkpoint in this folder.
@@ -388,8 +430,11 @@ fn is_needed(view: &RegionView<'_>, leftover: &Leftover) -> bool {
     let Some(job) = view.cluster_state.jobs.get(&leftover.job) else {
         return false;
     };
-    let copies = job.placement.copies.values().filter(|_| job.end.is_none());
-    let mut needed = copies.chain(&job.placement.restore_from);
+
     let folder = format!("/{}/", leftover.folder);
-    needed.any(|checkpoint| checkpoint.location.contains(&folder))
+    let placement = &job.placement;
+    let has_copy = placement.copies.values().any(|copy| copy.location.contains(&folder));
+    let restores_from_it =
+        placement.restore_from.as_ref().is_some_and(|copy| copy.location.contains(&folder));
+    (has_copy && job.end.is_none()) || restores_from_it
 }

@@ -49,10 +49,12 @@ impl Planner {
     /// Returns the decisions that follow from this view. If nothing has changed, there are none.
     pub fn plan(&mut self, view: &RegionView<'_>) -> Plan {
         let mut plan = Plan::default();
-        let (settings, recorded) = (view.settings, &view.cluster_state.regions);
         if !view.cluster_state.knows_regions() {
             return plan;
         }
+
+        let settings = view.settings;
+        let recorded = &view.cluster_state.regions;
         if (&recorded.primary, &recorded.known) != (&settings.primary, &settings.known) {
             plan.commands.push(Command::ConfigureRegions {
                 primary: settings.primary.clone(),
@@ -60,11 +62,12 @@ impl Planner {
             });
             return plan;
         }
+
         for region in view.names() {
             view.update_region(region, &mut plan.commands);
         }
         plan.commands.extend(view.change_active());
-        let mut chases = std::mem::take(&mut self.chases);
+
         let mut free = view.free_slots();
         // Jobs that don't run get the free slots first.
         let (lost, others): (Vec<_>, Vec<_>) =
@@ -75,13 +78,16 @@ impl Planner {
         for (id, job) in lost {
             view.fail_over(id, job, &mut free, &mut plan);
         }
+
+        let mut chases = std::mem::take(&mut self.chases);
         for (id, job) in others {
             if let Some(target) = view.reserve_target(job, &mut free) {
-                let chase = chases.remove(id).filter(|one| one.since == target.since);
+                let chase = chases.remove(id).filter(|chase| chase.since == target.since);
                 let chase = view.chase(id, job, target, chase, &mut plan);
                 self.chases.insert(id.clone(), chase);
             }
         }
+
         plan
     }
 }
@@ -91,15 +97,16 @@ impl<'a> RegionView<'a> {
     fn update_region(&self, region: &str, commands: &mut Vec<Command>) {
         let state = self.state(region).cloned().unwrap_or_default();
         let mut update = |change, at| {
-            let region = region.to_owned();
-            commands.push(Command::UpdateRegion { region, change, at });
+            commands.push(Command::UpdateRegion { region: region.to_owned(), change, at });
         };
+
         if self.reports(region) && (!state.has_reported || state.lost.is_some()) {
             update(RegionChange::Reports, self.now);
         }
         if self.is_lost(region) && state.lost.is_none() {
             update(RegionChange::Lost, self.silent_since(region));
         }
+
         let Some(contact) = self.contact(region) else {
             return;
         };
@@ -116,12 +123,17 @@ impl<'a> RegionView<'a> {
     /// Replaces a lost active region, or returns to the primary one. A region that comes back takes nothing back otherwise,
     /// so a link that comes and goes moves each job once.
     fn change_active(&self) -> Option<Command> {
-        let (settings, active) = (self.settings, self.active());
         if !self.contacts.has_all_reports {
             return None;
         }
+
+        let settings = self.settings;
+        let active = self.active();
         if self.is_lost(active) {
-            let standby = self.standby_of(active).filter(|_| settings.auto_failover)?;
+            if !settings.auto_failover {
+                return None;
+            }
+            let standby = self.standby_of(active)?;
             return Some(Command::MoveJobs {
                 jobs: Vec::new(),
                 region: standby.to_owned(),
@@ -129,10 +141,11 @@ impl<'a> RegionView<'a> {
                 at: self.now,
             });
         }
+
         // A region that a user has chosen stays active.
         let was_forced = self.cluster_state.regions.activation == Some(Activation::Loss);
         let returns = settings.auto_fail_back && was_forced && active != settings.primary;
-        returns.then(|| self.switch(Switch::FailBack, &settings.primary).ok())?
+        if returns { self.switch(Switch::FailBack, &settings.primary).ok() } else { None }
     }
 
     /// Lets a job stay whose target is lost.
@@ -159,10 +172,14 @@ impl<'a> RegionView<'a> {
             plan.waits.extend(job.waits.clone().map(|reason| (id.to_owned(), reason)));
             return;
         }
-        let (from, standby) = (&job.placement.region, self.standby_for(job));
+
+        let from = &job.placement.region;
+        let standby = self.standby_for(job);
         let is_ordered = job.placement.target.is_some();
-        let mut regions = self.destinations(job, standby).into_iter();
-        let found = regions.find(|to| failover_obstacle(job, Some(to), free).is_none());
+        let found = self
+            .destinations(job, standby)
+            .into_iter()
+            .find(|to| failover_obstacle(job, Some(to), free).is_none());
         let reason = match found {
             Some(to) if is_ordered || self.settings.auto_failover => {
                 take_slots(job, to, free);
@@ -174,6 +191,7 @@ impl<'a> RegionView<'a> {
             ),
             None => failover_obstacle(job, standby, free).unwrap_or_default(),
         };
+
         let reason = format!("region {from} is lost, and {reason}");
         plan.waits.insert(id.to_owned(), reason);
     }
@@ -184,11 +202,11 @@ impl<'a> RegionView<'a> {
         let copies = &job.placement.copies;
         let in_standby = standby.and_then(|standby| copies.get(standby));
         let is_newer = |id: u64| in_standby.is_none_or(|copy| id > copy.id);
+
         let mut newer: Vec<_> = copies.iter().collect();
         newer.retain(|(region, copy)| is_newer(copy.id) && self.is_live(region));
         newer.sort_by_key(|(_, copy)| Reverse(copy.id));
-        let newer = newer.into_iter().map(|(region, _)| region.as_str());
-        newer.chain(standby).collect()
+        newer.into_iter().map(|(region, _)| region.as_str()).chain(standby).collect()
     }
 
     /// Returns the target of a job that only needs a copy to move, and keeps its slots there from later jobs.
@@ -202,6 +220,7 @@ impl<'a> RegionView<'a> {
         if obstacle.is_some() || !self.is_live(&target.region) {
             return None;
         }
+
         take_slots(job, &target.region, free);
         Some(target)
     }
@@ -221,6 +240,7 @@ impl<'a> RegionView<'a> {
         if std::mem::replace(&mut chase.copy, copy) != copy {
             chase.late_copies += 1;
         }
+
         if !self.has_fresh_checkpoint(id, job, target, &mut plan.commands) {
             return chase;
         }
@@ -228,8 +248,11 @@ impl<'a> RegionView<'a> {
             let change = self.describe_move(job, &target.region, since, false);
             plan.moves.push((id.to_owned(), change));
         }
+
+        // New checkpoints keep overtaking the copies. Hold them back for a limited time, so that a copy can catch up.
         if chase.late_copies >= MAX_LATE_COPIES {
-            if (self.now - *chase.held_since.get_or_insert(self.now)).abs() < MAX_HOLD_MS {
+            let held_since = *chase.held_since.get_or_insert(self.now);
+            if (self.now - held_since).abs() < MAX_HOLD_MS {
                 plan.held.insert(id.to_owned());
             } else {
                 plan.overtaken.insert(id.to_owned());
@@ -249,10 +272,12 @@ impl<'a> RegionView<'a> {
         if job.status != JobStatus::Running {
             return true;
         }
+
         let order = format!("move-{}", target.since);
         if let Some(known) = job.orders.iter().find(|known| known.order.id == order) {
             return known.answer.is_some();
         }
+
         commands.push(Command::Order {
             job: id.to_owned(),
             order: JobOrder { id: order, action: OrderAction::Checkpoint },
@@ -271,9 +296,13 @@ impl<'a> RegionView<'a> {
     ) -> RegionMove {
         let copy = job.placement.copies.get(to);
         let stopped = if is_failover { since } else { self.now };
+
         let mut change = RegionMove::default();
-        (change.from, change.to) = (job.placement.region.clone(), to.to_owned());
-        (change.at, change.since, change.run) = (self.now, since, job.next_run());
+        change.from.clone_from(&job.placement.region);
+        change.to = to.to_owned();
+        change.at = self.now;
+        change.since = since;
+        change.run = job.next_run();
         change.is_failover = is_failover;
         change.checkpoint = copy.map_or(0, |copy| copy.id);
         change.last_checkpoint = job.highest_checkpoint();
@@ -286,7 +315,8 @@ impl<'a> RegionView<'a> {
 
 /// Returns the event of a move.
 fn move_text(change: &RegionMove) -> String {
-    let (from, to, checkpoint) = (&change.from, &change.to, change.checkpoint);
+    let RegionMove { from, to, .. } = change;
+    let checkpoint = change.checkpoint;
     if !change.is_failover {
         return format!(
             "the job has moved from {from} to {to}, and resumes from checkpoint {checkpoint}, its newest"
@@ -295,8 +325,10 @@ fn move_text(change: &RegionMove) -> String {
     if checkpoint == 0 {
         return format!("region {from} was lost before the job started; it starts in {to}");
     }
+
     let seconds = change.repeated_ms as f64 / 1000.0;
-    let (first, last) = (checkpoint + 1, change.last_checkpoint);
+    let first = checkpoint + 1;
+    let last = change.last_checkpoint;
     let doubled = match last.saturating_sub(checkpoint) {
         0 => String::new(),
         1 => format!("; the output of checkpoint {last} may appear twice"),

@@ -36,6 +36,7 @@ impl<'a> RegionView<'a> {
     /// Returns the status of all regions and jobs.
     pub fn status(&self, details: &StatusDetails<'_>) -> RegionsStatus {
         let mut status = RegionsStatus::default();
+
         let mut free = self.free_slots();
         let mut needed = BTreeMap::<String, u32>::new();
         for (id, job) in self.jobs() {
@@ -49,6 +50,7 @@ impl<'a> RegionView<'a> {
             }
             status.jobs.push(shown);
         }
+
         for name in self.names() {
             let mut region = self.region_status(name, &status.jobs);
             let needed = needed.get(name).copied().unwrap_or(0);
@@ -58,6 +60,7 @@ impl<'a> RegionView<'a> {
             status.total_regions += 1;
             status.regions.push(region);
         }
+
         status.enabled = true;
         status.primary_region.clone_from(&self.settings.primary);
         status.active_region = self.active().to_owned();
@@ -75,10 +78,13 @@ impl<'a> RegionView<'a> {
         free: &mut BTreeMap<&str, u32>,
         details: &StatusDetails<'_>,
     ) -> JobRegionStatus {
-        let (placement, standby) = (&job.placement, self.standby_for(job));
+        let placement = &job.placement;
+        let standby = self.standby_for(job);
         let copy = standby.and_then(|standby| placement.copies.get(standby));
+
         let mut shown = JobRegionStatus::default();
-        (shown.id, shown.name) = (id.to_owned(), job.spec.name.clone());
+        shown.id = id.to_owned();
+        shown.name.clone_from(&job.spec.name);
         shown.region = self.settings.of_job(self.cluster_state, job).to_owned();
         shown.standby = standby.map(str::to_owned);
         shown.target_region = placement.target.as_ref().map(|to| to.region.clone());
@@ -89,6 +95,7 @@ impl<'a> RegionView<'a> {
         shown.copy_error = details.copies.failure_of(id).map(str::to_owned);
         shown.waits.clone_from(&job.waits);
         shown.last_move.clone_from(&placement.last_move);
+
         shown.obstacle = match &shown.target_region {
             // A planned move makes the copy that it needs.
             Some(target) if !self.is_lost(&shown.region) => lasting_obstacle(job)
@@ -96,9 +103,13 @@ impl<'a> RegionView<'a> {
                 .or_else(|| details.overtaken.contains(id).then(|| OVERTAKEN.to_owned())),
             _ => failover_obstacle(job, standby, free),
         };
-        if let Some(standby) = standby.filter(|_| shown.obstacle.is_none() && job.run > 0) {
+        if let Some(standby) = standby
+            && shown.obstacle.is_none()
+            && job.run > 0
+        {
             take_slots(job, standby, free);
         }
+
         shown.text = job_text(&shown);
         shown
     }
@@ -106,9 +117,11 @@ impl<'a> RegionView<'a> {
     fn region_status(&self, name: &str, jobs: &[JobRegionStatus]) -> RegionStatus {
         let contact = self.contact(name).cloned().unwrap_or_default();
         let state = self.state(name).cloned().unwrap_or_default();
-        let members = self.cluster_state.members.values();
         let members =
-            members.filter(|one| self.settings.of_member(self.cluster_state, &one.region) == name);
+            self.cluster_state.members.values().filter(|member| {
+                self.settings.of_member(self.cluster_state, &member.region) == name
+            });
+
         let mut shown = RegionStatus::default();
         name.clone_into(&mut shown.name);
         let role = match self.active() {
@@ -117,23 +130,28 @@ impl<'a> RegionView<'a> {
             _ => "other",
         };
         role.clone_into(&mut shown.role);
+
         let has_taskmanagers = state.has_reported || contact.has_reported;
-        (shown.is_lost, shown.is_excluded) = (self.is_lost(name), state.is_excluded);
+        shown.is_lost = self.is_lost(name);
+        shown.is_excluded = state.is_excluded;
         shown.is_healthy = self.is_live(name) || !has_taskmanagers && contact.live_members > 0;
         shown.silent_ms = match (shown.is_lost, has_taskmanagers) {
             (true, _) => (self.now - self.silent_since(name)).max(0) as u64,
             (false, true) => contact.silence.as_millis() as u64,
             (false, false) => contact.member_silence.as_millis() as u64,
         };
-        (shown.jobmanagers, shown.live_jobmanagers) =
-            (members.count() as u32, contact.live_members);
+
+        shown.jobmanagers = members.count() as u32;
+        shown.live_jobmanagers = contact.live_members;
         shown.taskmanagers = contact.taskmanagers.len() as u32;
-        (shown.slots, shown.free_slots) = (contact.slots, contact.free);
+        shown.slots = contact.slots;
+        shown.free_slots = contact.free;
         shown.jobs = jobs.iter().filter(|job| job.region == name).count() as u32;
-        let endpoint = self.settings.endpoint(self.cluster_state, name);
-        shown.endpoint = endpoint.map(ToString::to_string);
-        let copied = jobs.iter().filter(|job| job.copy_checkpoint.is_some());
-        let copied = copied.filter(|job| job.standby.as_deref() == Some(name));
+        shown.endpoint = self.settings.endpoint(self.cluster_state, name).map(ToString::to_string);
+
+        let copied = jobs
+            .iter()
+            .filter(|job| job.copy_checkpoint.is_some() && job.standby.as_deref() == Some(name));
         shown.text = region_text(&shown, has_taskmanagers, copied.count());
         shown
     }
@@ -148,6 +166,7 @@ impl<'a> RegionView<'a> {
                 count => format!("{lost} is lost; {count} jobs wait"),
             };
         }
+
         let movable = status.jobs.iter().filter(|job| job.obstacle.is_none());
         let targets: Vec<&String> = movable.flat_map(|job| &job.target_region).collect();
         match targets[..] {
@@ -155,7 +174,8 @@ impl<'a> RegionView<'a> {
             [target] => return format!("1 job moves to {target}"),
             [target, ..] => return format!("{} jobs move to {target}", targets.len()),
         }
-        let Some(standby) = status.regions.iter().find(|one| one.role == "standby") else {
+
+        let Some(standby) = status.regions.iter().find(|region| region.role == "standby") else {
             return "no region can take over: no other one has TaskManagers".to_owned();
         };
         let jobs = status.jobs.iter().filter(|job| job.region == active);
@@ -165,7 +185,8 @@ impl<'a> RegionView<'a> {
             1 => "; it lacks 1 slot".to_owned(),
             slots => format!("; it lacks {slots} slots"),
         };
-        let (name, all) = (&standby.name, jobs.count());
+        let name = &standby.name;
+        let all = jobs.count();
         format!("{name} can take over {ready} of {all} jobs{lack}")
     }
 
@@ -175,10 +196,12 @@ impl<'a> RegionView<'a> {
             let text = "nothing is copied or moved until all JobManagers run this version";
             warnings.push(text.to_owned());
         }
+
         for id in details.differing_members {
             warnings
                 .push(format!("JobManager {id} has other cross-region settings than the leader"));
         }
+
         for (name, contact) in &self.contacts.regions {
             if !contact.taskmanagers.is_empty() && self.names().all(|known| known != name) {
                 warnings.push(format!(

@@ -23,6 +23,7 @@ impl RegionView<'_> {
         if switch == Switch::FailBack {
             self.check_stable(region)?;
         }
+
         let is_away =
             |job: &JobRecord| job.spec.region() == Some(region) && job.placement.region != region;
         // If only the jobs that name this region return, the active one stays.
@@ -43,12 +44,16 @@ impl RegionView<'_> {
         };
         let changes =
             |job: &JobRecord| job.placement.region != region || job.placement.target.is_some();
-        let jobs = self.placed_jobs();
-        let jobs = jobs.filter(|(_, job)| follows(job) && changes(job));
-        let jobs: Vec<String> = jobs.map(|(id, _)| id.clone()).collect();
+
+        let jobs: Vec<String> = self
+            .placed_jobs()
+            .filter(|(_, job)| follows(job) && changes(job))
+            .map(|(id, _)| id.clone())
+            .collect();
         if jobs.is_empty() && region == self.active() {
             return Err(format!("{region} is the active region already"));
         }
+
         Ok(Command::MoveJobs {
             jobs,
             region: region.to_owned(),
@@ -63,6 +68,7 @@ impl RegionView<'_> {
             Some(_) => Some(self.now),
             None => state.returned,
         });
+
         let timeout = self.settings.region_timeout;
         match returned.map(|returned| self.now - returned) {
             Some(answered) if answered < millis(timeout) => Err(format!(

@@ -1,4 +1,4 @@
-//! The changes of the record, and the reasons for which the record rejects one.
+//! The changes of the cluster state, and the reasons for which one is rejected.
 
 use super::job::Lineage;
 use super::{
@@ -13,19 +13,19 @@ use tidegate_actors::cluster_client::{
 use tidegate_actors::journal::{JobRestart, JobStatus};
 use tidegate_actors::remote::WorkerCall;
 
-/// A change of the record. The leader proposes it, and each JobManager applies it once a quorum has stored it.
+/// A change of the cluster state. The leader proposes it, and each JobManager applies it once a quorum has stored it.
 ///
 /// A proposer without an answer proposes the same command again. So each command is idempotent, or rejected the second
 /// time; only `Join` adds another member. `at` is the leader's clock, in milliseconds since 1970.
 ///
-/// Logs store commands as JSON. `version.rs` says what to do before a new command or field is written.
+/// The Raft log stores commands as JSON. `version.rs` says what to do before a new command or field is written.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub enum Command {
-    /// Changes nothing. The scheduler sends it after decisions without an answer: once it is applied, the record shows which
-    /// of them were, too.
+    /// Changes nothing. The scheduler sends it after decisions without an answer: once it is applied, the cluster state
+    /// shows which of them were, too.
     Nothing,
-    /// Raises the version of the record. The leader sends it as soon as all members understand that version. Older programs
-    /// end when they apply it.
+    /// Raises the version of the cluster state. The leader sends it as soon as all members understand that version. Older
+    /// programs end when they apply it.
     Upgrade {
         /// The lowest of the latest versions that the members understand.
         version: u32,
@@ -64,7 +64,7 @@ pub enum Command {
         #[serde(default, skip_serializing_if = "Option::is_none")]
         loss: Option<String>,
         /// The move to another region with which the run starts. It is rejected unless that region has the checkpoint that it
-        /// names, which for a planned move must be the newest. Only a record that knows regions may have it.
+        /// names, which for a planned move must be the newest. Only a cluster state that knows regions may have it.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         region: Option<Box<RegionMove>>,
         /// Time of the decision.
@@ -82,8 +82,8 @@ pub enum Command {
         /// The TaskManager that starts the worker again.
         taskmanager: String,
     },
-    /// Replaces the actual state of a job. Sent when a master's report differs from the record, and by the scheduler for a
-    /// lost master that can't report any more.
+    /// Replaces the actual state of a job. Sent when a master's report differs from the cluster state, and by the scheduler
+    /// for a lost master that can't report any more.
     Report {
         /// The job's id.
         job: String,
@@ -101,7 +101,7 @@ pub enum Command {
         call: Option<WorkerCall>,
         /// Results of orders. The master repeats them until they are recorded.
         answers: Vec<OrderAnswer>,
-        /// The latest restart by the master, if the record lacks it. Older programs ignore it.
+        /// The latest restart by the master, if the cluster state lacks it. Older programs ignore it.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         restart: Option<JobRestart>,
         /// Time of the report.
@@ -154,7 +154,7 @@ pub enum Command {
         name: String,
     },
     /// Counts a crash of a master or worker. The scheduler sends it once for each attempt, and ends a job that crashes too
-    /// often. Only a record that [counts crashes](super::Registry::counts_crashes) may have it.
+    /// often. Only a cluster state that [counts crashes](super::ClusterState::counts_crashes) may have it.
     CountCrash {
         /// The job's id.
         job: String,
@@ -194,7 +194,7 @@ pub enum Command {
         at: i64,
     },
     /// Removes jobs that have ended. The scheduler sends it when their time in the settings is over. This and the next
-    /// commands need a record that [keeps the history](super::Registry::keeps_history).
+    /// commands need a cluster state that [keeps the history](super::ClusterState::keeps_history).
     Forget {
         /// The ids of the jobs.
         jobs: Vec<String>,
@@ -235,7 +235,7 @@ pub enum Command {
     /// Changes the number of TaskManagers that the cluster starts itself. Sent when a user changes it, and by the leader to
     /// replace one that has crashed.
     Resize {
-        /// The latest instance that the proposer knew. With another one in the record, the command is rejected.
+        /// The latest instance that the proposer knew. With another one in the cluster state, the command is rejected.
         last_instance: u64,
         /// The number of new instances.
         add: u32,
@@ -252,8 +252,8 @@ pub enum Command {
         #[serde(default, skip_serializing_if = "Option::is_none")]
         eviction: Option<Eviction>,
     },
-    /// Records the regions in the leader's settings. This and the next commands need a record that
-    /// [knows regions](super::Registry::knows_regions).
+    /// Records the regions in the leader's settings. This and the next commands need a cluster state that
+    /// [knows regions](super::ClusterState::knows_regions).
     ConfigureRegions {
         /// The region that is active at first.
         primary: String,
@@ -331,7 +331,7 @@ pub enum Command {
         decision: Box<ScalingDecision>,
     },
     /// Adds a job like [`Command::Submit`], unless one with its line or name has started or ended since the start was
-    /// planned. Only a record that [knows lineage](super::Registry::knows_lineage) may have it.
+    /// planned. Only a cluster state that [knows lineage](super::ClusterState::knows_lineage) may have it.
     Continue {
         /// The job's id.
         job: String,
@@ -339,17 +339,17 @@ pub enum Command {
         spec: JobSpec,
         /// The job's line.
         lineage: Lineage,
-        /// The [events](super::Registry::job_events) that the plan has seen.
+        /// The [events](super::ClusterState::job_events) that the plan has seen.
         seen: u64,
         /// Time of the submission.
         at: i64,
     },
 }
 
-/// The reasons for which the record rejects a command.
+/// The reasons for which the cluster state rejects a command.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
 pub enum Refused {
-    /// The record has no job with this id.
+    /// The cluster state has no job with this id.
     #[error("job {0} not found; `tidegate list --all` shows all jobs")]
     UnknownJob(String),
     /// The command is from a run that isn't the latest one.

@@ -1,7 +1,8 @@
 //! The handover of a job from its present run to the next one, which has another parallelism or program.
 //!
-//! The record switches runs only from its newest checkpoint, and rejects the previous run's checkpoints from then on. Output of
-//! the new run is invisible until the record has its first checkpoint, so until then the job can go back.
+//! The cluster state switches runs only from its newest checkpoint, and rejects the previous run's checkpoints from then
+//! on. Output of the new run is invisible until the cluster state has its first checkpoint, so until then the job can go
+//! back.
 
 use super::{ClusterState, JobRecord, Refused, WorkerSite};
 use serde::{Deserialize, Serialize};
@@ -110,10 +111,12 @@ impl Handovers {
 
     /// Returns the progress of a handover; `None` if it is unknown.
     pub fn status(&self, id: &str) -> Option<HandoverStatus> {
-        let current = self.current.as_ref().filter(|current| current.id == id);
-        let running = current.map(|current| HandoverStatus::Running(current.step.to_string()));
-        let outcome = self.outcomes.iter().find(|(known, _)| known == id);
-        running.or_else(|| Some(outcome?.1.clone()))
+        if let Some(current) = &self.current
+            && current.id == id
+        {
+            return Some(HandoverStatus::Running(current.step.to_string()));
+        }
+        self.outcomes.iter().find(|(known, _)| known == id).map(|(_, outcome)| outcome.clone())
     }
 
     /// Returns `true` from the switch until the first checkpoint of the new run.
@@ -168,9 +171,8 @@ impl JobRecord {
     /// Returns the programs that the job runs, or may go to.
     pub fn artifacts(&self) -> impl Iterator<Item = &String> {
         let current = self.handovers.current.iter().map(|current| &current.spec);
-        let previous = self.handovers.previous.as_deref().filter(|_| self.end.is_none());
-        let specs = [&self.spec].into_iter().chain(current).chain(previous);
-        specs.map(|spec| &spec.artifact)
+        let previous = if self.end.is_none() { self.handovers.previous.as_deref() } else { None };
+        [&self.spec].into_iter().chain(current).chain(previous).map(|spec| &spec.artifact)
     }
 
     fn prepare_handover(
@@ -183,16 +185,26 @@ impl JobRecord {
         if self.handovers.current.is_some() && (!options.replace || self.handovers.can_go_back()) {
             return Err(Refused::HandingOver);
         }
+
         self.abort_handover("another request has replaced this one".to_owned(), at);
         if spec == self.spec && !options.check {
             let text = "the job already runs this program with these arguments".to_owned();
             self.handovers.add_outcome(id, HandoverStatus::Done(text));
             return Ok(());
         }
-        let (run, step) = (self.next_run(), HandoverStep::Start);
-        let handover =
-            Handover { id, options, run, spec, next: None, step, requested: at, since: at };
-        (self.handovers.last_run, self.handovers.current) = (run, Some(Box::new(handover)));
+
+        let run = self.next_run();
+        self.handovers.last_run = run;
+        self.handovers.current = Some(Box::new(Handover {
+            id,
+            options,
+            run,
+            spec,
+            next: None,
+            step: HandoverStep::Start,
+            requested: at,
+            since: at,
+        }));
         Ok(())
     }
 
@@ -212,8 +224,10 @@ impl JobRecord {
             HandoverStep::Switched(_) => self.switch(at),
             _ => {}
         }
+
         if let Some(current) = &mut self.handovers.current {
-            (current.step, current.since) = (step, at);
+            current.step = step;
+            current.since = at;
         }
     }
 
@@ -225,11 +239,17 @@ impl JobRecord {
         let Some(NextRun { master, workers, call, address }) = current.next.take() else {
             return self.abort_handover("the next run has no processes".to_owned(), at);
         };
+
+        // The handover keeps the previous program, for a rollback.
         std::mem::swap(&mut self.spec, &mut current.spec);
-        (self.run, self.began, self.quick_losses) = (current.run, at, 0);
+        self.run = current.run;
+        self.began = at;
+        self.quick_losses = 0;
         self.earlier_attempts += take(&mut self.attempt);
-        (self.master, self.workers) = (Some(master), workers);
-        (self.call, self.address) = (call, address);
+        self.master = Some(master);
+        self.workers = workers;
+        self.call = call;
+        self.address = address;
     }
 
     /// Ends a handover with the first checkpoint of the new run.
@@ -238,10 +258,13 @@ impl JobRecord {
         if !self.handovers.can_go_back() {
             return;
         }
-        let (run, checkpoint) = (self.run, self.newest_checkpoint());
+
+        let run = self.run;
+        let checkpoint = self.newest_checkpoint();
         let text = format!("run {run} has taken over, and has completed checkpoint {checkpoint}");
-        let ended = self.handovers.end(HandoverStatus::Done(text));
-        if let Some(ended) = ended.filter(|ended| !ended.spec.has_program_of(&self.spec)) {
+        if let Some(ended) = self.handovers.end(HandoverStatus::Done(text))
+            && !ended.spec.has_program_of(&self.spec)
+        {
             self.handovers.previous = Some(Box::new(ended.spec));
         }
     }
@@ -254,6 +277,7 @@ impl JobRecord {
             self.handovers.end(HandoverStatus::Failed(text));
             return;
         };
+
         let text = format!(
             "{reason}\nThe job was rolled back, and resumes as before from checkpoint {checkpoint}."
         );
@@ -262,10 +286,14 @@ impl JobRecord {
         }
         self.add_loss(format!("rolled back to checkpoint {checkpoint}: {reason}"), at);
         self.handovers.resume_at = Some(checkpoint);
+
         // A run without processes fences the failed one at once, although the next may have to wait for slots.
-        (self.run, self.is_replaced) = (self.next_run(), true);
+        self.run = self.next_run();
+        self.is_replaced = true;
         self.earlier_attempts += take(&mut self.attempt);
-        (self.master, self.call, self.address) = (None, None, None);
+        self.master = None;
+        self.call = None;
+        self.address = None;
         self.workers.clear();
         self.set_status(JobStatus::Restarting, at);
     }
@@ -280,6 +308,7 @@ impl ClusterState {
     ) -> Result<(), Refused> {
         let knows_lineage = self.knows_lineage();
         let record = self.running_job(job)?;
+
         match (change, record.handovers.current.as_deref_mut()) {
             (HandoverChange::Prepare { id, run, spec, options }, _) => {
                 if record.handovers.status(&id).is_some() {

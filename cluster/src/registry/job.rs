@@ -1,4 +1,4 @@
-//! A job in the record of a cluster.
+//! A job in the cluster state.
 
 use super::{Handovers, Placement, Refused};
 use serde::{Deserialize, Serialize};
@@ -65,7 +65,8 @@ impl Crashes {
     pub(super) fn add(&mut self, run: u64, attempt: u32) {
         // A new leader may count a crash that its predecessor has counted.
         if !self.has(run, attempt) {
-            (self.run, self.attempt) = (run, attempt);
+            self.run = run;
+            self.attempt = attempt;
             self.count += 1;
         }
     }
@@ -91,7 +92,8 @@ impl Lineage {
     }
 }
 
-/// A job in the record. `spec`, `run`, `master`, `workers` and `orders` are its desired state; the master reports the actual one.
+/// A job in the cluster state. `spec`, `run`, `master`, `workers` and `orders` are its desired state; the master reports
+/// the actual one.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct JobRecord {
     /// The program, its options, and the slots that the job needs.
@@ -208,7 +210,7 @@ impl JobRecord {
         });
     }
 
-    /// Returns `true` if the record has this restart, or the eviction that has caused it.
+    /// Returns `true` if the cluster state has this restart, or the eviction that has caused it.
     pub fn knows_restart(&self, restart: &JobRestart) -> bool {
         self.restarts.iter().any(|known| known == restart || explains(known, restart))
     }
@@ -244,10 +246,9 @@ impl JobRecord {
     /// Returns `true` if the job was stopped with a savepoint. Then only the last output of its sinks may be missing. A drained
     /// job has read all of its input, and ends automatically.
     pub fn has_stopped(&self) -> bool {
-        let mut orders = self.orders.iter();
-        orders.any(|asked| {
-            let stops = matches!(asked.order.action, OrderAction::Stop { drain: false, .. });
-            stops && matches!(asked.answer, Some(Ok(_)))
+        self.orders.iter().any(|known| {
+            let stops = matches!(known.order.action, OrderAction::Stop { drain: false, .. });
+            stops && matches!(known.answer, Some(Ok(_)))
         })
     }
 
@@ -260,35 +261,45 @@ impl JobRecord {
         at: i64,
     ) {
         self.handovers.interrupt("the job has restarted");
+
         let is_replaced = std::mem::take(&mut self.is_replaced);
         // The master of a rescaled job was not lost.
         let was_quick = self.run > 0 && !is_replaced && at - self.began < QUICK_LOSS_MS;
         self.quick_losses = if was_quick { self.quick_losses + 1 } else { 0 };
+
         self.began = at;
         self.earlier_attempts += self.attempt;
         self.run = run;
         self.master = Some(master);
         self.workers = workers;
+
         // Without a call, TaskManagers kill the workers of the earlier run.
-        (self.call, self.address, self.attempt) = (None, None, 0);
+        self.call = None;
+        self.address = None;
+        self.attempt = 0;
         self.waits = None;
         self.set_status(JobStatus::Initializing, at);
     }
 
     /// Replaces the actual state by the one that the master reports.
     pub(super) fn update(&mut self, report: MasterReport, at: i64) {
-        if let Some(restart) = report.restart.as_ref().filter(|_| self.handovers.can_go_back()) {
+        if let Some(restart) = &report.restart
+            && self.handovers.can_go_back()
+        {
             return self.abort_handover(format!("the new run has failed: {}", restart.reason), at);
         }
+
         self.spec.checkpoints = report.checkpoints;
         self.set_status(report.status, at);
-        (self.attempt, self.address, self.call) = (report.attempt, report.address, report.call);
+        self.attempt = report.attempt;
+        self.address = report.address;
+        self.call = report.call;
         if let Some(restart) = report.restart {
             self.add_restart(restart);
         }
+
         for answer in report.answers {
-            let mut orders = self.orders.iter_mut();
-            if let Some(known) = orders.find(|known| known.order.id == answer.id) {
+            if let Some(known) = self.orders.iter_mut().find(|known| known.order.id == answer.id) {
                 // The master repeats an answer until it is recorded.
                 known.answer.get_or_insert(answer.result);
             }
@@ -304,6 +315,7 @@ impl JobRecord {
         if checkpoint.id < newest {
             return Err(Refused::Older(newest));
         }
+
         // A run that resumes from the newest checkpoint records it again.
         if checkpoint.id > newest {
             self.checkpoints.push(checkpoint);
@@ -321,15 +333,18 @@ impl JobRecord {
         if self.orders.iter().any(|known| known.order.id == order.id) {
             return;
         }
+
         let cancels = order.action == OrderAction::Cancel;
         self.orders.push(OrderRecord { order, answer: None });
+
         // A client still waits for each order without an answer, so these stay.
-        let answered = self.orders.iter().filter(|o| o.answer.is_some()).count();
+        let answered = self.orders.iter().filter(|known| known.answer.is_some()).count();
         if answered > MAX_ANSWERED_ORDERS
-            && let Some(oldest) = self.orders.iter().position(|o| o.answer.is_some())
+            && let Some(oldest) = self.orders.iter().position(|known| known.answer.is_some())
         {
             self.orders.remove(oldest);
         }
+
         // A job without a run has no master that could cancel it.
         if cancels && self.run == 0 {
             self.set_status(JobStatus::Canceled, at);
@@ -342,8 +357,11 @@ impl JobRecord {
     pub(super) fn end_with(&mut self, end: JobEnd, at: i64) {
         self.handovers.interrupt("the job has ended");
         self.set_status(end.status, at);
-        (self.end, self.ended) = (Some(end), Some(at));
-        (self.address, self.call, self.waits) = (None, None, None);
+        self.end = Some(end);
+        self.ended = Some(at);
+        self.address = None;
+        self.call = None;
+        self.waits = None;
     }
 
     pub(super) fn set_status(&mut self, status: JobStatus, at: i64) {

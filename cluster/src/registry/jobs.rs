@@ -1,5 +1,5 @@
 //! The commands that change jobs. Each checks that the job and the run are the present ones, and then changes the job's
-//! record.
+//! [`JobRecord`].
 
 use super::{ClusterState, JobRecord, Refused, WorkerSite};
 use std::collections::BTreeMap;
@@ -7,7 +7,7 @@ use std::collections::btree_map::Entry;
 use tidegate_actors::cluster_client::{CheckpointEntry, JobEnd, JobOrder, JobSpec, MasterReport};
 use tidegate_actors::journal::{JobStatus, shortened};
 
-/// The ended jobs that the record keeps.
+/// The ended jobs that the cluster state keeps.
 pub(super) const MAX_ENDED_JOBS: usize = 1000;
 /// The ended jobs that keep their last metrics, too.
 const MAX_ENDED_WITH_METRICS: usize = 20;
@@ -34,6 +34,7 @@ impl ClusterState {
         if run != record.next_run() {
             return Err(Refused::OtherRun(run));
         }
+
         if let Some(reason) = loss {
             record.add_loss(reason, at);
         }
@@ -71,12 +72,14 @@ impl ClusterState {
         job: &str,
         run: u64,
         parallelism: BTreeMap<u32, u32>,
-        (slots, subtasks): (u32, u32),
+        slots: u32,
+        subtasks: u32,
     ) -> Result<(), Refused> {
         let record = self.job_in_run(job, run)?;
         record.handovers.interrupt("the job has restarted");
         record.spec.parallelism = parallelism;
-        (record.spec.slots, record.spec.subtasks) = (slots, subtasks);
+        record.spec.slots = slots;
+        record.spec.subtasks = subtasks;
         record.is_replaced = true;
         Ok(())
     }
@@ -111,11 +114,13 @@ impl ClusterState {
         at: i64,
     ) -> Result<(), Refused> {
         let record = self.job_in_run(job, run)?;
+        // A run that fails before its first checkpoint after a handover is rolled back, and the job keeps running.
         if end.status == JobStatus::Failed && record.handovers.can_go_back() {
             let error = record.describe_end_of_run(end);
             record.abort_handover(shortened(format!("the new run has failed: {error}")), at);
             return Ok(());
         }
+
         record.end_with(end, at);
         self.count_event(job);
         self.leave_copies(job, at);
@@ -130,8 +135,7 @@ impl ClusterState {
 
     /// Returns a job that has not ended.
     pub(super) fn running_job(&mut self, job: &str) -> Result<&mut JobRecord, Refused> {
-        let record = self.jobs.get_mut(job);
-        let record = record.ok_or_else(|| Refused::UnknownJob(job.to_owned()))?;
+        let record = self.jobs.get_mut(job).ok_or_else(|| Refused::UnknownJob(job.to_owned()))?;
         match record.end {
             Some(_) => Err(Refused::Ended(job.to_owned())),
             None => Ok(record),
@@ -151,9 +155,10 @@ impl ClusterState {
 
     /// Removes the oldest of too many ended jobs, and the metrics of those that ended long ago.
     pub(super) fn forget_ended_jobs(&mut self) {
-        let ended = self.jobs.iter().filter_map(|(id, job)| Some((job.ended?, id.clone())));
-        let mut ended: Vec<(i64, String)> = ended.collect();
+        let mut ended: Vec<(i64, String)> =
+            self.jobs.iter().filter_map(|(id, job)| Some((job.ended?, id.clone()))).collect();
         ended.sort_unstable();
+
         let count = ended.len();
         for (index, (_, id)) in ended.into_iter().enumerate() {
             let newer = count - 1 - index;

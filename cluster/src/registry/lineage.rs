@@ -1,7 +1,7 @@
 //! Decides which job a new one continues, so that no line of jobs runs twice or loses its state.
 //!
-//! A JobManager plans a start on the record that it sees. The record accepts the plan only if no job of the same line or name
-//! has started or ended since, so of two requests at the same time one is planned again.
+//! A JobManager plans a start on the cluster state that it sees. The cluster state accepts the plan only if no job of the
+//! same line or name has started or ended since, so of two requests at the same time one is planned again.
 
 #[cfg(test)]
 mod tests;
@@ -56,12 +56,14 @@ impl ClusterState {
         }
     }
 
-    /// Returns the command for a start that was planned on this record.
+    /// Returns the command for a start that was planned on this cluster state.
     pub(crate) fn start_command(&self, job: String, start: Start, at: i64) -> Command {
         let spec = start.spec;
-        match start.lineage.filter(|_| self.knows_lineage()) {
-            Some(lineage) => Command::Continue { job, spec, lineage, seen: self.job_events, at },
-            None => Command::Submit { job, spec, at },
+        match start.lineage {
+            Some(lineage) if self.knows_lineage() => {
+                Command::Continue { job, spec, lineage, seen: self.job_events, at }
+            }
+            _ => Command::Submit { job, spec, at },
         }
     }
 
@@ -93,7 +95,7 @@ impl ClusterState {
 
     /// Numbers the start or the end of a job.
     pub(super) fn count_event(&mut self, job: &str) {
-        // Older JobManagers don't count, and all must have the same record.
+        // Older JobManagers don't count, and all must have the same cluster state.
         if self.knows_lineage()
             && let Some(record) = self.jobs.get_mut(job)
         {
@@ -102,7 +104,7 @@ impl ClusterState {
         }
     }
 
-    /// Returns `true` if the next start by name depends on a job that has ended, so the record must not forget it.
+    /// Returns `true` if the next start by name depends on a job that has ended, so the cluster state must not forget it.
     pub(crate) fn is_awaited(&self, id: &str, job: &JobRecord) -> bool {
         job.lineage.is_named
             && self.predecessor_by_name(&job.spec.name).is_some_and(|(latest, _)| latest == id)
@@ -228,7 +230,7 @@ fn inherited(earlier: Job<'_>) -> Lineage {
     Lineage { first: Some(line_of(earlier).clone()), ..earlier.1.lineage.clone() }
 }
 
-/// Orders jobs by their end. Those of older records have only its time.
+/// Orders jobs by their end. Jobs from an older version of the cluster state have only the time of their end.
 fn order(job: &JobRecord) -> (u64, Option<i64>) {
     (job.lineage.event, job.ended)
 }

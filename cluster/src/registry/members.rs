@@ -3,7 +3,7 @@
 use super::ClusterState;
 use serde::{Deserialize, Serialize};
 
-/// The latest leaders that the record keeps.
+/// The latest leaders that the cluster state keeps.
 const MAX_LEADERS: usize = 20;
 
 /// A JobManager.
@@ -45,7 +45,7 @@ impl ClusterState {
     }
 
     pub(super) fn add_member(&mut self, member: Member) {
-        // `last_member` is 0 in a record that was written before the field existed.
+        // `last_member` is 0 in a cluster state that was written before the field existed.
         let highest = self.members.keys().last().copied().unwrap_or(0);
         self.last_member = self.last_member.max(highest) + 1;
         self.members.insert(self.last_member, member);

@@ -82,7 +82,7 @@ impl JobRecord {
         self.checkpoints.is_empty() && self.earlier_attempts + self.attempt == 0
     }
 
-    /// Returns `true` if the record still is as the decision about a move has seen it.
+    /// Returns `true` if the cluster state still is as the decision about a move has seen it.
     fn allows(&self, change: &RegionMove) -> bool {
         let copy = self.placement.copies.get(&change.to);
         let has_state = match copy {
@@ -103,16 +103,19 @@ impl JobRecord {
         if let Some(copy) = &placement.restore_from {
             // Later checkpoints belong to a history that the job leaves.
             placement.copies.retain(|_, other| other.id <= copy.id);
-            if let Some(newest) = self.checkpoints.last().filter(|last| last.id == copy.id) {
+            // The region that the job leaves keeps its checkpoint as a copy. Not after a failover: the master of a lost
+            // region may still run, and delete it.
+            if !change.is_failover
+                && let Some(newest) = self.checkpoints.last()
+                && newest.id == copy.id
+            {
                 let original = CheckpointEntry { created: copy.created, ..newest.clone() };
-                // The master of a lost region may still run, and delete it.
-                if !change.is_failover {
-                    placement.copies.insert(change.from.clone(), original);
-                }
+                placement.copies.insert(change.from.clone(), original);
             }
             self.checkpoints.retain(|known| known.id < copy.id);
             self.checkpoints.push(copy.clone());
         }
+
         placement.region.clone_from(&change.to);
         placement.epoch += 1;
         placement.last_checkpoint = change.last_checkpoint;
@@ -156,9 +159,10 @@ impl ClusterState {
         if epoch != placement.epoch || region == placement.region || !is_usable {
             return Err(Refused::Outdated(job.to_owned()));
         }
-        if let Some(newer) = placement.copies.get(&region).filter(|c| c.id > checkpoint.id) {
+        if let Some(newer) = placement.copies.get(&region).filter(|copy| copy.id > checkpoint.id) {
             return Err(Refused::Older(newer.id));
         }
+
         // The folders of earlier epochs are deleted once no copy in them is needed.
         let last = placement.last_checkpoint;
         placement.copies.retain(|_, copy| copy.id > last);
@@ -176,12 +180,13 @@ impl ClusterState {
         for job in jobs {
             if let Ok(JobRecord { placement, .. }) = self.running_job(job) {
                 let moves = placement.region != region;
-                let region = region.clone();
-                placement.target = moves.then_some(MoveTarget { region, since });
+                placement.target = moves.then(|| MoveTarget { region: region.clone(), since });
             }
         }
+
         if activation.is_some() {
-            (self.regions.active, self.regions.activation) = (region, activation);
+            self.regions.active = region;
+            self.regions.activation = activation;
         }
     }
 
@@ -199,6 +204,7 @@ impl ClusterState {
         if !record.allows(&change) {
             return Err(Refused::Outdated(job.to_owned()));
         }
+
         let leftovers = self.folders_of(job, change.at);
         self.regions.add_leftovers(leftovers);
         if change.is_failover {
@@ -206,6 +212,7 @@ impl ClusterState {
         } else {
             self.regions.planned_moves += 1;
         }
+
         self.running_job(job)?.enter_region(change);
         Ok(())
     }
@@ -219,22 +226,26 @@ impl ClusterState {
 
     /// Returns the folders of a job's present epoch in all regions. One without a recorded copy may have a part of one.
     fn folders_of(&self, job: &str, since: i64) -> Vec<Leftover> {
-        let record = self.jobs.get(job).filter(|job| job.newest_checkpoint() > 0);
-        let placement = record.map(|record| &record.placement);
-        let Some((placement, storage)) = placement.and_then(|one| Some((one, one.storage()?)))
-        else {
+        let Some(record) = self.jobs.get(job).filter(|job| job.newest_checkpoint() > 0) else {
             return Vec::new();
         };
-        let regions = self.regions.states.iter();
-        let regions = regions.filter(|(_, region)| region.has_reported);
-        let folder = |(region, _): (&String, _)| Leftover {
-            job: job.to_owned(),
-            region: region.clone(),
-            storage: storage_in(storage, region),
-            folder: epoch_folder(job, placement.epoch),
-            only_copies: *region != placement.region,
-            since,
+        let placement = &record.placement;
+        let Some(storage) = placement.storage() else {
+            return Vec::new();
         };
-        regions.map(folder).collect()
+
+        self.regions
+            .states
+            .iter()
+            .filter(|(_, region)| region.has_reported)
+            .map(|(region, _)| Leftover {
+                job: job.to_owned(),
+                region: region.clone(),
+                storage: storage_in(storage, region),
+                folder: epoch_folder(job, placement.epoch),
+                only_copies: *region != placement.region,
+                since,
+            })
+            .collect()
     }
 }

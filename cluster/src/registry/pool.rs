@@ -48,15 +48,17 @@ pub struct JobAttempt {
 }
 
 impl TaskManagerPool {
-    /// Returns `true` if nobody has changed anything yet.
+    /// Returns `true` if the pool has never had an instance.
     pub(super) fn is_unused(&self) -> bool {
         *self == Self::default()
     }
 
     /// Returns the instances that stay.
     pub fn kept(&self) -> impl Iterator<Item = &String> {
-        let kept = self.instances.iter();
-        kept.filter(|(_, instance)| instance.draining.is_none()).map(|(name, _)| name)
+        self.instances
+            .iter()
+            .filter(|(_, instance)| instance.draining.is_none())
+            .map(|(name, _)| name)
     }
 
     /// Returns `true` for an instance that gets no new work, because it is to stop.
@@ -65,7 +67,7 @@ impl TaskManagerPool {
         instance.is_some_and(|instance| instance.draining.is_some()) || self.has_removed(name)
     }
 
-    /// Returns `true` for an instance that this record once had.
+    /// Returns `true` for an instance that this cluster state once had.
     pub fn has_removed(&self, name: &str) -> bool {
         let number = Self::number_of(name);
         !self.instances.contains_key(name)
@@ -106,12 +108,14 @@ impl ClusterState {
         if pool.last_instance != last_instance || drain.iter().any(|name| pool.is_leaving(name)) {
             return Err(Refused::Resized);
         }
+
         for _ in 0..add {
             pool.last_instance += 1;
             let instance = Instance { created: at, draining: None };
             let name = TaskManagerPool::name_of(pool.last_instance);
             pool.instances.insert(name, instance);
         }
+
         for name in drain {
             if let Some(instance) = pool.instances.get_mut(name) {
                 instance.draining.get_or_insert(at);

@@ -4,10 +4,10 @@ use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use tidegate_actors::cluster_client::RegionEndpoint;
 
-/// The folders that the record keeps until their deletion. A region that is lost for good never deletes its own.
+/// The folders that the cluster state keeps until their deletion. A region that is lost for good never deletes its own.
 const MAX_LEFTOVERS: usize = 5000;
 
-/// The regions in the record.
+/// The regions in the cluster state.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Regions {
@@ -29,7 +29,7 @@ pub struct Regions {
     pub leftovers: Vec<Leftover>,
 }
 
-/// A region in the record.
+/// A region in the cluster state.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Region {
@@ -98,19 +98,21 @@ impl Regions {
 
     /// Returns the regions that users have registered beside the `known` ones.
     pub fn registered<'a>(&'a self, known: &'a [String]) -> impl Iterator<Item = &'a String> {
-        let registered = self.states.iter().filter(|(_, one)| one.endpoint.is_some());
-        let names = registered.map(|(name, _)| name);
-        names.filter(|name| !known.contains(name))
+        self.states
+            .iter()
+            .filter(|(_, region)| region.endpoint.is_some())
+            .map(|(name, _)| name)
+            .filter(|name| !known.contains(name))
     }
 
     /// Returns `true` if the leader has recorded the loss of a region, and not yet its return.
     pub fn is_lost(&self, region: &str) -> bool {
-        self.is_enabled() && self.states.get(region).is_some_and(|one| one.lost.is_some())
+        self.is_enabled() && self.states.get(region).is_some_and(|region| region.lost.is_some())
     }
 
     /// Returns `true` if the JobManagers of a region must not vote.
     pub fn is_excluded(&self, region: &str) -> bool {
-        self.is_enabled() && self.states.get(region).is_some_and(|one| one.is_excluded)
+        self.is_enabled() && self.states.get(region).is_some_and(|region| region.is_excluded)
     }
 
     pub(super) fn configure(&mut self, primary: String, known: Vec<String>) {
@@ -119,9 +121,11 @@ impl Regions {
         if !self.is_enabled() {
             return;
         }
+
         let is_registered = self.registered(&[]).any(|name| *name == self.active);
         if !is_registered && !self.known.contains(&self.active) {
-            (self.active, self.activation) = (primary.clone(), None);
+            self.active.clone_from(&primary);
+            self.activation = None;
         }
         self.primary = primary;
     }
@@ -149,6 +153,6 @@ impl Regions {
     }
 
     pub(super) fn forget_folder(&mut self, region: &str, folder: &str) {
-        self.leftovers.retain(|one| one.region != region || one.folder != folder);
+        self.leftovers.retain(|leftover| leftover.region != region || leftover.folder != folder);
     }
 }

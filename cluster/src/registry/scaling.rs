@@ -17,14 +17,17 @@ impl ClusterState {
             Some(job) => &mut self.running_job(job)?.decisions,
             None => &mut self.decisions,
         };
+
         if decisions.iter().all(|known| (known.at, known.action) != (decision.at, decision.action))
         {
             decisions.push(decision);
         }
+
         if decisions.len() > MAX_DECISIONS {
             // Decisions that have changed nothing go first, unless they are recent.
             let older = &decisions[..MAX_DECISIONS / 2];
-            decisions.remove(older.iter().position(|one| !one.action.is_change()).unwrap_or(0));
+            let index = older.iter().position(|decision| !decision.action.is_change()).unwrap_or(0);
+            decisions.remove(index);
         }
         Ok(())
     }

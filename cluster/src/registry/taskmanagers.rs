@@ -4,10 +4,10 @@ use super::ClusterState;
 use serde::{Deserialize, Serialize};
 use std::net::IpAddr;
 
-/// The lost TaskManagers that the record keeps.
+/// The lost TaskManagers that the cluster state keeps.
 const MAX_LOST: usize = 50;
 
-/// A TaskManager in the record.
+/// A TaskManager in the cluster state.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TaskManagerRecord {
     /// The address of its machine.
@@ -51,6 +51,7 @@ impl ClusterState {
     ) {
         // A lost TaskManager that was started again has another id, and the same folder.
         self.taskmanagers.retain(|_, known| known.lost.is_none() || !known.is_at(host, &folder));
+
         let known = self.taskmanagers.entry(id).or_insert(TaskManagerRecord {
             host,
             folder,
@@ -66,16 +67,23 @@ impl ClusterState {
         let Some(mut gone) = self.taskmanagers.remove(id) else {
             return;
         };
-        let mut others = self.taskmanagers.values();
-        let is_replaced = others.any(|other| other.is_at(gone.host, &gone.folder));
-        let Some(reason) = loss.filter(|_| !is_replaced) else {
+        let Some(reason) = loss else {
             return;
         };
+        let is_replaced =
+            self.taskmanagers.values().any(|other| other.is_at(gone.host, &gone.folder));
+        if is_replaced {
+            return;
+        }
+
         gone.lost.get_or_insert(TaskManagerLoss { at, reason });
         self.taskmanagers.insert(id.to_owned(), gone);
-        let lost = self.taskmanagers.iter();
-        let lost = lost.filter_map(|(id, known)| Some((known.lost.as_ref()?.at, id.clone())));
-        let mut lost: Vec<(i64, String)> = lost.collect();
+
+        let mut lost: Vec<(i64, String)> = self
+            .taskmanagers
+            .iter()
+            .filter_map(|(id, known)| Some((known.lost.as_ref()?.at, id.clone())))
+            .collect();
         lost.sort_unstable();
         let surplus = lost.len().saturating_sub(MAX_LOST);
         for (_, id) in &lost[..surplus] {

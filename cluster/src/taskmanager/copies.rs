@@ -50,6 +50,7 @@ impl Copies {
     /// Starts the orders that are new, and cancels all others.
     pub fn reconcile(&mut self, orders: Vec<CopyOrder>, settings: &TaskManagerSettings) {
         self.tasks.retain(|key, _| orders.iter().any(|order| order.key == *key));
+
         for order in orders {
             let rate = match &order.task {
                 CopyTask::Fetch(task) => task.rate.unwrap_or(0),
@@ -72,12 +73,14 @@ impl Copies {
             progress: progress.clone(),
             order,
         };
-        let thread = thread::Builder::new().name("tidegate-copy".into());
-        let thread = thread.spawn(move || worker.run());
+
+        let thread =
+            thread::Builder::new().name("tidegate-copy".into()).spawn(move || worker.run());
         if let Err(error) = &thread {
             let reason = format!("could not start a thread: {error}");
             report.end = Some(CopyEnd::Failed(reason));
         }
+
         let task = Task { thread: thread.ok(), progress, report, updated: Instant::now() };
         self.tasks.insert(task.report.key.clone(), task);
     }
@@ -109,15 +112,16 @@ impl Copies {
                 task.report.missing_bytes = task.progress.missing_bytes.load(Relaxed);
             }
             if let Some(thread) = ended {
-                let panicked = |_| CopyEnd::Failed("its thread has panicked".to_owned());
-                task.report.end = Some(thread.join().unwrap_or_else(panicked));
+                let end = thread
+                    .join()
+                    .unwrap_or_else(|_| CopyEnd::Failed("its thread has panicked".to_owned()));
+                task.report.end = Some(end);
             }
         }
     }
 
     pub fn reports(&self) -> Vec<CopyReport> {
-        let tasks = self.tasks.values();
-        tasks.map(|task| task.report.clone()).collect()
+        self.tasks.values().map(|task| task.report.clone()).collect()
     }
 }
 
@@ -170,7 +174,9 @@ impl Worker {
                 return Ok(CopyEnd::Deleted);
             }
         };
-        let (job, checkpoint) = (&task.job, task.checkpoint);
+
+        let job = &task.job;
+        let checkpoint = task.checkpoint;
         let master = RelayedMaster {
             managers: &self.managers,
             path: format!("/tidegate/v1/internal/masters/{job}/checkpoints/{checkpoint}"),
@@ -181,6 +187,7 @@ impl Worker {
             progress: &self.progress,
             verified: &self.verified,
         };
+
         let entry = copy.run(&master)?;
         tracing::debug!(job, checkpoint, "copied a checkpoint");
         Ok(CopyEnd::Copied(entry))

@@ -1,5 +1,5 @@
 //! Sends the logs of a TaskManager's processes to the JobManagers, and deletes old logs and programs. All of this may take
-//! time, so it runs on a thread of its own.
+//! time, so it runs on a separate thread.
 
 use super::TaskManagerSettings;
 use crate::log_file;
@@ -38,27 +38,31 @@ pub(super) fn start(
     managers: &Arc<JobManagers>,
 ) -> io::Result<ProcessLogs> {
     let logs = ProcessLogs::default();
-    let (id, settings, managers) = (id.to_owned(), settings.clone(), managers.clone());
+    let id = id.to_owned();
+    let settings = settings.clone();
+    let managers = managers.clone();
     let shared = logs.clone();
+
     let run = move || {
         let mut sender = LogSender::new(managers.clone());
         let mut checked = Instant::now();
         loop {
             let mut logs = shared.get();
-            let own = log_file::own_file();
-            logs.extend(own.map(|path| LogSource { name: id.clone(), path }));
+            logs.extend(log_file::own_file().map(|path| LogSource { name: id.clone(), path }));
             sender.send(&logs);
+
             if checked.elapsed() > CHECK_INTERVAL {
                 let is_used = |path: &Path| logs.iter().any(|log| log.path == path);
                 delete_old(&settings.folder, settings.log_retention, is_used);
                 delete_programs(&settings, &managers);
                 checked = Instant::now();
             }
+
             pause(SEND_INTERVAL);
         }
     };
-    let thread = thread::Builder::new().name("tidegate-keeper".into());
-    thread.spawn(run)?;
+
+    thread::Builder::new().name("tidegate-keeper".into()).spawn(run)?;
     Ok(logs)
 }
 
@@ -67,6 +71,7 @@ fn delete_programs(settings: &TaskManagerSettings, managers: &JobManagers) {
     if program_files::find_unneeded(&settings.artifacts, &BTreeSet::new()).is_empty() {
         return;
     }
+
     // Without an answer, all programs stay.
     if let Ok(needed) = managers.get::<BTreeSet<String>>(program_files::PATH) {
         program_files::delete(&program_files::find_unneeded(&settings.artifacts, &needed));

@@ -49,21 +49,23 @@ impl TaskManager {
             0 => IDLE_REPORT_TIMEOUT,
             _ => REPORT_TIMEOUT,
         };
+
         // A master that loses its workers would start another attempt, so the masters end first.
         for has_subtasks in [false, true] {
-            let processes = self.processes.values_mut();
-            for process in
-                processes.filter(|process| process.share.worker.is_some() == has_subtasks)
-            {
-                process.end_because("its TaskManager was stopped");
+            for process in self.processes.values_mut() {
+                if process.share.worker.is_some() == has_subtasks {
+                    process.end_because("its TaskManager was stopped");
+                }
             }
         }
+
         let began = Instant::now();
         while began.elapsed() < timeout {
             self.check();
             if self.has_left() {
                 return;
             }
+
             match events.recv_timeout(POLL_INTERVAL) {
                 Ok(Event::Answered(answer)) => {
                     let is_last = self.reporter.last().is_some_and(|report| report.slots == 0);
@@ -78,6 +80,7 @@ impl TaskManager {
                 Err(_) => {}
             }
         }
+
         if running > 0 {
             tracing::warn!(
                 "no JobManager has answered: the jobs resume once it considers this TaskManager lost"
@@ -87,10 +90,9 @@ impl TaskManager {
 
     /// Returns `true` if a JobManager has received the report that all processes have ended.
     fn has_left(&self) -> bool {
-        let confirmed = self.reporter.last().filter(|_| self.reporter.is_confirmed());
-        confirmed.is_some_and(|report| {
-            let mut processes = report.processes.iter();
-            report.slots == 0 && processes.all(|process| process.end.is_some())
-        })
+        self.reporter.is_confirmed()
+            && self.reporter.last().is_some_and(|report| {
+                report.slots == 0 && report.processes.iter().all(|process| process.end.is_some())
+            })
     }
 }

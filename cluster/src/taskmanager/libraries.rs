@@ -17,21 +17,32 @@ const SEARCH_PATH: &str = "LD_LIBRARY_PATH";
 pub(super) fn search_path(environment: &[(String, String)]) -> Option<(&'static str, OsString)> {
     let maps = fs::read_to_string("/proc/self/maps").unwrap_or_default();
     let folders = folders(&env::current_exe().unwrap_or_default(), &maps);
+
     // The last value of a variable counts.
-    let ordered = environment.iter().rev().find(|(name, _)| name == SEARCH_PATH);
-    let ordered = ordered.map(|(_, value)| OsString::from(value));
-    let set = ordered.or_else(|| env::var_os(SEARCH_PATH));
+    let set = environment
+        .iter()
+        .rev()
+        .find(|(name, _)| name == SEARCH_PATH)
+        .map(|(_, value)| OsString::from(value))
+        .or_else(|| env::var_os(SEARCH_PATH));
     Some((SEARCH_PATH, join(set, &folders)?))
 }
 
 /// Returns the folders with RocksDB: `lib` in a release archive, and the one from which this process has loaded it.
 fn folders(program: &Path, maps: &str) -> Vec<PathBuf> {
-    let archive = program.ancestors().nth(2).map(|root| root.join("lib"));
-    let archive = archive.filter(|folder| folder.join(ROCKSDB).is_file());
+    let archive = program
+        .ancestors()
+        .nth(2)
+        .map(|root| root.join("lib"))
+        .filter(|folder| folder.join(ROCKSDB).is_file());
     // The sixth field is the path, which may contain spaces.
-    let mapped = maps.lines().filter_map(|line| line.find('/').map(|at| Path::new(&line[at..])));
-    let mut loaded = mapped.filter(|file| file.file_name().is_some_and(|name| name == ROCKSDB));
-    let loaded = loaded.next().and_then(Path::parent).map(Path::to_owned);
+    let loaded = maps
+        .lines()
+        .filter_map(|line| line.find('/').map(|at| Path::new(&line[at..])))
+        .find(|file| file.file_name().is_some_and(|name| name == ROCKSDB))
+        .and_then(Path::parent)
+        .map(Path::to_owned);
+
     let mut folders: Vec<PathBuf> = archive.into_iter().chain(loaded).collect();
     folders.dedup();
     folders
@@ -42,12 +53,15 @@ fn join(set: Option<OsString>, folders: &[PathBuf]) -> Option<OsString> {
     // An empty entry would be the current folder.
     let set = set.filter(|set| !set.is_empty());
     // Names with a separator can't be written into a search path.
-    let is_writable = |folder: &&PathBuf| env::join_paths([folder]).is_ok();
-    let added = folders.iter().filter(is_writable).map(|folder| folder.clone().into_os_string());
-    let added: Vec<OsString> = added.collect();
+    let added: Vec<OsString> = folders
+        .iter()
+        .filter(|folder| env::join_paths([folder]).is_ok())
+        .map(|folder| folder.clone().into_os_string())
+        .collect();
     if added.is_empty() {
         return None;
     }
+
     let all: Vec<OsString> = set.into_iter().chain(added).collect();
     Some(all.join(":".as_ref()))
 }

@@ -33,7 +33,9 @@ impl LoggedLines {
 
     fn log(&mut self) {
         let line = String::from_utf8_lossy(&self.begun);
-        let (job, process, line) = (&self.job, &self.process, line.trim_end());
+        let line = line.trim_end();
+        let job = &self.job;
+        let process = &self.process;
         tracing::info!(target: TARGET, job, process, "{line}");
         self.begun.clear();
     }

@@ -76,9 +76,12 @@ impl MemoryGuard {
 
     /// Returns the environment variables with which a process reads its share.
     pub fn environment(&self, share: &Share) -> Vec<(String, String)> {
-        let variables =
-            share.board.iter().flat_map(|board| board.environment(share.bytes, self.fractions));
-        variables.map(|(name, value)| (name.to_owned(), value)).collect()
+        share
+            .board
+            .iter()
+            .flat_map(|board| board.environment(share.bytes, self.fractions))
+            .map(|(name, value)| (name.to_owned(), value))
+            .collect()
     }
 
     /// Notes the present memory of the TaskManager, and the number of processes that Linux has killed.
@@ -100,22 +103,24 @@ impl MemoryGuard {
             return;
         }
         self.checked = Instant::now();
+
         // The memory of a killed process is free only after its exit.
-        let is_ending = processes.values().any(|p| p.is_killed && p.pid().is_some());
-        let full =
-            || self.groups.find_full(FULL_PERCENT).or_else(|| self.find_spent_grant(processes));
-        let Some(full) = full().filter(|_| !is_ending) else {
+        let is_ending =
+            processes.values().any(|process| process.is_killed && process.pid().is_some());
+        let full = self.groups.find_full(FULL_PERCENT).or_else(|| self.find_spent_grant(processes));
+        let Some(full) = full else {
             return;
         };
-        let used = memory_by_group();
-        let used = |process: &Process| {
-            let pid = process.pid()?;
-            used.get(&pid).copied()
-        };
+        if is_ending {
+            return;
+        }
+
+        let by_group = memory_by_group();
+        let used = |process: &Process| by_group.get(&process.pid()?).copied();
         let shares = processes.values().map(|process| (used(process), process.share.bytes));
-        let victim = find_victim(shares, full.used);
-        let victim = victim.and_then(|victim| processes.values_mut().nth(victim));
-        if let Some(victim) = victim {
+        if let Some(position) = find_victim(shares, full.used)
+            && let Some(victim) = processes.values_mut().nth(position)
+        {
             let reason = reason(&victim.share, used(victim).unwrap_or(0), full);
             tracing::warn!("{reason}");
             victim.end_because(&reason);
@@ -124,31 +129,38 @@ impl MemoryGuard {
 
     /// Returns the reason for the end of a process, if Linux has killed it for lack of memory.
     pub fn explain_kill(&self, share: &Share) -> Option<String> {
-        let (kills, before) = (self.groups.oom_kills()?, self.oom_kills[1]?);
-        let reason = || {
-            let (name, share) = (share.name(), share.bytes >> 20);
-            format!(
-                "could not keep {name} running: memory ran out faster than its TaskManager could act, and Linux killed it; \
-                 its share is {share} MiB; {ADVICE}"
-            )
-        };
-        (kills > before).then(reason)
+        let kills = self.groups.oom_kills()?;
+        let before = self.oom_kills[1]?;
+        if kills <= before {
+            return None;
+        }
+
+        let name = share.name();
+        let share = share.bytes >> 20;
+        Some(format!(
+            "could not keep {name} running: memory ran out faster than its TaskManager could act, and Linux killed it; \
+             its share is {share} MiB; {ADVICE}"
+        ))
     }
 
     /// Returns the memory limit from the environment, if almost all of it is in use.
     fn find_spent_grant(&self, processes: &BTreeMap<String, Process>) -> Option<FullGroup> {
         let limit = self.granted?;
-        let pids = processes.values().filter_map(Process::pid);
-        let pids = pids.chain([std::process::id()]);
-        let used = pids.filter_map(unshared_bytes_of).sum();
+        let used = processes
+            .values()
+            .filter_map(Process::pid)
+            .chain([std::process::id()])
+            .filter_map(unshared_bytes_of)
+            .sum();
         (used >= limit / 100 * FULL_PERCENT).then_some(FullGroup { used, limit })
     }
 }
 
 /// Returns the memory that the running processes use for state and network.
 pub(super) fn parts_used<'a>(processes: impl Iterator<Item = &'a Process>) -> MemoryParts {
-    let running = processes.filter(|process| process.pid().is_some());
-    let reports = running.filter_map(|process| Some(process.share.board.as_ref()?.read()));
+    let reports = processes
+        .filter(|process| process.pid().is_some())
+        .filter_map(|process| Some(process.share.board.as_ref()?.read()));
     // User code can write any number there.
     reports.fold(MemoryParts::default(), |sum, used| MemoryParts {
         state: sum.state.saturating_add(used.state),
@@ -175,6 +187,7 @@ fn find_victim(shares: impl Iterator<Item = (Option<u64>, u64)>, all: u64) -> Op
         Some((i128::from(used?) - i128::from(share), position))
     });
     let (excess, position) = excess.max()?;
+
     // If other programs fill the memory, ending a small process would not help, and its next attempt would end as well.
     (excess > 0 || used_here >= all / 2).then_some(position)
 }

@@ -70,6 +70,7 @@ impl Process {
         if mode & 0o100 == 0 {
             fs::set_permissions(program, fs::Permissions::from_mode(0o700))?;
         }
+
         let folder = Some(Path::new(&order.folder)).filter(|folder| folder.is_dir());
         let mut command = Command::new(program);
         if std::env::var_os(LOG_VARIABLE).is_none() {
@@ -87,18 +88,19 @@ impl Process {
             .stderr(Stdio::piped())
             .spawn()?;
         let _ = fs::write(format!("/proc/{}/oom_score_adj", child.id()), OOM_SCORE);
-        let stdout = child.stdout.take();
-        let stdout = stdout.map(|from| Box::new(from) as Box<dyn Read + Send>);
-        let stderr = child.stderr.take();
-        let stderr = stderr.map(|from| Box::new(from) as Box<dyn Read + Send>);
+
+        let stdout = child.stdout.take().map(|from| Box::new(from) as Box<dyn Read + Send>);
+        let stderr = child.stderr.take().map(|from| Box::new(from) as Box<dyn Read + Send>);
         let mut process = Process::new(log.to_owned());
         process.child = Some(child);
         process.is_errand = order.job.is_empty();
+
         for from in [stdout, stderr].into_iter().flatten() {
             let log = log.to_owned();
             let lines = logs_output.then(|| LoggedLines::new(&order.key));
-            let thread = thread::Builder::new().name("tidegate-log".into());
-            let writer = thread.spawn(move || write_log(from, &log, lines))?;
+            let writer = thread::Builder::new()
+                .name("tidegate-log".into())
+                .spawn(move || write_log(from, &log, lines))?;
             process.output.push(writer);
         }
         Ok(process)
@@ -133,15 +135,17 @@ impl Process {
 
     /// Checks whether the process has ended, and records its end.
     pub fn check(&mut self, memory: &MemoryGuard) {
-        let child = self.child.as_mut();
-        if let Some(status) = child.and_then(|child| child.try_wait().ok().flatten()) {
+        if let Some(status) = self.child.as_mut().and_then(|child| child.try_wait().ok().flatten())
+        {
             if !self.is_killed && status.signal() == Some(Signal::KILL.as_raw()) {
                 self.reason = memory.explain_kill(&self.share);
             }
             // Processes that user code has started must not outlive it.
             self.signal_group();
-            (self.child, self.exited) = (None, Some((Instant::now(), status)));
+            self.child = None;
+            self.exited = Some((Instant::now(), status));
         }
+
         let Some((at, status)) = self.exited else {
             return;
         };
@@ -150,6 +154,7 @@ impl Process {
         if !is_complete && at.elapsed() < OUTPUT_TIMEOUT {
             return;
         }
+
         self.exited = None;
         let reason = self.reason.take();
         self.end = Some(ProcessEnd {
@@ -177,8 +182,7 @@ impl Process {
     }
 
     fn signal_group(&self) {
-        let pid = self.pid().and_then(|pid| Pid::from_raw(pid as i32));
-        if let Some(pid) = pid {
+        if let Some(pid) = self.pid().and_then(|pid| Pid::from_raw(pid as i32)) {
             // The group of most processes that have ended is empty.
             let _ = kill_process_group(pid, Signal::KILL);
         }

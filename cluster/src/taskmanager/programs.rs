@@ -32,19 +32,21 @@ impl Programs {
                 self.0.insert(hash.to_owned(), fetching);
                 return None;
             }
-            let fetched = fetching.join();
-            let fetched = fetched.unwrap_or_else(|_| Err("the download panicked".to_owned()));
+            let fetched =
+                fetching.join().unwrap_or_else(|_| Err("the download panicked".to_owned()));
             return Some(fetched.map(|()| path));
         }
         if path.is_file() {
             return Some(Ok(path));
         }
+
         // A long download must not delay the supervision of processes, so a separate thread runs it.
         let managers = settings.jobmanagers(managers.urls());
         let artifact = hash.to_owned();
-        let fetch = move || fetch(&managers, &artifact, &path);
-        let thread = thread::Builder::new().name("tidegate-fetch".into());
-        match thread.spawn(fetch) {
+        let spawned = thread::Builder::new()
+            .name("tidegate-fetch".into())
+            .spawn(move || fetch(&managers, &artifact, &path));
+        match spawned {
             Ok(fetching) => {
                 self.0.insert(hash.to_owned(), fetching);
                 None
@@ -65,9 +67,9 @@ fn fetch(managers: &JobManagers, artifact: &str, path: &Path) -> Result<(), Stri
         tracing::warn!("{error}; retrying");
         pause(FETCH_RETRY_DELAY);
     }
-    let found = File::open(path).and_then(|file| artifact_hash(&file));
-    match found {
-        Ok(found) if found == artifact => Ok(()),
+
+    match File::open(path).and_then(|file| artifact_hash(&file)) {
+        Ok(hash) if hash == artifact => Ok(()),
         _ => {
             let _ = fs::remove_file(path);
             Err("the job's program was damaged during the download".to_owned())

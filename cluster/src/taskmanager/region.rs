@@ -23,8 +23,7 @@ pub(super) fn keep_inherited(order: &mut ProcessOrder, inherited: &[String]) {
 
 /// Returns the names of this process's variables.
 pub(super) fn inherited_variables() -> Vec<String> {
-    let names = std::env::vars_os().map(|(name, _)| name.into_string());
-    names.filter_map(Result::ok).collect()
+    std::env::vars_os().filter_map(|(name, _)| name.into_string().ok()).collect()
 }
 
 #[cfg(test)]

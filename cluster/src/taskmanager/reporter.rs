@@ -38,8 +38,8 @@ impl Reporter {
                 }
             }
         };
-        let thread = thread::Builder::new().name("tidegate-reports".into());
-        thread.spawn(send)?;
+
+        thread::Builder::new().name("tidegate-reports".into()).spawn(send)?;
         Ok(Reporter { reports: sender, last: None, state: State::Lost })
     }
 
@@ -57,6 +57,7 @@ impl Reporter {
         if logs.is_empty() && self.last.as_ref().is_some_and(repeats) {
             return;
         }
+
         self.last = Some((Instant::now(), report.clone()));
         report.logs = std::mem::take(logs);
         // This fails only if the thread has panicked.

@@ -8,12 +8,12 @@ use tokio::signal::unix::{SignalKind, signal};
 
 /// Catches SIGTERM and SIGINT from now on.
 pub(super) fn catch(events: Sender<Event>) -> io::Result<()> {
-    let runtime = tokio::runtime::Builder::new_current_thread();
-    let runtime = { runtime }.enable_io().build()?;
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_io().build()?;
     let entered = runtime.enter();
     let mut terminate = signal(SignalKind::terminate())?;
     let mut interrupt = signal(SignalKind::interrupt())?;
     drop(entered);
+
     let wait = move || {
         runtime.block_on(async {
             loop {
@@ -27,6 +27,5 @@ pub(super) fn catch(events: Sender<Event>) -> io::Result<()> {
             }
         });
     };
-    let thread = thread::Builder::new().name("tidegate-signals".into());
-    thread.spawn(wait).map(drop)
+    thread::Builder::new().name("tidegate-signals".into()).spawn(wait).map(drop)
 }
