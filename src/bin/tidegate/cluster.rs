@@ -4,6 +4,7 @@ mod args;
 mod handovers;
 #[cfg(feature = "cluster")]
 mod init;
+mod job_summary;
 mod jobs;
 mod members;
 #[cfg(not(feature = "cluster"))]

@@ -18,6 +18,16 @@ pub(crate) fn percent(share: f64) -> String {
     format!("{:.0} %", 100.0 * share)
 }
 
+/// Returns a duration in seconds, or in its two largest units up to hours. A negative one counts as zero.
+pub(crate) fn duration_text(ms: i64) -> String {
+    let seconds = ms.max(0) / 1000;
+    match seconds {
+        0..60 => format!("{seconds} s"),
+        60..3600 => format!("{} min {} s", seconds / 60, seconds % 60),
+        _ => format!("{} h {} min", seconds / 3600, seconds / 60 % 60),
+    }
+}
+
 /// Returns the first characters of a job's id, which commands accept, too.
 pub(crate) fn short_id(id: &str) -> String {
     id.chars().take(8).collect()

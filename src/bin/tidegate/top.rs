@@ -1,7 +1,7 @@
 //! `tidegate top`: the dashboard in a terminal.
 
 use crate::cluster::default_url;
-use crate::table::{Table, bytes, percent};
+use crate::table::{Table, bytes, duration_text, percent};
 use clap::Args;
 use serde::de::DeserializeOwned;
 use std::io::{IsTerminal, stdout};
@@ -127,14 +127,11 @@ fn short(value: f64) -> String {
     format!("{rest:.digits$}{unit}")
 }
 
-/// Returns a duration in seconds, or in its two largest units.
-fn duration_text(ms: u64) -> String {
-    let seconds = ms / 1000;
-    match seconds {
-        0..60 => format!("{seconds} s"),
-        60..3600 => format!("{} min {} s", seconds / 60, seconds % 60),
-        3600..86400 => format!("{} h {} min", seconds / 3600, seconds / 60 % 60),
-        _ => format!("{} d {} h", seconds / 86400, seconds / 3600 % 24),
+/// Returns a duration like [`duration_text`], but in days and hours from one day on.
+fn duration_with_days(ms: u64) -> String {
+    match Duration::from_millis(ms).as_secs() / 3600 {
+        0..24 => duration_text(ms as i64),
+        hours => format!("{} d {} h", hours / 24, hours % 24),
     }
 }
 
@@ -233,7 +230,7 @@ fn summary(job: &JobDescription, now: &JobFigures) -> String {
         "{}  {}  {}  attempt {}  reads {}/s  processor {:.1} of {}  memory {}\n\n",
         job.job.name,
         now.status,
-        duration_text(now.uptime_ms),
+        duration_with_days(now.uptime_ms),
         now.attempt,
         short(read),
         now.cpu,
@@ -307,7 +304,7 @@ fn checkpoint_lines(checkpoints: &CheckpointSummary) -> String {
     let last = checkpoints.last.map(|last| {
         format!(
             "\ncheckpoint {last} complete {} ago in {} ms, {}; {} failed\n",
-            duration_text(checkpoints.last_age_ms),
+            duration_with_days(checkpoints.last_age_ms),
             checkpoints.last_ms,
             bytes(checkpoints.last_bytes),
             checkpoints.failed,
@@ -317,7 +314,7 @@ fn checkpoint_lines(checkpoints: &CheckpointSummary) -> String {
         format!(
             "checkpoint {} has been running for {}: {} of {} subtasks\n",
             running.id,
-            duration_text(running.lasts_ms),
+            duration_with_days(running.lasts_ms),
             running.acknowledged,
             running.subtasks
         )
@@ -341,7 +338,8 @@ mod tests {
         ] {
             assert_eq!(short(value), text);
         }
-        assert_eq!(duration_text(59_999), "59 s");
-        assert_eq!(duration_text(7_260_000), "2 h 1 min");
+        assert_eq!(duration_with_days(59_999), "59 s");
+        assert_eq!(duration_with_days(7_260_000), "2 h 1 min");
+        assert_eq!(duration_with_days(90_000_000), "1 d 1 h");
     }
 }

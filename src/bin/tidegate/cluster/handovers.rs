@@ -1,7 +1,7 @@
 //! `tidegate rescale` and `tidegate upgrade`: hand a running job over to another parallelism or program.
 
 use super::args::{RescaleArgs, UpgradeArgs};
-use super::jobs::summary;
+use super::job_summary::JobSummary;
 use super::program::start_error;
 use super::{Outcome, failed};
 use std::io::{self, IsTerminal};
@@ -9,7 +9,7 @@ use std::path::Path;
 use std::process::Command;
 use std::time::Duration;
 use tidegate::actors::cluster_client::{
-    HandoverOptions, JobManagers, ListedJob, Rescaled, Upgrade, follow_handover,
+    HandoverOptions, JobManagers, Rescaled, Upgrade, follow_handover,
 };
 use tidegate::actors::runner::random_id;
 use tidegate::config::Config;
@@ -50,7 +50,7 @@ pub(crate) fn rescale(arguments: &RescaleArgs) -> Outcome {
 /// Hands a job over to another program, or checks if that is possible.
 pub(crate) fn upgrade(arguments: &UpgradeArgs) -> Outcome {
     let managers = arguments.job.cluster.managers()?;
-    let job: ListedJob = summary(&managers, &arguments.job.job)?;
+    let job = JobSummary::fetch(&managers, &arguments.job.job)?;
 
     let options = HandoverOptions {
         check: arguments.check,

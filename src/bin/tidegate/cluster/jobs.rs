@@ -1,13 +1,11 @@
 //! The commands for jobs on a cluster: `tidegate list`, `cancel`, `stop`, `resume`, `savepoint` and `logs`.
 
 use super::args::{ClusterArgs, JobArgs, ListArgs, LogsArgs, SavepointArgs, StopArgs};
+use super::job_summary::JobSummary;
 use super::{Outcome, POLL_INTERVAL, failed};
-use crate::table::Table;
-use serde::Deserialize;
-use serde::de::DeserializeOwned;
+use crate::table::{Table, duration_text};
 use std::time::{Duration, Instant};
 use tidegate::actors::cluster_client::{CallError, JobManagers, OrderAction};
-use tidegate::actors::journal::JobStatus;
 use tidegate::actors::pause::pause;
 use tidegate::actors::runner::random_id;
 use tidegate::engine::clock::Clock;
@@ -19,55 +17,6 @@ const MIN_ID_CHARS: usize = 4;
 /// Timeout for a cancelled or stopped job to end.
 const END_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// The time for which the list of jobs shows why a job was started again.
-const RECENT_LOSS_MS: i64 = 60 * 60 * 1000;
-
-/// A job as JobManagers list it.
-#[derive(Deserialize)]
-struct Job {
-    id: String,
-    name: String,
-    status: JobStatus,
-    attempt: u32,
-    slots: u32,
-    started: i64,
-    ended: Option<i64>,
-    waits: Option<String>,
-    error: Option<String>,
-    #[serde(default)]
-    problem: Option<String>,
-    loss: Option<Loss>,
-    handover: Option<String>,
-}
-
-/// The latest restart of a job.
-#[derive(Deserialize)]
-struct Loss {
-    at: i64,
-    reason: String,
-}
-
-impl Job {
-    /// Returns why the job has failed, waits, is handed over, needs attention, or was restarted not long ago.
-    fn note(&self, now: i64) -> String {
-        if let Some(reason) = self.error.as_ref().or(self.waits.as_ref()) {
-            return reason.clone();
-        }
-
-        let is_recent = |loss: &&Loss| now - loss.at < RECENT_LOSS_MS;
-        let loss = self.loss.as_ref().filter(is_recent).map(|loss| {
-            if self.status != JobStatus::Running {
-                return format!("restarts: {}", loss.reason);
-            }
-            let ago = duration_text(now - loss.at);
-            format!("restarted {ago} ago: {}", loss.reason)
-        });
-        let handover = self.handover.iter().map(|step| format!("handover: {step}"));
-        let notes: Vec<String> = handover.chain(self.problem.clone()).chain(loss).collect();
-        notes.join("; ")
-    }
-}
-
 impl JobArgs {
     /// Returns a result as text for people, or as JSON under `name`.
     pub(super) fn render(&self, name: &str, value: &str, text: String) -> String {
@@ -76,15 +25,6 @@ impl JobArgs {
         } else {
             text
         }
-    }
-}
-
-pub(super) fn duration_text(ms: i64) -> String {
-    let seconds = ms.max(0) / 1000;
-    match seconds {
-        0..60 => format!("{seconds} s"),
-        60..3600 => format!("{} min {} s", seconds / 60, seconds % 60),
-        _ => format!("{} h {} min", seconds / 3600, seconds / 60 % 60),
     }
 }
 
@@ -98,7 +38,7 @@ pub(crate) fn list(arguments: &ListArgs) -> Outcome {
         return Ok(format!("{}\n", serde_json::Value::Array(shown)));
     }
 
-    let jobs = shown.into_iter().filter_map(|job| serde_json::from_value::<Job>(job).ok());
+    let jobs = shown.into_iter().filter_map(|job| serde_json::from_value::<JobSummary>(job).ok());
     let mut table = Table::new(&["job", "id", "status", ">runs", ">slots", ">attempt", "note"]);
     let now = Clock::System.now().0;
     for job in jobs {
@@ -137,24 +77,11 @@ fn order(arguments: &JobArgs, action: &OrderAction) -> Outcome {
     }
 }
 
-/// Returns the summary of a job that is named by its id, by the beginning of it, or as `current`.
-pub(super) fn summary<T: DeserializeOwned>(
-    managers: &JobManagers,
-    name: &str,
-) -> Result<T, CallError> {
-    managers.get(&format!("/tidegate/v1/jobs/{name}/summary"))
-}
-
-/// Returns the whole id of the job with this name; see [`summary`].
-pub(super) fn find_job(managers: &JobManagers, name: &str) -> Result<String, CallError> {
-    summary(managers, name).map(|job: Job| job.id)
-}
-
 /// Cancels a job, and waits until it has ended.
 pub(crate) fn cancel(arguments: &JobArgs) -> Outcome {
     let managers = arguments.cluster.managers()?;
     // After the end of the job, `current` may be another one.
-    let job: Job = summary(&managers, &arguments.job)?;
+    let job = JobSummary::fetch(&managers, &arguments.job)?;
     let orders = format!("/tidegate/v1/jobs/{}/orders", job.id);
     let _: String = managers.post(&orders, &OrderAction::Cancel)?;
 
@@ -172,10 +99,10 @@ pub(crate) fn cancel(arguments: &JobArgs) -> Outcome {
 }
 
 /// Waits until a job has ended; returns `None` if that takes too long.
-fn wait_for_end(managers: &JobManagers, id: &str) -> Result<Option<Job>, CallError> {
+fn wait_for_end(managers: &JobManagers, id: &str) -> Result<Option<JobSummary>, CallError> {
     let began = Instant::now();
     while began.elapsed() < END_TIMEOUT {
-        let now: Job = summary(managers, id)?;
+        let now = JobSummary::fetch(managers, id)?;
         if now.status.has_ended() {
             return Ok(Some(now));
         }
@@ -208,7 +135,7 @@ pub(crate) fn checkpoint(job: String, cluster: ClusterArgs, json: bool) -> Outco
 /// Stops a job with a savepoint, and returns its location.
 pub(crate) fn stop(arguments: &StopArgs) -> Outcome {
     let managers = arguments.job.cluster.managers()?;
-    let job: Job = summary(&managers, &arguments.job.job)?;
+    let job = JobSummary::fetch(&managers, &arguments.job.job)?;
 
     let folder = arguments.savepoint_path.as_deref().map(absolute).transpose()?;
     let location = order(&arguments.job, &OrderAction::Stop { folder, drain: arguments.drain })?;

@@ -1,9 +1,8 @@
 //! `tidegate members`: lists JobManagers and TaskManagers, removes a JobManager, or transfers leadership.
 
 use super::args::MembersArgs;
-use super::jobs::duration_text;
 use super::{Outcome, POLL_INTERVAL, failed};
-use crate::table::Table;
+use crate::table::{Table, duration_text};
 use serde::Deserialize;
 use std::time::{Duration, Instant};
 use tidegate::actors::cluster_client::{CallError, JobManagers};

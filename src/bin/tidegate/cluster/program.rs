@@ -1,8 +1,9 @@
 //! `tidegate info`: the plan of a program, or how a job on a cluster was started and what became of it.
 
+use super::Outcome;
 use super::args::InfoArgs;
-use super::{Outcome, jobs::duration_text};
-use crate::table::{Table, lines};
+use super::job_summary::JobSummary;
+use crate::table::{Table, duration_text, lines};
 use serde::Deserialize;
 use std::collections::BTreeMap;
 use std::io::ErrorKind;
@@ -10,7 +11,7 @@ use std::os::unix::process::CommandExt;
 use std::path::Path;
 use std::process::Command;
 use tidegate::actors::cluster_client::CallError;
-use tidegate::actors::journal::{JobRestart, JobStatus};
+use tidegate::actors::journal::JobRestart;
 use tidegate::engine::clock::Clock;
 use tidegate::engine::time::Timestamp;
 
@@ -20,7 +21,7 @@ const MIN_ID_CHARS: usize = 4;
 /// The program and the settings of a job, and its history, as JobManagers describe them.
 #[derive(Deserialize)]
 struct JobInfo {
-    summary: Summary,
+    summary: JobSummary,
     program: String,
     arguments: Vec<String>,
     environment: Vec<String>,
@@ -29,20 +30,6 @@ struct JobInfo {
     checkpoint: Option<String>,
     savepoints: Vec<String>,
     restarts: Vec<JobRestart>,
-}
-
-#[derive(Deserialize)]
-struct Summary {
-    id: String,
-    name: String,
-    status: JobStatus,
-    attempt: u32,
-    slots: u32,
-    started: i64,
-    ended: Option<i64>,
-    waits: Option<String>,
-    error: Option<String>,
-    problem: Option<String>,
 }
 
 /// Shows a job, or replaces this process with the program, which prints its plan. Returns `None` without an argument.
@@ -79,20 +66,19 @@ fn job_info(arguments: &InfoArgs, job: &str) -> Outcome {
 }
 
 fn render(info: JobInfo) -> String {
-    let Summary { id, name, status, attempt, slots, started, ended, waits, error, problem } =
-        info.summary;
+    let job = info.summary;
     let now = Clock::System.now().0;
     let configuration = info.configuration.iter().map(|(name, value)| format!("{name}: {value}"));
 
     let text = lines(&[
-        ("job", vec![name]),
-        ("id", vec![id]),
-        ("status", vec![status.to_string()]),
-        ("reason", error.or(waits).or(problem).into_iter().collect()),
-        ("submitted", vec![Timestamp(started).to_string()]),
-        ("runs", vec![duration_text(ended.unwrap_or(now) - started)]),
-        ("slots", vec![slots.to_string()]),
-        ("attempts", vec![attempt.to_string()]),
+        ("job", vec![job.name]),
+        ("id", vec![job.id]),
+        ("status", vec![job.status.to_string()]),
+        ("reason", job.error.or(job.waits).or(job.problem).into_iter().collect()),
+        ("submitted", vec![Timestamp(job.started).to_string()]),
+        ("runs", vec![duration_text(job.ended.unwrap_or(now) - job.started)]),
+        ("slots", vec![job.slots.to_string()]),
+        ("attempts", vec![job.attempt.to_string()]),
         ("program", vec![info.program]),
         ("arguments", vec![info.arguments.join(" ")]),
         ("environment", vec![info.environment.join(" ")]),

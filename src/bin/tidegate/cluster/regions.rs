@@ -1,9 +1,8 @@
 //! `tidegate region`: shows the regions of a cluster, registers their endpoints, and moves jobs between them.
 
 use super::args::{RegionCommand, SwitchArgs};
-use super::jobs::duration_text;
 use super::{Outcome, POLL_INTERVAL, failed};
-use crate::table::{Table, short_id};
+use crate::table::{Table, duration_text, short_id};
 use std::time::{Duration, Instant};
 use tidegate::actors::pause::pause;
 use tidegate::config::{JobRegionStatus, RegionStatus, RegionsStatus};

@@ -1,9 +1,9 @@
 //! `tidegate scaling`: shows the load of jobs, and the decisions of the autoscaler.
 
 use super::args::ScalingArgs;
-use super::jobs::{duration_text, find_job};
+use super::job_summary::JobSummary;
 use super::{Outcome, failed};
-use crate::table::{Table, percent, short_id};
+use crate::table::{Table, duration_text, percent, short_id};
 use tidegate::actors::cluster_client::{JobScaling, ScalingStatus};
 use tidegate::actors::progress::grouped;
 use tidegate::engine::clock::Clock;
@@ -16,7 +16,7 @@ pub(crate) fn scaling(arguments: &ScalingArgs) -> Outcome {
     let managers = arguments.cluster.managers()?;
     let mut status: ScalingStatus = managers.get("/tidegate/v1/scaling")?;
     if let Some(job) = &arguments.job {
-        let id = find_job(&managers, job)?;
+        let id = JobSummary::fetch(&managers, job)?.id;
         status.jobs.retain(|scaling| scaling.id == id);
         status.decisions.clear();
         if status.jobs.is_empty() {
