@@ -7,6 +7,7 @@ use rdkafka::admin::{
     TopicResult,
 };
 use rdkafka::error::{KafkaResult, RDKafkaErrorCode};
+use rdkafka::metadata::Metadata;
 use std::future::Future;
 use std::pin::pin;
 use std::sync::Arc;
@@ -52,13 +53,12 @@ impl KafkaAdmin {
         let mut config = settings.config(&[("client.id", "tidegate")], &[])?;
         // Otherwise a request for a missing topic would create it.
         config.set("allow.auto.create.topics", "false");
+
         let errors = ClientErrors::default();
-        let client = config.create_with_context(errors.clone());
-        Ok(KafkaAdmin {
-            client: client.map_err(|error| KafkaError::Client(error.to_string()))?,
-            errors,
-            servers: settings.servers().to_owned(),
-        })
+        let client = config
+            .create_with_context(errors.clone())
+            .map_err(|error| KafkaError::Client(error.to_string()))?;
+        Ok(KafkaAdmin { client, errors, servers: settings.servers().to_owned() })
     }
 
     /// Returns the number of partitions of a topic, or `None` if the topic does not exist.
@@ -72,12 +72,15 @@ impl KafkaAdmin {
     /// # Ok(()) }
     /// ```
     pub fn partitions(&self, topic: &str) -> Result<Option<i32>> {
-        let metadata = self.client.inner().fetch_metadata(Some(topic), REQUEST_TIMEOUT);
-        let metadata = metadata.map_err(|error| self.unanswered(&error))?;
-        let found = metadata.topics().iter().find(|found| found.name() == topic);
-        // Brokers describe unknown topics too, with an error.
-        let found = found.filter(|found| found.error().is_none() && !found.partitions().is_empty());
-        Ok(found.map(|found| found.partitions().len() as i32))
+        let metadata = self.fetch_metadata(topic)?;
+
+        Ok(metadata
+            .topics()
+            .iter()
+            .find(|found| found.name() == topic)
+            // Brokers describe unknown topics too, with an error.
+            .filter(|found| found.error().is_none() && !found.partitions().is_empty())
+            .map(|found| found.partitions().len() as i32))
     }
 
     /// Creates a topic. `settings` are those of the topic, such as `("retention.ms", "604800000")`. The brokers'
@@ -97,7 +100,8 @@ impl KafkaAdmin {
         for (name, value) in settings {
             new = new.set(name, value);
         }
-        match self.told(self.client.create_topics([&new], &options()))? {
+
+        match self.await_error_code(self.client.create_topics([&new], &options()))? {
             Some(RDKafkaErrorCode::TopicAlreadyExists) => Ok(false),
             Some(code) => Err(self.refused("create", topic, code)),
             None => {
@@ -117,7 +121,7 @@ impl KafkaAdmin {
     /// # Ok(()) }
     /// ```
     pub fn remove(&self, topic: &str) -> Result<bool> {
-        match self.told(self.client.delete_topics(&[topic], &options()))? {
+        match self.await_error_code(self.client.delete_topics(&[topic], &options()))? {
             Some(RDKafkaErrorCode::UnknownTopicOrPartition) => Ok(false),
             Some(code) => Err(self.refused("delete", topic, code)),
             None => Ok(true),
@@ -134,6 +138,7 @@ impl KafkaAdmin {
     /// ```
     pub fn recreate(&self, topic: &str, partitions: i32, settings: &[(&str, &str)]) -> Result {
         self.remove(topic)?;
+
         let started = Instant::now();
         // The broker deletes the old topic in the background, and until then its name is taken.
         while !self.create(topic, partitions, settings)? {
@@ -160,7 +165,7 @@ impl KafkaAdmin {
     /// ```
     pub fn grow(&self, topic: &str, partitions: i32) -> Result {
         let new = NewPartitions::new(topic, partitions.max(0) as usize);
-        match self.told(self.client.create_partitions([&new], &options()))? {
+        match self.await_error_code(self.client.create_partitions([&new], &options()))? {
             Some(code) => Err(self.refused("add partitions to", topic, code)),
             None => self.await_leaders(topic, partitions),
         }
@@ -170,15 +175,24 @@ impl KafkaAdmin {
     pub(crate) fn setting(&self, topic: &str, name: &str) -> Result<Option<String>> {
         let asked = [ResourceSpecifier::Topic(topic)];
         let options = AdminOptions::new().request_timeout(Some(SETTING_TIMEOUT));
-        let answer = self.client.describe_configs(asked.iter(), &options);
-        let answer = wait(answer, REQUEST_TIMEOUT).ok_or_else(|| self.silent())?;
-        let answer = answer.map_err(|error| self.unanswered(&error))?;
+        let request = self.client.describe_configs(asked.iter(), &options);
+        let answer = wait(request, REQUEST_TIMEOUT)
+            .ok_or_else(|| self.silent())?
+            .map_err(|error| self.unanswered(&error))?;
+
         let described = answer.into_iter().next().and_then(Result::ok);
         Ok(described.and_then(|all| all.get(name)?.value.clone()))
     }
 
+    fn fetch_metadata(&self, topic: &str) -> Result<Metadata> {
+        self.client
+            .inner()
+            .fetch_metadata(Some(topic), REQUEST_TIMEOUT)
+            .map_err(|error| self.unanswered(&error))
+    }
+
     /// Waits for the answer to a request. Returns the error code of the topic, `None` on success.
-    fn told(
+    fn await_error_code(
         &self,
         answer: impl Future<Output = KafkaResult<Vec<TopicResult>>>,
     ) -> Result<Option<RDKafkaErrorCode>> {
@@ -194,8 +208,8 @@ impl KafkaAdmin {
     fn await_leaders(&self, topic: &str, partitions: i32) -> Result {
         let started = Instant::now();
         loop {
-            let metadata = self.client.inner().fetch_metadata(Some(topic), REQUEST_TIMEOUT);
-            let metadata = metadata.map_err(|error| self.unanswered(&error))?;
+            let metadata = self.fetch_metadata(topic)?;
+
             let found = metadata.topics().iter().flat_map(|topic| topic.partitions());
             if found.filter(|partition| partition.leader() >= 0).count() as i32 >= partitions {
                 return Ok(());
@@ -239,16 +253,18 @@ fn options() -> AdminOptions {
     AdminOptions::new().request_timeout(Some(REQUEST_TIMEOUT))
 }
 
-/// Blocks until the future is complete, at most for `patience`.
-fn wait<T>(future: impl Future<Output = T>, patience: Duration) -> Option<T> {
+/// Blocks until the future is complete, at most for `timeout`.
+fn wait<T>(future: impl Future<Output = T>, timeout: Duration) -> Option<T> {
     let mut future = pin!(future);
     let waker = Waker::from(Arc::new(Unpark(thread::current())));
     let mut context = Context::from_waker(&waker);
-    let until = Instant::now() + patience;
+    let until = Instant::now() + timeout;
+
     loop {
         if let Poll::Ready(ready) = future.as_mut().poll(&mut context) {
             return Some(ready);
         }
+
         let left = until.saturating_duration_since(Instant::now());
         if left.is_zero() {
             return None;

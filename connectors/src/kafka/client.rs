@@ -306,11 +306,11 @@ impl ClientSettings {
     /// assert_eq!(settings.get("acks"), None, "librdkafka's default holds");
     /// ```
     pub fn get(&self, name: &str) -> Option<&str> {
-        self.set(name).map(|(_, value)| value)
+        self.user_property(name).map(|(_, value)| value)
     }
 
     /// Returns the name that the user gave a property, and its value.
-    fn set(&self, name: &str) -> Option<(&str, &str)> {
+    fn user_property(&self, name: &str) -> Option<(&str, &str)> {
         let (name, value) = self.properties.get(canonical(name))?;
         Some((name, value))
     }
@@ -322,9 +322,10 @@ impl ClientSettings {
         range: RangeInclusive<u64>,
         why: &str,
     ) -> Result<(), KafkaError> {
-        let Some((name, value)) = self.set(name) else {
+        let Some((name, value)) = self.user_property(name) else {
             return Ok(());
         };
+
         // librdkafka itself refuses a value that is not a number.
         match value.trim().parse() {
             Ok(number) if !range.contains(&number) => {
@@ -340,9 +341,10 @@ impl ClientSettings {
     /// that vanished block its requests for 60 s, and in a transaction for 15 minutes.
     pub(crate) fn response_timeout(&self) -> u64 {
         // A broker may wait this long for its replicas before it responds.
-        let replicas = self.get("request.timeout.ms");
-        let replicas = replicas.and_then(|millis| millis.trim().parse().ok());
-        replicas.unwrap_or(0).clamp(RESPONSE_TIMEOUT_MS, MAX_RESPONSE_TIMEOUT_MS)
+        self.get("request.timeout.ms")
+            .and_then(|millis| millis.trim().parse().ok())
+            .unwrap_or(0)
+            .clamp(RESPONSE_TIMEOUT_MS, MAX_RESPONSE_TIMEOUT_MS)
     }
 
     /// Returns the configuration of a client. `defaults` hold unless the user has set the property. `fixed` always
@@ -366,10 +368,11 @@ impl ClientSettings {
         self.check_servers()?;
         // Silently replacing the user's value would hide that it has no effect.
         for (name, value) in fixed {
-            if let Some((set_by, _)) = self.set(name).filter(|(_, set)| set != value) {
+            if let Some((set_by, _)) = self.user_property(name).filter(|(_, set)| set != value) {
                 return Err(not_by_property(set_by, value));
             }
         }
+
         let response_timeout = self.response_timeout().to_string();
         let mut all = BTreeMap::new();
         let mut insert = |(name, value)| {
@@ -380,9 +383,9 @@ impl ClientSettings {
         defaults.iter().copied().for_each(&mut insert);
         insert(("bootstrap.servers", &self.servers));
         self.security(&mut insert)?;
-        let set = self.properties.values();
-        set.for_each(|(name, value)| insert((name, value)));
+        self.properties.values().for_each(|(name, value)| insert((name, value)));
         fixed.iter().copied().for_each(insert);
+
         let mut config = ClientConfig::new();
         for (name, (set_by, value)) in all {
             // Checked alone, so that the error names the property.
@@ -391,6 +394,7 @@ impl ClientSettings {
             alone.create_native_config().map_err(|error| refused(set_by, &error))?;
             config.set(name, value);
         }
+
         // Otherwise the `log` crate decides the level, but these messages go to `tracing`.
         config.set_log_level(RDKafkaLogLevel::Info);
         Ok(config)
@@ -400,6 +404,7 @@ impl ClientSettings {
         if self.servers.trim().is_empty() {
             return Err(KafkaError::NoServers);
         }
+
         for server in self.servers.split(',') {
             // librdkafka allows a protocol before the address, which names a listener.
             let address = server.trim();
@@ -424,8 +429,8 @@ impl ClientSettings {
             (None, Some(_)) => "SASL_PLAINTEXT",
             (Some(_), Some(_)) => "SASL_SSL",
         };
-        if let Some(set) =
-            self.get("security.protocol").filter(|set| !set.eq_ignore_ascii_case(protocol))
+        if let Some(set) = self.get("security.protocol")
+            && !set.eq_ignore_ascii_case(protocol)
         {
             let why = format_args!(
                 "'{set}' contradicts .tls(..) and .sasl(..), which make it '{protocol}'"
@@ -433,6 +438,7 @@ impl ClientSettings {
             return Err(KafkaError::property("security.protocol", why));
         }
         insert(("security.protocol", protocol));
+
         if let Some(tls) = &self.tls {
             // librdkafka opens these files only when it creates a client. A missing one must fail `build()`.
             let mut file = |name: &'static str, path: &'a str| {
@@ -450,6 +456,7 @@ impl ClientSettings {
                 file("ssl.key.location", key)?;
             }
         }
+
         if let Some(sasl) = &self.sasl {
             insert(("sasl.mechanism", sasl.mechanism));
             insert(("sasl.username", &sasl.user));

@@ -9,10 +9,10 @@ use std::sync::Arc;
 
 /// Context of a client: it remembers the last error. Clones share it.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct ClientErrors(Arc<Mutex<Heard>>);
+pub(crate) struct ClientErrors(Arc<Mutex<ErrorState>>);
 
 #[derive(Debug, Default)]
-struct Heard {
+struct ErrorState {
     /// The last error, in librdkafka's words.
     last_error: Option<String>,
     /// `true` if waiting can't help, as with wrong credentials.
@@ -24,23 +24,21 @@ struct Heard {
 impl ClientErrors {
     /// Returns the last error as the end of a message: `: ` and its text, or nothing.
     pub(crate) fn error_suffix(&self) -> String {
-        let heard = self.0.lock();
-        let last_error = heard.last_error.as_ref();
-        last_error.map(|error| format!(": {error}")).unwrap_or_default()
+        self.0.lock().last_error.as_ref().map(|error| format!(": {error}")).unwrap_or_default()
     }
 
     /// Returns the last error if waiting can't help: wrong credentials, or a fatal error of the client.
     pub(crate) fn permanent_error(&self) -> Option<String> {
-        let heard = self.0.lock();
-        heard.last_error.clone().filter(|_| heard.is_permanent)
+        let state = self.0.lock();
+        if state.is_permanent { state.last_error.clone() } else { None }
     }
 
     /// Forgets the last error after a successful call, unless it is fatal.
-    pub(crate) fn well(&self) {
-        let mut heard = self.0.lock();
+    pub(crate) fn record_success(&self) {
+        let mut state = self.0.lock();
         // A broker may refuse the right credentials too, for example while it starts.
-        if !heard.is_fatal {
-            *heard = Heard::default();
+        if !state.is_fatal {
+            *state = ErrorState::default();
         }
     }
 
@@ -58,14 +56,15 @@ impl ClientErrors {
         if code == Some(RDKafkaErrorCode::PartitionEOF) {
             return;
         }
-        let mut heard = self.0.lock();
+
+        let mut state = self.0.lock();
         // librdkafka reports "all brokers down" after the reason for it; keep the reason.
         let is_vaguer =
-            code == Some(RDKafkaErrorCode::AllBrokersDown) && heard.last_error.is_some();
-        if (is_permanent || !heard.is_permanent) && !is_vaguer {
-            heard.last_error = Some(first_line(reason).to_owned());
-            heard.is_permanent |= is_permanent;
-            heard.is_fatal |= code == Some(RDKafkaErrorCode::Fatal);
+            code == Some(RDKafkaErrorCode::AllBrokersDown) && state.last_error.is_some();
+        if (is_permanent || !state.is_permanent) && !is_vaguer {
+            state.last_error = Some(first_line(reason).to_owned());
+            state.is_permanent |= is_permanent;
+            state.is_fatal |= code == Some(RDKafkaErrorCode::Fatal);
         }
     }
 }
@@ -112,7 +111,7 @@ mod tests {
             ": localhost:1/bootstrap: Connect failed: Connection refused"
         );
         assert_eq!(errors.permanent_error(), None);
-        errors.well();
+        errors.record_success();
         assert_eq!(errors.error_suffix(), "");
     }
 
@@ -123,7 +122,7 @@ mod tests {
             .record_error(&KafkaError::Global(RDKafkaErrorCode::Authentication), "wrong password");
         errors.record_error(&KafkaError::Global(RDKafkaErrorCode::AllBrokersDown), "all down");
         assert_eq!(errors.permanent_error().as_deref(), Some("wrong password"));
-        errors.well();
+        errors.record_success();
         errors.record_error(
             &KafkaError::Global(RDKafkaErrorCode::BrokerTransportFailure),
             "disconnected",
@@ -136,7 +135,7 @@ mod tests {
     fn a_fatal_error_is_never_forgotten() {
         let errors = ClientErrors::default();
         errors.record_error(&KafkaError::Global(RDKafkaErrorCode::Fatal), "fenced");
-        errors.well();
+        errors.record_success();
         assert_eq!(errors.permanent_error().as_deref(), Some("fenced"));
     }
 }

@@ -39,15 +39,13 @@ const BUILDERS: [(&str, &str); 3] = [
 
 /// Returns the name that stands for all names of a property.
 pub(super) fn canonical(name: &str) -> &str {
-    let alias = ALIASES.iter().find(|(alias, _)| *alias == name);
-    alias.map_or(name, |(_, canonical)| canonical)
+    ALIASES.iter().find(|(alias, _)| *alias == name).map_or(name, |(_, canonical)| canonical)
 }
 
 /// Returns the error for a property that only Tidegate sets.
 #[cold]
 pub(super) fn not_by_property(name: &str, value: &str) -> KafkaError {
-    let builder = BUILDERS.iter().find(|(name_of, _)| *name_of == canonical(name));
-    match builder {
+    match BUILDERS.iter().find(|(property, _)| *property == canonical(name)) {
         Some((_, builder)) => KafkaError::property(name, format_args!("set it with {builder}")),
         None => KafkaError::property(
             name,
@@ -62,6 +60,7 @@ pub(super) fn refused(name: &str, error: &rdkafka::error::KafkaError) -> KafkaEr
     if let Some((_, ours)) = JAVA_NAMES.iter().find(|(java, _)| *java == name) {
         return KafkaError::property(name, format_args!("librdkafka calls it {ours}"));
     }
+
     let why = match error {
         rdkafka::error::KafkaError::ClientConfig(_, why, ..) => why.trim().to_owned(),
         other => other.to_string(),

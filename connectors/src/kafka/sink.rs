@@ -142,6 +142,7 @@ impl<T: 'static> KafkaSink<T> {
         let servers = self.settings.client.servers();
         let partitions = |topic: &str| topic::partitions(&client, &delivery, servers, topic);
         let admin = KafkaAdmin::new(&self.settings.client)?;
+
         let mut session = Session::default();
         if !self.settings.topic.is_empty() {
             session.partitions = partitions(&self.settings.topic)?;
@@ -152,8 +153,11 @@ impl<T: 'static> KafkaSink<T> {
             session.formats.push(format.begin(topic)?);
         }
 
-        let committables = committables.into_iter().flatten().map(Committable::decode);
-        let committables = committables.collect::<Result<Vec<_>>>()?;
+        let committables = committables
+            .into_iter()
+            .flatten()
+            .map(Committable::decode)
+            .collect::<Result<Vec<_>>>()?;
         if self.settings.guarantee != DeliveryGuarantee::ExactlyOnce {
             check_nothing_waits(&committables)?;
             return Ok(session);
@@ -174,10 +178,12 @@ impl<T: 'static> KafkaSink<T> {
         if let Some(interval) = checkpoints.interval {
             self.settings.check_interval(interval)?;
         }
+
         let id = format!("{}-{}", self.settings.prefix, context.uid());
         let progress = self.settings.progress_topic(&id);
         topic::progress_topic(&admin, &progress)?;
         partitions(&progress)?;
+
         // `RandomState` has new keys each time, so each attempt gets another number.
         let owner = Owner(RandomState::new().hash_one(context.job()));
         let broker = self.broker(self.settings_for(&session), &id, owner)?;
@@ -201,6 +207,7 @@ impl<T: 'static> KafkaSink<T> {
         if let Some((_, broker)) = shared.as_ref().filter(|(known, _)| *known == owner) {
             return Ok(broker.clone());
         }
+
         let config = settings.client.config(&[], &[])?;
         let topic = settings.progress_topic(id);
         let progress = Progress::open(&config, topic, id.to_owned())?;
@@ -230,28 +237,30 @@ impl<T: 'static> KafkaSink<T> {
         let producer: ThreadedProducer<Delivery> = config
             .create_with_context(delivery.clone())
             .map_err(|error| Error::user(format_args!("Kafka: {error}")))?;
-        let safe = settings.guarantee != DeliveryGuarantee::None;
+
+        let is_guaranteed = settings.guarantee != DeliveryGuarantee::None;
         let metrics = context.metrics().add_group("kafka");
         let sender = PlainProducer {
             producer,
             delivery: delivery.clone(),
             topic: settings.topic.as_str().into(),
             servers: settings.client.servers().to_owned(),
-            safe,
+            is_guaranteed,
             closing: closing.0.clone(),
             lost: metrics.counter("records.lost"),
-            told: 0,
+            reported_failures: 0,
         };
+
         let unacknowledged = settings.max_unacknowledged.unwrap_or(u32::MAX);
         let batch = u64::from(unacknowledged / 4).max(1);
-        let way = DeliveryMode::Plain(Plain::new(delivery, batch));
-        Ok((WriterThread::start(sender, context.waker())?, way))
+        let mode = DeliveryMode::Plain(Plain::new(delivery, batch));
+        Ok((WriterThread::start(sender, context.waker())?, mode))
     }
 }
 
 /// Fails if a sink without transactions finds output in its checkpoint. It can't tell if that was committed.
 fn check_nothing_waits(committables: &[Committable]) -> Result {
-    match committables.iter().map(|one| one.records).sum::<u64>() {
+    match committables.iter().map(|committable| committable.records).sum::<u64>() {
         0 => Ok(()),
         records => Err(Error::user(format_args!(
             "could not resume without transactions: the checkpoint holds {records} records for one; keep .exactly_once(..), \
@@ -264,8 +273,7 @@ impl<T: 'static> Sink<T> for KafkaSink<T> {
     type Writer = KafkaWriter<T>;
 
     fn check(&self) -> Result {
-        let spill_dir = self.settings.spill_dir.as_ref();
-        spill_dir.map(local_path).transpose().map(drop).map_err(Error::user)
+        self.settings.spill_dir.as_ref().map(local_path).transpose().map(drop).map_err(Error::user)
     }
 
     fn recover_in(
@@ -284,15 +292,19 @@ impl<T: 'static> Sink<T> for KafkaSink<T> {
         for (format, begun) in self.formats.iter().zip(&session.formats) {
             encoder.formats.push(format.open(begun)?);
         }
+
         let closing = Closing(Arc::default());
         let Some((id, owner)) = session.transactions else {
-            let (thread, way) = self.open_plain(&settings, context, &closing)?;
-            return Ok(KafkaWriter::new(closing, encoder, thread, way));
+            let (thread, mode) = self.open_plain(&settings, context, &closing)?;
+            return Ok(KafkaWriter::new(closing, encoder, thread, mode));
         };
-        let (slot, owner) = (context.subtask(), Owner(owner));
-        let staged = Staged::new((slot, owner), &settings, context.waker());
-        let broker = self.broker(settings, &id, owner)?;
-        let broker = broker.until(closing.0.clone(), self.outage(context));
+
+        let slot = context.subtask();
+        let owner = Owner(owner);
+        let staged = Staged::new(slot, owner, &settings, context.waker());
+        let shared_broker = self.broker(settings, &id, owner)?;
+        let broker = shared_broker.until(closing.0.clone(), self.outage(context));
+
         let metrics = context.metrics().add_group("kafka");
         let commits = Commits {
             committer: Committer::new(broker, slot, owner),
@@ -311,7 +323,7 @@ impl<T: 'static> Sink<T> for KafkaSink<T> {
             return StateParameters::of_kind("Kafka without transactions");
         }
 
-        // With other markers, waiting output is sent again.
+        // Another prefix or progress topic hides the markers, so output in the checkpoint would be sent again.
         let allow_reemit = settings.allow_reemit;
         let progress_topic = settings.progress_topic.as_deref().unwrap_or("the default");
         StateParameters::of_kind("Kafka, exactly once")

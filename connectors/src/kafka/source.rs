@@ -216,9 +216,11 @@ impl<D> KafkaSource<D> {
     fn restore(&self, saved: &[Vec<u8>], may_drop: bool) -> Result<Restored> {
         let mut restored = Restored::decode(saved)?;
 
-        let is_unnamed = |split: &mut Split| !self.search.topics.contains(&split.topic);
-        let unnamed = restored.splits.extract_if(.., is_unnamed);
-        let unnamed: BTreeSet<_> = unnamed.map(|split| format!("'{}'", split.topic)).collect();
+        let unnamed: BTreeSet<_> = restored
+            .splits
+            .extract_if(.., |split| !self.search.topics.contains(&split.topic))
+            .map(|split| format!("'{}'", split.topic))
+            .collect();
         if !unnamed.is_empty() && !may_drop {
             return Err(Error::user(format_args!(
                 "the checkpoint has a position in the topic {}, which the source does not name any more; name it, or drop \
@@ -260,6 +262,7 @@ impl<D: Deserializer> Source for KafkaSource<D> {
         let bad = self.on_error.open_in(context)?;
         let mut deserializer = self.deserializer.clone();
         deserializer.open_reader(context)?;
+
         let metrics = context.metrics().add_group("kafka");
         let outage = Outage::new(
             &self.servers,
@@ -278,11 +281,14 @@ impl<D: Deserializer> Source for KafkaSource<D> {
             waker: context.waker(),
         };
         let consumer = clients.first()?;
-        let mine = splits.iter().filter(|s| owner(&s.topic, s.partition, share.1) == share.0);
+
+        let mine =
+            splits.iter().filter(|split| owner(&split.topic, split.partition, share.1) == share.0);
         // Splits of a bounded source that have no end yet wait until the enumerator has asked for it.
         let (waiting, mine): (Vec<_>, Vec<_>) =
             mine.cloned().partition(|split| self.search.bounded && split.end.is_none());
         let unsearched = Restored::unsearched_by(restored.as_ref(), share);
+
         let enumerator = Enumerator {
             consumer: consumer.clone(),
             contact,
@@ -293,6 +299,7 @@ impl<D: Deserializer> Source for KafkaSource<D> {
             lag: lag.clone(),
         };
         let searching = enumerator.start(context.waker())?;
+
         let reader = KafkaReader::new(
             self,
             context,
@@ -329,8 +336,7 @@ impl<D: Deserializer> Source for KafkaSource<D> {
         match self.search.topics.clone() {
             Topics::Pattern(pattern) => bounded.fixed("input", pattern),
             Topics::List(topics) => bounded.changeable("input", topics.join(", "), move |saved| {
-                let was_read = |topic: &String| saved.split(", ").any(|saved| saved == topic);
-                topics.iter().all(was_read)
+                topics.iter().all(|topic| saved.split(", ").any(|saved| saved == topic))
             }),
         }
     }

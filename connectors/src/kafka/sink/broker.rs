@@ -45,8 +45,12 @@ const ABORT_CALL_TIMEOUT: Duration = Duration::from_millis(50);
 
 /// The longest time between two transactions of one producer. Gateways of clouds silently drop connections after 4 minutes.
 const MAX_IDLE_TIME: Duration = Duration::from_secs(200);
-/// The first and the longest delay between attempts.
-const RETRY_DELAYS: (Duration, Duration) = (Duration::from_millis(50), Duration::from_secs(2));
+
+/// The first delay between attempts. It doubles with each of them.
+const MIN_RETRY_DELAY: Duration = Duration::from_millis(50);
+
+/// The longest delay between attempts.
+const MAX_RETRY_DELAY: Duration = Duration::from_secs(2);
 
 /// The connection to Kafka that the committers of one sink share.
 #[derive(Clone)]
@@ -62,9 +66,8 @@ impl KafkaBroker {
     pub(super) fn new(settings: SinkSettings, progress: Progress) -> Self {
         // A takeover runs before there are subtasks, so nothing shows the length of its outage.
         let gauge = Gauge::default();
-        let (servers, timeout) = (settings.client.servers(), settings.broker_timeout);
         KafkaBroker {
-            outage: Outage::new(servers, timeout, gauge, None),
+            outage: Outage::new(settings.client.servers(), settings.broker_timeout, gauge, None),
             settings: Arc::new(settings),
             progress: Arc::new(progress),
             closing: Arc::default(),
@@ -104,43 +107,45 @@ impl Broker for KafkaBroker {
         let mut config = self.settings.transactional(&id).map_err(Error::from)?;
         Requests::enable_log(&mut config);
         let delivery = Delivery::default();
-        let created = config.create_with_context::<_, BaseProducer<Delivery>>(delivery.clone());
-        let producer = created.map_err(|error| Error::user(format_args!("Kafka: {error}")))?;
+        let producer: BaseProducer<Delivery> = config
+            .create_with_context(delivery.clone())
+            .map_err(|error| Error::user(format_args!("Kafka: {error}")))?;
+
         // Connects first. Without a connection, librdkafka looks for the transaction coordinator only after half a
         // second. It closes the one to the bootstrap server after the first answer, so a second request makes another.
         let client = producer.client();
         let connect = || client.fetch_metadata(Some(self.progress.topic()), REQUEST_TIMEOUT);
         let _ = connect().and_then(|_| connect());
-        let (instance, began) = (
-            KafkaInstance {
-                producer,
-                delivery,
-                broker: self.clone(),
-                id,
-                transaction: Transaction::None,
-                committed: None,
-            },
-            Instant::now(),
-        );
+
+        let instance = KafkaInstance {
+            producer,
+            delivery,
+            broker: self.clone(),
+            id,
+            transaction: Transaction::None,
+            committed: None,
+        };
+        let began = Instant::now();
         loop {
             let Err(error) = instance.producer.init_transactions(CALL_TIMEOUT) else {
                 self.outage.answered();
                 return Ok(instance);
             };
+
             // The client reports wrong credentials only while it is polled, and `refused` needs to know them.
             instance.producer.poll(ERROR_POLL_TIMEOUT);
             instance.refused(&error)?;
             let unsure = self.track_outage(Err(instance.unsure("can't begin", &error)));
-            let again = is_retriable(&error)
+            let should_retry = is_retriable(&error)
                 && began.elapsed() < FENCE_TIMEOUT.min(self.progress_timeout());
-            if !again || self.closing() {
+            if !should_retry || self.closing() {
                 return unsure;
             }
         }
     }
 
     fn read_visible(&self) -> Result<(BTreeSet<u32>, Markers), CommitError> {
-        self.track_outage(self.progress.glance())
+        self.track_outage(self.progress.read_visible())
     }
 
     fn markers(&self) -> Result<Markers, CommitError> {
@@ -148,10 +153,11 @@ impl Broker for KafkaBroker {
     }
 
     fn pause(&self, tries: u32) -> bool {
-        let pause = RETRY_DELAYS.0.saturating_mul(1 << tries.min(6)).min(RETRY_DELAYS.1);
+        let pause = MIN_RETRY_DELAY.saturating_mul(1 << tries.min(6)).min(MAX_RETRY_DELAY);
         thread::park_timeout(pause);
+
         // This limit also holds if brokers answer but every attempt fails.
-        let total = RETRY_DELAYS.1.saturating_mul(tries);
+        let total = MAX_RETRY_DELAY.saturating_mul(tries);
         !self.closing() && total < self.progress_timeout() && self.outage.timeout_error().is_none()
     }
 }
@@ -188,6 +194,7 @@ impl Drop for KafkaInstance {
         if self.transaction == Transaction::Open {
             self.await_delivery(timeout);
         }
+
         while let Err(error) = self.end_transaction() {
             if requires_abort(&error) {
                 self.transaction = Transaction::Open;
@@ -196,6 +203,7 @@ impl Drop for KafkaInstance {
                 tracing::debug!("another instance has taken over '{}': {error}", self.id);
                 return;
             }
+
             if began.elapsed() >= timeout {
                 let expires = self.broker.settings.transaction_timeout;
                 tracing::warn!(
@@ -206,6 +214,7 @@ impl Drop for KafkaInstance {
                 );
                 return;
             }
+
             // An abort waits until the reports of all records that it discards were taken.
             self.producer.poll(ERROR_POLL_TIMEOUT);
         }
@@ -265,7 +274,8 @@ impl KafkaInstance {
     /// Waits until brokers have acknowledged a record, if there are any. librdkafka tells them nothing of an abort that
     /// comes before the answer to its first request of the transaction.
     fn await_delivery(&self, timeout: Duration) {
-        let (began, queued) = (Instant::now(), self.poll_events());
+        let began = Instant::now();
+        let queued = self.poll_events();
         while began.elapsed() < timeout
             && acknowledged(&self.producer, CALL_TIMEOUT, |pause| self.producer.poll(pause))
                 .is_err()
@@ -324,7 +334,7 @@ impl KafkaInstance {
     #[cold]
     fn lost(&self, failure: Undelivered) -> CommitError {
         use RDKafkaErrorCode as Code;
-        let forever = matches!(
+        let is_permanent = matches!(
             failure.code,
             Some(
                 Code::MessageSizeTooLarge
@@ -338,7 +348,8 @@ impl KafkaInstance {
                     | Code::PolicyViolation
             )
         );
-        if forever {
+
+        if is_permanent {
             return Error::user(failure).into();
         }
         CommitError::Unsure(failure.to_string())
@@ -346,7 +357,7 @@ impl KafkaInstance {
 
     fn send(&self, topic: &str, frame: &Frame<'_>) -> Result<(), CommitError> {
         let mut record = message(topic, frame);
-        let mut advance = None;
+        let mut delivery_progress = None;
         loop {
             match self.producer.send(record) {
                 Ok(()) => return Ok(()),
@@ -354,9 +365,11 @@ impl KafkaInstance {
                     record = back;
                     self.producer.poll(FULL_QUEUE_DELAY);
                     self.delivered()?;
+
                     // Most records are sent immediately, so only the others read the clock.
-                    let advance = advance.get_or_insert_with(|| DeliveryProgress::new(self));
-                    if !advance.update(self) {
+                    let delivery_progress =
+                        delivery_progress.get_or_insert_with(|| DeliveryProgress::new(self));
+                    if !delivery_progress.update(self) {
                         return Err(self.stuck("can't send its records", &error));
                     }
                     if self.broker.closing() {
@@ -385,20 +398,22 @@ impl KafkaInstance {
         what: &str,
         call: impl Fn() -> Result<(), KafkaError>,
     ) -> Result<(), CommitError> {
-        let mut advance = DeliveryProgress::new(self);
+        let mut delivery_progress = DeliveryProgress::new(self);
         loop {
             let Err(error) = call() else {
                 self.broker.outage.answered();
                 return Ok(());
             };
+
             self.delivered()?;
             self.refused(&error)?;
             if !is_retriable(&error) || self.broker.closing() {
                 return Err(self.unsure(what, &error));
             }
-            if !advance.update(self) {
+            if !delivery_progress.update(self) {
                 return Err(self.stuck(what, &error));
             }
+
             // Some errors are returned immediately, such as that an earlier call still runs. Poll, so that this is no
             // busy loop.
             self.producer.poll(ERROR_POLL_TIMEOUT);
@@ -419,7 +434,8 @@ impl DeliveryProgress {
 
     /// Returns `false` if no record has left for longer than the timeout.
     fn update(&mut self, instance: &KafkaInstance) -> bool {
-        let (broker, in_flight) = (&instance.broker, instance.poll_events());
+        let broker = &instance.broker;
+        let in_flight = instance.poll_events();
         if in_flight < self.in_flight {
             broker.outage.answered();
             *self = DeliveryProgress::new(instance);
@@ -432,8 +448,7 @@ impl DeliveryProgress {
 
 impl Instance for KafkaInstance {
     fn begin(&mut self) -> Result<(), CommitError> {
-        let begun = self.producer.begin_transaction();
-        begun.map_err(|error| self.unsure("can't begin", &error))?;
+        self.producer.begin_transaction().map_err(|error| self.unsure("can't begin", &error))?;
         self.transaction = Transaction::Open;
         Ok(())
     }
@@ -454,18 +469,21 @@ impl Instance for KafkaInstance {
     fn mark(&mut self, marker: &Marker) -> Result<(), CommitError> {
         // Flush the records first: consumers of the progress topic wait while the marker's transaction is open.
         self.flush()?;
+
         let value = marker.encode()?;
         let record = BaseRecord::<str, [u8]>::to(self.broker.progress.topic())
             .key(self.id.as_str())
             .payload(&value)
             .partition(0);
-        let sent = self.producer.send(record);
-        sent.map_err(|(error, _)| self.unsure("can't say how far it is", &error))
+        self.producer
+            .send(record)
+            .map_err(|(error, _)| self.unsure("can't say how far it is", &error))
     }
 
     fn commit(&mut self) -> Result<(), CommitError> {
         // While the marker is on its way, the transaction can still be aborted.
         self.flush()?;
+
         self.transaction = Transaction::Committing;
         self.persist("has an unknown outcome", || self.producer.commit_transaction(CALL_TIMEOUT))?;
         self.transaction = Transaction::None;

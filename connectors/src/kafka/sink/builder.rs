@@ -428,6 +428,7 @@ impl<T: 'static> KafkaSinkBuilder<T> {
             ));
         }
         self.settings.check()?;
+
         let serializer = self.record.unwrap_or_else(|| {
             Arc::new(MessageWriter {
                 value: self.value,

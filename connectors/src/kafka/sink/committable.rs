@@ -78,7 +78,7 @@ pub(crate) struct About {
 impl About {
     /// Returns the unique name of a segment.
     pub(crate) fn segment(&self, n: usize) -> String {
-        let (owner, slot, checkpoint) = (self.owner.0, self.slot, self.checkpoint);
+        let About { owner: Owner(owner), slot, checkpoint, .. } = self;
         format!("{owner:016x}-{slot}-{checkpoint}-{n}")
     }
 }
@@ -104,10 +104,14 @@ impl Committable {
             // This moves only the records that were not spilled, which are few.
             buffer.splice(HEADER..HEADER, list);
         }
+
         let sum = Checksum::of(&buffer[HEADER..]).0;
         let numbers = [about.checkpoint, about.owner.0, about.records, sum];
-        let header = magic.iter().copied().chain(about.slot.to_le_bytes());
-        let header = header.chain(numbers.into_iter().flat_map(u64::to_le_bytes));
+        let header = magic
+            .iter()
+            .copied()
+            .chain(about.slot.to_le_bytes())
+            .chain(numbers.into_iter().flat_map(u64::to_le_bytes));
         buffer.iter_mut().zip(header).for_each(|(to, from)| *to = from);
         buffer
     }
@@ -122,10 +126,11 @@ impl Committable {
     pub(crate) fn decode_all(mut bytes: &[u8]) -> Result<Vec<Self>> {
         let mut all = Vec::new();
         while let Some((length, rest)) = bytes.split_first_chunk::<8>() {
-            let length = usize::try_from(u64::from_le_bytes(*length)).ok();
-            let split = length.and_then(|length| rest.split_at_checked(length));
-            let (one, rest) = split.ok_or_else(damaged)?;
-            all.push(Committable::decode(one.to_vec())?);
+            let (encoded, rest) = usize::try_from(u64::from_le_bytes(*length))
+                .ok()
+                .and_then(|length| rest.split_at_checked(length))
+                .ok_or_else(damaged)?;
+            all.push(Committable::decode(encoded.to_vec())?);
             bytes = rest;
         }
         Ok(all)
@@ -141,6 +146,7 @@ impl Committable {
                  restore it with the program that wrote it",
             ));
         }
+
         let mut numbers = [0; 4];
         let (header, mut records_from) = rest.split_at_checked(32).ok_or_else(damaged)?;
         for (number, bytes) in numbers.iter_mut().zip(header.as_chunks::<8>().0) {
@@ -150,10 +156,12 @@ impl Committable {
         if Checksum::of(records_from).0 != sum {
             return Err(damaged());
         }
+
         let mut segments = Vec::new();
         if magic == WITH_SEGMENTS {
-            (segments, records_from) = list(records_from).ok_or_else(damaged)?;
+            (segments, records_from) = decode_segments(records_from).ok_or_else(damaged)?;
         }
+
         Ok(Committable {
             slot: u32::from_le_bytes(*slot),
             checkpoint,
@@ -212,15 +220,16 @@ fn damaged() -> Error {
 }
 
 /// Decodes the list of segments. Returns it and the rest of the bytes.
-fn list(bytes: &[u8]) -> Option<(Vec<Segment>, &[u8])> {
+fn decode_segments(bytes: &[u8]) -> Option<(Vec<Segment>, &[u8])> {
     let (count, rest) = bytes.split_first_chunk::<4>()?;
     let length = (u32::from_le_bytes(*count) as usize).checked_mul(16)?;
     let (all, rest) = rest.split_at_checked(length)?;
-    let segment = |numbers: &[[u8; 8]]| Segment {
+
+    let segments = all.as_chunks::<8>().0.chunks(2).map(|numbers| Segment {
         length: u64::from_le_bytes(numbers[0]),
         checksum: Checksum(u64::from_le_bytes(numbers[1])),
-    };
-    Some((all.as_chunks::<8>().0.chunks(2).map(segment).collect(), rest))
+    });
+    Some((segments.collect(), rest))
 }
 
 #[cfg(test)]

@@ -48,12 +48,14 @@ impl<B: Broker> Committer<B> {
         let Some(last) = all.last() else {
             return Ok(());
         };
+
         for tries in 0.. {
             match self.attempt(all, last.checkpoint, segments) {
                 Ok(()) => break,
                 Err(CommitError::Fatal(error)) => return Err(error),
                 Err(CommitError::Unsure(why)) => {
-                    let (slot, checkpoint) = (self.slot, last.checkpoint);
+                    let slot = self.slot;
+                    let checkpoint = last.checkpoint;
                     tracing::warn!(
                         slot,
                         checkpoint,
@@ -86,16 +88,19 @@ impl<B: Broker> Committer<B> {
             self.ready = Some((instance, marker));
             return Ok(());
         }
+
         reach_failpoint("before_begin")?;
         instance.begin()?;
         reach_failpoint("in_transaction")?;
-        for committable in all.iter().filter(|c| c.checkpoint > marker.checkpoint) {
+        for committable in all.iter().filter(|output| output.checkpoint > marker.checkpoint) {
             committable.for_each(segments, |records| {
                 instance.produce(records)?;
                 reach_failpoint("after_part")
             })?;
         }
         reach_failpoint("after_produce")?;
+
+        // The marker is part of the transaction, so it becomes visible exactly if the records do.
         instance.mark(&Marker::new(upto, self.owner))?;
         reach_failpoint("before_commit")?;
         instance.commit()?;
@@ -112,8 +117,9 @@ impl<B: Broker> Committer<B> {
             None => self.broker.fence(self.slot)?,
         };
         reach_failpoint("after_fence")?;
-        let marker = self.broker.markers()?.remove(&self.slot);
-        let marker = marker.ok_or_else(|| no_marker(self.slot))?;
+
+        let marker =
+            self.broker.markers()?.remove(&self.slot).ok_or_else(|| no_marker(self.slot))?;
         if marker.owner == self.owner {
             return Ok((instance, marker));
         }

@@ -48,7 +48,7 @@ impl Undelivered {
 
 impl fmt::Display for Undelivered {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let (topic, why) = (&self.topic, &self.why);
+        let Undelivered { topic, why, .. } = self;
         write!(f, "a record for the topic '{topic}' could not be delivered: {why}")
     }
 }
@@ -79,7 +79,7 @@ impl Delivery {
     }
 
     /// Returns an error if the brokers were silent for longer than the timeout.
-    pub(super) fn unbearable(&self) -> Option<Error> {
+    pub(super) fn outage_error(&self) -> Option<Error> {
         self.outage.as_ref()?.timeout_error()
     }
 
@@ -124,6 +124,7 @@ impl ProducerContext for Delivery {
                 }
                 undelivered
             });
+
             self.failures.fetch_add(1, SeqCst);
             if let Some(waker) = &self.waker {
                 waker.wake();
@@ -136,9 +137,11 @@ impl ProducerContext for Delivery {
 pub(super) fn message<'a>(topic: &'a str, frame: &Frame<'a>) -> BaseRecord<'a, [u8], [u8]> {
     let topic = if frame.topic.is_empty() { topic } else { frame.topic };
     let headers = frame.has_headers().then(|| {
-        let all = OwnedHeaders::new();
-        frame.headers().fold(all, |all, (key, value)| all.insert(Header { key, value }))
+        frame
+            .headers()
+            .fold(OwnedHeaders::new(), |all, (key, value)| all.insert(Header { key, value }))
     });
+
     BaseRecord {
         topic,
         partition: frame.partition,
@@ -150,18 +153,18 @@ pub(super) fn message<'a>(topic: &'a str, frame: &Frame<'a>) -> BaseRecord<'a, [
     }
 }
 
-/// Waits until everything is acknowledged, but no longer than `most`. `wait` polls the producer, or waits for its
+/// Waits until everything is acknowledged, but no longer than `timeout`. `wait` polls the producer, or waits for its
 /// thread. librdkafka's own `flush` would react up to 100 ms late, because successful deliveries are not reported.
 pub(super) fn acknowledged<P: Producer<Delivery>>(
     producer: &P,
-    most: Duration,
+    timeout: Duration,
     wait: impl Fn(Duration),
 ) -> Result<(), KafkaError> {
     let began = Instant::now();
     loop {
         match producer.flush(Duration::ZERO) {
             Err(KafkaError::Flush(RDKafkaErrorCode::OperationTimedOut))
-                if began.elapsed() < most =>
+                if began.elapsed() < timeout =>
             {
                 wait(POLL_INTERVAL);
             }

@@ -41,7 +41,8 @@ impl<T, K, E: Encoder<K>, F: Fn(&T) -> K + Clone + Send + Sync + 'static> FieldF
     }
 
     fn open(&self, begun: &[u8]) -> Result<FieldEncoder<T>> {
-        let (mut encoder, key) = (self.0.clone(), self.1.clone());
+        let mut encoder = self.0.clone();
+        let key = self.1.clone();
         encoder.open(begun)?;
         Ok(Box::new(move |value, record| {
             record.key().clear();

@@ -26,30 +26,33 @@ pub(super) struct PlainProducer {
     pub(super) topic: Arc<str>,
     pub(super) servers: String,
     /// `true` if a record that can't be delivered fails the job.
-    pub(super) safe: bool,
+    pub(super) is_guaranteed: bool,
     pub(super) closing: Arc<AtomicBool>,
     /// Counts lost records if they don't fail the job.
     pub(super) lost: Counter,
-    pub(super) told: u64,
+    /// The number of failed deliveries that were counted and logged.
+    pub(super) reported_failures: u64,
 }
 
 impl PlainProducer {
     fn delivered(&mut self) -> Result {
         let failures = self.delivery.failures();
-        if failures == self.told {
+        if failures == self.reported_failures {
             return Ok(());
         }
         let Some(failure) = self.delivery.failure() else {
             return Ok(());
         };
-        if self.safe {
+
+        if self.is_guaranteed {
             let client = self.producer.client();
             let gone = topic::gone(client, &self.servers, &failure.topic);
             return Err(gone.unwrap_or_else(|| Error::external(failure)));
         }
-        self.lost.add(failures - self.told);
+
+        self.lost.add(failures - self.reported_failures);
         tracing::warn!(lost = self.lost.get(), "{failure}");
-        self.told = failures;
+        self.reported_failures = failures;
         Ok(())
     }
 
@@ -76,6 +79,7 @@ impl PlainProducer {
 impl BlockingWriter for PlainProducer {
     fn write(&mut self, buffer: &mut Vec<u8>) -> Result {
         self.delivered()?;
+
         let topic = self.topic.clone();
         let mut refused: Option<(u64, Undelivered)> = None;
         for frame in Frames::new(buffer) {
@@ -83,13 +87,14 @@ impl BlockingWriter for PlainProducer {
             while let Err((error, back)) = self.producer.send(record) {
                 if !queue_full(&error) {
                     let why = || Undelivered::new(back.topic, &error);
-                    if self.safe {
+                    if self.is_guaranteed {
                         return Err(Error::user(why()));
                     }
                     // A buffer full of such records must not make as many warnings.
                     refused.get_or_insert_with(|| (0, why())).0 += 1;
                     break;
                 }
+
                 if self.closing.load(SeqCst) {
                     return Ok(());
                 }
@@ -98,6 +103,7 @@ impl BlockingWriter for PlainProducer {
                 self.delivered()?;
             }
         }
+
         if let Some((records, why)) = refused {
             self.refused(records, &why);
         }
@@ -106,7 +112,7 @@ impl BlockingWriter for PlainProducer {
 
     fn flush(&mut self) -> Result {
         // Without a guarantee, a checkpoint must not wait for the brokers.
-        if self.safe { self.drain() } else { self.delivered() }
+        if self.is_guaranteed { self.drain() } else { self.delivered() }
     }
 
     fn end(&mut self) -> Result {

@@ -49,7 +49,7 @@ struct Reading {
 
 /// Returns `true` for connection errors, after which librdkafka connects again. It also does so if a broker has refused
 /// the credentials.
-fn is_passing(error: &KafkaError) -> bool {
+fn is_temporary(error: &KafkaError) -> bool {
     use RDKafkaErrorCode as Code;
     matches!(
         error.rdkafka_error_code(),
@@ -84,6 +84,7 @@ impl Progress {
                 Error::external(format_args!("the progress topic '{topic}' can't be read: {error}"))
             })
         };
+
         let reading = Reading {
             committed: consumer("read_committed")?,
             everything: consumer("read_uncommitted")?,
@@ -103,9 +104,10 @@ impl Progress {
     }
 
     /// Returns all slots and the markers that are committed now, without waiting for open transactions.
-    pub(super) fn glance(&self) -> Result<(BTreeSet<u32>, Markers), CommitError> {
-        let mut reading = self.lock();
+    pub(super) fn read_visible(&self) -> Result<(BTreeSet<u32>, Markers), CommitError> {
+        let mut reading = self.reading.lock();
         let Reading { committed, everything, next, markers } = &mut *reading;
+
         let mut slots = BTreeSet::new();
         let from = self.end(everything)?.0;
         // Uncommitted records count too: a slot with an open first transaction must also be fenced.
@@ -113,18 +115,21 @@ impl Progress {
             slots.insert(slot);
             Ok(())
         })?;
+
         self.update(committed, from, next, markers)?;
         Ok((slots, markers.clone()))
     }
 
     /// Returns the markers of all transactions before the present end. Returns an error if the job ends meanwhile.
     pub(super) fn markers(&self, closing: &AtomicBool) -> Result<Markers, CommitError> {
-        let mut reading = self.lock();
+        let mut reading = self.reading.lock();
         let Reading { committed, everything, next, markers } = &mut *reading;
         let (first, end) = self.end(everything)?;
         if end < *next {
-            return Err(self.forgets(end, *next).into());
+            return Err(self.topic_deleted(end, *next).into());
         }
+
+        // The end for committed reads stays before an open transaction, so wait until it reaches the true end.
         let began = Instant::now();
         while self.end(committed)?.1 < end {
             if closing.load(SeqCst) || began.elapsed() > READ_TIMEOUT {
@@ -135,19 +140,17 @@ impl Progress {
             }
             thread::park_timeout(POLL_INTERVAL);
         }
+
         let from = first.max(*next);
         self.update(committed, from, next, markers)?;
         Ok(markers.clone())
     }
 
-    fn lock(&self) -> parking_lot::MutexGuard<'_, Reading> {
-        self.reading.lock()
-    }
-
     /// Returns the first offset of the topic, and the end that this consumer sees.
     fn end(&self, consumer: &BaseConsumer<ClientErrors>) -> Result<(i64, i64), CommitError> {
-        let end = consumer.fetch_watermarks(&self.topic, PARTITION, REQUEST_TIMEOUT);
-        end.map_err(|error| self.unreadable(consumer, &error))
+        consumer
+            .fetch_watermarks(&self.topic, PARTITION, REQUEST_TIMEOUT)
+            .map_err(|error| self.unreadable(consumer, &error))
     }
 
     fn update(
@@ -161,7 +164,7 @@ impl Progress {
             match marker {
                 Some(bytes) => {
                     let marker =
-                        Marker::decode(bytes).map_err(|why| self.poisoned(offset, &why))?;
+                        Marker::decode(bytes).map_err(|why| self.invalid_marker(offset, &why))?;
                     markers.insert(slot, marker);
                 }
                 None => drop(markers.remove(&slot)),
@@ -179,9 +182,11 @@ impl Progress {
         mut each: impl FnMut(i64, u32, Option<&[u8]>) -> Result,
     ) -> Result<(), CommitError> {
         let mut assignment = TopicPartitionList::new();
-        let added = assignment.add_partition_offset(&self.topic, PARTITION, Offset::Offset(from));
-        added.map_err(|error| self.unreadable(consumer, &error))?;
+        assignment
+            .add_partition_offset(&self.topic, PARTITION, Offset::Offset(from))
+            .map_err(|error| self.unreadable(consumer, &error))?;
         consumer.assign(&assignment).map_err(|error| self.unreadable(consumer, &error))?;
+
         let read = self.read_assigned(consumer, &mut each);
         // Otherwise the consumer would fetch in the background until the next read.
         let _ = consumer.unassign();
@@ -193,12 +198,13 @@ impl Progress {
         consumer: &BaseConsumer<ClientErrors>,
         each: &mut impl FnMut(i64, u32, Option<&[u8]>) -> Result,
     ) -> Result<(), CommitError> {
-        let (began, mut last_error) = (Instant::now(), None);
+        let began = Instant::now();
+        let mut last_error = None;
         while began.elapsed() < READ_TIMEOUT {
             match consumer.poll(Duration::from_millis(200)) {
                 None => {}
                 Some(Err(KafkaError::PartitionEOF(_))) => {
-                    consumer.context().well();
+                    consumer.context().record_success();
                     return Ok(());
                 }
                 // Nothing is committed to the group, so it needs no right.
@@ -207,7 +213,7 @@ impl Progress {
                         == Some(RDKafkaErrorCode::GroupAuthorizationFailed) => {}
                 // librdkafka queues the errors of earlier connection losses until the next poll. So this one may be
                 // outdated.
-                Some(Err(error)) if is_passing(&error) => last_error = Some(error),
+                Some(Err(error)) if is_temporary(&error) => last_error = Some(error),
                 Some(Err(error)) => return Err(self.unreadable(consumer, &error)),
                 Some(Ok(message)) => {
                     if let Some(slot) = self.slot(message.key()) {
@@ -216,6 +222,7 @@ impl Progress {
                 }
             }
         }
+
         let late = KafkaError::MessageConsumption(RDKafkaErrorCode::OperationTimedOut);
         Err(self.unreadable(consumer, &last_error.unwrap_or(late)))
     }
@@ -235,12 +242,13 @@ impl Progress {
                 "the progress topic '{topic}' can't be read: {trouble}"
             )));
         }
+
         let trouble = contact.error_suffix();
         CommitError::Unsure(format!("the progress topic '{topic}' can't be read: {error}{trouble}"))
     }
 
     #[cold]
-    fn forgets(&self, end: i64, next: i64) -> Error {
+    fn topic_deleted(&self, end: i64, next: i64) -> Error {
         Error::user(format_args!(
             "the progress topic '{}' ends at offset {end}, and had been read to {next}: it was deleted, and what was \
              committed can't be told any more. Only Tidegate may change it; restore the newest checkpoint with \
@@ -250,7 +258,7 @@ impl Progress {
     }
 
     #[cold]
-    fn poisoned(&self, offset: i64, why: &str) -> Error {
+    fn invalid_marker(&self, offset: i64, why: &str) -> Error {
         Error::user(format_args!(
             "the progress topic '{}' holds something else at partition {PARTITION}, offset {offset}: {why}; \
              only Tidegate may write to it",

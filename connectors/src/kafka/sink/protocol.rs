@@ -39,15 +39,15 @@ impl Marker {
 
     /// Creates the marker of a slot that `owner` takes over from the owner in `before`.
     pub(crate) fn take_over(checkpoint: u64, owner: Owner, before: &Marker) -> Self {
-        let mut heir_of = before.previous_owners.clone();
-        heir_of.push(before.owner);
+        let mut previous_owners = before.previous_owners.clone();
+        previous_owners.push(before.owner);
         // A job that fails again and again before its first commit must not grow the marker forever.
-        heir_of.drain(..heir_of.len().saturating_sub(MAX_EARLIER_OWNERS));
-        Marker { checkpoint, owner, previous_owners: heir_of }
+        previous_owners.drain(..previous_owners.len().saturating_sub(MAX_EARLIER_OWNERS));
+        Marker { checkpoint, owner, previous_owners }
     }
 
     /// Returns `true` if the output of `owner` after this marker continues the committed output.
-    pub(crate) fn goes_on_with(&self, owner: Owner) -> bool {
+    pub(crate) fn is_continued_by(&self, owner: Owner) -> bool {
         self.owner == owner || self.previous_owners.contains(&owner)
     }
 
@@ -64,8 +64,7 @@ impl Marker {
     pub(crate) fn decode(bytes: &[u8]) -> Result<Self, String> {
         let written: Written = serde_json::from_slice(bytes).map_err(|error| error.to_string())?;
         let owner = |hex: &String| {
-            let number = u64::from_str_radix(hex, 16);
-            number.map(Owner).map_err(|error| error.to_string())
+            u64::from_str_radix(hex, 16).map(Owner).map_err(|error| error.to_string())
         };
         Ok(Marker {
             checkpoint: written.checkpoint,

@@ -23,7 +23,9 @@ impl KafkaRecord {
         self.spare.extend(taken.into_iter().flatten());
         self.topic.clear();
         self.headers.clear();
-        (self.partition, self.timestamp, self.header_count) = (None, None, 0);
+        self.partition = None;
+        self.timestamp = None;
+        self.header_count = 0;
     }
 
     /// Returns the buffer of the value, to append to. A record without a value is a tombstone.
@@ -164,8 +166,7 @@ impl KafkaRecord {
     /// `max.message.bytes`.
     pub(super) fn batch_bytes(&self) -> usize {
         let mut rest = self.headers.as_slice();
-        let headers = std::iter::from_fn(|| read_bytes(&mut rest));
-        let headers: usize = headers.map(field_bytes).sum();
+        let headers: usize = std::iter::from_fn(|| read_bytes(&mut rest)).map(field_bytes).sum();
         let count = varint_bytes(self.header_count as usize);
         let fields = field_bytes(self.key.as_deref()) + field_bytes(self.value.as_deref());
         let record = RECORD_START_BYTES + fields + count + headers;
@@ -270,7 +271,9 @@ impl<'a> Frames<'a> {
         let topic = std::str::from_utf8(read_bytes(rest)??).ok()?;
         let partition = i32::from_le_bytes(fixed(rest)?);
         let timestamp = i64::from_le_bytes(fixed(rest)?);
-        let (key, value) = (read_bytes(rest)?, read_bytes(rest)?);
+        let key = read_bytes(rest)?;
+        let value = read_bytes(rest)?;
+
         let header_count = u16::from_le_bytes(fixed(rest)?);
         let headers = *rest;
         // This only finds the end of the headers. They are decoded when the record is sent.
@@ -278,6 +281,7 @@ impl<'a> Frames<'a> {
             read_bytes(rest)??;
             read_bytes(rest)?;
         }
+
         Some(Frame {
             topic,
             partition: (partition >= 0).then_some(partition),
@@ -297,6 +301,7 @@ impl<'a> Iterator for Frames<'a> {
         if self.0.is_empty() {
             return None;
         }
+
         let frame = Frames::frame(&mut self.0);
         if frame.is_none() {
             // The start of the next record is unknown, so the iterator must end.
@@ -318,6 +323,7 @@ fn read_bytes<'a>(rest: &mut &'a [u8]) -> Option<Option<&'a [u8]>> {
     if length == NULL {
         return Some(None);
     }
+
     let (bytes, behind) = rest.split_at_checked(length as usize)?;
     *rest = behind;
     Some(Some(bytes))

@@ -38,7 +38,8 @@ impl Requests {
         }
     }
 
-    /// Returns `true` if each request has a response. A log in other words proves nothing, so each kind must have occurred.
+    /// Returns `true` if each request has a response. Each kind must have occurred: if librdkafka rewords its log,
+    /// both counts stay 0.
     pub(super) fn are_answered(&self) -> bool {
         self.sent.iter().zip(&self.answered).all(|(sent, answered)| {
             let sent = sent.load(SeqCst);

@@ -52,7 +52,7 @@ impl<T: 'static> RecordSerializer<T> for MessageWriter<T> {
         for write_field in &self.others {
             write_field(value, record);
         }
-        if self.tombstone.as_ref().is_some_and(|is| is(value)) {
+        if self.tombstone.as_ref().is_some_and(|is_tombstone| is_tombstone(value)) {
             return Ok(());
         }
         self.value.serialize(value, record.value())
@@ -120,12 +120,14 @@ impl<T: 'static> Encoder<T> {
         for format in &mut self.formats {
             format(value, &mut self.record)?;
         }
+
         if let Some(early) = self.record.timestamp_before(MIN_TIMESTAMP) {
             if !self.clamps_timestamps {
                 return Err(unsendable(early));
             }
             self.record.timestamp(MIN_TIMESTAMP);
         }
+
         if let Some((choose, partitions)) = &self.choose {
             let chosen = choose(value, *partitions);
             if !(0..*partitions).contains(&chosen) {
@@ -133,6 +135,7 @@ impl<T: 'static> Encoder<T> {
             }
             self.record.partition(chosen);
         }
+
         let headers = self.record.header_count();
         if headers > MAX_HEADERS {
             return Err(format!("it has {headers} headers, and can have {MAX_HEADERS} at most"));
@@ -144,7 +147,8 @@ impl<T: 'static> Encoder<T> {
 
     /// Returns an error if the record is too long for this client or for the topic.
     fn check_length(&self) -> Result<(), String> {
-        let (bytes, value_bytes) = (self.record.bytes(), self.record.value_bytes());
+        let bytes = self.record.bytes();
+        let value_bytes = self.record.value_bytes();
         if bytes > self.longest {
             return Err(format!(
                 "its message has {bytes} bytes, and message.max.bytes leaves room for {}; raise it here \
@@ -152,6 +156,7 @@ impl<T: 'static> Encoder<T> {
                 self.longest
             ));
         }
+
         // librdkafka would report a full queue forever.
         if value_bytes > self.max_value_bytes {
             return Err(format!(
@@ -160,6 +165,7 @@ impl<T: 'static> Encoder<T> {
                 self.max_value_bytes
             ));
         }
+
         // Only records that are close to the limit need their exact size.
         if bytes + FORMAT_OVERHEAD_BYTES > self.topic_limit
             && !self.record.has_own_topic(&self.topic)

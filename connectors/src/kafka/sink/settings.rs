@@ -132,15 +132,16 @@ impl SinkSettings {
     /// Returns the properties of a producer without transactions.
     pub(super) fn producer(&self) -> Result<ClientConfig, KafkaError> {
         self.client.within("statistics.interval.ms", STATISTICS_INTERVALS, STATISTICS_PURPOSE)?;
-        let safe = self.guarantee != DeliveryGuarantee::None;
+
+        let is_guaranteed = self.guarantee != DeliveryGuarantee::None;
         // Without idempotence, a retry can duplicate records or change their order.
-        let idempotent = safe && !self.has_weak_acks();
+        let idempotent = is_guaranteed && !self.has_weak_acks();
         let unacknowledged = self.max_unacknowledged.map(|n| n.to_string());
         let timeout = self.broker_timeout.as_millis().max(1).to_string();
         let queue_kbytes = self.queue_kbytes.to_string();
         let mut defaults = vec![
             ("linger.ms", "5"),
-            ("acks", if safe { "all" } else { "1" }),
+            ("acks", if is_guaranteed { "all" } else { "1" }),
             ("enable.idempotence", if idempotent { "true" } else { "false" }),
             ("message.timeout.ms", &timeout),
             ("statistics.interval.ms", "1000"),
@@ -148,11 +149,13 @@ impl SinkSettings {
         ];
         let common: Vec<_> = self.common().collect();
         defaults.extend(common);
+
         // Reports of successful deliveries would only cost time: `acknowledged` checks the queue.
         let mut fixed = vec![("delivery.report.only.error", "true")];
         if let Some(unacknowledged) = &unacknowledged {
             fixed.push(("queue.buffering.max.messages", unacknowledged));
         }
+
         let config = self.client.config(&defaults, &fixed)?;
         Ok(self.limit_batches(config))
     }
@@ -162,8 +165,10 @@ impl SinkSettings {
         let timeout = self.transaction_timeout.as_millis();
         // librdkafka refuses a longer timeout for a response than for the transaction.
         let response_timeout = timeout.min(self.client.response_timeout().into());
-        let (timeout, response_timeout) = (timeout.to_string(), response_timeout.to_string());
+        let timeout = timeout.to_string();
+        let response_timeout = response_timeout.to_string();
         let queue_kbytes = self.queue_kbytes.to_string();
+
         let mut defaults = vec![
             ("linger.ms", "5"),
             ("queue.buffering.max.kbytes", &queue_kbytes),
@@ -171,12 +176,14 @@ impl SinkSettings {
         ];
         let common: Vec<_> = self.common().collect();
         defaults.extend(common);
+
         let fixed = [
             ("transactional.id", id),
             ("transaction.timeout.ms", &timeout),
             ("enable.idempotence", "true"),
             ("delivery.report.only.error", "true"),
         ];
+
         let config = self.client.config(&defaults, &fixed)?;
         Ok(self.limit_batches(config))
     }
@@ -194,8 +201,7 @@ impl SinkSettings {
 
     fn common(&self) -> impl Iterator<Item = (&'static str, &'static str)> {
         let partitioner = self.partitioner.unwrap_or_default().name();
-        let preset = self.preset.iter().copied();
-        preset.chain([("partitioner", partitioner)])
+        self.preset.iter().copied().chain([("partitioner", partitioner)])
     }
 
     fn acks(&self) -> Option<&str> {
@@ -209,38 +215,47 @@ impl SinkSettings {
 
     /// Returns the name of the progress topic. `id` is the prefix of all transactional ids.
     pub(super) fn progress_topic(&self, id: &str) -> String {
-        let allowed = |c: char| c.is_ascii_alphanumeric() || matches!(c, '.' | '_' | '-');
-        let safe = |c: char| if allowed(c) { c } else { '-' };
+        let is_allowed = |c: char| c.is_ascii_alphanumeric() || matches!(c, '.' | '_' | '-');
         self.progress_topic.clone().unwrap_or_else(|| {
             // Two sinks may get the same shortened name. The keys in the topic tell them apart.
             let name = format!("tidegate-progress.{id}");
-            name.chars().map(safe).take(MAX_TOPIC_NAME_LENGTH).collect()
+            name.chars()
+                .map(|c| if is_allowed(c) { c } else { '-' })
+                .take(MAX_TOPIC_NAME_LENGTH)
+                .collect()
         })
     }
 
     /// Returns the maximum size of a message in bytes.
     pub(super) fn message_max_bytes(&self) -> usize {
-        let set = self.client.get("message.max.bytes");
-        set.and_then(|set| set.parse().ok()).unwrap_or(MESSAGE_MAX_BYTES)
+        self.client
+            .get("message.max.bytes")
+            .and_then(|bytes| bytes.parse().ok())
+            .unwrap_or(MESSAGE_MAX_BYTES)
     }
 
     /// Returns the longest value that fits into librdkafka's queue, in bytes.
     pub(super) fn max_value_bytes(&self) -> usize {
-        let set = self.client.get("queue.buffering.max.kbytes");
-        let kbytes = set.map_or(Ok(self.queue_kbytes), |set| set.trim().parse());
-        kbytes.map_or(usize::MAX, |kbytes| kbytes.saturating_mul(1024))
+        self.client
+            .get("queue.buffering.max.kbytes")
+            .map_or(Ok(self.queue_kbytes), |kbytes| kbytes.trim().parse())
+            .map_or(usize::MAX, |kbytes| kbytes.saturating_mul(1024))
     }
 
     /// Returns the topic's limit for a batch with one record, if a longer record fails the job for certain. Without a
     /// checkpoint that holds the record, the broker decides, because its limit may be higher by now.
     pub(super) fn record_limit(&self) -> Option<usize> {
         // Compression can make a record short enough.
-        let preset = self.preset.iter().find(|(name, _)| *name == COMPRESSION);
-        let preset = preset.map(|(_, compression)| *compression);
+        let preset = self
+            .preset
+            .iter()
+            .find(|(name, _)| *name == COMPRESSION)
+            .map(|(_, compression)| *compression);
         let compression = self.client.get(COMPRESSION).or(preset);
+
         let fails = self.guarantee == DeliveryGuarantee::ExactlyOnce
             && compression.is_none_or(|compression| compression == "none");
-        self.topic_limit.filter(|_| fails)
+        if fails { self.topic_limit } else { None }
     }
 
     /// Returns an error if settings contradict each other.
@@ -259,14 +274,17 @@ impl SinkSettings {
             let why = "the partitioner is set with .partitioner(..) as well";
             return Err(KafkaError::property("partitioner", why));
         }
+
         let config = match self.guarantee {
             DeliveryGuarantee::None => self.producer()?,
             DeliveryGuarantee::AtLeastOnce => self.check_acknowledged()?,
             DeliveryGuarantee::ExactlyOnce => self.check_transactions()?,
         };
         // librdkafka finds some contradictions only when it creates a client. No broker is needed for that.
-        let created = config.create::<BaseProducer>();
-        created.map(drop).map_err(|error| KafkaError::Client(error.to_string()))
+        config
+            .create::<BaseProducer>()
+            .map(drop)
+            .map_err(|error| KafkaError::Client(error.to_string()))
     }
 
     fn check_acknowledged(&self) -> Result<ClientConfig, KafkaError> {
@@ -297,6 +315,7 @@ impl SinkSettings {
                 ".max_epoch_memory(..): at least 16 KiB, or every few records make a file",
             ));
         }
+
         self.transactional(&self.prefix)
     }
 
@@ -305,6 +324,7 @@ impl SinkSettings {
         if interval <= self.transaction_timeout {
             return Ok(());
         }
+
         let why = format_args!(
             "{:?} is shorter than the checkpoint interval of {interval:?}: the output of one checkpoint has \
              to be sent in one transaction. Raise it (with transaction.max.timeout.ms of the broker) or \

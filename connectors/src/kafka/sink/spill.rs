@@ -5,7 +5,7 @@
 use super::committable::{About, Committable, HEADER, Segment, Segments};
 use crate::failpoints::failpoint;
 use crate::writer_thread::BlockingWriter;
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 use std::collections::{BTreeMap, VecDeque};
 use std::fs::File;
 use std::io::{self, Write as _};
@@ -25,13 +25,11 @@ pub(super) struct EpochFile {
 impl EpochFile {
     fn create(folder: &Path) -> Result<Self> {
         let file = tempfile::tempfile_in(folder).map_err(|error| unwritable(folder, &error))?;
-        let segments = Vec::new();
-        Ok(EpochFile { file, segments })
+        Ok(EpochFile { file, segments: Vec::new() })
     }
 
     fn append(&mut self, folder: &Path, bytes: &[u8]) -> Result {
-        let written = self.file.write_all(bytes);
-        written.map_err(|error| unwritable(folder, &error))?;
+        self.file.write_all(bytes).map_err(|error| unwritable(folder, &error))?;
         self.segments.push(Segment::of(bytes));
         Ok(())
     }
@@ -64,20 +62,16 @@ pub(super) struct Spilled(Arc<Mutex<ByName>>);
 type ByName = BTreeMap<String, (Arc<EpochFile>, usize)>;
 
 impl Spilled {
-    fn lock(&self) -> MutexGuard<'_, ByName> {
-        self.0.lock()
-    }
-
     /// Adds the file of a complete epoch.
     pub(super) fn add(&self, about: &About, file: EpochFile) {
         let file = Arc::new(file);
         let all = (0..file.segments.len()).map(|n| (about.segment(n), (file.clone(), n)));
-        self.lock().extend(all);
+        self.0.lock().extend(all);
     }
 
     /// Removes committed segments.
     pub(super) fn remove(&self, names: impl IntoIterator<Item = String>) {
-        let mut all = self.lock();
+        let mut all = self.0.lock();
         for name in names {
             all.remove(&name);
         }
@@ -89,11 +83,12 @@ impl Spilled {
         committables: &[&[u8]],
         stored: &UploadedFiles,
     ) -> Result<Option<Arc<dyn LocalFiles>>> {
-        let all = self.lock();
+        let all = self.0.lock();
         // Most epochs fit into memory. Then no committable needs to be decoded.
         if all.is_empty() {
             return Ok(None);
         }
+
         let mut files = ByName::new();
         for bytes in committables {
             for name in Committable::decode(bytes.to_vec())?.segments() {
@@ -101,6 +96,7 @@ impl Spilled {
                 files.insert(name, found);
             }
         }
+
         let stored = stored.clone();
         Ok((!files.is_empty()).then(|| Arc::new(Kept { files, stored }) as Arc<dyn LocalFiles>))
     }
@@ -108,7 +104,7 @@ impl Spilled {
 
 impl Segments for Spilled {
     fn read(&self, name: &str) -> Result<Vec<u8>> {
-        let found = self.lock().get(name).cloned();
+        let found = self.0.lock().get(name).cloned();
         let (file, n) = found.ok_or_else(|| gone(name))?;
         file.read(n).map_err(|error| {
             Error::external(format_args!(
@@ -174,8 +170,7 @@ impl BlockingWriter for Spiller {
     }
 
     fn prepare(&mut self) -> Result<Vec<u8>> {
-        let mut closed = self.closed.lock();
-        closed.extend(self.open.take());
+        self.closed.lock().extend(self.open.take());
         Ok(Vec::new())
     }
 

@@ -78,12 +78,11 @@ impl Committing {
 }
 
 impl Staged {
-    pub(super) fn new((slot, owner): (u32, Owner), settings: &SinkSettings, waker: Waker) -> Self {
-        let folder = settings.spill_dir.clone();
+    pub(super) fn new(slot: u32, owner: Owner, settings: &SinkSettings, waker: Waker) -> Self {
         Staged {
             slot,
             owner,
-            folder: folder.unwrap_or_else(std::env::temp_dir),
+            folder: settings.spill_dir.clone().unwrap_or_else(std::env::temp_dir),
             waker,
             max_bytes: settings.max_epoch_bytes,
             segment: settings.max_epoch_memory / SEGMENTS,
@@ -108,6 +107,7 @@ impl Staged {
     pub(super) fn write(&mut self, encode: impl FnOnce(&mut Vec<u8>) -> Result) -> Result {
         encode(&mut self.buffer)?;
         self.records += 1;
+
         let buffered = self.buffer.len() - HEADER;
         if self.spilled_bytes + buffered as u64 > self.max_bytes {
             return Err(too_much(self.max_bytes));
@@ -127,6 +127,7 @@ impl Staged {
             }
         };
         let spiller = self.spiller.insert(spiller);
+
         let mut fresh = spiller.buffer();
         // This buffer may become a committable, which begins with a header.
         fresh.resize(HEADER, 0);
@@ -159,13 +160,15 @@ impl Staged {
             self.prepared.push_back(Prepared::Nothing);
             return Ok(false);
         }
+
         if self.buffer.len() - HEADER > self.inline {
             self.spill()?;
         }
         let spilled = std::mem::take(&mut self.spilled_bytes) > 0;
-        if let (true, Some(spiller)) = (spilled, &mut self.spiller) {
+        if spilled && let Some(spiller) = &mut self.spiller {
             spiller.prepare()?;
         }
+
         self.prepared.push_back(Prepared::Epoch {
             about: About { slot: self.slot, checkpoint: checkpoint.0, owner: self.owner, records },
             rest: std::mem::replace(&mut self.buffer, Committable::buffer()),
@@ -179,11 +182,13 @@ impl Staged {
     pub(super) fn prepared(&mut self) -> Result<Option<Vec<u8>>> {
         let waits = matches!(self.prepared.front(), Some(Prepared::Epoch { spilled: true, .. }));
         // The thread's committable is empty. It only tells that the epoch's file is complete.
-        if let (true, Some(spiller)) = (waits, &mut self.spiller)
+        if waits
+            && let Some(spiller) = &mut self.spiller
             && spiller.poll_committable()?.is_none()
         {
             return Ok(None);
         }
+
         let (about, rest, spilled) = match self.prepared.pop_front() {
             None => return Ok(None),
             Some(Prepared::Nothing) => return Ok(Some(Vec::new())),
@@ -192,10 +197,8 @@ impl Staged {
         if !spilled {
             return Ok(Some(Committable::close(rest, about, &[])));
         }
-        let file = {
-            let mut closed = self.closed.lock();
-            closed.pop_front()
-        };
+
+        let file = self.closed.lock().pop_front();
         let file = file.ok_or_else(|| Error::internal("an epoch was spilled without a file"))?;
         let committable = Committable::close(rest, about, &file.segments);
         self.spilled.add(&about, file);
@@ -214,7 +217,8 @@ impl Staged {
     /// Returns the next committables to commit in one transaction, up to [`MAX_BATCH_BYTES`] bytes.
     pub(super) fn next_batch(&mut self) -> Option<Vec<u8>> {
         let Committing { waiting, under_way, .. } = &mut self.committing;
-        let (mut batch, mut bytes) = (Vec::new(), 0);
+        let mut batch = Vec::new();
+        let mut bytes = 0;
         while let Some((_, due)) = waiting.front() {
             bytes += due.bytes;
             // A single epoch may be larger than `MAX_BATCH_BYTES`; it is committed alone.

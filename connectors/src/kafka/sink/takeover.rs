@@ -54,21 +54,25 @@ impl Takeover {
         slots.extend(self.committables.keys());
         // A committer refuses to work without a marker, so new slots need one too.
         slots.extend(0..self.parallelism);
+
+        // A fence ends the open transaction of its slot, so the markers that are read next show the outcome.
         let mut fenced = BTreeMap::new();
         for slot in slots {
             fenced.insert(slot, self.retried(broker, || broker.fence(slot))?);
         }
         self.reach("takeover_fenced")?;
+
         let before = self.retried(broker, || broker.markers())?;
         // `known` was read before the fences. Another owner since then means that another run was active.
-        let changed =
+        let has_new_owner =
             |slot: &u32, now: &Marker| known.get(slot).is_none_or(|old| old.owner != now.owner);
-        if before.iter().any(|(slot, now)| changed(slot, now)) {
+        if before.iter().any(|(slot, now)| has_new_owner(slot, now)) {
             return Err(overtaken());
         }
         self.check(&before)?;
+
         for (slot, instance) in fenced {
-            self.recover_slot((broker, segments), slot, instance, before.get(&slot))?;
+            self.recover_slot(broker, segments, slot, instance, before.get(&slot))?;
             self.reach("between_takeovers")?;
         }
         Ok(())
@@ -108,22 +112,25 @@ impl Takeover {
         if self.allow_reemit {
             return Ok(());
         }
+
         let newest = markers.values().map(|marker| marker.checkpoint).max();
         let Some(restored) = self.restored else {
             // Checkpoint 0 means that earlier starts from scratch have committed nothing.
             let newest = newest.filter(|newest| *newest > 0);
-            return newest.map_or(Ok(()), |newest| Err(forgotten(newest)));
+            return newest.map_or(Ok(()), |newest| Err(started_from_scratch(newest)));
         };
         if let Some(newest) = newest.filter(|newest| *newest > restored) {
-            return Err(older(restored, newest));
+            return Err(checkpoint_too_old(restored, newest));
         }
+
+        // Uncommitted output must come from an attempt that the slot's marker names.
         for (slot, committables) in &self.committables {
             let Some(marker) = markers.get(slot) else {
-                return Err(gone(*slot));
+                return Err(marker_missing(*slot));
             };
-            let open = committables.iter().find(|c| c.checkpoint > marker.checkpoint);
-            if open.is_some_and(|open| !marker.goes_on_with(open.owner)) {
-                return Err(strange(restored));
+            let open = committables.iter().find(|output| output.checkpoint > marker.checkpoint);
+            if open.is_some_and(|open| !marker.is_continued_by(open.owner)) {
+                return Err(checkpoint_superseded(restored));
             }
         }
         Ok(())
@@ -132,20 +139,23 @@ impl Takeover {
     /// Sends the missing output of a slot and its new marker, until that succeeds.
     fn recover_slot<B: Broker>(
         &self,
-        (broker, segments): (&B, &dyn Segments),
+        broker: &B,
+        segments: &dyn Segments,
         slot: u32,
         instance: B::Instance,
         before: Option<&Marker>,
     ) -> Result {
+        // Only the first try uses this instance. Each later one fences the slot again.
         let mut instance = Some(instance);
         let mut tries = 0;
         loop {
             let instance = instance.take();
-            let why = match self.transact((broker, segments), slot, instance, before) {
+            let why = match self.transact(broker, segments, slot, instance, before) {
                 Ok(()) => return Ok(()),
                 Err(CommitError::Fatal(error)) => return Err(error),
                 Err(CommitError::Unsure(why)) => why,
             };
+
             tracing::warn!(slot, "the outcome of a takeover is unknown; reads the marker: {why}");
             if !broker.pause(tries) {
                 return Err(given_up(&why));
@@ -168,7 +178,8 @@ impl Takeover {
 
     fn transact<B: Broker>(
         &self,
-        (broker, segments): (&B, &dyn Segments),
+        broker: &B,
+        segments: &dyn Segments,
         slot: u32,
         instance: Option<B::Instance>,
         before: Option<&Marker>,
@@ -187,17 +198,19 @@ impl Takeover {
                 instance
             }
         };
+
         let before = now.as_ref();
         let done = before.map_or(0, |marker| marker.checkpoint);
         instance.begin()?;
         reach_failpoint("takeover_begun")?;
         let all = self.committables.get(&slot).into_iter().flatten();
-        for committable in all.filter(|c| c.checkpoint > done) {
+        for committable in all.filter(|output| output.checkpoint > done) {
             committable.for_each(segments, |records| {
                 instance.produce(records)?;
                 reach_failpoint("takeover_part")
             })?;
         }
+
         let checkpoint = self.restored.unwrap_or(0);
         instance.mark(&match before {
             Some(before) if before.checkpoint <= checkpoint => {
@@ -228,7 +241,7 @@ fn given_up(why: &str) -> Error {
 }
 
 #[cold]
-fn older(restored: u64, newest: u64) -> Error {
+fn checkpoint_too_old(restored: u64, newest: u64) -> Error {
     Error::user(format_args!(
         "the job resumes from checkpoint {restored}, and its output up to checkpoint {newest} is in Kafka \
          already: what lies between would be there twice. Restore the newest checkpoint, or allow it with \
@@ -237,7 +250,7 @@ fn older(restored: u64, newest: u64) -> Error {
 }
 
 #[cold]
-fn forgotten(newest: u64) -> Error {
+fn started_from_scratch(newest: u64) -> Error {
     Error::user(format_args!(
         "the job begins from scratch, and its output up to checkpoint {newest} is in Kafka already: all of it would \
          be there twice. Restore the newest checkpoint, give another job another transactional id prefix, or allow \
@@ -246,7 +259,7 @@ fn forgotten(newest: u64) -> Error {
 }
 
 #[cold]
-fn gone(slot: u32) -> Error {
+fn marker_missing(slot: u32) -> Error {
     Error::user(format_args!(
         "the checkpoint holds output for Kafka, and the progress topic knows nothing of subtask {slot}: \
          whether that output was committed can't be told. Was the topic deleted, or is this another \
@@ -255,7 +268,7 @@ fn gone(slot: u32) -> Error {
 }
 
 #[cold]
-fn strange(restored: u64) -> Error {
+fn checkpoint_superseded(restored: u64) -> Error {
     Error::user(format_args!(
         "checkpoint {restored} was taken by a run of the job that another run has taken over from since: \
          its output may be in Kafka already. Restore a checkpoint of the later run, or allow it with \

@@ -37,11 +37,11 @@ pub(super) fn partitions(
         let (why, missing) = match client.client().fetch_metadata(Some(topic), REQUEST_TIMEOUT) {
             Err(error) => (error.to_string(), false),
             Ok(metadata) => {
-                let found = metadata.topics().iter().find(|t| t.name() == topic);
-                let error = found.and_then(|t| t.error()).map(RDKafkaErrorCode::from);
+                let found = metadata.topics().iter().find(|entry| entry.name() == topic);
+                let error = found.and_then(|entry| entry.error()).map(RDKafkaErrorCode::from);
                 match (found, error) {
                     (Some(found), None) if !found.partitions().is_empty() => {
-                        contact.well();
+                        contact.record_success();
                         return Ok(found.partitions().len() as i32);
                     }
                     (_, Some(RDKafkaErrorCode::TopicAuthorizationFailed)) => {
@@ -66,11 +66,13 @@ pub(super) fn partitions(
                 }
             }
         };
+
         // The client reports its errors only while it is polled.
         client.poll(ERROR_POLL_TIMEOUT);
         if let Some(trouble) = contact.permanent_error() {
             return Err(Error::user(format_args!("Kafka at {servers}: {trouble}")));
         }
+
         let waited = began.elapsed();
         if missing && waited > CREATION_TIMEOUT {
             return Err(Error::user(format_args!(
@@ -91,7 +93,7 @@ pub(super) fn partitions(
 #[cold]
 pub(super) fn gone(client: &Client<Delivery>, servers: &str, topic: &str) -> Option<Error> {
     let metadata = client.fetch_metadata(Some(topic), REQUEST_TIMEOUT).ok()?;
-    let found = metadata.topics().iter().find(|t| t.name() == topic)?;
+    let found = metadata.topics().iter().find(|entry| entry.name() == topic)?;
     let unknown = matches!(
         found.error().map(RDKafkaErrorCode::from),
         Some(RDKafkaErrorCode::UnknownTopicOrPartition | RDKafkaErrorCode::UnknownTopic)
@@ -105,8 +107,7 @@ pub(super) fn gone(client: &Client<Delivery>, servers: &str, topic: &str) -> Opt
 
 /// Returns the topic's limit for a batch of records in bytes, or `None` if this client may not read it.
 pub(super) fn max_message_bytes(admin: &KafkaAdmin, topic: &str) -> Option<usize> {
-    let limit = admin.setting(topic, "max.message.bytes");
-    let limit = limit.unwrap_or_else(|error| {
+    let limit = admin.setting(topic, "max.message.bytes").unwrap_or_else(|error| {
         tracing::debug!(topic, %error, "could not read max.message.bytes");
         None
     });
@@ -120,6 +121,7 @@ pub(super) fn progress_topic(admin: &KafkaAdmin, topic: &str) -> Result {
     if !exists && admin.create(topic, 1, &[("cleanup.policy", "compact")])? {
         return Ok(());
     }
+
     // The client may lack the right to read the settings. The topic exists, so continue.
     let policy = admin.setting(topic, "cleanup.policy").unwrap_or_default();
     match policy.as_deref() {

@@ -36,12 +36,12 @@ pub struct KafkaWriter<T> {
     _closing: Closing,
     encoder: Encoder<T>,
     thread: WriterThread,
-    way: DeliveryMode,
+    mode: DeliveryMode,
     /// `true` if the job ends after the running commits.
     last: bool,
 }
 
-/// The way of records to Kafka.
+/// The moment at which records are sent to Kafka.
 pub(super) enum DeliveryMode {
     /// Sent immediately.
     Plain(Plain),
@@ -82,9 +82,9 @@ impl<T> KafkaWriter<T> {
         closing: Closing,
         encoder: Encoder<T>,
         thread: WriterThread,
-        way: DeliveryMode,
+        mode: DeliveryMode,
     ) -> Self {
-        KafkaWriter { _closing: closing, encoder, thread, way, last: false }
+        KafkaWriter { _closing: closing, encoder, thread, mode, last: false }
     }
 
     /// Lets the thread create the producer of the first transaction.
@@ -95,14 +95,16 @@ impl<T> KafkaWriter<T> {
 
     /// Starts the next commits after the previous ones are done.
     fn start_next_commits(&mut self) -> Result {
-        let DeliveryMode::Staged(staged) = &mut self.way else {
+        let DeliveryMode::Staged(staged) = &mut self.mode else {
             return Ok(());
         };
+
         // `Commits::prepare` creates producers, not output. Its empty committables would pile up.
         while self.thread.poll_committable()?.is_some() {}
         if !self.thread.committed()? {
             return Ok(());
         }
+
         staged.batch_committed();
         if let Some(batch) = staged.next_batch() {
             self.thread.commit(batch, self.last)?;
@@ -115,7 +117,7 @@ impl<T> KafkaWriter<T> {
     }
 
     fn hand_over(&mut self) -> Result {
-        match &mut self.way {
+        match &mut self.mode {
             DeliveryMode::Plain(plain) => plain.hand_over(&mut self.thread),
             DeliveryMode::Staged(_) => self.thread.pump(),
         }
@@ -129,12 +131,12 @@ fn unwritable(why: &str) -> Error {
 
 impl<T: 'static> SinkWriter<T> for KafkaWriter<T> {
     fn write(&mut self, at: Timestamp, value: T) -> Result {
-        let KafkaWriter { encoder, thread, way, .. } = self;
+        let KafkaWriter { encoder, thread, mode, .. } = self;
         let mut encode = |buffer: &mut Vec<u8>| {
-            let encoded = encoder.encode(at, &value, buffer);
-            encoded.map_err(|why| unwritable(&why))
+            encoder.encode(at, &value, buffer).map_err(|why| unwritable(&why))
         };
-        match way {
+
+        match mode {
             DeliveryMode::Plain(plain) => {
                 encode(&mut plain.buffer)?;
                 plain.records += 1;
@@ -148,18 +150,18 @@ impl<T: 'static> SinkWriter<T> for KafkaWriter<T> {
     }
 
     fn has_room(&self) -> bool {
-        match &self.way {
+        match &self.mode {
             DeliveryMode::Plain(_) => self.thread.has_room(),
             DeliveryMode::Staged(staged) => staged.has_room(),
         }
     }
 
     fn needs_checkpoint(&self) -> bool {
-        matches!(&self.way, DeliveryMode::Staged(staged) if staged.needs_checkpoint())
+        matches!(&self.mode, DeliveryMode::Staged(staged) if staged.needs_checkpoint())
     }
 
     fn turn(&mut self, _now: Timestamp) -> Result<Timestamp> {
-        match &mut self.way {
+        match &mut self.mode {
             DeliveryMode::Plain(plain) => {
                 let lost = plain.delivery.failures();
                 if lost > plain.lost {
@@ -167,7 +169,7 @@ impl<T: 'static> SinkWriter<T> for KafkaWriter<T> {
                     // counts.
                     plain.lost = lost;
                     self.thread.flush()?;
-                } else if let Some(error) = plain.delivery.unbearable() {
+                } else if let Some(error) = plain.delivery.outage_error() {
                     return Err(error);
                 }
             }
@@ -176,6 +178,7 @@ impl<T: 'static> SinkWriter<T> for KafkaWriter<T> {
                 self.start_next_commits()?;
             }
         }
+
         // Hand over incomplete buffers too, so that no record waits. A busy thread gets fuller ones.
         if self.thread.has_room() {
             self.hand_over()?;
@@ -195,7 +198,7 @@ impl<T: 'static> SinkWriter<T> for KafkaWriter<T> {
     }
 
     fn two_phase(&mut self) -> Option<&mut dyn TwoPhaseCommit> {
-        match self.way {
+        match self.mode {
             DeliveryMode::Plain(_) => None,
             DeliveryMode::Staged(_) => Some(self),
         }
@@ -214,7 +217,7 @@ impl<T: 'static> SinkWriter<T> for KafkaWriter<T> {
 impl<T: 'static> TwoPhaseCommit for KafkaWriter<T> {
     fn prepare_commit(&mut self, checkpoint: CheckpointId) -> Result {
         failpoint!("kafka_sink::before_prepare");
-        if let DeliveryMode::Staged(staged) = &mut self.way
+        if let DeliveryMode::Staged(staged) = &mut self.mode
             && staged.prepare(checkpoint)?
         {
             // Creates the producer while the checkpoint is being completed.
@@ -225,7 +228,7 @@ impl<T: 'static> TwoPhaseCommit for KafkaWriter<T> {
     }
 
     fn poll_committable(&mut self) -> Result<Option<Vec<u8>>> {
-        match &mut self.way {
+        match &mut self.mode {
             DeliveryMode::Plain(_) => Ok(None),
             DeliveryMode::Staged(staged) => staged.prepared(),
         }
@@ -233,7 +236,7 @@ impl<T: 'static> TwoPhaseCommit for KafkaWriter<T> {
 
     fn commit(&mut self, committable: Vec<u8>, last: bool) -> Result {
         self.last |= last;
-        if let DeliveryMode::Staged(staged) = &mut self.way {
+        if let DeliveryMode::Staged(staged) = &mut self.mode {
             staged.commit(committable)?;
         }
         self.start_next_commits()
@@ -241,14 +244,14 @@ impl<T: 'static> TwoPhaseCommit for KafkaWriter<T> {
 
     fn committed(&mut self) -> Result<bool> {
         self.start_next_commits()?;
-        Ok(match &self.way {
+        Ok(match &self.mode {
             DeliveryMode::Plain(_) => true,
             DeliveryMode::Staged(staged) => staged.committed(),
         })
     }
 
     fn newly_committed(&mut self) -> Result<usize> {
-        Ok(match &mut self.way {
+        Ok(match &mut self.mode {
             DeliveryMode::Plain(_) => 0,
             DeliveryMode::Staged(staged) => staged.newly_committed(),
         })
@@ -259,7 +262,7 @@ impl<T: 'static> TwoPhaseCommit for KafkaWriter<T> {
         committables: &[&[u8]],
         stored: &UploadedFiles,
     ) -> Result<Option<Arc<dyn LocalFiles>>> {
-        match &self.way {
+        match &self.mode {
             DeliveryMode::Plain(_) => Ok(None),
             DeliveryMode::Staged(staged) => staged.files(committables, stored),
         }
@@ -291,8 +294,9 @@ impl BlockingWriter for Commits {
         let all = Committable::decode_all(&committable)?;
         let began = Instant::now();
         self.committer.commit(&all, &self.spilled)?;
+
         self.latency.record(began.elapsed().as_millis() as u64);
-        self.records.add(all.iter().map(|one| one.records).sum());
+        self.records.add(all.iter().map(|committable| committable.records).sum());
         self.transactions.inc();
         Ok(())
     }

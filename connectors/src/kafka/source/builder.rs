@@ -345,6 +345,7 @@ impl<D: Deserializer> KafkaSourceBuilder<D> {
         let mut defaults = DEFAULTS.to_vec();
         defaults.extend(self.preset.properties());
         let mut config = self.client.config(&defaults, &FIXED)?;
+
         self.client.within("statistics.interval.ms", STATISTICS_INTERVALS, STATISTICS_PURPOSE)?;
         if self.discovery.is_some_and(|every| every.is_zero()) {
             return Err(KafkaError::Missing(
@@ -357,6 +358,7 @@ impl<D: Deserializer> KafkaSourceBuilder<D> {
                 ".broker_timeout(..) of nothing gives up before any broker can answer",
             ));
         }
+
         // librdkafka assigns partitions only to consumers with a group, even if they never commit to it.
         let group = self.group_id.as_deref().unwrap_or("tidegate");
         if group.is_empty() {
@@ -368,6 +370,7 @@ impl<D: Deserializer> KafkaSourceBuilder<D> {
                 "StartingOffsets::Group needs the group whose offsets are meant: add .group_id(\"..\")",
             ));
         }
+
         Ok(KafkaSource {
             search: Search {
                 topics: selected_topics(self.topics, self.pattern)?,
@@ -398,6 +401,7 @@ fn selected_topics(topics: Vec<String>, pattern: Option<String>) -> Result<Topic
         let is_allowed = |c: char| c.is_ascii_alphanumeric() || "._-".contains(c);
         !topic.is_empty() && topic.len() <= 249 && topic.chars().all(is_allowed)
     };
+
     match (topics, pattern) {
         (topics, None) if topics.is_empty() => Err(KafkaError::Missing(
             "no topic was named: add .topic(\"..\") or .topic_pattern(\"..\")",

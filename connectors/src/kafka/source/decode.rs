@@ -16,6 +16,16 @@ use tidegate_engine::origin::RecordOrigin;
 use tidegate_engine::stage::Collector;
 use tidegate_engine::time::Timestamp;
 
+/// Outcome of decoding a message.
+pub(super) enum Outcome {
+    /// Its record was emitted.
+    Emitted,
+    /// It yields no record: it was read before, is invalid, or the deserializer skips it.
+    Skipped,
+    /// It has to wait for its decoder. The read position stays before it.
+    Pending,
+}
+
 /// Deserializes messages, and handles those that can't be read.
 pub(super) struct Decoding<D> {
     pub(super) deserializer: D,
@@ -55,7 +65,7 @@ impl Meters {
         }
     }
 
-    pub(super) fn took(&mut self, turn: Turn) {
+    pub(super) fn record_turn(&mut self, turn: Turn) {
         let now = self.clock.now().0;
         self.consumed.add(turn.records);
         self.rate.mark(turn.records, now.max(0) as u64);
@@ -66,37 +76,40 @@ impl Meters {
 }
 
 impl<D: Deserializer> Decoding<D> {
-    /// Emits the record of a message unless it was read before. Returns `true` if it was emitted, and `None` if it has to
-    /// wait: the position stays before it.
+    /// Emits the record of a message unless it was read before.
     #[inline(always)]
     pub(super) fn emit_message<C: Collector<D::Item>>(
         &mut self,
         split: &mut Split,
         message: &impl Received,
         out: &mut C,
-    ) -> Result<Option<bool>> {
+    ) -> Result<Outcome> {
         let offset = message.offset();
         if offset < split.next && !self.was_reset(split, offset) {
-            return Ok(Some(false));
+            return Ok(Outcome::Skipped);
         }
+
         self.origin.set(offset as u64, 0);
         // `message.topic()` would check the name for valid UTF-8 with every record.
         let record = ConsumerRecord::of(&split.topic, message);
         let at = Decoded::from(self.event_time.of(&record));
         let decoded =
             at.and_then(|at| self.deserializer.decode_record(&record).map(|item| (at, item)));
-        let is_emitted = match decoded {
-            Decoded::Record((at, item)) => out.collect(at, item).map(|()| true)?,
-            Decoded::Skip => false,
-            Decoded::Invalid(reason) => self.reject(&reason, split, &record).map(|()| false)?,
-            Decoded::Pending => return Ok(None),
+        let outcome = match decoded {
+            Decoded::Record((at, item)) => out.collect(at, item).map(|()| Outcome::Emitted)?,
+            Decoded::Skip => Outcome::Skipped,
+            Decoded::Invalid(reason) => {
+                self.reject(&reason, split, &record).map(|()| Outcome::Skipped)?
+            }
+            Decoded::Pending => return Ok(Outcome::Pending),
             Decoded::Failed(error) => return Err(error),
         };
+
         // A bad record counts as read too, or it would come again after a recovery.
         split.next = offset + 1;
         self.turn.records += 1;
         self.turn.newest = record.timestamp();
-        Ok(Some(is_emitted))
+        Ok(outcome)
     }
 
     /// Emits the messages that had to wait, as far as possible. Returns the number of emitted records.
@@ -108,10 +121,12 @@ impl<D: Deserializer> Decoding<D> {
         out: &mut C,
     ) -> Result<usize> {
         let mut emitted = 0;
-        while let Some(message) = pending.front()
-            && let Some(is_emitted) = self.emit_message(split, message, out)?
-        {
-            emitted += usize::from(is_emitted);
+        while let Some(message) = pending.front() {
+            match self.emit_message(split, message, out)? {
+                Outcome::Emitted => emitted += 1,
+                Outcome::Skipped => {}
+                Outcome::Pending => break,
+            }
             pending.pop_front();
         }
         Ok(emitted)
@@ -122,7 +137,7 @@ impl<D: Deserializer> Decoding<D> {
     #[cold]
     fn was_reset(&self, split: &Split, offset: i64) -> bool {
         if self.resets {
-            let (topic, partition, next) = (&split.topic, split.partition, split.next);
+            let Split { topic, partition, next, .. } = split;
             tracing::warn!(%topic, partition, "offset {next} was deleted; continues at {offset}");
         }
         self.resets

@@ -63,12 +63,12 @@ impl Searching {
 }
 
 enum DiscoveryError {
-    /// Temporary.
-    Passing(String),
+    /// The request is repeated.
+    Temporary(String),
     /// The topic does not exist.
     Missing(String),
-    /// Permanent.
-    Lasting(Error),
+    /// The job fails.
+    Permanent(Error),
 }
 
 /// The state of the thread.
@@ -89,19 +89,20 @@ impl Enumerator {
     pub(super) fn start(self, waker: Waker) -> Result<Searching> {
         let (found_in, found) = unbounded();
         let (stop, stopped) = bounded(1);
-        let spawned = thread::Builder::new().name("tidegate-kafka-splits".into());
-        let spawned = spawned.spawn(move || {
-            let tell = |what| {
-                let _ = found_in.send(what);
-                waker.wake();
-            };
-            if let Err(error) = self.run(&stopped, &tell) {
-                tell(DiscoveryEvent::Failed(error));
-            }
-            drop(self);
-            // Wait for the reader's consumers and close them on this thread.
-            drop(stopped.recv());
-        });
+
+        let spawned =
+            thread::Builder::new().name("tidegate-kafka-splits".into()).spawn(move || {
+                let report = |event| {
+                    let _ = found_in.send(event);
+                    waker.wake();
+                };
+                if let Err(error) = self.run(&stopped, &report) {
+                    report(DiscoveryEvent::Failed(error));
+                }
+                drop(self);
+                // Wait for the reader's consumers and close them on this thread.
+                drop(stopped.recv());
+            });
         spawned.map_err(|error| {
             Error::external(format_args!(
                 "could not start the thread that looks for partitions: {error}"
@@ -110,7 +111,11 @@ impl Enumerator {
         Ok(Searching { found, stop })
     }
 
-    fn run(&self, stopped: &Receiver<Vec<Arc<Consumer>>>, tell: &dyn Fn(DiscoveryEvent)) -> Result {
+    fn run(
+        &self,
+        stopped: &Receiver<Vec<Arc<Consumer>>>,
+        report: &dyn Fn(DiscoveryEvent),
+    ) -> Result {
         let restored = self.restored.as_ref().map(|restored| &restored.splits);
         let mut known: Seen = restored.into_iter().flatten().map(name_of).collect();
         // One subtask is enough to warn of a topic.
@@ -123,9 +128,11 @@ impl Enumerator {
                 );
             }
         }
-        if !self.begin(stopped, &mut known, tell)? {
+
+        if !self.begin(stopped, &mut known, report)? {
             return Ok(());
         }
+
         let mut missing = BTreeSet::new();
         let mut pause = self.search.every;
         if self.restored.is_some() && matches!(self.search.topics, Topics::Pattern(_)) {
@@ -133,6 +140,7 @@ impl Enumerator {
             let start_timeout = self.search.start_timeout;
             pause = Some(pause.map_or(start_timeout, |every| every.min(start_timeout)));
         }
+
         let mut next_update = Instant::now() + lag::UPDATE_INTERVAL;
         while !self.rest(stopped, pause, &mut next_update) {
             pause = self.search.every;
@@ -140,7 +148,7 @@ impl Enumerator {
                 Ok(splits) => {
                     missing.clear();
                     if !splits.is_empty() {
-                        tell(DiscoveryEvent::New(splits));
+                        report(DiscoveryEvent::New(splits));
                     }
                 }
                 Err(DiscoveryError::Missing(topic)) if missing.insert(topic.clone()) => {
@@ -152,7 +160,7 @@ impl Enumerator {
                 {
                     // A new topic of the same name must be found again.
                     known.retain(|(known, _)| *known != topic);
-                    tell(DiscoveryEvent::Gone(topic));
+                    report(DiscoveryEvent::Gone(topic));
                     // A round reports only one missing topic.
                     pause = Some(MISSING_TOPIC_DELAY);
                 }
@@ -162,10 +170,10 @@ impl Enumerator {
                         self.servers
                     )));
                 }
-                Err(DiscoveryError::Passing(why)) => {
+                Err(DiscoveryError::Temporary(why)) => {
                     tracing::warn!(servers = %self.servers, "could not look for new partitions, retrying: {why}");
                 }
-                Err(DiscoveryError::Lasting(error)) => return Err(error),
+                Err(DiscoveryError::Permanent(error)) => return Err(error),
             }
         }
         Ok(())
@@ -186,6 +194,7 @@ impl Enumerator {
             if rest(stopped, left.unwrap_or(update_in).min(update_in)) {
                 return true;
             }
+
             // Before the return: `pause` may always be shorter than the interval of the metrics.
             if Instant::now() >= *next_update {
                 self.lag.update(&self.consumer);
@@ -203,39 +212,41 @@ impl Enumerator {
         &self,
         stopped: &Receiver<Vec<Arc<Consumer>>>,
         known: &mut Seen,
-        tell: &dyn Fn(DiscoveryEvent),
+        report: &dyn Fn(DiscoveryEvent),
     ) -> Result<bool> {
         let started = Instant::now();
         loop {
             let trouble = match self.first_round(known) {
                 Ok(splits) => {
-                    tell(DiscoveryEvent::All(splits));
+                    report(DiscoveryEvent::All(splits));
                     return Ok(true);
                 }
                 Err(trouble) => trouble,
             };
+
             if let Some(why) = self.contact.permanent_error() {
                 let why = format_args!("{} refuses this client: {why}", self.servers);
                 return Err(Error::user(why));
             }
             let late = started.elapsed() >= self.search.start_timeout;
             match trouble {
-                DiscoveryError::Lasting(error) => return Err(error),
+                DiscoveryError::Permanent(error) => return Err(error),
                 DiscoveryError::Missing(topic) if late => {
                     return Err(Error::external(format_args!(
                         "topic '{topic}' not found at {}; create it, or check the name",
                         self.servers
                     )));
                 }
-                DiscoveryError::Passing(why) if late => {
+                DiscoveryError::Temporary(why) if late => {
                     let heard = self.contact.error_suffix();
                     return Err(Error::external(format_args!(
                         "no broker of {} answers within {:?} ({why}){heard}",
                         self.servers, self.search.start_timeout
                     )));
                 }
-                DiscoveryError::Missing(_) | DiscoveryError::Passing(_) => {}
+                DiscoveryError::Missing(_) | DiscoveryError::Temporary(_) => {}
             }
+
             if rest(stopped, RETRY_DELAY) {
                 return Ok(false);
             }
@@ -245,12 +256,15 @@ impl Enumerator {
     fn first_round(&self, known: &mut Seen) -> Result<Vec<Split>, DiscoveryError> {
         // The job may have been unbounded when the checkpoint was taken, so restored splits can lack an end.
         let restored = self.restored.as_ref().map_or(&[][..], |restored| &restored.splits);
-        let mine =
-            restored.iter().filter(|s| s.end.is_none() && self.is_mine(&s.topic, s.partition));
-        let without_end = mine.filter(|_| self.search.bounded);
-        let without_end =
-            without_end.map(|split| self.bound(split.clone())).collect::<Result<Vec<_>, _>>()?;
-        let mut splits: Vec<Split> = without_end.into_iter().flatten().collect();
+        let mut splits = Vec::new();
+        if self.search.bounded {
+            for split in restored {
+                if split.end.is_none() && self.is_mine(&split.topic, split.partition) {
+                    splits.extend(self.bound(split.clone())?);
+                }
+            }
+        }
+
         if self.restored_input().is_none() {
             splits.extend(self.round(known, true)?);
         }
@@ -259,9 +273,8 @@ impl Enumerator {
 
     /// Returns the restored splits if they are all that is left of a bounded input: its discovery was complete.
     fn restored_input(&self) -> Option<&[Split]> {
-        let restored = self.restored.as_ref();
-        let restored = restored.filter(|r| self.search.bounded && r.complete());
-        restored.map(|restored| &restored.splits[..])
+        let restored = self.restored.as_ref()?;
+        (self.search.bounded && restored.complete()).then_some(&restored.splits[..])
     }
 
     /// Returns the named topics from which a restored bounded source reads no records.
@@ -270,8 +283,11 @@ impl Enumerator {
         else {
             return Vec::new();
         };
-        let topics = topics.iter().map(String::as_str);
-        topics.filter(|topic| !splits.iter().any(|split| *split.topic == **topic)).collect()
+        topics
+            .iter()
+            .map(String::as_str)
+            .filter(|topic| !splits.iter().any(|split| *split.topic == **topic))
+            .collect()
     }
 
     fn is_mine(&self, topic: &str, partition: i32) -> bool {
@@ -292,22 +308,28 @@ impl Enumerator {
         if first && found.is_empty() && self.search.bounded {
             return Err(DiscoveryError::Missing("matching the pattern".to_owned()));
         }
-        let all = found
+
+        let new: Vec<_> = found
             .iter()
-            .flat_map(|(topic, partitions)| partitions.iter().map(move |p| (topic.clone(), *p)));
-        let new: Vec<_> =
-            all.filter(|(t, p)| self.is_mine(t, *p)).filter(|it| !known.contains(it)).collect();
+            .flat_map(|(topic, ids)| ids.iter().map(move |id| (topic.clone(), *id)))
+            .filter(|(topic, partition)| self.is_mine(topic, *partition))
+            .filter(|name| !known.contains(name))
+            .collect();
         // New partitions don't belong to a bounded input. This round only looks for deleted topics.
         if !first && self.search.bounded {
             return Ok(Vec::new());
         }
+
         let mut splits = Vec::new();
         for (topic, partition) in &new {
-            let searched =
-                self.restored.as_ref().is_some_and(|r| r.was_searched(topic, *partition));
+            let searched = self
+                .restored
+                .as_ref()
+                .is_some_and(|restored| restored.was_searched(topic, *partition));
             if searched && self.search.bounded {
                 continue; // read to its end
             }
+
             // The start position is only for the partitions that a new job finds first.
             let next =
                 if first && !searched { self.begin_of(topic, *partition)? } else { BEGINNING };
@@ -315,6 +337,7 @@ impl Enumerator {
                 Split { topic: topic.as_str().into(), partition: *partition, next, end: None };
             splits.extend(self.bound(split)?);
         }
+
         // Not earlier: if a request above fails, the next round must find these partitions again.
         known.extend(new);
         Ok(splits)
@@ -328,8 +351,10 @@ impl Enumerator {
             // Brokers know no patterns, so ask for all topics.
             Topics::Pattern(_) => vec![None],
         };
+
         for name in names {
-            let metadata = self.consumer.fetch_metadata(name, REQUEST_TIMEOUT).map_err(passing)?;
+            let metadata =
+                self.consumer.fetch_metadata(name, REQUEST_TIMEOUT).map_err(temporary)?;
             for topic in
                 metadata.topics().iter().filter(|topic| self.search.topics.contains(topic.name()))
             {
@@ -349,41 +374,44 @@ impl Enumerator {
                             "this client may not read the topic '{topic}' of {}",
                             self.servers
                         );
-                        return Err(DiscoveryError::Lasting(Error::user(why)));
+                        return Err(DiscoveryError::Permanent(Error::user(why)));
                     }
-                    Some(other) => return Err(DiscoveryError::Passing(other.to_string())),
+                    Some(other) => return Err(DiscoveryError::Temporary(other.to_string())),
                 }
             }
         }
-        self.contact.well();
+
+        self.contact.record_success();
         Ok(found)
     }
 
     /// Returns the start offset of a partition that is in no checkpoint.
     fn begin_of(&self, topic: &str, partition: i32) -> Result<i64, DiscoveryError> {
-        let asked = |offset| {
+        let request_for = |offset| {
             let mut list = TopicPartitionList::new();
             list.add_partition_offset(topic, partition, offset).map(|()| list)
         };
-        let told = |list: TopicPartitionList| match list.find_partition(topic, partition) {
+        let offset_in = |list: TopicPartitionList| match list.find_partition(topic, partition) {
             Some(element) => element.error().map(|()| element.offset()),
             None => Ok(Offset::Invalid),
         };
+
         let offset = match &self.search.starting {
             StartingOffsets::Earliest => Ok(Offset::Beginning),
             StartingOffsets::Latest => Ok(Offset::End),
             // Negative timestamps have special meanings in this request.
-            StartingOffsets::Timestamp(at) => asked(Offset::Offset(at.0.max(0)))
+            StartingOffsets::Timestamp(at) => request_for(Offset::Offset(at.0.max(0)))
                 .and_then(|list| self.consumer.offsets_for_times(list, REQUEST_TIMEOUT))
-                .and_then(told),
-            StartingOffsets::Group => asked(Offset::Invalid)
+                .and_then(offset_in),
+            StartingOffsets::Group => request_for(Offset::Invalid)
                 .and_then(|list| self.consumer.committed_offsets(list, REQUEST_TIMEOUT))
-                .and_then(told),
+                .and_then(offset_in),
             StartingOffsets::Explicit(offsets) => {
                 let named = offsets.get(&(topic.to_owned(), partition));
                 Ok(named.map_or(Offset::Beginning, |offset| Offset::Offset((*offset).max(0))))
             }
         };
+
         match offset.map_err(|error| self.no_start(error))? {
             Offset::Offset(offset) => Ok(offset),
             // `Latest` means the end at this moment. Resolve it now, or records that arrive before the first read
@@ -398,9 +426,9 @@ impl Enumerator {
     fn no_start(&self, error: KafkaError) -> DiscoveryError {
         let group = self.consumer.context().group();
         if self.search.starting != StartingOffsets::Group || !group.is_denied() {
-            return passing(error);
+            return temporary(error);
         }
-        DiscoveryError::Lasting(Error::user(format_args!(
+        DiscoveryError::Permanent(Error::user(format_args!(
             "could not read the offsets of the consumer group '{}': this client has no right to it; grant READ on the \
              group, or choose other starting offsets",
             group.name()
@@ -421,7 +449,7 @@ impl Enumerator {
 
     /// Returns the first offset of a partition, and the offset after the last record that this client may see.
     fn ends(&self, topic: &str, partition: i32) -> Result<(i64, i64), DiscoveryError> {
-        self.consumer.fetch_watermarks(topic, partition, REQUEST_TIMEOUT).map_err(passing)
+        self.consumer.fetch_watermarks(topic, partition, REQUEST_TIMEOUT).map_err(temporary)
     }
 }
 
@@ -429,8 +457,8 @@ fn name_of(split: &Split) -> (String, i32) {
     (split.topic.to_string(), split.partition)
 }
 
-fn passing(error: KafkaError) -> DiscoveryError {
-    DiscoveryError::Passing(
+fn temporary(error: KafkaError) -> DiscoveryError {
+    DiscoveryError::Temporary(
         error.rdkafka_error_code().map_or_else(|| error.to_string(), |code| code.to_string()),
     )
 }

@@ -109,8 +109,8 @@ impl Lag {
 
     /// Adds the metrics of a partition.
     pub(super) fn of(&self, split: &Split) -> Arc<Reading> {
-        let group = self.0.metrics.add_label("topic", &split.topic);
-        let group = group.add_label("partition", split.partition);
+        let group =
+            self.0.metrics.add_label("topic", &split.topic).add_label("partition", split.partition);
         let reading = Arc::new(Reading {
             topic: split.topic.clone(),
             partition: split.partition,
@@ -119,8 +119,8 @@ impl Lag {
             over: AtomicBool::new(false),
             lag: group.gauge("partition.lag"),
         });
-        let mut partitions = self.0.partitions.lock();
-        partitions.push(reading.clone());
+
+        self.0.partitions.lock().push(reading.clone());
         reading
     }
 
@@ -130,18 +130,21 @@ impl Lag {
         let partitions = {
             let mut all = self.0.partitions.lock();
             // A gauge outlives its partition and must not keep the last lag.
-            all.iter().filter(|one| one.over.load(SeqCst)).for_each(|one| one.lag.set(0.0));
-            all.retain(|one| !one.over.load(SeqCst));
+            all.iter()
+                .filter(|reading| reading.over.load(SeqCst))
+                .for_each(|reading| reading.lag.set(0.0));
+            all.retain(|reading| !reading.over.load(SeqCst));
             all.clone()
         };
+
         // Partitions without a position yet count from their first offset.
         let unread: Vec<_> =
-            partitions.iter().filter(|p| p.next.load(SeqCst) < 0).cloned().collect();
-        let asked = || -> KafkaResult<(Offsets, Offsets)> {
+            partitions.iter().filter(|reading| reading.next.load(SeqCst) < 0).cloned().collect();
+        let request_offsets = || -> KafkaResult<(Offsets, Offsets)> {
             let ends = offsets(consumer, &partitions, Offset::End)?;
             Ok((offsets(consumer, &unread, Offset::Beginning)?, ends))
         };
-        match asked() {
+        match request_offsets() {
             Ok((begins, ends)) => self.show(&partitions, &begins, &ends),
             // Keep the last values; the outage timer reports silent brokers.
             Err(error) => tracing::debug!(%error, "could not get the ends of partitions"),
@@ -150,13 +153,14 @@ impl Lag {
 
     fn show(&self, partitions: &[Arc<Reading>], begins: &Offsets, ends: &Offsets) {
         let mut total = 0;
-        for one in partitions {
-            let name = (one.topic.to_string(), one.partition);
+        for reading in partitions {
+            let name = (reading.topic.to_string(), reading.partition);
             let Some(end) = ends.get(&name) else { continue };
-            let lag = one.upto(begins.get(&name).copied().unwrap_or(0), *end);
-            one.lag.set(lag as f64);
+            let lag = reading.upto(begins.get(&name).copied().unwrap_or(0), *end);
+            reading.lag.set(lag as f64);
             total += lag;
         }
+
         self.0.total.set(total as f64);
         self.0.unread.store(total, SeqCst);
         self.0.is_known.store(true, SeqCst);
@@ -164,23 +168,32 @@ impl Lag {
 }
 
 /// Returns the first or last offsets that this client may see.
-fn offsets(consumer: &Consumer, of: &[Arc<Reading>], which: Offset) -> KafkaResult<Offsets> {
+fn offsets(
+    consumer: &Consumer,
+    partitions: &[Arc<Reading>],
+    which: Offset,
+) -> KafkaResult<Offsets> {
     let mut list = TopicPartitionList::new();
-    for one in of {
-        list.add_partition_offset(&one.topic, one.partition, which)?;
+    for reading in partitions {
+        list.add_partition_offset(&reading.topic, reading.partition, which)?;
     }
     // librdkafka refuses an empty list.
-    if of.is_empty() {
+    if partitions.is_empty() {
         return Ok(Offsets::new());
     }
+
     // Both ends are special timestamps of the request for offsets by time.
     let list = consumer.offsets_for_times(list, REQUEST_TIMEOUT)?;
-    let told = list.elements().into_iter().filter(|one| one.error().is_ok());
-    let told = told.filter_map(|one| match one.offset() {
-        Offset::Offset(offset) => Some(((one.topic().to_owned(), one.partition()), offset)),
-        _ => None,
-    });
-    Ok(told.collect())
+    let found =
+        list.elements().into_iter().filter(|entry| entry.error().is_ok()).filter_map(|entry| {
+            match entry.offset() {
+                Offset::Offset(offset) => {
+                    Some(((entry.topic().to_owned(), entry.partition()), offset))
+                }
+                _ => None,
+            }
+        });
+    Ok(found.collect())
 }
 
 #[cfg(test)]

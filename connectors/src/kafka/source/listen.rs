@@ -87,13 +87,14 @@ impl ConsumerContext for Listener {
 
 /// Returns a callback that wakes the subtask when a queue has something, but only if the subtask waits (`is_waiting`).
 pub(super) fn wake_callback(
-    hungry: &Arc<AtomicBool>,
+    is_waiting: &Arc<AtomicBool>,
     waker: &Waker,
 ) -> impl Fn() + Send + Sync + 'static {
-    let (hungry, waker) = (hungry.clone(), waker.clone());
+    let is_waiting = is_waiting.clone();
+    let waker = waker.clone();
     move || {
         // The load spares librdkafka's threads a write while the subtask is busy.
-        if hungry.load(SeqCst) && hungry.swap(false, SeqCst) {
+        if is_waiting.load(SeqCst) && is_waiting.swap(false, SeqCst) {
             waker.wake();
         }
     }
@@ -127,10 +128,10 @@ impl Clients {
         self.prefetch.limit(&mut config, partitions);
         TopicIds::enable(&mut config);
 
-        let created = config.create_with_context(self.listener.clone());
-        let mut consumer: Consumer = created.map_err(|error| {
-            Error::user(format_args!("could not create a client for Kafka: {error}"))
-        })?;
+        let mut consumer: Consumer =
+            config.create_with_context(self.listener.clone()).map_err(|error| {
+                Error::user(format_args!("could not create a client for Kafka: {error}"))
+            })?;
         // Events of the main queue wake the subtask too.
         consumer.set_nonempty_callback(wake_callback(&self.is_waiting, &self.waker));
         Ok(Arc::new(consumer))

@@ -1,6 +1,6 @@
 //! Reads the queue of one partition.
 
-use super::decode::Decoding;
+use super::decode::{Decoding, Outcome};
 use super::deserialize::Deserializer;
 use super::lag::Reading;
 use super::listen::{Consumer, Listener};
@@ -47,22 +47,27 @@ impl Partition {
         &mut self,
         decoding: &mut Decoding<D>,
         most: usize,
-        (taken, emitted): (&mut usize, &mut usize),
+        taken: &mut usize,
+        emitted: &mut usize,
         out: &mut C,
     ) -> Result<ReadState> {
         let Partition { split, queue: Some(queue), pending, .. } = self else {
             return Ok(ReadState::Open);
         };
-        if let waiting @ 1.. = pending.len() {
+
+        if !pending.is_empty() {
+            let waiting = pending.len();
             *emitted += decoding.emit_pending(split, pending, out)?;
             *taken += waiting - pending.len();
         }
+
         let end = split.end.unwrap_or(i64::MAX);
         // Stop at the end immediately: the next message or end-of-partition event may take long.
         while *taken == 0 || split.next < end {
             if *taken >= most || !pending.is_empty() {
                 return Ok(ReadState::Open);
             }
+
             let message = match queue.poll(Duration::ZERO) {
                 None => return Ok(ReadState::Open),
                 Some(Ok(message)) => message,
@@ -73,9 +78,11 @@ impl Partition {
             if message.offset() >= end {
                 break;
             }
+
             match decoding.emit_message(split, &message, out)? {
-                Some(is_emitted) => *emitted += usize::from(is_emitted),
-                None => pending.push_back(message.detach()),
+                Outcome::Emitted => *emitted += 1,
+                Outcome::Skipped => {}
+                Outcome::Pending => pending.push_back(message.detach()),
             }
         }
         Ok(ReadState::Over)

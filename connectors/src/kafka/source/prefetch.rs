@@ -60,8 +60,8 @@ impl Prefetch {
 
     /// Lowers the properties of a client for a subtask with this many partitions.
     pub fn limit(&self, config: &mut ClientConfig, partitions: usize) {
-        let share = self.bytes / partitions.max(MAX_LARGE_BUFFERS) as u64;
-        let share = share.max(MIN_PARTITION_BYTES);
+        let share =
+            (self.bytes / partitions.max(MAX_LARGE_BUFFERS) as u64).max(MIN_PARTITION_BYTES);
 
         for &(name, default, divisor) in &self.limits {
             let preset = config.get(name).and_then(|value| value.parse().ok());

@@ -13,7 +13,7 @@ use super::partition::{Partition, ReadState};
 use super::prefetch::MAX_LARGE_BUFFERS;
 use super::read_error::{self, refused};
 use super::settings::Topics;
-use super::split::{BEGINNING, Region, Saved, Split};
+use super::split::{BEGINNING, PartitionSet, Saved, Split};
 use super::start::Start;
 use crate::dead_letters::BadRecords;
 use rdkafka::consumer::{CommitMode, Consumer as _};
@@ -52,9 +52,9 @@ pub struct KafkaReader<D: Deserializer> {
     reads_replacements: bool,
     searching: Option<Searching>,
     complete: bool,
-    /// Regions that the enumerator has not searched yet, and restored splits that wait for their end. Both are part
+    /// Partitions that the enumerator has not searched yet, and restored splits that wait for their end. Both are part
     /// of checkpoints until the first discovery is complete.
-    unsearched: Vec<Region>,
+    unsearched: Vec<PartitionSet>,
     waiting: Vec<Split>,
     bounded: bool,
     max_poll_records: usize,
@@ -76,7 +76,8 @@ impl<D: Deserializer> KafkaReader<D> {
     ) -> Self {
         let track = context.split_tracker();
         track.declare();
-        let (origin, splits) = (context.origin(), track.clone());
+        let origin = context.origin();
+        let splits = track.clone();
         origin.enter(move |offset, _| format!("{}@{offset}", splits.current_name()));
 
         let resets = source.config.get("auto.offset.reset") != Some("error");
@@ -113,11 +114,16 @@ impl<D: Deserializer> KafkaReader<D> {
     }
 
     /// Sets what checkpoints contain until the first discovery is complete.
-    pub(super) fn until_found(mut self, unsearched: Vec<Region>, waiting: Vec<Split>) -> Self {
+    pub(super) fn until_found(
+        mut self,
+        unsearched: Vec<PartitionSet>,
+        waiting: Vec<Split>,
+    ) -> Self {
         if unsearched.is_empty() {
             self.start = Start::Fixed;
         }
-        (self.unsearched, self.waiting) = (unsearched, waiting);
+        self.unsearched = unsearched;
+        self.waiting = waiting;
         self
     }
 
@@ -128,8 +134,10 @@ impl<D: Deserializer> KafkaReader<D> {
         if !self.clients.prefetch.is_custom() && all > MAX_LARGE_BUFFERS {
             self.consumers.push(self.clients.another(all)?);
         }
-        let last = self.consumers.last().cloned();
-        last.ok_or_else(|| Error::internal("a Kafka source without a client"))
+        self.consumers
+            .last()
+            .cloned()
+            .ok_or_else(|| Error::internal("a Kafka source without a client"))
     }
 
     /// Starts to read these splits.
@@ -137,6 +145,7 @@ impl<D: Deserializer> KafkaReader<D> {
         if splits.is_empty() {
             return Ok(());
         }
+
         let consumer = self.consumer_for(splits.len())?;
         let mut list = TopicPartitionList::new();
         for split in splits {
@@ -145,15 +154,17 @@ impl<D: Deserializer> KafkaReader<D> {
                 next => Offset::Offset(next),
             };
             list.add_partition_offset(&split.topic, split.partition, offset).map_err(refused)?;
+
             // Split the queue before the assignment: records that are fetched earlier would go to the consumer's
             // main queue.
-            let queue = consumer.split_partition_queue(&split.topic, split.partition);
-            let mut queue = queue
+            let mut queue = consumer
+                .split_partition_queue(&split.topic, split.partition)
                 .ok_or_else(|| Error::external(format_args!("{} can't be read", split.name())))?;
             queue.set_nonempty_callback(wake_callback(
                 &self.clients.is_waiting,
                 &self.clients.waker,
             ));
+
             self.partitions.push(Partition {
                 number: self.track.add(split.name()),
                 queue: Some(queue),
@@ -176,10 +187,10 @@ impl<D: Deserializer> KafkaReader<D> {
         partition.queue = None;
         partition.reading.over();
         self.track.end(partition.number);
+
         let mut list = TopicPartitionList::new();
         list.add_partition(&partition.split.topic, partition.split.partition);
-        let consumer = &partition.consumer;
-        consumer.incremental_unassign(&list).map_err(refused)
+        partition.consumer.incremental_unassign(&list).map_err(refused)
     }
 
     /// Stops reading the partitions of a deleted topic.
@@ -198,14 +209,17 @@ impl<D: Deserializer> KafkaReader<D> {
 
     /// Handles the events of the partition discovery.
     fn handle_discoveries(&mut self) -> Result {
-        while let Some(found) = self.searching.as_ref().and_then(|s| s.found.try_recv().ok()) {
+        while let Some(found) =
+            self.searching.as_ref().and_then(|searching| searching.found.try_recv().ok())
+        {
             match found {
                 DiscoveryEvent::New(splits) => self.assign(splits)?,
                 DiscoveryEvent::All(splits) => {
                     self.assign(splits)?;
                     self.complete = true;
                     self.start.find();
-                    (self.unsearched, self.waiting) = Default::default();
+                    self.unsearched = Vec::new();
+                    self.waiting = Vec::new();
                     self.track.complete();
                 }
                 DiscoveryEvent::Gone(topic) => {
@@ -243,10 +257,12 @@ impl<D: Deserializer> KafkaReader<D> {
     /// Hands a message that came through the main queue to its partition, if that is being read.
     #[cold]
     fn keep_stray(&mut self, message: &BorrowedMessage<'_>) {
-        let is_it = |s: &Split| s.partition == message.partition() && *s.topic == *message.topic();
-        if let Some(partition) =
-            self.partitions.iter_mut().find(|p| p.queue.is_some() && is_it(&p.split))
-        {
+        let receiver = self.partitions.iter_mut().find(|partition| {
+            partition.queue.is_some()
+                && partition.split.partition == message.partition()
+                && *partition.split.topic == *message.topic()
+        });
+        if let Some(partition) = receiver {
             partition.pending.push_back(message.detach());
         }
     }
@@ -263,12 +279,14 @@ impl<D: Deserializer> KafkaReader<D> {
         if partition.queue.is_some() {
             self.track.enter(partition.number);
         }
-        let state = partition.read(&mut self.decoding, most, (&mut taken, &mut emitted), out)?;
+        let state = partition.read(&mut self.decoding, most, &mut taken, &mut emitted, out)?;
+
         let Partition { split, reading, .. } = &self.partitions[index];
         if taken > 0 {
             reading.reached(split.next);
             self.lag.subtract(taken);
         }
+
         match state {
             ReadState::Open => {}
             ReadState::AtEnd if !self.bounded => reading.at_end(),
@@ -283,8 +301,8 @@ impl<D: Deserializer> KafkaReader<D> {
     #[cold]
     fn handle_error(&mut self, index: Option<usize>, error: &KafkaError) -> Result {
         self.decoding.origin.leave();
-        let partition = index.and_then(|index| self.partitions.get(index));
-        let split = partition.map(|partition| &partition.split);
+        let split =
+            index.and_then(|index| self.partitions.get(index)).map(|partition| &partition.split);
         read_error::check(error, split, self.clients.listener.group())
     }
 
@@ -304,11 +322,14 @@ impl<D: Deserializer> KafkaReader<D> {
 
         let consumed: Vec<_> =
             self.consumers.iter().flat_map(|consumer| consumer.position()).collect();
-        let for_group = |partition: &Partition| Split {
-            next: partition.group_offset(&consumed),
-            ..partition.split.clone()
-        };
-        let splits: Vec<Split> = self.partitions.iter().map(for_group).collect();
+        let splits: Vec<Split> = self
+            .partitions
+            .iter()
+            .map(|partition| Split {
+                next: partition.group_offset(&consumed),
+                ..partition.split.clone()
+            })
+            .collect();
         self.group_offsets.cover(checkpoint, splits.iter());
     }
 
@@ -319,25 +340,41 @@ impl<D: Deserializer> KafkaReader<D> {
         out: &mut C,
     ) -> Result<(usize, usize)> {
         self.poll_consumers()?;
+
         let (mut taken, mut emitted) = (0, 0);
-        let (mut empty, partitions) = (0, self.partitions.len());
+        let mut empty = 0;
+        let partitions = self.partitions.len();
         while taken < budget && empty < partitions {
             self.cursor = (self.cursor + 1) % partitions;
             if self.track.is_held(self.partitions[self.cursor].number) {
                 empty += 1;
                 continue;
             }
-            let (some, good) =
+
+            let (messages, records) =
                 self.read(self.cursor, MAX_CONSECUTIVE_RECORDS.min(budget - taken), out)?;
-            empty = if some == 0 { empty + 1 } else { 0 };
-            (taken, emitted) = (taken + some, emitted + good);
+            empty = if messages == 0 { empty + 1 } else { 0 };
+            taken += messages;
+            emitted += records;
+
             // Dead letters pile up in memory if their thread can't keep up.
-            if some > good && !self.decoding.bad.has_room()? {
+            if messages > records && !self.decoding.bad.has_room()? {
                 break;
             }
         }
-        self.track.set_stalled(self.partitions.iter().any(|p| !p.pending.is_empty()));
+
+        self.track
+            .set_stalled(self.partitions.iter().any(|partition| !partition.pending.is_empty()));
         Ok((taken, emitted))
+    }
+
+    /// Returns the splits that are being read, and the restored ones that wait for their end.
+    fn open_splits(&self) -> impl Iterator<Item = &Split> {
+        self.partitions
+            .iter()
+            .filter(|partition| partition.queue.is_some())
+            .map(|partition| &partition.split)
+            .chain(&self.waiting)
     }
 }
 
@@ -360,12 +397,17 @@ impl<D: Deserializer> SourceReader for KafkaReader<D> {
         if let Some(error) = self.outage_error() {
             return Err(error);
         }
+
         let budget = budget.min(self.max_poll_records);
         let (mut taken, mut emitted) = self.read_partitions(budget, out)?;
         if taken == 0 {
-            if self.bounded && self.complete && self.partitions.iter().all(|p| p.queue.is_none()) {
+            if self.bounded
+                && self.complete
+                && self.partitions.iter().all(|partition| partition.queue.is_none())
+            {
                 return Ok(Poll::End);
             }
+
             // Ask to be woken first and read again then, or a record that comes in between would wait for the next
             // poll.
             self.clients.is_waiting.store(true, SeqCst);
@@ -377,7 +419,8 @@ impl<D: Deserializer> SourceReader for KafkaReader<D> {
                 return Ok(Poll::Wait(rest));
             }
         }
-        self.meters.took(std::mem::take(&mut self.decoding.turn));
+
+        self.meters.record_turn(std::mem::take(&mut self.decoding.turn));
         Ok(Poll::Read(emitted))
     }
 
@@ -408,23 +451,19 @@ impl<D: Deserializer> SourceReader for KafkaReader<D> {
         self.start.save(self.checkpoint);
         self.cover_offsets(self.checkpoint);
 
-        let reading = self.partitions.iter().filter(|p| p.queue.is_some());
-        let reading = reading.map(|p| &p.split).chain(&self.waiting);
         let unsearched = self.unsearched.iter().cloned().map(Saved::Unsearched);
-        let saved = reading.map(Saved::from).chain(unsearched);
-        saved.map(|saved| saved.encode()).collect()
+        self.open_splits().map(Saved::from).chain(unsearched).map(|saved| saved.encode()).collect()
     }
 
     fn positions(&self) -> Vec<String> {
-        let reading = self.partitions.iter().filter(|p| p.queue.is_some());
-        let known = reading.map(|p| &p.split).chain(&self.waiting);
-        known.map(ToString::to_string).collect()
+        self.open_splits().map(ToString::to_string).collect()
     }
 
     fn input_ids(&self) -> Vec<(String, String)> {
-        let id_of =
-            |partition: &Partition| Some((partition.split.name(), partition.topic_id.clone()?));
-        self.partitions.iter().filter_map(id_of).collect()
+        self.partitions
+            .iter()
+            .filter_map(|partition| Some((partition.split.name(), partition.topic_id.clone()?)))
+            .collect()
     }
 
     fn needs_checkpoint(&self) -> bool {
@@ -435,8 +474,8 @@ impl<D: Deserializer> SourceReader for KafkaReader<D> {
         self.start.complete(checkpoint);
 
         // No consumer is a member of the group, so any of them can commit for all partitions.
-        if let (Some(list), Some(consumer)) =
-            (self.group_offsets.take_covered(checkpoint), self.consumers.first())
+        if let Some(list) = self.group_offsets.take_covered(checkpoint)
+            && let Some(consumer) = self.consumers.first()
             && let Err(error) = consumer.commit(&list, CommitMode::Async)
         {
             self.clients.listener.group().committed(Err(error));

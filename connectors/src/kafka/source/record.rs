@@ -189,7 +189,6 @@ impl<'a> ConsumerRecord<'a> {
     /// });
     /// ```
     pub fn header(&self, name: &str) -> Option<&'a [u8]> {
-        let named = self.headers().filter(|(key, _)| *key == name);
-        named.last().and_then(|(_, value)| value)
+        self.headers().filter(|(key, _)| *key == name).last().and_then(|(_, value)| value)
     }
 }

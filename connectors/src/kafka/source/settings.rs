@@ -50,17 +50,19 @@ fn from_header(name: &str, value: Option<&[u8]>) -> Result<Timestamp, String> {
     let Some(value) = value else {
         return Err(format!("it has no header '{name}' to take its event time from"));
     };
+
     // Eight digits are also eight bytes, but a number is far more likely to be text then.
-    let digits = str::from_utf8(value).ok().and_then(|text| text.trim().parse().ok());
-    let bytes = || value.try_into().ok().map(i64::from_be_bytes);
-    let found = digits
-        .or_else(bytes)
+    str::from_utf8(value)
+        .ok()
+        .and_then(|text| text.trim().parse().ok())
+        .or_else(|| value.try_into().ok().map(i64::from_be_bytes))
         // The engine reserves both values: for no event time and for the end of the input.
-        .filter(|at| *at != i64::MIN && *at != i64::MAX);
-    found.map(Timestamp).ok_or_else(|| {
-        let shown = String::from_utf8_lossy(&value[..value.len().min(40)]);
-        format!("its header '{name}' is not a timestamp: '{shown}'")
-    })
+        .filter(|at| *at != i64::MIN && *at != i64::MAX)
+        .map(Timestamp)
+        .ok_or_else(|| {
+            let shown = String::from_utf8_lossy(&value[..value.len().min(40)]);
+            format!("its header '{name}' is not a timestamp: '{shown}'")
+        })
 }
 
 /// The topics to read.

@@ -50,7 +50,7 @@ pub(super) enum Saved {
     /// A partition that is not read to its end.
     Split { topic: String, partition: i32, next: i64, end: Option<i64> },
     /// Partitions that were not discovered yet.
-    Unsearched(Region),
+    Unsearched(PartitionSet),
 }
 
 /// A subtask and the parallelism of its attempt.
@@ -58,7 +58,7 @@ pub(super) type Share = (u32, u32);
 
 /// A set of partitions: those that belong to all of these subtasks. If an attempt ends before its discovery is
 /// complete, the next one narrows the set by its own subtasks.
-pub(super) type Region = Vec<Share>;
+pub(super) type PartitionSet = Vec<Share>;
 
 impl Saved {
     pub(super) fn encode(&self) -> Result<Vec<u8>> {
@@ -95,17 +95,17 @@ pub(super) fn owner(topic: &str, partition: i32, parallelism: u32) -> u32 {
     let hash = topic.bytes().fold(0xcbf2_9ce4_8422_2325_u64, |hash, byte| {
         (hash ^ u64::from(byte)).wrapping_mul(0x0100_0000_01b3)
     });
-    let of = u64::from(parallelism.max(1));
+    let subtasks = u64::from(parallelism.max(1));
     // Reduce the hash before the addition, which could overflow otherwise.
-    ((hash % of + partition.max(0) as u64) % of) as u32
+    ((hash % subtasks + partition.max(0) as u64) % subtasks) as u32
 }
 
-/// The splits and undiscovered regions from a checkpoint.
+/// The splits and undiscovered partitions from a checkpoint.
 #[derive(Debug, Default)]
 pub(super) struct Restored {
     pub(super) splits: Vec<Split>,
-    /// Regions that were not searched yet.
-    unsearched: Vec<Region>,
+    /// Partitions that were not searched yet.
+    unsearched: Vec<PartitionSet>,
 }
 
 impl Restored {
@@ -116,7 +116,7 @@ impl Restored {
                 Saved::Split { topic, partition, next, end } => {
                     restored.splits.push(Split { topic: topic.into(), partition, next, end })
                 }
-                Saved::Unsearched(region) => restored.unsearched.push(region),
+                Saved::Unsearched(set) => restored.unsearched.push(set),
             }
         }
         Ok(restored)
@@ -126,7 +126,7 @@ impl Restored {
     /// to its end.
     pub(super) fn was_searched(&self, topic: &str, partition: i32) -> bool {
         let owns = |(subtask, of): &Share| owner(topic, partition, *of) == *subtask;
-        !self.unsearched.iter().any(|region| region.iter().all(owns))
+        !self.unsearched.iter().any(|set| set.iter().all(owns))
     }
 
     /// Returns `true` if the discovery was complete.
@@ -134,23 +134,27 @@ impl Restored {
         self.unsearched.is_empty()
     }
 
-    /// Returns the regions that a subtask still has to search.
-    pub(super) fn unsearched_by(restored: Option<&Self>, share: Share) -> Vec<Region> {
+    /// Returns the sets of partitions that a subtask still has to search.
+    pub(super) fn unsearched_by(restored: Option<&Self>, share: Share) -> Vec<PartitionSet> {
         let Some(restored) = restored else {
             return vec![vec![share]];
         };
+
         let (subtask, parallelism) = share;
-        let narrowed = restored.unsearched.iter().filter_map(|region| {
-            let mut region = region.clone();
-            match region.iter().find(|(_, of)| *of == parallelism) {
-                // At the same parallelism, two subtasks have no partition in common.
-                Some((other, _)) if *other != subtask => return None,
-                Some(_) => {}
-                None => region.push(share),
-            }
-            Some(region)
-        });
-        narrowed.collect()
+        restored
+            .unsearched
+            .iter()
+            .filter_map(|set| {
+                let mut set = set.clone();
+                match set.iter().find(|(_, of)| *of == parallelism) {
+                    // At the same parallelism, two subtasks have no partition in common.
+                    Some((other, _)) if *other != subtask => return None,
+                    Some(_) => {}
+                    None => set.push(share),
+                }
+                Some(set)
+            })
+            .collect()
     }
 }
 

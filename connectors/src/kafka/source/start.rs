@@ -1,5 +1,5 @@
 //! Fixes a start position that depends on the moment, such as the end of a topic. Each attempt would find another one, so
-//! the source reads nothing until a checkpoint has the first.
+//! the source reads nothing until a checkpoint has stored the position of this attempt.
 
 use super::settings::StartingOffsets;
 use tidegate_engine::build::OpenContext;

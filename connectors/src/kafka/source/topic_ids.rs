@@ -3,7 +3,7 @@
 //! librdkafka keeps reading at its offset when the id changes, and its safe bindings return no ids. So they come from its
 //! log, which names a new id before any record is fetched under it. Brokers before Kafka 2.8 have none.
 
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 use rdkafka::ClientConfig;
 use rdkafka::config::RDKafkaLogLevel;
 use std::collections::HashMap;
@@ -24,21 +24,21 @@ pub(super) struct TopicIds {
 impl TopicIds {
     /// Lets a client log the ids.
     pub fn enable(config: &mut ClientConfig) {
-        let contexts = config.get("debug").into_iter().chain(["topic"]);
-        let contexts = Vec::from_iter(contexts).join(",");
+        let contexts =
+            config.get("debug").into_iter().chain(["topic"]).collect::<Vec<_>>().join(",");
         config.set("debug", contexts).set_log_level(RDKafkaLogLevel::Debug);
     }
 
     /// Takes the id from a line of the log, if it has one.
     pub fn read_log(&self, line: &str) {
         if let Some((topic, id)) = parse(line) {
-            self.ids().insert(topic.to_owned(), id.to_owned());
+            self.ids.lock().insert(topic.to_owned(), id.to_owned());
             self.request_check();
         }
     }
 
     pub fn of(&self, topic: &str) -> Option<String> {
-        self.ids().get(topic).cloned()
+        self.ids.lock().get(topic).cloned()
     }
 
     /// Notes that the reader must compare the ids of its partitions.
@@ -48,10 +48,6 @@ impl TopicIds {
 
     pub fn take_check(&self) -> bool {
         self.needs_check.swap(false, SeqCst)
-    }
-
-    fn ids(&self) -> MutexGuard<'_, HashMap<String, String>> {
-        self.ids.lock()
     }
 }
 

@@ -43,7 +43,7 @@ impl<D: Deserializer> KafkaReader<D> {
         self.assign(replaced)
     }
 
-    /// Returns `true` if a partition is to be read again. Fails if it would have to be, and must not.
+    /// Returns `true` if a partition's topic was created anew. Fails if the source may not read the new topic.
     fn is_replaced(&mut self, index: usize) -> Result<bool> {
         let partition = &mut self.partitions[index];
         let Split { topic, next, .. } = &partition.split;
