@@ -22,6 +22,7 @@ impl StateBoard {
             return Ok(());
         };
         settings.check().map_err(Error::user)?;
+
         let required = match backend {
             StateBackend::Auto(auto) => auto.required,
             _ => true,

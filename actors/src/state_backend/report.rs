@@ -62,6 +62,7 @@ pub(super) const PRESSURE: &str = "pressure";
 pub(crate) fn add_up_totals(samples: Vec<MetricSample>) -> Vec<MetricSample> {
     let mut positions = HashMap::new();
     let mut totals: Vec<MetricSample> = Vec::with_capacity(samples.len());
+
     for sample in samples {
         let MetricValue::Gauge(value) = sample.value else {
             totals.push(sample);
@@ -71,6 +72,7 @@ pub(crate) fn add_up_totals(samples: Vec<MetricSample>) -> Vec<MetricSample> {
             totals.push(sample);
             continue;
         }
+
         let series = (sample.name.clone(), sample.labels.clone());
         let position = *positions.entry(series).or_insert(totals.len());
         match totals.get_mut(position).map(|total| &mut total.value) {
@@ -79,6 +81,7 @@ pub(crate) fn add_up_totals(samples: Vec<MetricSample>) -> Vec<MetricSample> {
             _ => totals.push(sample),
         }
     }
+
     totals
 }
 

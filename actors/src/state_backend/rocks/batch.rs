@@ -2,7 +2,7 @@
 
 use super::database::Database;
 use super::error::failed;
-use super::layout::{RECORD, ShardLayout};
+use super::layout::{LAYOUT_FAMILY, LAYOUT_KEY, ShardLayout};
 use rocksdb::{BoundColumnFamily, WriteBatch, WriteOptions};
 use std::sync::Arc;
 use tidegate_engine::error::Result;
@@ -26,6 +26,7 @@ impl<'a> Batch<'a> {
         {
             return Ok(family.clone());
         }
+
         let family = self.database.family_to_write(name)?;
         self.last = Some((name, family.clone()));
         Ok(family)
@@ -58,12 +59,14 @@ impl<'a> Batch<'a> {
     }
 
     /// Stores the layout, so that a reopened database knows which entries were moved.
-    pub fn record(&mut self, layout: &ShardLayout) -> Result {
-        self.put(RECORD.0, RECORD.1, &layout.record())
+    pub fn put_layout(&mut self, layout: &ShardLayout) -> Result {
+        self.put(LAYOUT_FAMILY, LAYOUT_KEY, &layout.encode())
     }
 
     pub fn write(self, options: &WriteOptions) -> Result {
-        let written = self.database.db.write_opt(self.batch, options);
-        written.map_err(|error| failed("write", self.database.path(), error))
+        self.database
+            .db
+            .write_opt(self.batch, options)
+            .map_err(|error| failed("write", self.database.path(), error))
     }
 }

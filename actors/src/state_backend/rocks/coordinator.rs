@@ -5,7 +5,7 @@ use super::database::backend::Backend;
 use super::factory::RocksStoreFactory;
 use super::resources::SharedResources;
 use crate::state_backend::report::{BackendId, BackendReport, PRESSURE, SCOPE, StateReport};
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 use rocksdb::statistics::Ticker;
 use std::collections::HashMap;
 use std::rc::Rc;
@@ -17,7 +17,14 @@ use tidegate_engine::hash::random;
 use tidegate_engine::metrics::{MetricSample, MetricValue};
 use tidegate_engine::state::RocksDbSettings;
 
+#[derive(Default)]
 struct Tracked {
+    /// The number of backends that were ever created, which names the newest one.
+    created: u64,
+    backends: HashMap<BackendId, TrackedBackend>,
+}
+
+struct TrackedBackend {
     task_manager: String,
     job: String,
     backend: Weak<Backend>,
@@ -29,7 +36,7 @@ pub struct StateCoordinator {
     resources: Arc<SharedResources>,
     /// Part of the names of its folders. Other coordinators of the process have folders beside them.
     number: u64,
-    tracked: Mutex<(u64, HashMap<BackendId, Tracked>)>,
+    tracked: Mutex<Tracked>,
 }
 
 impl StateCoordinator {
@@ -61,29 +68,27 @@ impl StateCoordinator {
     /// they do.
     pub fn create(&self, task_manager: &str, job: &str) -> (BackendId, RocksStoreFactory) {
         let number = {
-            let mut tracked = self.tracked();
-            tracked.0 += 1;
-            tracked.0
+            let mut tracked = self.tracked.lock();
+            tracked.created += 1;
+            tracked.created
         };
         let id = BackendId(format!("state-{number}"));
         let name = format!("{}-{:016x}", id.0, self.number);
         let backend = Arc::new(Backend::new(self.resources.clone(), name));
-        let tracked = Tracked {
+
+        let tracked = TrackedBackend {
             task_manager: task_manager.to_owned(),
             job: job.to_owned(),
             backend: Arc::downgrade(&backend),
         };
-        self.tracked().1.insert(id.clone(), tracked);
+        self.tracked.lock().backends.insert(id.clone(), tracked);
+
         (id, RocksStoreFactory::new(backend))
     }
 
     /// Creates an empty backend for a subtask of a job, and returns the factory of its stores.
     pub(crate) fn spill(&self, task_manager: &str, job: &str) -> Rc<dyn BackingStoreFactory> {
         Rc::new(self.create(task_manager, job).1)
-    }
-
-    fn tracked(&self) -> MutexGuard<'_, (u64, HashMap<BackendId, Tracked>)> {
-        self.tracked.lock()
     }
 
     /// Returns the memory budget of the tables in front of all backends.
@@ -93,12 +98,13 @@ impl StateCoordinator {
 
     /// Returns the sizes of all backends in use.
     pub fn report(&self) -> StateReport {
-        let mut tracked = self.tracked();
-        tracked.1.retain(|_, tracked| tracked.backend.strong_count() > 0);
-        let alive = tracked.1.iter().filter_map(|(id, tracked)| {
+        let mut tracked = self.tracked.lock();
+        tracked.backends.retain(|_, tracked| tracked.backend.strong_count() > 0);
+
+        let alive = tracked.backends.iter().filter_map(|(id, tracked)| {
             let databases = tracked.backend.upgrade()?.databases();
-            let sum = |name: &str| databases.iter().map(|d| d.property(name)).sum();
-            let logged = databases.iter().map(|d| d.log_keys.load(Relaxed));
+            let sum = |name: &str| databases.iter().map(|database| database.property(name)).sum();
+            let logged = databases.iter().map(|database| database.log_keys.load(Relaxed));
             Some(BackendReport {
                 id: id.clone(),
                 task_manager: tracked.task_manager.clone(),
@@ -111,6 +117,7 @@ impl StateCoordinator {
         });
         let mut backends: Vec<BackendReport> = alive.collect();
         backends.sort_by(|a, b| a.id.cmp(&b.id));
+
         let memory = &self.resources.memory.tables;
         StateReport {
             backends,
@@ -132,38 +139,45 @@ impl StateCoordinator {
             (PRESSURE, report.pressure),
             ("backends", report.backends.len() as f64),
         ];
-        let mut samples: Vec<_> = totals.map(|(name, v)| sample(&[], name, v)).into();
+        let mut samples: Vec<_> = totals.map(|(name, value)| sample(&[], name, value)).into();
+
         for backend in &report.backends {
             let labels = [
                 ("job", &backend.job),
                 ("task_manager", &backend.task_manager),
                 ("backend", &backend.id.0),
             ];
-            let figures = [
+            let gauges = [
                 ("live_file_bytes", backend.live_files),
                 ("write_buffer_bytes", backend.write_buffers),
                 ("estimated_keys", backend.keys),
                 ("pending_compaction_bytes", backend.pending_compaction),
             ];
-            samples.extend(figures.map(|(name, value)| sample(&labels, name, value as f64)));
+            samples.extend(gauges.map(|(name, value)| sample(&labels, name, value as f64)));
         }
+
         let databases: Vec<Arc<Database>> = {
-            let tracked = self.tracked();
-            let backends = tracked.1.values().filter_map(|t| t.backend.upgrade());
-            backends.flat_map(|backend| backend.databases()).collect()
+            let tracked = self.tracked.lock();
+            tracked
+                .backends
+                .values()
+                .filter_map(|tracked| tracked.backend.upgrade())
+                .flat_map(|backend| backend.databases())
+                .collect()
         };
-        let logs = databases.iter().map(|d| d.log_bytes.load(Relaxed));
+        let logs = databases.iter().map(|database| database.log_bytes.load(Relaxed));
         samples.push(sample(&[], "log_bytes", logs.sum::<u64>() as f64));
         samples.extend(TICKERS.map(|(name, ticker)| {
-            let counts = databases.iter().map(|d| d.options.get_ticker_count(ticker));
+            let counts = databases.iter().map(|database| database.options.get_ticker_count(ticker));
             sample(&[], name, counts.sum::<u64>() as f64)
         }));
+
         samples
     }
 }
 
 fn sample(labels: &[(&str, &String)], name: &str, value: f64) -> MetricSample {
-    let labels = labels.iter().map(|(n, v)| ((*n).to_owned(), (*v).clone()));
+    let labels = labels.iter().map(|(label, text)| ((*label).to_owned(), (*text).clone()));
     MetricSample {
         scope: vec![SCOPE.to_owned()],
         labels: labels.collect(),

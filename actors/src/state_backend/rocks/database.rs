@@ -13,12 +13,12 @@ pub(crate) mod compaction;
 
 use super::disk_space;
 use super::error::failed;
-use super::layout::{RECORD, ShardLayout};
+use super::layout::{LAYOUT_FAMILY, LAYOUT_KEY, ShardLayout};
 use super::options::WRITE_BUFFERS;
 use super::process_folder::ProcessFolder;
 use backend::Backend;
 use compaction::Compactor;
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 use rocksdb::{
     BoundColumnFamily, ColumnFamilyDescriptor, DBWithThreadMode, MultiThreaded, Options,
 };
@@ -67,25 +67,30 @@ impl Database {
         is_filtered: bool,
     ) -> Result<Arc<Self>> {
         fs::create_dir_all(&path).map_err(|error| failed("create the folder", &path, error))?;
+
         let resources = &backend.resources;
         let open = resources.databases.clone();
         let mut options = resources.database_options();
         if resources.settings.statistics {
             options.enable_statistics();
         }
-        let configured = resources.settings.column_families.iter().cloned();
-        let mut families: BTreeSet<String> = configured.collect();
+
+        let mut families: BTreeSet<String> =
+            resources.settings.column_families.iter().cloned().collect();
         // RocksDB opens a database only if all its column families are named.
         if path.join("CURRENT").exists() {
-            let existing = Db::list_cf(&options, &path);
-            families.extend(existing.map_err(|error| failed("read the families", &path, error))?);
+            let existing = Db::list_cf(&options, &path)
+                .map_err(|error| failed("read the families", &path, error))?;
+            families.extend(existing);
         }
-        families.extend([RECORD.0.to_owned(), state.to_owned()]);
-        let options_of = |name: &str| resources.family_options(name, state, is_filtered);
-        let descriptors = families.iter();
-        let descriptors = descriptors.map(|n| ColumnFamilyDescriptor::new(n, options_of(n)));
-        let db = Db::open_cf_descriptors(&options, &path, descriptors);
-        let db = db.map_err(|error| failed("open the database", &path, error))?;
+        families.extend([LAYOUT_FAMILY.to_owned(), state.to_owned()]);
+
+        let descriptors = families.iter().map(|name| {
+            ColumnFamilyDescriptor::new(name, resources.family_options(name, state, is_filtered))
+        });
+        let db = Db::open_cf_descriptors(&options, &path, descriptors)
+            .map_err(|error| failed("open the database", &path, error))?;
+
         let database = Arc::new(Database {
             db,
             path,
@@ -151,49 +156,45 @@ impl Database {
         if let Some(family) = self.db.cf_handle(name) {
             return Ok(family);
         }
+
         // A background job may need the same column family at the same time.
-        let mut families = self.families();
+        let mut families = self.families.lock();
         if !families.contains(name) {
             let resources = &self.backend.resources;
             let options = resources.family_options(name, &self.state, self.is_filtered());
-            let created = self.db.create_cf(name, &options);
-            created.map_err(|error| failed("create a family", &self.path, error))?;
+            self.db
+                .create_cf(name, &options)
+                .map_err(|error| failed("create a family", &self.path, error))?;
             families.insert(name.to_owned());
         }
-        let family = self.db.cf_handle(name);
-        family.ok_or_else(|| failed("find", &self.path, name))
+
+        self.db.cf_handle(name).ok_or_else(|| failed("find", &self.path, name))
     }
 
     /// Drops a column family with all its entries.
     pub(super) fn drop_family(&self, name: &str) -> Result {
-        self.families().remove(name);
-        let dropped = self.db.drop_cf(name);
-        dropped.map_err(|error| failed("drop a family", &self.path, error))
-    }
-
-    fn families(&self) -> MutexGuard<'_, BTreeSet<String>> {
-        self.families.lock()
+        self.families.lock().remove(name);
+        self.db.drop_cf(name).map_err(|error| failed("drop a family", &self.path, error))
     }
 
     /// Returns a numeric property of a column family, or 0 if it is unknown.
     pub(super) fn property_of(&self, family: &str, name: &str) -> u64 {
-        let family = self.db.cf_handle(family);
-        let value = family.map(|family| self.db.property_int_value_cf(&family, name));
-        value.and_then(|value| value.ok().flatten()).unwrap_or(0)
+        self.db
+            .cf_handle(family)
+            .and_then(|family| self.db.property_int_value_cf(&family, name).ok().flatten())
+            .unwrap_or(0)
     }
 
     /// Returns the largest value of a property among all column families.
     fn largest_property(&self, name: &str) -> u64 {
-        let families = self.families();
-        let values = families.iter().map(|family| self.property_of(family, name));
-        values.max().unwrap_or(0)
+        let families = self.families.lock();
+        families.iter().map(|family| self.property_of(family, name)).max().unwrap_or(0)
     }
 
     /// Returns the sum of a property over all column families.
     pub fn property(&self, name: &str) -> u64 {
-        let families = self.families();
-        let values = families.iter().map(|family| self.property_of(family, name));
-        values.sum()
+        let families = self.families.lock();
+        families.iter().map(|family| self.property_of(family, name)).sum()
     }
 
     /// Returns the highest number of level-0 files in a column family. Each of them is a sorted run.
@@ -204,8 +205,8 @@ impl Database {
     /// Returns `true` if RocksDB slows down or stops writes, or is about to.
     pub(super) fn is_stalling(&self) -> bool {
         // These two properties have the same value for all column families.
-        self.property_of(RECORD.0, "rocksdb.is-write-stopped") > 0
-            || self.property_of(RECORD.0, "rocksdb.actual-delayed-write-rate") > 0
+        self.property_of(LAYOUT_FAMILY, "rocksdb.is-write-stopped") > 0
+            || self.property_of(LAYOUT_FAMILY, "rocksdb.actual-delayed-write-rate") > 0
             // RocksDB slows writes down once all write buffers of a family but one are full.
             || self.largest_property("rocksdb.num-immutable-mem-table") + 2 > WRITE_BUFFERS as u64
     }
@@ -213,15 +214,15 @@ impl Database {
 
 /// Returns the stored shard layout, or `undivided` if none is stored.
 pub(super) fn read_layout(db: &Db, undivided: ShardLayout) -> Result<ShardLayout, String> {
-    let Some(family) = db.cf_handle(RECORD.0) else {
+    let Some(family) = db.cf_handle(LAYOUT_FAMILY) else {
         return Ok(undivided);
     };
-    match db.get_cf(&family, RECORD.1).map_err(String::from)? {
+
+    match db.get_cf(&family, LAYOUT_KEY).map_err(String::from)? {
         None => Ok(undivided),
-        Some(record) => {
-            let recorded = undivided.recorded(&record);
-            recorded.ok_or_else(|| "its stored shard layout is damaged".to_owned())
-        }
+        Some(encoded) => undivided
+            .decode(&encoded)
+            .ok_or_else(|| "its stored shard layout is damaged".to_owned()),
     }
 }
 

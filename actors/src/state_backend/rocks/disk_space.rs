@@ -38,6 +38,7 @@ fn used_bytes(state_dir: &Path) -> u64 {
             }
         }
     }
+
     blocks_by_inode.values().sum::<u64>() * BLOCK_BYTES
 }
 

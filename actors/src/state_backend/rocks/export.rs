@@ -3,7 +3,7 @@
 use super::database::Database;
 use super::database::backend::Backend;
 use super::jobs::Jobs;
-use super::layout::{RECORD, group_of};
+use super::layout::{LAYOUT_FAMILY, group_of};
 use super::log::Backlog;
 use super::shards::Shards;
 use crate::system::failpoints::failpoint;
@@ -44,7 +44,9 @@ impl ThreadExport {
     ) -> Result<Self> {
         let (send, result) = sync_channel(1);
         let allows_writes = backlog.is_some();
-        let (exported, database) = (shards.clone(), shards.database.clone());
+        let exported = shards.clone();
+        let database = shards.database.clone();
+
         let work = move || {
             let backlog = backlog.transpose().map_err(|error| error.to_string());
             // Fails if the export was dropped meanwhile, which is fine.
@@ -54,6 +56,7 @@ impl ThreadExport {
         };
         // Compaction comes after the result is sent, so that the checkpoint doesn't wait for it.
         let compact = move || database.compactor.after_checkpoint(&database);
+
         jobs.start(shards.database.path(), work, compact)?;
         Ok(ThreadExport { result, database: shards.database.clone(), allows_writes })
     }
@@ -80,6 +83,7 @@ impl Export for ThreadExport {
         } else {
             self.result.try_recv()
         };
+
         match received {
             Ok(Ok(image)) => Ok(Some(image)),
             Ok(Err(reason)) => Ok(Some(self.failed_snapshot(reason))),
@@ -172,23 +176,24 @@ fn export(shards: &Shards, backlog: Option<Backlog>) -> Result<IncrementalSnapsh
     if let Some(backlog) = backlog {
         backlog.ingest(shards).map_err(|error| error.to_string())?;
     }
+
     // Created before its folder, so that a failed export deletes the links that it has created.
-    let folder = database.backend.fresh_folder("links");
     let mut links = Links {
-        folder: folder.map_err(|error| error.to_string())?,
+        folder: database.backend.fresh_folder("links").map_err(|error| error.to_string())?,
         names: Vec::new(),
         stored: database.uploaded_files.clone(),
         _backend: database.backend.clone(),
     };
+
     // `create_checkpoint` flushes the write buffers first, as there is no write-ahead log.
     failpoint!("state_backend::before_flush");
     // Bytes that are compacted from now on count for the next checkpoint.
     let compacted = database.compactor.written();
     let checkpoint = Checkpoint::new(&database.db).map_err(|error| error.to_string())?;
-    let linked = checkpoint.create_checkpoint(&links.folder);
-    linked.map_err(|error| error.to_string())?;
+    checkpoint.create_checkpoint(&links.folder).map_err(|error| error.to_string())?;
     database.compactor.has_files(compacted);
     failpoint!("state_backend::after_links");
+
     let manifest = read_folder(&links.folder, &mut links.names)
         .map_err(|error| format!("{}: {error}", links.folder.display()))?;
     let index = FilesIndex {
@@ -213,6 +218,7 @@ fn read_folder(folder: &Path, names: &mut Vec<String>) -> std::io::Result<Vec<u8
             manifest.extend(fs::read(entry.path())?);
         }
     }
+
     names.sort_unstable();
     Ok(manifest)
 }
@@ -223,12 +229,16 @@ fn occupied(shards: &Shards) -> Result<Option<(u32, u32)>, String> {
     let files = shards.database.db.live_files()?;
     // Files still have the keys of other subtasks that a restore has deleted.
     let (lowest, highest) = shards.groups();
-    let files = files.iter().filter(|f| f.column_family_name != RECORD.0);
-    let ranges = files.map(|file| {
-        let first = file.start_key.as_deref().map_or(lowest, group_of);
-        let last = file.end_key.as_deref().map_or(highest, group_of);
-        (first.max(lowest), last.min(highest))
-    });
-    let ranges = ranges.filter(|(first, last)| first <= last);
-    Ok(ranges.reduce(|a, b| (a.0.min(b.0), a.1.max(b.1))))
+
+    let occupied = files
+        .iter()
+        .filter(|file| file.column_family_name != LAYOUT_FAMILY)
+        .map(|file| {
+            let first = file.start_key.as_deref().map_or(lowest, group_of);
+            let last = file.end_key.as_deref().map_or(highest, group_of);
+            (first.max(lowest), last.min(highest))
+        })
+        .filter(|(first, last)| first <= last)
+        .reduce(|a, b| (a.0.min(b.0), a.1.max(b.1)));
+    Ok(occupied)
 }

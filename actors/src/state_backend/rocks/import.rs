@@ -23,27 +23,31 @@ const COPY_BATCH_SIZE: usize = 1 << 20;
 
 /// Returns the restored state, which replaces `empty`; `None` if there are no files.
 pub(super) fn import(empty: &Shards, files: &RestoredFiles<'_>) -> Result<Option<Arc<Shards>>> {
-    let largest = |n: &usize| files.images[*n].index.bytes();
-    let Some(first) = (0..files.images.len()).max_by_key(largest) else {
+    let Some(largest) = (0..files.images.len()).max_by_key(|n| files.images[*n].index.bytes())
+    else {
         return Ok(None);
     };
-    let image = files.images[first];
+
+    let image = files.images[largest];
     let (database, layout) = open(empty, files, image)?;
     failpoint!("state_backend::before_clip");
     clip(&database, &layout, files, image)?;
     failpoint!("state_backend::after_clip");
+
     // Files that this job has uploaded before need not be uploaded again.
     if files.is_same_job() {
         database.uploaded_files.begin_with(&image.index.files);
     }
+
     let shards = Shards::new(database, layout, files.groups.clone());
     for (n, image) in files.images.iter().enumerate() {
-        if n != first {
+        if n != largest {
             failpoint!("state_backend::before_copy");
             copy(&shards, files, image)?;
             failpoint!("state_backend::after_copy");
         }
     }
+
     shards.growth.count_restored(shards.estimate());
     Ok(Some(shards))
 }
@@ -54,12 +58,15 @@ pub(super) fn open(
     files: &RestoredFiles<'_>,
     image: &IncrementalSnapshot,
 ) -> Result<(Arc<Database>, ShardLayout)> {
-    let (groups, current) = (current.layout().groups, &current.database);
+    let groups = current.layout().groups;
+    let current = &current.database;
     let backend = &current.backend;
+
     let folder = backend.fresh_folder("database")?;
     failpoint!("state_backend::before_fetch");
     fetch(files, image, &folder)?;
     failpoint!("state_backend::after_fetch");
+
     let database = Database::open(backend.clone(), folder, current.state(), current.is_filtered())?;
     let layout = database.layout(groups)?;
     Ok((database, layout))
@@ -74,6 +81,7 @@ fn fetch(files: &RestoredFiles<'_>, image: &IncrementalSnapshot, folder: &Path) 
             index.format
         )));
     }
+
     let io = |error: std::io::Error| failed("write what was saved", folder, error);
     fs::create_dir_all(folder).map_err(io)?;
     for file in &index.files {
@@ -85,6 +93,8 @@ fn fetch(files: &RestoredFiles<'_>, image: &IncrementalSnapshot, folder: &Path) 
         fs::write(folder.join(&file.name), files.read(&file.file)?).map_err(io)?;
         progress::step_done();
     }
+
+    // The manifest follows a line with its name.
     let end = image.manifest.iter().position(|byte| *byte == b'\n');
     let (name, bytes) = image.manifest.split_at(end.unwrap_or_default());
     let name = std::str::from_utf8(name).unwrap_or_default();
@@ -92,6 +102,7 @@ fn fetch(files: &RestoredFiles<'_>, image: &IncrementalSnapshot, folder: &Path) 
     if number.is_empty() || !number.bytes().all(|byte| byte.is_ascii_digit()) {
         return Err(failed("use", folder, "a manifest without a name"));
     }
+
     fs::write(folder.join(name), &bytes[1..]).map_err(io)?;
     fs::write(folder.join("CURRENT"), format!("{name}\n")).map_err(io)
 }
@@ -106,6 +117,7 @@ fn clip(
     let owned = &files.groups;
     // Without any entries, there is nothing to delete.
     let (first, last) = image.index.groups.unwrap_or((owned.start, owned.start));
+
     if first < owned.start {
         delete(database, layout, first_key(0), first_key(owned.start))?;
     }
@@ -117,7 +129,9 @@ fn clip(
 
 /// Deletes a range of keys.
 fn delete(database: &Database, layout: &ShardLayout, from: [u8; 2], until: [u8; 2]) -> Result {
-    let (db, write) = (&database.db, &write_options());
+    let db = &database.db;
+    let write = &write_options();
+
     for piece in layout.family_ranges(&from, &until) {
         let Some(family) = database.family_to_read(piece.family) else {
             continue;
@@ -127,6 +141,7 @@ fn delete(database: &Database, layout: &ShardLayout, from: [u8; 2], until: [u8; 
             database.drop_family(piece.family)?;
             continue;
         }
+
         // Deletes files that are completely in the range; the tombstone covers the rest.
         db.delete_file_in_range_cf(&family, &piece.from, &piece.until)
             .and_then(|()| db.delete_range_cf_opt(&family, &piece.from, &piece.until, write))
@@ -141,6 +156,7 @@ fn copy(shards: &Shards, files: &RestoredFiles<'_>, image: &IncrementalSnapshot)
     let folder = database.backend.fresh_folder("import")?;
     let _cleanup = TemporaryFolder(&folder);
     fetch(files, image, &folder)?;
+
     let error = |error: rocksdb::Error| failed("read what was saved", &folder, error);
     let options = database.backend.resources.database_options();
     let families = Db::list_cf(&options, &folder).map_err(error)?;
@@ -148,6 +164,7 @@ fn copy(shards: &Shards, files: &RestoredFiles<'_>, image: &IncrementalSnapshot)
     let undivided = ShardLayout::new(database.state(), shards.layout().groups);
     let old_layout = read_layout(&old, undivided)
         .map_err(|error| failed("read what was saved", &folder, error))?;
+
     let owned = (first_key(files.groups.start), first_key(files.groups.end));
     ingest(shards, 0, |into| {
         let mut run = SortedRun::default();
@@ -155,6 +172,7 @@ fn copy(shards: &Shards, files: &RestoredFiles<'_>, image: &IncrementalSnapshot)
             let Some(from) = old.cf_handle(piece.family) else {
                 continue;
             };
+
             let mut entries = old.raw_iterator_cf_opt(&from, piece.range());
             entries.seek_to_first();
             while let Some((key, value)) = entries.item() {

@@ -45,6 +45,7 @@ pub(super) fn ingest(
     let database = &*shards.database;
     wait_for_compaction(shards);
     shards.move_entries(bytes)?;
+
     let layout = shards.layout().clone();
     let options = database.backend.resources.file_options();
     let mut files = SortedFiles {
@@ -55,6 +56,7 @@ pub(super) fn ingest(
         current: None,
         written: Written::default(),
     };
+
     let ingested = fill(&mut files).and_then(|()| files.ingest_current());
     if ingested.is_err() {
         // An incomplete file must not keep a full disk full.
@@ -77,21 +79,24 @@ pub(super) struct SortedFiles<'a> {
 impl SortedFiles<'_> {
     /// Adds a sorted run, whose keys come after those of all earlier runs.
     pub fn add(&mut self, run: &SortedRun) -> Result {
-        let (database, layout) = (self.database, self.layout);
+        let database = self.database;
+        let layout = self.layout;
         let error = |error| failed("write a sorted file", database.path(), error);
+
         for piece in layout.family_ranges(&[], &[]) {
             let numbers = run.position(&piece.from)..run.position(&piece.until);
             let changes = numbers.clone().step_by(PREFETCH_KEYS).flat_map(|first| {
-                let some = first..numbers.end.min(first + PREFETCH_KEYS);
-                run.prefetch(some.clone());
-                run.iter(some)
+                let chunk = first..numbers.end.min(first + PREFETCH_KEYS);
+                run.prefetch(chunk.clone());
+                run.iter(chunk)
             });
             // RocksDB rejects a file without entries.
-            let mut changes = changes.filter(|(_, c)| *c != Change::Cancel).peekable();
+            let mut changes = changes.filter(|(_, change)| *change != Change::Cancel).peekable();
             if changes.peek().is_none() {
                 continue;
             }
-            if self.current.as_ref().is_some_and(|c| c.0 != piece.family) {
+
+            if self.current.as_ref().is_some_and(|(family, _)| *family != piece.family) {
                 self.ingest_current()?;
             }
             let (_, file) = match &mut self.current {
@@ -102,6 +107,7 @@ impl SortedFiles<'_> {
                     none.insert((piece.family, file))
                 }
             };
+
             for (key, change) in changes {
                 self.written.entries += 1;
                 self.written.removed += u64::from(change == Change::Delete);
@@ -118,20 +124,24 @@ impl SortedFiles<'_> {
         let Some((family, mut file)) = self.current.take() else {
             return Ok(());
         };
+
         let database = self.database;
         let error = |error| failed("write a sorted file", database.path(), error);
         file.finish().map_err(error)?;
+
         let family = database.family_to_write(family)?;
         let mut options = IngestExternalFileOptions::default();
         options.set_move_files(true);
         failpoint!("state_backend::before_ingest");
         #[cfg(test)]
         database.fail_if_planned()?;
-        let files = vec![&self.path];
-        let ingested = database.db.ingest_external_file_cf_opts(&family, &options, files);
-        ingested.map_err(error)?;
+        database
+            .db
+            .ingest_external_file_cf_opts(&family, &options, vec![&self.path])
+            .map_err(error)?;
         failpoint!("state_backend::after_ingest");
         database.compactor.count_ingested(file.file_size());
+
         // RocksDB has linked the file. If this name remained, the next file would overwrite its content.
         match fs::remove_file(&self.path) {
             Err(error) if error.kind() != std::io::ErrorKind::NotFound => {

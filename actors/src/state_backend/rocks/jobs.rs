@@ -30,19 +30,23 @@ impl Jobs {
     ) -> Result {
         self.is_busy()?;
         self.threads.retain(|thread| !thread.is_finished());
+
         let (send, running) = sync_channel(1);
         let earlier = self.running.replace(running);
         let run = move || {
-            let earlier = earlier.map_or(Ok(Ok(())), |earlier| earlier.recv());
-            let earlier = earlier.unwrap_or_else(|_| Err(panicked()));
+            let earlier = earlier
+                .map_or(Ok(()), |earlier| earlier.recv().unwrap_or_else(|_| Err(panicked())));
             // Fails if the state was dropped meanwhile, which is fine.
             let _ = send.send(earlier.and_then(|()| work()));
             afterwards();
             trim_system_heap();
         };
-        let thread = thread::Builder::new().name("state-export".to_owned());
-        let thread = thread.spawn(run);
-        self.threads.push(thread.map_err(|error| failed("start a thread", folder, error))?);
+
+        let thread = thread::Builder::new()
+            .name("state-export".to_owned())
+            .spawn(run)
+            .map_err(|error| failed("start a thread", folder, error))?;
+        self.threads.push(thread);
         Ok(())
     }
 

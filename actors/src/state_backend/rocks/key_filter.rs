@@ -119,15 +119,19 @@ impl KeyFilter {
     /// Reads the value of a key that has passed [`KeyFilter::may_contain`], unless the hash lists rule it out. Returns
     /// `false` if the key has no value.
     pub fn look_up(&mut self, hash: u64, key: &[u8], into: &mut Vec<u8>) -> Result<bool> {
-        let Some(set) = self.set.as_ref().filter(|_| self.credit > 0) else {
+        let paid_set = if self.credit > 0 { self.set.as_ref() } else { None };
+        let Some(set) = paid_set else {
             let found = self.shards.get(key, into)?;
+            // The hash lists might have spared a lookup that found nothing, so the next one tries them.
             self.credit = u32::from(!found);
             return Ok(found);
         };
+
         if !set.lists().may_contain(hash) {
             self.credit = (self.credit + READS_PER_SPARED).min(MAX_CREDIT);
             return Ok(false);
         }
+
         self.credit -= 1;
         self.shards.get(key, into)
     }
@@ -144,6 +148,7 @@ impl KeyFilter {
         if hashes.is_empty() {
             return;
         }
+
         self.prepare_for(0);
         if let Some(set) = &self.set {
             self.keys += set.extend(hashes);
@@ -174,19 +179,19 @@ impl KeyFilter {
     /// Returns the size of a new filter with room for about `keys` keys, as far as memory allows.
     fn bytes_for(&self, keys: u64) -> u64 {
         let wanted = keys.max(MIN_KEYS).saturating_mul(BITS_PER_KEY) / 8;
-        let most = self.memory().filter_limit(&self.share);
+        let limit = self.memory().filter_limit(&self.share);
         if self.is_incomplete {
-            return wanted.min(most);
+            return wanted.min(limit);
         }
+
         // Sizes count from the top, so that a growing state skips a last small step, whose rebuild would read most keys.
-        let mut step = most.min(self.memory().filters_limit() / 2);
+        let mut step = limit.min(self.memory().filters_limit() / 2);
         while step / GROWTH >= wanted {
             step /= GROWTH;
         }
-        match (wanted / 3 * 2..=wanted.saturating_mul(2)).contains(&step) {
-            true => step,
-            false => wanted.min(most),
-        }
+
+        let is_near_wanted = (wanted / 3 * 2..=wanted.saturating_mul(2)).contains(&step);
+        if is_near_wanted { step } else { wanted.min(limit) }
     }
 
     /// Returns the size of the next filter, if the present one needs a successor.
@@ -197,17 +202,20 @@ impl KeyFilter {
         if !(self.is_incomplete || has_new_keys && self.keys > capacity(old) / 4 * 3) {
             return None;
         }
+
         let can_grow = self.memory().filter_limit(&self.share) > old / 2 * 3;
         // A filter that memory keeps too small must not be rebuilt all the time, or for nothing.
         let is_outdated = self.keys > 2 * self.read_keys && self.removed_keys > self.keys / 4;
-        (self.is_incomplete || can_grow || is_outdated).then(|| {
-            // RocksDB's estimate may be far too low after many deletions.
-            let left = self.keys.saturating_sub(self.removed_keys);
-            let keys = self.shards.estimate().max(self.read_keys).max(left);
-            // After a restore, it also counts overwritten entries and those of other subtasks.
-            let halves = if self.is_incomplete { 3 } else { 6 };
-            self.bytes_for(keys.saturating_mul(halves) / 2)
-        })
+        if !(self.is_incomplete || can_grow || is_outdated) {
+            return None;
+        }
+
+        // RocksDB's estimate may be far too low after many deletions.
+        let left = self.keys.saturating_sub(self.removed_keys);
+        let keys = self.shards.estimate().max(self.read_keys).max(left);
+        // After a restore, it also counts overwritten entries and those of other subtasks.
+        let halves = if self.is_incomplete { 3 } else { 6 };
+        Some(self.bytes_for(keys.saturating_mul(halves) / 2))
     }
 
     /// Starts a rebuild if the filter is full or incomplete. RocksDB must have received all inserted keys.
@@ -218,37 +226,41 @@ impl KeyFilter {
         let Some(bytes) = self.reserved.or_else(|| self.plan_rebuild()) else {
             return Ok(());
         };
+
         let old = self.bytes();
         self.share.set(old + bytes);
         let is_urgent = self.is_incomplete || self.keys > capacity(old) / 4 * 5;
-        self.reserved = (!is_urgent && !self.memory().has_room_for_filters()).then_some(bytes);
-        match self.reserved {
-            Some(_) => Ok(()),
-            None => self.start_rebuild(KeySet::new(&self.shards, bytes)),
+        if !is_urgent && !self.memory().has_room_for_filters() {
+            // The reservation makes the indexes shrink. A later call allocates the filter.
+            self.reserved = Some(bytes);
+            return Ok(());
         }
+
+        self.reserved = None;
+        self.start_rebuild(KeySet::new(&self.shards, bytes))
     }
 
     fn start_rebuild(&mut self, set: Arc<KeySet>) -> Result {
-        let old = self.set.clone();
-        let old = old.filter(|_| self.removed_keys <= self.keys / 8);
+        // The old hash lists still have the removed keys. If these are many, the keys are read from RocksDB instead.
+        let old = if self.removed_keys <= self.keys / 8 { self.set.clone() } else { None };
         if old.is_none() {
             self.removed_keys = 0;
         }
+
         let cancelled = Arc::new(AtomicBool::new(false));
-        let (shards, new, stop) = (self.shards.clone(), set.clone(), cancelled.clone());
+        let shards = self.shards.clone();
+        let new = set.clone();
+        let stop = cancelled.clone();
         let fill = move || match old.and_then(|old| old.copy_to(&new, &stop)) {
             Some(keys) => Ok(keys),
             None => read_keys(&shards, &new, &stop),
         };
-        let thread = thread::Builder::new().name("state-filter".to_owned());
-        let thread = thread.spawn(fill);
-        let folder = self.shards.database.path();
-        self.rebuild = Some(Rebuild {
-            thread: thread.map_err(|error| failed("start a thread", folder, error))?,
-            set,
-            added: 0,
-            cancelled,
-        });
+
+        let thread = thread::Builder::new()
+            .name("state-filter".to_owned())
+            .spawn(fill)
+            .map_err(|error| failed("start a thread", self.shards.database.path(), error))?;
+        self.rebuild = Some(Rebuild { thread, set, added: 0, cancelled });
         Ok(())
     }
 
@@ -263,13 +275,17 @@ impl KeyFilter {
 
     /// Replaces the filter if its rebuild is complete.
     pub fn finish_rebuild(&mut self) -> Result {
-        let Some(rebuild) = self.rebuild.take_if(|r| r.thread.is_finished()) else {
+        let Some(rebuild) = self.rebuild.take_if(|rebuild| rebuild.thread.is_finished()) else {
             return Ok(());
         };
-        let panicked = |_| Error::internal("the thread that reads the keys of a state panicked");
-        self.read_keys = rebuild.thread.join().map_err(panicked)??;
+
+        self.read_keys = rebuild
+            .thread
+            .join()
+            .map_err(|_| Error::internal("the thread that reads the keys of a state panicked"))??;
         self.keys = self.read_keys + rebuild.added;
-        (self.set, self.is_incomplete) = (Some(rebuild.set), false);
+        self.set = Some(rebuild.set);
+        self.is_incomplete = false;
         self.share.set(self.bytes());
         Ok(())
     }
@@ -277,7 +293,9 @@ impl KeyFilter {
 
 /// Adds all keys of a state to a filter, and returns their number.
 fn read_keys(shards: &Shards, set: &KeySet, cancelled: &AtomicBool) -> Result<u64> {
-    let (mut keys, mut hashes) = (0, Vec::new());
+    let mut keys = 0;
+    let mut hashes = Vec::new();
+
     visit_snapshot(shards, || {}, &mut |key, _| {
         hashes.push(hash_of(key));
         if hashes.len() == PREFETCH_KEYS {
@@ -287,6 +305,7 @@ fn read_keys(shards: &Shards, set: &KeySet, cancelled: &AtomicBool) -> Result<u6
         keys += 1;
         !cancelled.load(Relaxed)
     })?;
+
     set.extend(&hashes);
     Ok(keys)
 }

@@ -20,7 +20,8 @@ pub(super) const SHARDS: u32 = 64;
 /// Upper bound of all keys.
 pub(super) const BEHIND_ALL: [u8; 2] = [0xff; 2];
 /// Column family and key of the stored layout, in databases of divided states.
-pub(super) const RECORD: (&str, &[u8]) = (DEFAULT_COLUMN_FAMILY_NAME, b"divided");
+pub(super) const LAYOUT_FAMILY: &str = DEFAULT_COLUMN_FAMILY_NAME;
+pub(super) const LAYOUT_KEY: &[u8] = b"divided";
 /// Separates the name of the state from the number of the shard.
 const SHARD_SEPARATOR: &str = "/part-";
 
@@ -91,24 +92,26 @@ impl ShardLayout {
     }
 
     fn with_shards(mut self, count: u32) -> Self {
-        let name = |shard| shard_name(&self.whole, shard);
-        self.shards = (0..count).map(name).collect();
+        self.shards = (0..count).map(|shard| shard_name(&self.whole, shard)).collect();
         self
     }
 
     /// Decodes a stored layout; returns `None` if it is invalid.
-    pub fn recorded(self, record: &[u8]) -> Option<Self> {
-        let (count, mark) = record.split_first_chunk()?;
+    pub fn decode(self, encoded: &[u8]) -> Option<Self> {
+        let (count, mark) = encoded.split_first_chunk()?;
         let count = u32::from(u16::from_be_bytes(*count));
-        let mark = (count > 0).then(|| mark.to_vec())?;
+        if count == 0 {
+            return None;
+        }
+
         // The stored number counts, because `SHARDS` may differ between versions.
         let mut layout = self.with_shards(count);
-        layout.mark = Some(mark);
+        layout.mark = Some(mark.to_vec());
         Some(layout)
     }
 
     /// Encodes the layout, to be stored with the entries.
-    pub fn record(&self) -> Vec<u8> {
+    pub fn encode(&self) -> Vec<u8> {
         let count = self.shards.len() as u16;
         let mark = self.mark.as_deref().unwrap_or_default();
         [&count.to_be_bytes(), mark].concat()
@@ -127,8 +130,7 @@ impl ShardLayout {
 
     /// Returns the first key that still has to be moved, or `None` if there is none.
     pub fn moving(&self) -> Option<&[u8]> {
-        let mark = self.mark.as_deref();
-        mark.filter(|mark| *mark < BEHIND_ALL.as_slice())
+        self.mark.as_deref().filter(|mark| *mark < BEHIND_ALL.as_slice())
     }
 
     /// Marks all keys before `key` as moved.
@@ -172,6 +174,7 @@ impl ShardLayout {
             [] => &BEHIND_ALL,
             until => until,
         };
+
         let mut add = |family, first: &[u8], end: &[u8]| {
             let (from, until) = (first.max(from), end.min(until));
             if from < until {
@@ -183,6 +186,7 @@ impl ShardLayout {
                 });
             }
         };
+
         // An undivided state has no shards and no mark: its original family contains all keys.
         let mark = self.mark.as_deref().unwrap_or_default();
         for (shard, family) in self.shards.iter().enumerate() {
@@ -211,7 +215,7 @@ mod tests {
             if let Some(mark) = &mark {
                 layout.divide();
                 layout.moved_to(&mark[..]);
-                let again = ShardLayout::new("uid/state", groups).recorded(&layout.record());
+                let again = ShardLayout::new("uid/state", groups).decode(&layout.encode());
                 prop_assert_eq!(again.map(|again| again.mark), Some(Some(mark.clone())));
             }
             let pieces = layout.family_ranges(&range.0, &range.1);
@@ -248,9 +252,9 @@ mod tests {
 
     #[test]
     fn an_invalid_stored_layout_is_refused() {
-        for record in [&[][..], &[0], &[0, 0], &[0, 0, 1]] {
-            let read = ShardLayout::new("uid/state", 8).recorded(record);
-            assert!(read.is_none(), "{record:?}");
+        for encoded in [&[][..], &[0], &[0, 0], &[0, 0, 1]] {
+            let read = ShardLayout::new("uid/state", 8).decode(encoded);
+            assert!(read.is_none(), "{encoded:?}");
         }
     }
 }

@@ -12,7 +12,13 @@ use tidegate_engine::state::RocksDbSettings;
 
 /// Bytes of the pool that don't count towards the limit.
 const ALLOWANCE_BYTES: u64 = 40 << 20;
-/// Bytes in which one thread sorts records of a state log.
+/// Eighths of the tables' limit that the pool has beside the allowance.
+const POOL_EIGHTHS: u64 = 5;
+/// Eighths of the pool that indexes and filters may use. RocksDB's cache may always use the last one.
+const LOOKUP_EIGHTHS: u64 = 7;
+/// Sixths of the memory for indexes and filters that filters may use. Indexes without room would make each ingestion tiny.
+const FILTER_SIXTHS: u64 = 5;
+/// Bytes in which one thread sorts entries of a state log.
 pub(super) const SORT_BYTES: u64 = 12 << 20;
 
 /// The total size of all indexes, or of all filters.
@@ -73,13 +79,16 @@ pub(super) struct BackendMemory {
 
 impl BackendMemory {
     pub fn new(settings: &RocksDbSettings) -> Self {
-        let (limit, max_cache) = (settings.table_memory, settings.cache_size);
+        let limit = settings.table_memory;
+        let max_cache = settings.cache_size;
         // A cache that was set beyond its default comes on top of the limit.
-        let allowance = match max_cache > RocksDbSettings::default().cache_size {
-            true => max_cache,
-            false => ALLOWANCE_BYTES,
+        let allowance = if max_cache > RocksDbSettings::default().cache_size {
+            max_cache
+        } else {
+            ALLOWANCE_BYTES
         };
         let max_cache = max_cache.min(allowance.saturating_add(limit / 2));
+
         let size = max_cache as usize;
         // Not the LRU cache: it has 64 shards, and never keeps a block that is larger than one of them. Files of
         // older checkpoints have their filter in one large block.
@@ -91,6 +100,7 @@ impl BackendMemory {
             false,
             blocks.clone(),
         );
+
         let tables = StateMemory::new(limit);
         BackendMemory {
             reservation: Mutex::new(tables.claim()),
@@ -106,12 +116,12 @@ impl BackendMemory {
     }
 
     fn pool(&self) -> u64 {
-        self.allowance.saturating_add(self.tables.limit() / 8 * 5)
+        self.allowance.saturating_add(self.tables.limit() / 8 * POOL_EIGHTHS)
     }
 
     /// Returns the bytes that indexes and filters may use together.
     fn lookup_limit(&self) -> u64 {
-        (self.pool() / 8 * 7).min(self.tables.limit().saturating_mul(2))
+        (self.pool() / 8 * LOOKUP_EIGHTHS).min(self.tables.limit().saturating_mul(2))
     }
 
     /// Returns the bytes of all indexes and filters.
@@ -120,13 +130,11 @@ impl BackendMemory {
     }
 
     pub fn index_share(&self) -> MemoryShare {
-        let usage = self.indexes.clone();
-        MemoryShare { usage, bytes: 0 }
+        MemoryShare { usage: self.indexes.clone(), bytes: 0 }
     }
 
     pub fn filter_share(&self) -> MemoryShare {
-        let usage = self.filters.clone();
-        MemoryShare { usage, bytes: 0 }
+        MemoryShare { usage: self.filters.clone(), bytes: 0 }
     }
 
     /// Returns the bytes that an index may use. Filters go first, as they need less memory per key. They exceed their
@@ -139,7 +147,7 @@ impl BackendMemory {
 
     /// Returns the bytes that all filters may use together.
     pub fn filters_limit(&self) -> u64 {
-        self.lookup_limit() / 6 * 5
+        self.lookup_limit() / 6 * FILTER_SIXTHS
     }
 
     /// Returns `true` if the indexes have made room for all filters, as far as they can.
@@ -159,7 +167,9 @@ impl BackendMemory {
         let Some(mut reservation) = self.reservation.try_lock() else {
             return;
         };
-        let (pool, lookups) = (self.pool(), self.lookup_bytes());
+
+        let pool = self.pool();
+        let lookups = self.lookup_bytes();
         // The cache gives way early, because it frees blocks only when it takes new ones.
         let free = pool.saturating_sub(3 * lookups.next_multiple_of(1 << 20));
         let size = free.max(pool / 8).min(self.max_cache) as usize;
@@ -167,6 +177,7 @@ impl BackendMemory {
             self.blocks.clone().set_capacity(size);
             self.buffers.set_buffer_size(size / 2);
         }
+
         let used = pool.min(lookups + self.blocks.get_usage() as u64);
         reservation.set(used.saturating_sub(self.allowance));
     }

@@ -79,6 +79,7 @@ impl SharedResources {
             ),
         };
         let mut options = self.options(buffer, trigger, is_filtered);
+
         // RocksDB allocates the filter of an empty buffer, and a whole block for the first entry. Both count towards the
         // limit of all buffers. Beyond the limit, each write starts a flush, so they must fit into this buffer's share.
         let limit = self.memory.buffers.get_buffer_size() as u64;
@@ -95,17 +96,20 @@ impl SharedResources {
     }
 
     fn options(&self, write_buffer: u64, compaction_trigger: i32, is_filtered: bool) -> Options {
-        let defaults = Options::default().get_options_from_string(NO_FLUSH_AT_SHUTDOWN);
-        let mut options = defaults.unwrap_or_default();
+        let mut options =
+            Options::default().get_options_from_string(NO_FLUSH_AT_SHUTDOWN).unwrap_or_default();
         options.create_if_missing(true);
         options.create_missing_column_families(true);
+
         options.set_write_buffer_size(write_buffer as usize);
         options.set_max_write_buffer_number(WRITE_BUFFERS);
         options.set_write_buffer_manager(&self.memory.buffers);
+
         // Ingestions slow down on their own. A stop would block a turn until a compaction of the whole state ends.
         let unstalled = if is_filtered { NEVER_STALLED_RUNS } else { compaction_trigger };
         options.set_level_zero_slowdown_writes_trigger(unstalled + SLOWDOWN_BEYOND);
         options.set_level_zero_stop_writes_trigger(unstalled + STOP_BEYOND);
+
         options.set_max_background_jobs(BACKGROUND_JOBS);
         options.set_compaction_readahead_size(COMPACTION_READ_BYTES);
         // Universal compaction rewrites an entry two or three times in all, leveled compaction ten times per level.
@@ -114,11 +118,13 @@ impl SharedResources {
         options.set_level_zero_file_num_compaction_trigger(compaction_trigger);
         options.set_compression_type(DBCompressionType::Lz4);
         options.set_bottommost_compression_type(DBCompressionType::Zstd);
+
         // A turn that drops an iterator must not wait until obsolete files are deleted.
         options.set_avoid_unnecessary_blocking_io(true);
         options.set_max_manifest_file_size(MANIFEST_SIZE);
         options.set_memtable_whole_key_filtering(true);
         options.set_keep_log_file_num(1);
+
         let mut blocks = BlockBasedOptions::default();
         let largest = if is_filtered { FILTERED_BLOCK_SIZE } else { usize::MAX };
         blocks.set_block_size(largest.min(self.settings.block_size as usize));
@@ -132,6 +138,7 @@ impl SharedResources {
         blocks.set_pin_top_level_index_and_filter(true);
         blocks.set_bloom_filter(f64::from(self.settings.bloom_bits_per_key), false);
         options.set_block_based_table_factory(&blocks);
+
         options
     }
 }

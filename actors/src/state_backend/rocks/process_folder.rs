@@ -57,15 +57,18 @@ impl ProcessFolder {
         if !is_in_memory(state_dir) {
             return Self::create_in(state_dir);
         }
+
         if let Some(on_disk) = on_disk.filter(|folder| !is_in_memory(folder))
             && let Ok(folder) = Self::create_in(on_disk)
         {
-            // Earlier versions kept their state in memory then.
+            // Earlier versions used `state_dir` even if it was in memory, and may have left folders.
             delete_unused(state_dir);
-            let (state_dir, on_disk) = (state_dir.display(), on_disk.display());
+            let state_dir = state_dir.display();
+            let on_disk = on_disk.display();
             tracing::info!("state on disk is kept in {on_disk}, because {state_dir} is in memory");
             return Ok(folder);
         }
+
         let folder = Self::create_in(state_dir)?;
         tracing::warn!(
             "state on disk takes memory, because {} is in memory (tmpfs); name a folder on a disk with --state-dir",
@@ -78,6 +81,7 @@ impl ProcessFolder {
         // Other users may share it, so it isn't private, unlike the folders in it.
         fs::create_dir_all(state_dir)?;
         delete_unused(state_dir);
+
         for _ in 0..ATTEMPTS {
             let path = state_dir.join(format!("{PREFIX}{:016x}", random()));
             // State may be as confidential as the records.
@@ -101,12 +105,9 @@ impl ProcessFolder {
         if matches!(lock.try_lock(), Err(TryLockError::WouldBlock)) || !file.exists() {
             return Ok(None);
         }
-        let directory = File::open(&path).ok();
-        Ok(Some(ProcessFolder {
-            _directory: directory.filter(|directory| directory.try_lock().is_ok()),
-            path,
-            _lock: lock,
-        }))
+
+        let directory = File::open(&path).ok().filter(|directory| directory.try_lock().is_ok());
+        Ok(Some(ProcessFolder { _directory: directory, path, _lock: lock }))
     }
 
     /// Returns the folder with the folders of all processes, for a path in one of them.
@@ -149,16 +150,20 @@ fn delete(folder: &Path) {
 
 /// Returns `true` if files in this folder take memory. The folder need not exist yet.
 fn is_in_memory(folder: &Path) -> bool {
-    let existing = folder.ancestors().find(|folder| folder.exists());
-    let found = existing.and_then(|folder| statfs(folder).ok());
-    found.is_some_and(|found| IN_MEMORY.contains(&found.f_type))
+    folder
+        .ancestors()
+        .find(|folder| folder.exists())
+        .and_then(|folder| statfs(folder).ok())
+        .is_some_and(|file_system| IN_MEMORY.contains(&file_system.f_type))
 }
 
 /// Deletes the folders of processes that no longer run.
 fn delete_unused(state_dir: &Path) {
     for folder in fs::read_dir(state_dir).into_iter().flatten().flatten() {
-        let (name, path) = (folder.file_name(), folder.path());
+        let name = folder.file_name();
         let name = name.to_string_lossy();
+        let path = folder.path();
+
         if name.starts_with(PREFIX) {
             delete_unlocked(&path);
         } else if let Some(rest) = name.strip_prefix(EARLIER_PREFIX)
@@ -191,10 +196,10 @@ fn has_databases_in_use(folder: &Path) -> bool {
         let lock = database.path().join(DATABASE_LOCK);
         match File::options().write(true).open(lock) {
             Ok(lock) => fcntl_lock(&lock, FlockOperation::NonBlockingLockExclusive).is_err(),
-            Err(error) if error.kind() == ErrorKind::NotFound => {
-                let changed = database.metadata().and_then(|found| found.modified());
-                changed.is_ok_and(|at| at.elapsed().is_ok_and(|age| age < OPENING_TIME))
-            }
+            Err(error) if error.kind() == ErrorKind::NotFound => database
+                .metadata()
+                .and_then(|metadata| metadata.modified())
+                .is_ok_and(|at| at.elapsed().is_ok_and(|age| age < OPENING_TIME)),
             Err(_) => true,
         }
     })

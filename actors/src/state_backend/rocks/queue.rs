@@ -48,6 +48,7 @@ impl QueueStore {
         if !self.filter.may_contain(hash) {
             return Ok(false);
         }
+
         if let Some(Change::Put(value)) = self.pending.as_ref().and_then(|run| run.find(key)) {
             into.extend_from_slice(value);
             return Ok(true);
@@ -69,7 +70,8 @@ impl QueueStore {
     pub fn maintain(&mut self, jobs: &mut Jobs) -> Result {
         self.filter.finish_rebuild()?;
         if !jobs.is_busy()? {
-            (self.pending, self.is_sealed) = (None, false);
+            self.pending = None;
+            self.is_sealed = false;
             // Not earlier: the new filter would miss the keys of the pending batch.
             self.filter.rebuild_if_needed()?;
         }
@@ -84,6 +86,7 @@ impl QueueStore {
             jobs.wait()?;
         }
         self.maintain(jobs)?;
+
         let hashes = changes.iter().filter_map(|change| match change {
             WriteOp::Put(key, _) => Some(hash_of(key)),
             _ => None,
@@ -92,6 +95,7 @@ impl QueueStore {
             self.filter.prepare_for(EXPECTED_FILES * changes.len() as u64);
         }
         self.filter.extend(&Vec::from_iter(hashes));
+
         // The layout must not change during an ingestion.
         if self.pending.is_none() {
             self.shards.divide_if_large(changes.bytes());
@@ -99,6 +103,7 @@ impl QueueStore {
         if is_file {
             return self.start_ingestion(changes, jobs);
         }
+
         self.shards.move_entries(changes.bytes())?;
         self.shards.write(changes)?;
         let written = self.count(changes);
@@ -120,6 +125,7 @@ impl QueueStore {
                 }
             }
         }
+
         self.filter.count_removed(written.removed);
         written
     }
@@ -141,10 +147,13 @@ impl QueueStore {
             }
         }
         run.sort();
-        let (shards, run) = (self.shards.clone(), Arc::new(run));
+
+        let shards = self.shards.clone();
+        let run = Arc::new(run);
         self.pending = Some(run.clone());
         // The job moves entries to the shards, which a write at the same time would miss.
         self.is_sealed = shards.layout().moving().is_some();
+
         let work = move || {
             let mut written = ingest(&shards, run.bytes(), |files| files.add(&run))?;
             written.added = written.entries;
@@ -165,6 +174,7 @@ impl QueueStore {
         let Some(run) = &self.pending else {
             return self.shards.walk(from, until, budget, visit);
         };
+
         let end = match until {
             [] => run.len(),
             until => run.position(until),
@@ -178,6 +188,7 @@ impl QueueStore {
             }
             _ => Ok(ControlFlow::Break(())),
         };
+
         let has_ended = self.shards.visit_range(from, until, 0, &mut |key, value| {
             while let Some((earlier, change)) = pending.next_if(|(next, _)| *next <= key) {
                 let flow = emit(earlier, change)?;
@@ -188,6 +199,7 @@ impl QueueStore {
             }
             emit(key, Change::Put(value))
         })?;
+
         if has_ended {
             for (key, change) in pending {
                 if emit(key, change)?.is_break() {

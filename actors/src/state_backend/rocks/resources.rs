@@ -32,6 +32,7 @@ impl SharedResources {
         if let Some(resources) = used.find(|resources| resources.settings == settings) {
             return resources;
         }
+
         let resources = Arc::new(SharedResources::new(settings));
         all.push(Arc::downgrade(&resources));
         resources
@@ -52,10 +53,14 @@ impl SharedResources {
         if folder.is_none() {
             raise_file_limit();
             let state_dir = &without_file_scheme(&self.settings.state_dir);
-            let created = ProcessFolder::create(state_dir);
-            *folder = Some(created.map_err(|e| failed("create the folder", state_dir, e))?);
+            let created = ProcessFolder::create(state_dir)
+                .map_err(|error| failed("create the folder", state_dir, error))?;
+            *folder = Some(created);
         }
-        let path = folder.as_ref().map(|folder| folder.path().to_owned());
-        path.ok_or_else(|| Error::internal("state without a folder"))
+
+        folder
+            .as_ref()
+            .map(|folder| folder.path().to_owned())
+            .ok_or_else(|| Error::internal("state without a folder"))
     }
 }

@@ -16,9 +16,17 @@ const CHUNKS_AHEAD: usize = 4;
 
 type Received = Result<WriteBatch>;
 
+/// The result of an attempt to receive a chunk.
+enum NextChunk {
+    Ready,
+    Pending,
+    Ended,
+}
+
 /// Lets the thread of a scan take its snapshot.
 struct Trigger {
     start: SyncSender<Result>,
+    /// Closed once the snapshot is taken.
     fixed: Receiver<()>,
 }
 
@@ -35,7 +43,8 @@ impl Trigger {
 pub(super) struct ThreadScan {
     chunks: Option<Receiver<Received>>,
     /// Current chunk, and the number of its entries that were visited.
-    current: (WriteBatch, usize),
+    chunk: WriteBatch,
+    visited: usize,
     thread: Option<JoinHandle<()>>,
 }
 
@@ -54,12 +63,14 @@ impl ThreadScan {
         jobs: &mut Jobs,
     ) -> Result<Self> {
         let (scan, trigger) = ThreadScan::prepare(shards)?;
+
         let scanned = shards.clone();
         let work = move || {
             trigger.fire(ingest(&scanned));
-            // A failed ingestion only fails this scan: the log still has the records.
+            // A failed ingestion only fails this scan: the state log still has the entries.
             Ok(())
         };
+
         jobs.start(shards.database.path(), work, || {})?;
         Ok(scan)
     }
@@ -67,53 +78,65 @@ impl ThreadScan {
     /// Starts the thread, which waits for the trigger.
     fn prepare(shards: &Arc<Shards>) -> Result<(Self, Trigger)> {
         let (send, chunks) = sync_channel(CHUNKS_AHEAD);
-        let ((start, started), (begun, fixed)) = (sync_channel(1), sync_channel(1));
+        let (start, started) = sync_channel(1);
+        let (begun, fixed) = sync_channel(1);
+
         let scanned = shards.clone();
         let run = move || {
-            let never = |_| failed("read", scanned.database.path(), "an earlier write has failed");
-            let started = started.recv().map_err(never).and_then(|ready| ready);
+            let started = started
+                .recv()
+                .map_err(|_| failed("read", scanned.database.path(), "an earlier write has failed"))
+                .and_then(|ready| ready);
             if let Err(error) = started.and_then(|()| read(&scanned, begun, &send)) {
                 drop(send.send(Err(error)));
             }
         };
-        let thread = thread::Builder::new().name("state-scan".to_owned());
-        let thread = thread.spawn(run);
-        let folder = shards.database.path();
+        let thread = thread::Builder::new()
+            .name("state-scan".to_owned())
+            .spawn(run)
+            .map_err(|error| failed("start a thread", shards.database.path(), error))?;
+
         let scan = ThreadScan {
             chunks: Some(chunks),
-            current: Default::default(),
-            thread: Some(thread.map_err(|error| failed("start a thread", folder, error))?),
+            chunk: WriteBatch::default(),
+            visited: 0,
+            thread: Some(thread),
         };
         Ok((scan, Trigger { start, fixed }))
     }
 
     /// Removes the next entries. They are empty if none are ready, and `None` at the end.
     pub fn take_chunk(&mut self, wait: bool) -> Result<Option<WriteBatch>> {
-        let received = self.receive(wait)?;
-        Ok(received.map(|_| std::mem::take(&mut self.current.0)))
+        match self.receive(wait)? {
+            NextChunk::Ready | NextChunk::Pending => Ok(Some(std::mem::take(&mut self.chunk))),
+            NextChunk::Ended => Ok(None),
+        }
     }
 
-    /// Returns `true` if a chunk was received, `false` if none is ready, and `None` at the end.
-    fn receive(&mut self, wait: bool) -> Result<Option<bool>> {
+    /// Replaces the current chunk with the next one, if that is ready.
+    fn receive(&mut self, wait: bool) -> Result<NextChunk> {
         let Some(chunks) = &self.chunks else {
-            return Ok(None);
+            return Ok(NextChunk::Ended);
         };
+
         let received = if wait {
             chunks.recv().map_err(|_| TryRecvError::Disconnected)
         } else {
             chunks.try_recv()
         };
+
         match received {
             Ok(Ok(chunk)) => {
-                self.current = (chunk, 0);
-                Ok(Some(true))
+                self.chunk = chunk;
+                self.visited = 0;
+                Ok(NextChunk::Ready)
             }
             Ok(Err(error)) => Err(error),
-            Err(TryRecvError::Empty) => Ok(Some(false)),
+            Err(TryRecvError::Empty) => Ok(NextChunk::Pending),
             // A panic closes the channel, too, and must not look like the end of the entries.
             Err(TryRecvError::Disconnected) => match self.thread.take().map(JoinHandle::join) {
                 Some(Err(_)) => Err(Error::internal("the thread that reads state panicked")),
-                _ => Ok(None),
+                _ => Ok(NextChunk::Ended),
             },
         }
     }
@@ -121,7 +144,7 @@ impl ThreadScan {
 
 impl Scan for ThreadScan {
     fn wait(&mut self) -> Result {
-        if self.current.1 == self.current.0.len() {
+        if self.visited == self.chunk.len() {
             self.receive(true)?;
         }
         Ok(())
@@ -134,22 +157,22 @@ impl Scan for ThreadScan {
     ) -> Result<bool> {
         let mut left = budget;
         while left > 0 {
-            let (chunk, visited) = &mut self.current;
-            if *visited == chunk.len() {
+            if self.visited == self.chunk.len() {
                 // A caller without a limit expects all entries, so it waits for them.
                 match self.receive(budget == usize::MAX)? {
-                    Some(true) => continue,
-                    Some(false) => return Ok(false),
-                    None => return Ok(true),
+                    NextChunk::Ready => continue,
+                    NextChunk::Pending => return Ok(false),
+                    NextChunk::Ended => return Ok(true),
                 }
             }
-            let step = left.min(chunk.len() - *visited);
-            for change in chunk.iter().skip(*visited).take(step) {
+
+            let step = left.min(self.chunk.len() - self.visited);
+            for change in self.chunk.iter().skip(self.visited).take(step) {
                 if let WriteOp::Put(key, value) = change {
                     visit(key, value)?;
                 }
             }
-            *visited += step;
+            self.visited += step;
             left -= step;
         }
         Ok(false)
@@ -179,6 +202,7 @@ fn read(shards: &Shards, begun: SyncSender<()>, send: &SyncSender<Received>) -> 
         put.is_ok()
             && (changes.bytes() < CHUNK_SIZE || send.send(Ok(std::mem::take(&mut changes))).is_ok())
     })?;
+
     drop(send.send(Ok(changes)));
     Ok(())
 }

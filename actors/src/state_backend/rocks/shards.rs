@@ -81,21 +81,27 @@ impl Shards {
 
     /// Replaces the content of `into` with the value of `key`. Returns `false` if the key has no value.
     pub fn get(&self, key: &[u8], into: &mut Vec<u8>) -> Result<bool> {
-        let (database, layout) = (&self.database, self.layout());
+        let database = &self.database;
+        let layout = self.layout();
         into.clear();
         let Some(family) = database.family_to_read(layout.family_of(key)) else {
             return Ok(false);
         };
+
         self.growth.count_read();
-        let found = database.db.get_pinned_cf_opt(&family, key, &self.read);
-        let found = found.map_err(|error| failed("read", database.path(), error))?;
+        let found = database
+            .db
+            .get_pinned_cf_opt(&family, key, &self.read)
+            .map_err(|error| failed("read", database.path(), error))?;
         into.extend_from_slice(found.as_deref().unwrap_or_default());
         Ok(found.is_some())
     }
 
     /// Writes changes into RocksDB's write buffers.
     pub fn write(&self, changes: &WriteBatch) -> Result {
-        let (layout, mut batch) = (self.layout(), Batch::new(&self.database));
+        let layout = self.layout();
+        let mut batch = Batch::new(&self.database);
+
         // RocksDB inserts a key faster if it is close to the previous one. The stable sort keeps the order of changes
         // to one key. A range deletion depends on the order of all changes, so such a batch stays unsorted.
         let mut changes: Vec<_> = changes.iter().collect();
@@ -105,17 +111,20 @@ impl Shards {
                 WriteOp::Put(key, _) | WriteOp::Delete(key) | WriteOp::DeleteRange(key, _) => *key,
             });
         }
+
         let (mut first, mut last) = self.groups();
         for change in changes {
             match change {
                 WriteOp::Put(key, value) => {
-                    (first, last) = (first.min(group_of(key)), last.max(group_of(key)));
+                    first = first.min(group_of(key));
+                    last = last.max(group_of(key));
                     batch.put(layout.family_of(key), key, value)?;
                 }
                 WriteOp::Delete(key) => batch.delete(layout.family_of(key), key)?,
                 WriteOp::DeleteRange(from, to) => batch.delete_range(&layout, from, to),
             }
         }
+
         self.groups[0].store(first, Relaxed);
         self.groups[1].store(last, Relaxed);
         batch.write(&self.write)
@@ -148,11 +157,14 @@ impl Shards {
         max_skipped: u64,
         visit: &mut impl FnMut(&[u8], &[u8]) -> Result<ControlFlow<()>>,
     ) -> Result<bool> {
-        let (database, layout) = (&self.database, self.layout());
+        let database = &self.database;
+        let layout = self.layout();
+
         for piece in layout.family_ranges(from, until) {
             let Some(family) = database.family_to_read(piece.family) else {
                 continue;
             };
+
             self.growth.count_read();
             let mut range = piece.range();
             range.set_max_skippable_internal_keys(max_skipped);
@@ -164,6 +176,7 @@ impl Shards {
                 }
                 entries.next();
             }
+
             match entries.status() {
                 Err(error) if max_skipped > 0 && error.kind() == ErrorKind::Incomplete => {
                     return Ok(false);
@@ -181,6 +194,7 @@ impl Shards {
         if unchecked < buffer / SIZE_CHECKS_PER_BUFFER || self.layout().is_divided() {
             return;
         }
+
         self.unchecked.store(0, Relaxed);
         let mut layout = self.layout().clone();
         let size = self.database.property_of(&layout.whole, "rocksdb.live-sst-files-size");
@@ -203,10 +217,12 @@ impl Shards {
 
     /// Moves about `bytes` bytes of entries to the shards.
     fn move_batch(&self, bytes: usize) -> Result {
-        let (database, layout) = (&self.database, self.layout().clone());
+        let database = &self.database;
+        let layout = self.layout().clone();
         let Some(from) = layout.moving() else {
             return Ok(());
         };
+
         let mut batch = Batch::new(database);
         let mut next_key = BEHIND_ALL.to_vec();
         if let Some(whole) = database.family_to_read(&layout.whole) {
@@ -221,14 +237,15 @@ impl Shards {
                 batch.put(layout.shard_of(key), key, value)?;
                 entries.next();
             }
-            let status = entries.status();
-            status.map_err(|error| failed("read", database.path(), error))?;
+            entries.status().map_err(|error| failed("read", database.path(), error))?;
         }
+
         // In the same batch as the entries: a checkpoint must never see one without the other.
         let mut moved = layout.clone();
         moved.moved_to(&next_key);
-        batch.record(&moved)?;
+        batch.put_layout(&moved)?;
         batch.write(&self.write)?;
+
         let is_complete = moved.moving().is_none();
         self.set_layout(moved);
         if is_complete {
@@ -244,15 +261,19 @@ pub(super) fn visit_snapshot(
     begun: impl FnOnce(),
     visit: &mut dyn FnMut(&[u8], &[u8]) -> bool,
 ) -> Result {
-    let (database, locked) = (&shards.database, shards.layout());
+    let database = &shards.database;
+    let locked = shards.layout();
     let layout = locked.clone();
     // An open handle keeps a column family readable, even if it is dropped during the scan.
-    let pieces = layout.family_ranges(&[], &[]).into_iter();
-    let families = pieces.filter_map(|piece| Some((database.family_to_read(piece.family)?, piece)));
-    let families: Vec<_> = families.collect();
+    let families: Vec<_> = layout
+        .family_ranges(&[], &[])
+        .into_iter()
+        .filter_map(|piece| Some((database.family_to_read(piece.family)?, piece)))
+        .collect();
     let snapshot = database.db.snapshot();
     drop(locked);
     begun();
+
     for (family, piece) in families {
         let mut range = piece.range();
         // Each block is read once, and would only replace blocks that lookups need.
@@ -265,8 +286,7 @@ pub(super) fn visit_snapshot(
             }
             entries.next();
         }
-        let status = entries.status();
-        status.map_err(|error| failed("read", database.path(), error))?;
+        entries.status().map_err(|error| failed("read", database.path(), error))?;
     }
     Ok(())
 }

@@ -46,6 +46,7 @@ fn prefix_of(key: &[u8]) -> u64 {
 /// older changes of a key as replaced.
 fn sort_from(entries: &mut [Entry], bytes: &[u8], depth: usize) {
     entries.sort_unstable_by_key(|entry| entry.prefix);
+
     let depth = depth + size_of::<u64>();
     for tied in entries.chunk_by_mut(|a, b| a.prefix == b.prefix) {
         let continues = |entry: &Entry| entry.key_length as usize > depth;
@@ -59,6 +60,7 @@ fn sort_from(entries: &mut [Entry], bytes: &[u8], depth: usize) {
             tied.iter_mut().for_each(|entry| entry.prefix = prefix);
             continue;
         }
+
         tied.sort_unstable_by_key(|entry| (entry.key(bytes), entry.start));
         for n in 1..tied.len() {
             if tied[n - 1].key(bytes) == tied[n].key(bytes) {
@@ -95,6 +97,7 @@ impl SortedRun {
             Change::Delete => DELETE_MARK,
             Change::Cancel => CANCEL_MARK,
         };
+
         self.entries.push(Entry {
             prefix: prefix_of(key),
             start,
@@ -105,9 +108,8 @@ impl SortedRun {
 
     /// Sorts the changes, and keeps the last one of each key.
     pub fn sort(&mut self) {
-        let (bytes, entries) = (&self.bytes, &mut self.entries);
-        sort_from(entries, bytes, 0);
-        entries.retain(|entry| entry.value_length != REPLACED_MARK);
+        sort_from(&mut self.entries, &self.bytes, 0);
+        self.entries.retain(|entry| entry.value_length != REPLACED_MARK);
     }
 
     pub fn len(&self) -> usize {
@@ -143,8 +145,7 @@ impl SortedRun {
 
     /// Loads some keys into the processor's cache. These loads overlap, unlike those of an iteration.
     pub fn prefetch(&self, numbers: Range<usize>) {
-        let entries = self.entries[numbers].iter();
-        let bytes = entries.filter_map(|entry| self.bytes.get(entry.start));
+        let bytes = self.entries[numbers].iter().filter_map(|entry| self.bytes.get(entry.start));
         std::hint::black_box(bytes.fold(0, |all, byte| all | byte));
     }
 

@@ -33,7 +33,7 @@ impl Front {
         }
     }
 
-    /// Prepares for a job that needs all present entries in RocksDB. Returns the records that it must ingest first.
+    /// Prepares for a job that needs all present entries in RocksDB. Returns the backlog that it must ingest first.
     fn seal(&mut self) -> Option<Result<Backlog>> {
         match self {
             Front::Buffers => {}
@@ -136,6 +136,7 @@ impl BackingStore for RocksStore {
             }
             Front::Queue(queue) => return queue.walk(from, until, budget, visit),
         }
+
         self.shards.walk(from, until, budget, visit)
     }
 
@@ -155,6 +156,7 @@ impl BackingStore for RocksStore {
         if matches!(self.front, Front::Buffers) {
             return Ok(Box::new(ThreadScan::begin(&self.shards)?));
         }
+
         let backlog = self.front.seal().transpose()?;
         let ingest =
             move |shards: &Shards| backlog.map_or(Ok(()), |backlog| backlog.ingest(shards));
@@ -206,9 +208,11 @@ impl Drop for RocksStore {
     fn drop(&mut self) {
         // A savepoint may still need an ingestion, which `stop` would cancel.
         drop(self.jobs.wait());
+
         // The thread of an export may be compacting, and `Jobs` would wait for that.
         let database = &self.shards.database;
         database.compactor.stop(database);
+
         self.front = Front::Buffers;
         database.backend.resources.memory.rebalance();
     }

@@ -2,7 +2,7 @@
 
 use super::Database;
 use crate::state_backend::rocks::resources::SharedResources;
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 use std::fs;
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -32,18 +32,14 @@ impl Backend {
     }
 
     pub(crate) fn opened(&self, database: &Arc<Database>) {
-        self.list().push(Arc::downgrade(database));
-    }
-
-    fn list(&self) -> MutexGuard<'_, Vec<Weak<Database>>> {
-        self.databases.lock()
+        self.databases.lock().push(Arc::downgrade(database));
     }
 
     /// Returns the open databases.
     pub(crate) fn databases(&self) -> Vec<Arc<Database>> {
-        let mut list = self.list();
-        list.retain(|database| database.strong_count() > 0);
-        list.iter().filter_map(Weak::upgrade).collect()
+        let mut databases = self.databases.lock();
+        databases.retain(|database| database.strong_count() > 0);
+        databases.iter().filter_map(Weak::upgrade).collect()
     }
 }
 

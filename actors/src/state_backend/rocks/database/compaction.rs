@@ -56,8 +56,11 @@ impl CompactionBudget {
 
     /// Returns the bytes that were flushed since the last call.
     fn fresh(&mut self, flushed: BTreeMap<String, u64>) -> u64 {
-        let fresh = flushed.iter().filter(|(name, _)| !self.flushed.contains(*name));
-        let fresh = fresh.map(|(_, bytes)| bytes).sum();
+        let fresh = flushed
+            .iter()
+            .filter(|(name, _)| !self.flushed.contains(*name))
+            .map(|(_, bytes)| bytes)
+            .sum();
         self.flushed = flushed.into_keys().collect();
         fresh
     }
@@ -73,7 +76,8 @@ impl CompactionBudget {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 struct ShardFiles {
     /// Bytes and number of level-0 files, whose key ranges may overlap.
-    flushed: (u64, u32),
+    flushed_bytes: u64,
+    flushed_files: u32,
     /// Bytes of each level above 0, whose files do not overlap.
     levels: BTreeMap<i32, u64>,
 }
@@ -81,19 +85,19 @@ struct ShardFiles {
 impl ShardFiles {
     fn add(&mut self, file: &LiveFile) {
         if file.level == 0 {
-            self.flushed.0 += file.size as u64;
-            self.flushed.1 += 1;
+            self.flushed_bytes += file.size as u64;
+            self.flushed_files += 1;
         } else {
             *self.levels.entry(file.level).or_default() += file.size as u64;
         }
     }
 
     fn runs(&self) -> u32 {
-        self.flushed.1 + self.levels.len() as u32
+        self.flushed_files + self.levels.len() as u32
     }
 
     fn bytes(&self) -> u64 {
-        self.flushed.0 + self.levels.values().sum::<u64>()
+        self.flushed_bytes + self.levels.values().sum::<u64>()
     }
 
     /// Returns the maximum number of bytes that a compaction of some runs, but not of all, writes.
@@ -161,6 +165,7 @@ impl Compactor {
         let Ok(files) = database.db.live_files() else {
             return;
         };
+
         let mut shards = shard_files(&files, database.state());
         let flushed = flushed_files(&files, database.state());
         let ingested = self.ingested.swap(0, Ordering::SeqCst);
@@ -168,16 +173,21 @@ impl Compactor {
             *budget = CompactionBudget::begin(&shards, flushed);
             return;
         };
+
         // An ingested file is at level 0 only if all other levels have files with its keys.
         let earned = WRITTEN_PER_FLUSHED * budget.fresh(flushed).max(ingested);
         // Unspent credit is limited to one compaction; more would make a later checkpoint too large.
         let largest = shards.values().map(ShardFiles::bytes).max().unwrap_or(0);
         budget.credit = budget.credit.min(largest) + earned;
+
         let mut options = CompactOptions::default();
         options.set_exclusive_manual_compaction(false);
+
         // RocksDB is about to compact these shards itself.
-        let pending = shards.extract_if(.., |number, shard| runs_left(*number, shard) == 0);
-        let pending: u64 = pending.map(|(_, shard)| shard.unmerged()).sum();
+        let pending: u64 = shards
+            .extract_if(.., |number, shard| runs_left(*number, shard) == 0)
+            .map(|(_, shard)| shard.unmerged())
+            .sum();
         while let Some((number, before)) = next_shard(&shards) {
             // Even with more credit, no checkpoint should upload much more than the others.
             let written = self.written() + pending;
@@ -186,17 +196,20 @@ impl Compactor {
             if budget.cost(before) > budget.credit || written > earned / checkpoints || must_stop {
                 return;
             }
+
             let name = shard_name(database.state(), number);
             if let Some(family) = database.family_to_read(&name) {
-                let (db, all) = (&database.db, None::<&[u8]>);
-                db.compact_range_cf_opt(&family, all, all, &options);
+                let unbounded = None::<&[u8]>;
+                database.db.compact_range_cf_opt(&family, unbounded, unbounded, &options);
             }
+
             let after = database.property_of(&name, "rocksdb.live-sst-files-size");
             self.written.fetch_add(after, Ordering::SeqCst);
             budget.credit = budget.credit.saturating_sub(after);
             budget.last_compaction = (before, after);
             shards.remove(&number);
         }
+
         // Credit must not accumulate while there is nothing to compact.
         budget.credit = 0;
     }
@@ -216,8 +229,12 @@ fn shard_files(files: &[LiveFile], state: &str) -> BTreeMap<u32, ShardFiles> {
 /// Returns the level-0 files of all shards, with their sizes.
 fn flushed_files(files: &[LiveFile], state: &str) -> BTreeMap<String, u64> {
     let is_of_shard = |file: &&LiveFile| shard_number(&file.column_family_name, state).is_some();
-    let flushed = files.iter().filter(is_of_shard).filter(|file| file.level == 0);
-    flushed.map(|file| (file.name.clone(), file.size as u64)).collect()
+    files
+        .iter()
+        .filter(is_of_shard)
+        .filter(|file| file.level == 0)
+        .map(|file| (file.name.clone(), file.size as u64))
+        .collect()
 }
 
 /// Returns the number of runs that a shard may still gain before RocksDB compacts it.
@@ -227,10 +244,11 @@ fn runs_left(number: u32, shard: &ShardFiles) -> u32 {
 
 /// Returns the shard to compact next, and its bytes.
 fn next_shard(shards: &BTreeMap<u32, ShardFiles>) -> Option<(u32, u64)> {
-    let unmerged = shards.iter().filter(|(_, shard)| shard.runs() > 1);
-    let next =
-        unmerged.min_by_key(|(number, shard)| (runs_left(**number, shard), Reverse(shard.bytes())));
-    next.map(|(number, shard)| (*number, shard.bytes()))
+    shards
+        .iter()
+        .filter(|(_, shard)| shard.runs() > 1)
+        .min_by_key(|(number, shard)| (runs_left(**number, shard), Reverse(shard.bytes())))
+        .map(|(number, shard)| (*number, shard.bytes()))
 }
 
 #[cfg(test)]

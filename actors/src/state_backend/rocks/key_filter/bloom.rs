@@ -42,9 +42,13 @@ impl Bloom {
 
     /// Returns the words of a key, each with its bit.
     fn words(&self, hash: u64) -> impl Iterator<Item = (&AtomicU64, u64)> {
-        let (block, bits) = (self.block(hash), key_hash(&hash));
-        let probes = (0..PROBES).map(move |n| bits >> (9 * n));
-        probes.map(move |probe| (&block.0[probe as usize >> 6 & 7], 1 << (probe & 63)))
+        let block = self.block(hash);
+        let bits = key_hash(&hash);
+
+        // A probe takes nine bits: three select the word, and six the bit in it.
+        (0..PROBES)
+            .map(move |n| bits >> (9 * n))
+            .map(move |probe| (&block.0[probe as usize >> 6 & 7], 1 << (probe & 63)))
     }
 
     pub fn contains(&self, hash: u64) -> bool {

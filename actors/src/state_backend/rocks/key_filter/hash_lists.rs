@@ -73,10 +73,14 @@ impl HashLists {
         if list.is_abandoned {
             return;
         }
-        let (offset, end) = (list.bytes as usize, list.bytes as usize + ENTRY_BYTES);
+
+        let offset = list.bytes as usize;
+        let end = offset + ENTRY_BYTES;
         let entry = &mut self.buffers[number][offset % BUFFER_BYTES..][..ENTRY_BYTES];
         entry.copy_from_slice(&hash.to_le_bytes());
-        (list.bytes, list.sum) = (end as u32, list.sum.wrapping_add(hash));
+        list.bytes = end as u32;
+        list.sum = list.sum.wrapping_add(hash);
+
         if end > MAX_LIST_BYTES {
             list.is_abandoned = true;
         } else if end.is_multiple_of(BUFFER_BYTES)
@@ -84,7 +88,7 @@ impl HashLists {
         {
             // A full disk has better uses for the space.
             self.file = None;
-            self.lists.iter_mut().for_each(|l| l.is_abandoned = true);
+            self.lists.iter_mut().for_each(|list| list.is_abandoned = true);
         }
     }
 
@@ -100,6 +104,7 @@ impl HashLists {
                 none.insert(file)
             }
         };
+
         file.write_all_at(&self.buffers[number], position)
     }
 
@@ -116,8 +121,8 @@ impl HashLists {
         if list.is_abandoned || self.read_list(number).is_err() {
             return None;
         }
-        let hashes = self.read.as_chunks().0.iter();
-        let hashes = hashes.map(|entry| u64::from_le_bytes(*entry));
+
+        let hashes = self.read.as_chunks().0.iter().map(|entry| u64::from_le_bytes(*entry));
         (hashes.clone().fold(0, u64::wrapping_add) == list.sum).then_some(hashes)
     }
 
@@ -125,12 +130,14 @@ impl HashLists {
         let bytes = self.lists[number].bytes as usize;
         let written = bytes - bytes % BUFFER_BYTES;
         self.read.resize(bytes, 0);
+
         for start in (0..written).step_by(EXTENT_BYTES) {
             let position = self.position(number, start);
             let file = self.file.as_ref().ok_or(io::ErrorKind::NotFound)?;
             let extent = &mut self.read[start..written.min(start + EXTENT_BYTES)];
             file.read_exact_at(extent, position)?;
         }
+
         self.read[written..].copy_from_slice(&self.buffers[number][..bytes - written]);
         Ok(())
     }

@@ -25,6 +25,7 @@ impl KeySet {
         static SETS: AtomicU64 = AtomicU64::new(0);
         let name = format!("key-hashes-{}", SETS.fetch_add(1, Relaxed));
         let path = shards.database.path().join(name);
+
         let lists = HashLists::new(path, bytes / LISTS_DIVISOR);
         let bloom = Bloom::new(bytes - bytes / LISTS_DIVISOR);
         Arc::new(KeySet { bytes: bloom.bytes() + lists.bytes(), bloom, lists: Mutex::new(lists) })
@@ -50,7 +51,8 @@ impl KeySet {
 
     /// Adds all keys to `other`, and returns their approximate number. Returns `None` if some of them are lost.
     pub fn copy_to(&self, other: &KeySet, cancelled: &AtomicBool) -> Option<u64> {
-        let (count, mut keys) = (self.lists().len(), 0);
+        let count = self.lists().len();
+        let mut keys = 0;
         for number in (0..count).take_while(|_| !cancelled.load(Relaxed)) {
             let hashes = Vec::from_iter(self.lists().hashes(number)?);
             keys += other.extend(&hashes);

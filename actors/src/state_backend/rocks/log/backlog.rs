@@ -1,6 +1,6 @@
-//! Ingests the records of the state log that RocksDB doesn't have yet, with each changed key once.
+//! Ingests the entries of the state log that RocksDB doesn't have yet, with each changed key once.
 //!
-//! The records may need more memory than sorting has. So they are read several times, for some key groups each time.
+//! The entries may need more memory than sorting has. So they are read several times, for some key groups each time.
 
 use super::file::{LogReader, Segments};
 use crate::state_backend::rocks::ingest::{SortedFiles, ingest};
@@ -14,13 +14,13 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use tidegate_engine::error::Result;
 
-/// The records of a log up to one position. A background job ingests them.
+/// The entries of a log up to one position. A background job ingests them.
 pub(in crate::state_backend) struct Backlog {
     pub(super) segments: Segments,
     /// RocksDB has all changes before this position.
     pub(super) ingested: Arc<AtomicU64>,
     pub(super) end: u64,
-    /// The number of keys that the records add to RocksDB's, at least.
+    /// The number of keys that the entries add to RocksDB's, at least.
     pub(super) new_keys: u64,
 }
 
@@ -40,23 +40,24 @@ impl Changes {
 }
 
 impl Backlog {
-    /// Returns the positions of the records. Earlier jobs must have ended.
+    /// Returns the positions of the entries. Earlier jobs must have ended.
     fn positions(&self) -> Range<u64> {
         self.ingested.load(Ordering::Acquire)..self.end
     }
 
-    /// Returns the size of the records, which their sorted files hardly exceed.
+    /// Returns the size of the entries, which their sorted files hardly exceed.
     pub fn bytes(&self) -> u64 {
         self.end - self.positions().start
     }
 
-    /// Ingests the records. After an error, the next backlog includes all of them again.
+    /// Ingests the entries. After an error, the next backlog includes all of them again.
     pub fn ingest(&self, shards: &Shards) -> Result {
         let memory = &shards.database.backend.resources.memory;
         // A larger buffer than that of RocksDB would be of no use.
         let buffer = shards.database.backend.resources.settings.write_buffer_size;
         let rounds = self.plan_rounds(SORT_BYTES.min(buffer))?;
         let bytes = rounds.iter().map(|round| round.bytes).sum();
+
         let mut written = Written::default();
         if !rounds.is_empty() {
             shards.divide_if_large(bytes);
@@ -66,6 +67,7 @@ impl Backlog {
                 })
             })?;
         }
+
         self.ingested.store(self.end, Ordering::Release);
         written.added = self.new_keys;
         shards.growth.count_written(shards, written);
@@ -74,22 +76,25 @@ impl Backlog {
 
     /// Divides the key groups into ranges whose changes fit into `max_memory`. A single key group may exceed it.
     fn plan_rounds(&self, max_memory: u64) -> Result<Vec<Changes>> {
-        let (mut reader, mut groups) = (LogReader::new(self.positions()), Vec::new());
-        while let Some((record, _)) = reader.next(&self.segments)? {
-            let bytes = match record.change() {
+        let mut reader = LogReader::new(self.positions());
+        let mut groups = Vec::new();
+        while let Some((entry, _)) = reader.next(&self.segments)? {
+            let bytes = match entry.change() {
                 None => continue,
-                Some(Change::Put(value)) => record.key.len() + value.len(),
-                Some(_) => record.key.len(),
+                Some(Change::Put(value)) => entry.key.len() + value.len(),
+                Some(_) => entry.key.len(),
             };
-            let group = group_of(record.key) as usize;
+
+            let group = group_of(entry.key) as usize;
             if group >= groups.len() {
                 groups.resize(group + 1, Changes::default());
             }
             groups[group].count += 1;
             groups[group].bytes += bytes;
         }
+
         let mut rounds: Vec<Changes> = Vec::new();
-        for (group, changes) in (0..).zip(groups).filter(|(_, c)| c.count > 0) {
+        for (group, changes) in (0..).zip(groups).filter(|(_, changes)| changes.count > 0) {
             match rounds.last_mut() {
                 Some(round) if round.memory() + changes.memory() <= max_memory => {
                     round.groups.end = group + 1;
@@ -105,18 +110,19 @@ impl Backlog {
     fn write_round(&self, round: &Changes, files: &mut SortedFiles<'_>) -> Result {
         let mut run = SortedRun::with_capacity(round.count, round.bytes);
         let mut reader = LogReader::new(self.positions());
-        // `plan_rounds` has checked all records, so those that this round skips need no second check.
+
+        // `plan_rounds` has checked all entries, so those that this round skips need no second check.
         while let (position, Some((header, bytes))) =
             (reader.position, reader.next_unchecked(&self.segments)?)
         {
             if round.groups.contains(&group_of(header.unchecked_key(bytes))) {
-                let record = header.record(bytes);
-                let record = record.ok_or_else(|| self.segments.damaged(position))?;
-                if let Some(change) = record.change() {
-                    run.push(record.key, change);
+                let entry = header.entry(bytes).ok_or_else(|| self.segments.damaged(position))?;
+                if let Some(change) = entry.change() {
+                    run.push(entry.key, change);
                 }
             }
         }
+
         run.sort();
         files.add(&run)
     }

@@ -1,6 +1,6 @@
 //! Caches blocks of the log's files while keys are read in ascending order, as by many timers for the same time.
 //!
-//! The changes of each write are appended in the order of key groups. So a block has many records of the group that is being
+//! The changes of each write are appended in the order of key groups. So a block has many entries of the group that is being
 //! read, and one system call fetches them all. Other reads would not come back to a block, and bypass the cache.
 
 use super::streak::{MIN_STREAK, Streak};
@@ -17,7 +17,7 @@ const BLOCK_BYTES: usize = 1024;
 pub(super) const MAX_READ_BYTES: usize = 256;
 const STORED_BYTES: usize = BLOCK_BYTES + MAX_READ_BYTES;
 
-/// Blocks with records of one key group; see the module.
+/// Blocks with entries of one key group; see the module.
 #[derive(Default)]
 pub(super) struct BlockCache {
     max_blocks: usize,
@@ -35,7 +35,7 @@ impl BlockCache {
         (self.blocks.len() * STORED_BYTES) as u64
     }
 
-    /// Records that the value of `key` was read from a file.
+    /// Notes that the value of `key` was read from a file.
     pub fn count_read(&mut self, key: &[u8]) {
         let is_other_group = group_of(key) != group_of(&self.streak.last_key);
         self.streak.count(key);
@@ -58,6 +58,7 @@ impl BlockCache {
         if self.streak.reads < MIN_STREAK || !is_written {
             return Ok(None);
         }
+
         let is_full = self.blocks.len() >= self.max_blocks;
         let block = match self.blocks.entry(start) {
             Entry::Occupied(entry) => entry.into_mut(),
@@ -76,7 +77,7 @@ impl BlockCache {
 mod tests {
     use super::*;
 
-    /// Reads records of 32 bytes for these keys, each from its own position. Returns the number of system calls.
+    /// Reads entries of 32 bytes for these keys, each from its own position. Returns the number of system calls.
     fn calls(cache: &mut BlockCache, keys: impl Iterator<Item = u16>) -> usize {
         let mut calls = 0;
         for key in keys {

@@ -1,6 +1,6 @@
-//! Keeps the state log and its index small, and finds all entries for the expiry scan.
+//! Keeps the state log and its index small, and finds all current values for the expiry scan.
 //!
-//! Cleaning removes the oldest records step by step. When less than half of the log is live, it copies their current
+//! Cleaning removes the oldest entries step by step. When less than half of the log is live, it copies their current
 //! values to the end. When the index or the log is too large, it drops them instead, and their keys become cold.
 
 use super::StateLog;
@@ -31,7 +31,7 @@ const IN_ROCKSDB: u8 = 1;
 struct Limits {
     keys: u64,
     log_bytes: u64,
-    /// Size of the records at which their ingestion starts.
+    /// Size of the entries at which their ingestion starts.
     backlog_bytes: u64,
 }
 
@@ -43,6 +43,7 @@ impl StateLog {
         // Each ingestion adds a file to each shard, so a divided state collects more.
         let buffers = 1 + u64::from(self.shards.layout().is_divided());
         let backlog_bytes = resources.settings.write_buffer_size.saturating_mul(buffers);
+
         Limits {
             keys: keys.max(MIN_INDEX_KEYS),
             log_bytes,
@@ -59,13 +60,13 @@ impl StateLog {
         self.index.len() > limits.keys || self.bytes() > limits.log_bytes
     }
 
-    /// Returns `true` if copies of cold entries would leave too little room for changes.
+    /// Returns `true` if copies of cold values would leave too little room for changes.
     pub(super) fn is_nearly_full(&self) -> bool {
         let limits = self.limits();
         self.index.len() > limits.keys / 8 * 7 || self.bytes() > limits.log_bytes / 2
     }
 
-    /// Returns `true` if more records wait than one ingestion takes.
+    /// Returns `true` if more entries wait than one ingestion takes.
     pub(super) fn has_long_backlog(&self) -> bool {
         self.file.end() - self.ingested() >= (MAX_BACKLOGS - 1) * self.limits().backlog_bytes
     }
@@ -80,7 +81,8 @@ impl StateLog {
 
     /// Returns `true` if ingestions keep up with the changes, so that a write doesn't wait for them.
     pub fn has_room(&self) -> bool {
-        let (limits, ingested) = (self.limits(), self.ingested());
+        let limits = self.limits();
+        let ingested = self.ingested();
         let can_clean = self.file.start() < ingested;
         self.file.end() - ingested < MAX_BACKLOGS * limits.backlog_bytes
             && (can_clean || !self.is_far_too_large(&limits))
@@ -89,28 +91,33 @@ impl StateLog {
     /// Writes the tail, takes a step of the warm-up or of cleaning, and starts an ingestion, each if it is due.
     pub fn maintain(&mut self, jobs: &mut Jobs) -> Result {
         self.continue_warm_up(jobs)?;
-        let (is_busy, limits) = (jobs.is_busy()?, self.limits());
+        let is_busy = jobs.is_busy()?;
+        let limits = self.limits();
+
         self.cold_keys.finish_rebuild()?;
         if !self.warm_up.is_running() {
             self.cold_keys.rebuild_if_needed()?;
         }
+
         let appended = self.file.end() - self.cleaned_at;
         let budget = STEP_BYTES + CLEANED_PER_APPENDED * appended;
-        // Old records may be much larger than new ones, so that this budget drops too few keys.
+        // Old entries may be much larger than new ones, so that this budget drops too few keys.
         let urgency = if self.is_far_too_large(&limits) { 16 } else { 1 };
         if !self.warm_up.is_running() {
             self.clean(&limits, urgency * budget)?;
         }
         self.cleaned_at = self.file.end();
         self.file.flush_if_full()?;
+
         // Only ingested keys can become cold, so the ingestion must start before they have to.
         let is_due = self.file.end() - self.sealed >= limits.backlog_bytes
-            || (self.index.len() > limits.keys / 4 * 3 && self.unsealed_records > limits.keys / 2)
+            || (self.index.len() > limits.keys / 4 * 3 && self.unsealed_entries > limits.keys / 2)
             || (self.is_too_large(&limits) && self.file.start() == self.ingested());
-        // While the disk is full, the tail keeps the records as long as it can.
+        // While the disk is full, the tail keeps the entries as long as it can.
         if is_due && !is_busy && self.file.flush().is_ok() {
             self.start_ingestion(jobs)?;
         }
+
         self.count_memory();
         let database = &self.shards.database;
         database.log_bytes.store(self.bytes(), Relaxed);
@@ -123,17 +130,20 @@ impl StateLog {
         self.share.set(self.index.bytes() + self.file.blocks.bytes());
     }
 
-    /// Removes about `budget` bytes of the oldest records, as far as that is necessary and they are ingested.
+    /// Removes about `budget` bytes of the oldest entries, as far as that is necessary and they are ingested.
     fn clean(&mut self, limits: &Limits, budget: u64) -> Result {
         let (start, end) = (self.file.start(), self.ingested());
-        // One reader is some records ahead, to prefetch their places in the index.
-        let (mut ahead, mut reader) = (LogReader::new(start..end), LogReader::new(start..end));
+        // One reader is some entries ahead, to prefetch their places in the index.
+        let mut ahead = LogReader::new(start..end);
+        let mut reader = LogReader::new(start..end);
         let mut hashes = Vec::new();
+
         while reader.position < end.min(start + budget) {
             let must_drop = self.is_too_large(limits);
             if !must_drop && !self.has_much_garbage() {
                 break;
             }
+
             hashes.clear();
             while hashes.len() < PREFETCH_KEYS
                 && ahead.position < start + budget
@@ -146,31 +156,33 @@ impl StateLog {
         Ok(())
     }
 
-    /// Removes the oldest records, whose keys have these `hashes`. Current values are copied unless `must_drop` is set.
+    /// Removes the oldest entries, whose keys have these `hashes`. Current values are copied unless `must_drop` is set.
     fn remove_oldest(&mut self, reader: &mut LogReader, hashes: &[u64], must_drop: bool) -> Result {
         self.index.prefetch(hashes);
         if must_drop {
             self.cold_keys.prepare_for(self.index.len() / 2);
         }
+
         let mut cold = Vec::with_capacity(hashes.len());
-        let removed = self.remove_records(reader, hashes, must_drop.then_some(&mut cold));
+        let removed = self.remove_entries(reader, hashes, must_drop.then_some(&mut cold));
         // Even after an error, as the index no longer has these keys.
         self.cold_keys.extend(&cold);
         removed
     }
 
-    /// Removes one record for each hash. With a list for `cold` keys, current values are dropped instead of copied.
-    fn remove_records(
+    /// Removes one entry for each hash. With a list for `cold` keys, current values are dropped instead of copied.
+    fn remove_entries(
         &mut self,
         reader: &mut LogReader,
         hashes: &[u64],
         mut cold: Option<&mut Vec<u64>>,
     ) -> Result {
         for &hash in hashes {
-            let Some((record, positions)) = reader.next(&self.file.segments)? else {
+            let Some((entry, positions)) = reader.next(&self.file.segments)? else {
                 break;
             };
-            if record.value.is_none() {
+
+            if entry.value.is_none() {
                 self.index.replace(hash, positions.start, None);
             } else if let Some(cold) = &mut cold {
                 if self.index.replace(hash, positions.start, None) {
@@ -178,28 +190,25 @@ impl StateLog {
                     self.live_bytes -= positions.end - positions.start;
                 }
             } else if self.index.contains(hash, positions.start) {
-                let stored = Stored::Same;
-                let copy = self.file.append(&Entry { stored, ..record });
+                let copy = self.file.append(&Entry { stored: Stored::Same, ..entry });
                 self.index.replace(hash, positions.start, Some(copy.start));
-                self.records += 1;
-                self.unsealed_records += 1;
+                self.entries += 1;
+                self.unsealed_entries += 1;
             }
-            self.records -= 1;
+
+            self.entries -= 1;
             self.file.truncate(positions.end);
             self.read_ahead.invalidate_before(positions.end);
         }
         Ok(())
     }
 
-    /// Estimates the records and entries that a sweep reads.
+    /// Estimates the entries that a sweep reads, in the log and in RocksDB.
     pub fn estimate(&self) -> u64 {
-        match self.cold_keys.is_empty() {
-            true => self.records,
-            false => self.records + self.shards.estimate(),
-        }
+        if self.cold_keys.is_empty() { self.entries } else { self.entries + self.shards.estimate() }
     }
 
-    /// Takes one step of a pass over all entries: first those in the log, then the cold ones.
+    /// Takes one step of a pass over all current values: first those in the log, then the cold ones.
     pub fn sweep(
         &mut self,
         cursor: &[u8],
@@ -218,19 +227,20 @@ impl StateLog {
                 _ => return Err(Error::internal("invalid cursor of a state log")),
             },
         };
+
         let mut reader = LogReader::new(position.max(self.file.start())..end);
         for _ in 0..budget {
-            let Some((record, positions)) = reader.next(&self.file.segments)? else {
+            let Some((entry, positions)) = reader.next(&self.file.segments)? else {
                 return Ok((!self.cold_keys.is_empty()).then(|| vec![IN_ROCKSDB]));
             };
-            if let Some(value) = record.value
-                && self.index.contains(hash_of(record.key), positions.start)
+            if let Some(value) = entry.value
+                && self.index.contains(hash_of(entry.key), positions.start)
             {
-                visit(record.key, value)?;
+                visit(entry.key, value)?;
             }
         }
-        let (position, end) = (reader.position.to_be_bytes(), end.to_be_bytes());
-        Ok(Some([&[IN_LOG][..], &position, &end].concat()))
+
+        Ok(Some([&[IN_LOG][..], &reader.position.to_be_bytes(), &end.to_be_bytes()].concat()))
     }
 
     fn sweep_cold(
@@ -239,7 +249,8 @@ impl StateLog {
         budget: usize,
         visit: &mut dyn FnMut(&[u8], &[u8]) -> Result,
     ) -> Result<Option<Vec<u8>>> {
-        let (shards, mut last) = (self.shards.clone(), Vec::new());
+        let shards = self.shards.clone();
+        let mut last = Vec::new();
         let has_ended = shards.walk(from, &[], budget, &mut |key, value| {
             key.clone_into(&mut last);
             match self.locate(hash_of(key), key)? {
@@ -247,6 +258,7 @@ impl StateLog {
                 None => visit(key, value),
             }
         })?;
+
         // A zero makes the smallest key after the last one.
         Ok((!has_ended).then(|| [&[IN_ROCKSDB][..], &last, &[0]].concat()))
     }

@@ -1,28 +1,28 @@
-//! The format of a record in the state log: two lengths, key, value and checksum, padded to 8 bytes.
+//! The format of an entry in the state log: two lengths, key, value and checksum, padded to 8 bytes.
 //!
 //! The log never outlives its process, so the format may change freely.
 
 use crate::state_backend::rocks::sorted_run::Change;
 use tidegate_engine::hash::key_hash;
 
-/// Each record starts at a multiple of this.
+/// Each entry starts at a multiple of this.
 pub(super) const ALIGNMENT: u64 = 8;
 const CHECKSUM_BYTES: usize = 4;
 /// Maximum size of both lengths together.
 pub(super) const MAX_HEADER_BYTES: usize = 12;
 
-/// The relation between a record and RocksDB, when the record was written.
+/// The relation between an entry and RocksDB, when the entry was written.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Stored {
     /// RocksDB has no value of the key, and no ingestion that has started adds one.
     Never,
     /// RocksDB may have an older value.
     Older,
-    /// RocksDB has this value, so ingestions skip the record.
+    /// RocksDB has this value, so ingestions skip the entry.
     Same,
 }
 
-/// A record. A deletion has no value.
+/// An entry of the state log. A deletion has no value.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Entry<'a> {
     pub key: &'a [u8],
@@ -30,7 +30,7 @@ pub(super) struct Entry<'a> {
     pub stored: Stored,
 }
 
-/// The first bytes of a record.
+/// The first bytes of an entry.
 #[derive(Clone, Copy)]
 pub(super) struct Header {
     length: usize,
@@ -65,8 +65,8 @@ fn checksum(bytes: &[u8]) -> [u8; CHECKSUM_BYTES] {
     (key_hash(bytes) as u32).to_le_bytes()
 }
 
-/// Returns the size of a record with a key and a value of these lengths.
-pub(super) fn record_bytes(key_length: usize, value_length: usize) -> u64 {
+/// Returns the size of an entry with a key and a value of these lengths.
+pub(super) fn entry_bytes(key_length: usize, value_length: usize) -> u64 {
     let number_bytes = |number: usize| (number | 1).ilog2() as usize / 7 + 1;
     let header = Header {
         length: number_bytes(key_length << 2) + number_bytes(value_length + 1),
@@ -74,11 +74,11 @@ pub(super) fn record_bytes(key_length: usize, value_length: usize) -> u64 {
         value_length: Some(value_length),
         stored: Stored::Older,
     };
-    header.record_bytes() as u64
+    header.entry_bytes() as u64
 }
 
 impl<'a> Entry<'a> {
-    /// Appends the record to `into`, whose length is a multiple of [`ALIGNMENT`].
+    /// Appends the entry to `into`, whose length is a multiple of [`ALIGNMENT`].
     pub fn encode(&self, into: &mut Vec<u8>) {
         let start = into.len();
         write_number((self.key.len() as u64) << 2 | self.stored as u64, into);
@@ -119,19 +119,19 @@ impl Header {
         self.length + self.key_length + self.value_length.unwrap_or(0)
     }
 
-    /// Returns the size of the whole record.
-    pub fn record_bytes(&self) -> usize {
+    /// Returns the size of the whole entry.
+    pub fn entry_bytes(&self) -> usize {
         (self.checked_bytes() + CHECKSUM_BYTES).next_multiple_of(ALIGNMENT as usize)
     }
 
-    /// Returns the key of the record at the start of `bytes`, without checking it.
+    /// Returns the key of the entry at the start of `bytes`, without checking it.
     pub fn unchecked_key<'a>(&self, bytes: &'a [u8]) -> &'a [u8] {
         &bytes[self.length..][..self.key_length]
     }
 
-    /// Decodes the record at the start of `bytes`. Returns `None` if it is incomplete or damaged.
+    /// Decodes the entry at the start of `bytes`. Returns `None` if it is incomplete or damaged.
     #[inline]
-    pub fn record<'a>(&self, bytes: &'a [u8]) -> Option<Entry<'a>> {
+    pub fn entry<'a>(&self, bytes: &'a [u8]) -> Option<Entry<'a>> {
         let (checked, rest) = bytes.split_at_checked(self.checked_bytes())?;
         let (key, value) = checked[self.length..].split_at(self.key_length);
         (*rest.first_chunk()? == checksum(checked)).then_some(Entry {
@@ -147,18 +147,18 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_size_of_a_record_follows_from_its_lengths() {
+    fn the_size_of_an_entry_follows_from_its_lengths() {
         let (bytes, mut encoded) = ([7; 20_000], Vec::new());
         for key in (0..40).chain(4090..4100) {
             for value in (0..135).chain(16_378..16_390) {
-                let record = Entry {
+                let entry = Entry {
                     key: &bytes[..key],
                     value: Some(&bytes[..value]),
                     stored: Stored::Same,
                 };
                 encoded.clear();
-                record.encode(&mut encoded);
-                assert_eq!(record_bytes(key, value), encoded.len() as u64);
+                entry.encode(&mut encoded);
+                assert_eq!(entry_bytes(key, value), encoded.len() as u64);
             }
         }
     }

@@ -1,4 +1,4 @@
-//! The bytes of the state log: a sequence of files of equal size, and a tail in memory. A record may span files.
+//! The bytes of the state log: a sequence of files of equal size, and a tail in memory. An entry may span files.
 
 use super::block_cache::{BlockCache, MAX_READ_BYTES};
 use super::entry::{Entry, Header, MAX_HEADER_BYTES};
@@ -13,11 +13,11 @@ use tidegate_engine::error::{Error, Result};
 
 /// Size at which the tail is written to the files.
 const TAIL_BYTES: usize = 128 << 10;
-/// Size up to which the tail keeps records that can't be written, so that a job outlasts a briefly full disk.
+/// Size up to which the tail keeps entries that can't be written, so that a job outlasts a briefly full disk.
 const MAX_TAIL_BYTES: usize = 8 << 20;
 /// Bytes that a [`LogReader`] reads at a time.
 const CHUNK_BYTES: u64 = 64 << 10;
-/// Bytes that the first read of a single record gets at most.
+/// Bytes that the first read of a single entry gets at most.
 const MAX_FIRST_READ_BYTES: usize = 16 << 10;
 /// Divisor of a file's size for the memory of cached blocks.
 const BLOCKS_DIVISOR: u64 = 16;
@@ -53,9 +53,11 @@ impl Segments {
         position: u64,
         length: usize,
     ) -> impl Iterator<Item = (u64, u64, Range<usize>)> + use<> {
-        let (size, mut done) = (self.segment_bytes, 0);
+        let size = self.segment_bytes;
+        let mut done = 0;
         std::iter::from_fn(move || {
-            let (start, at) = (done, position + done as u64);
+            let start = done;
+            let at = position + done as u64;
             done = length.min(start + (size - at % size) as usize);
             (start < length).then_some((at / size, at % size, start..done))
         })
@@ -69,8 +71,8 @@ impl Segments {
     fn read(&self, position: u64, into: &mut [u8]) -> Result {
         for (number, offset, range) in self.pieces(position, into.len()) {
             let file = self.file(number).ok_or_else(|| self.damaged(position))?;
-            let read = file.read_exact_at(&mut into[range], offset);
-            read.map_err(|error| failed("read the state log", &self.folder, error))?;
+            file.read_exact_at(&mut into[range], offset)
+                .map_err(|error| failed("read the state log", &self.folder, error))?;
         }
         Ok(())
     }
@@ -98,18 +100,18 @@ impl Segments {
     }
 }
 
-/// A log to which records are appended.
+/// A log to which entries are appended.
 pub(super) struct LogFile {
     pub segments: Segments,
     pub blocks: BlockCache,
-    /// The position of the oldest record.
+    /// The position of the oldest entry.
     start: u64,
-    /// The position of the first record in `tail`.
+    /// The position of the first entry in `tail`.
     written: u64,
     tail: Vec<u8>,
-    /// The last record that was read from a file.
+    /// The last entry that was read from a file.
     buffer: Vec<u8>,
-    /// Bytes of the first read of a record. Most records fit, so that they need no second one.
+    /// Bytes of the first read of an entry. Most entries fit, so that they need no second one.
     first_read: usize,
 }
 
@@ -136,7 +138,7 @@ impl LogFile {
         self.start
     }
 
-    /// Returns the end of the records in files.
+    /// Returns the end of the entries in files.
     pub fn written(&self) -> u64 {
         self.written
     }
@@ -149,17 +151,19 @@ impl LogFile {
         self.segments.segment_bytes
     }
 
-    /// Appends a record to the tail, and returns its positions.
-    pub fn append(&mut self, record: &Entry<'_>) -> Range<u64> {
+    /// Appends an entry to the tail, and returns its positions.
+    pub fn append(&mut self, entry: &Entry<'_>) -> Range<u64> {
         let start = self.end();
-        record.encode(&mut self.tail);
+        entry.encode(&mut self.tail);
         start..self.end()
     }
 
-    /// Writes the tail to the files. After an error, the tail still has all its records.
+    /// Writes the tail to the files. After an error, the tail still has all its entries.
     pub fn flush(&mut self) -> Result {
-        let written = self.segments.write(self.written, &self.tail);
-        written.map_err(|error| failed("write the state log", &self.segments.folder, error))?;
+        self.segments
+            .write(self.written, &self.tail)
+            .map_err(|error| failed("write the state log", &self.segments.folder, error))?;
+
         self.written = self.end();
         self.tail.clear();
         self.tail.shrink_to(2 * TAIL_BYTES);
@@ -171,13 +175,14 @@ impl LogFile {
         if self.tail.len() < TAIL_BYTES {
             return Ok(());
         }
+
         match self.flush() {
             Err(_) if self.tail.len() < MAX_TAIL_BYTES => Ok(()),
             flushed => flushed,
         }
     }
 
-    /// Drops the records before `position`, which are all in files.
+    /// Drops the entries before `position`, which are all in files.
     pub fn truncate(&mut self, position: u64) {
         self.start = position;
         let segments = &mut self.segments;
@@ -187,7 +192,7 @@ impl LogFile {
         }
     }
 
-    /// Returns the record at `position`, and its size.
+    /// Returns the entry at `position`, and its size.
     pub fn read(&mut self, position: u64) -> Result<(Entry<'_>, u64)> {
         let bytes = match position.checked_sub(self.written) {
             Some(offset) => &self.tail[offset as usize..],
@@ -196,31 +201,38 @@ impl LogFile {
                 &self.buffer
             }
         };
-        let header = Header::decode(bytes);
-        let record = header.and_then(|h| Some((h.record(bytes)?, h.record_bytes() as u64)));
-        record.ok_or_else(|| self.segments.damaged(position))
+
+        Header::decode(bytes)
+            .and_then(|header| Some((header.entry(bytes)?, header.entry_bytes() as u64)))
+            .ok_or_else(|| self.segments.damaged(position))
     }
 
-    /// Reads the record at `position` into the buffer.
+    /// Reads the entry at `position` into the buffer.
     fn read_file(&mut self, position: u64) -> Result {
         let available = (self.written - position) as usize;
         let first = self.first_read.max(MAX_HEADER_BYTES).min(available);
         self.buffer.resize(first, 0);
         self.buffer.shrink_to(2 * MAX_FIRST_READ_BYTES);
+
         let read = |position, into: &mut [u8]| self.segments.read(position, into);
-        let cached = match first <= MAX_READ_BYTES {
-            true => self.blocks.get(position, self.start..self.written, read)?,
-            false => None,
+        let cached = if first <= MAX_READ_BYTES {
+            self.blocks.get(position, self.start..self.written, read)?
+        } else {
+            None
         };
         match cached {
             Some(bytes) => self.buffer.copy_from_slice(&bytes[..first]),
             None => read(position, &mut self.buffer)?,
         }
-        let size = Header::decode(&self.buffer).map(|header| header.record_bytes());
-        let size = size.filter(|size| *size <= available);
-        let size = size.ok_or_else(|| self.segments.damaged(position))?;
+
+        let size = Header::decode(&self.buffer)
+            .map(|header| header.entry_bytes())
+            .filter(|size| *size <= available)
+            .ok_or_else(|| self.segments.damaged(position))?;
+        // The first read grows immediately after a large entry, and shrinks slowly.
         let slightly_less = self.first_read - self.first_read / 64;
         self.first_read = slightly_less.max(2 * size).min(MAX_FIRST_READ_BYTES);
+
         if size > first {
             self.buffer.resize(size, 0);
             let rest = &mut self.buffer[first..];
@@ -230,13 +242,13 @@ impl LogFile {
     }
 }
 
-/// Reads the records in a range of the files in order.
+/// Reads the entries in a range of the files in order.
 pub(super) struct LogReader {
-    /// The position of the next record.
+    /// The position of the next entry.
     pub position: u64,
     end: u64,
     buffer: Vec<u8>,
-    /// The offset of the next record in `buffer`.
+    /// The offset of the next entry in `buffer`.
     offset: usize,
 }
 
@@ -245,30 +257,32 @@ impl LogReader {
         LogReader { position: positions.start, end: positions.end, buffer: Vec::new(), offset: 0 }
     }
 
-    /// Returns the next record with its positions.
+    /// Returns the next entry with its positions.
     pub fn next(&mut self, segments: &Segments) -> Result<Option<(Entry<'_>, Range<u64>)>> {
         let start = self.position;
         let Some((header, bytes)) = self.next_unchecked(segments)? else {
             return Ok(None);
         };
-        let record = header.record(bytes);
-        let record = record.ok_or_else(|| segments.damaged(start))?;
-        Ok(Some((record, start..start + bytes.len() as u64)))
+
+        let entry = header.entry(bytes).ok_or_else(|| segments.damaged(start))?;
+        Ok(Some((entry, start..start + bytes.len() as u64)))
     }
 
-    /// Returns the header and the bytes of the next record, without comparing its checksum.
+    /// Returns the header and the bytes of the next entry, without comparing its checksum.
     #[inline]
     pub fn next_unchecked(&mut self, segments: &Segments) -> Result<Option<(Header, &[u8])>> {
         let position = self.position;
         if position >= self.end {
             return Ok(None);
         }
+
         let available = (self.end - position) as usize;
         self.fill(segments, MAX_HEADER_BYTES.min(available))?;
-        let header = Header::decode(&self.buffer[self.offset..]);
-        let header = header.filter(|header| header.record_bytes() <= available);
-        let header = header.ok_or_else(|| segments.damaged(position))?;
-        let size = header.record_bytes();
+        let header = Header::decode(&self.buffer[self.offset..])
+            .filter(|header| header.entry_bytes() <= available)
+            .ok_or_else(|| segments.damaged(position))?;
+
+        let size = header.entry_bytes();
         self.fill(segments, size)?;
         self.offset += size;
         self.position += size as u64;
@@ -281,6 +295,7 @@ impl LogReader {
         if self.buffer.len() - self.offset >= bytes {
             return Ok(());
         }
+
         let chunk = CHUNK_BYTES.min(self.end - self.position) as usize;
         self.buffer.resize(chunk.max(bytes), 0);
         self.offset = 0;

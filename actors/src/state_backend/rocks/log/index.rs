@@ -1,21 +1,21 @@
-//! The hash index of the state log: the position of the newest record of each key, without the key.
+//! The hash index of the state log: the position of the newest entry of each key, without the key.
 //!
-//! A bucket has 32 bits of the hash and 32 bits of the position. So the index grows without reading the log, and few
-//! lookups read the record of another key. Its 64 partitions grow one at a time, so that no turn waits long.
+//! A bucket has one word: 32 bits of the hash and 32 bits of the position. So the index grows without reading the log, and
+//! few lookups read the entry of another key. Its 64 partitions grow one at a time, so that no turn waits long.
 
 use super::entry::ALIGNMENT;
 
 const PARTITIONS: usize = 64;
-/// Distance between the oldest and the newest record from which their positions can't be told apart: 32 GiB.
+/// Distance between the oldest and the newest entry from which their positions can't be told apart: 32 GiB.
 pub(super) const MAX_SPAN_BYTES: u64 = ALIGNMENT << 32;
 /// Memory per key of a large index, at most.
 pub(super) const BYTES_PER_KEY: u64 = 10;
 
-/// Buckets with linear probing. Entries that follow each other are ordered by their hash, so a search for a missing key
+/// Buckets with linear probing. Words that follow each other are ordered by their hash, so a search for a missing key
 /// ends early. An empty bucket is 0.
 #[derive(Default)]
 struct Partition {
-    /// Some more than `homes`, for entries that are pushed beyond the last home. The last one is empty.
+    /// Some more than `homes`, for words that are pushed beyond the last home. The last one is empty.
     buckets: Vec<u64>,
     /// The number of buckets at which a search can start.
     homes: usize,
@@ -27,7 +27,7 @@ fn tag_of(hash: u64) -> u64 {
     (hash >> 32).max(1)
 }
 
-fn entry_of(hash: u64, position: u64) -> u64 {
+fn word_of(hash: u64, position: u64) -> u64 {
     tag_of(hash) << 32 | u64::from((position / ALIGNMENT) as u32)
 }
 
@@ -39,28 +39,31 @@ impl Partition {
     /// Returns the first bucket with this tag, or the one in which it belongs.
     fn seek(&self, tag: u64) -> usize {
         let home = self.home(tag);
-        let is_before = |entry: &&u64| **entry != 0 && **entry >> 32 < tag;
+        let is_before = |word: &&u64| **word != 0 && **word >> 32 < tag;
         home + self.buckets[home..].iter().take_while(is_before).count()
     }
 
-    fn find(&self, entry: u64) -> Option<usize> {
-        let first = self.seek(entry >> 32);
-        let buckets = self.buckets[first..].iter();
-        let mut same_tag = buckets.take_while(|other| **other >> 32 == entry >> 32);
-        Some(first + same_tag.position(|other| *other == entry)?)
+    fn find(&self, word: u64) -> Option<usize> {
+        let first = self.seek(word >> 32);
+        let mut same_tag =
+            self.buckets[first..].iter().take_while(|other| **other >> 32 == word >> 32);
+        Some(first + same_tag.position(|other| *other == word)?)
     }
 
-    fn insert(&mut self, mut entry: u64) {
+    fn insert(&mut self, mut word: u64) {
         if self.len >= self.homes / 10 * 9 {
             self.resize();
         }
-        let first = self.seek(entry >> 32);
+
+        // Later words move by one bucket, up to the next empty one.
+        let first = self.seek(word >> 32);
         for bucket in &mut self.buckets[first..] {
-            entry = std::mem::replace(bucket, entry);
-            if entry == 0 {
+            word = std::mem::replace(bucket, word);
+            if word == 0 {
                 break;
             }
         }
+
         self.len += 1;
         self.end_with_empty_bucket();
     }
@@ -73,7 +76,7 @@ impl Partition {
     }
 
     fn remove(&mut self, mut bucket: usize) {
-        // Later entries move towards their homes.
+        // Later words move towards their homes.
         while let next @ 1.. = self.buckets[bucket + 1]
             && self.home(next >> 32) <= bucket
         {
@@ -82,6 +85,7 @@ impl Partition {
         }
         self.buckets[bucket] = 0;
         self.len -= 1;
+
         if self.len * 3 < self.homes * 2 && self.homes > 2 * homes_for(0) {
             self.resize();
         }
@@ -90,10 +94,11 @@ impl Partition {
     fn resize(&mut self) {
         self.homes = homes_for(self.len);
         let old = std::mem::replace(&mut self.buckets, vec![0; self.homes + 16]);
+
         let mut free = 0;
-        for entry in old.into_iter().filter(|entry| *entry != 0) {
-            free = free.max(self.home(entry >> 32));
-            self.buckets[free] = entry;
+        for word in old.into_iter().filter(|word| *word != 0) {
+            free = free.max(self.home(word >> 32));
+            self.buckets[free] = word;
             free += 1;
             self.end_with_empty_bucket();
         }
@@ -141,34 +146,36 @@ impl Index {
         std::hint::black_box(all);
     }
 
-    /// Returns the position of the `nth` record whose key may have this hash. No record is older than `start`.
+    /// Returns the position of the `nth` entry whose key may have this hash. No entry is older than `start`.
     pub fn candidate(&self, hash: u64, nth: usize, start: u64) -> Option<u64> {
-        let (partition, tag) = (&self.partitions[hash as usize % PARTITIONS], tag_of(hash));
-        let entry = *partition.buckets.get(partition.seek(tag) + nth)?;
-        let distance = (entry as u32).wrapping_sub((start / ALIGNMENT) as u32);
-        (entry >> 32 == tag).then_some(start + u64::from(distance) * ALIGNMENT)
+        let partition = &self.partitions[hash as usize % PARTITIONS];
+        let tag = tag_of(hash);
+        let word = *partition.buckets.get(partition.seek(tag) + nth)?;
+        let distance = (word as u32).wrapping_sub((start / ALIGNMENT) as u32);
+        (word >> 32 == tag).then_some(start + u64::from(distance) * ALIGNMENT)
     }
 
-    /// Returns `true` if the record at `position` is the newest one of its key.
+    /// Returns `true` if the entry at `position` is the newest one of its key.
     pub fn contains(&self, hash: u64, position: u64) -> bool {
         let partition = &self.partitions[hash as usize % PARTITIONS];
-        partition.find(entry_of(hash, position)).is_some()
+        partition.find(word_of(hash, position)).is_some()
     }
 
     /// Adds a key that is not in the index.
     pub fn insert(&mut self, hash: u64, position: u64) {
-        self.partitions[hash as usize % PARTITIONS].insert(entry_of(hash, position));
+        self.partitions[hash as usize % PARTITIONS].insert(word_of(hash, position));
         self.len += 1;
     }
 
-    /// Moves a key from the record at `old` to the one at `new`, or removes it. Returns `false` if it isn't at `old`.
+    /// Moves a key from the entry at `old` to the one at `new`, or removes it. Returns `false` if it isn't at `old`.
     pub fn replace(&mut self, hash: u64, old: u64, new: Option<u64>) -> bool {
         let partition = &mut self.partitions[hash as usize % PARTITIONS];
-        let Some(bucket) = partition.find(entry_of(hash, old)) else {
+        let Some(bucket) = partition.find(word_of(hash, old)) else {
             return false;
         };
+
         match new {
-            Some(new) => partition.buckets[bucket] = entry_of(hash, new),
+            Some(new) => partition.buckets[bucket] = word_of(hash, new),
             None => {
                 partition.remove(bucket);
                 self.len -= 1;

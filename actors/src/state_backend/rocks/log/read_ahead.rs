@@ -36,10 +36,11 @@ pub(super) struct ReadAhead {
 }
 
 impl ReadAhead {
-    /// Drops the copy if it may be older than a record before `start`, which the log no longer overrides.
+    /// Drops the copy if it may be older than a log entry before `start`, since the log no longer overrides the copy.
     pub fn invalidate_before(&mut self, start: u64) {
         if start > self.ingested && self.entries.len() > 0 {
-            (self.entries, self.used) = Default::default();
+            self.entries = SortedRun::default();
+            self.used = 0;
         }
     }
 
@@ -60,11 +61,14 @@ impl ReadAhead {
         if let Some(found) = self.find(key, into) {
             return Ok(Some(found));
         }
+
         self.streak.count(key);
         if self.streak.reads < self.required_streak.max(MIN_STREAK) {
             return Ok(None);
         }
-        let (read, used) = (self.entries.len(), std::mem::take(&mut self.used));
+
+        let read = self.entries.len();
+        let used = std::mem::take(&mut self.used);
         self.entries.clear();
         if used * READ_PER_USED < read {
             self.back_off();
@@ -73,6 +77,7 @@ impl ReadAhead {
         if read > 0 {
             self.required_streak = 0;
         }
+
         self.ingested = ingested;
         self.fill(shards, key, (4 * read).clamp(MIN_ENTRIES, MAX_ENTRIES))?;
         if self.entries.len() < 2 {
@@ -88,8 +93,10 @@ impl ReadAhead {
 
     /// Reads up to `count` entries of the key group of `from`.
     fn fill(&mut self, shards: &Shards, from: &[u8], count: usize) -> Result {
-        let (entries, until) = (&mut self.entries, first_key(group_of(from) + 1));
+        let entries = &mut self.entries;
+        let until = first_key(group_of(from) + 1);
         self.next = 0;
+
         shards.visit_range(from, &until, MAX_SKIPPED, &mut |key, value| {
             if entries.len() == count || entries.bytes() + value.len() > MAX_BYTES {
                 return Ok(ControlFlow::Break(()));
@@ -107,10 +114,12 @@ impl ReadAhead {
             Some((next, _)) if next == key => self.next,
             _ => entries.position(key),
         };
+
         match entries.entry(number)? {
             (found, Change::Put(value)) if found == key => {
                 value.clone_into(into);
-                (self.next, self.used) = (number + 1, self.used + 1);
+                self.next = number + 1;
+                self.used += 1;
                 Some(true)
             }
             _ => (number > 0).then_some(false),

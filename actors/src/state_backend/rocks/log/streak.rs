@@ -12,10 +12,7 @@ pub(super) struct Streak {
 
 impl Streak {
     pub fn count(&mut self, key: &[u8]) {
-        self.reads = match *key > *self.last_key {
-            true => self.reads.saturating_add(1),
-            false => 0,
-        };
+        self.reads = if *key > *self.last_key { self.reads.saturating_add(1) } else { 0 };
         key.clone_into(&mut self.last_key);
     }
 }

@@ -1,7 +1,7 @@
 //! Copies the entries of a restored state into the log, so that their keys are no longer cold.
 //!
 //! A thread reads a snapshot of RocksDB, and the subtask appends the entries whose keys aren't in the index. These are
-//! current as long as no record leaves the log, so cleaning waits meanwhile. A state that doesn't fit is copied in part.
+//! current as long as no entry leaves the log, so cleaning waits meanwhile. A state that doesn't fit is copied in part.
 
 use super::StateLog;
 use super::entry::{Entry, Stored};
@@ -17,7 +17,7 @@ use tidegate_engine::error::Result;
 /// Entries for each lookup in RocksDB at which the warm-up starts. A lookup costs as much as copying about 30 entries,
 /// so a job that hardly reads its old keys never pays for a copy.
 const ENTRIES_PER_LOOKUP: u64 = 128;
-/// Lookups that no state is warmed up for.
+/// Lookups that even the smallest state needs before its warm-up starts.
 const MIN_LOOKUPS: u64 = if cfg!(test) { 100 } else { 4096 };
 /// Entries that are copied for each read. The job keeps a third of the time, and a load doesn't wait for the copy.
 const ENTRIES_PER_READ: i64 = 64;
@@ -71,6 +71,7 @@ impl StateLog {
         while self.warm_up.is_running() && Instant::now() < deadline {
             self.copy_chunk(jobs, true)?;
         }
+
         // The first checkpoint shouldn't have to ingest the changes that were loaded.
         if self.sealed < self.file.end() {
             self.start_ingestion(jobs)?;
@@ -83,6 +84,7 @@ impl StateLog {
         if matches!(self.warm_up, WarmUp::Due(0)) {
             self.start_warm_up()?;
         }
+
         for _ in 0..CHUNKS_PER_TURN {
             let WarmUp::Running { credit, .. } = self.warm_up else {
                 break;
@@ -97,7 +99,7 @@ impl StateLog {
     }
 
     fn start_warm_up(&mut self) -> Result {
-        // Its thread reads the same files, and a complete warm-up leaves no use for it.
+        // A rebuild of the filter reads the same files, and a complete warm-up leaves no cold keys to filter.
         self.cold_keys.cancel_rebuild();
         self.warm_up = WarmUp::Running {
             max_end: self.file.end() + self.shards.database.free_disk_bytes()? / 2,
@@ -109,7 +111,8 @@ impl StateLog {
 
     /// Copies the next entries of the scan. Returns `true` if there were any.
     fn copy_chunk(&mut self, jobs: &mut Jobs, wait: bool) -> Result<bool> {
-        let (is_full, is_behind) = (self.is_nearly_full(), self.has_long_backlog());
+        let is_full = self.is_nearly_full();
+        let is_behind = self.has_long_backlog();
         let WarmUp::Running { scan, max_end, credit } = &mut self.warm_up else {
             return Ok(false);
         };
@@ -121,7 +124,9 @@ impl StateLog {
         if is_behind && !wait {
             return Ok(false);
         }
+
         let Some(chunk) = scan.take_chunk(wait)? else {
+            // The scan is complete, so no key is cold any more.
             self.warm_up = WarmUp::Ended;
             self.cold_keys = KeyFilter::new(self.shards.clone(), false);
             return Ok(false);
@@ -130,12 +135,15 @@ impl StateLog {
         if !chunk.is_empty() {
             *credit = (*credit).max(0) - chunk.len() as i64;
         }
+
         let has_backlog = jobs.is_busy()? || self.ingested() < self.file.end();
         self.append_cold(&chunk)?;
         self.count_memory();
-        // RocksDB has these records, so no ingestion needs to read them.
+
+        // RocksDB has these entries, so no ingestion needs to read them.
         if !has_backlog && self.file.flush().is_ok() {
-            (self.sealed, self.unsealed_records) = (self.file.end(), 0);
+            self.sealed = self.file.end();
+            self.unsealed_entries = 0;
             self.ingested.store(self.sealed, Ordering::Release);
         }
         self.file.flush_if_full()?;
@@ -148,14 +156,15 @@ impl StateLog {
             WriteOp::Put(key, value) => Some((key, value)),
             _ => None,
         });
+
         let mut hashes = Vec::with_capacity(PREFETCH_KEYS);
         for entries in Vec::from_iter(entries).chunks(PREFETCH_KEYS) {
             hashes.extend(entries.iter().map(|(key, _)| hash_of(key)));
             self.index.prefetch(&hashes);
             for ((key, value), hash) in entries.iter().zip(hashes.drain(..)) {
                 if self.locate(hash, key)?.is_none() {
-                    let (value, stored) = (Some(*value), Stored::Same);
-                    self.append(hash, None, &Entry { key, value, stored })?;
+                    let copy = Entry { key, value: Some(*value), stored: Stored::Same };
+                    self.append(hash, None, &copy)?;
                 }
             }
         }

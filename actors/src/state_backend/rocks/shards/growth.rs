@@ -6,7 +6,7 @@
 //! have their own schedule.
 
 use super::Shards;
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
 /// Entries that may be written for each key that the state has had at one time. RocksDB allows as much space by default.
@@ -35,6 +35,7 @@ fn options(merged_files: Option<u64>) -> [(&'static str, String); 2] {
         }
         None => ((2, u64::from(u32::MAX)), -1, 200, "kZSTD"),
     };
+
     let universal = format!(
         "{{min_merge_width={};max_merge_width={};max_read_amp={runs};max_size_amplification_percent={percent}}}",
         widths.0, widths.1
@@ -80,14 +81,11 @@ pub(crate) struct Growth {
 }
 
 impl Growth {
-    fn counts(&self) -> MutexGuard<'_, Counts> {
-        self.counts.lock()
-    }
-
     /// Counts restored entries. Their files may have all the garbage that is allowed, and may never have been merged.
     pub fn count_restored(&self, entries: u64) {
-        let mut counts = self.counts();
-        (counts.keys, counts.max_keys) = (entries, entries);
+        let mut counts = self.counts.lock();
+        counts.keys = entries;
+        counts.max_keys = entries;
         counts.cost = entries.saturating_mul(WRITTEN_PER_KEY);
         counts.postponed_files = merged_files(entries);
     }
@@ -97,17 +95,18 @@ impl Growth {
     }
 
     pub fn count_range_deletion(&self) {
-        self.counts().is_uncounted = true;
+        self.counts.lock().is_uncounted = true;
     }
 
     /// Returns the number of level-0 files from which ingestions are delayed.
     pub fn max_undelayed_files(&self) -> u64 {
-        MAX_UNDELAYED_FILES + self.counts().postponed_files.saturating_sub(MIN_MERGED_FILES)
+        MAX_UNDELAYED_FILES + self.counts.lock().postponed_files.saturating_sub(MIN_MERGED_FILES)
     }
 
     /// Counts written entries, and postpones or resumes compaction.
     pub fn count_written(&self, shards: &Shards, written: Written) {
-        let (database, mut counts) = (&shards.database, self.counts());
+        let database = &shards.database;
+        let mut counts = self.counts.lock();
         let files = database.level_zero_files();
         let lost = self.reads.swap(0, Relaxed) * (files + LOWER_LEVELS) * ENTRIES_PER_READ_FILE;
         counts.cost = counts.cost.saturating_add(written.entries + lost);
@@ -115,12 +114,15 @@ impl Growth {
         if !counts.is_uncounted {
             counts.max_keys = counts.max_keys.max(counts.keys);
         }
+
         let is_cheap = counts.cost < counts.max_keys.saturating_mul(WRITTEN_PER_KEY);
         // A state that is divided into shards no longer has this column family.
         let family = database.family_to_read(database.state());
-        let merged = family.as_ref().map(|_| merged_files(counts.max_keys));
-        let merged = merged.filter(|merged| is_cheap && files < merged + MAX_UNMERGED_FILES);
+        let merge_width = merged_files(counts.max_keys);
+        let can_postpone = family.is_some() && is_cheap && files < merge_width + MAX_UNMERGED_FILES;
+        let merged = can_postpone.then_some(merge_width);
         counts.postponed_files = files.min(merged.unwrap_or(counts.postponed_files));
+
         if (merged != counts.merged_files || counts.has_failed)
             && let Some(family) = family
         {

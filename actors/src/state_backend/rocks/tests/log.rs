@@ -250,7 +250,7 @@ fn expired_entries_disappear_from_the_log_and_from_rocksdb() {
     let state = coordinator_with(folder.path(), 10_000, 64 << 10);
     let mut checked = Checked::open(&state, Keys);
     set(&mut checked, 0..6000, 0);
-    // As the expiry scan does: each step removes what it has found, which moves and drops other records.
+    // As the expiry scan does: each step removes what it has found, which moves and drops other entries.
     for _pass in 0..3 {
         let mut cursor = Some(Vec::new());
         while let Some(from) = cursor {
@@ -360,7 +360,7 @@ fn ascending_reads_cache_blocks_of_the_log_and_see_later_changes() {
     };
     let index = memory_after(&mut checked, 0..0);
     let blocks = memory_after(&mut checked, 0..3000) - index;
-    // The records of a key group are adjacent, so most blocks of this part of the log are not read.
+    // The entries of a key group are adjacent, so most blocks of this part of the log are not read.
     assert!((1..3000 * 80 / 4).contains(&blocks), "{blocks}");
     set(&mut checked, 2000..6000, 1);
     memory_after(&mut checked, 3008..8000);
