@@ -59,8 +59,12 @@ pub fn folders(location: &Path) -> Result<Vec<Storage>, CheckpointError> {
     let entries = std::fs::read_dir(location).into_iter().flatten().flatten();
     let mut folders: Vec<_> = entries.map(|entry| entry.path()).collect();
     folders.sort();
-    let folders = folders.into_iter().filter(|path| path.is_dir());
-    Ok(folders.map(|path| Arc::new(LocalStorage::new(path)) as Storage).collect())
+
+    Ok(folders
+        .into_iter()
+        .filter(|path| path.is_dir())
+        .map(|path| Arc::new(LocalStorage::new(path)) as Storage)
+        .collect())
 }
 
 /// Opens the storage that contains a checkpoint's folder. Returns it with the path of that folder. Files that

@@ -105,11 +105,10 @@ impl TlsSettings {
         let Ok(text) = std::env::var(VARIABLE) else {
             return Ok(None);
         };
+
         // Ignoring a damaged value would turn off encryption.
-        let settings = serde_json::from_str(&text);
-        let settings: TlsSettings = settings.map_err(|error| TlsError::File {
-            path: VARIABLE.to_owned(),
-            reason: error.to_string(),
+        let settings: TlsSettings = serde_json::from_str(&text).map_err(|error| {
+            TlsError::File { path: VARIABLE.to_owned(), reason: error.to_string() }
         })?;
         settings.check()?;
         Ok(Some(settings))
@@ -132,7 +131,7 @@ impl TlsSettings {
 
     /// Returns the files for requests to JobManagers.
     pub fn to_jobmanager(&self) -> TlsFiles {
-        let internal = self.internal.as_ref().and_then(|i| i.keystore.clone());
+        let internal = self.internal.as_ref().and_then(|files| files.keystore.clone());
         TlsFiles {
             keystore: internal.or_else(|| self.rest.keystore.clone()),
             truststore: self.rest.truststore.clone(),
@@ -146,8 +145,7 @@ impl TlsSettings {
 
     /// Fails if a file can't be used after this time.
     pub fn check_in(&self, time: Duration) -> Result<(), TlsError> {
-        let mut all = self.internal.iter().chain([&self.rest]);
-        all.try_for_each(|files| files.check_in(time))
+        self.internal.iter().chain([&self.rest]).try_for_each(|files| files.check_in(time))
     }
 }
 

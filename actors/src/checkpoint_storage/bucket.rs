@@ -96,6 +96,7 @@ fn open_with(
         "abfss" => open_in::<azure::Azure>(url, &variables)?,
         _ => open_in::<amazon::Amazon>(url, &variables)?,
     };
+
     Ok(match folder.trim_matches('/') {
         "" => storage,
         folder => storage.below(folder),

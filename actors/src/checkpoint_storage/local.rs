@@ -58,16 +58,17 @@ impl LocalStorage {
             });
         }
 
-        let inside = path
+        let is_inside = path
             .split('/')
             .all(|name| !matches!(name, "" | "." | "..") && !name.contains(['\\', '\0']));
-        if inside {
-            return Ok(self.root.join(path));
+        if !is_inside {
+            return Err(CheckpointError::BadPath {
+                path: path.to_owned(),
+                reason: "it leads out of the storage's folder",
+            });
         }
-        Err(CheckpointError::BadPath {
-            path: path.to_owned(),
-            reason: "it leads out of the storage's folder",
-        })
+
+        Ok(self.root.join(path))
     }
 
     fn failed(&self, action: &'static str, path: &str, error: &io::Error) -> CheckpointError {
@@ -87,10 +88,8 @@ impl LocalStorage {
         make: &mut Make<'_>,
     ) -> Result<(), CheckpointError> {
         let failed = |action| move |error: io::Error| self.failed(action, path, &error);
-        let create = || {
-            let mut options = OpenOptions::new();
-            options.write(true).create_new(true).open(temporary)
-        };
+        let create = || OpenOptions::new().write(true).create_new(true).open(temporary);
+
         let file = match create() {
             // `store` saw the folder, and then `delete` removed it with its last file.
             Err(error) if error.kind() == ErrorKind::NotFound => {
@@ -100,28 +99,29 @@ impl LocalStorage {
             created => created,
         };
         let file = file.map_err(failed("create"))?;
+
         let mut file = BufWriter::with_capacity(BUFFER_SIZE, file);
         make(&mut |bytes| write_bytes(&mut file, bytes).map_err(failed("write")))?;
-        let file = file.into_inner();
-        let file = file.map_err(|error| self.failed("write", path, error.error()))?;
+        let file = file.into_inner().map_err(|error| self.failed("write", path, error.error()))?;
         sync_file(&file).map_err(failed("sync"))
     }
 
-    /// Writes a temporary file, which `name` then renames. Undoes everything on failure.
+    /// Writes a temporary file, which `rename` then gives its final name. Undoes everything on failure.
     fn store(
         &self,
         path: &str,
         make: &mut Make<'_>,
-        name: impl FnOnce(&Path, &Path) -> io::Result<()>,
+        rename: impl FnOnce(&Path, &Path) -> io::Result<()>,
     ) -> Result<(), CheckpointError> {
         let target = self.full(path)?;
         let folder = target.parent().unwrap_or(&self.root).to_owned();
         self.create_folder(path, &folder)?;
+
         let mut temporary = target.clone().into_os_string();
         temporary.push(format!(".{}{TEMPORARY}", self.fresh_name()));
         let temporary = PathBuf::from(temporary);
         let stored = self.write_temporary(path, &temporary, make).and_then(|()| {
-            name(&temporary, &target).map_err(|error| match error.kind() {
+            rename(&temporary, &target).map_err(|error| match error.kind() {
                 ErrorKind::AlreadyExists => CheckpointError::Exists { path: self.location(path) },
                 _ => self.failed("rename", path, &error),
             })
@@ -131,6 +131,7 @@ impl LocalStorage {
             drop(fs::remove_file(&temporary));
             return Err(error);
         }
+
         sync_folder(&folder).map_err(|error| {
             // The name may not survive a power failure, so no reader may rely on it.
             drop(fs::remove_file(&target));
@@ -143,10 +144,12 @@ impl LocalStorage {
         if folder.is_dir() {
             return Ok(());
         }
-        let parent = folder.parent().filter(|p| !p.as_os_str().is_empty());
+
+        let parent = folder.parent().filter(|parent| !parent.as_os_str().is_empty());
         if let Some(parent) = parent {
             self.create_folder(path, parent)?;
         }
+
         let created = match fs::create_dir(folder) {
             Err(error) if error.kind() != ErrorKind::AlreadyExists => Err(error),
             _ => sync_folder(parent.unwrap_or(Path::new("."))),
@@ -161,6 +164,7 @@ impl LocalStorage {
             Err(error) if error.kind() == ErrorKind::NotFound => return Ok(()),
             entries => entries.map_err(failed)?,
         };
+
         for entry in entries {
             let entry = entry.map_err(failed)?;
             let name = entry.file_name().to_string_lossy().into_owned();
@@ -168,21 +172,22 @@ impl LocalStorage {
                 "" => name,
                 folder => format!("{folder}/{name}"),
             };
+
             // Symbolic links are ignored: checkpoints contain none.
-            let known = match entry.metadata() {
+            let metadata = match entry.metadata() {
                 // The file was deleted after the folder was read.
                 Err(error) if error.kind() == ErrorKind::NotFound => continue,
-                known => known.map_err(failed)?,
+                metadata => metadata.map_err(failed)?,
             };
-            if known.is_dir() {
+            if metadata.is_dir() {
                 self.list_into(&path, into)?;
-            } else if known.is_file() {
-                let modified = known.modified().ok();
-                let age = modified.and_then(|time| time.duration_since(UNIX_EPOCH).ok());
+            } else if metadata.is_file() {
+                let since_epoch =
+                    metadata.modified().ok().and_then(|time| time.duration_since(UNIX_EPOCH).ok());
                 into.push(Stored {
                     path,
-                    length: known.len(),
-                    modified: Timestamp(age.map_or(0, |age| age.as_millis() as i64)),
+                    length: metadata.len(),
+                    modified: Timestamp(since_epoch.map_or(0, |time| time.as_millis() as i64)),
                 });
             }
         }
@@ -204,9 +209,11 @@ impl CheckpointStorage for LocalStorage {
             path => self.root.join(path),
         };
         let full = std::path::absolute(&full).unwrap_or(full);
+
         // The last folders may not exist yet, and their location must not change once they do.
         let real = full.ancestors().find_map(|above| {
-            let (real, rest) = (above.canonicalize().ok()?, full.strip_prefix(above).ok()?);
+            let real = above.canonicalize().ok()?;
+            let rest = full.strip_prefix(above).ok()?;
             Some(real.components().chain(rest.components()).collect())
         });
         real.unwrap_or(full).display().to_string()
@@ -232,8 +239,8 @@ impl CheckpointStorage for LocalStorage {
         if is_stored {
             // `publish` may have failed at this sync, and then the name might not survive a power failure.
             let full = self.full(path)?;
-            let synced = sync_folder(full.parent().unwrap_or(&self.root));
-            synced.map_err(|error| self.failed("sync the folder of", path, &error))?;
+            sync_folder(full.parent().unwrap_or(&self.root))
+                .map_err(|error| self.failed("sync the folder of", path, &error))?;
         }
         Ok(is_stored)
     }
@@ -244,6 +251,7 @@ impl CheckpointStorage for LocalStorage {
             ErrorKind::NotFound => CheckpointError::Missing { path: self.location(path) },
             _ => self.failed("read", path, &error),
         };
+
         let file = File::open(full).map_err(failed)?;
         let length = file.metadata().map_err(failed)?.len();
         if length > at_most {
@@ -253,6 +261,7 @@ impl CheckpointStorage for LocalStorage {
                 reason: format!("it has {length} bytes where at most {at_most} can be right"),
             });
         }
+
         let mut bytes = Vec::with_capacity(length as usize);
         file.take(at_most).read_to_end(&mut bytes).map_err(failed)?;
         Ok(bytes)
@@ -264,9 +273,11 @@ impl CheckpointStorage for LocalStorage {
             ErrorKind::NotFound => CheckpointError::Missing { path: self.location(path) },
             _ => self.failed("read", path, &error),
         };
+
         let mut file = File::open(full).map_err(failed)?;
         let whole = file.metadata().map_err(failed)?.len();
         file.seek(SeekFrom::Start(offset)).map_err(failed)?;
+
         let length = length.min(whole.saturating_sub(offset));
         let mut bytes = Vec::with_capacity(length as usize);
         file.take(length).read_to_end(&mut bytes).map_err(failed)?;
@@ -289,6 +300,7 @@ impl CheckpointStorage for LocalStorage {
             }
             _ => {}
         }
+
         if full.file_name().is_some_and(|name| name == METADATA) {
             // The files to which it refers are deleted next. Without a sync, a power failure could bring back the
             // metadata alone.
@@ -299,8 +311,9 @@ impl CheckpointStorage for LocalStorage {
                 _ => {}
             }
         }
+
         if let Some(folder) = full.parent() {
-            // Removes the folder only if it is empty. That of the job goes with its last file.
+            // Removes the folder only if it is empty, so a job's folder disappears with its last file.
             drop(fs::remove_dir(folder));
         }
         fail_point!("storage::after_delete");

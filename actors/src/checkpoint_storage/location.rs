@@ -43,12 +43,15 @@ impl Location {
     }
 }
 
-/// Fails if earlier versions took a URL for a local folder, and that is a checkpoint, or the folder of a job with one.
+/// Fails if earlier versions treated a URL as a local folder, and that is a checkpoint, or the folder of a job with one.
 pub fn check_not_stored_locally(url: &Path) -> Result<(), CheckpointError> {
     let is_url = split_url(url).is_some() || without_file_scheme(url) != url;
-    let Some(folder) = url.canonicalize().ok().filter(|_| is_url) else {
+    let Ok(folder) = url.canonicalize() else {
         return Ok(());
     };
+    if !is_url {
+        return Ok(());
+    }
 
     let storage = LocalStorage::new(&folder);
     let path = match newest(&storage)? {

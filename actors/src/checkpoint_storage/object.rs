@@ -105,6 +105,7 @@ impl ObjectStorage {
                 reason: error.to_string(),
                 advice: "let this user have more threads",
             })?;
+
         let shared = Shared {
             store,
             uploads,
@@ -127,15 +128,17 @@ impl ObjectStorage {
     /// Returns the names of the folders directly below this one.
     pub fn folders(&self) -> Result<Vec<String>, CheckpointError> {
         let prefix = self.folder("")?;
-        let listed = self.shared.store.list_with_delimiter(prefix.as_ref());
-        let listed = self.wait("list", "", listed)?;
-        let name = |path: &ObjectPath| path.filename().map(str::to_owned);
-        Ok(listed.common_prefixes.iter().filter_map(name).collect())
+        let request = self.shared.store.list_with_delimiter(prefix.as_ref());
+        let listed = self.wait("list", "", request)?;
+        Ok(listed
+            .common_prefixes
+            .iter()
+            .filter_map(|path| path.filename().map(str::to_owned))
+            .collect())
     }
 
     fn runtime(&self) -> &Runtime {
-        let runtime = self.shared.runtime.as_ref();
-        runtime.expect("it is taken when this is dropped")
+        self.shared.runtime.as_ref().expect("it is taken when this is dropped")
     }
 
     /// Waits for an answer of the store.
@@ -149,21 +152,22 @@ impl ObjectStorage {
         // A subtask reads its restored state on the thread of its arbiter, where waiting for another runtime panics.
         let answer = match tokio::runtime::Handle::try_current() {
             Ok(_) => std::thread::scope(|scope| {
-                let thread = std::thread::Builder::new().spawn_scoped(scope, wait);
-                let thread = thread.map_err(|error| StoreError::Generic {
-                    store: "thread",
-                    source: error.into(),
-                })?;
+                let thread =
+                    std::thread::Builder::new().spawn_scoped(scope, wait).map_err(|error| {
+                        StoreError::Generic { store: "thread", source: error.into() }
+                    })?;
                 thread.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic))
             }),
             Err(_) => wait(),
         };
+
         answer.map_err(|error| self.failed(action, path, &error))
     }
 
     fn failed(&self, action: &'static str, path: &str, error: &StoreError) -> CheckpointError {
         let hints = &self.shared.hints;
         let path = self.location(path);
+
         match error {
             StoreError::NotFound { .. } => CheckpointError::Missing { path },
             StoreError::AlreadyExists { .. } => CheckpointError::Exists { path },
@@ -183,12 +187,13 @@ impl ObjectStorage {
     /// Returns the object at a path.
     fn object(&self, path: &str) -> Result<ObjectPath, CheckpointError> {
         let bad = |reason| CheckpointError::BadPath { path: path.to_owned(), reason };
-        let inside = path
+        let is_inside = path
             .split('/')
             .all(|name| !matches!(name, "" | "." | "..") && !name.contains(['\\', '\0']));
-        if !inside {
+        if !is_inside {
             return Err(bad("it leads out of the storage's folder"));
         }
+
         ObjectPath::parse(join(&self.prefix, path)).map_err(|_| bad("no object can have that name"))
     }
 
@@ -250,6 +255,7 @@ impl CheckpointStorage for ObjectStorage {
     fn write_stream(&self, path: &str, make: &mut Make<'_>) -> Result<(), CheckpointError> {
         let object = self.object(path)?;
         may_fail!("object_store::before_put", self, "write", path);
+
         let mut upload =
             Upload { storage: self, path, object, gathered: Vec::new(), multipart: None };
         match make(&mut |bytes| upload.put(bytes)) {
@@ -259,6 +265,7 @@ impl CheckpointStorage for ObjectStorage {
                 return Err(error);
             }
         }
+
         may_fail!("object_store::after_put", self, "write", path);
         Ok(())
     }
@@ -275,6 +282,7 @@ impl CheckpointStorage for ObjectStorage {
         if has_content(self, path, bytes)? {
             return Ok(true);
         }
+
         let object = self.object(path)?;
         // The store may still execute a request after its timeout. Once the file exists, that changes nothing.
         if self.shared.publications.is_unanswered(&object) {
@@ -297,6 +305,7 @@ impl CheckpointStorage for ObjectStorage {
                 ),
             });
         }
+
         self.wait("read", path, self.receive(&object, found))
     }
 
@@ -308,6 +317,7 @@ impl CheckpointStorage for ObjectStorage {
         if offset >= end {
             return Ok(Vec::new());
         }
+
         let range = async {
             let found = self.get(&object, Some(offset..end)).await?;
             self.receive(&object, found).await
@@ -317,14 +327,17 @@ impl CheckpointStorage for ObjectStorage {
 
     fn list(&self, folder: &str) -> Result<Vec<Stored>, CheckpointError> {
         let folder_object = self.folder(folder)?;
-        let listed = self.shared.store.list(folder_object.as_ref());
-        let listed: Vec<_> = self.wait("list", folder, listed.try_collect())?;
-        let stored = listed.iter().map(|object| Stored {
-            path: self.path_of(&object.location),
-            length: object.size,
-            modified: Timestamp(object.last_modified.timestamp_millis()),
-        });
-        let mut all: Vec<_> = stored.collect();
+        let objects = self.shared.store.list(folder_object.as_ref());
+        let listed: Vec<_> = self.wait("list", folder, objects.try_collect())?;
+
+        let mut all: Vec<_> = listed
+            .iter()
+            .map(|object| Stored {
+                path: self.path_of(&object.location),
+                length: object.size,
+                modified: Timestamp(object.last_modified.timestamp_millis()),
+            })
+            .collect();
         all.sort_by(|a, b| a.path.cmp(&b.path));
         Ok(all)
     }
@@ -334,6 +347,7 @@ impl CheckpointStorage for ObjectStorage {
         may_fail!("object_store::before_delete", self, "delete", path);
         let deleted = self.wait("delete", path, self.shared.store.delete(&object));
         may_fail!("object_store::after_delete", self, "delete", path);
+
         match deleted {
             Err(CheckpointError::Missing { .. }) => Ok(()),
             deleted => deleted,
@@ -352,6 +366,7 @@ fn chain(error: &StoreError) -> String {
         }
         cause = error.source();
     }
+
     text.replace(char::is_control, " ")
 }
 

@@ -84,6 +84,7 @@ impl MockS3 {
         let listener = TcpListener::bind("127.0.0.1:0").expect("a free port");
         let address = listener.local_addr().expect("it is bound");
         let state: Arc<Mutex<State>> = Arc::default();
+
         let shared = state.clone();
         std::thread::spawn(move || {
             for connection in listener.incoming().flatten() {
@@ -92,6 +93,7 @@ impl MockS3 {
                 std::thread::spawn(move || drop(serve(connection, &state)));
             }
         });
+
         MockS3 { address, state }
     }
 
@@ -141,8 +143,11 @@ impl MockS3 {
     /// Returns the number of requests of this method for objects whose path ends with `path`.
     pub fn count(&self, method: &str, path: &str) -> usize {
         let state = lock(&self.state);
-        let requests = state.requests.iter();
-        requests.filter(|r| r.starts_with(method) && r.ends_with(path)).count()
+        state
+            .requests
+            .iter()
+            .filter(|request| request.starts_with(method) && request.ends_with(path))
+            .count()
     }
 }
 
@@ -150,6 +155,7 @@ fn serve(mut connection: TcpStream, state: &Mutex<State>) -> std::io::Result<()>
     let Some(request) = receive(&connection)? else {
         return Ok(());
     };
+
     let reaction = {
         let mut state = lock(state);
         let line = format!("{} {}", request.method, request.path);
@@ -166,6 +172,7 @@ fn serve(mut connection: TcpStream, state: &Mutex<State>) -> std::io::Result<()>
     if let Some(Reaction::Late(delay)) = reaction {
         wait(delay);
     }
+
     let response = match reaction {
         Some(Reaction::Status(status, code)) => Response {
             status,
@@ -179,12 +186,15 @@ fn serve(mut connection: TcpStream, state: &Mutex<State>) -> std::io::Result<()>
             matches!(reaction, Some(Reaction::Overwrite)),
         ),
     };
-    let (status, length) = (response.status, response.body.len());
+
+    let status = response.status;
+    let length = response.body.len();
     let head = format!(
         "HTTP/1.1 {status} Answer\r\nConnection: close\r\nContent-Length: {length}\r\n{}\r\n",
         response.headers
     );
     connection.write_all(head.as_bytes())?;
+
     let body = match request.method.as_str() {
         "HEAD" => &[],
         _ => response.body.as_slice(),
@@ -213,6 +223,7 @@ fn receive(connection: &TcpStream) -> std::io::Result<Option<Request>> {
     let (path, query) = target.split_once('?').unwrap_or((target, ""));
     let path = decode(path);
     let in_bucket = path.trim_start_matches('/').strip_prefix(BUCKET);
+
     let mut headers = BTreeMap::new();
     loop {
         let mut line = String::new();
@@ -222,10 +233,11 @@ fn receive(connection: &TcpStream) -> std::io::Result<Option<Request>> {
         };
         headers.insert(name.to_ascii_lowercase(), value.trim().to_owned());
     }
-    let length = headers.get("content-length");
-    let length = length.and_then(|length| length.parse().ok()).unwrap_or(0);
+
+    let length = headers.get("content-length").and_then(|length| length.parse().ok()).unwrap_or(0);
     let mut body = vec![0; length];
     reader.read_exact(&mut body)?;
+
     Ok(Some(Request {
         method: method.to_owned(),
         path: in_bucket.map_or(&*path, |path| path.trim_start_matches('/')).to_owned(),
@@ -269,12 +281,14 @@ fn execute(
             let Some(object) = found else {
                 return answer(404, String::new(), b"<Error/>".to_vec());
             };
+
             let length = object.len();
             let range = request.headers.get("range").and_then(|range| {
                 let (start, end) = range.strip_prefix("bytes=")?.split_once('-')?;
                 let end: usize = end.parse().ok()?;
                 Some((start.parse().ok()?, end.min(length - 1)))
             });
+
             let etag = "ETag: \"same\"\r\nLast-Modified: Fri, 01 Jan 2100 00:00:00 GMT\r\n";
             match range {
                 None => answer(200, etag.to_owned(), object.clone()),
@@ -321,9 +335,9 @@ fn metadata(path: &str) -> &'static str {
 
 /// Lists objects. Their dates are in the far future, so that no object counts as an orphan.
 fn list(request: &Request, objects: &BTreeMap<String, Vec<u8>>) -> Vec<u8> {
-    let mut parameters = request.query.split('&');
-    let prefix = parameters.find_map(|one| one.strip_prefix("prefix="));
+    let prefix = request.query.split('&').find_map(|parameter| parameter.strip_prefix("prefix="));
     let prefix = decode(prefix.unwrap_or_default());
+
     let mut text = "<ListBucketResult>".to_owned();
     for (path, object) in objects.iter().filter(|(path, _)| path.starts_with(&prefix)) {
         let length = object.len();

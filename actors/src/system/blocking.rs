@@ -6,6 +6,7 @@ use tidegate_engine::error::{Error, Result, catch};
 pub(crate) async fn blocking<T: Send + 'static>(
     work: impl FnOnce() -> Result<T> + Send + 'static,
 ) -> Result<T> {
-    let work = tokio::task::spawn_blocking(move || catch(work));
-    work.await.unwrap_or_else(|error| Err(Error::internal(error)))
+    tokio::task::spawn_blocking(move || catch(work))
+        .await
+        .unwrap_or_else(|error| Err(Error::internal(error)))
 }

@@ -13,19 +13,22 @@ const MAX_SEARCHED_LINES: usize = 20;
 /// assert_eq!(last_words(refused), "error: unexpected argument '--foo'");
 /// ```
 pub fn last_words(text: &str) -> String {
-    let lines = text.lines().rev().map(str::trim);
     let advice = [
         "note: run with `RUST_BACKTRACE",
         // It follows the message about memory that has run out.
         "skipping backtrace printing",
         "For more information, try",
     ];
-    let lines =
-        lines.filter(|line| !line.is_empty() && !advice.iter().any(|a| line.starts_with(a)));
-    let lines: Vec<&str> = lines.take(MAX_SEARCHED_LINES).collect();
+    let lines: Vec<&str> = text
+        .lines()
+        .rev()
+        .map(str::trim)
+        .filter(|line| !line.is_empty() && !advice.iter().any(|start| line.starts_with(start)))
+        .take(MAX_SEARCHED_LINES)
+        .collect();
+
     let is_error = |line: &&&str| line.starts_with("error: ") || line.starts_with("Error: ");
-    let last = lines.iter().find(is_error).or(lines.first());
-    last.copied().unwrap_or_default().to_owned()
+    lines.iter().find(is_error).or(lines.first()).copied().unwrap_or_default().to_owned()
 }
 
 /// Returns `true` if a signal from outside ended the process with this [`ExitStatus`](std::process::ExitStatus), so
@@ -57,7 +60,7 @@ pub fn was_killed(status: &str) -> bool {
 /// # Ok::<(), std::io::Error>(())
 /// ```
 pub fn is_crash(status: &str) -> bool {
-    // A worker without a master ends with 0, and a process that could not start has neither.
+    // A worker without a master exits with 0. A process that could not start has no exit status and no signal.
     let has_failed = status.starts_with("exit status: ") && status != "exit status: 0";
     (has_failed || status.starts_with("signal: ")) && !was_killed(status)
 }

@@ -51,7 +51,9 @@ fn set(point: &str) -> Result<(), String> {
             .and_then(|times| times.parse::<u64>().ok())
             .ok_or("expected exit, or TIMES*exit")?,
     };
-    let (reached, point_name) = (std::sync::atomic::AtomicU64::new(0), name.to_owned());
+
+    let reached = std::sync::atomic::AtomicU64::new(0);
+    let point_name = name.to_owned();
     fail::cfg_callback(name, move || {
         let before = reached.fetch_add(1, std::sync::atomic::Ordering::SeqCst);
         if before + 1 == times {

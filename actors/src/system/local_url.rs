@@ -5,8 +5,8 @@ use std::net::IpAddr;
 /// Returns `true` if a URL leads to this machine.
 pub(crate) fn is_local(url: &str) -> bool {
     let url = reqwest::Url::parse(url).ok();
-    let host = url.as_ref().and_then(reqwest::Url::host_str);
-    let host = host.unwrap_or_default().trim_matches(['[', ']']);
+    let host =
+        url.as_ref().and_then(reqwest::Url::host_str).unwrap_or_default().trim_matches(['[', ']']);
     host == "localhost" || host.parse::<IpAddr>().is_ok_and(|ip| ip.is_loopback())
 }
 

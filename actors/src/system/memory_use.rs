@@ -26,8 +26,8 @@ pub fn cpu_time() -> Duration {
 pub(crate) fn idle_time() -> Option<Duration> {
     let all = std::fs::read_to_string("/proc/stat").ok()?;
     // After the word `cpu` come the ticks for user, nice, system, idle, and waiting for disks.
-    let ticks = all.split_whitespace().skip(4).take(2);
-    let ticks: u64 = ticks.map(|ticks| ticks.parse().unwrap_or(0)).sum();
+    let ticks: u64 =
+        all.split_whitespace().skip(4).take(2).map(|ticks| ticks.parse().unwrap_or(0)).sum();
     Some(Duration::from_millis(ticks * 1000 / TICKS_PER_SECOND))
 }
 
@@ -52,7 +52,7 @@ impl MemoryUse {
         self.watch_state_without(0);
     }
 
-    /// Does the same, but doesn't count `network` bytes of the process.
+    /// Works like [`Self::watch_state`], but doesn't count `network` bytes of the process.
     pub(crate) fn watch_state_without(&mut self, network: u64) {
         let Some(limit) = self.spill_threshold else {
             return;
@@ -60,6 +60,7 @@ impl MemoryUse {
         if resident_bytes().is_none_or(|bytes| bytes.saturating_sub(network) <= limit) {
             return;
         }
+
         match &self.state {
             Some(state) if state.must_spill() => {}
             Some(state) => {
@@ -86,17 +87,18 @@ impl MemoryUse {
         self.share_without(0)
     }
 
-    /// Returns the same, but doesn't count `network` bytes of the process.
+    /// Works like [`Self::share`], but doesn't count `network` bytes of the process.
     pub(crate) fn share_without(&self, network: u64) -> f64 {
-        let figures = self.budget.stats();
-        let pooled = figures.current_usage as f64 / figures.max_bytes.max(1) as f64;
+        let stats = self.budget.stats();
+        let pooled = stats.current_usage as f64 / stats.max_bytes.max(1) as f64;
         let resident = match (self.resident_limit, resident_bytes()) {
             (Some(limit), Some(bytes)) => {
                 bytes.saturating_sub(network) as f64 / limit.max(1) as f64
             }
             _ => 0.0,
         };
-        let beyond = self.state.as_ref().map_or(0.0, |s| s.pressure() - 1.0);
+        let beyond = self.state.as_ref().map_or(0.0, |state| state.pressure() - 1.0);
+
         let in_process = pooled.max(resident).max(beyond);
         in_process.max(self.workers.memory()).min(1.0)
     }
@@ -156,8 +158,8 @@ pub(crate) fn machine_memory() -> Option<u64> {
 
 /// Returns the bytes on a line of `/proc` that begins with `name`, and has a number of kB.
 fn kibibytes(text: &str, name: &str) -> Option<u64> {
-    let figure = text.lines().find_map(|line| line.strip_prefix(name))?;
-    let kib: u64 = figure.trim().strip_suffix("kB")?.trim().parse().ok()?;
+    let value = text.lines().find_map(|line| line.strip_prefix(name))?;
+    let kib: u64 = value.trim().strip_suffix("kB")?.trim().parse().ok()?;
     kib.checked_mul(1024)
 }
 

@@ -54,6 +54,7 @@ impl PortRange {
                 listener => return listener,
             }
         }
+
         let reason = format!("the ports {self} are all in use; widen taskmanager.data.bind-port");
         Err(io::Error::new(io::ErrorKind::AddrInUse, reason))
     }

@@ -1,4 +1,4 @@
-//! Files and folders that only their user may read, such as the tokens, logs and records of a cluster.
+//! Files and folders that only their user may read, such as tokens, logs and the cluster state.
 
 use rustix::fs::Mode;
 use std::fs::{self, DirBuilder, File, Metadata, OpenOptions, Permissions};
@@ -45,6 +45,7 @@ fn restrict(path: &Path, found: &Metadata) {
     if mode & OTHERS_MODE == 0 || is_shared || !is_own {
         return;
     }
+
     let private = Permissions::from_mode(mode & 0o7777 & !OTHERS_MODE);
     // Some file systems have no permissions, and the cluster must run on them, too.
     if let Err(error) = fs::set_permissions(path, private) {
@@ -89,6 +90,7 @@ pub fn restrict_all(path: &Path) {
         }
         Ok(())
     };
+
     if let Err(error) = restricted() {
         warn(path, &error);
     }
@@ -136,10 +138,12 @@ pub fn write(path: &Path, content: &[u8]) -> io::Result<()> {
     if let Some(folder) = path.parent() {
         create_missing_dirs(folder)?;
     }
+
     // A new file is private from the start, unlike an existing one whose permissions change later.
     let name = path.file_name().unwrap_or_default().to_string_lossy();
     let new = path.with_file_name(format!("{name}.{}.new", std::process::id()));
     let _ = fs::remove_file(&new);
+
     let mut out = open(&new, OpenOptions::new().write(true).create_new(true))?;
     out.write_all(content)?;
     fs::rename(new, path)

@@ -26,8 +26,9 @@ const BUILD_ID_OWNER: &[u8] = b"GNU\0";
 /// Checkpoints of such a program are restored like those of another program, which takes longer.
 pub(crate) fn identifier() -> Option<&'static str> {
     static KNOWN: OnceLock<Option<String>> = OnceLock::new();
-    let read = || File::open(EXECUTABLE).and_then(|file| build_id(&file)).ok().flatten();
-    KNOWN.get_or_init(read).as_deref()
+    KNOWN
+        .get_or_init(|| File::open(EXECUTABLE).and_then(|file| build_id(&file)).ok().flatten())
+        .as_deref()
 }
 
 /// Reads a number at an offset, in the byte order of this machine.
@@ -51,18 +52,20 @@ fn build_id(file: &File) -> io::Result<Option<String>> {
     let segments = || {
         // The ELF header has the offset of the segment table, and the size and number of its entries.
         let at = number!(head, 0x20, u64)?;
-        let (size, count) = (number!(head, 0x36, u16)?, number!(head, 0x38, u16)?);
+        let size = number!(head, 0x36, u16)?;
+        let count = number!(head, 0x38, u16)?;
         head.starts_with(MAGIC).then_some((at, size, count))
     };
     let Some((at, size, count)) = segments() else {
         return Ok(None);
     };
+
     for segment in 0..u64::from(count) {
         let segment = read(file, at + segment * u64::from(size), size.into())?;
         // An entry contains the type of its segment, and the offset and size of its content.
-        let notes = (number!(segment, 0, u32) == Some(NOTE_SEGMENT))
-            .then(|| number!(segment, 8, u64).zip(number!(segment, 0x20, u64)));
-        if let Some((at, length)) = notes.flatten()
+        if number!(segment, 0, u32) == Some(NOTE_SEGMENT)
+            && let Some(at) = number!(segment, 8, u64)
+            && let Some(length) = number!(segment, 0x20, u64)
             && let Some(id) = in_notes(&read(file, at, length as usize)?)
         {
             return Ok(Some(id));
@@ -77,6 +80,7 @@ fn in_notes(mut notes: &[u8]) -> Option<String> {
         let owner = number!(notes, 0, u32)? as usize;
         let length = number!(notes, 4, u32)? as usize;
         let kind = number!(notes, 8, u32)?;
+
         // Three numbers come first. Owner and content are padded to four bytes.
         let begin = 12 + owner.next_multiple_of(4);
         let content = notes.get(begin..begin.checked_add(length)?)?;

@@ -30,18 +30,22 @@ impl SubtaskThreads {
     /// Starts `count` threads.
     pub(crate) fn start(&self, count: usize) -> Vec<Arbiter> {
         let first = STARTED.fetch_add(count, Relaxed);
-        let names = (first..first + count).map(|number| format!("subtasks-{number}"));
-        let names = self.0.get_or_init(|| names.collect());
-        let start = |name: &String| {
-            let arbiter = Arbiter::new();
-            let name = CString::new(name.as_str()).unwrap_or_default();
-            // A thread without a name works too.
-            arbiter.spawn_fn(move || {
-                let _ = rustix::thread::set_name(&name);
-            });
-            arbiter
-        };
-        names.iter().map(start).collect()
+        let names = self.0.get_or_init(|| {
+            (first..first + count).map(|number| format!("subtasks-{number}")).collect()
+        });
+
+        names
+            .iter()
+            .map(|name| {
+                let arbiter = Arbiter::new();
+                let name = CString::new(name.as_str()).unwrap_or_default();
+                // A thread without a name works too.
+                arbiter.spawn_fn(move || {
+                    let _ = rustix::thread::set_name(&name);
+                });
+                arbiter
+            })
+            .collect()
     }
 
     /// Returns the name of the thread that runs the subtasks with this number; `None` if none runs in this process.

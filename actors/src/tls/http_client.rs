@@ -43,20 +43,22 @@ impl Connector<Box<dyn Transport>> for TlsConnector {
             }
             chained => return Ok(chained),
         };
-        let unknown = || {
+
+        let config = self.0.clone().ok_or_else(|| {
             io::Error::other(
                 "its certificate can't be checked; name the CA in security.ssl.rest.truststore",
             )
-        };
-        let config = self.0.clone().ok_or_else(unknown)?;
+        })?;
         let host = details.uri.host().unwrap_or_default();
-        let name = ServerName::try_from(host.trim_matches(['[', ']']).to_owned());
-        let session = ClientConnection::new(config, name.map_err(io::Error::other)?);
-        let session = session.map_err(io::Error::other)?;
+        let name = ServerName::try_from(host.trim_matches(['[', ']']).to_owned())
+            .map_err(io::Error::other)?;
+        let session = ClientConnection::new(config, name).map_err(io::Error::other)?;
+
         let mut socket = TransportAdapter::new(plain, details.current_time.clone());
         socket.set_timeout(details.timeout);
         let mut stream = StreamOwned::new(session, socket);
         stream.conn.complete_io(&mut stream.sock)?;
+
         let config = details.config;
         let buffers = LazyBuffers::new(config.input_buffer_size(), config.output_buffer_size());
         Ok(Some(Box::new(Encrypted { buffers, stream })))

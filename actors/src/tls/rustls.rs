@@ -34,7 +34,7 @@ fn provider() -> Arc<CryptoProvider> {
     Arc::new(ring::default_provider())
 }
 
-fn unread(path: &Path, reason: impl ToString) -> TlsError {
+fn unreadable(path: &Path, reason: impl ToString) -> TlsError {
     TlsError::File { path: path.display().to_string(), reason: reason.to_string() }
 }
 
@@ -42,36 +42,35 @@ fn unread(path: &Path, reason: impl ToString) -> TlsError {
 fn certificates(path: &Path) -> Result<Vec<CertificateDer<'static>>, TlsError> {
     let read = || CertificateDer::pem_file_iter(path)?.collect::<Result<Vec<_>, pem::Error>>();
     let found = read().map_err(|error| match error {
-        pem::Error::Io(error) => unread(path, error),
-        error => unread(path, error),
+        pem::Error::Io(error) => unreadable(path, error),
+        error => unreadable(path, error),
     })?;
     if found.is_empty() {
-        return Err(unread(path, "it has no certificate"));
+        return Err(unreadable(path, "it has no certificate"));
     }
     Ok(found)
 }
 
 fn read_key(path: &Path) -> Result<PrivateKeyDer<'static>, TlsError> {
     PrivateKeyDer::from_pem_file(path).map_err(|error| match error {
-        pem::Error::NoItemsFound => unread(path, "it has no private key"),
-        error => unread(path, error),
+        pem::Error::NoItemsFound => unreadable(path, "it has no private key"),
+        error => unreadable(path, error),
     })
 }
 
 /// Reads a certificate with its key.
 fn read_keystore(path: &Path) -> Result<CertifiedKey, TlsError> {
     let chain = certificates(path)?;
-    let read = CertifiedKey::from_der(chain, read_key(path)?, &provider());
-    read.map_err(|error| match error {
+    CertifiedKey::from_der(chain, read_key(path)?, &provider()).map_err(|error| match error {
         rustls::Error::InconsistentKeys(_) => TlsError::OtherKey(path.display().to_string()),
-        error => unread(path, error),
+        error => unreadable(path, error),
     })
 }
 
 fn read_truststore(path: &Path) -> Result<Arc<RootCertStore>, TlsError> {
     let mut roots = RootCertStore::empty();
     for certificate in certificates(path)? {
-        roots.add(certificate).map_err(|error| unread(path, error))?;
+        roots.add(certificate).map_err(|error| unreadable(path, error))?;
     }
     Ok(Arc::new(roots))
 }
@@ -208,8 +207,7 @@ impl TlsFiles {
         let roots = read_truststore(&self.truststore)?;
         let verifier = WebPkiClientVerifier::builder_with_provider(roots, provider());
         let verifier = if is_required { verifier } else { verifier.allow_unauthenticated() };
-        let built = verifier.build();
-        built.map_err(|error| unread(&self.truststore, error))
+        verifier.build().map_err(|error| unreadable(&self.truststore, error))
     }
 
     /// Returns the settings of a server.
@@ -219,11 +217,12 @@ impl TlsFiles {
             Callers::Role(role) => Arc::new(OfRole { role, verifier }),
             _ => verifier,
         };
-        let missing = || unread(&self.truststore, "a server also needs a key and a certificate");
-        let keystore = self.keystore.as_deref().ok_or_else(missing)?;
-        let config = ServerConfig::builder_with_provider(provider());
-        let config = config.with_safe_default_protocol_versions();
-        let mut config = config
+        let keystore = self.keystore.as_deref().ok_or_else(|| {
+            unreadable(&self.truststore, "a server also needs a key and a certificate")
+        })?;
+
+        let mut config = ServerConfig::builder_with_provider(provider())
+            .with_safe_default_protocol_versions()
             .expect("ring knows all versions")
             .with_client_cert_verifier(verifier)
             .with_cert_resolver(Keystore::open(keystore)?);
@@ -237,16 +236,19 @@ impl TlsFiles {
     /// for the server's address.
     pub fn client(&self, server: Option<CertificateRole>) -> Result<ClientConfig, TlsError> {
         let roots = read_truststore(&self.truststore)?;
-        let verifier = WebPkiServerVerifier::builder_with_provider(roots, provider()).build();
-        let verifier = verifier.map_err(|error| unread(&self.truststore, error))?;
+        let verifier = WebPkiServerVerifier::builder_with_provider(roots, provider())
+            .build()
+            .map_err(|error| unreadable(&self.truststore, error))?;
         let verifier: Arc<dyn ServerCertVerifier> = match server {
             Some(role) => Arc::new(OfRole { role, verifier }),
             None => verifier,
         };
-        let config = ClientConfig::builder_with_provider(provider());
-        let config = config.with_safe_default_protocol_versions();
-        let config = config.expect("ring knows all versions").dangerous();
-        let config = config.with_custom_certificate_verifier(verifier);
+
+        let config = ClientConfig::builder_with_provider(provider())
+            .with_safe_default_protocol_versions()
+            .expect("ring knows all versions")
+            .dangerous()
+            .with_custom_certificate_verifier(verifier);
         Ok(match &self.keystore {
             Some(keystore) => config.with_client_cert_resolver(Keystore::open(keystore)?),
             None => config.with_no_client_auth(),
@@ -265,12 +267,14 @@ impl TlsFiles {
         let Some(path) = &self.keystore else {
             return Ok(());
         };
+
         let keystore = read_keystore(path)?;
         let (certificate, intermediates) = keystore.cert.split_first().expect("it was not empty");
         let now = Duration::from_millis(Clock::System.now().0.max(0) as u64);
         let now = UnixTime::since_unix_epoch(now + time);
-        let as_client = self.client_verifier(true)?;
-        let as_client = as_client.verify_client_cert(certificate, intermediates, now);
+
+        let as_client =
+            self.client_verifier(true)?.verify_client_cert(certificate, intermediates, now);
         // Public CAs only sign certificates for servers.
         let as_server = || {
             let algorithms = provider().signature_verification_algorithms.all;
@@ -286,6 +290,7 @@ impl TlsFiles {
         let Err(error) = as_client.map(drop).or_else(|error| as_server().map_err(|_| error)) else {
             return Ok(());
         };
+
         let path = path.display().to_string();
         Err(match error {
             rustls::Error::InvalidCertificate(CertificateError::ExpiredContext {
@@ -315,10 +320,9 @@ pub struct PeerCertificate {
 impl PeerCertificate {
     /// Creates it from a certificate that a handshake has verified.
     pub fn new(certificate: CertificateDer<'static>) -> Self {
-        let mut shown = PeerCertificate { certificate, role: None };
-        let mut roles = CertificateRole::ALL.into_iter();
-        shown.role = roles.find(|role| shown.is_valid_for(role.name()));
-        shown
+        let mut peer = PeerCertificate { certificate, role: None };
+        peer.role = CertificateRole::ALL.into_iter().find(|role| peer.is_valid_for(role.name()));
+        peer
     }
 
     /// Returns `true` if the certificate is valid for a DNS name or an IP address.

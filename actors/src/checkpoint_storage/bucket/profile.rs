@@ -65,7 +65,7 @@ impl Profile {
                     == self.name;
                 self.is_found |= is_inside;
                 indent_of_setting = usize::MAX;
-            } else if let Some((name, value)) = content.split_once('=').filter(|_| is_inside) {
+            } else if is_inside && let Some((name, value)) = content.split_once('=') {
                 self.settings.insert(name.trim().to_ascii_lowercase(), value.trim().to_owned());
                 indent_of_setting = indent;
             }

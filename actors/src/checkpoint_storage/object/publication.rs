@@ -3,7 +3,7 @@
 use super::{ObjectStorage, status};
 use object_store::path::Path as ObjectPath;
 use object_store::{Error as StoreError, ObjectStore, PutMode, PutPayload};
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
 use std::time::Duration;
@@ -27,13 +27,9 @@ pub(super) struct Publications {
 }
 
 impl Publications {
-    fn unanswered(&self) -> MutexGuard<'_, BTreeSet<ObjectPath>> {
-        self.unanswered.lock()
-    }
-
     /// Returns `true` if the store may still create this object.
     pub fn is_unanswered(&self, object: &ObjectPath) -> bool {
-        self.unanswered().contains(object)
+        self.unanswered.lock().contains(object)
     }
 }
 
@@ -47,19 +43,21 @@ impl ObjectStorage {
         bytes: &[u8],
     ) -> Result<(), CheckpointError> {
         let publications = &self.shared.publications;
+        // A store that ignores the condition would overwrite an existing object, so check for one first.
         if publications.overwrites.load(SeqCst) && has_content(self, path, bytes)? {
             return Ok(());
         }
+
         let payload = PutPayload::from(bytes.to_vec());
         for _ in 0..MAX_CONFLICTS {
             match self.put_new(object, &payload) {
                 Ok(()) => {
-                    publications.unanswered().remove(object);
+                    publications.unanswered.lock().remove(object);
                     self.probe(object, &payload);
                     return Ok(());
                 }
                 Err(StoreError::AlreadyExists { .. }) if has_content(self, path, bytes)? => {
-                    publications.unanswered().remove(object);
+                    publications.unanswered.lock().remove(object);
                     return Ok(());
                 }
                 // S3 reports a conflict with a concurrent request in the same way, and expects a retry.
@@ -70,12 +68,13 @@ impl ObjectStorage {
                 }
                 Err(error) => {
                     if !is_rejection(&error) {
-                        publications.unanswered().insert(object.clone());
+                        publications.unanswered.lock().insert(object.clone());
                     }
                     return Err(self.failed("write", path, &error));
                 }
             }
         }
+
         Err(CheckpointError::Failed {
             action: "write",
             path: self.location(path),
@@ -97,6 +96,7 @@ impl ObjectStorage {
         if publications.is_probed.swap(true, SeqCst) || self.put_new(object, payload).is_err() {
             return;
         }
+
         publications.overwrites.store(true, SeqCst);
         tracing::warn!(
             "{} ignores conditions such as If-None-Match, so two runs of one job can overwrite each other's checkpoints; \

@@ -40,7 +40,9 @@ impl ObjectStorage {
         let mut rest = found.range.clone();
         let reserved = (rest.end - rest.start).min(MAX_RESERVED_BYTES);
         let mut bytes = Vec::with_capacity(reserved as usize);
-        let (mut response, mut failures) = (found.into_stream(), 0);
+
+        let mut response = found.into_stream();
+        let mut failures = 0;
         while rest.start < rest.end {
             match response.next().await {
                 Some(Ok(chunk)) => {
@@ -55,12 +57,14 @@ impl ObjectStorage {
                     if failures >= MAX_FAILURES {
                         return Err(error);
                     }
+
                     tracing::debug!(%object, missing = rest.end - rest.start, "resuming a response: {error}");
                     tokio::time::sleep(RETRY_DELAY).await;
                     response = self.get(object, Some(rest.clone())).await?.into_stream();
                 }
             }
         }
+
         Ok(bytes)
     }
 }

@@ -30,13 +30,14 @@ impl Upload<'_> {
                 self.gathered.extend_from_slice(bytes);
                 return Ok(());
             }
-            let store = &self.storage.shared.uploads;
-            let multipart = store.put_multipart(&self.object);
-            let multipart = self.storage.wait("write", self.path, multipart)?;
+
+            let request = self.storage.shared.uploads.put_multipart(&self.object);
+            let multipart = self.storage.wait("write", self.path, request)?;
             self.multipart = Some(WriteMultipart::new_with_chunk_size(multipart, PART_SIZE));
             let gathered = std::mem::take(&mut self.gathered);
             self.send(&gathered)?;
         }
+
         self.send(bytes)
     }
 
@@ -45,6 +46,7 @@ impl Upload<'_> {
         let Some(multipart) = &mut self.multipart else {
             return Ok(());
         };
+
         // `write` never waits, so the pieces must be small to bound the number of parts in memory.
         for piece in bytes.chunks(PART_SIZE) {
             may_fail!("object_store::before_part", storage, "write", path);
@@ -68,6 +70,7 @@ impl Upload<'_> {
             let put = store.put(&self.object, PutPayload::from(self.gathered));
             return storage.wait("write", path, put).map(drop);
         };
+
         // The failpoint returns from its function, and the parts must be deleted before `finish` returns.
         let before = || {
             may_fail!("object_store::before_finish", storage, "write", path);
@@ -78,6 +81,7 @@ impl Upload<'_> {
             self.abort();
             return Err(error);
         }
+
         storage.wait("write", path, multipart.finish())?;
         may_fail!("object_store::after_finish", storage, "write", path);
         Ok(())

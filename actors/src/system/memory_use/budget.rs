@@ -19,8 +19,8 @@ impl MemoryFractions {
     pub fn new(managed: f64, network: f64) -> Option<Self> {
         // 0.7 + 0.2 must not fail because of rounding.
         let sum = ((managed + network) * 1e6).round() / 1e6;
-        let is_valid = [managed, network, sum].map(|part| Self::RANGE.contains(&part));
-        (is_valid == [true; 3]).then_some(MemoryFractions { managed, network })
+        let is_valid = [managed, network, sum].iter().all(|part| Self::RANGE.contains(part));
+        is_valid.then_some(MemoryFractions { managed, network })
     }
 
     /// Returns the budget of a worker, or of a TaskManager, with `total` bytes.

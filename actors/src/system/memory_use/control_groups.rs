@@ -58,30 +58,36 @@ impl ControlGroups {
     /// ```
     pub fn find(process: &Path, root: &Path) -> Self {
         let read = |name| fs::read_to_string(process.join(name)).unwrap_or_default();
-        let (groups, mounts) = (read("cgroup"), read("mountinfo"));
+        let groups = read("cgroup");
+        let mounts = read("mountinfo");
         let mounts: Vec<Mount> = mounts.lines().filter_map(Mount::parse).collect();
-        let with = |controller: &str| {
+
+        let groups_of = |controller: &str| {
             let found = groups.lines().filter_map(|line| {
                 let mut fields = line.splitn(3, ':').skip(1);
-                let (controllers, path) = (fields.next()?, Path::new(fields.next()?));
+                let controllers = fields.next()?;
+                let path = Path::new(fields.next()?);
                 // Only version 2 has one group for all controllers, and names none.
                 let version = match controllers {
                     "" => Version::Two,
-                    _ if controllers.split(',').any(|one| one == controller) => Version::One,
+                    _ if controllers.split(',').any(|name| name == controller) => Version::One,
                     _ => return None,
                 };
-                let mounts = mounts.iter();
-                let mounts = mounts.filter(|mount| mount.has(version, controller));
+
                 // The mount that shows the most groups above this one.
-                let mount = mounts.min_by_key(|mount| {
-                    let depth = mount.top.components().count();
-                    (!path.starts_with(&mount.top), depth)
-                })?;
+                let mount = mounts
+                    .iter()
+                    .filter(|mount| mount.has(version, controller))
+                    .min_by_key(|mount| {
+                        let depth = mount.top.components().count();
+                        (!path.starts_with(&mount.top), depth)
+                    })?;
                 Some(mount.groups(version, path, root))
             });
             found.flatten().collect()
         };
-        ControlGroups { memory: with("memory"), cpu: with("cpu") }
+
+        ControlGroups { memory: groups_of("memory"), cpu: groups_of("cpu") }
     }
 
     /// Returns the lowest memory limit, in bytes. Version 1 has a huge number where there is no limit.
@@ -93,11 +99,11 @@ impl ControlGroups {
     pub fn find_full(&self, percent: u64) -> Option<FullGroup> {
         self.memory.iter().find_map(|group| {
             let limit = group.memory_limit()?;
-            let least = (u128::from(limit) * u128::from(percent) / 100) as u64;
+            let threshold = (u128::from(limit) * u128::from(percent) / 100) as u64;
             // Linux has to add up the statistics when they are read, so the total comes first.
-            let total = group.memory_in_use().filter(|used| *used >= least)?;
+            let total = group.memory_in_use().filter(|used| *used >= threshold)?;
             let used = total.saturating_sub(group.droppable_cache());
-            (used >= least).then_some(FullGroup { used, limit })
+            (used >= threshold).then_some(FullGroup { used, limit })
         })
     }
 
@@ -110,8 +116,7 @@ impl ControlGroups {
 
     /// Returns the lowest processor quota, in cores.
     pub fn cores(&self) -> Option<f64> {
-        let quotas = self.cpu.iter().filter_map(Group::cores);
-        quotas.min_by(f64::total_cmp)
+        self.cpu.iter().filter_map(Group::cores).min_by(f64::total_cmp)
     }
 }
 
@@ -177,10 +182,11 @@ impl Group {
 
 /// Returns the sum of the named numbers in a file with a name and a number on each line; `None` if it has none of them.
 fn statistic(text: &str, names: &[&str]) -> Option<u64> {
-    let lines = text.lines().filter_map(|line| line.split_once(' '));
-    let found = lines.filter(|(name, _)| names.contains(name));
-    let numbers = found.filter_map(|(_, number)| number.trim().parse::<u64>().ok());
-    numbers.reduce(u64::saturating_add)
+    text.lines()
+        .filter_map(|line| line.split_once(' '))
+        .filter(|(name, _)| names.contains(name))
+        .filter_map(|(_, number)| number.trim().parse::<u64>().ok())
+        .reduce(u64::saturating_add)
 }
 
 /// A mounted hierarchy of groups.
@@ -209,7 +215,7 @@ impl Mount {
     fn has(&self, version: Version, controller: &str) -> bool {
         match version {
             Version::One => {
-                self.kind == "cgroup" && self.options.split(',').any(|one| one == controller)
+                self.kind == "cgroup" && self.options.split(',').any(|option| option == controller)
             }
             Version::Two => self.kind == "cgroup2",
         }
@@ -220,16 +226,22 @@ impl Mount {
         let point = self.point.strip_prefix("/").unwrap_or(&self.point);
         let top = root.join(point);
         // A path that leads out of its namespace is not visible here, but the group at the mount point limits as well.
-        let below = path.strip_prefix(&self.top).ok();
-        let below = below.filter(|path| !path.components().any(|c| c == Component::ParentDir));
+        let below = path
+            .strip_prefix(&self.top)
+            .ok()
+            .filter(|path| !path.components().any(|component| component == Component::ParentDir));
         let lowest = below.map_or(top.clone(), |below| top.join(below));
-        let visible = lowest.ancestors().take_while(|folder| folder.starts_with(&top));
-        let groups = visible.map(|folder| Group { version, folder: folder.to_owned() });
+
         // Before Linux 5.11, a group of version 1 could ignore those below it.
-        let limits = |group: &Group| {
+        let limits_process = |group: &Group| {
             group.folder == lowest || group.number("memory.use_hierarchy") != Some(0)
         };
-        groups.filter(limits).collect()
+        lowest
+            .ancestors()
+            .take_while(|folder| folder.starts_with(&top))
+            .map(|folder| Group { version, folder: folder.to_owned() })
+            .filter(limits_process)
+            .collect()
     }
 }
 

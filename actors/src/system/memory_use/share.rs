@@ -61,7 +61,8 @@ impl MemoryBoard {
         share: u64,
         fractions: MemoryFractions,
     ) -> [(&'static str, String); 3] {
-        let (process, file) = (std::process::id(), self.0.as_raw_fd());
+        let process = std::process::id();
+        let file = self.0.as_raw_fd();
         [
             (SHARE, share.to_string()),
             (BOARD, format!("/proc/{process}/fd/{file}")),
@@ -97,9 +98,11 @@ impl MemoryShare {
     /// Shows the TaskManager how much memory this process uses.
     pub fn publish(&self, used: MemoryParts) {
         let numbers = [used.state, used.network].map(u64::to_le_bytes);
-        let board = OpenOptions::new().write(true).open(&self.board);
         // After an error, the TaskManager shows the last numbers.
-        let _ = board.and_then(|board| board.write_all_at(numbers.as_flattened(), REPORT_OFFSET));
+        let _ = OpenOptions::new()
+            .write(true)
+            .open(&self.board)
+            .and_then(|board| board.write_all_at(numbers.as_flattened(), REPORT_OFFSET));
     }
 }
 
