@@ -64,6 +64,7 @@ mod pages {
         // SAFETY: it maps new memory wherever the system likes to, and no file.
         let start = unsafe { mmap_anonymous(ptr::null_mut(), whole, access, MapFlags::PRIVATE) };
         let start = start.ok()?.cast::<u8>();
+
         let padding = start.addr().wrapping_neg() % HUGE_PAGE_BYTES;
         let first = start.wrapping_add(padding);
         // SAFETY: both pieces lie in what was mapped just now, at its two ends, and no pointer to them exists yet.
@@ -71,6 +72,7 @@ mod pages {
             unmap(start, padding);
             unmap(first.wrapping_add(size), HUGE_PAGE_BYTES - padding);
         }
+
         // A system without huge pages refuses the advice. The memory works all the same.
         // SAFETY: the memory is this function's own, and the advice changes nothing that can be seen in it.
         let _ = unsafe { madvise(first.cast(), size, Advice::LinuxHugepage) };

@@ -6,7 +6,7 @@
 
 use super::segment::{Block, SEGMENT_ALIGNMENT, Segment};
 use super::{MemoryError, NetworkBufferPool};
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 use serde::Serialize;
 use std::collections::BTreeMap;
 use std::fmt;
@@ -44,7 +44,7 @@ pub struct MemoryStats {
 
 #[derive(Default)]
 struct State {
-    figures: MemoryStats,
+    stats: MemoryStats,
     /// Free blocks by class size in bytes; no empty lists.
     pool: BTreeMap<usize, Vec<Block>>,
 }
@@ -56,34 +56,30 @@ pub(super) struct Shared {
 }
 
 impl Shared {
-    fn lock(&self) -> MutexGuard<'_, State> {
-        self.state.lock()
-    }
-
     pub(super) fn take_back(&self, block: Block, len: usize) {
         let size = block.size();
-        let mut state = self.lock();
+        let mut state = self.state.lock();
         state.count_out(size, len);
-        state.figures.pooled_bytes += size;
-        state.figures.segments_pooled += 1;
+        state.stats.pooled_bytes += size;
+        state.stats.segments_pooled += 1;
         state.pool.entry(size).or_default().push(block);
     }
 }
 
 impl State {
     fn count_in(&mut self, size: usize, len: usize) {
-        let f = &mut self.figures;
-        f.current_usage += size;
-        f.requested_bytes += len;
-        f.segments_in_use += 1;
-        f.peak_usage = f.peak_usage.max(f.current_usage);
+        let stats = &mut self.stats;
+        stats.current_usage += size;
+        stats.requested_bytes += len;
+        stats.segments_in_use += 1;
+        stats.peak_usage = stats.peak_usage.max(stats.current_usage);
     }
 
     fn count_out(&mut self, size: usize, len: usize) {
-        let f = &mut self.figures;
-        f.current_usage -= size;
-        f.requested_bytes -= len;
-        f.segments_in_use -= 1;
+        let stats = &mut self.stats;
+        stats.current_usage -= size;
+        stats.requested_bytes -= len;
+        stats.segments_in_use -= 1;
     }
 
     /// Removes a free block of class `size` from the pool.
@@ -93,9 +89,10 @@ impl State {
         if list.is_empty() {
             self.pool.remove(&size);
         }
+
         if block.is_some() {
-            self.figures.pooled_bytes -= size;
-            self.figures.segments_pooled -= 1;
+            self.stats.pooled_bytes -= size;
+            self.stats.segments_pooled -= 1;
         }
         block
     }
@@ -104,7 +101,7 @@ impl State {
     /// released the lock.
     fn evict(&mut self, keep: usize) -> Vec<Block> {
         let mut evicted = Vec::new();
-        while self.figures.pooled_bytes > keep {
+        while self.stats.pooled_bytes > keep {
             // Large blocks first: that frees the bytes with the fewest calls to the allocator.
             let largest = self.pool.last_key_value().map(|(size, _)| *size);
             match largest.and_then(|size| self.unpool(size)) {
@@ -153,8 +150,8 @@ impl MemoryManager {
     /// [`MemoryError::SystemExhausted`].
     pub fn allocate(&self, size: usize) -> Result<Segment, MemoryError> {
         let class = self.class_of(size)?;
-        let mut state = self.shared.lock();
-        let used = state.figures.current_usage;
+        let mut state = self.shared.state.lock();
+        let used = state.stats.current_usage;
         // Pooled blocks don't count, because they can be freed. `used` never exceeds `max`.
         if class > self.shared.max - used {
             return Err(MemoryError::BudgetExceeded {
@@ -163,24 +160,27 @@ impl MemoryManager {
                 max: self.shared.max,
             });
         }
+
         // Counted before the allocation, so that parallel requests can't exceed the budget together.
         state.count_in(class, size);
         if let Some(block) = state.unpool(class) {
-            state.figures.allocations += 1;
-            state.figures.pool_hits += 1;
+            state.stats.allocations += 1;
+            state.stats.pool_hits += 1;
             return Ok(Segment::new(block, size, Arc::clone(&self.shared)));
         }
+
         let evicted = state.evict(self.shared.max - used - class);
         // Freeing large blocks takes time, so the lock is released first.
         drop(state);
         drop(evicted);
+
         match Block::new(class) {
             Ok(block) => {
-                self.shared.lock().figures.allocations += 1;
+                self.shared.state.lock().stats.allocations += 1;
                 Ok(Segment::new(block, size, Arc::clone(&self.shared)))
             }
             Err(refused) => {
-                self.shared.lock().count_out(class, size);
+                self.shared.state.lock().count_out(class, size);
                 Err(refused)
             }
         }
@@ -193,7 +193,7 @@ impl MemoryManager {
 
     /// Frees all pooled blocks and returns their size in bytes.
     pub fn trim(&self) -> usize {
-        let evicted = self.shared.lock().evict(0);
+        let evicted = self.shared.state.lock().evict(0);
         evicted.iter().map(Block::size).sum()
     }
 
@@ -212,7 +212,7 @@ impl MemoryManager {
 
     /// Returns the current statistics.
     pub fn stats(&self) -> MemoryStats {
-        let mut stats = self.shared.lock().figures;
+        let mut stats = self.shared.state.lock().stats;
         stats.max_bytes = self.shared.max;
         if stats.current_usage > 0 {
             stats.fragmentation = 1.0 - stats.requested_bytes as f64 / stats.current_usage as f64;
@@ -222,14 +222,16 @@ impl MemoryManager {
 
     /// Returns the bytes that a segment of `size` takes from the budget.
     fn class_of(&self, size: usize) -> Result<usize, MemoryError> {
-        let invalid = MemoryError::InvalidSize(size);
-        let pages = size.checked_next_multiple_of(SEGMENT_ALIGNMENT);
-        let pages = pages.filter(|p| *p > 0).ok_or(invalid)?;
+        let pages = size
+            .checked_next_multiple_of(SEGMENT_ALIGNMENT)
+            .filter(|pages| *pages > 0)
+            .ok_or(MemoryError::InvalidSize(size))?;
         let class = if pages <= LARGE_CLASS_BYTES {
             pages.next_power_of_two()
         } else {
             pages.checked_next_multiple_of(LARGE_CLASS_BYTES).unwrap_or(pages)
         };
+
         // Rounding alone must not make a request exceed a small budget.
         Ok(if class > self.shared.max { pages } else { class })
     }

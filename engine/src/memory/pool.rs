@@ -5,7 +5,7 @@
 //! its maximum it borrows more buffers, and returns them when they are idle.
 
 use super::{MemoryError, MemoryManager, Segment};
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 use serde::Serialize;
 use std::fmt;
 use std::ops::{Deref, DerefMut};
@@ -45,12 +45,6 @@ struct Shared {
     state: Mutex<State>,
 }
 
-impl Shared {
-    fn lock(&self) -> MutexGuard<'_, State> {
-        self.state.lock()
-    }
-}
-
 /// Hands out buffers of one size. Clones are cheap and share the buffers; all are thread-safe.
 #[derive(Clone)]
 pub struct NetworkBufferPool {
@@ -75,6 +69,7 @@ impl NetworkBufferPool {
         if buffer_size == 0 {
             return Err(MemoryError::InvalidSize(0));
         }
+
         // If the budget runs out on the way, the buffers so far return to it.
         let idle = (0..min).map(|_| memory.allocate(buffer_size)).collect::<Result<Vec<_>, _>>()?;
         Ok(Self {
@@ -91,17 +86,17 @@ impl NetworkBufferPool {
     /// Returns a buffer, or `None` if the maximum is in use or the memory budget has no room beyond the minimum. Never
     /// waits: the caller must hold its sender back and retry.
     pub fn try_acquire(&self) -> Option<NetworkBuffer> {
-        let mut state = self.shared.lock();
+        let mut state = self.shared.state.lock();
         let segment = if state.in_use >= self.shared.max {
             None
         } else {
-            let idle = state.idle.pop();
-            idle.or_else(|| self.shared.memory.allocate(self.shared.buffer_size).ok())
+            state.idle.pop().or_else(|| self.shared.memory.allocate(self.shared.buffer_size).ok())
         };
         let Some(segment) = segment else {
             state.denied += 1;
             return None;
         };
+
         state.in_use += 1;
         state.peak_in_use = state.peak_in_use.max(state.in_use);
         Some(NetworkBuffer { segment: Some(segment), shared: Arc::clone(&self.shared) })
@@ -119,7 +114,7 @@ impl NetworkBufferPool {
 
     /// Returns the current statistics.
     pub fn stats(&self) -> NetworkBufferStats {
-        let state = self.shared.lock();
+        let state = self.shared.state.lock();
         NetworkBufferStats {
             buffer_size: self.shared.buffer_size,
             min: self.shared.min,
@@ -165,13 +160,15 @@ impl Drop for NetworkBuffer {
         let Some(segment) = self.segment.take() else {
             return;
         };
-        let mut state = self.shared.lock();
+
+        let mut state = self.shared.state.lock();
         state.in_use -= 1;
         // While the pool lives, its minimum stays out of the manager, where others could take it.
         if state.in_use + state.idle.len() < self.shared.min {
             state.idle.push(segment);
             return;
         }
+
         // Buffers beyond the minimum return to the manager, without this pool's lock.
         drop(state);
         drop(segment);

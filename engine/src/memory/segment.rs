@@ -35,6 +35,7 @@ impl Block {
             .ok()
             .filter(|layout| layout.size() > 0)
             .ok_or(MemoryError::InvalidSize(size))?;
+
         // Zeroed, because safe code may read all bytes before it writes any.
         // SAFETY: the layout's size is above zero, as checked just now.
         let start = unsafe { alloc_zeroed(layout) };
@@ -94,7 +95,7 @@ impl Deref for Segment {
     type Target = [u8];
 
     fn deref(&self) -> &[u8] {
-        self.block.as_ref().map_or(&[], |b| &b.bytes()[..self.len])
+        self.block.as_ref().map_or(&[], |block| &block.bytes()[..self.len])
     }
 }
 

@@ -4,7 +4,7 @@
 //! so a restarted subtask continues to count. When a job ends, its metrics are removed by label.
 
 use super::{Counter, Gauge, Histogram, Meter, MetricSample, MetricValue};
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::Arc;
@@ -57,16 +57,13 @@ struct Inner {
 }
 
 impl Inner {
-    fn lock(&self) -> MutexGuard<'_, BTreeMap<Key, Handle>> {
-        self.metrics.lock()
-    }
-
     fn handle<K: Kind>(&self, key: Key) -> K {
-        let mut metrics = self.lock();
+        let mut metrics = self.metrics.lock();
         let handle = metrics.entry(key).or_insert_with(|| K::default().wrap());
         if let Some(known) = K::unwrap(handle) {
             return known.clone();
         }
+
         // Two metrics with one name are a mistake, but must not stop a job.
         self.conflicts.fetch_add(1, Ordering::Relaxed);
         K::default()
@@ -94,7 +91,7 @@ impl MetricRegistry {
     /// are marked with, in milliseconds.
     pub fn snapshot(&self, now_ms: u64) -> Vec<MetricSample> {
         // Handles are cheap to clone: reading histograms must not hold up a subtask that starts.
-        let metrics = self.inner.lock().clone();
+        let metrics = self.inner.metrics.lock().clone();
         metrics
             .into_iter()
             .map(|(key, handle)| MetricSample {
@@ -102,12 +99,12 @@ impl MetricRegistry {
                 labels: key.labels.into_iter().collect(),
                 name: key.name,
                 value: match handle {
-                    Handle::Counter(c) => MetricValue::Counter(c.get()),
-                    Handle::Gauge(g) => MetricValue::Gauge(g.get()),
-                    Handle::Meter(m) => {
-                        MetricValue::Meter { count: m.count(), rate: m.rate(now_ms) }
+                    Handle::Counter(counter) => MetricValue::Counter(counter.get()),
+                    Handle::Gauge(gauge) => MetricValue::Gauge(gauge.get()),
+                    Handle::Meter(meter) => {
+                        MetricValue::Meter { count: meter.count(), rate: meter.rate(now_ms) }
                     }
-                    Handle::Histogram(h) => MetricValue::Histogram(h.snapshot()),
+                    Handle::Histogram(histogram) => MetricValue::Histogram(histogram.snapshot()),
                 },
             })
             .collect()
@@ -116,9 +113,9 @@ impl MetricRegistry {
     /// Removes all metrics with this label, such as those of a finished job, and returns their number. Existing handles
     /// keep working, but no snapshot shows them.
     pub fn remove_labelled(&self, label: &str, value: &str) -> usize {
-        let mut metrics = self.inner.lock();
+        let mut metrics = self.inner.metrics.lock();
         let before = metrics.len();
-        metrics.retain(|key, _| key.labels.get(label).is_none_or(|v| v != value));
+        metrics.retain(|key, _| key.labels.get(label).is_none_or(|other| other != value));
         before - metrics.len()
     }
 
@@ -132,7 +129,7 @@ impl MetricRegistry {
 impl fmt::Debug for MetricRegistry {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("MetricRegistry")
-            .field("metrics", &self.inner.lock().len())
+            .field("metrics", &self.inner.metrics.lock().len())
             .field("conflicts", &self.conflicts())
             .finish()
     }

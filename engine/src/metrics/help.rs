@@ -236,8 +236,7 @@ pub fn built_in_metrics() -> impl Iterator<Item = &'static str> {
 /// Returns the description of a built-in metric. `path` is its groups and its name, joined with dots.
 pub(super) fn help(path: &str) -> Option<&'static str> {
     // A test makes sure that the table is sorted.
-    let found = HELP.binary_search_by_key(&path, |(name, _)| name);
-    found.ok().map(|at| HELP[at].1)
+    HELP.binary_search_by_key(&path, |(name, _)| name).ok().map(|at| HELP[at].1)
 }
 
 #[cfg(test)]

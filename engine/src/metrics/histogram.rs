@@ -68,6 +68,7 @@ impl Histogram {
         inner.buckets[bucket_of(value)].fetch_add(1, Ordering::Relaxed);
         inner.count.fetch_add(1, Ordering::Relaxed);
         inner.sum.fetch_add(value, Ordering::Relaxed);
+
         // The extremes rarely change. The plain loads save two contended writes in the usual case.
         if value < inner.min.load(Ordering::Relaxed) {
             inner.min.fetch_min(value, Ordering::Relaxed);
@@ -119,13 +120,19 @@ impl Histogram {
     /// Returns the quantiles of ascending shares. Reads the buckets once, so that the quantiles agree with each other
     /// even while values arrive.
     fn quantiles<const N: usize>(&self, shares: [f64; N]) -> [Option<u64>; N] {
-        let counts: Vec<u64> = self.0.buckets.iter().map(|b| b.load(Ordering::Relaxed)).collect();
+        let counts: Vec<u64> =
+            self.0.buckets.iter().map(|bucket| bucket.load(Ordering::Relaxed)).collect();
         // Not `self.count()`, which may already contain values that came after the buckets were read.
         let total: u64 = counts.iter().sum();
-        let (Some(min), Some(max), true) = (self.min(), self.max(), total > 0) else {
+        let (Some(min), Some(max)) = (self.min(), self.max()) else {
             return [None; N];
         };
-        let (mut bucket, mut seen) = (0, counts[0]);
+        if total == 0 {
+            return [None; N];
+        }
+
+        let mut bucket = 0;
+        let mut seen = counts[0];
         shares.map(|share| {
             // For huge totals, `f64` may round up beyond the last value.
             let rank = ((share.clamp(0.0, 1.0) * total as f64).ceil() as u64).clamp(1, total);
@@ -149,6 +156,7 @@ fn bucket_of(value: u64) -> usize {
     if value < LINEAR {
         return value as usize;
     }
+
     let shift = value.ilog2() - BITS;
     // `value >> shift` lies in 32..64; each shift from 1 on has a row of 32 buckets.
     ((shift as usize) << BITS) + (value >> shift) as usize
@@ -159,6 +167,7 @@ fn middle_of(bucket: usize) -> u64 {
     if bucket < LINEAR {
         return bucket;
     }
+
     let shift = (bucket >> BITS) - 1;
     let lowest = (bucket - (shift << BITS)) << shift;
     lowest + ((1u64 << shift) >> 1)

@@ -26,6 +26,7 @@ pub fn subtask_samples(job: &str, subtask: &SubtaskSnapshot, now: Timestamp) -> 
     let total = |name, value| sample(name, MetricValue::Counter(value));
     let seconds = |name, ns: u64| sample(name, MetricValue::Total(ns as f64 / 1e9));
     let gauge = |name, value: u64| sample(name, MetricValue::Gauge(value as f64));
+
     let mut samples = vec![
         total("records.in", subtask.records_in),
         total("records.out", subtask.records_out),
@@ -42,6 +43,7 @@ pub fn subtask_samples(job: &str, subtask: &SubtaskSnapshot, now: Timestamp) -> 
         gauge("timers", subtask.timers),
         sample("silence.seconds", MetricValue::Gauge(subtask.silence_ms as f64 / 1000.0)),
     ];
+
     if let Some(at) = subtask.watermark.filter(|at| *at != Timestamp::MAX.0) {
         let lag = now.0.saturating_sub(at);
         samples.push(sample("watermark.seconds", MetricValue::Gauge(at as f64 / 1000.0)));

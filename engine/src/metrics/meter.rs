@@ -45,6 +45,7 @@ impl Meter {
         if now_ms < inner.first_ms.load(Ordering::Relaxed) {
             inner.first_ms.fetch_min(now_ms, Ordering::Relaxed);
         }
+
         let stamp = stamp_of(now_ms / 1000);
         let slot = &inner.slots[slot_of(now_ms / 1000)];
         let mut old = slot.load(Ordering::Relaxed);
@@ -74,10 +75,11 @@ impl Meter {
     pub fn rate(&self, now_ms: u64) -> f64 {
         let second = now_ms / 1000;
         let oldest = second.saturating_sub(WINDOW_SECONDS - 1);
-        let recent: u64 = (oldest..=second).map(|s| self.count_in(s)).sum();
+        let recent: u64 = (oldest..=second).map(|second| self.count_in(second)).sum();
         if recent == 0 {
             return 0.0;
         }
+
         let first = self.0.first_ms.load(Ordering::Relaxed);
         // The current second is not over, so the window is between 59 and 60 seconds long.
         let span_ms = now_ms.saturating_sub(first.max(oldest * 1000)).max(1000);

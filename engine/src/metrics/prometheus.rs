@@ -37,6 +37,7 @@ pub fn render_prometheus_as(prefix: &str, samples: &[MetricSample]) -> String {
         while is_taken(&families, &name, kind) {
             name = format!("{name}_{kind}");
         }
+
         let family = families.entry(name).or_insert_with(|| Family {
             kind,
             help: help_of(sample),
@@ -45,6 +46,7 @@ pub fn render_prometheus_as(prefix: &str, samples: &[MetricSample]) -> String {
         let labels = render_labels(&sample.labels);
         family.series.entry(labels).or_insert(sample.value);
     }
+
     let mut out = String::new();
     for (name, family) in &families {
         write_family(&mut out, name, family);
@@ -59,9 +61,11 @@ fn is_taken(families: &BTreeMap<String, Family>, name: &str, kind: &str) -> bool
     if let Some(family) = families.get(name) {
         return family.kind != kind;
     }
+
     let belongs_to_summary = |suffix: &&str| {
-        let summary = name.strip_suffix(*suffix).and_then(|n| families.get(n));
-        summary.is_some_and(|f| f.kind == "summary")
+        name.strip_suffix(*suffix)
+            .and_then(|stem| families.get(stem))
+            .is_some_and(|family| family.kind == "summary")
     };
     let series_exists = |suffix: &&str| families.contains_key(&format!("{name}{suffix}"));
     SUFFIXES.iter().any(belongs_to_summary)
@@ -79,28 +83,35 @@ fn kind_of(value: &MetricValue) -> &'static str {
 fn write_family(out: &mut String, name: &str, family: &Family) {
     out.push_str(&format!("# HELP {name} {}\n", family.help));
     out.push_str(&format!("# TYPE {name} {}\n", family.kind));
+
     for (labels, value) in &family.series {
         match value {
-            MetricValue::Counter(n) => write_line(out, name, labels, &n.to_string()),
-            MetricValue::Total(v) => write_line(out, name, labels, &number(*v)),
-            MetricValue::Gauge(v) => write_line(out, name, labels, &number(*v)),
+            MetricValue::Counter(count) => write_line(out, name, labels, &count.to_string()),
+            MetricValue::Total(value) => write_line(out, name, labels, &number(*value)),
+            MetricValue::Gauge(value) => write_line(out, name, labels, &number(*value)),
             MetricValue::Meter { rate, .. } => write_line(out, name, labels, &number(*rate)),
-            MetricValue::Histogram(h) => write_summary(out, name, labels, h),
+            MetricValue::Histogram(histogram) => write_summary(out, name, labels, histogram),
         }
     }
 }
 
-fn write_summary(out: &mut String, name: &str, labels: &str, h: &HistogramSnapshot) {
-    let quantiles = [("0.5", h.p50), ("0.95", h.p95), ("0.99", h.p99), ("1", h.max)];
+fn write_summary(out: &mut String, name: &str, labels: &str, histogram: &HistogramSnapshot) {
+    let quantiles = [
+        ("0.5", histogram.p50),
+        ("0.95", histogram.p95),
+        ("0.99", histogram.p99),
+        ("1", histogram.max),
+    ];
     let comma = if labels.is_empty() { "" } else { "," };
     for (quantile, value) in quantiles {
         let labels = format!("{labels}{comma}quantile=\"{quantile}\"");
         // Without values a quantile is not a number, not zero.
-        let value = if h.count == 0 { "NaN".to_owned() } else { value.to_string() };
+        let value = if histogram.count == 0 { "NaN".to_owned() } else { value.to_string() };
         write_line(out, name, &labels, &value);
     }
-    write_line(out, &format!("{name}_sum"), labels, &h.sum.to_string());
-    write_line(out, &format!("{name}_count"), labels, &h.count.to_string());
+
+    write_line(out, &format!("{name}_sum"), labels, &histogram.sum.to_string());
+    write_line(out, &format!("{name}_count"), labels, &histogram.count.to_string());
 }
 
 fn write_line(out: &mut String, name: &str, labels: &str, value: &str) {
@@ -132,6 +143,7 @@ fn family_name(prefix: &str, sample: &MetricSample) -> String {
         name.push('_');
         name.push_str(&plain(segment));
     }
+
     if kind_of(&sample.value) == "counter" && !name.ends_with("_total") {
         name.push_str("_total");
     }
@@ -146,6 +158,7 @@ fn help_of(sample: &MetricSample) -> String {
     if let Some(text) = help(&segments.join(".")) {
         return text.to_owned();
     }
+
     // In HELP texts, only backslashes and line breaks are escaped.
     let path = segments.join(".").replace('\\', "\\\\").replace('\n', "\\n");
     let what = match sample.value {
@@ -160,8 +173,7 @@ fn help_of(sample: &MetricSample) -> String {
 
 /// Keeps ASCII letters and digits; everything else becomes an underscore.
 fn plain(text: &str) -> String {
-    let keep = |c: char| if c.is_ascii_alphanumeric() { c } else { '_' };
-    text.chars().map(keep).collect()
+    text.chars().map(|c| if c.is_ascii_alphanumeric() { c } else { '_' }).collect()
 }
 
 /// Renders the labels without braces. If two names become the same, the first one counts.
@@ -176,6 +188,7 @@ fn render_labels(labels: &[(String, String)]) -> String {
         }
         unique.entry(name).or_insert(value);
     }
+
     let mut out = String::new();
     for (name, value) in unique {
         let comma = if out.is_empty() { "" } else { "," };

@@ -263,10 +263,16 @@ impl<K: Key, V: StateValue> TrackedTable for BackedTable<K, V> {
     }
 
     fn adopt(&mut self, table: Box<dyn Any>) -> bool {
+        let Ok(table) = table.downcast::<Self>() else {
+            return false;
+        };
         // All states of an operator spill together, and restored files need a table that can.
-        let table = table.downcast::<Self>().ok();
-        let table = table.filter(|table| table.spills() == self.spills());
-        table.map(|table| *self = *table).is_some()
+        if table.spills() != self.spills() {
+            return false;
+        }
+
+        *self = *table;
+        true
     }
 }
 
@@ -294,9 +300,11 @@ impl<K: Key, V: StateValue> CheckpointedState for BackedTable<K, V> {
         let Kind::Memory(table) = &mut self.0 else {
             return self.checkpointed().spill(open);
         };
+
         let (max_parallelism, mut backing, claim) = open()?;
         backing.set_access_pattern(AccessPattern::Keys)?;
         let mut cache = Box::new(WriteBackCache::new(backing, claim, max_parallelism));
+
         for (moved, (key, value)) in (1..).zip(table.drain()) {
             cache.insert_new(key_hash(&key), key, value)?;
             progress::entry_moved();
@@ -305,6 +313,7 @@ impl<K: Key, V: StateValue> CheckpointedState for BackedTable<K, V> {
                 cache.evict_slots()?;
             }
         }
+
         self.0 = Kind::Cache(cache);
         Ok(())
     }

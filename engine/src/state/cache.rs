@@ -76,8 +76,7 @@ impl<K: Key, V: StateValue> WriteBackCache<K, V> {
     fn make_new(&mut self, hash: u64, key: K, value: V, stored: bool) -> Result<&mut V> {
         let epoch = self.store.epoch;
         let bucket = self.slots.make_new(epoch, hash, key, value, stored);
-        let slot = self.slots.table.get_bucket_mut(bucket);
-        let value = slot.and_then(|slot| slot.value.as_mut());
+        let value = self.slots.table.get_bucket_mut(bucket).and_then(|slot| slot.value.as_mut());
         Ok(value.expect("it was just made"))
     }
 
@@ -158,10 +157,12 @@ impl<K: Key, V: StateValue> WriteBackCache<K, V> {
         if !self.slots.has_value(bucket) {
             return Ok(None);
         }
+
         let slot = self.slots.table.get_bucket(bucket);
         if self.has_spilled() && slot.is_some_and(|slot| slot.dirty == 0) {
             self.removed.push(bucket);
         }
+
         let slot = self.slots.prepare_change(&mut self.store, bucket)?;
         let value = slot.value.take();
         if !slot.stored {
@@ -236,22 +237,25 @@ impl<K: Key, V: StateValue> WriteBackCache<K, V> {
         if allocated < LARGE_TABLE_BYTES {
             return estimated;
         }
+
         allocated + slots * self.store.heap_bytes::<K, V>()
     }
 
     /// Returns the number of slots to evict so that a large table doesn't double beyond the limit.
-    fn crowding(&self, made: usize) -> u64 {
-        let (table, memory) = (&self.slots.table, self.store.reservation.memory());
+    fn crowding(&self, added: usize) -> u64 {
+        let table = &self.slots.table;
+        let memory = self.store.reservation.memory();
         let allocated = table.allocation_size() as u64;
         // The old buckets are freed only after the new ones are filled.
         if allocated < LARGE_TABLE_BYTES || memory.used() + 2 * allocated <= memory.limit() {
             return 0;
         }
+
         // Removed slots may use up the capacity, too. A table that is at most 7/16 full reclaims them in place.
-        let spare = (table.num_buckets() / 16 * 3).max(2 * made);
+        let spare = (table.num_buckets() / 16 * 3).max(2 * added);
         let missing = spare.saturating_sub(table.capacity() - table.len());
-        let surplus = (table.len() + 2 * made).saturating_sub(table.num_buckets() / 16 * 7);
-        missing.min(surplus).min(2 * made) as u64
+        let surplus = (table.len() + 2 * added).saturating_sub(table.num_buckets() / 16 * 7);
+        missing.min(surplus).min(2 * added) as u64
     }
 
     /// Writes the deletions of this turn, which costs the store less right after it has read their keys.
@@ -285,25 +289,28 @@ impl<K: Key, V: StateValue> WriteBackCache<K, V> {
         self.sample_sizes()?;
         // All tables share the limit, so the check below needs the current size of this one.
         self.store.reservation.set(self.bytes());
-        let made = std::mem::take(&mut self.slots.added);
-        let crowding = self.crowding(made);
+
+        let added = std::mem::take(&mut self.slots.added);
+        let crowding = self.crowding(added);
         let over = match self.store.check_memory()? {
             EvictionNeed::Over(over) if self.bytes() > 0 => over,
             _ if crowding > 0 => 0,
             EvictionNeed::Stalled => {
                 // The store can't take writes now. The new slots count again in the next turn.
-                self.slots.added = made;
+                self.slots.added = added;
                 return Ok(());
             }
             _ => return self.store.write_gathered(),
         };
+
         let batch = (self.slots.table.len() / EVICTED_DIVISOR).min(EVICTED_AT_ONCE);
         // Each new slot pays for eight visits, so that eviction keeps pace with growth.
-        let steps = STEP.max(made.max(batch) * 8);
+        let steps = STEP.max(added.max(batch) * 8);
         // Two rounds are enough: the first one clears the `referenced` marks.
         let mut steps = steps.min(self.slots.table.num_buckets() * 2);
         let slot_bytes = Slots::<K, V>::slot_bytes(&self.store);
         let mut evict = over.div_ceil(slot_bytes).max(crowding).max(batch as u64);
+
         let store = &mut self.store;
         while self.slots.evict(store, &mut steps, &mut evict)? {}
         // Only the batch has the values of evicted slots, and the next look-up reads the store.
@@ -311,6 +318,7 @@ impl<K: Key, V: StateValue> WriteBackCache<K, V> {
         if !store.must_delay_writes() {
             store.write_changes()?;
         }
+
         if over > 0 && self.slots.table.allocation_size() as u64 >= LARGE_TABLE_BYTES {
             self.slots.shrink();
         }

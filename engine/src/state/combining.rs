@@ -41,8 +41,11 @@ where
     L: Lifetime,
 {
     fn clone(&self) -> Self {
-        let (table, aggregator) = (self.table.clone(), self.aggregator.clone());
-        AggregatingState { table, aggregator, input: PhantomData }
+        AggregatingState {
+            table: self.table.clone(),
+            aggregator: self.aggregator.clone(),
+            input: PhantomData,
+        }
     }
 }
 

@@ -51,6 +51,7 @@ impl<K: Key> SpilledDeadlines<K> {
         if self.spills() || visitor.spills() {
             visitor.keyed(name, self)?;
         }
+
         // Subtasks that had not spilled saved no deadlines, so the files lack those of their keys.
         let is_complete =
             self.restored && visitor.is_saved_by_all(name) && !visitor.has_loaded_entries();
@@ -73,6 +74,7 @@ impl<K: Key> CheckpointedState for SpilledDeadlines<K> {
             self.queue.abort_snapshot();
             return Ok(true);
         }
+
         let mut section = into.fresh();
         let complete = self.queue.write_snapshot(&mut section, budget)?;
         into.wait(section.waits());

@@ -72,6 +72,7 @@ impl<T: StateValue> Declared for Elements<T> {
             // `open` may have added elements for a start without state. They must not mix with restored ones.
             elements.clear();
         }
+
         match self.mode {
             ListMode::RoundRobin => visitor.list(&self.name, elements),
             ListMode::Union => visitor.union(&self.name, elements),
@@ -97,6 +98,7 @@ impl OperatorStates {
                 "two states without keys are named '{name}'; give each state its own name"
             )));
         }
+
         let elements =
             Rc::new(Elements { name: name.to_owned(), mode, elements: RefCell::default() });
         self.0.push(elements.clone());

@@ -140,20 +140,17 @@ impl<UK, V: StateValue, L: Lifetime> Default for MapEntry<UK, V, L> {
 impl<UK: Hash + Eq, V: StateValue, L: Lifetime> MapEntry<UK, V, L> {
     #[inline]
     pub fn get(&self, entry: &UK) -> Option<&L::Kept<V>> {
-        let found = self.0.find(key_hash(entry), |(k, _)| k == entry);
-        found.map(|(_, kept)| kept)
+        self.0.find(key_hash(entry), |(k, _)| k == entry).map(|(_, kept)| kept)
     }
 
     #[inline]
     pub fn get_mut(&mut self, entry: &UK) -> Option<&mut L::Kept<V>> {
-        let found = self.0.find_mut(key_hash(entry), |(k, _)| k == entry);
-        found.map(|(_, kept)| kept)
+        self.0.find_mut(key_hash(entry), |(k, _)| k == entry).map(|(_, kept)| kept)
     }
 
     #[inline]
     pub fn insert(&mut self, entry: UK, kept: L::Kept<V>) -> Option<L::Kept<V>> {
-        let is = |(k, _): &(UK, _)| *k == entry;
-        match self.0.entry(key_hash(&entry), is, |(k, _)| key_hash(k)) {
+        match self.0.entry(key_hash(&entry), |(k, _)| *k == entry, |(k, _)| key_hash(k)) {
             Entry::Occupied(mut old) => Some(std::mem::replace(&mut old.get_mut().1, kept)),
             Entry::Vacant(vacant) => {
                 vacant.insert((entry, kept));
@@ -168,16 +165,16 @@ impl<UK: Hash + Eq, V: StateValue, L: Lifetime> MapEntry<UK, V, L> {
         entry: UK,
         make: impl FnOnce() -> L::Kept<V>,
     ) -> &mut L::Kept<V> {
-        let is = |(k, _): &(UK, _)| *k == entry;
-        match self.0.entry(key_hash(&entry), is, |(k, _)| key_hash(k)) {
+        match self.0.entry(key_hash(&entry), |(k, _)| *k == entry, |(k, _)| key_hash(k)) {
             Entry::Occupied(old) => &mut old.into_mut().1,
             Entry::Vacant(vacant) => &mut vacant.insert((entry, make())).into_mut().1,
         }
     }
 
     pub fn remove(&mut self, entry: &UK) -> Option<L::Kept<V>> {
-        let found = self.0.find_entry(key_hash(entry), |(k, _)| k == entry);
-        Some(found.ok()?.remove().0.1)
+        let found = self.0.find_entry(key_hash(entry), |(k, _)| k == entry).ok()?;
+        let ((_, kept), _) = found.remove();
+        Some(kept)
     }
 
     pub fn iter(&self) -> impl Iterator<Item = (&UK, &L::Kept<V>)> {
@@ -232,10 +229,7 @@ impl<UK: Key, V: StateValue, L: Lifetime> StateEntry for MapEntry<UK, V, L> {
     }
 
     fn has_expired(&self, life: &L, mut slots: Range<usize>) -> bool {
-        slots.any(|slot| {
-            let bucket = self.0.get_bucket(slot);
-            bucket.is_some_and(|(_, kept)| life.live(kept).is_none())
-        })
+        slots.any(|slot| self.0.get_bucket(slot).is_some_and(|(_, kept)| life.live(kept).is_none()))
     }
 
     fn remove_expired(&mut self, life: &L, slots: Range<usize>) {

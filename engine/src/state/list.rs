@@ -43,14 +43,13 @@ impl<K: Key, V: StateValue, L: Lifetime> ListState<K, V, L> {
         let life = &self.0.life;
         if self.0.renews_on_read() {
             // `rewrite` restarts the lives of the elements even if it changes none.
-            let renewed = |list: &mut ListEntry<V, L>| life.rewrite(&mut list.0, |_| ());
-            self.0.change_existing(cx, renewed);
+            self.0.change_existing(cx, |list| life.rewrite(&mut list.0, |_| ()));
         }
-        let read = |list: Option<&ListEntry<V, L>>| match list {
+
+        self.0.read(cx, |list| match list {
             Some(list) => look(life.elements(&list.0)),
             None => look(&[]),
-        };
-        self.0.read(cx, read)
+        })
     }
 
     /// Returns a copy of the current key's list.
@@ -75,7 +74,7 @@ impl<K: Key, V: StateValue, L: Lifetime> ListState<K, V, L> {
     #[inline(always)]
     pub fn add(&self, cx: &impl KeyScope<K>, element: V) {
         let life = &self.0.life;
-        self.0.change(cx, ListEntry::default, |l| life.push(&mut l.0, element, None));
+        self.0.change(cx, ListEntry::default, |list| life.push(&mut list.0, element, None));
     }
 
     /// Replaces the current key's list.
@@ -98,9 +97,10 @@ impl<K: Key, V: StateValue, L: Lifetime> ListState<K, V, L> {
 
     /// Removes and returns the current key's list.
     pub fn take(&self, cx: &impl KeyScope<K>) -> Vec<V> {
-        let taken = self.0.take(cx);
-        let taken = taken.map(|mut list| self.0.life.rewrite(&mut list.0, std::mem::take));
-        taken.unwrap_or_default()
+        self.0
+            .take(cx)
+            .map(|mut list| self.0.life.rewrite(&mut list.0, std::mem::take))
+            .unwrap_or_default()
     }
 
     /// Removes the current key's list.

@@ -55,14 +55,14 @@ impl<K: Key, UK: Key, V: StateValue, L: Lifetime> MapState<K, UK, V, L> {
     ) -> R {
         let life = &self.0.life;
         if self.0.renews_on_read() {
-            let renewed = |map: &mut MapEntry<UK, V, L>| {
+            self.0.change_existing(cx, |map| {
                 // An expired entry may still be here, and renewing would bring it back to life.
                 if let Some(kept) = map.get_mut(entry).filter(|kept| life.live(kept).is_some()) {
                     life.renew(kept);
                 }
-            };
-            self.0.change_existing(cx, renewed);
+            });
         }
+
         self.0.read(cx, |map| {
             let found = map.and_then(|map| map.get(entry));
             look(found.and_then(|kept| life.live(kept)))
@@ -78,8 +78,7 @@ impl<K: Key, UK: Key, V: StateValue, L: Lifetime> MapState<K, UK, V, L> {
     pub fn insert(&self, cx: &impl KeyScope<K>, entry: UK, value: V) -> Option<V> {
         let life = &self.0.life;
         let kept = life.keep(value, None);
-        let insert = |map: &mut MapEntry<UK, V, L>| map.insert(entry, kept);
-        let before = self.0.change(cx, MapEntry::default, insert)?;
+        let before = self.0.change(cx, MapEntry::default, |map| map.insert(entry, kept))?;
         // The previous value may have expired without being removed yet.
         life.unwrap(before)
     }
@@ -110,6 +109,7 @@ impl<K: Key, UK: Key, V: StateValue, L: Lifetime> MapState<K, UK, V, L> {
         if empty {
             self.clear(cx);
         }
+
         self.0.life.unwrap(taken?)
     }
 
@@ -124,6 +124,7 @@ impl<K: Key, UK: Key, V: StateValue, L: Lifetime> MapState<K, UK, V, L> {
                 true
             });
         }
+
         self.0.read(cx, |map| {
             for (entry, kept) in map.into_iter().flat_map(MapEntry::iter) {
                 if let Some(value) = life.live(kept) {
@@ -149,14 +150,13 @@ impl<K: Key, UK: Key, V: StateValue, L: Lifetime> MapState<K, UK, V, L> {
     /// Returns the number of entries in the current key's map.
     pub fn len(&self, cx: &impl KeyScope<K>) -> usize {
         let life = &self.0.life;
-        let live = |map: &MapEntry<UK, V, L>| {
-            if L::EXPIRES {
-                map.iter().filter(|(_, k)| life.live(k).is_some()).count()
-            } else {
-                map.len()
+        self.0.read(cx, |map| match map {
+            None => 0,
+            Some(map) if L::EXPIRES => {
+                map.iter().filter(|(_, kept)| life.live(kept).is_some()).count()
             }
-        };
-        self.0.read(cx, |map| map.map_or(0, live))
+            Some(map) => map.len(),
+        })
     }
 
     /// Returns `true` if the current key's map is empty.
@@ -167,8 +167,7 @@ impl<K: Key, UK: Key, V: StateValue, L: Lifetime> MapState<K, UK, V, L> {
     /// Removes the current key's map and returns its entries in no particular order.
     pub fn take(&self, cx: &impl KeyScope<K>) -> Vec<(UK, V)> {
         let entries = self.0.take(cx).unwrap_or_default().into_entries();
-        let live = entries.filter_map(|(k, kept)| Some((k, self.0.life.unwrap(kept)?)));
-        live.collect()
+        entries.filter_map(|(entry, kept)| Some((entry, self.0.life.unwrap(kept)?))).collect()
     }
 
     /// Returns the number of entries in memory, including expired ones.

@@ -41,6 +41,7 @@ impl Migration {
         if self.convert.is::<Convert<V>>() {
             return Ok(());
         }
+
         Err(Error::user(format_args!(
             "the migration of the state '{}' makes a {}, but the state keeps a {}",
             self.state,
@@ -52,7 +53,7 @@ impl Migration {
 
 /// Returns the error for a state that none of its migrations can read.
 pub(super) fn none_fits(migrations: &[Migration]) -> Error {
-    let from: Vec<&str> = migrations.iter().map(|m| m.from).collect();
+    let from: Vec<&str> = migrations.iter().map(|migration| migration.from).collect();
     Error::user(format_args!(
         "none of its migrations reads that: they begin with {}; declare one from a type with the fields and \
          variants that were saved, in their order, whatever the type is called",
@@ -71,14 +72,16 @@ impl Migrations {
 
     /// Returns the migrations of a state that keeps values of type `V`. Fails if one of them produces another type.
     pub(super) fn of<V: StateValue>(&self, state: &str) -> Result<Vec<Migration>> {
-        let of_state = self.0.iter().filter(|m| m.state == state);
-        let checked = of_state.map(|m| m.check_target::<V>().map(|()| m.clone()));
-        checked.collect()
+        self.0
+            .iter()
+            .filter(|migration| migration.state == state)
+            .map(|migration| migration.check_target::<V>().map(|()| migration.clone()))
+            .collect()
     }
 
     /// Fails if there is a migration for an unknown state.
     pub(super) fn check(&self, has_state: impl Fn(&str) -> bool) -> Result {
-        match self.0.iter().find(|m| !has_state(&m.state)) {
+        match self.0.iter().find(|migration| !has_state(&migration.state)) {
             Some(migration) => Err(Error::user(format_args!(
                 "there is a migration for a state '{}', but no such state",
                 migration.state
@@ -103,12 +106,15 @@ impl<V: StateValue> StateFormat<V> {
         name: impl Fn(&str) -> String,
         migrations: &[Migration],
     ) -> Option<Self> {
-        let now = stored_name::<V>();
-        let candidates = migrations.iter().map(|m| (m.from.to_owned(), Some(m)));
+        let current = stored_name::<V>();
+        let by_name =
+            migrations.iter().map(|migration| (migration.from.to_owned(), Some(migration)));
         // Last, the schema alone decides: the old type may have moved, or the new one may have taken its name.
-        let by_schema = migrations.iter();
-        let by_schema = by_schema.filter_map(|m| Some((of_any_path(m.from)?, Some(m))));
-        for (element, migration) in candidates.chain([(now.to_owned(), None)]).chain(by_schema) {
+        let by_schema = migrations
+            .iter()
+            .filter_map(|migration| Some((of_any_path(migration.from)?, Some(migration))));
+
+        for (element, migration) in by_name.chain([(current.to_owned(), None)]).chain(by_schema) {
             // The state may have gained or lost its time to live since.
             for stamped in [false, true] {
                 if is_compatible(saved, &name(&element_name(&element, stamped))) {
@@ -126,7 +132,7 @@ impl<V: StateValue> StateFormat<V> {
     /// Reads the next element, and the time at which its life began if that was saved.
     pub fn element(&self, entries: &mut Entries<'_>) -> Result<(Option<Timestamp>, V)> {
         let since = if self.stamped { Some(entries.read::<Timestamp>()?) } else { None };
-        let convert = self.migration.as_ref().map(|m| m.convert.downcast_ref());
+        let convert = self.migration.as_ref().map(|migration| migration.convert.downcast_ref());
         let value = match convert {
             Some(Some(Convert(convert))) => convert(entries)?,
             // `Migrations::of` has already rejected such a migration.

@@ -70,7 +70,7 @@ impl Declared {
 
     /// Adds a state. A second state of the same name is an error.
     pub(super) fn enter(&mut self, table: Rc<dyn StateTable>) -> Result {
-        if let Some(other) = self.tables.iter().find(|t| t.name() == table.name()) {
+        if let Some(other) = self.tables.iter().find(|other| other.name() == table.name()) {
             return Err(Error::user(format_args!(
                 "the {} state '{}' has the name of another state, a {} of {}; \
                  give each state its own name",
@@ -81,6 +81,7 @@ impl Declared {
             ))
             .at(&self.operator));
         }
+
         self.tables.push(table);
         Ok(())
     }
@@ -96,8 +97,8 @@ impl Declared {
         if visitor.loads() {
             self.migrations.check(|state| self.has_state(state))?;
         }
-        let mut tables = self.tables();
-        tables.try_for_each(|table| table.state(visitor, &self.migrations))
+
+        self.tables().try_for_each(|table| table.state(visitor, &self.migrations))
     }
 
     fn has_state(&self, name: &str) -> bool {
@@ -184,8 +185,7 @@ impl<K: Key> KeyedStates<K> {
     /// Returns the time at which to call [`KeyedStates::sweep`], if anything can expire.
     #[inline]
     pub fn next_sweep(&self) -> Option<Timestamp> {
-        let due = self.expiring.iter().filter_map(|table| table.next_expiry_scan());
-        due.min()
+        self.expiring.iter().filter_map(|table| table.next_expiry_scan()).min()
     }
 
     /// Removes expired state: a bounded number of entries in each call.

@@ -107,6 +107,7 @@ impl RocksDbSettings {
                 ));
             }
         }
+
         if self.bloom_bits_per_key > 64 {
             return Err("state backend: bloom_bits_per_key is more than 64".to_owned());
         }

@@ -113,6 +113,7 @@ impl<K: Key, C: StateEntry> Table<K, C> {
         change: impl FnOnce(&mut C) -> R,
     ) -> R {
         self.prune(scope);
+
         let (hash, key) = (scope.hash(), scope.key());
         let mut entries = self.entries_mut();
         // Only a new key is cloned.
@@ -132,6 +133,7 @@ impl<K: Key, C: StateEntry> Table<K, C> {
         add: impl FnOnce(&mut C, T),
     ) {
         self.prune(scope);
+
         let (hash, key) = (scope.hash(), scope.key());
         let mut entries = self.entries_mut();
         if let Some(entry) = unwrap_or_unwind(entries.get_mut(hash, key)) {
@@ -178,11 +180,12 @@ impl<K: Key, C: StateEntry> Table<K, C> {
     fn clean(&self, hash: u64, key: &K, slots: std::ops::Range<usize>) {
         let life = &self.life;
         let mut entries = self.entries_mut();
-        // `get_mut` counts as a change, which costs a write or a copy for a snapshot. So this looks first.
+        // `get_mut` counts as a change, which costs a write or a copy for a snapshot. So check with `get` first.
         let found = unwrap_or_unwind(entries.get(hash, key));
         if !found.is_some_and(|entry| entry.has_expired(life, slots.clone())) {
             return;
         }
+
         let spent = unwrap_or_unwind(entries.get_mut(hash, key)).is_some_and(|entry| {
             entry.remove_expired(life, slots);
             entry.is_spent(life)
@@ -201,6 +204,7 @@ impl<K: Key, V: StateValue, L: Lifetime> Table<K, ValueEntry<V, L>> {
         if !self.renews_on_read() {
             return self.read(scope, |entry| look(entry.and_then(|entry| life.live(&entry.0))));
         }
+
         // Otherwise `renew` would bring an expired value back to life.
         self.prune(scope);
         let mut entries = self.entries_mut();
@@ -227,38 +231,43 @@ impl<K: Key, C: StateEntry> Table<K, C> {
     fn scan_memory(&self, from: ExpiryScan) -> ExpiryScan {
         let ExpiryScan { mut bucket, mut slot, .. } = from;
         let mut left = SWEPT_AT_ONCE;
+
         while left > 0 {
             let entries = self.entries.borrow();
             if bucket >= entries.buckets() {
                 (bucket, slot) = (0, 0);
                 break;
             }
-            let looked = entries.bucket(bucket).map(|(key, entry)| {
+
+            let checked = entries.bucket(bucket).map(|(key, entry)| {
                 let slots = entry.slots(&self.life);
-                let looked_at = slot..slots.min(slot + left);
-                let expired = entry.has_expired(&self.life, looked_at.clone());
-                (slots, looked_at, expired.then(|| key.clone()))
+                let checked_slots = slot..slots.min(slot + left);
+                let expired = entry.has_expired(&self.life, checked_slots.clone());
+                (slots, checked_slots, expired.then(|| key.clone()))
             });
             // `clean` borrows the entries again.
             drop(entries);
-            let Some((slots, looked_at, expired)) = looked else {
+            let Some((slots, checked_slots, expired)) = checked else {
                 (bucket, slot) = (bucket + 1, 0);
                 left -= 1;
                 continue;
             };
+
             // An entry costs at least one visit, even if it has shrunk and no slots are left to check.
-            left -= looked_at.len().clamp(1, left);
-            (bucket, slot) =
-                if looked_at.end >= slots { (bucket + 1, 0) } else { (bucket, looked_at.end) };
+            left -= checked_slots.len().clamp(1, left);
+            (bucket, slot) = if checked_slots.end >= slots {
+                (bucket + 1, 0)
+            } else {
+                (bucket, checked_slots.end)
+            };
             if let Some(key) = expired {
-                self.clean(key_hash(&key), &key, looked_at);
+                self.clean(key_hash(&key), &key, checked_slots);
             }
         }
+
         ExpiryScan { bucket, slot, ..from }
     }
-}
 
-impl<K: Key, C: StateEntry> Table<K, C> {
     /// Returns the number of spilled entries that sets the pace of the scan. It must not fall during a pass, or the
     /// scan would slow down while it removes entries.
     fn spilled_in_this_pass(&self) -> u64 {
@@ -268,17 +277,20 @@ impl<K: Key, C: StateEntry> Table<K, C> {
 
     /// Takes one step of the expiry scan among spilled entries.
     fn scan_spilled(&self) -> Result {
-        let (life, mut expired) = (&self.life, Vec::new());
+        let life = &self.life;
+        let mut expired = Vec::new();
         let mut from = self.swept.borrow_mut();
-        let mut look = |key, entry: C| {
+        let mut collect_expired = |key, entry: C| {
             let slots = 0..entry.slots(life);
             if entry.has_expired(life, slots.clone()) {
                 expired.push((key, slots));
             }
         };
+
         let mut entries = self.entries.borrow_mut();
-        let next = entries.walk(&from, SWEPT_AT_ONCE, &mut look)?;
+        let next = entries.walk(&from, SWEPT_AT_ONCE, &mut collect_expired)?;
         drop(entries);
+
         // After the last entry, an empty cursor starts the next pass.
         *from = next.unwrap_or_default();
         for (key, slots) in expired {
@@ -322,6 +334,7 @@ impl<K: Key, C: StateEntry> StateTable for Table<K, C> {
         if entries.len() == 0 && !entries.has_spilled() {
             return None;
         }
+
         // Each step visits memory and the store, so the larger of the two sets the pace.
         let entries = (entries.buckets() as u64).max(self.sweep.get().spilled);
         let steps = u32::try_from(entries / SWEPT_AT_ONCE as u64 + 1).unwrap_or(u32::MAX);
@@ -377,10 +390,12 @@ impl<K: Key, C: StateEntry> CheckpointedState for CheckpointedTable<'_, K, C> {
         if !<C::Life as Lifetime>::EXPIRES {
             return entries.write_snapshot(into, budget);
         }
+
         // The entries take a detour through this section, where the expired ones are removed.
         let mut section = into.fresh();
         let complete = entries.write_snapshot(&mut section, budget)?;
         into.wait(section.waits());
+
         // Files and streams go into the checkpoint with their expired entries, which no read ever returns.
         let groups = into.take_whole(section).unwrap_or_default();
         for group in groups {
@@ -393,6 +408,7 @@ impl<K: Key, C: StateEntry> CheckpointedState for CheckpointedTable<'_, K, C> {
                 }
             }
         }
+
         Ok(complete)
     }
 
@@ -430,6 +446,7 @@ impl<K: Key, C: StateEntry> CheckpointedState for CheckpointedTable<'_, K, C> {
         let Some(format) = &self.format else {
             return table.load(entries);
         };
+
         while !entries.is_empty() {
             let key = entries.read::<K>()?;
             let entry = C::read(entries, format, life)?;

@@ -73,8 +73,8 @@ impl<K: Hash + Eq, V> KeyTable<K, V> {
         if self.frozen.is_some() {
             return self.get_or_insert_frozen(hash, key, make).0;
         }
-        let slot = self.entries.entry(hash, |(k, _)| *k == key, |(k, _)| key_hash(k));
-        match slot {
+
+        match self.entries.entry(hash, |(k, _)| *k == key, |(k, _)| key_hash(k)) {
             Entry::Occupied(entry) => &mut entry.into_mut().1,
             Entry::Vacant(entry) => &mut entry.insert((key, make())).into_mut().1,
         }
@@ -102,11 +102,13 @@ impl<K: Hash + Eq, V> KeyTable<K, V> {
         K: Clone,
     {
         if self.frozen.is_some() {
-            if let (value, true) = self.get_or_insert_frozen(hash, key.clone(), make) {
+            let (value, existed) = self.get_or_insert_frozen(hash, key.clone(), make);
+            if existed {
                 change(value);
             }
             return;
         }
+
         match self.entries.entry(hash, |(k, _)| k == key, |(k, _)| key_hash(k)) {
             Entry::Occupied(mut entry) => change(&mut entry.get_mut().1),
             Entry::Vacant(entry) => {
@@ -135,6 +137,7 @@ impl<K: Hash + Eq, V> KeyTable<K, V> {
             }
             return;
         }
+
         match self.entries.entry(hash, |(k, _)| *k == key, |(k, _)| key_hash(k)) {
             Entry::Occupied(entry) => change(&mut entry.into_mut().1, input),
             Entry::Vacant(entry) => {
@@ -150,6 +153,7 @@ impl<K: Hash + Eq, V> KeyTable<K, V> {
         if self.frozen.is_some() {
             return self.insert_frozen(hash, key, value);
         }
+
         let entry = self.entries.insert_unique(hash, (key, value), |(k, _)| key_hash(k));
         &mut entry.into_mut().1
     }
@@ -159,6 +163,7 @@ impl<K: Hash + Eq, V> KeyTable<K, V> {
         if self.frozen.is_some() {
             self.keep(hash, key);
         }
+
         let found = self.entries.find_entry(hash, |(k, _)| k == key).ok()?;
         Some(found.remove().0.1)
     }
@@ -267,8 +272,10 @@ impl<K: Hash + Eq, V> KeyTable<K, V> {
         let Some(bucket) = self.keep(hash, &key) else {
             return (self.insert_frozen(hash, key, make()), false);
         };
-        let entry = self.entries.get_bucket_mut(bucket);
-        (&mut entry.expect("a bucket that was found is full").1, true)
+
+        let (_, value) =
+            self.entries.get_bucket_mut(bucket).expect("a bucket that was found is full");
+        (value, true)
     }
 
     #[cold]
@@ -286,7 +293,8 @@ impl<K: Hash + Eq, V> KeyTable<K, V> {
     #[cold]
     #[inline(never)]
     fn make_room(&mut self, more: usize) {
-        let (len, capacity) = (self.entries.len(), self.entries.capacity());
+        let len = self.entries.len();
+        let capacity = self.entries.capacity();
         if let Some(frozen) = &mut self.frozen
             && capacity - len < more
         {
@@ -342,6 +350,7 @@ impl<K: Key, V: StateValue> CheckpointedState for KeyTable<K, V> {
             }
             return Ok(complete);
         }
+
         for (key, value) in self.iter() {
             into.put(key_hash(key), &(key, value))?;
         }

@@ -68,6 +68,7 @@ impl<K: Hash, V> TableSnapshot<K, V> {
         if self.is_done(bucket) {
             return;
         }
+
         self.done.insert(bucket);
         if let Some(entry) = entries.get_bucket(bucket) {
             self.encode_early(entry);
@@ -75,7 +76,8 @@ impl<K: Hash, V> TableSnapshot<K, V> {
     }
 
     fn encode_early(&mut self, (key, value): &(K, V)) {
-        let (encode, prefix) = (self.encode, &self.prefix);
+        let encode = self.encode;
+        let prefix = &self.prefix;
         let put = self.early.put(key_hash(key), |bytes| {
             bytes.extend_from_slice(prefix);
             encode(key, value, bytes)
@@ -95,6 +97,7 @@ impl<K: Hash, V> TableSnapshot<K, V> {
                 self.encode_early(entry);
             }
         }
+
         // Nothing is left to save, however large the table grows.
         self.cursor = usize::MAX;
         self.done = Marks::default();
@@ -102,13 +105,14 @@ impl<K: Hash, V> TableSnapshot<K, V> {
 
     /// Moves all entries into `larger`. Entries that are not saved yet keep that status in their new buckets.
     pub fn relocate(&mut self, entries: &mut Table<K, V>, mut larger: Table<K, V>) -> Table<K, V> {
-        let left = self.cursor < entries.num_buckets();
-        let mut done = if left {
+        let has_unsaved = self.cursor < entries.num_buckets();
+        let mut done = if has_unsaved {
             // Empty buckets count as done, so entries that come after the barrier are not saved.
             Marks::full(larger.num_buckets())
         } else {
             Marks::default()
         };
+
         let mut old = std::mem::take(entries);
         for bucket in 0..old.num_buckets() {
             let Ok(entry) = old.get_bucket_entry(bucket) else {
@@ -121,7 +125,8 @@ impl<K: Hash, V> TableSnapshot<K, V> {
                 done.remove(moved.bucket_index());
             }
         }
-        self.cursor = if left { 0 } else { usize::MAX };
+
+        self.cursor = if has_unsaved { 0 } else { usize::MAX };
         self.done = done;
         larger
     }
@@ -145,21 +150,25 @@ impl<K: Hash, V> TableSnapshot<K, V> {
         encode: impl Fn(&K, &V, &mut Vec<u8>) -> Result,
     ) -> Result<bool> {
         into.extend(&self.take_early()?);
+
         let end = entries.num_buckets();
         let mut effort = budget.saturating_mul(EFFORT_PER_ENTRY);
         let prefix = &self.prefix;
         while self.cursor < end && effort > 0 {
+            // Each round takes the buckets that share one word of marks, with a bit for each entry to save.
             let word = self.cursor / 64 * 64..end.min(self.cursor / 64 * 64 + 64);
-            let mut left =
+            let mut unsaved =
                 occupied(entries, self.cursor..word.end) & !self.done.word_of(self.cursor);
             effort = effort.saturating_sub(word.end - self.cursor);
             self.cursor = word.end;
-            while left != 0 {
-                let bucket = word.start + left.trailing_zeros() as usize;
-                left &= left - 1;
+
+            while unsaved != 0 {
+                let bucket = word.start + unsaved.trailing_zeros() as usize;
+                unsaved &= unsaved - 1;
                 let Some((key, value)) = entries.get_bucket(bucket) else {
                     continue;
                 };
+
                 let mut length = 0;
                 into.put_with(key_hash(key), |bytes| {
                     let before = bytes.len();
@@ -170,16 +179,18 @@ impl<K: Hash, V> TableSnapshot<K, V> {
                     length = bytes.len() - before;
                     Ok(())
                 })?;
+
                 let length = length.max(size_of::<(K, V)>());
                 // The visit of the bucket has already cost 1.
                 effort = effort.saturating_sub(MIN_ENTRY_EFFORT - 1 + length / BYTES_PER_EFFORT);
-                if effort == 0 && left != 0 {
+                if effort == 0 && unsaved != 0 {
                     // The cursor is already at the end of the word, but some of its entries are not saved.
                     self.cursor = bucket + 1;
                     break;
                 }
             }
         }
+
         Ok(self.cursor >= end)
     }
 }

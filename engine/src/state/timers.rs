@@ -109,12 +109,13 @@ impl<K: Hash + Eq> Timers<K> {
                 slots[*slot as usize]
                     .as_ref()
                     // Timers in `live` have full slots whenever the table grows, so 0 is never used.
-                    .map_or(0, |s| timer_hash(s.timer.hash, s.timer.at))
+                    .map_or(0, |slot| timer_hash(slot.timer.hash, slot.timer.at))
             },
         );
         let Entry::Vacant(vacant) = found else {
             return false;
         };
+
         let slot = self.free.pop().unwrap_or(slots.len() as u32);
         vacant.insert(slot);
         let timer = Timer { at, hash, key: key.clone() };
@@ -123,6 +124,7 @@ impl<K: Hash + Eq> Timers<K> {
             Some(free) => *free = filled,
             None => slots.push(filled),
         }
+
         self.heap.push(Reverse((at, registration, slot)));
         // Restored timers keep their old numbers, and new ones must come after them.
         self.registered = self.registered.max(registration + 1);
@@ -139,9 +141,11 @@ impl<K: Hash + Eq> Timers<K> {
             is_timer(slots[*slot as usize].as_ref(), at, key)
         });
         let Ok(entry) = found else { return false };
+
         let (slot, _) = entry.remove();
         // The slot is not free yet: its old heap entry would fire the next timer in it.
         self.vacate(slot);
+
         let deleted = self.heap.len() - self.live.len();
         // A sweep visits the whole heap, so it waits until more than half of the entries are deleted.
         if deleted > SWEEP_AT_LEAST.max(self.live.len()) {
@@ -161,14 +165,17 @@ impl<K: Hash + Eq> Timers<K> {
         if at > now {
             return None;
         }
+
         self.heap.pop();
         // `skip_deleted` keeps deleted timers off the top, so this slot is full.
         let timer = self.vacate(slot)?;
         self.free.push(slot);
         // The slot is empty by now, so only its number identifies the timer.
-        if let Ok(entry) = self.live.find_entry(timer_hash(timer.hash, at), |s| *s == slot) {
+        if let Ok(entry) = self.live.find_entry(timer_hash(timer.hash, at), |other| *other == slot)
+        {
             entry.remove();
         }
+
         self.skip_deleted();
         Some(timer)
     }
@@ -222,11 +229,10 @@ impl<K: Hash + Eq> Timers<K> {
 
     #[cold]
     fn sweep(&mut self) {
-        let (slots, free) = (&self.slots, &mut self.free);
         self.heap.retain(|Reverse((_, _, slot))| {
-            let live = slots[*slot as usize].is_some();
+            let live = self.slots[*slot as usize].is_some();
             if !live {
-                free.push(*slot);
+                self.free.push(*slot);
             }
             live
         });
@@ -247,12 +253,16 @@ impl<K: Key> CheckpointedState for Timers<K> {
         let Some(snapshot) = &mut self.snapshot else {
             return Ok(true);
         };
+
         let end = snapshot.cursor.saturating_add(budget).min(self.slots.len());
-        let reached = self.slots[snapshot.cursor..end].iter().flatten();
-        let before_barrier = reached.filter(|slot| slot.registration < snapshot.limit);
+        let before_barrier = self.slots[snapshot.cursor..end]
+            .iter()
+            .flatten()
+            .filter(|slot| slot.registration < snapshot.limit);
         for Slot { timer, registration } in before_barrier.chain(&snapshot.left) {
             into.put(timer.hash, &(timer.at, registration, &timer.key))?;
         }
+
         snapshot.left.clear();
         snapshot.cursor = end;
         let complete = end == self.slots.len();

@@ -49,6 +49,7 @@ impl<K: Key, V: StateValue> Tracked<K, V> {
 
     /// Remembers a key, and returns the table in which it is about to change.
     fn change(&mut self, hash: u64, key: &K) -> Result<&mut BackedTable<K, V>> {
+        // The snapshot needs the value of its barrier, so an unsaved key is saved before it changes.
         if let Some(snapshot) = &mut self.snapshot
             && let Ok(unsaved) = snapshot.keys.find_entry(hash, |other| other == key)
         {
@@ -60,13 +61,16 @@ impl<K: Key, V: StateValue> Tracked<K, V> {
                 None => snapshot.removed.put(hash, |into| encode_into(key, into))?,
             }
         }
+
         if let Some(changed) = &mut self.changed {
-            let entry = changed.entry(hash, |other| other == key, |other| key_hash(other));
-            entry.or_insert_with(|| key.clone());
+            changed
+                .entry(hash, |other| other == key, |other| key_hash(other))
+                .or_insert_with(|| key.clone());
             if changed.len() > MAX_SPILLED_CHANGES && self.table.spills() {
                 self.changed = None;
             }
         }
+
         Ok(&mut self.table)
     }
 
@@ -113,11 +117,16 @@ impl<K: Key, V: StateValue> Tracked<K, V> {
 
     /// Returns `true` if the changes are much cheaper to save than the table.
     pub fn has_few_changes(&self) -> bool {
-        self.changed.as_ref().is_some_and(|keys| match self.table.spills() {
-            // Its files are as cheap, until it has to upload all of them again.
-            true => self.has_saved_changes,
-            false => keys.len() * MIN_ENTRIES_PER_CHANGE < self.table.len(),
-        })
+        let Some(keys) = &self.changed else {
+            return false;
+        };
+
+        if self.table.spills() {
+            // Saving its files is as cheap, until a snapshot of changes makes it forget its uploads.
+            self.has_saved_changes
+        } else {
+            keys.len() * MIN_ENTRIES_PER_CHANGE < self.table.len()
+        }
     }
 
     /// Starts a snapshot of the changes. Returns `false` after too many of them.
@@ -125,6 +134,7 @@ impl<K: Key, V: StateValue> Tracked<K, V> {
         let Some(changed) = &mut self.changed else {
             return false;
         };
+
         self.snapshot = Some(ChangeSnapshot {
             keys: if restarts { std::mem::take(changed) } else { changed.clone() },
             next_bucket: 0,
@@ -145,25 +155,30 @@ impl<K: Key, V: StateValue> Tracked<K, V> {
         let Some(snapshot) = &mut self.snapshot else {
             return Ok(true);
         };
+
         changed.extend(&std::mem::take(&mut snapshot.changed));
         removed.extend(&std::mem::take(&mut snapshot.removed));
+
         let mut read = 0;
         while read < budget && !snapshot.keys.is_empty() {
             snapshot.next_bucket += 1;
             let Ok(unsaved) = snapshot.keys.get_bucket_entry(snapshot.next_bucket - 1) else {
                 continue;
             };
+
             let (key, _) = unsaved.remove();
             let hash = key_hash(&key);
             match self.table.get(hash, &key)? {
                 Some(value) => changed.put(hash, &(&key, value))?,
                 None => removed.put(hash, &key)?,
             }
+
             read += 1;
             if read % READ_AT_ONCE == 0 {
                 self.table.enforce_memory_limit()?;
             }
         }
+
         self.snapshot.take_if(|snapshot| snapshot.keys.is_empty());
         Ok(self.snapshot.is_none())
     }

@@ -34,8 +34,7 @@ pub struct StateTtl {
 impl StateTtl {
     /// Creates a time to live that restarts with each write.
     pub const fn new(after: Duration) -> Self {
-        let on_read = false;
-        StateTtl { after, on_read }
+        StateTtl { after, on_read: false }
     }
 
     /// Restarts the time to live with each write, but not with reads. This is the default.
@@ -213,7 +212,8 @@ impl<V> Default for StampedList<V> {
 
 impl<V> From<Vec<Stamped<V>>> for StampedList<V> {
     fn from(list: Vec<Stamped<V>>) -> Self {
-        let (stamps, elements) = list.into_iter().map(|e| (e.at, e.value)).unzip();
+        let (stamps, elements) =
+            list.into_iter().map(|element| (element.at, element.value)).unzip();
         StampedList { elements, stamps }
     }
 }
@@ -319,6 +319,7 @@ impl Lifetime for Expiring {
     ) -> R {
         let expired = self.expired(list);
         self.drop_first(list, expired);
+
         let result = change(&mut list.elements);
         list.stamps.clear();
         list.stamps.resize(list.elements.len(), self.now());

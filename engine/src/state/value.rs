@@ -95,8 +95,7 @@ impl<K: Key, V: StateValue, L: Lifetime> ValueState<K, V, L> {
     /// Changes the current key's value, if there is one. Returns `true` if there was.
     #[inline(always)]
     pub fn change(&self, cx: &impl KeyScope<K>, change: impl FnOnce(&mut V)) -> bool {
-        let changed = |value: &mut ValueEntry<V, L>| change(self.0.life.renew(&mut value.0));
-        self.0.change_existing(cx, changed).is_some()
+        self.0.change_existing(cx, |value| change(self.0.life.renew(&mut value.0))).is_some()
     }
 
     /// Removes and returns the current key's value.

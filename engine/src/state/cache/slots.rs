@@ -8,8 +8,10 @@ use crate::hash::{key_group, key_hash};
 use crate::memory::HugePages;
 use hashbrown::HashTable;
 
-/// The budget that it takes to write back one slot. Four buckets that need no write cost 1.
+/// The budget that it takes to write back one slot.
 const WRITE_COST: usize = 8;
+/// Buckets that need no write and together cost 1 of the budget.
+const VISITS_PER_COST: usize = 4;
 
 /// The size at which [`Slots::write_all`] writes its batch.
 const MAX_BATCH_BYTES: usize = 1 << 20;
@@ -40,8 +42,7 @@ impl GroupSet {
     }
 
     pub fn contains(&self, group: u32) -> bool {
-        let word = self.0.get(group as usize / 64);
-        word.is_some_and(|word| word >> (group % 64) & 1 == 1)
+        self.0.get(group as usize / 64).is_some_and(|word| word >> (group % 64) & 1 == 1)
     }
 
     /// Adds the key groups of `other`.
@@ -51,9 +52,8 @@ impl GroupSet {
 
     /// Returns the key groups in ascending order.
     pub fn iter(&self) -> impl Iterator<Item = u32> {
-        let words = self.0.iter().zip(0u32..);
-        words.flat_map(|(word, n)| {
-            (0..64).filter(move |b| word >> b & 1 == 1).map(move |b| n * 64 + b)
+        self.0.iter().zip(0u32..).flat_map(|(word, n)| {
+            (0..64).filter(move |bit| word >> bit & 1 == 1).map(move |bit| n * 64 + bit)
         })
     }
 }
@@ -171,6 +171,7 @@ impl<K: Key, V: StateValue> Slots<K, V> {
         let Some((value, length)) = store.get(self.layout, key)? else {
             return Ok(None);
         };
+
         self.evicted = self.evicted.saturating_sub(1);
         Ok(Some(self.add_slot(
             hash,
@@ -191,8 +192,8 @@ impl<K: Key, V: StateValue> Slots<K, V> {
             // The table grows, which moves the slots. The flush starts again; slots that it has written are skipped.
             self.flushed = 0;
         }
-        let entry = self.table.insert_unique(hash, slot, |slot| key_hash(&slot.key));
-        entry.bucket_index()
+
+        self.table.insert_unique(hash, slot, |slot| key_hash(&slot.key)).bucket_index()
     }
 
     /// Adds a slot for a new key and returns its bucket. `stored` is `true` if the store may have an entry of the key.
@@ -216,9 +217,9 @@ impl<K: Key, V: StateValue> Slots<K, V> {
         store: &mut WriteBackStore,
         bucket: usize,
     ) -> Result<&mut Slot<K, V>> {
-        let slot = self.table.get_bucket_mut(bucket);
-        let slot = slot.expect("a bucket that was found is full");
+        let slot = self.table.get_bucket_mut(bucket).expect("a bucket that was found is full");
         slot.referenced = true;
+
         if slot.dirty != store.epoch {
             if slot.dirty == 0 {
                 self.dirty += 1;
@@ -232,8 +233,7 @@ impl<K: Key, V: StateValue> Slots<K, V> {
     }
 
     pub fn has_value(&self, bucket: usize) -> bool {
-        let slot = self.table.get_bucket(bucket);
-        slot.is_some_and(|slot| slot.value.is_some())
+        self.table.get_bucket(bucket).is_some_and(|slot| slot.value.is_some())
     }
 
     /// Removes a slot.
@@ -253,12 +253,14 @@ impl<K: Key, V: StateValue> Slots<K, V> {
     /// `budget`. Returns `true` once all of them are added.
     pub fn flush(&mut self, store: &mut WriteBackStore, budget: &mut usize) -> Result<bool> {
         let end = self.table.num_buckets();
-        let mut bucket = self.flushed.min(end);
-        let until = bucket.saturating_add(budget.saturating_mul(4)).min(end);
+        let first = self.flushed.min(end);
+        let until = first.saturating_add(budget.saturating_mul(VISITS_PER_COST)).min(end);
         // A write costs far more than a visit. A small budget still allows one, or the flush would never end.
-        let mut left = (*budget / WRITE_COST).max(1);
-        let (first, allowed) = (bucket, left);
-        while bucket < until && left > 0 {
+        let max_writes = (*budget / WRITE_COST).max(1);
+
+        let mut bucket = first;
+        let mut writes_left = max_writes;
+        while bucket < until && writes_left > 0 {
             if let Some(slot) = self.table.get_bucket_mut(bucket)
                 && slot.dirty != 0
                 && slot.dirty != store.epoch
@@ -266,7 +268,7 @@ impl<K: Key, V: StateValue> Slots<K, V> {
                 write_back(slot, self.layout, store, &mut self.groups)?;
                 slot.dirty = 0;
                 self.dirty -= 1;
-                left -= 1;
+                writes_left -= 1;
                 // The caller writes the batch before the store is read, so the empty slot is not needed any more.
                 if slot.value.is_none() {
                     self.forget(bucket);
@@ -274,8 +276,10 @@ impl<K: Key, V: StateValue> Slots<K, V> {
             }
             bucket += 1;
         }
+
         self.flushed = bucket;
-        let spent = (bucket - first) / 4 + (allowed - left).saturating_mul(WRITE_COST);
+        let spent = (bucket - first) / VISITS_PER_COST
+            + (max_writes - writes_left).saturating_mul(WRITE_COST);
         *budget = budget.saturating_sub(spent);
         Ok(bucket == end)
     }
@@ -283,8 +287,8 @@ impl<K: Key, V: StateValue> Slots<K, V> {
     /// Adds all remaining slots that were dirty at the barrier to the write batch.
     pub fn rescue(&mut self, store: &mut WriteBackStore) -> Result {
         if store.is_flushing() {
-            // The clone is a variable from which `flush` can subtract.
-            self.flush(store, &mut usize::MAX.clone()).map(drop)
+            let mut unlimited = usize::MAX;
+            self.flush(store, &mut unlimited).map(drop)
         } else {
             Ok(())
         }
@@ -299,6 +303,7 @@ impl<K: Key, V: StateValue> Slots<K, V> {
                 store.write_changes()?;
             }
         }
+
         self.dirty = 0;
         // The caller writes the batch next, so the slots of removed keys are not needed any more.
         self.table.retain(|slot| slot.value.is_some());
@@ -320,11 +325,13 @@ impl<K: Key, V: StateValue> Slots<K, V> {
             1.. if store.is_flushing() => self.flushed.min(self.table.num_buckets()),
             _ => self.table.num_buckets(),
         };
+
         while *steps > 0 && *evict > 0 {
             if self.clock_hand >= end {
                 self.clock_hand = 0;
                 return Ok(true);
             }
+
             *steps -= 1;
             let bucket = self.clock_hand;
             self.clock_hand += 1;
@@ -334,6 +341,7 @@ impl<K: Key, V: StateValue> Slots<K, V> {
             if std::mem::take(&mut slot.referenced) || (slot.dirty != 0 && holds_back) {
                 continue;
             }
+
             if slot.dirty != 0 {
                 let before = store.changes.bytes();
                 write_back(slot, self.layout, store, &mut self.groups)?;
@@ -341,6 +349,7 @@ impl<K: Key, V: StateValue> Slots<K, V> {
                 self.dirty -= 1;
                 store.seen(store.changes.bytes() - before);
             }
+
             // The slot of a removed key leaves no entry in the store.
             self.evicted = self.evicted.saturating_add(u64::from(slot.value.is_some()));
             self.forget(bucket);
@@ -365,7 +374,8 @@ impl<K: Key, V: StateValue> Slots<K, V> {
         // With more slots, the table would keep its size, and a flush would start again in each turn.
         if self.table.len() * 32 < self.table.num_buckets() * 7 {
             // The slots move, so both positions are void.
-            (self.flushed, self.clock_hand) = (0, 0);
+            self.flushed = 0;
+            self.clock_hand = 0;
             self.table.shrink_to(self.table.len() * 2, |slot| key_hash(&slot.key));
         }
     }
@@ -391,6 +401,7 @@ fn write_back<K: Key, V: StateValue>(
         store.changes.set_replaced(slot.stored_length.0);
     }
     slot.stored_length = length.map_or(StoredLength::UNKNOWN, StoredLength::new);
+
     if layout != KeyLayout::Plain {
         groups.insert(key_group(key_hash(&slot.key), store.max_parallelism));
     }

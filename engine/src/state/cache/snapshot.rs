@@ -27,12 +27,13 @@ impl Transform for Unchanged {
 impl<K: Key, V: StateValue> WriteBackCache<K, V> {
     /// Writes back slots that were dirty at the barrier, as far as `budget` goes. Returns `true` if the snapshot needs
     /// no further step.
-    fn flush(&mut self, into: &mut KeyedSection, budget: usize) -> Result<bool> {
+    fn flush(&mut self, into: &mut KeyedSection, mut budget: usize) -> Result<bool> {
         let store = &mut self.store;
         // No other table shares this budget, so its rest isn't needed.
-        if self.slots.flush(store, &mut budget.clone())? {
+        if self.slots.flush(store, &mut budget)? {
             return store.finish_flush(into, || Box::new(Unchanged));
         }
+
         // The flush drops the slots of removed keys, whose deletions are only in the batch.
         store.write_changes()?;
         Ok(false)
@@ -45,16 +46,18 @@ impl<K: Key, V: StateValue> WriteBackCache<K, V> {
             self.slots.rescue(&mut self.store)?;
             self.store.finish_flush(&mut KeyedSection::default(), || Box::new(Unchanged))?;
         }
+
         // Writes may change the files of a running export.
         self.store.end_export()?;
         self.slots.write_all(&mut self.store)?;
         self.store.write_changes()?;
-        let mut show = |key: &[u8], value: &[u8]| {
+
+        let mut visit_encoded = |key: &[u8], value: &[u8]| {
             progress::entry_moved();
             visit(&decode(split_group(key).1)?, &decode(value)?)
         };
         let mut scan = self.store.scan()?;
-        while !scan.next(STEP, &mut show)? {}
+        while !scan.next(STEP, &mut visit_encoded)? {}
         Ok(())
     }
 }
@@ -74,6 +77,7 @@ impl<K: Key, V: StateValue> CheckpointedState for WriteBackCache<K, V> {
         if !self.store.is_frozen() {
             self.start_snapshot()?;
         }
+
         take_steps(budget, || {
             if self.store.is_flushing() {
                 self.flush(into, budget)

@@ -13,6 +13,8 @@ use std::time::Instant;
 
 /// Bytes beyond the limit from which eviction waits for an export or a busy store. A smaller limit replaces it.
 const MAX_EXCESS_BYTES: u64 = 16 << 20;
+/// Eighths of the memory limit at which eviction starts, so that it starts before the limit is reached.
+const EVICTION_EIGHTHS: u64 = 7;
 /// Write batches above this size in bytes are written even if memory is not short.
 const WRITE_BATCH_BYTES: usize = 64 << 10;
 
@@ -61,9 +63,10 @@ impl EntryStream for ScanStream {
     fn next(&mut self, into: &mut KeyedSection, budget: usize) -> Result<bool> {
         // Otherwise `next` returns immediately while no entries are ready, and the caller would spin.
         self.scan.wait()?;
-        let transform = &mut self.transform;
-        let mut put = |key: &[u8], value: &[u8]| transform.put(into, key, value);
-        let ended = self.scan.next(budget, &mut put)?;
+
+        let ended =
+            self.scan.next(budget, &mut |key, value| self.transform.put(into, key, value))?;
+
         // The next call may fill another section, so nothing may be kept back for it.
         self.transform.end(into)?;
         Ok(ended)
@@ -85,7 +88,8 @@ pub(crate) struct WriteBackStore {
     key_bytes: Vec<u8>,
     value_bytes: Vec<u8>,
     /// The number of entries seen, and their encoded bytes.
-    sizes: (u64, u64),
+    seen_entries: u64,
+    seen_bytes: u64,
 }
 
 /// The result of a check of the memory limit.
@@ -114,7 +118,8 @@ impl WriteBackStore {
             later: WriteBatch::default(),
             key_bytes: Vec::new(),
             value_bytes: Vec::new(),
-            sizes: (0, 0),
+            seen_entries: 0,
+            seen_bytes: 0,
         }
     }
 
@@ -129,6 +134,7 @@ impl WriteBackStore {
         if !self.backing.get(&self.key_bytes, &mut self.value_bytes)? {
             return Ok(None);
         }
+
         self.seen(self.key_bytes.len() + self.value_bytes.len());
         Ok(Some((decode(&self.value_bytes)?, self.value_bytes.len())))
     }
@@ -146,11 +152,13 @@ impl WriteBackStore {
         key: &K,
         value: Option<&V>,
     ) -> Result<Option<usize>> {
-        let (groups, mut length) = (self.max_parallelism, None);
+        let groups = self.max_parallelism;
         let Some(value) = value else {
-            let delete = |bytes: &mut Vec<u8>| layout.encode_key(key, groups, bytes);
-            return self.changes.delete(delete).map(|()| None);
+            self.changes.delete(|bytes| layout.encode_key(key, groups, bytes))?;
+            return Ok(None);
         };
+
+        let mut length = None;
         self.changes.put(|bytes| {
             layout.encode_key(key, groups, bytes)?;
             let key_end = bytes.len();
@@ -163,15 +171,16 @@ impl WriteBackStore {
 
     /// Records the encoded size of an entry, for [`WriteBackStore::heap_bytes`].
     pub fn seen(&mut self, bytes: usize) {
-        self.sizes.0 += 1;
-        self.sizes.1 += bytes as u64;
+        self.seen_entries += 1;
+        self.seen_bytes += bytes as u64;
     }
 
     /// Estimates the heap memory of an entry by the average length of an encoded one.
     pub fn heap_bytes<K, V>(&self) -> u64 {
-        match self.sizes {
-            (entries, bytes) if std::mem::needs_drop::<(K, V)>() => bytes / entries.max(1),
-            _ => 0,
+        if std::mem::needs_drop::<(K, V)>() {
+            self.seen_bytes / self.seen_entries.max(1)
+        } else {
+            0
         }
     }
 
@@ -234,12 +243,13 @@ impl WriteBackStore {
     /// Compares the used memory with the limit. Waits for an export if memory is far too short. Runs between turns.
     pub fn check_memory(&mut self) -> Result<EvictionNeed> {
         self.backing.maintain()?;
+
         let memory = self.reservation.memory();
-        // Eviction starts before the limit is reached.
-        let over = memory.used().saturating_sub(memory.limit() / 8 * 7);
+        let over = memory.used().saturating_sub(memory.limit() / 8 * EVICTION_EIGHTHS);
         if over == 0 {
             return Ok(EvictionNeed::Enough);
         }
+
         // This far above the limit, eviction continues even if an export or a busy store makes it wait.
         if memory.used().saturating_sub(memory.limit()) >= memory.limit().min(MAX_EXCESS_BYTES) {
             if self.must_delay_writes() {
@@ -285,6 +295,7 @@ impl WriteBackStore {
         transform: impl FnOnce() -> Box<dyn Transform>,
     ) -> Result<bool> {
         self.write_changes()?;
+
         let export = if into.shares_files() { self.backing.export()? } else { None };
         if let Some(export) = export {
             if export.allows_writes() {
@@ -293,15 +304,16 @@ impl WriteBackStore {
             self.snapshot = Snapshot::Export(export);
             return Ok(false);
         }
+
         let scan = self.backing.scan()?;
         let streams = into.streams();
         if streams {
-            let transform = transform();
-            into.put_stream(Box::new(ScanStream { scan, transform }));
+            into.put_stream(Box::new(ScanStream { scan, transform: transform() }));
             self.snapshot = Snapshot::None;
         } else {
             self.snapshot = Snapshot::Copy(scan);
         }
+
         // The scan doesn't see later writes, so delayed deletions may go to the store now.
         self.release();
         Ok(streams)

@@ -23,6 +23,7 @@ impl EncodedTimer {
         head[..2].copy_from_slice(&(group as u16).to_be_bytes());
         head[2..2 + first.len()].copy_from_slice(first);
         head[HEAD_BYTES] = first.len() as u8;
+
         let head = u128::from_be_bytes(head);
         EncodedTimer {
             at,

@@ -58,6 +58,7 @@ impl<K: Key> TimerQueue<K> {
         let Some((at, bytes)) = spilled.pop_due(now.0)? else {
             return Ok(None);
         };
+
         let key: K = decode(bytes)?;
         Ok(Some(Timer { at: Timestamp(at), hash: key_hash(&key), key }))
     }
@@ -115,9 +116,11 @@ impl<K: Key> CheckpointedState for TimerQueue<K> {
         if self.spilled.is_some() {
             return Ok(());
         }
+
         let (max_parallelism, mut backing, claim) = open()?;
         backing.set_access_pattern(AccessPattern::Queue)?;
         let mut spilled = Box::new(SpilledTimers::new(backing, claim, max_parallelism));
+
         // The timers leave in the order in which they would fire, and their new registrations keep it.
         while let Some(timer) = self.memory.pop_due(Timestamp::MAX) {
             spilled.register(timer.at.0, timer.hash, &timer.key, None)?;
@@ -125,6 +128,7 @@ impl<K: Key> CheckpointedState for TimerQueue<K> {
                 spilled.enforce_memory_limit()?;
             }
         }
+
         // Frees the empty tables.
         self.memory = Timers::default();
         self.spilled = Some(spilled);
@@ -142,12 +146,14 @@ impl<K: Key> CheckpointedState for TimerQueue<K> {
         let Some(spilled) = &mut self.spilled else {
             return self.memory.load(entries);
         };
+
         let mut loaded = 0;
         while let Some((at, registration, key)) = entries.take_next::<(Timestamp, u64, K)>()? {
             let hash = key_hash(&key);
             if !entries.owns(hash) {
                 continue;
             }
+
             spilled.register(at.0, hash, &key, Some(registration))?;
             loaded += 1;
             if loaded % LOADED_AT_ONCE == 0 {

@@ -23,6 +23,8 @@ use std::collections::{BTreeMap, HashSet};
 
 /// Timers that one turn evicts at most. A hash table of 2^18 buckets holds them, and those of one more turn.
 const MAX_EVICTED: usize = 200_000;
+/// Divisor of the memory limit for the smallest batch that is evicted within the limit. Large batches cost less.
+const MIN_BATCH_DIVISOR: usize = 6;
 /// Fired timers from which they are deleted from the store even without a barrier.
 const MAX_FIRED: usize = 1 << 20;
 /// The estimated memory of a timer with a short key, in the tree and in the unsorted list.
@@ -115,6 +117,7 @@ impl SpilledTimers {
         if !self.deleted.is_empty() && self.deleted.contains(timer) {
             return Ok(false);
         }
+
         self.bytes.clear();
         timer.append_stored(&mut self.bytes);
         Ok(self.store.get_encoded(&self.bytes)?.is_some())
@@ -148,6 +151,7 @@ impl SpilledTimers {
                 return Ok(false);
             }
         }
+
         self.registered = self.registered.max(registration + 1);
         self.key_bytes += key_bytes;
         Ok(true)
@@ -177,6 +181,8 @@ impl SpilledTimers {
         } else {
             return Ok(false);
         }
+
+        // The store may have the timer, so it needs a deletion.
         self.store.newest().delete(|bytes| {
             timer.append_stored(bytes);
             Ok(())
@@ -197,9 +203,11 @@ impl SpilledTimers {
 
     /// Returns a lower bound for the time of the earliest timer.
     pub fn next(&self) -> Option<Timestamp> {
-        let first = self.near.first_key_value().map(|(timer, _)| timer);
-        let first = first.or(self.horizon.as_ref());
-        first.map(|timer| Timestamp(timer.at))
+        self.near
+            .first_key_value()
+            .map(|(timer, _)| timer)
+            .or(self.horizon.as_ref())
+            .map(|timer| Timestamp(timer.at))
     }
 
     /// Returns the estimated number of timers.
@@ -212,10 +220,12 @@ impl SpilledTimers {
         while self.near.is_empty() && self.horizon.as_ref().is_some_and(|bound| bound.at <= now) {
             self.load_next()?;
         }
-        let due = self.near.first_entry().filter(|e| e.key().at <= now);
+
+        let due = self.near.first_entry().filter(|entry| entry.key().at <= now);
         let Some((timer, entry)) = due.map(|entry| entry.remove_entry()) else {
             return Ok(None);
         };
+
         let at = timer.at;
         self.bytes.clear();
         timer.append_key(&mut self.bytes);
@@ -233,6 +243,7 @@ impl SpilledTimers {
             groups: GroupSet::default(),
             count: 0,
         });
+
         fired.groups.insert(timer.group());
         fired.count += 1;
         // Stored timers fire in order: an earlier one is only written after `write_deletions`.
@@ -245,6 +256,7 @@ impl SpilledTimers {
         // The batch may have timers that fired later, and a range must come after their writes.
         self.store.write_changes()?;
         self.deleted.clear();
+
         let Some(fired) = self.fired.take() else {
             return Ok(());
         };
@@ -261,12 +273,13 @@ impl SpilledTimers {
         self.claim();
         let is_short = matches!(self.store.check_memory()?, EvictionNeed::Over(_));
         let memory = self.store.reservation.memory();
-        // Large batches cost less, so other tables make room first.
+        // Within the limit, other tables make room first.
         let min_batch = match memory.pressure() {
             1.0.. => 1,
-            _ => (memory.limit() as usize / 6 / UNSORTED_TIMER_BYTES).max(1),
+            _ => (memory.limit() as usize / MIN_BATCH_DIVISOR / UNSORTED_TIMER_BYTES).max(1),
         };
         let may_evict = is_short && !self.store.must_delay_writes();
+
         // The earliest timers stay, as they fire next.
         if may_evict && self.near.len() > 2 * self.load_size() {
             self.evict_near()?;
@@ -274,13 +287,14 @@ impl SpilledTimers {
             || (self.far.len() >= MAX_EVICTED && self.store.can_write())
         {
             self.evict_far()?;
-        } else if self.fired.as_ref().is_some_and(|f| f.count >= MAX_FIRED)
+        } else if self.fired.as_ref().is_some_and(|fired| fired.count >= MAX_FIRED)
             && self.store.can_write()
         {
             self.write_deletions()?;
         } else {
             self.store.write_gathered()?;
         }
+
         // Without waiting changes, the store itself knows which timers are deleted.
         if !self.store.has_changes() && !self.deleted.is_empty() {
             self.deleted.clear();
@@ -293,6 +307,7 @@ impl SpilledTimers {
     fn evict_near(&mut self) -> Result {
         // Otherwise deleted and fired timers would be loaded again.
         self.write_deletions()?;
+
         let count = (self.near.len() - self.load_size()).min(MAX_EVICTED);
         let Some(horizon) = self.near.keys().nth_back(count - 1).cloned() else {
             return Ok(());
@@ -300,6 +315,7 @@ impl SpilledTimers {
         for (timer, entry) in self.near.split_off(&horizon) {
             self.evict(&timer, (entry.dirty != 0).then_some(entry.registration))?;
         }
+
         self.horizon = Some(horizon);
         self.store.write_changes()
     }
@@ -309,11 +325,13 @@ impl SpilledTimers {
         // A batch with deletions can't become a sorted file.
         self.store.write_changes()?;
         self.deleted.clear();
+
         for (timer, registration) in self.far.take_before(None) {
             self.evict(&timer, Some(registration))?;
         }
         self.store.write_changes()?;
-        // The batch would keep its megabytes.
+
+        // A batch that is only cleared would keep its megabytes of capacity.
         self.store.changes = WriteBatch::default();
         Ok(())
     }

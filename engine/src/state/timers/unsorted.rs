@@ -35,7 +35,9 @@ impl UnsortedTimers {
             self.timers.reserve(self.expected);
             self.positions = HashTable::with_capacity(self.expected);
         }
-        let (hash, position) = (key_hash(&timer), self.timers.len() as u32);
+
+        let hash = key_hash(&timer);
+        let position = self.timers.len() as u32;
         self.timers.push((timer, registration));
         let rehash = |position: &u32| key_hash(&self.timers[*position as usize].0);
         self.positions.insert_unique(hash, position, rehash);
@@ -44,19 +46,21 @@ impl UnsortedTimers {
     /// Removes a timer and returns it with its registration.
     pub fn remove(&mut self, timer: &EncodedTimer) -> Option<(EncodedTimer, u64)> {
         let is_timer = |position: &u32| self.timers[*position as usize].0 == *timer;
-        let found = self.positions.find(key_hash(timer), is_timer);
-        found.copied().map(|position| self.remove_at(position))
+        let position = *self.positions.find(key_hash(timer), is_timer)?;
+        Some(self.remove_at(position))
     }
 
     fn remove_at(&mut self, position: u32) -> (EncodedTimer, u64) {
         let removed = self.timers.swap_remove(position as usize);
         let hash = key_hash(&removed.0);
-        if let Ok(entry) = self.positions.find_entry(hash, |p| *p == position) {
+        if let Ok(entry) = self.positions.find_entry(hash, |other| *other == position) {
             entry.remove();
         }
+
+        // `swap_remove` has moved the last timer into the gap.
         let last = self.timers.len() as u32;
         if let Some((moved, _)) = self.timers.get(position as usize)
-            && let Some(entry) = self.positions.find_mut(key_hash(moved), |p| *p == last)
+            && let Some(entry) = self.positions.find_mut(key_hash(moved), |other| *other == last)
         {
             *entry = position;
         }
@@ -70,6 +74,7 @@ impl UnsortedTimers {
             self.expected = timers.len();
             return timers;
         };
+
         let mut taken = Vec::new();
         if self.earliest.as_ref().is_some_and(|first| first < bound) {
             // Backwards, because a removal moves the last timer.

@@ -26,22 +26,29 @@ impl SpilledTimers {
         let Some(from) = self.horizon.clone() else {
             return Ok(());
         };
+
         let (mut found, horizon) = self.read_next(&from)?;
         if !self.deleted.is_empty() {
             // The horizon moves past these timers, so their marks are never read again.
             found.retain(|(timer, _)| !self.deleted.remove(timer));
         }
         self.spilled_count = self.spilled_count.saturating_sub(found.len() as u64);
-        self.key_bytes += found.iter().map(|(t, _)| t.heap_bytes()).sum::<usize>();
-        let unwritten = self.far.take_before(horizon.as_ref()).into_iter();
-        let unwritten = unwritten.map(|(timer, number)| (timer, self.new_entry(number)));
+        self.key_bytes += found.iter().map(|(timer, _)| timer.heap_bytes()).sum::<usize>();
+
+        let unwritten = self
+            .far
+            .take_before(horizon.as_ref())
+            .into_iter()
+            .map(|(timer, registration)| (timer, self.new_entry(registration)));
         let stored = found.into_iter().map(|(timer, registration)| {
             let entry = TimerEntry { registration, dirty: 0, stored: true };
             (timer, entry)
         });
         self.near = stored.chain(unwritten).collect();
+
         if horizon.is_none() {
-            (self.spilled_count, self.groups) = Default::default();
+            self.spilled_count = 0;
+            self.groups = Default::default();
         }
         self.horizon = horizon;
         Ok(())
@@ -54,31 +61,40 @@ impl SpilledTimers {
         // Many timers may have the same time. Then the first key group sets a bound that spares all other reads.
         let earlier = groups.partition_point(|group| *group < from.group());
         groups.rotate_left(earlier);
+
         let size = self.load_size();
-        let budget = self.group_budget.max(size / groups.len().max(1));
-        let budget = budget.clamp(2, size);
-        let (mut found, mut bound) = (Loaded::new(), None::<EncodedTimer>);
+        let budget = self.group_budget.max(size / groups.len().max(1)).clamp(2, size);
+
+        let mut found = Loaded::new();
+        let mut bound: Option<EncodedTimer> = None;
         let mut was_too_much = false;
         for group in groups {
-            let until = bound.as_ref().map(|bound| bound.bound_in(group));
-            let range = (from.bound_in(group), until.unwrap_or_else(|| end_of(group)));
-            if range.0 < range.1 && !self.read_range(&range, budget, &mut found)? {
+            let start = from.bound_in(group);
+            let end = bound.as_ref().map_or_else(|| end_of(group), |bound| bound.bound_in(group));
+            if start < end && !self.read_range(&start, &end, budget, &mut found)? {
+                // The key group has unread timers, so the load is only complete up to the last one that was read.
                 bound = found.last().map(|(timer, _)| timer.successor());
             }
+
+            // With too many timers, drop those beyond the bound. If that isn't enough, lower the bound.
             if found.len() > 2 * size {
                 found.retain(|(timer, _)| bound.as_ref().is_none_or(|bound| timer < bound));
             }
             if found.len() > 2 * size {
-                bound = Some(found.select_nth_unstable(size).1.0.clone());
+                let (_, (first_dropped, _), _) = found.select_nth_unstable(size);
+                bound = Some(first_dropped.clone());
                 found.truncate(size);
                 was_too_much = true;
             }
         }
         found.retain(|(timer, _)| bound.as_ref().is_none_or(|bound| timer < bound));
-        self.group_budget = match was_too_much {
-            true => budget / 2,
-            false if found.len() < size / 2 => budget * 2,
-            false => budget,
+
+        self.group_budget = if was_too_much {
+            budget / 2
+        } else if found.len() < size / 2 {
+            budget * 2
+        } else {
+            budget
         };
         Ok((found, bound))
     }
@@ -86,7 +102,8 @@ impl SpilledTimers {
     /// Reads timers from the store. Returns `true` at the end of the range.
     fn read_range(
         &mut self,
-        (from, until): &(Vec<u8>, Vec<u8>),
+        from: &[u8],
+        until: &[u8],
         budget: usize,
         found: &mut Loaded,
     ) -> Result<bool> {

@@ -10,8 +10,10 @@ use crate::state::timers::encoded::EncodedTimer;
 use crate::time::Timestamp;
 use std::ops::Bound;
 
-/// The budget that it takes to write back one timer. Four timers that need no write cost 1.
+/// The budget that it takes to write back one timer.
 const WRITE_COST: usize = 8;
+/// Timers that need no write and together cost 1 of the budget.
+const VISITS_PER_COST: usize = 4;
 
 impl SpilledTimers {
     /// Starts a snapshot. Afterwards the store lacks only new timers before the horizon.
@@ -20,6 +22,7 @@ impl SpilledTimers {
         self.store.abort_snapshot();
         self.write_deletions()?;
         self.evict_far()?;
+
         self.store.start_snapshot();
         self.flushed = None;
         Ok(())
@@ -43,19 +46,22 @@ impl SpilledTimers {
     /// Writes back timers that were set before the barrier. Returns `true` once all are written.
     fn flush(&mut self, budget: usize) -> Result<bool> {
         let mut writes_left = (budget / WRITE_COST).max(1);
-        let mut visits_left = budget.saturating_mul(4);
+        let mut visits_left = budget.saturating_mul(VISITS_PER_COST);
         let from = match self.flushed.take() {
             // This timer may have fired since. The range doesn't need it to exist.
             Some(last) => Bound::Excluded(last),
             None => Bound::Unbounded,
         };
+
         let mut rest = self.near.range_mut((from, Bound::Unbounded)).peekable();
         while let Some((timer, entry)) = rest.next() {
             if entry.dirty != 0 && entry.dirty != self.store.epoch {
                 write_back(&mut self.store, timer, entry.registration)?;
-                (entry.dirty, entry.stored) = (0, true);
+                entry.dirty = 0;
+                entry.stored = true;
                 writes_left -= 1;
             }
+
             visits_left = visits_left.saturating_sub(1);
             // After the last timer, `flushed` must stay empty: the caller treats that as the end.
             if (writes_left == 0 || visits_left == 0) && rest.peek().is_some() {
@@ -63,6 +69,7 @@ impl SpilledTimers {
                 break;
             }
         }
+
         self.store.write_changes()?;
         Ok(self.flushed.is_none())
     }
@@ -74,7 +81,7 @@ impl SpilledTimers {
         self.registered = self.spilled_count;
         // No timer is in memory yet.
         self.horizon = Some(EncodedTimer::new(i64::MIN, 0, &[]));
-        files.groups.clone().for_each(|g| self.groups.insert(g));
+        files.groups.clone().for_each(|group| self.groups.insert(group));
         Ok(())
     }
 
