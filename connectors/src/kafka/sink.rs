@@ -62,6 +62,9 @@ use tidegate_engine::location::local_path;
 use tidegate_engine::sink::{RecoveryContext, Sink};
 use writer::{Closing, Commits, DeliveryMode, Plain};
 
+/// Number of buffers that fit into `max_unacknowledged` records, so that one alone does not fill the queue.
+const BUFFERS_PER_QUEUE: u32 = 4;
+
 /// Writes records to Kafka.
 ///
 /// ```
@@ -252,7 +255,7 @@ impl<T: 'static> KafkaSink<T> {
         };
 
         let unacknowledged = settings.max_unacknowledged.unwrap_or(u32::MAX);
-        let batch = u64::from(unacknowledged / 4).max(1);
+        let batch = u64::from(unacknowledged / BUFFERS_PER_QUEUE).max(1);
         let mode = DeliveryMode::Plain(Plain::new(delivery, batch));
         Ok((WriterThread::start(sender, context.waker())?, mode))
     }
