@@ -27,7 +27,7 @@ use crate::transactional::{Transactional, TransactionalWriter};
 use budget::RowBudget;
 use connection::Connection;
 use crossbeam_channel::bounded;
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 use postgres::Config;
 use recovery::{Attempt, Begun, commit_restored, decode};
 use serde::Serialize;
@@ -177,6 +177,7 @@ impl<T: Serialize + DeserializeOwned> PostgresSink<T> {
         if self.url.is_empty() {
             return Err(wrong(&"none was set"));
         }
+
         let mut server = Server::parse(&self.url).map_err(|error| wrong(&error))?;
         let config = &mut server.config;
         if config.get_application_name().is_none() {
@@ -198,6 +199,7 @@ impl<T: Serialize + DeserializeOwned> PostgresSink<T> {
                 ))
             })?,
         };
+
         if let Some(missing) = self.key.iter().find(|key| !columns.contains(key)) {
             return Err(Error::user(format_args!(
                 "could not upsert on '{missing}': the records have no such field; use some of {}",
@@ -205,10 +207,6 @@ impl<T: Serialize + DeserializeOwned> PostgresSink<T> {
             )));
         }
         Ok(Target { table: table.clone(), columns, key: self.key.clone() })
-    }
-
-    fn run(&self) -> MutexGuard<'_, Option<JobRun>> {
-        self.run.lock()
     }
 }
 
@@ -234,20 +232,21 @@ pub type PostgresWriter<T> = TransactionalWriter<T>;
 
 /// Runs `work` on a separate thread, because the client starts a runtime, which must not happen inside of another one.
 fn on_thread<R: Send>(work: impl FnOnce() -> Result<R> + Send) -> Result<R> {
-    let joined = thread::scope(|scope| scope.spawn(work).join());
-    joined.unwrap_or_else(|panic| Err(Error::from_panic(&*panic)))
+    thread::scope(|scope| scope.spawn(work).join())
+        .unwrap_or_else(|panic| Err(Error::from_panic(&*panic)))
 }
 
 impl<T: Serialize + DeserializeOwned + Send + 'static> Sink<T> for PostgresSink<T> {
     type Writer = PostgresWriter<T>;
 
     fn check(&self) -> Result {
-        let (server, target) = (self.server()?, self.target()?);
+        let server = self.server()?;
+        let target = self.target()?;
         on_thread(|| connection::check(&server, &target, self.commit_timeout))
     }
 
     fn lock(&self, context: &LockContext<'_>) -> Result<Option<OutputLock>> {
-        *self.run() = Some(context.run().clone());
+        *self.run.lock() = Some(context.run().clone());
         // Jobs may share a table, so nothing is locked.
         let sink = Sibling {
             run: context.run().id,
@@ -263,29 +262,34 @@ impl<T: Serialize + DeserializeOwned + Send + 'static> Sink<T> for PostgresSink<
         context: &RecoveryContext<'_>,
         committables: Option<Vec<Vec<u8>>>,
     ) -> Result<Vec<u8>> {
-        let run = self.run().clone();
-        let siblings = run.as_ref().map(|run| siblings_of(run.id, &context.uid()));
-        let siblings = siblings.unwrap_or_default();
+        let run = self.run.lock().clone();
+        let siblings =
+            run.as_ref().map(|run| siblings_of(run.id, &context.uid())).unwrap_or_default();
+
         // Lives until the end, because dropping it stops the wait for a database that is down.
         let (_open, closed) = bounded(0);
         let rows = |server: Server, target: Target| {
             let connection = Connection::new(server, self.commit_timeout, closed.clone());
             Rows::<T>::new(target, Begun::default(), connection)
         };
+
         let mut restored = rows(self.server()?, self.target()?);
         let epochs = decode(&committables.unwrap_or_default())?;
         let blocked = on_thread(|| {
             restored.create_markers()?;
             restored.commit_restored(epochs)
         })?;
-        if let Some((_, blocked)) = blocked {
-            let mut all = vec![(restored, blocked)];
+
+        // The missing rows may be in the checkpoint of another sink, so commit the epochs of all sinks together.
+        if let Some(blocked) = blocked {
+            let mut all = vec![(restored, blocked.epochs)];
             for sibling in &siblings {
                 let epochs = decode(&context.committables_of(&sibling.uid)?)?;
                 all.push((rows(sibling.server.clone(), sibling.target.clone()), epochs));
             }
             on_thread(move || commit_restored(all))?;
         }
+
         let mut others: Vec<_> = siblings.into_iter().map(|sink| sink.target.table).collect();
         if context.parallelism() > 1 {
             others.push(self.table.clone());
@@ -299,6 +303,7 @@ impl<T: Serialize + DeserializeOwned + Send + 'static> Sink<T> for PostgresSink<
         let (open, closed) = bounded(0);
         let mut connection = Connection::new(self.server()?, self.commit_timeout, closed);
         connection.show_outages(context);
+
         let mut rows = Rows::<T>::new(self.target()?, begun.unwrap_or_default(), connection);
         rows.selected = self.columns.is_some();
         rows.json = columns::json_fields_of::<T>();
@@ -316,8 +321,7 @@ impl<T: Serialize + DeserializeOwned + Send + 'static> Sink<T> for PostgresSink<
     fn state_parameters(&self) -> StateParameters {
         // Waiting rows name their own table and columns. The host is left out, as a database may get another address.
         let database = self.server().ok().and_then(|server| {
-            let name = server.config.get_dbname().or(server.config.get_user());
-            name.map(str::to_owned)
+            server.config.get_dbname().or(server.config.get_user()).map(str::to_owned)
         });
 
         let parameters = StateParameters::of_kind("PostgreSQL");

@@ -54,6 +54,7 @@ fn local_kind(address: IpAddr) -> Option<&'static str> {
     if METADATA.contains(&address) {
         return Some("metadata");
     }
+
     match address {
         // The whole network 0.0.0.0/8 means this machine.
         IpAddr::V4(address) if address.octets()[0] == 0 => Some("unspecified"),
@@ -71,8 +72,10 @@ fn local_kind(address: IpAddr) -> Option<&'static str> {
 
 /// Fails if an address of `host` is local.
 pub(super) fn check(host: &str, address: IpAddr) -> Result<(), LocalAddress> {
-    let refused = |kind| LocalAddress { host: host.to_owned(), address, kind };
-    local_kind(address).map_or(Ok(()), |kind| Err(refused(kind)))
+    match local_kind(address) {
+        Some(kind) => Err(LocalAddress { host: host.to_owned(), address, kind }),
+        None => Ok(()),
+    }
 }
 
 /// Resolves names for each new connection, and returns no local address. The connection goes to one of the returned
@@ -83,13 +86,15 @@ impl Resolve for PublicResolver {
     fn resolve(&self, name: Name) -> Resolving {
         Box::pin(async move {
             let host = &name.as_str().to_owned();
-            let (mut allowed, mut refused) = (Vec::new(), None);
+            let mut allowed = Vec::new();
+            let mut refused = None;
             for address in CachingResolver.resolve(name).await? {
                 match check(host, address.ip()) {
                     Ok(()) => allowed.push(address),
                     Err(local) => refused = Some(local),
                 }
             }
+
             match refused {
                 Some(local) if allowed.is_empty() => Err(local.into()),
                 _ => Ok(Box::new(allowed.into_iter()) as Addrs),

@@ -83,12 +83,14 @@ impl Settings {
                 url.scheme()
             )));
         }
+
         // An address needs no resolver, so only this check sees it. The URL has it in its usual form by now.
         let host = url.host_str().unwrap_or_default();
         let address = host.trim_matches(['[', ']']).parse::<IpAddr>();
-        if let (Ok(address), false) = (address, self.allow_local) {
-            let found = address::check(&address.to_string(), address);
-            found.map_err(|local| {
+        if !self.allow_local
+            && let Ok(address) = address
+        {
+            address::check(&address.to_string(), address).map_err(|local| {
                 HttpError::permanent(format_args!("could not use {}: {local}", shown(&url)))
             })?;
         }
@@ -121,6 +123,7 @@ impl Settings {
             let method = self.method.escape_debug();
             HttpError::permanent(format_args!("invalid HTTP method '{method}'; use POST"))
         })?;
+
         // An error means that a provider is installed already, and any is good.
         drop(rustls::crypto::ring::default_provider().install_default());
         let mut client = Client::builder()
@@ -139,6 +142,7 @@ impl Settings {
             client = client.tls_certs_only([]);
         }
         let client = client.build().map_err(|error| HttpError::connection(&shown(&url), &error))?;
+
         Ok(Arc::new(Connection {
             client,
             method,
@@ -161,6 +165,7 @@ impl Connection {
         let limit = self.max_answer_bytes;
         let mut response = self.send(message, false).await?;
         let status = response.status().as_u16();
+
         let (body, is_whole) = self.read(&mut response, limit).await?;
         if !is_whole {
             return Err(HttpError::permanent(format_args!(
@@ -210,8 +215,9 @@ impl Connection {
         } else {
             Err(self.refused(response, key.is_some() && is_repeated).await)
         };
+
         let is_final = !matches!(&answer, Err(error) if error.is_transient());
-        if let (Some(key), true) = (&key, is_final) {
+        if is_final && let Some(key) = &key {
             self.unanswered.remove(key);
         }
         answer
@@ -261,6 +267,7 @@ impl Connection {
             let Some(chunk) = chunk else {
                 return Ok((body, true));
             };
+
             let room = limit - body.len();
             body.extend_from_slice(&chunk[..chunk.len().min(room)]);
             if chunk.len() > room {
@@ -276,11 +283,13 @@ impl Connection {
         let url = self.shown_url();
         let error = match status {
             _ if status.is_redirection() => {
-                let target = response.headers().get(LOCATION);
-                let target = target.and_then(|target| target.to_str().ok());
-                // The target may be relative.
-                let target = target.and_then(|target| self.url.join(target).ok());
-                let target = target.map_or("an unknown URL".to_owned(), |target| shown(&target));
+                let target = response
+                    .headers()
+                    .get(LOCATION)
+                    .and_then(|target| target.to_str().ok())
+                    // The target may be relative.
+                    .and_then(|target| self.url.join(target).ok())
+                    .map_or("an unknown URL".to_owned(), |target| shown(&target));
                 HttpError::permanent(format_args!(
                     "{url} answered {status}, a redirect to {target}, which is not followed; use that URL if you \
                      trust it"
@@ -304,8 +313,7 @@ impl Connection {
             ),
             _ => {
                 // The answer often names the problem of the record.
-                let read = self.read(&mut response, MAX_QUOTED).await;
-                let (body, _) = read.unwrap_or_default();
+                let (body, _) = self.read(&mut response, MAX_QUOTED).await.unwrap_or_default();
                 HttpError::permanent(format_args!(
                     "{url} answered {status}: {:?}",
                     String::from_utf8_lossy(&body)
@@ -321,10 +329,11 @@ fn parse_date(text: &str) -> Option<Timestamp> {
     if let Ok(date) = DateTimeParser::new().parse_timestamp(text) {
         return Some(date);
     }
+
     // The forms of RFC 850 and of `asctime` in C.
     let older = ["%A, %d-%b-%y %H:%M:%S GMT", "%a %b %e %H:%M:%S %Y"];
-    let mut dates = older.iter().filter_map(|form| DateTime::strptime(form, text).ok());
-    TimeZone::UTC.to_timestamp(dates.next()?).ok()
+    let date = older.iter().find_map(|form| DateTime::strptime(form, text).ok())?;
+    TimeZone::UTC.to_timestamp(date).ok()
 }
 
 /// Returns the pause that a service asks for: a number of seconds, or a date.
@@ -334,9 +343,9 @@ fn pause(headers: &HeaderMap) -> Option<Duration> {
     if let Ok(seconds) = after.parse() {
         return Some(Duration::from_secs(seconds));
     }
-    // The clock of the service tells when its date is.
-    let now = text(DATE).and_then(parse_date);
-    let now = now.unwrap_or_else(Timestamp::now);
+
+    // Compare the date with the service's own clock, which may differ from ours.
+    let now = text(DATE).and_then(parse_date).unwrap_or_else(Timestamp::now);
     // A date in the past means now.
     Some(parse_date(after)?.duration_since(now).try_into().unwrap_or_default())
 }

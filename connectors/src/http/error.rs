@@ -44,6 +44,7 @@ impl HttpError {
             cause = next;
         }
         let text = format_args!("could not reach {url}: {cause}");
+
         // An I/O error shows the text of the error that it holds, and doesn't call it its source.
         let held = cause.downcast_ref::<io::Error>().and_then(io::Error::get_ref);
         let tls = held.and_then(|held| held.downcast_ref::<rustls::Error>());
@@ -52,6 +53,7 @@ impl HttpError {
                 "{text}; if you trust it, name a file with the certificate of its issuer in SSL_CERT_FILE"
             ));
         }
+
         // A wrong address stays wrong, but a name may be unknown during an outage.
         if cause.is::<LocalAddress>() || error.is_builder() {
             return HttpError::permanent(text);

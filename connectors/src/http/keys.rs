@@ -37,6 +37,7 @@ impl Keys {
         let digest = Sha256::new().chain_update(at.0.to_le_bytes()).chain_update(body);
         let hash =
             digest.finalize()[..16].iter().fold(0, |hash, byte| hash << 8 | u128::from(*byte));
+
         let counter = &mut self.counters[hash as usize % COUNTERS];
         *counter = counter.wrapping_add(1);
         format!("{:016x}-{}-{hash:032x}-{counter}", self.run, self.subtask)
@@ -44,9 +45,11 @@ impl Keys {
 
     pub(super) fn state(&mut self, state: &mut StateVisitor<'_>) -> Result {
         let (subtask, parallelism) = (self.subtask, self.parallelism);
-        let merge = |a: Keys, b: Keys| a.merge(b, (subtask, parallelism));
-        state.value("keys", self, merge)?;
-        (self.subtask, self.parallelism) = (subtask, parallelism);
+        state.value("keys", self, |a: Keys, b: Keys| a.merge(b, (subtask, parallelism)))?;
+
+        // Restored keys may be those of another subtask.
+        self.subtask = subtask;
+        self.parallelism = parallelism;
         Ok(())
     }
 
@@ -58,6 +61,7 @@ impl Keys {
         if (other.subtask, other.parallelism) == me {
             return other;
         }
+
         // At another parallelism, no counter may go back below one that this subtask's number has ever had.
         for (counter, other) in self.counters.iter_mut().zip(other.counters) {
             *counter = other.max(*counter);

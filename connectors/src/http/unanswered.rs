@@ -1,6 +1,6 @@
 //! Remembers the idempotency keys of requests without a final answer, because the service may still process them.
 
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 use std::collections::HashSet;
 
 /// Limit for the remembered keys. Requests that were given up leave theirs.
@@ -11,13 +11,9 @@ const MAX_KEYS: usize = 10_000;
 pub(super) struct UnansweredKeys(Mutex<HashSet<String>>);
 
 impl UnansweredKeys {
-    fn lock(&self) -> MutexGuard<'_, HashSet<String>> {
-        self.0.lock()
-    }
-
     /// Adds the key of a request. Returns `true` if an earlier request with this key has no final answer.
     pub(super) fn insert(&self, key: &str) -> bool {
-        let mut keys = self.lock();
+        let mut keys = self.0.lock();
         if keys.len() >= MAX_KEYS {
             keys.clear();
         }
@@ -26,6 +22,6 @@ impl UnansweredKeys {
 
     /// Removes the key of a request that has its final answer.
     pub(super) fn remove(&self, key: &str) {
-        self.lock().remove(key);
+        self.0.lock().remove(key);
     }
 }

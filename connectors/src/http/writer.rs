@@ -100,11 +100,13 @@ impl<T: Serialize> HttpWriter<T> {
     ) -> Result<Self> {
         let connection = client.settings.connect()?;
         let url = connection.shown_url();
+
         let letters = SideOutput::new("undelivered");
         let undelivered = context.read_side_output(&letters);
         let deliver = deliver(connection, context);
         let mut calls = AsyncMap::new(settings.dead_letters(&letters), deliver);
         calls.open(context)?;
+
         Ok(HttpWriter {
             client: client.clone(),
             keys,
@@ -132,6 +134,7 @@ impl<T: Serialize> HttpWriter<T> {
             if letter.attempts > 1 {
                 reason = format!("{reason} ({} attempts)", letter.attempts);
             }
+
             if self.is_strict {
                 let message = format!(
                     "could not deliver a record: {reason}; to continue without such records, set another policy with \
@@ -145,14 +148,14 @@ impl<T: Serialize> HttpWriter<T> {
                     None => error.without_record(),
                 });
             }
+
             let length = body.len() as u64;
             // The origin is only known if no exchange lies between source and sink.
             let origin = letter.origin.unwrap_or_else(|| match at {
                 Timestamp::MIN => "a record without event time".to_owned(),
                 at => format!("event time {at}"),
             });
-            let position = || format!("{origin}, idempotency key {key}");
-            self.bad.add(&reason, &body, length, position)?;
+            self.bad.add(&reason, &body, length, || format!("{origin}, idempotency key {key}"))?;
         }
         Ok(())
     }
@@ -171,32 +174,42 @@ impl<T: Serialize> HttpWriter<T> {
 /// Returns the function that makes one attempt to deliver a record.
 fn deliver(connection: Arc<Connection>, context: &OpenContext<'_>) -> Deliver {
     let metrics = context.metrics().add_group("http");
-    let (requests, failures) = (metrics.counter("requests"), metrics.counter("failures"));
+    let requests = metrics.counter("requests");
+    let failures = metrics.counter("failures");
     let warned = Rc::new(Cell::new(None::<Instant>));
-    let (url, gauge) = (connection.shown_url(), metrics.gauge("silence.seconds"));
+
+    let url = connection.shown_url();
+    let gauge = metrics.gauge("silence.seconds");
     // The number of retries limits the wait.
     let outage = Outage::with_system(HTTP, &url, Duration::MAX, gauge, Some(context.stats()));
+
     // The process before the restore may have sent any of the records, and the service may still process them.
     let is_restored = context.restored_from() != CheckpointId::default();
     let opened = Instant::now();
+
     Box::new(move |Request { key, body }, _attempt| {
         requests.add(1);
-        let (connection, failures, warned) = (connection.clone(), failures.clone(), warned.clone());
+        let connection = connection.clone();
+        let failures = failures.clone();
+        let warned = warned.clone();
         let outage = outage.clone();
+
         Box::pin(async move {
             let mut unanswered = ReportIfDropped(Some(outage.clone()));
             let may_be_repeated = is_restored && opened.elapsed() < REPEATED_REQUESTS;
             let delivered = connection.deliver((Some(key), body), may_be_repeated).await;
             unanswered.0 = None;
+
             if let Err(error) = &delivered {
                 failures.add(1);
-                let is_news = |last: Instant| last.elapsed() >= WARNING_INTERVAL;
+                let is_warning_due = |last: Instant| last.elapsed() >= WARNING_INTERVAL;
                 // The outage has its own reports.
-                if !outage.lasts() && warned.get().is_none_or(is_news) {
+                if !outage.lasts() && warned.get().is_none_or(is_warning_due) {
                     warned.set(Some(Instant::now()));
                     tracing::warn!(failures = failures.get(), "{error}");
                 }
             }
+
             match &delivered {
                 Err(error) if error.is_outage() => outage.silent(&format!(": {error}")),
                 _ => outage.answered(),
@@ -222,6 +235,7 @@ impl<T: Serialize + 'static> SinkWriter<T> for HttpWriter<T> {
     fn turn(&mut self, wall: Timestamp) -> Result<Timestamp> {
         let now = self.clock.monotonic();
         self.calls.turn(now);
+
         let mut wake_at = Timestamp::MAX;
         while let Some(at) = self.calls.next_timer() {
             if at > now {
@@ -232,6 +246,7 @@ impl<T: Serialize + 'static> SinkWriter<T> for HttpWriter<T> {
             self.give_up()?;
         }
         self.finish()?;
+
         // The thread that writes dead letters serves several subtasks and wakes none.
         if !self.bad.flushed()? || !self.bad.has_room()? {
             wake_at = wake_at.min(now + DEAD_LETTER_POLL_INTERVAL);

@@ -27,8 +27,11 @@ pub(super) fn columns_of<T: DeserializeOwned>() -> Option<Vec<String>> {
 /// Returns the fields that can hold any JSON value, such as those of the type `serde_json::Value`.
 pub(super) fn json_fields_of<T: DeserializeOwned>() -> Vec<String> {
     let fields = fields_of::<T>().map_or_else(Vec::new, |record| record.names);
-    let json = fields.iter().filter(|field| matches!(kind_at::<T>(&[field.name]), FieldKind::Any));
-    json.map(|field| field.name.to_owned()).collect()
+    fields
+        .iter()
+        .filter(|field| matches!(kind_at::<T>(&[field.name]), FieldKind::Any))
+        .map(|field| field.name.to_owned())
+        .collect()
 }
 
 #[cfg(test)]

@@ -58,6 +58,7 @@ impl Session {
         if let Some((_, columns)) = self.described.as_ref().filter(|(known, _)| known == target) {
             return Ok(columns.clone());
         }
+
         let columns = describe(self.client()?, target)?;
         self.described = Some((target.clone(), columns.clone()));
         Ok(columns)
@@ -106,6 +107,7 @@ impl Connection {
             Gauge::default(),
             None,
         );
+
         Connection {
             server,
             timeout,
@@ -118,10 +120,10 @@ impl Connection {
 
     /// Shows outages in the metrics and statistics of a subtask.
     pub(super) fn show_outages(&mut self, context: &OpenContext<'_>) {
-        let gauge = context.metrics().add_group("postgres");
-        let gauge = gauge.gauge("silence.seconds");
-        let (address, stats) = (address(&self.server.config), context.stats());
-        self.outage = Outage::with_system(POSTGRES, &address, self.timeout, gauge, Some(stats));
+        let gauge = context.metrics().add_group("postgres").gauge("silence.seconds");
+        let address = address(&self.server.config);
+        self.outage =
+            Outage::with_system(POSTGRES, &address, self.timeout, gauge, Some(context.stats()));
     }
 
     /// Returns `true` once the sink is dropped.
@@ -139,9 +141,12 @@ impl Connection {
         &mut self,
         work: impl FnOnce(&mut Session) -> Result<R, Failure> + Send + 'static,
     ) -> Result<R, Failure> {
-        let (open, server) = (self.session.take(), self.server.clone());
-        let (lock_timeout, statement_timeout) = (self.timeout, self.statement_timeout);
+        let open = self.session.take();
+        let server = self.server.clone();
+        let lock_timeout = self.timeout;
+        let statement_timeout = self.statement_timeout;
         let answer_timeout = statement_timeout.saturating_add(TIMEOUT_STEP);
+
         let worked = deadline::run(answer_timeout, &self.closed, &self.outage, move |timer| {
             let mut session = match open {
                 Some(session) => Session { timer, ..session },
@@ -157,6 +162,8 @@ impl Connection {
             let result = work(&mut session)?;
             Ok((session, result))
         });
+
+        // An error such as a rejected row is an answer too, so it ends the outage.
         if !matches!(&worked, Err(failure) if failure.is_outage()) {
             self.outage.answered();
         }
@@ -182,7 +189,9 @@ impl Connection {
         work: impl Fn(&mut Session) -> Result<R, Failure> + Send + Sync + 'static,
     ) -> Result<R, Failure> {
         let work = Arc::new(work);
-        let (began, mut pause) = (Instant::now(), FIRST_RETRY_DELAY);
+        let began = Instant::now();
+        let mut pause = FIRST_RETRY_DELAY;
+
         loop {
             let tried = work.clone();
             let failure = match self.run_once(move |session| tried(session)) {
@@ -196,13 +205,15 @@ impl Connection {
                 }
                 Err(failure) if failure.is_conflict() && began.elapsed() < self.timeout => {
                     if pause == FIRST_RETRY_DELAY && matches!(failure, Failure::Database(_)) {
-                        let (address, cause) = (address(&self.server.config), failure.cause());
+                        let address = address(&self.server.config);
+                        let cause = failure.cause();
                         tracing::warn!(%address, "could not {action}, retrying: {cause}");
                     }
                     failure
                 }
                 result => return result,
             };
+
             // Not a sleep, because a job that ends must not wait for its database.
             if let Err(RecvTimeoutError::Disconnected) = self.closed.recv_timeout(pause) {
                 return Err(failure);
@@ -231,19 +242,23 @@ pub(super) fn check(server: &Server, target: &Target, timeout: Duration) -> Resu
     let (_open, closed) = bounded(0);
     let mut connection = Connection::new(server.clone(), timeout, closed);
     let table = &target.table;
+
     connection
         .run_once(|_| Ok(()))
         .map_err(|failure| explain(&server.config, "connect to the database", failure))?;
+
     let described = target.clone();
     connection.run_once(move |session| session.columns(&described)).map_err(|failure| {
         let action = format_args!("read the columns of '{table}'");
         explain(&server.config, action, failure)
     })?;
+
     let tried = target.clone();
     let inserted = connection.run_once(move |session| insert_nothing(session, &tried));
     inserted.map_err(|failure| match failure {
         Failure::Database(error) if error.code() == Some(&SqlState::INVALID_COLUMN_REFERENCE) => {
-            let (quoted, key) = (quote_table(table), quote_all(&target.key));
+            let quoted = quote_table(table);
+            let key = quote_all(&target.key);
             Error::user(format_args!(
                 "could not upsert on {key}: table '{table}' has no unique index on these columns; create it with \
                  CREATE UNIQUE INDEX ON {quoted} ({key})"
@@ -256,11 +271,12 @@ pub(super) fn check(server: &Server, target: &Target, timeout: Duration) -> Resu
 /// Inserts no row. The database still checks types, privileges and the index.
 fn insert_nothing(session: &mut Session, target: &Target) -> Result<(), Failure> {
     let columns = session.columns(target)?;
-    let none = Vec::<Option<String>>::new();
-    let none: Vec<(&(dyn ToSql + Sync), Type)> =
-        columns.iter().map(|_| (&none as _, Type::TEXT_ARRAY)).collect();
+    let no_values = Vec::<Option<String>>::new();
+    let parameters: Vec<(&(dyn ToSql + Sync), Type)> =
+        columns.iter().map(|_| (&no_values as _, Type::TEXT_ARRAY)).collect();
+
     session.begin("")?;
-    session.client()?.execute_typed(&insert(target, &columns), &none)?;
+    session.client()?.execute_typed(&insert(target, &columns), &parameters)?;
     Ok(session.client()?.batch_execute("ROLLBACK")?)
 }
 

@@ -3,7 +3,7 @@
 use super::failure::Failure;
 use crate::outage::Outage;
 use crossbeam_channel::{Receiver, bounded, never, select};
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 use std::convert::Infallible;
 use std::sync::{Arc, Weak};
 use std::thread;
@@ -29,13 +29,11 @@ static ABANDONED: Mutex<Vec<(String, Weak<()>)>> = Mutex::new(Vec::new());
 fn count_abandoned(server: &str) -> usize {
     let mut abandoned = ABANDONED.lock();
     abandoned.retain(|(_, thread)| thread.strong_count() > 0);
-    let waiting = abandoned.iter().filter(|(other, _)| other == server);
-    waiting.count()
+    abandoned.iter().filter(|(other, _)| other == server).count()
 }
 
 fn abandon(server: &str, thread: Weak<()>) {
-    let mut abandoned = ABANDONED.lock();
-    abandoned.push((server.to_owned(), thread));
+    ABANDONED.lock().push((server.to_owned(), thread));
 }
 
 /// Start of the current statement; `None` once the caller has given up. Connecting counts as a statement.
@@ -47,13 +45,9 @@ impl StatementTimer {
         StatementTimer(Arc::new(Mutex::new(Some(Instant::now()))))
     }
 
-    fn lock(&self) -> MutexGuard<'_, Option<Instant>> {
-        self.0.lock()
-    }
-
     /// Restarts the timer for the next statement. Fails if the caller has given up: a late `COMMIT` would surprise it.
     pub(super) fn restart(&self) -> Result<(), Failure> {
-        let mut began = self.lock();
+        let mut began = self.0.lock();
         let waited = began.replace(Instant::now());
         if waited.is_none() {
             *began = None;
@@ -64,14 +58,13 @@ impl StatementTimer {
 
     /// Returns how long the current statement has taken.
     fn elapsed(&self) -> Duration {
-        self.lock().map_or(Duration::ZERO, |began| began.elapsed())
+        self.0.lock().map_or(Duration::ZERO, |began| began.elapsed())
     }
 
     /// Gives up if the current statement has taken at least `limit`. Returns the time that it has taken then.
     fn expire(&self, limit: Duration) -> Option<Duration> {
-        let mut began = self.lock();
-        let elapsed = began.map(|began| began.elapsed());
-        let late = elapsed.filter(|elapsed| *elapsed >= limit)?;
+        let mut began = self.0.lock();
+        let late = began.map(|began| began.elapsed()).filter(|elapsed| *elapsed >= limit)?;
         *began = None;
         Some(late)
     }
@@ -88,23 +81,28 @@ pub(super) fn run<R: Send + 'static>(
     if count_abandoned(outage.servers()) >= MAX_ABANDONED {
         return Err(Failure::NoAnswer(Duration::ZERO));
     }
+
     let timer = StatementTimer::start();
+    // The thread holds `alive` until it exits, so the weak handle tells if an abandoned one still waits.
     let alive = Arc::new(());
     let thread = Arc::downgrade(&alive);
     let (send, done) = bounded(1);
     let statements = timer.clone();
-    let spawned = thread::Builder::new().name("tidegate-postgres".into());
-    let spawned = spawned.spawn(move || {
-        let _alive = alive;
-        // Fails if the caller has given up.
-        let _ = send.send(catch(|| Ok(work(statements))));
-    });
-    spawned.map_err(|error| {
-        Failure::Final(Error::external(format_args!(
-            "could not start a thread for the database: {error}"
-        )))
-    })?;
-    let (mut closed, mut closing) = (closed.clone(), None::<Instant>);
+    thread::Builder::new()
+        .name("tidegate-postgres".into())
+        .spawn(move || {
+            let _alive = alive;
+            // Fails if the caller has given up.
+            let _ = send.send(catch(|| Ok(work(statements))));
+        })
+        .map_err(|error| {
+            Failure::Final(Error::external(format_args!(
+                "could not start a thread for the database: {error}"
+            )))
+        })?;
+
+    let mut closed = closed.clone();
+    let mut closing: Option<Instant> = None;
     loop {
         let rest = limit.saturating_sub(timer.elapsed());
         select! {
@@ -114,15 +112,18 @@ pub(super) fn run<R: Send + 'static>(
             }
             recv(closed) -> _ => {
                 closing = Some(Instant::now());
+                // A disconnected channel is always ready, so the loop would spin.
                 closed = never();
             }
             default(rest.min(CHECK_INTERVAL)) => {}
         }
+
         let is_late = closing.is_some_and(|at| at.elapsed() >= CLOSE_TIMEOUT);
         if let Some(waited) = timer.expire(if is_late { Duration::ZERO } else { limit }) {
             abandon(outage.servers(), thread);
             return Err(Failure::NoAnswer(waited));
         }
+
         let waited = timer.elapsed();
         if waited >= ANSWER_LIMIT {
             outage.unanswered(waited, ": a statement has no answer");

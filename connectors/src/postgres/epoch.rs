@@ -72,6 +72,7 @@ impl Epoch {
         if !self.mark(session)? {
             return Ok(session.client()?.batch_execute("ROLLBACK")?);
         }
+
         self.insert(session, 0..self.count())?;
         if cleans {
             let Attempt { id, sink } = &self.attempt;
@@ -86,13 +87,15 @@ impl Epoch {
     pub(super) fn insert(&self, session: &mut Session, rows: Range<usize>) -> Result<(), Failure> {
         let columns = session.columns(&self.target)?;
         let sql = insert(&self.target, &columns);
+
         // `chunks_exact` panics at 0.
         let width = columns.len().max(1);
         let values = &self.rows[rows.start * width..rows.end * width];
         let mut rows = values.chunks_exact(width).peekable();
         while rows.peek().is_some() {
             let mut texts: Vec<Vec<Option<Cow<'_, str>>>> = vec![Vec::new(); columns.len()];
-            let (mut count, mut bytes) = (0, 0);
+            let mut count = 0;
+            let mut bytes = 0;
             while count < STATEMENT_ROWS && bytes < STATEMENT_BYTES {
                 let Some(row) = rows.next() else { break };
                 for ((value, column), texts) in row.iter().zip(&columns).zip(&mut texts) {
@@ -105,6 +108,7 @@ impl Epoch {
                 }
                 count += 1;
             }
+
             // With its types, the statement needs no name in the server, and no separate round trip.
             let parameters: Vec<(&(dyn ToSql + Sync), Type)> =
                 texts.iter().map(|texts| (texts as _, Type::TEXT_ARRAY)).collect();
@@ -124,20 +128,22 @@ impl Epoch {
 
     /// Returns the values of a row with this number of columns.
     pub(super) fn row(&self, width: usize, row: usize) -> &[Value] {
-        let mut rows = self.rows.chunks_exact(width.max(1));
-        rows.nth(row).unwrap_or_default()
+        self.rows.chunks_exact(width.max(1)).nth(row).unwrap_or_default()
     }
 
     /// Returns the names and values of a row, for an error.
     pub(super) fn show(&self, columns: &[Column], row: usize) -> String {
-        let values = columns.iter().zip(self.row(columns.len(), row));
-        let shown = values.map(|(column, value)| {
-            let text = value.to_text(column.kind).unwrap_or("NULL".into());
-            match text.char_indices().nth(MAX_SHOWN) {
-                Some((end, _)) => format!("{} = {}..", column.name, &text[..end]),
-                None => format!("{} = {text}", column.name),
-            }
-        });
-        shown.collect::<Vec<_>>().join(", ")
+        columns
+            .iter()
+            .zip(self.row(columns.len(), row))
+            .map(|(column, value)| {
+                let text = value.to_text(column.kind).unwrap_or("NULL".into());
+                match text.char_indices().nth(MAX_SHOWN) {
+                    Some((end, _)) => format!("{} = {}..", column.name, &text[..end]),
+                    None => format!("{} = {text}", column.name),
+                }
+            })
+            .collect::<Vec<_>>()
+            .join(", ")
     }
 }

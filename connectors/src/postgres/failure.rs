@@ -112,7 +112,8 @@ impl Rejection {
 
 /// Returns the error for the user. `action` completes the sentence "could not ..".
 pub(super) fn explain(config: &Config, action: impl Display, failure: Failure) -> Error {
-    let (address, cause) = (address(config), failure.cause());
+    let address = address(config);
+    let cause = failure.cause();
     let error = match failure {
         Failure::Final(error) => return error,
         Failure::NoAnswer(_) => {
@@ -124,12 +125,14 @@ pub(super) fn explain(config: &Config, action: impl Display, failure: Failure) -
         Failure::Rejected(rejection) | Failure::Waiting(rejection) => {
             let advice = rejection.advice();
             let row = rejection.row.as_ref();
-            let column = row.and_then(|row| row.column.as_ref());
-            let column = column.map_or_else(String::new, |name| format!("column '{name}': "));
+            let column = row
+                .and_then(|row| row.column.as_ref())
+                .map_or_else(String::new, |name| format!("column '{name}': "));
             let row = row.map_or_else(String::new, |row| format!(" (row {})", row.text));
             return Error::user(format_args!("could not {action}: {column}{cause}{row}; {advice}"));
         }
     };
+
     if error.code() == Some(&SqlState::QUERY_CANCELED) {
         return Error::external(format_args!(
             "could not {action}: {cause}; find out what slows the database at {address} down, or raise \
@@ -141,6 +144,7 @@ pub(super) fn explain(config: &Config, action: impl Display, failure: Failure) -
             "could not {action}: {cause}; check the database at {address}"
         ));
     }
+
     let advice = match error.code() {
         Some(&SqlState::INSUFFICIENT_PRIVILEGE) => "grant the privilege to the user of the URL",
         Some(&SqlState::IDLE_IN_TRANSACTION_SESSION_TIMEOUT) => {
@@ -161,6 +165,7 @@ pub(super) fn is_transient(error: &postgres::Error) -> bool {
     let Some(code) = error.code() else {
         return true;
     };
+
     // Connection, rollback, resources, operator intervention and system errors.
     ["08", "40", "53", "57", "58"].contains(&class(code))
         || [SqlState::LOCK_NOT_AVAILABLE, SqlState::READ_ONLY_SQL_TRANSACTION].contains(code)

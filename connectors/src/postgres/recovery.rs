@@ -26,6 +26,7 @@ impl Attempt {
         if let Some(job) = job {
             sink = format!("{sink} of {job}");
         }
+
         let id = format!("{:016x}{:016x}", random(), random());
         Attempt { id, sink }
     }
@@ -41,22 +42,26 @@ pub(super) struct Begun {
 
 /// Decodes the epochs of a checkpoint.
 pub(super) fn decode(committables: &[Vec<u8>]) -> Result<Vec<Epoch>> {
-    let decoded = committables.iter().map(|bytes| codec::decode(bytes));
-    decoded.collect()
+    committables.iter().map(|bytes| codec::decode(bytes)).collect()
 }
 
 /// Commits the restored epochs of several sinks. An epoch waits for that of another sink to which its rows refer.
 pub(super) fn commit_restored<T>(mut all: Vec<(Rows<T>, Vec<Epoch>)>) -> Result {
     loop {
-        let count = |all: &[(Rows<T>, Vec<Epoch>)]| all.iter().map(|(_, e)| e.len()).sum::<usize>();
-        let (before, mut first) = (count(&all), None);
+        let count = |all: &[(Rows<T>, Vec<Epoch>)]| {
+            all.iter().map(|(_, epochs)| epochs.len()).sum::<usize>()
+        };
+        let before = count(&all);
+        let mut first_error = None;
         for (rows, epochs) in &mut all {
-            if let Some((error, blocked)) = rows.commit_restored(std::mem::take(epochs))? {
-                *epochs = blocked;
-                first.get_or_insert(error);
+            if let Some(blocked) = rows.commit_restored(std::mem::take(epochs))? {
+                *epochs = blocked.epochs;
+                first_error.get_or_insert(blocked.error);
             }
         }
-        match first {
+
+        // Another round only helps if this one has committed an epoch.
+        match first_error {
             None => return Ok(()),
             Some(error) if count(&all) == before => return Err(error),
             Some(_) => {}

@@ -70,6 +70,7 @@ impl Fields<'_> {
         let in_order = names.get(self.next).is_some_and(|column| column == name);
         let index =
             if in_order { Some(self.next) } else { names.iter().position(|column| column == name) };
+
         match index {
             Some(index) => {
                 self.row[index] = value;
@@ -97,6 +98,7 @@ impl Fields<'_> {
             }
             other => other?,
         };
+
         match field {
             FieldValue::Single(Value::Text(text))
                 if self.columns.json.iter().any(|json| json == name) && is_json(&text) =>
@@ -380,8 +382,7 @@ impl SerializeStruct for WindowTimes {
     }
 
     fn end(self) -> Result<FieldValue, Stop> {
-        let times = self.0.try_into();
-        times.map(FieldValue::Window).map_err(|_| Stop::Nested)
+        self.0.try_into().map(FieldValue::Window).map_err(|_| Stop::Nested)
     }
 }
 

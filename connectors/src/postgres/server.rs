@@ -20,6 +20,7 @@ fn take_option(url: &mut String, name: &str) -> Option<String> {
     let prefix = format!("{name}=");
     let (found, others): (Vec<_>, Vec<_>) =
         url[start..].split(separator).partition(|option| option.starts_with(&prefix));
+
     let value = percent_decode_str(found.last()?[prefix.len()..].trim_matches('\''))
         .decode_utf8_lossy()
         .into_owned();
@@ -35,6 +36,7 @@ impl Server {
         let files = ["sslrootcert", "sslcert", "sslkey"].map(|name| take_option(&mut url, name));
         let mode =
             mode.as_deref().or((files[0].as_deref() == Some("system")).then_some("verify-full"));
+
         let mut config: Config = url.parse().map_err(|error| format!("{error}"))?;
         config.ssl_mode(match mode {
             None => config.get_ssl_mode(),
@@ -46,6 +48,7 @@ impl Server {
         if !cfg!(feature = "tls") && config.get_ssl_mode() == SslMode::Require {
             return Err("its sslmode needs the feature `tls`".to_owned());
         }
+
         Ok(Server {
             config,
             #[cfg(feature = "tls")]
@@ -67,11 +70,17 @@ impl Server {
     /// Returns settings that need no DNS; `None` if the client has to find the hosts itself. It takes one address for each
     /// host, so there are settings for the first addresses, for the second ones, and so on.
     fn with_addresses(&self) -> Option<Vec<Config>> {
-        let resolve = |host: &Host| match host {
-            Host::Tcp(name) if self.config.get_hostaddrs().is_empty() => dns::resolve(name, 0).ok(),
-            _ => None,
-        };
-        let hosts = self.config.get_hosts().iter().map(resolve).collect::<Option<Vec<_>>>()?;
+        let hosts = self
+            .config
+            .get_hosts()
+            .iter()
+            .map(|host| match host {
+                Host::Tcp(name) if self.config.get_hostaddrs().is_empty() => {
+                    dns::resolve(name, 0).ok()
+                }
+                _ => None,
+            })
+            .collect::<Option<Vec<_>>>()?;
 
         let mut configs = vec![self.config.clone(); hosts.iter().map(Vec::len).max()?];
         for addresses in hosts {

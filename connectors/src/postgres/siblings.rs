@@ -3,7 +3,7 @@
 
 use super::server::Server;
 use super::transactions::Target;
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 
 /// The sinks of all jobs that this process leads.
 static SINKS: Mutex<Vec<Sibling>> = Mutex::new(Vec::new());
@@ -26,25 +26,20 @@ pub(super) struct Entry {
 impl Sibling {
     /// Lists the sink for the others of its run.
     pub(super) fn enter(self) -> Entry {
-        let (run, uid) = (self.run, self.uid.clone());
-        sinks().push(self);
+        let run = self.run;
+        let uid = self.uid.clone();
+        SINKS.lock().push(self);
         Entry { run, uid }
     }
 }
 
 impl Drop for Entry {
     fn drop(&mut self) {
-        sinks().retain(|sink| (sink.run, &sink.uid) != (self.run, &self.uid));
+        SINKS.lock().retain(|sink| (sink.run, &sink.uid) != (self.run, &self.uid));
     }
 }
 
 /// Returns the other sinks of a run.
 pub(super) fn siblings_of(run: u64, uid: &str) -> Vec<Sibling> {
-    let sinks = sinks();
-    let others = sinks.iter().filter(|sink| sink.run == run && sink.uid != uid);
-    others.cloned().collect()
-}
-
-fn sinks() -> MutexGuard<'static, Vec<Sibling>> {
-    SINKS.lock()
+    SINKS.lock().iter().filter(|sink| sink.run == run && sink.uid != uid).cloned().collect()
 }

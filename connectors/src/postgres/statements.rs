@@ -56,15 +56,18 @@ pub(super) fn insert(target: &Target, columns: &[Column]) -> String {
     if target.key.is_empty() {
         return format!("{into} SELECT {values} FROM {}", rows(columns, ""));
     }
+
     // One statement can't change a row twice. The order keeps subtasks from waiting for each other in a circle.
-    let is_key = |column: &Column| target.key.contains(&column.name);
-    let keys = columns.iter().enumerate().filter(|(_, column)| is_key(column));
+    let key_columns =
+        columns.iter().enumerate().filter(|(_, column)| target.key.contains(&column.name));
     // The full type rounds as the column does. Otherwise two keys could become one in the table.
-    let keys = join(keys.map(|(i, column)| format!("v{i}::{}", column.full_type)));
-    let updated = target.columns.iter().filter(|name| !target.key.contains(name));
-    let updated = join(updated.map(|name| format!("{0} = EXCLUDED.{0}", quote(name))));
+    let keys = join(key_columns.map(|(i, column)| format!("v{i}::{}", column.full_type)));
+
+    let other_columns = target.columns.iter().filter(|name| !target.key.contains(name));
+    let updated = join(other_columns.map(|name| format!("{0} = EXCLUDED.{0}", quote(name))));
     let action =
         if updated.is_empty() { "NOTHING".to_owned() } else { format!("UPDATE SET {updated}") };
+
     format!(
         "{into} SELECT DISTINCT ON ({keys}) {values} FROM {} ORDER BY {keys}, number DESC ON CONFLICT ({}) DO {action}",
         rows(columns, " WITH ORDINALITY"),
@@ -74,7 +77,8 @@ pub(super) fn insert(target: &Target, columns: &[Column]) -> String {
 
 /// Tells if a column takes a text, or fails as it would. A cast cuts off what is too long, so the lengths must be equal.
 pub(super) fn takes(column: &Column) -> String {
-    let (base, full) = (&column.base_type, &column.full_type);
+    let base = &column.base_type;
+    let full = &column.full_type;
     let has_length = ["character varying", "bpchar", "\"bit\"", "bit varying"].contains(&&**base);
     let compared = if has_length {
         format!("rtrim(value::{base}::text) = rtrim(value::{full}::text)")

@@ -52,23 +52,28 @@ pub(super) fn describe(
             quote_all(&target.columns)
         ))));
     }
+
     let mut found = Vec::new();
     for row in &rows {
-        let (name, base, full): (String, String, String) = (row.get(0), row.get(1), row.get(2));
-        let (not_null, has_default): (bool, bool) = (row.get(3), row.get(4));
+        let name: String = row.get(0);
+        let base: String = row.get(1);
+        let full: String = row.get(2);
+        let not_null: bool = row.get(3);
+        let has_default: bool = row.get(4);
         if not_null && !has_default && !target.columns.contains(&name) {
             return Err(Failure::Final(Error::user(format_args!(
                 "could not fill column '{name}' of table '{table}': it can't be NULL, and the records have no such \
                  field; add the field, or give the column a default"
             ))));
         }
+
         // NULLs differ in a unique index, so a row without its key would never be replaced.
         let required = not_null || target.key.contains(&name);
         found.push(Column::new(&name, &base, &full, required));
     }
-    let column = |name: &String| {
-        let column = found.iter().find(|column| column.name == *name);
-        column.cloned().ok_or_else(|| {
+
+    let find_column = |name: &String| {
+        found.iter().find(|column| column.name == *name).cloned().ok_or_else(|| {
             let names: Vec<&str> = found.iter().map(|column| column.name.as_str()).collect();
             Failure::Final(Error::user(format_args!(
                 "could not find column '{name}' of table '{table}', which has {}; add it with ALTER TABLE, or choose the \
@@ -77,5 +82,5 @@ pub(super) fn describe(
             )))
         })
     };
-    target.columns.iter().map(column).collect()
+    target.columns.iter().map(find_column).collect()
 }

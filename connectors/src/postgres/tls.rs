@@ -27,26 +27,28 @@ pub(super) fn connector(
         roots.add_parsable_certificates(trusted);
         roots
     });
+
     // A public authority signs certificates for anyone, so only the name identifies the server.
     let verifier = Verifier {
         roots,
         checks_name: mode == "verify-full" || is_system,
         algorithms: provider.signature_verification_algorithms,
     };
-    let builder =
-        ClientConfig::builder_with_provider(provider).with_safe_default_protocol_versions();
-    let builder = builder
+    let builder = ClientConfig::builder_with_provider(provider)
+        .with_safe_default_protocol_versions()
         .map_err(|error| error.to_string())?
         .dangerous()
         .with_custom_certificate_verifier(Arc::new(verifier));
+
     let mut config = match certificate {
         None => builder.with_no_client_auth(),
         Some(certificate) => {
             let path = key.as_ref().unwrap_or(&certificate);
             let key = PrivateKeyDer::from_pem_file(path)
                 .map_err(|error| format!("invalid key in {path}: {error}"))?;
-            let config = builder.with_client_auth_cert(read_certificates(&certificate)?, key);
-            config.map_err(|error| format!("sslcert and sslkey don't fit: {error}"))?
+            builder
+                .with_client_auth_cert(read_certificates(&certificate)?, key)
+                .map_err(|error| format!("sslcert and sslkey don't fit: {error}"))?
         }
     };
     config.alpn_protocols = vec![b"postgresql".to_vec()];
@@ -54,8 +56,9 @@ pub(super) fn connector(
 }
 
 fn read_certificates(path: &str) -> Result<Vec<CertificateDer<'static>>, String> {
-    let certificates = CertificateDer::pem_file_iter(path).and_then(Iterator::collect);
-    certificates.map_err(|error| format!("invalid certificates in {path}: {error}"))
+    CertificateDer::pem_file_iter(path)
+        .and_then(Iterator::collect)
+        .map_err(|error| format!("invalid certificates in {path}: {error}"))
 }
 
 /// Returns `true` if a connection without TLS may succeed after this error.

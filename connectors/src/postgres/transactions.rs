@@ -33,6 +33,13 @@ pub(super) struct Target {
     pub(super) key: Vec<String>,
 }
 
+/// Restored epochs that wait for rows to which their foreign keys refer.
+pub(super) struct BlockedEpochs {
+    pub(super) epochs: Vec<Epoch>,
+    /// The error of the first one.
+    pub(super) error: Error,
+}
+
 /// Writes rows into the table.
 pub(super) struct Rows<T> {
     target: Target,
@@ -58,13 +65,12 @@ pub(super) struct Rows<T> {
 
 impl<T> Clone for Rows<T> {
     fn clone(&self) -> Self {
-        let (target, begun) = (self.target.clone(), self.begun.clone());
         Rows {
             selected: self.selected,
             json: self.json.clone(),
             checkpointed: self.checkpointed,
             budget: self.budget.clone(),
-            ..Rows::new(target, begun, self.connection.clone())
+            ..Rows::new(self.target.clone(), self.begun.clone(), self.connection.clone())
         }
     }
 }
@@ -109,38 +115,38 @@ impl<T> Rows<T> {
         })
     }
 
-    /// Commits epochs of a restored checkpoint, oldest first. Returns those that refer to rows which are missing so
-    /// far, with the error of the first one.
-    pub(super) fn commit_restored(
-        &mut self,
-        epochs: Vec<Epoch>,
-    ) -> Result<Option<(Error, Vec<Epoch>)>> {
+    /// Commits epochs of a restored checkpoint, oldest first. Returns those that have to wait.
+    pub(super) fn commit_restored(&mut self, epochs: Vec<Epoch>) -> Result<Option<BlockedEpochs>> {
         let mut blocked: Vec<Epoch> = Vec::new();
-        let mut first = None;
+        let mut first_error = None;
         for mut epoch in epochs {
-            let is_behind =
-                |b: &Epoch| (&b.attempt.id, b.subtask) == (&epoch.attempt.id, epoch.subtask);
+            let has_same_subtask = |other: &Epoch| {
+                (&other.attempt.id, other.subtask) == (&epoch.attempt.id, epoch.subtask)
+            };
             // Markers and upserts need the order of their subtask.
-            if blocked.iter().any(is_behind) {
+            if blocked.iter().any(has_same_subtask) {
                 blocked.push(epoch);
                 continue;
             }
+
             self.adopt(&mut epoch);
             let written = epoch.clone();
             let committed = self.connection.retry(epoch.action(), move |session| {
-                let committed = written.commit(session, false);
-                committed.map_err(|failure| examine(session, failure, &[], &written, &[]).held())
+                written
+                    .commit(session, false)
+                    .map_err(|failure| examine(session, failure, &[], &written, &[]).held())
             });
             let Err(failure) = committed else { continue };
+
             let is_blocked = matches!(&failure, Failure::Rejected(rejection) if lacks_reference(&rejection.error));
             let error = self.connection.explain(epoch.action(), failure);
             if !is_blocked {
                 return Err(error);
             }
-            first.get_or_insert(error);
+            first_error.get_or_insert(error);
             blocked.push(epoch);
         }
-        Ok(first.map(|error| (error, blocked)))
+        Ok(first_error.map(|error| BlockedEpochs { epochs: blocked, error }))
     }
 
     /// Upserts the rows of a restored epoch if this program does so. That resolves conflicts with rows in the table.
@@ -164,6 +170,7 @@ impl<T> Rows<T> {
             }
             written.insert(session, 0..written.count())
         });
+
         epoch.rows = Arc::default();
         epoch.bytes = 0;
         streamed.map_err(|failure| self.connection.explain(epoch.action(), failure))
@@ -179,6 +186,7 @@ impl<T> Rows<T> {
         let Err(failure) = committed else {
             return Ok(());
         };
+
         let error = self.connection.explain(epoch.action(), failure);
         if self.is_marked(epoch)? { Ok(()) } else { Err(error) }
     }
@@ -194,14 +202,15 @@ impl<T> Rows<T> {
                 session.client()?.batch_execute("ROLLBACK")?;
                 Ok(!is_new)
             });
+
             match found {
                 // The server is still at the commit, which holds the marker.
                 Err(Failure::Database(error))
                     if error.code() == Some(&SqlState::LOCK_NOT_AVAILABLE)
                         && !self.connection.is_closed() => {}
                 found => {
-                    let explain = |failure| self.connection.explain(epoch.action(), failure);
-                    return found.map_err(explain);
+                    return found
+                        .map_err(|failure| self.connection.explain(epoch.action(), failure));
                 }
             }
         }
@@ -229,7 +238,7 @@ impl<T: Serialize + Send + 'static> TransactionalSink<T> for Rows<T> {
     }
 
     fn write(&mut self, epoch: &mut Epoch, record: T) -> Result {
-        let (columns, table) = (&self.target.columns, &self.target.table);
+        let Target { table, columns, .. } = &self.target;
         let fields = row::Columns { names: columns, json: &self.json, selected: self.selected };
         // The rows are shared only after the epoch has ended.
         let rows = Arc::make_mut(&mut epoch.rows);
@@ -265,7 +274,9 @@ impl<T: Serialize + Send + 'static> TransactionalSink<T> for Rows<T> {
         if !self.checkpointed {
             return Ok(());
         }
-        let (earlier, others) = (self.prepared.clone(), self.begun.others.clone());
+
+        let earlier = self.prepared.clone();
+        let others = self.begun.others.clone();
         let tried = epoch.clone();
         self.connection
             .run(epoch.action(), move |session| try_rows(session, &earlier, &tried, &others))?;
@@ -277,27 +288,30 @@ impl<T: Serialize + Send + 'static> TransactionalSink<T> for Rows<T> {
         if std::mem::take(&mut self.streams) {
             return self.commit_streamed(&epoch);
         }
+
         let Begun { attempt, others } = self.begun.clone();
         // A checkpoint of this attempt is complete, so no restart returns to an earlier attempt.
         let is_own = epoch.attempt.id == attempt.id;
         let cleans = is_own && epoch.subtask == 0 && !self.cleaned;
-        let (action, number, checkpointed) = (epoch.action(), epoch.number, self.checkpointed);
+
+        let checkpointed = self.checkpointed;
         let written = epoch.clone();
-        let committed = self.connection.run(action, move |session| {
-            let committed = written.commit(session, cleans);
-            committed.map_err(|failure| {
+        let committed = self.connection.run(epoch.action(), move |session| {
+            written.commit(session, cleans).map_err(|failure| {
                 let failure = examine(session, failure, &[], &written, &others);
                 if checkpointed { failure.held() } else { failure }
             })
         });
+
         // Without a checkpoint, a restart would write the rows again.
         if let Err(error) = committed
             && (checkpointed || !self.is_marked(&epoch)?)
         {
             return Err(error);
         }
+
         self.cleaned |= cleans;
-        self.prepared.retain(|prepared| prepared.number > number);
+        self.prepared.retain(|prepared| prepared.number > epoch.number);
         self.hold(self.held_bytes.saturating_sub(epoch.bytes));
         failpoint!("postgres_sink::committed");
         Ok(())

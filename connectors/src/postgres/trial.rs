@@ -16,7 +16,7 @@ use postgres::types::{ToSql, Type};
 const MAX_EARLIER_BYTES: usize = 64 << 20;
 
 /// Tells triggers that their transaction is rolled back.
-const ON: &str = "SET LOCAL tidegate.trial = 'on'";
+const ANNOUNCE_TRIAL: &str = "SET LOCAL tidegate.trial = 'on'";
 
 /// Tries the rows of an epoch. They may depend on `earlier` epochs of the subtask, which are not committed yet.
 /// `others` are the tables that other sinks and subtasks of the job write.
@@ -28,11 +28,12 @@ pub(super) fn try_rows(
 ) -> Result<(), Failure> {
     let bytes: usize = earlier.iter().map(|epoch| epoch.bytes).sum();
     let earlier = if bytes > MAX_EARLIER_BYTES { &[] } else { earlier };
+
     let tried = insert_all(session, earlier, epoch).and_then(|()| {
         // Rules that are deferred apply here.
-        let end = "SET CONSTRAINTS ALL IMMEDIATE; ROLLBACK";
-        Ok(session.client()?.batch_execute(end)?)
+        Ok(session.client()?.batch_execute("SET CONSTRAINTS ALL IMMEDIATE; ROLLBACK")?)
     });
+
     match tried.map_err(|failure| examine(session, failure, earlier, epoch, others)) {
         // The missing row may be part of the same checkpoint, but all other rules apply.
         Err(Failure::Waiting(_)) => {
@@ -44,8 +45,9 @@ pub(super) fn try_rows(
 
 /// Tries the statements one by one, without foreign keys. The server checks those after all rows of a statement.
 fn try_apart(session: &mut Session, epoch: &Epoch) -> Result<(), Failure> {
-    session.begin(ON)?;
+    session.begin(ANNOUNCE_TRIAL)?;
     session.client()?.batch_execute("SAVEPOINT part")?;
+
     for begin in (0..epoch.count()).step_by(STATEMENT_ROWS) {
         let end = (begin + STATEMENT_ROWS).min(epoch.count());
         let next = match epoch.insert(session, begin..end) {
@@ -54,11 +56,12 @@ fn try_apart(session: &mut Session, epoch: &Epoch) -> Result<(), Failure> {
         };
         session.client()?.batch_execute(next)?;
     }
+
     Ok(session.client()?.batch_execute("ROLLBACK")?)
 }
 
 fn insert_all(session: &mut Session, earlier: &[Epoch], epoch: &Epoch) -> Result<(), Failure> {
-    session.begin(ON)?;
+    session.begin(ANNOUNCE_TRIAL)?;
     for epoch in earlier.iter().chain([epoch]) {
         epoch.insert(session, 0..epoch.count())?;
     }
@@ -77,12 +80,14 @@ pub(super) fn examine(
         Failure::Database(error) if !is_transient(&error) && concerns_row(&error) => error,
         failure => return failure,
     };
+
     let has_detail = error.as_db_error().is_some_and(|error| error.detail().is_some());
     let mut rejection = Rejection { error, row: None, is_held: false };
     // If the connection fails now, the rejection is still right.
     if session.client().and_then(|client| Ok(client.batch_execute("ROLLBACK")?)).is_err() {
         return Failure::Rejected(rejection);
     }
+
     if lacks_reference(&rejection.error) && refers_to(session, epoch, others).unwrap_or(false) {
         return Failure::Waiting(rejection);
     }
@@ -97,6 +102,7 @@ fn refers_to(session: &mut Session, epoch: &Epoch, others: &[String]) -> Result<
     if others.is_empty() {
         return Ok(false);
     }
+
     let others: Vec<String> = others.iter().map(|name| quote_table(name)).collect();
     let table = quote_table(&epoch.target.table);
     let parameters: [(&(dyn ToSql + Sync), Type); 2] =
@@ -111,10 +117,11 @@ fn find_row(
     earlier: &[Epoch],
     epoch: &Epoch,
 ) -> Result<Option<RejectedRow>, Failure> {
-    session.begin(ON)?;
+    session.begin(ANNOUNCE_TRIAL)?;
     for epoch in earlier {
         epoch.insert(session, 0..epoch.count())?;
     }
+
     // The table takes the rows before `good`, and rejects one of those before `bad`.
     let (mut good, mut bad) = (0, epoch.count());
     let mut found = None;
@@ -143,6 +150,7 @@ fn find_row(
             Err(failure) => return Err(failure),
         }
     }
+
     session.client()?.batch_execute("ROLLBACK")?;
     Ok(found)
 }
@@ -158,6 +166,7 @@ fn find_column(
         let Some(text) = value.to_text(column.kind) else {
             continue;
         };
+
         let parameter: [(&(dyn ToSql + Sync), Type); 1] = [(&text, Type::TEXT)];
         let taken = session.client()?.query_typed_one(&takes(column), &parameter);
         let is_bad = match taken {
@@ -165,6 +174,7 @@ fn find_column(
             Err(error) if is_transient(&error) => return Err(error.into()),
             Err(_) => true,
         };
+
         session.client()?.batch_execute("ROLLBACK TO half")?;
         if is_bad {
             return Ok(Some(column.name.clone()));

@@ -123,16 +123,18 @@ fn quote_json(text: &str) -> String {
 
 fn array(items: &[JsonValue], kind: ColumnKind) -> String {
     let is_json = |text: &str| serde_json::from_str::<JsonValue>(text).is_ok();
-    let item = |item: &JsonValue| match item {
-        JsonValue::Null => "NULL".to_owned(),
-        JsonValue::Array(items) => array(items, kind),
-        JsonValue::String(text) if kind == ColumnKind::JsonArray && !is_json(text) => {
-            quote_item(&quote_json(text))
-        }
-        JsonValue::String(text) => quote_item(text),
-        other => quote_item(&other.to_string()),
-    };
-    let items: Vec<String> = items.iter().map(item).collect();
+    let items: Vec<String> = items
+        .iter()
+        .map(|item| match item {
+            JsonValue::Null => "NULL".to_owned(),
+            JsonValue::Array(items) => array(items, kind),
+            JsonValue::String(text) if kind == ColumnKind::JsonArray && !is_json(text) => {
+                quote_item(&quote_json(text))
+            }
+            JsonValue::String(text) => quote_item(text),
+            other => quote_item(&other.to_string()),
+        })
+        .collect();
     format!("{{{}}}", items.join(","))
 }
 

@@ -65,6 +65,7 @@ impl Lines {
             }
             LineEnd::Unknown(_) => {}
         }
+
         let LineEnd::Unknown(Some(since)) = self.line_end else {
             return self.push_lines(bytes, send);
         };
@@ -72,6 +73,7 @@ impl Lines {
             // The current line was too long before its first carriage return.
             return self.end_with_returns(send) && self.push_bytes(bytes, send);
         }
+
         self.kept.extend_from_slice(bytes);
         let is_overdue = since.elapsed() >= NEWLINE_TIMEOUT;
         if is_overdue || self.kept.len() > self.max.max(BLOCK) {
@@ -85,6 +87,7 @@ impl Lines {
         if !matches!(self.line_end, LineEnd::Unknown(_)) {
             return true;
         }
+
         self.line_end = LineEnd::CarriageReturn(false);
         if self.skipped > 0 {
             return true;
@@ -106,6 +109,7 @@ impl Lines {
                 return false;
             }
         }
+
         let end = memrchr(b'\n', bytes).map_or(0, |at| at + 1);
         if end > 0 {
             let mut whole = std::mem::take(&mut self.kept);
@@ -114,6 +118,7 @@ impl Lines {
                 return false;
             }
         }
+
         self.kept.extend_from_slice(&bytes[end..]);
         if self.kept.len() > self.max {
             self.skipped = self.kept.len() as u64;

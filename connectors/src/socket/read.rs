@@ -118,6 +118,7 @@ impl Thread {
                 Ended::Gone => return Ok(false),
                 Ended::Closed(error) => error,
             };
+
             failures += 1;
             let Some(pause) = self.reconnect.pause(failures) else {
                 return error.map_or(Ok(true), |error| Err(self.lost(&error)));
@@ -166,6 +167,7 @@ impl Thread {
             Ok(false) => return Ended::Gone,
             Err(error) => return Ended::Closed(Some(error)),
         }
+
         let mut lines = Lines::new(self.max_line_bytes);
         let mut piece = vec![0; BLOCK];
         let mut timeout = None;
@@ -177,6 +179,7 @@ impl Thread {
                 }
                 timeout = wanted;
             }
+
             match stream.read(&mut piece) {
                 Ok(0) => break None,
                 Err(error) if timeout.is_some() && is_timeout(&error) => {
@@ -193,13 +196,16 @@ impl Thread {
                 Err(error) => break Some(error),
             }
         };
+
         if self.release_connection() {
             return Ended::Gone;
         }
+
         // No newline can come any more.
         if !lines.end_with_returns(&mut |event| self.send(event)) {
             return Ended::Gone;
         }
+
         // A connection that breaks may cut off its last line, and half a line may look like a good record.
         if error.is_some() || self.reconnect != Reconnect::Never {
             lines.drop_unfinished();

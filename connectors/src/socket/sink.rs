@@ -96,8 +96,8 @@ impl<T, E: Encoder<T>> FillBuffer<T> for SocketFrames<E> {
     const BUFFER_ITEMS: usize = 64 * 1024;
 
     fn write(&mut self, record: T, buffer: &mut ThreadBuffer) -> Result {
-        let appended = frames::append(&mut self.0, &record, &mut buffer.items);
-        appended.map_err(|reason| Error::user(format_args!("could not encode a record: {reason}")))
+        frames::append(&mut self.0, &record, &mut buffer.items)
+            .map_err(|reason| Error::user(format_args!("could not encode a record: {reason}")))
     }
 }
 

@@ -76,13 +76,12 @@ impl SocketLines {
     /// # Ok::<(), Error>(())
     /// ```
     pub fn connect(address: impl Into<String>) -> Self {
-        let (reconnect, on_error) = (Reconnect::Never, OnError::Fail);
         SocketLines {
             decoder: Text,
             address: address.into(),
-            reconnect,
+            reconnect: Reconnect::Never,
             max_line_bytes: 1 << 20,
-            on_error,
+            on_error: OnError::Fail,
         }
     }
 }
@@ -183,6 +182,7 @@ impl<D: Decoder> Source for SocketLines<D> {
         let mut decoder = self.decoder.clone();
         decoder.open(&FormatContext::default(), context)?;
         let bad = self.on_error.open_in(context)?;
+
         let shared = Arc::new(Shared::default());
         let (events_in, events) = bounded(MAX_QUEUED_EVENTS);
         let (stop, gone) = bounded(0);
@@ -198,12 +198,15 @@ impl<D: Decoder> Source for SocketLines<D> {
                 shared: shared.clone(),
                 waker: context.waker(),
             };
-            let spawned = thread::Builder::new().name("tidegate-socket".into());
-            let spawned = spawned.spawn(move || reading.run());
-            thread = Some(spawned.map_err(|error| {
-                Error::external(format_args!("can't start a thread to read a socket: {error}"))
-            })?);
+            let handle = thread::Builder::new()
+                .name("tidegate-socket".into())
+                .spawn(move || reading.run())
+                .map_err(|error| {
+                    Error::external(format_args!("can't start a thread to read a socket: {error}"))
+                })?;
+            thread = Some(handle);
         }
+
         Ok(SocketReader {
             decoder,
             address: self.address.clone(),
@@ -246,11 +249,13 @@ impl<D> SocketReader<D> {
         let Some(events) = &self.events else {
             return Ok(Some(Poll::End));
         };
+
         let event = events.try_recv().or_else(|_| {
             // Then try again: the thread may have sent an event just before it could see the flag.
             self.shared.is_awaited.store(true, SeqCst);
             events.try_recv()
         });
+
         match event {
             Err(crossbeam_channel::TryRecvError::Empty) => Ok(Some(Poll::Wait(MAX_IDLE_WAIT))),
             Err(_) => Err(Error::internal("the reading thread is gone")),
@@ -265,7 +270,8 @@ impl<D> SocketReader<D> {
                 Ok(None)
             }
             Ok(Event::Lines(lines)) => {
-                (self.lines, self.at) = (lines, 0);
+                self.lines = lines;
+                self.at = 0;
                 Ok(None)
             }
         }
@@ -281,8 +287,8 @@ impl<D> SocketReader<D> {
 
     #[cold]
     fn reject(&mut self, reason: &str, raw: &[u8], length: u64) -> Result {
-        let (address, line) = (&self.address, self.line);
-        self.bad.add(reason, raw, length, || format!("{address}:{line}"))
+        let SocketReader { address, line, bad, .. } = self;
+        bad.add(reason, raw, length, || format!("{address}:{line}"))
     }
 }
 
@@ -294,6 +300,7 @@ impl<D: Decoder> SourceReader for SocketReader<D> {
             // The thread that writes dead letters doesn't wake the subtask.
             return Ok(Poll::Wait(Duration::from_millis(1)));
         }
+
         let mut emitted = 0;
         for _ in 0..budget {
             if self.at == self.lines.len() {
@@ -303,6 +310,7 @@ impl<D: Decoder> SourceReader for SocketReader<D> {
                     Some(other) => return self.bad.write_buffered().map(|()| other),
                 }
             }
+
             let (line, length) = frames::first(&self.lines[self.at..], D::IS_TEXT);
             self.line += 1;
             let decoded = if line.len() > self.max_line_bytes {
@@ -310,6 +318,7 @@ impl<D: Decoder> SourceReader for SocketReader<D> {
             } else {
                 self.decoder.decode(&Message::new(line))
             };
+
             match decoded {
                 Decoded::Record(record) => {
                     out.collect(Timestamp::MIN, record)?;
@@ -365,7 +374,9 @@ impl<D> Drop for SocketReader<D> {
         self.stop = None;
         let ends_now = self.shared.stop();
         // A thread that is still connecting may take seconds. It ends on its own.
-        if let Some(thread) = self.thread.take().filter(|t| ends_now || t.is_finished()) {
+        if let Some(thread) = self.thread.take()
+            && (ends_now || thread.is_finished())
+        {
             let _ = thread.join();
         }
     }
