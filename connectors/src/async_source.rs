@@ -143,24 +143,33 @@ where
 
     fn open(&self, context: &mut OpenContext<'_>) -> Result<AsyncReader<T>> {
         let begin = RestoredFunction::find(context, self.replayable)?;
-        let (restored, done) = (begin.position.clone(), begin.done);
+        let restored = begin.position.clone();
+        let done = begin.done;
         let state = State { waiting: Vec::new(), is_awaited: false, ended: done.then_some(Ok(())) };
-        let (room, waker) = (Notify::new(), context.waker());
-        let shared = Arc::new(Shared { state: Mutex::new(state), room, waker });
-        let (subtask, parallelism) = (context.subtask(), context.parallelism());
+        let shared = Arc::new(Shared {
+            state: Mutex::new(state),
+            room: Notify::new(),
+            waker: context.waker(),
+        });
+
+        let subtask = context.subtask();
+        let parallelism = context.parallelism();
         let clock = context.clock();
-        let given =
+        let source_context =
             AsyncSourceContext { shared: shared.clone(), clock, subtask, parallelism, restored };
+
         let (stop, stopped) = oneshot::channel();
         let (ending, ended) = bounded::<()>(0);
-        let (function, told) = (self.function.clone(), shared.clone());
+        let function = self.function.clone();
+        let thread_shared = shared.clone();
         let spawned = thread::Builder::new().name("tidegate-async".into()).spawn(move || {
             // The function finished before the checkpoint; a second run would repeat its records.
             if done {
                 return;
             }
-            let result = catch(|| run(|| function(given), stopped));
-            told.change(|state| {
+
+            let result = catch(|| run(|| function(source_context), stopped));
+            thread_shared.change(|state| {
                 state.ended = Some(result);
                 state.is_awaited = true;
             });
@@ -170,11 +179,11 @@ where
         let thread = spawned.map_err(|error| {
             Error::external(format_args!("can't start a thread for an async source: {error}"))
         })?;
-        let (stop, thread) = (Some(stop), Some(thread));
+
         Ok(AsyncReader {
             shared,
-            stop,
-            thread,
+            stop: Some(stop),
+            thread: Some(thread),
             ended,
             emitter: Emitter::begin(begin),
             emitted: 0,
@@ -202,10 +211,11 @@ fn run<E: Display, Fut: Future<Output = Result<(), E>>>(
     make: impl FnOnce() -> Fut,
     mut stopped: oneshot::Receiver<()>,
 ) -> Result {
-    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
-    let runtime = runtime.map_err(|error| {
-        Error::external(format_args!("can't start the runtime of an async source: {error}"))
-    })?;
+    let runtime =
+        tokio::runtime::Builder::new_current_thread().enable_all().build().map_err(|error| {
+            Error::external(format_args!("can't start the runtime of an async source: {error}"))
+        })?;
+
     let future = async {
         // Inside of the runtime, so that the function may create timers and clients before its first await.
         let mut future = pin!(make());
@@ -237,7 +247,7 @@ impl<T: Send + 'static> SourceReader for AsyncReader<T> {
 
     fn poll<C: Collector<T>>(&mut self, budget: usize, out: &mut C) -> Result<Poll> {
         if self.emitter.queue.is_empty() {
-            let mut state = self.shared.lock();
+            let mut state = self.shared.state.lock();
             if state.waiting.is_empty() {
                 if let Some(ended) = state.ended.clone() {
                     return ended.map(|()| Poll::End);
@@ -245,11 +255,13 @@ impl<T: Send + 'static> SourceReader for AsyncReader<T> {
                 state.is_awaited = true;
                 return Ok(Poll::Wait(MAX_IDLE_WAIT));
             }
+
             self.emitter.queue.extend(state.waiting.drain(..));
             // Unlocked first, because the woken future needs the lock immediately.
             drop(state);
             self.shared.room.notify_one();
         }
+
         let records = self.emitter.emit(budget, out)?;
         self.emitted += records as u64;
         Ok(Poll::Read(records))
@@ -260,14 +272,12 @@ impl<T: Send + 'static> SourceReader for AsyncReader<T> {
     }
 
     fn splits(&mut self) -> Result<Vec<Vec<u8>>> {
-        let (emitter, replayable) = (&self.emitter, self.replayable);
-        let saved = emitter.save(self.subtask, self.parallelism, replayable)?;
+        let saved = self.emitter.save(self.subtask, self.parallelism, self.replayable)?;
         Ok(vec![saved])
     }
 
     fn positions(&self) -> Vec<String> {
-        let known = self.replayable.then(|| self.emitter.position());
-        known.into_iter().collect()
+        if self.replayable { vec![self.emitter.position()] } else { Vec::new() }
     }
 }
 
@@ -278,6 +288,7 @@ impl<T> Drop for AsyncReader<T> {
         let Some(thread) = self.thread.take() else {
             return;
         };
+
         // Nothing is ever sent over this channel: it closes when the future is dropped.
         if self.ended.recv_timeout(STOP_TIMEOUT) != Err(RecvTimeoutError::Timeout) {
             let _ = thread.join();

@@ -108,8 +108,7 @@ impl<T: Send + 'static> SinkWriter<T> for CollectWriter<T> {
     fn turn(&mut self, _now: Timestamp) -> Result<Timestamp> {
         // One lock per turn, not one per record.
         if !self.kept.is_empty() {
-            let mut records = self.into.records.lock();
-            records.append(&mut self.kept);
+            self.into.records.lock().append(&mut self.kept);
         }
         Ok(Timestamp::MAX)
     }

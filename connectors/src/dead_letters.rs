@@ -6,7 +6,7 @@ mod skipped;
 use crate::failpoints::failpoint;
 use crate::letter_line::{LetterLine, RawRecord};
 use crate::writer_thread::{BlockingWriter, WriterThread};
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 use skipped::SkippedInput;
 pub(crate) use skipped::SkippedInputs;
 use std::fs::{self, File};
@@ -102,10 +102,11 @@ impl DeadLetters {
 
     /// Returns the appender that all open readers share.
     fn appender(&self) -> Result<Arc<Appender>> {
-        let mut shared = lock(&self.appender);
+        let mut shared = self.appender.lock();
         if let Some(appender) = shared.upgrade() {
             return Ok(appender);
         }
+
         let file = AppendFile { file: open(&self.path)?, path: self.path.clone(), unsynced: false };
         // Several subtasks share the thread, so it wakes none of them; they poll.
         let thread = WriterThread::start(file, Waker::none())?;
@@ -114,10 +115,6 @@ impl DeadLetters {
         *shared = Arc::downgrade(&appender);
         Ok(appender)
     }
-}
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock()
 }
 
 fn open(path: &Path) -> Result<File> {
@@ -155,8 +152,7 @@ impl BlockingWriter for AppendFile {
     fn write(&mut self, bytes: &mut Vec<u8>) -> Result {
         failpoint!("dead_letters::before_write");
         self.unsynced = true;
-        let written = self.file.write_all(bytes);
-        written.map_err(|error| self.write_failed(&error))
+        self.file.write_all(bytes).map_err(|error| self.write_failed(&error))
     }
 
     fn flush(&mut self) -> Result {
@@ -180,9 +176,10 @@ struct Appender(Mutex<(WriterThread, Vec<u8>)>);
 
 impl Appender {
     fn append(&self, letter: &LetterLine<'_>) -> Result {
-        let (thread, buffer) = &mut *lock(&self.0);
+        let (thread, buffer) = &mut *self.0.lock();
         serde_json::to_writer(&mut *buffer, letter).map_err(Error::internal)?;
         buffer.push(b'\n');
+
         if buffer.len() >= BUFFER {
             let full = std::mem::replace(buffer, thread.buffer());
             thread.write(full)?;
@@ -191,14 +188,14 @@ impl Appender {
     }
 
     fn has_room(&self) -> Result<bool> {
-        let (thread, _) = &mut *lock(&self.0);
+        let (thread, _) = &mut *self.0.lock();
         // No turn of a subtask sends the waiting orders, so this call does.
         thread.pump()?;
         Ok(thread.has_room())
     }
 
     fn write_buffered(&self) -> Result {
-        let (thread, buffer) = &mut *lock(&self.0);
+        let (thread, buffer) = &mut *self.0.lock();
         if !buffer.is_empty() {
             thread.write(std::mem::take(buffer))?;
         }
@@ -208,13 +205,14 @@ impl Appender {
     /// Hands the buffered lines to the thread. Returns the number of the flush that covers them.
     fn flush(&self) -> Result<u64> {
         self.write_buffered()?;
-        let (thread, _) = &mut *lock(&self.0);
+        let (thread, _) = &mut *self.0.lock();
         thread.flush()?;
         Ok(thread.flushes())
     }
 
     fn flushed(&self, flush: u64) -> Result<bool> {
-        lock(&self.0).0.has_flushed(flush)
+        let (thread, _) = &mut *self.0.lock();
+        thread.has_flushed(flush)
     }
 }
 
@@ -311,6 +309,7 @@ impl BadRecords {
         let Some(inputs) = &self.inputs else {
             return;
         };
+
         let input = inputs.enter(&self.input);
         input.add(reason, position);
         self.skipped.push((self.input.clone(), input));
@@ -325,8 +324,7 @@ impl BadRecords {
         length: u64,
         position: impl FnOnce() -> String,
     ) -> Result {
-        let value = Some(raw);
-        let record = || RawRecord { value, length, ..RawRecord::default() };
+        let record = || RawRecord { value: Some(raw), length, ..RawRecord::default() };
         self.add_record(reason, record, position)
     }
 
@@ -344,12 +342,15 @@ impl BadRecords {
                  with .on_error(OnError::Skip) or .on_error(DeadLetters::file(..))"
             )));
         }
+
         self.count += 1;
         let Some(appender) = &self.appender else {
             self.skip(reason, position);
             return Ok(());
         };
-        let (record, position) = (record(), position());
+
+        let record = record();
+        let position = position();
         let letter = LetterLine::new(&self.source, &position, reason, &record);
         appender.append(&letter)
     }

@@ -8,8 +8,10 @@ use tidegate_engine::clock::Clock;
 static CACHE: AddressCache = AddressCache::new(Clock::System, start_lookup);
 
 fn start_lookup(host: String) -> io::Result<()> {
-    let look_up = move || CACHE.record(&host, (host.as_str(), 0).to_socket_addrs());
-    thread::Builder::new().name("tidegate-dns".into()).spawn(look_up).map(drop)
+    thread::Builder::new()
+        .name("tidegate-dns".into())
+        .spawn(move || CACHE.record(&host, (host.as_str(), 0).to_socket_addrs()))
+        .map(drop)
 }
 
 /// Returns at least one address of a host. It may block.

@@ -37,19 +37,23 @@ pub(crate) struct RestoredFunction {
 impl RestoredFunction {
     /// Restores the state of the subtask that is being opened.
     pub(crate) fn find(context: &OpenContext<'_>, replayable: bool) -> Result<Self> {
-        let Some(saved) = context.all_restored_splits().filter(|_| replayable) else {
-            return Ok(RestoredFunction::default());
+        let splits = match context.all_restored_splits() {
+            Some(splits) if replayable => splits,
+            _ => return Ok(RestoredFunction::default()),
         };
-        let saved = saved.iter().map(|bytes| codec::decode::<Saved>(bytes));
-        let saved = saved.collect::<Result<Vec<_>>>()?;
+
+        let saved =
+            splits.iter().map(|bytes| codec::decode::<Saved>(bytes)).collect::<Result<Vec<_>>>()?;
         // Each subtask's function reads its own part of the input, which depends on the parallelism.
-        if let Some((_, was, ..)) = saved.iter().find(|s| s.1 != context.parallelism()) {
+        if let Some((_, was, ..)) = saved.iter().find(|(_, was, ..)| *was != context.parallelism())
+        {
             return Err(Error::user(format_args!(
                 "the checkpoint was taken when this source had a parallelism of {was}; a function can't \
                  continue with another one; set it to {was} again"
             )));
         }
-        let mine = saved.into_iter().find(|s| s.0 == context.subtask());
+
+        let mine = saved.into_iter().find(|(subtask, ..)| *subtask == context.subtask());
         Ok(match mine {
             Some((_, _, position, skip)) => RestoredFunction { position, skip, done: false },
             // A subtask that had ended saved no position.
@@ -129,6 +133,7 @@ impl<T> Emitter<T> {
                 self.idle = false;
                 out.signal(Signal::Watermark(self.watermark))?;
             }
+
             match emitted {
                 Emitted::Record(..) if self.skip > 0 => {
                     // Skipped records count too, so that the next checkpoint covers them.
@@ -148,14 +153,17 @@ impl<T> Emitter<T> {
                     // `Timestamp::MAX` ends event time, and only the end of the input may do that.
                     let at = at.min(Timestamp(Timestamp::MAX.0 - 1));
                     if at > self.watermark {
-                        (self.watermark, self.idle) = (at, false);
+                        self.watermark = at;
+                        self.idle = false;
                         out.signal(Signal::Watermark(at))?;
                     }
                 }
                 // The function sets the restored position again.
                 Emitted::Position(_) if self.skip > 0 => {}
                 Emitted::Position(position) => {
-                    (self.position, self.since, self.skip) = (Some(position), 0, 0);
+                    self.position = Some(position);
+                    self.since = 0;
+                    self.skip = 0;
                 }
                 Emitted::Idle => {
                     self.idle = true;

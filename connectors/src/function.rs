@@ -394,9 +394,9 @@ where
 
     fn open(&self, context: &mut OpenContext<'_>) -> Result<FunctionReader<T, F>> {
         let begin = RestoredFunction::find(context, self.replayable)?;
-        let (restored, done) = (begin.position.clone(), begin.done);
+        let done = begin.done;
         let context = SourceContext {
-            restored,
+            restored: begin.position.clone(),
             emitter: Emitter::begin(begin),
             clock: context.clock(),
             subtask: context.subtask(),
@@ -405,6 +405,7 @@ where
             emitted: 0,
             pending: None,
         };
+
         Ok(FunctionReader {
             // A fresh clone, so that each attempt begins with the function's first state.
             function: self.function.get(),
@@ -453,29 +454,32 @@ where
             if rests || records >= budget || !self.context.emitter.queue.is_empty() {
                 break;
             }
+
             self.context.budget = budget - records;
             match (self.function)(&mut self.context)? {
                 SourceStatus::More => {}
-                SourceStatus::Idle(long) => self.pause = Some(long),
+                SourceStatus::Idle(pause) => self.pause = Some(pause),
                 SourceStatus::Done => self.done = true,
             }
             records += self.context.emitter.emit(budget - records, out)?;
         }
+
         // The pause and the end of the input only count once the queue is empty.
         if records > 0 || !self.context.emitter.queue.is_empty() {
             return Ok(Poll::Read(records));
         }
         Ok(match self.pause.take() {
-            Some(long) => Poll::Wait(long),
+            Some(pause) => Poll::Wait(pause),
             None if self.done => Poll::End,
             None => Poll::Read(0),
         })
     }
 
     fn position(&self) -> String {
-        let queue = self.context.emitter.queue.iter();
+        let queue = &self.context.emitter.queue;
         // An error can't be about a record that still waits in the queue.
-        let waiting = queue.filter(|e| matches!(e, Emitted::Record(..))).count() as u64;
+        let waiting =
+            queue.iter().filter(|element| matches!(element, Emitted::Record(..))).count() as u64;
         format!("record {} of subtask {}", self.context.emitted - waiting, self.context.subtask)
     }
 
@@ -484,15 +488,13 @@ where
     }
 
     fn splits(&mut self) -> Result<Vec<Vec<u8>>> {
-        let (context, replayable) = (&self.context, self.replayable);
-        let (subtask, parallelism) = (context.subtask, context.parallelism);
-        let saved = context.emitter.save(subtask, parallelism, replayable)?;
+        let context = &self.context;
+        let saved = context.emitter.save(context.subtask, context.parallelism, self.replayable)?;
         Ok(vec![saved])
     }
 
     fn positions(&self) -> Vec<String> {
-        let known = self.replayable.then(|| self.context.emitter.position());
-        known.into_iter().collect()
+        if self.replayable { vec![self.context.emitter.position()] } else { Vec::new() }
     }
 }
 

@@ -130,12 +130,14 @@ impl<F> GeneratorReader<F> {
         let Some((rate, began)) = self.limit else {
             return (u64::MAX, Duration::ZERO);
         };
+
         let elapsed = began.elapsed().as_secs_f64();
         // Otherwise a recovery would pause for as long as the covered records once took.
         let next = next - self.stripes.base();
         // One more than the elapsed time allows, because record 0 is due immediately.
         let earned = ((elapsed * rate) as u64).saturating_add(1);
         let due = earned.saturating_sub(next);
+
         let wait = next as f64 / rate - elapsed;
         // `from_secs_f64` panics if the number is negative or too large.
         (due, Duration::from_secs_f64(wait.clamp(0.0, 3600.0)))
@@ -154,6 +156,7 @@ impl<T: 'static, F: Fn(u64) -> T + Send + Sync + 'static> SourceReader for Gener
         if std::mem::take(&mut self.caught_up) || due == 0 {
             return Ok(Poll::Wait(wait.max(MIN_WAIT)));
         }
+
         self.caught_up = due <= budget as u64;
         let budget = (budget as u64).min(due);
         let mut left = budget;
@@ -170,6 +173,7 @@ impl<T: 'static, F: Fn(u64) -> T + Send + Sync + 'static> SourceReader for Gener
             self.stripes.emitted(end);
             left -= end - begin;
         }
+
         self.next = self.stripes.next().unwrap_or(self.next + 1);
         Ok(Poll::Read((budget - left) as usize))
     }

@@ -16,12 +16,13 @@ pub(crate) fn write<T: Serialize + ?Sized>(value: &T, out: &mut Vec<u8>) -> Resu
     let has_null = Cell::new(false);
     let formatter = NoteNulls(&has_null);
     let mut serializer = serde_json::Serializer::with_formatter(&mut *out, formatter);
-    let written = value.serialize(&mut serializer);
-    written.map_err(|error| error.to_string())?;
+    value.serialize(&mut serializer).map_err(|error| error.to_string())?;
+
     // serde_json writes both `None` and NaN as `null`. Only a record with a `null` needs the second, slower check.
     if has_null.get() {
-        let finite = value.serialize(Leaves::new(&mut Finite::default()));
-        finite.map_err(|error| format!("{error}, in {}", quote(&out[begin..])))?;
+        value
+            .serialize(Leaves::new(&mut Finite::default()))
+            .map_err(|error| format!("{error}, in {}", quote(&out[begin..])))?;
     }
     Ok(())
 }
@@ -62,6 +63,7 @@ impl LeafVisitor for Finite {
         if value.is_finite() {
             return Ok(());
         }
+
         let number = match value {
             f64::INFINITY => "Infinity",
             f64::NEG_INFINITY => "-Infinity",

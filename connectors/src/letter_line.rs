@@ -68,6 +68,7 @@ impl<'a> LetterLine<'a> {
             let (value, value_base64) = show_optional(*value);
             Header { name, value, value_base64 }
         });
+
         LetterLine {
             id: format!("{:012x}", random() >> 16),
             source,

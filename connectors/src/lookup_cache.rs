@@ -125,6 +125,7 @@ where
             if let Some(answer) = self.find(&key) {
                 return Ok(answer);
             }
+
             match self.requests.join(&key, || self.find(&key)) {
                 Role::Answered(answer) => return Ok(answer),
                 Role::First(request) => {
@@ -136,7 +137,7 @@ where
                     Some(Ok(answer)) => return Ok(answer),
                     Some(Err(shared)) => match shared.and_then(SharedError::into_error) {
                         Some(error) => return Err(error),
-                        // One after another, the last ones would wait for longer than their timeout.
+                        // The error can't be shared, so all records call together. In turns, the last ones would time out.
                         None => return self.request(key, ask).await,
                     },
                     // The record that made the call was given up, so another one must call.

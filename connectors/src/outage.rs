@@ -59,6 +59,7 @@ impl OutageTimer {
         if !why.is_empty() {
             why.clone_into(&mut self.why);
         }
+
         let lasts = now.saturating_sub(since);
         let due = self.last_report.map_or(since + REPORT_AFTER, |last| last + REPORT_EVERY);
         if now < due {
@@ -135,6 +136,7 @@ impl Outage {
         let mut silence = silence.lock();
         let now = epoch.elapsed();
         let report = change(&mut silence, now);
+
         let length = silence.length(now);
         let before = millis.swap(length.as_millis() as u64, Relaxed);
         // `stats` is shared: a healthy client must not reset the outage that another client reports.
@@ -194,6 +196,7 @@ impl Outage {
         if lasts <= *timeout {
             return None;
         }
+
         let silence = silence.lock();
         Some(Error::external(format_args!(
             "{} {servers} has answered for {} s ({} is how long the job waits){}",

@@ -53,14 +53,20 @@ impl Stripes {
     /// Restores the saved stripes as they are if the parallelism is the same. Otherwise, cuts all of them at the
     /// farthest one, and shares the numbers after that among the present subtasks.
     fn restored(saved: &[Vec<u8>], share: (u64, u64), block: u64, count: u64) -> Result<Self> {
-        let decoded = saved.iter().map(|bytes| codec::decode::<(u64, u64, Stripe)>(bytes));
-        let decoded = decoded.collect::<Result<Vec<_>>>()?;
-        if decoded.iter().any(|(s, c, _)| (*s, *c) != (block, count)) {
+        let decoded = saved
+            .iter()
+            .map(|bytes| codec::decode::<(u64, u64, Stripe)>(bytes))
+            .collect::<Result<Vec<_>>>()?;
+        if decoded
+            .iter()
+            .any(|(old_block, old_count, _)| (*old_block, *old_count) != (block, count))
+        {
             return Err(Error::user(format_args!(
                 "the checkpoint was taken when the source had another number of records, and it has \
                  {count} now; give it as many as it had, or start without the checkpoint"
             )));
         }
+
         let mut all: Vec<Stripe> = decoded.into_iter().map(|(_, _, stripe)| stripe).collect();
         let base = all.iter().map(|stripe| stripe.next).min().unwrap_or(0);
         // Uncut stripes have the most numbers left: they come first, so that subtasks get equal shares.
@@ -69,9 +75,10 @@ impl Stripes {
         let stride = all.first().map_or(0, |stripe| stripe.stride(block));
         // A stripe that is missing was finished: new stripes after the farthest one would repeat its numbers.
         let is_complete = stride > 0 && uncut.count() as u64 == stride;
-        let (me, of) = share;
+
+        let (subtask, parallelism) = share;
         let mut new = None;
-        if is_complete && stride != of {
+        if is_complete && stride != parallelism {
             let farthest = all.iter().map(|stripe| stripe.stripe_end).max().unwrap_or(0);
             // New stripes can't begin before all old ones end, or both would emit the same numbers.
             for stripe in &mut all {
@@ -79,14 +86,18 @@ impl Stripes {
             }
             new = new_stripe(farthest, share, block, count);
         }
+
         // A subtask keeps its stripe while the parallelism stays. Idempotency keys depend on the subtask of a record.
-        let owner = |number: u64, stripe: &Stripe| match stripe.stride(block) == of {
-            true if stripe.end == count => stripe.next / block % of,
-            _ => number % of,
+        let owner = |number: u64, stripe: &Stripe| {
+            if stripe.stride(block) == parallelism && stripe.end == count {
+                stripe.next / block % parallelism
+            } else {
+                number % parallelism
+            }
         };
-        let numbered = (0..).zip(all);
-        let mine = numbered.filter(|(number, stripe)| owner(*number, stripe) == me);
-        let stripes = mine
+        let stripes = (0..)
+            .zip(all)
+            .filter(|(number, stripe)| owner(*number, stripe) == subtask)
             .map(|(_, stripe)| stripe)
             .chain(new)
             .filter(|stripe| stripe.next < stripe.end)
@@ -103,8 +114,7 @@ impl Stripes {
 
     /// Notes that all numbers of the run below `end` have been emitted.
     pub(crate) fn emitted(&mut self, end: u64) {
-        let stripe = self.stripes.iter_mut().min_by_key(|stripe| stripe.next);
-        if let Some(stripe) = stripe {
+        if let Some(stripe) = self.stripes.iter_mut().min_by_key(|stripe| stripe.next) {
             stripe.next = end;
             if end >= stripe.stripe_end {
                 // An unbounded range ends at `u64::MAX`, and a wrapped number would begin it again.
@@ -131,27 +141,33 @@ impl Stripes {
 
     /// Returns the position in each stripe.
     pub(crate) fn positions(&self) -> Vec<String> {
-        let text = |stripe: &Stripe| match stripe.end {
-            u64::MAX => format!("record {}", stripe.next),
-            end => format!("record {} of those below {end}", stripe.next),
-        };
-        self.stripes.iter().map(text).collect()
+        self.stripes
+            .iter()
+            .map(|stripe| match stripe.end {
+                u64::MAX => format!("record {}", stripe.next),
+                end => format!("record {} of those below {end}", stripe.next),
+            })
+            .collect()
     }
 
     pub(crate) fn save(&self) -> Result<Vec<Vec<u8>>> {
-        let stripes = self.stripes.iter();
-        stripes.map(|stripe| codec::encode(&(self.block, self.count, stripe))).collect()
+        self.stripes.iter().map(|stripe| codec::encode(&(self.block, self.count, stripe))).collect()
     }
 }
 
-/// Returns the stripe of one subtask from number `from` on. Block `n` belongs to subtask `n % of`.
-fn new_stripe(from: u64, (me, of): (u64, u64), block: u64, count: u64) -> Option<Stripe> {
-    let skipped = (me + of - from / block % of) % of;
+/// Returns the stripe of one subtask from number `from` on. Block `n` belongs to subtask `n % parallelism`.
+fn new_stripe(
+    from: u64,
+    (subtask, parallelism): (u64, u64),
+    block: u64,
+    count: u64,
+) -> Option<Stripe> {
+    let skipped = (subtask + parallelism - from / block % parallelism) % parallelism;
     let next = from.saturating_add(skipped.saturating_mul(block));
     (next < count).then(|| Stripe {
         next,
         stripe_end: next.saturating_add(block).min(count),
-        jump: (of - 1).saturating_mul(block),
+        jump: (parallelism - 1).saturating_mul(block),
         end: count,
     })
 }

@@ -189,8 +189,10 @@ impl<T: Send + 'static, S: TransactionalSink<T>> Sink<T> for Transactional<S> {
     fn recover(&self, committables: Option<Vec<Vec<u8>>>) -> Result {
         // Without a checkpoint, too: earlier attempts may have left transactions open.
         let committables = committables.unwrap_or_default();
-        let decoded = committables.iter().map(|bytes| decode(bytes));
-        let transactions = decoded.collect::<Result<Vec<S::Transaction>>>()?;
+        let transactions = committables
+            .iter()
+            .map(|bytes| decode(bytes))
+            .collect::<Result<Vec<S::Transaction>>>()?;
         self.0.get().recover(transactions)
     }
 
@@ -206,6 +208,7 @@ impl<T: Send + 'static, S: TransactionalSink<T>> Sink<T> for Transactional<S> {
             open: None,
             checkpointed,
         };
+
         let thread = WriterThread::start(transactions, context.waker())?;
         let writer = BufferedWriter::new(Batches, thread);
         // Without checkpoints, `Transactions::end` commits.
@@ -241,8 +244,8 @@ impl<T: Send + 'static, S: TransactionalSink<T>> BlockingWriter<T> for Transacti
                 self.open.insert(begun)
             }
         };
-        let sink = &mut self.sink;
-        records.drain(..).try_for_each(|record| sink.write(transaction, record))
+
+        records.drain(..).try_for_each(|record| self.sink.write(transaction, record))
     }
 
     fn prepare(&mut self) -> Result<Vec<u8>> {
@@ -250,11 +253,13 @@ impl<T: Send + 'static, S: TransactionalSink<T>> BlockingWriter<T> for Transacti
             // No record came since the last barrier. The engine ignores an empty committable.
             return Ok(Vec::new());
         };
+
         self.sink.pre_commit(transaction)?;
         let mut committable = codec::encode(transaction)?;
         if committable.is_empty() {
             committable.extend(WITHOUT_CONTENT);
         }
+
         // Not earlier: after an error, dropping the sink must abort the transaction.
         self.open = None;
         Ok(committable)
@@ -269,6 +274,7 @@ impl<T: Send + 'static, S: TransactionalSink<T>> BlockingWriter<T> for Transacti
         if self.checkpointed {
             return Ok(());
         }
+
         if let Some(transaction) = &mut self.open {
             self.sink.pre_commit(transaction)?;
         }

@@ -1,7 +1,7 @@
 //! A thread that does a sink's blocking work, so that the subtask's turns never block. A bounded channel connects them.
 
 use crossbeam_channel::{Receiver, Sender, TrySendError, bounded};
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 use std::collections::VecDeque;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::SeqCst};
@@ -91,9 +91,9 @@ impl<T: Send + 'static> WriterThread<T> {
         // Besides the waiting buffers, one is being written and one is being filled.
         let (emptied_in, emptied) = bounded(MAX_QUEUED_ORDERS + 2);
         let shared = Arc::new(Shared::default());
+
         let state = shared.clone();
-        let spawned = thread::Builder::new().name("tidegate-write".into());
-        let spawned = spawned.spawn(move || {
+        let spawned = thread::Builder::new().name("tidegate-write".into()).spawn(move || {
             let mut writer = writer;
             if let Err(error) = catch(|| run(&mut writer, &orders_out, &emptied_in, &state, &waker))
             {
@@ -101,6 +101,7 @@ impl<T: Send + 'static> WriterThread<T> {
                 *state.error.lock() = Some(error);
                 state.failed.store(true, SeqCst);
             }
+
             // Dropping the writer may panic, but its result is already known.
             let _ = catch(|| {
                 drop(writer);
@@ -112,11 +113,11 @@ impl<T: Send + 'static> WriterThread<T> {
         let thread = spawned.map_err(|error| {
             Error::external(format_args!("can't start a thread to write: {error}"))
         })?;
-        let (orders, waiting) = (Some(orders), VecDeque::new());
+
         Ok(WriterThread {
-            orders,
+            orders: Some(orders),
             emptied,
-            waiting,
+            waiting: VecDeque::new(),
             flushes: 0,
             commits: 0,
             shared,
@@ -172,7 +173,7 @@ impl<T: Send + 'static> WriterThread<T> {
     /// Takes the oldest committable that is ready.
     pub(crate) fn poll_committable(&mut self) -> Result<Option<Vec<u8>>> {
         self.pump()?;
-        Ok(lock(&self.shared.prepared).pop_front())
+        Ok(self.shared.prepared.lock().pop_front())
     }
 
     /// Requests the commit of a committable.
@@ -212,6 +213,7 @@ impl<T: Send + 'static> WriterThread<T> {
         let Some(orders) = &self.orders else {
             return Ok(());
         };
+
         let mut retried = false;
         while let Some(order) = self.waiting.pop_front() {
             match orders.try_send(order) {
@@ -249,9 +251,9 @@ impl<T: Send + 'static> WriterThread<T> {
     )]
     pub(crate) fn finish(&mut self) -> Result {
         if let Some(orders) = self.orders.take() {
-            let all = self.waiting.drain(..).chain([Order::End]);
             // A failed thread takes no orders, and `pump` returns its error below.
-            let _ = all.into_iter().try_for_each(|order| orders.send(order));
+            let _ =
+                self.waiting.drain(..).chain([Order::End]).try_for_each(|order| orders.send(order));
         }
         self.join();
         self.pump()
@@ -266,10 +268,6 @@ impl<T> WriterThread<T> {
             let _ = thread.join();
         }
     }
-}
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock()
 }
 
 impl<T> Drop for WriterThread<T> {
@@ -294,6 +292,7 @@ fn run<T>(
         if shared.awaited.swap(false, SeqCst) {
             waker.wake();
         }
+
         match order {
             Order::Write(mut items) => {
                 writer.write(&mut items)?;
@@ -312,7 +311,7 @@ fn run<T>(
             }
             Order::Prepare => {
                 let committable = writer.prepare()?;
-                lock(&shared.prepared).push_back(committable);
+                shared.prepared.lock().push_back(committable);
             }
             Order::Commit(committable, last) => {
                 writer.commit(committable, last)?;

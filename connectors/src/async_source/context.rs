@@ -1,7 +1,7 @@
 //! The context through which a future emits, and the queue that it shares with its subtask.
 
 use crate::emitted::{Emitted, position_of};
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use std::sync::Arc;
@@ -29,16 +29,13 @@ pub(super) struct State<T> {
 }
 
 impl<T> Shared<T> {
-    pub(super) fn lock(&self) -> MutexGuard<'_, State<T>> {
-        self.state.lock()
-    }
-
     /// Changes the state and wakes the subtask if it waits for that.
     pub(super) fn change<R>(&self, change: impl FnOnce(&mut State<T>) -> R) -> R {
         let (result, is_awaited) = {
-            let mut state = self.lock();
+            let mut state = self.state.lock();
             (change(&mut state), std::mem::take(&mut state.is_awaited))
         };
+
         // After the lock is released, so that the woken subtask finds it free.
         if is_awaited {
             self.waker.wake();
@@ -195,7 +192,7 @@ impl<T> AsyncSourceContext<T> {
     }
 
     async fn emit(&mut self, emitted: Emitted<T>) {
-        while self.shared.lock().waiting.len() >= MAX_QUEUED_RECORDS {
+        while self.shared.state.lock().waiting.len() >= MAX_QUEUED_RECORDS {
             // `notify_one` leaves a permit, so room that comes before this wait is not missed.
             self.shared.room.notified().await;
         }

@@ -75,6 +75,7 @@ impl Marks {
             }
             other => other?,
         };
+
         let mut numbers = Vec::new();
         for entry in entries {
             let name = entry?.file_name();
@@ -109,6 +110,7 @@ impl Marks {
         let mut file = File::create(hidden)?;
         file.write_all(lines)?;
         file.sync_all()?;
+
         loop {
             // Operators read the files in order, so a number must never appear after a larger one. A link, unlike a
             // rename, fails if another command was faster.
@@ -182,6 +184,7 @@ impl Marks {
                 let state = if kind == "taken" { State::Taken } else { State::Marked };
                 states.insert(id_of(&line?), state);
             }
+
             if !self.path(number, "refused").exists() {
                 continue;
             }

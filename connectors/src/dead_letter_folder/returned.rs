@@ -44,9 +44,13 @@ enum Order {
     End,
 }
 
-/// Letters, each with the position after it, and the position after all of them. Those that could not be read back are
-/// left out.
-type Chunk<T> = (VecDeque<(Position, Again<T>)>, Position);
+/// Marked letters that were read together. Those that could not be read back are left out.
+struct Chunk<T> {
+    /// Each letter with the position after it.
+    letters: VecDeque<(Position, Again<T>)>,
+    /// The position after all of them.
+    end: Position,
+}
 
 enum Event<T> {
     Letters(Chunk<T>),
@@ -85,7 +89,7 @@ impl<T> Returned<T> {
             reader: None,
             waker: Waker::none(),
             origin: RecordOrigin::default(),
-            chunk: (VecDeque::new(), FIRST),
+            chunk: Chunk { letters: VecDeque::new(), end: FIRST },
             position: FIRST,
             saved: VecDeque::new(),
             checkpoint: CheckpointId::default(),
@@ -110,7 +114,7 @@ impl<T: Record> Returned<T> {
         let Some(reader) = &self.reader else {
             return Ok(true);
         };
-        if self.chunk.0.is_empty() {
+        if self.chunk.letters.is_empty() {
             match reader.events.try_recv() {
                 Ok(Event::Letters(chunk)) => self.chunk = chunk,
                 Ok(Event::End) => return Ok(true),
@@ -118,8 +122,9 @@ impl<T: Record> Returned<T> {
                 Err(_) => return Ok(false),
             }
         }
+
         while out.has_room()
-            && let Some((behind, (at, record, origin))) = self.chunk.0.pop_front()
+            && let Some((end, (at, record, origin))) = self.chunk.letters.pop_front()
         {
             let describe = || self.origin.describe().unwrap_or_default();
             self.origin.with(origin, || {
@@ -128,10 +133,11 @@ impl<T: Record> Returned<T> {
                 mark.disarm();
                 result.map_err(|error| error.on_record(describe))
             })?;
-            self.position = behind;
+            self.position = end;
         }
-        if self.chunk.0.is_empty() {
-            self.position = self.chunk.1;
+
+        if self.chunk.letters.is_empty() {
+            self.position = self.chunk.end;
             if !self.is_checkpointed {
                 reader.order(Order::Taken(self.position.file));
             }
@@ -147,12 +153,14 @@ impl<T: Record> Operator<T> for Returned<T> {
         if context.subtask() != 0 {
             return Ok(());
         }
+
         let marks = Marks::of(&self.folder);
         let first = marks.first_untaken().map_err(|error| {
             let folder = self.folder.display();
             let why = format_args!("can't read the marked dead letters in {folder}: {error}");
             Error::file(&error, why)
         })?;
+
         self.position.file = first;
         self.is_checkpointed = context.checkpointed();
         self.origin = context.origin();
@@ -187,8 +195,10 @@ impl<T: Record> Operator<T> for Returned<T> {
 
     fn turn(&mut self, _: Timestamp) -> Option<Signal> {
         self.has_emitted = false;
-        if let Some(reader) = self.reader.as_ref().filter(|_| !self.is_started) {
-            // Only now a restored position is loaded.
+        if !self.is_started
+            && let Some(reader) = &self.reader
+        {
+            // Not in `open`: a restored position is only loaded after it.
             reader.order(Order::Start(self.position));
             self.is_started = true;
         }
@@ -197,13 +207,18 @@ impl<T: Record> Operator<T> for Returned<T> {
 
     fn awaits(&self) -> bool {
         // The thread wakes the subtask once for events that arrive together, so the next turn must take the others.
-        let is_drained = |reader: &Reader<T>| reader.events.is_empty() && self.chunk.0.is_empty();
+        let is_drained =
+            |reader: &Reader<T>| reader.events.is_empty() && self.chunk.letters.is_empty();
         self.is_ending && self.reader.as_ref().is_some_and(is_drained)
     }
 
     fn next_timer(&self) -> Option<Timestamp> {
-        let reader = self.reader.as_ref().filter(|_| !self.has_emitted)?;
-        let has_more = !self.chunk.0.is_empty() || !reader.events.is_empty();
+        if self.has_emitted {
+            return None;
+        }
+
+        let reader = self.reader.as_ref()?;
+        let has_more = !self.chunk.letters.is_empty() || !reader.events.is_empty();
         (has_more && !self.is_ending).then_some(Timestamp::MIN)
     }
 
@@ -220,6 +235,7 @@ impl<T: Record> Operator<T> for Returned<T> {
         let is_saved = self.reader.is_some() && !state.loads();
         let mut positions: Vec<Position> = is_saved.then_some(self.position).into_iter().collect();
         state.union("marked letters", &mut positions)?;
+
         if state.loads() {
             self.position = positions.into_iter().max().unwrap_or(self.position);
         } else if is_saved {
@@ -253,16 +269,18 @@ impl<T: Record> Reader<T> {
     fn start(marks: Marks, waker: Waker) -> Result<Self> {
         let (orders, orders_out) = unbounded();
         let (events_in, events) = bounded(2);
-        let spawned = thread::Builder::new().name("tidegate-letters".into());
-        let thread = spawned.spawn(move || {
-            let mut reading = Reading { marks, events: events_in, waker };
-            if let Err(error) = catch(|| reading.run(&orders_out)) {
-                reading.report(Event::Failed(error));
-            }
-        });
-        let thread = thread.map_err(|error| {
-            Error::external(format_args!("can't start a thread to read dead letters: {error}"))
-        })?;
+
+        let thread = thread::Builder::new()
+            .name("tidegate-letters".into())
+            .spawn(move || {
+                let mut reading = Reading { marks, events: events_in, waker };
+                if let Err(error) = catch(|| reading.run(&orders_out)) {
+                    reading.report(Event::Failed(error));
+                }
+            })
+            .map_err(|error| {
+                Error::external(format_args!("can't start a thread to read dead letters: {error}"))
+            })?;
         Ok(Reader { events, orders: Some(orders), thread: Some(thread) })
     }
 }
@@ -302,7 +320,8 @@ impl<T: Record> Reading<T> {
     }
 
     fn run(&mut self, orders: &Receiver<Order>) -> Result {
-        let (mut next, mut is_ending) = (None, false);
+        let mut next = None;
+        let mut is_ending = false;
         loop {
             if let Some(position) = next {
                 next = Some(self.read_all(position)?);
@@ -310,6 +329,7 @@ impl<T: Record> Reading<T> {
                     self.report(Event::End);
                 }
             }
+
             match orders.recv_timeout(MARKS_POLL_INTERVAL) {
                 Ok(Order::Start(position)) => next = Some(position),
                 Ok(Order::End) => is_ending = true,
@@ -323,29 +343,35 @@ impl<T: Record> Reading<T> {
     /// Reads all files from a position on. Returns the position after them.
     fn read_all(&mut self, mut next: Position) -> Result<Position> {
         while let Some(mut file) = self.marks.open(next.file)? {
-            let (mut chunk, mut refused) = (VecDeque::new(), Vec::new());
-            let (mut line, mut behind) = (Vec::new(), Position { lines: 0, ..next });
+            let mut letters = VecDeque::new();
+            let mut refused = Vec::new();
+            let mut line = Vec::new();
+            let mut end = Position { lines: 0, ..next };
             while file.read_until(b'\n', &mut line)? > 0 {
-                behind.lines += 1;
+                end.lines += 1;
                 match take_again(&line) {
-                    Ok(letter) if behind > next => chunk.push_back((behind, letter)),
+                    Ok(letter) if end > next => letters.push_back((end, letter)),
                     Ok(_) => {}
                     Err(reason) => refused.push(Refused { id: id_of(&line), reason }),
                 }
                 line.clear();
-                if chunk.len() == CHUNK_LETTERS {
-                    self.report(Event::Letters((std::mem::take(&mut chunk), behind)));
+                if letters.len() == CHUNK_LETTERS {
+                    let chunk = Chunk { letters: std::mem::take(&mut letters), end };
+                    self.report(Event::Letters(chunk));
                 }
             }
+
             if !refused.is_empty() {
-                let (count, reason) = (refused.len(), &refused[0].reason);
+                let count = refused.len();
+                let reason = &refused[0].reason;
                 tracing::error!(
                     "{count} marked dead letters can't be read back, and stay where they are: {reason}"
                 );
                 self.marks.refuse(next.file, &refused)?;
             }
+
             next = Position { file: next.file + 1, lines: 0 };
-            self.report(Event::Letters((chunk, next)));
+            self.report(Event::Letters(Chunk { letters, end: next }));
         }
         Ok(next)
     }

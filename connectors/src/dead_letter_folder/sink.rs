@@ -27,12 +27,9 @@ pub(super) struct LetterSink {
 impl LetterSink {
     pub(super) fn new(folder: &Path, is_in_all_regions: bool) -> Self {
         // The marks and the letters of earlier runs are next to the part files.
-        let files = FileSink::with_encoding(LetterOut, folder).overwrite(true);
-        LetterSink {
-            files: files.roll_every(ROLL_INTERVAL),
-            folder: folder.to_owned(),
-            is_in_all_regions,
-        }
+        let files =
+            FileSink::with_encoding(LetterOut, folder).overwrite(true).roll_every(ROLL_INTERVAL);
+        LetterSink { files, folder: folder.to_owned(), is_in_all_regions }
     }
 
     /// Moves the letters of earlier runs away, which the sink of files would delete.
@@ -44,6 +41,7 @@ impl LetterSink {
             if !name.to_string_lossy().starts_with("part-") {
                 continue;
             }
+
             let folder = match &kept {
                 Some(folder) => folder,
                 None => kept.insert(next_folder(&self.folder.join(EARLIER))?),
@@ -96,6 +94,7 @@ impl<T: Record> Sink<DeadLetter<T>> for LetterSink {
                 Error::file(&error, why)
             })?;
         }
+
         Sink::<DeadLetter<T>>::recover_in(&self.files, context, committables)
     }
 

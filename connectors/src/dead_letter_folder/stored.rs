@@ -119,6 +119,7 @@ impl<T: Record> Encode<DeadLetter<T>> for LetterOut {
             record: Some(&letter.record),
             encoded: None,
         };
+
         let begin = out.len();
         let exact = codec::encode(&letter.record).map_err(|error| error.to_string())?;
         // JSON has no NaN and only texts as keys, and may round the last digit of a number.
@@ -136,6 +137,7 @@ impl<T: Record> Encode<DeadLetter<T>> for LetterOut {
                 serde_json::to_writer(&mut *out, &line).map_err(|error| error.to_string())?;
             }
         }
+
         out.push(b'\n');
         Ok(())
     }
@@ -167,8 +169,8 @@ impl StoredLetters {
                 Err(error) => Err(error),
             };
             let mut runs: Vec<PathBuf> = earlier?;
-            let number = |run: &PathBuf| run.file_name()?.to_str()?.parse::<u64>().ok();
-            runs.sort_by_key(number);
+            runs.sort_by_key(|run| run.file_name()?.to_str()?.parse::<u64>().ok());
+
             for run in runs.iter().map(PathBuf::as_path).chain([path]) {
                 let mut of_run = Vec::new();
                 for entry in fs::read_dir(run)? {
@@ -183,6 +185,7 @@ impl StoredLetters {
         } else {
             files.push(path.to_owned());
         }
+
         Ok(StoredLetters { files: files.into_iter(), open: None, line: Vec::new() })
     }
 
@@ -220,6 +223,7 @@ impl StoredLetters {
                     }
                 }
             };
+
             self.line.clear();
             match reader.read_until(b'\n', &mut self.line) {
                 Ok(0) => self.open = None,

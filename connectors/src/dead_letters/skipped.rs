@@ -16,6 +16,7 @@ impl SkippedInputs {
         if let Some(input) = inputs.get(name).and_then(Weak::upgrade) {
             return input;
         }
+
         inputs.retain(|_, input| input.strong_count() > 0);
         let input = Arc::new(SkippedInput { name: name.to_owned(), count: AtomicU64::new(0) });
         inputs.insert(name.to_owned(), Arc::downgrade(&input));
@@ -43,7 +44,8 @@ impl SkippedInput {
 
 impl Drop for SkippedInput {
     fn drop(&mut self) {
-        let (count, name) = (*self.count.get_mut(), &self.name);
+        let count = *self.count.get_mut();
+        let name = &self.name;
         let records = if count == 1 { "record" } else { "records" };
         tracing::warn!("skipped {count} bad {records} of {name}");
     }

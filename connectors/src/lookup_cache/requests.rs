@@ -1,7 +1,7 @@
 //! Requests of a cache that have no answer yet. Records that need the same answer wait for one request, and share its
 //! error.
 
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 use std::any::Any;
 use std::collections::HashMap;
 use std::hash::Hash;
@@ -22,7 +22,7 @@ impl<K, V> Default for OpenRequests<K, V> {
 
 /// The way in which a record gets its answer.
 pub(super) enum Role<'a, K: Hash + Eq, V> {
-    /// Nothing, as the answer has just arrived.
+    /// The answer has just arrived, so it needs no request.
     Answered(V),
     /// It makes the request.
     First(FirstRecord<'a, K, V>),
@@ -33,7 +33,7 @@ pub(super) enum Role<'a, K: Hash + Eq, V> {
 impl<K: Hash + Eq + Clone, V: Clone> OpenRequests<K, V> {
     /// Joins the request for a key, or begins one if `find` returns no answer.
     pub(super) fn join(&self, key: &K, find: impl FnOnce() -> Option<V>) -> Role<'_, K, V> {
-        let mut open = self.lock();
+        let mut open = self.0.lock();
         if let Some(request) = open.get(key) {
             return Role::Waits(request.clone());
         }
@@ -41,15 +41,10 @@ impl<K: Hash + Eq + Clone, V: Clone> OpenRequests<K, V> {
         if let Some(answer) = find() {
             return Role::Answered(answer);
         }
+
         let (result, waiting) = watch::channel(None);
         open.insert(key.clone(), WaitingRecord(waiting));
         Role::First(FirstRecord { requests: self, key: key.clone(), result })
-    }
-}
-
-impl<K, V> OpenRequests<K, V> {
-    fn lock(&self) -> MutexGuard<'_, HashMap<K, WaitingRecord<V>>> {
-        self.0.lock()
     }
 }
 
@@ -73,7 +68,7 @@ impl<K: Hash + Eq, V: Clone> FirstRecord<'_, K, V> {
 impl<K: Hash + Eq, V> Drop for FirstRecord<'_, K, V> {
     fn drop(&mut self) {
         // Before the sender is dropped, which wakes the records that wait.
-        self.requests.lock().remove(&self.key);
+        self.requests.0.lock().remove(&self.key);
     }
 }
 
@@ -89,8 +84,7 @@ impl<V> Clone for WaitingRecord<V> {
 impl<V: Clone> WaitingRecord<V> {
     /// Waits for the result. Returns `None` if the request was given up.
     pub(super) async fn result(mut self) -> Option<SharedResult<V>> {
-        let result = self.0.wait_for(Option::is_some).await;
-        result.ok()?.clone()
+        self.0.wait_for(Option::is_some).await.ok()?.clone()
     }
 }
 
@@ -105,10 +99,12 @@ pub(super) enum SharedError {
 impl SharedError {
     pub(super) fn of<E: 'static>(error: &E) -> Option<Self> {
         let error: &dyn Any = error;
-        let constant = || error.downcast_ref().copied().map(SharedError::Constant);
-        let text = || error.downcast_ref().cloned().map(SharedError::Text);
-        let cloned = error.downcast_ref().cloned().map(SharedError::Error);
-        cloned.or_else(text).or_else(constant)
+        error
+            .downcast_ref()
+            .cloned()
+            .map(SharedError::Error)
+            .or_else(|| error.downcast_ref().cloned().map(SharedError::Text))
+            .or_else(|| error.downcast_ref().copied().map(SharedError::Constant))
     }
 
     /// Returns the error in the type that it had.
