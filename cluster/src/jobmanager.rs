@@ -1,4 +1,4 @@
-//! A JobManager: one of the processes that keep the record of a cluster, schedule its jobs, and answer over HTTP.
+//! A JobManager: one of the processes that keep the cluster state, schedule jobs, and answer over HTTP.
 //!
 //! Each of them answers all requests: followers forward them to the leader. The modules form layers, which are listed in
 //! `integration-tests/tests/house_rules/layers.rs`.
@@ -62,7 +62,7 @@ const MAX_REQUEST_BYTES: usize = 256 << 20;
 /// The most open connections, and the most TLS handshakes at a time, of each server thread.
 const MAX_CONNECTIONS: usize = 2000;
 
-/// The longest wait for the record to be closed before the process exits.
+/// The longest wait for the Raft log to be closed before the process exits.
 const CLOSING_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Runs a JobManager until a signal ends it.
@@ -73,18 +73,22 @@ pub fn serve(settings: JobManagerSettings) -> Result<(), JobManagerError> {
 async fn run(settings: JobManagerSettings) -> Result<(), JobManagerError> {
     raise_file_limit();
     let mut signals = Signals::new()?;
+
     let address = settings.listen;
     // All servers share this socket, so it accepts connections from start to exit.
-    let listener = ports::listen(address);
-    let listener = listener.map_err(|cause| JobManagerError::Listen { address, cause })?;
+    let listener =
+        ports::listen(address).map_err(|cause| JobManagerError::Listen { address, cause })?;
+
     // An error means that a provider is installed already, and any is good.
     drop(rustls::crypto::ring::default_provider().install_default());
+
     let mut closed = None;
     let ended = join_and_serve(&settings, &listener, &mut signals, &mut closed).await;
     if let Some(closed) = closed {
         // The database's library must not be unloaded while a thread still uses it. Requests to others may take longer.
         let _ = tokio::time::timeout(CLOSING_TIMEOUT, closed).await;
     }
+
     match ended {
         Err(error @ (JobManagerError::Removed | JobManagerError::Moved(_)))
             if members::outside::is_container() =>
@@ -95,8 +99,8 @@ async fn run(settings: JobManagerSettings) -> Result<(), JobManagerError> {
     }
 }
 
-/// Opens the record, or founds or joins a cluster, and serves requests until a signal ends this JobManager. `closed` becomes
-/// the wait for the record to be closed.
+/// Opens the replica, or founds or joins a cluster, and serves requests until a signal ends this JobManager. Sets `closed` to
+/// a future that completes when the replica is closed.
 async fn join_and_serve(
     settings: &JobManagerSettings,
     listener: &TcpListener,
@@ -105,21 +109,23 @@ async fn join_and_serve(
 ) -> Result<(), JobManagerError> {
     let clients = Clients::new(settings)?;
     std::fs::create_dir_all(&settings.folder)?;
+
     let (sender, outgoing) = unbounded_channel();
     let (replica, contacts) = tokio::select! {
-        opened = open_record(settings, listener, &clients.jobmanagers, sender) => opened?,
+        opened = open_replica(settings, listener, &clients.jobmanagers, sender) => opened?,
         () = signals.next() => return Ok(()),
     };
     *closed = Some(replica.closed().boxed_local());
     settings.check_recorded(&replica)?;
     remember_cluster(settings);
+
     let manager = Arc::new(JobManager::new(settings, clients, replica, contacts)?);
     run_tasks(&manager, listener, signals, outgoing).await
 }
 
-/// Opens the record of this JobManager. Without one, it founds or joins a cluster first. Returns the members that it met there,
-/// too. All Raft messages go to `sender`.
-async fn open_record(
+/// Opens this JobManager's replica of the cluster state. Without one, it founds or joins a cluster first, and also returns the
+/// members that it met there. All Raft messages go to `sender`.
+async fn open_replica(
     settings: &JobManagerSettings,
     listener: &TcpListener,
     client: &reqwest::Client,
@@ -133,12 +139,14 @@ async fn open_record(
             drop(sender.send(message));
         })
     };
+
     if let Some(replica) = start(None)? {
         return Ok((replica, BTreeMap::new()));
     }
+
     let (birth, contacts) = members::founding::birth(settings, listener, client).await?;
-    let replica = start(Some(birth))?;
-    Ok((replica.ok_or(JobManagerError::Vanished)?, contacts))
+    let replica = start(Some(birth))?.ok_or(JobManagerError::Vanished)?;
+    Ok((replica, contacts))
 }
 
 /// Serves requests and does the work of a member, until a signal or the cluster ends it.
@@ -154,6 +162,7 @@ async fn run_tasks(
     tasks.spawn_local(programs::program_keeper::run(manager.clone()));
     jobs::logs::start_sender(manager)?;
     tasks.spawn_local(members::availability::run(manager.clone()));
+
     // These only act while this JobManager leads.
     tasks.spawn_local(scheduler::run(manager.clone()));
     tasks.spawn_local(members::membership::run(manager.clone()));
@@ -166,9 +175,11 @@ async fn run_tasks(
         tasks.spawn_local(pool::reconciler::run(manager.clone(), settings, orchestrator));
         tasks.spawn_local(pool::draining::run(manager.clone()));
     }
+
     let server = serve_api(manager, listener.try_clone()?)?;
     let handle = server.handle();
     let mut server = actix_rt::spawn(server);
+
     let ended = tokio::select! {
         ended = &mut server => return Ok(ended.map_err(io::Error::other)??),
         () = signals.next() => {
@@ -203,12 +214,13 @@ fn remember_cluster(settings: &JobManagerSettings) {
         token: settings.token.clone(),
         tls: settings.tls.as_ref().map(|tls| {
             // `tidegate cluster init` has stored a client certificate there.
-            let left = KnownCluster::find(&settings.url);
-            let left = left.filter(|left| left.token == settings.token);
-            left.and_then(|left| left.tls)
+            KnownCluster::find(&settings.url)
+                .filter(|stored| stored.token == settings.token)
+                .and_then(|stored| stored.tls)
                 .unwrap_or(TlsFiles { keystore: None, truststore: tls.rest.truststore.clone() })
         }),
     };
+
     if let Err(error) = known.remember(&settings.url) {
         tracing::warn!(
             "could not store the token for commands of this user: {error}; set TIDEGATE_TOKEN for them"
@@ -230,10 +242,15 @@ fn serve_api(manager: &Arc<JobManager>, listener: TcpListener) -> Result<Server,
             .configure(tidegate_actors::http::page_routes)
             .configure(routes::configure)
     };
-    let server = HttpServer::new(app).workers(2).shutdown_timeout(1);
-    // Slow handshakes must not delay other connections.
-    let server = server.max_connections(MAX_CONNECTIONS).max_connection_rate(MAX_CONNECTIONS);
-    let server = server.on_connect(http::certificates::keep_certificate).disable_signals();
+
+    let server = HttpServer::new(app)
+        .workers(2)
+        .shutdown_timeout(1)
+        .max_connections(MAX_CONNECTIONS)
+        // Slow handshakes must not delay other connections.
+        .max_connection_rate(MAX_CONNECTIONS)
+        .on_connect(http::certificates::keep_certificate)
+        .disable_signals();
     Ok(match tls {
         Some(tls) => server.listen_rustls_0_23(listener, tls)?.run(),
         None => server.listen(listener)?.run(),

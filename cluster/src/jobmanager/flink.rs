@@ -79,8 +79,7 @@ fn ok(value: Value) -> Answer {
 /// Decodes a body. As in Flink, an empty one has no fields.
 fn body<T: DeserializeOwned>(bytes: &Bytes) -> Result<T, FlinkError> {
     let text: &[u8] = if bytes.is_empty() { b"{}" } else { bytes };
-    let read = serde_json::from_slice(text);
-    read.map_err(|error| {
+    serde_json::from_slice(text).map_err(|error| {
         FlinkError::bad(format!("Request did not match the expected format: {error}"))
     })
 }

@@ -41,12 +41,13 @@ pub(super) async fn read_body(
 ) -> Result<Bytes, Refusal> {
     let is_internal = needs >= Permission::Internal || request.headers().contains_key(FORWARDED);
     let max_bytes = if is_internal { MAX_INTERNAL_BODY_BYTES } else { MAX_BODY_BYTES };
+
     let mut payload = request.take_payload();
     let read = async {
         let mut content = Vec::new();
         while let Some(piece) = payload.next().await {
-            let broken = |error| Refusal::new(StatusCode::BAD_REQUEST, format!("{error}"));
-            let piece = piece.map_err(broken)?;
+            let piece =
+                piece.map_err(|error| Refusal::new(StatusCode::BAD_REQUEST, format!("{error}")))?;
             if content.len() + piece.len() > max_bytes {
                 let reason = format!("the body of this request may have {max_bytes} bytes at most");
                 return Err(Refusal::new(StatusCode::PAYLOAD_TOO_LARGE, reason));
@@ -55,10 +56,10 @@ pub(super) async fn read_body(
         }
         Ok(Bytes::from(content))
     };
-    let late =
-        || Refusal::new(StatusCode::REQUEST_TIMEOUT, "the body of the request arrived too slowly");
-    let read = tokio::time::timeout(BODY_TIMEOUT, read).await;
-    read.unwrap_or_else(|_| Err(late()))
+
+    tokio::time::timeout(BODY_TIMEOUT, read).await.unwrap_or_else(|_| {
+        Err(Refusal::new(StatusCode::REQUEST_TIMEOUT, "the body of the request arrived too slowly"))
+    })
 }
 
 /// Returns a body that was read before as the payload of a request.
@@ -78,21 +79,25 @@ pub(super) async fn forward_to_leader(
     let was_forwarded = request.headers().contains_key(FORWARDED);
     let began = Instant::now();
     loop {
-        let now = manager.replica.leadership();
-        // A leader that was replaced unnoticed must not answer with an old record.
-        if now.leads && (!entry.reads() || manager.replica.confirm().await.is_ok()) {
+        let leadership = manager.replica.leadership();
+        // A leader that was replaced unnoticed must not answer from a stale cluster state.
+        if leadership.leads && (!entry.reads() || manager.replica.confirm().await.is_ok()) {
             return None;
         }
-        let leader = manager
-            .url(now.leader)
-            .filter(|_| now.leader != manager.replica.id() && !was_forwarded);
-        if let Some(leader) = leader {
+
+        if let Some(leader) = manager.url(leadership.leader)
+            && leadership.leader != manager.replica.id()
+            && !was_forwarded
+        {
             // Processes report several times a second, which would hide all other messages.
             if entry.needs < Permission::Internal {
-                let (method, path) = (request.method(), request.path());
-                let member = now.leader;
+                let method = request.method();
+                let path = request.path();
+                let member = leadership.leader;
                 tracing::debug!(member, %method, path, "forwarding a request to the leader");
             }
+
+            // A streamed body can only be sent once.
             let can_repeat = entry.can_repeat() && body.is_some();
             let sent_body = match body {
                 Some(body) => body.clone().into(),
@@ -100,7 +105,7 @@ pub(super) async fn forward_to_leader(
             };
             // A broken connection may return no error.
             let lost = async {
-                manager.replica.until_lost(now.leader).await;
+                manager.replica.until_lost(leadership.leader).await;
                 if !can_repeat {
                     tokio::time::sleep(LEADER_TIMEOUT).await;
                 }
@@ -109,6 +114,7 @@ pub(super) async fn forward_to_leader(
                 sent = send(manager, &leader, request, sent_body) => sent,
                 () = lost => Sent::Lost,
             };
+
             match sent {
                 Sent::Answered(answer) => return Some(answer),
                 Sent::Unhandled if body.is_some() => {}
@@ -120,6 +126,7 @@ pub(super) async fn forward_to_leader(
                 }
             }
         }
+
         if began.elapsed() > LEADER_TIMEOUT || was_forwarded {
             let mut response = HttpResponse::ServiceUnavailable();
             response.insert_header((UNHANDLED, "1"));
@@ -136,11 +143,22 @@ pub(super) async fn request_leader(
     method: reqwest::Method,
     path: &str,
 ) -> Option<HttpResponse> {
-    let leader = manager.replica.leadership().leader;
-    let leader = manager.url(leader).filter(|_| leader != manager.replica.id())?;
-    let request = manager.clients.jobmanagers.request(method, format!("{leader}{path}"));
-    let request = request.bearer_auth(&manager.settings.token);
-    let answer = request.header(FORWARDED, "1").send().await.ok()?;
+    let member = manager.replica.leadership().leader;
+    let leader = manager.url(member)?;
+    if member == manager.replica.id() {
+        return None;
+    }
+
+    let answer = manager
+        .clients
+        .jobmanagers
+        .request(method, format!("{leader}{path}"))
+        .bearer_auth(&manager.settings.token)
+        .header(FORWARDED, "1")
+        .send()
+        .await
+        .ok()?;
+
     let is_handled = !answer.headers().contains_key(UNHANDLED);
     is_handled.then(|| relay(answer))
 }
@@ -156,6 +174,7 @@ fn stream_payload(mut payload: Payload) -> reqwest::Body {
             }
         }
     });
+
     reqwest::Body::wrap_stream(stream::unfold(receiver, |mut pieces| async {
         Some((pieces.recv().await?, pieces))
     }))
@@ -182,15 +201,16 @@ async fn send(
     let Ok(method) = reqwest::Method::from_bytes(request.method().as_str().as_bytes()) else {
         return Sent::Answered(HttpResponse::MethodNotAllowed().finish());
     };
+
     let mut sent = manager.clients.jobmanagers.request(method, url).body(body);
     for name in [header::CONTENT_TYPE, header::ACCEPT] {
         if let Some(value) = request.headers().get(&name) {
             sent = sent.header(name.as_str(), value.as_bytes());
         }
     }
+
     // This JobManager has checked the permission, so it sends its own token.
-    let sent = sent.bearer_auth(&manager.settings.token);
-    match sent.header(FORWARDED, "1").send().await {
+    match sent.bearer_auth(&manager.settings.token).header(FORWARDED, "1").send().await {
         Ok(answer) if answer.headers().contains_key(UNHANDLED) => Sent::Unhandled,
         Ok(answer) => Sent::Answered(relay(answer)),
         Err(error) if error.is_connect() => Sent::Unhandled,
@@ -207,6 +227,7 @@ pub(super) fn relay(answer: reqwest::Response) -> HttpResponse {
             response.insert_header((name, value.as_bytes()));
         }
     }
+
     let pieces = Box::pin(answer.bytes_stream());
     let pieces = stream::unfold(pieces, |mut pieces| async {
         // Without a timeout, a dashboard would show the last event of a lost machine forever.

@@ -92,17 +92,22 @@ pub(super) fn obstacle(manager: &JobManager) -> Option<&'static str> {
 
 async fn health(request: HttpRequest, manager: Data<JobManager>) -> HttpResponse {
     let leader = manager.replica.leadership().leader;
-    let Some(settings) = manager.settings.regions.as_ref().filter(|_| leader > 0) else {
-        return health_of(leader);
+    let settings = match &manager.settings.regions {
+        Some(settings) if leader > 0 => settings,
+        _ => return health_of(leader),
     };
+
     let (region, active) = manager.replica.read(|state| {
         let region = settings.of_member(state, &manager.settings.region);
         (region.to_owned(), settings.active(state).to_owned())
     });
-    let mut options = request.query_string().split('&');
-    let needs_active = options.any(|option| ["active", "active=", "active=true"].contains(&option));
+    let needs_active = request
+        .query_string()
+        .split('&')
+        .any(|option| ["active", "active=", "active=true"].contains(&option));
     // A JobManager that has just started may not know of a failover yet.
     let is_good = !needs_active || region == active && manager.replica.has_caught_up();
+
     HttpResponse::build(status(is_good)).json(Health {
         status: if is_good { "running" } else { "standby" },
         leader,

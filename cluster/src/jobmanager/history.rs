@@ -56,7 +56,6 @@ pub struct LostTaskManager {
 }
 
 async fn history(manager: Data<JobManager>) -> HttpResponse {
-    let url = |member: &Member| manager.settings.url_of(member);
     let history = manager.replica.read(|state| ClusterHistory {
         leaders: state
             .leaders
@@ -64,7 +63,11 @@ async fn history(manager: Data<JobManager>) -> HttpResponse {
             .map(|change| PastLeader {
                 at: change.at,
                 member: change.member,
-                url: state.members.get(&change.member).map(url).unwrap_or_default(),
+                url: state
+                    .members
+                    .get(&change.member)
+                    .map(|member| manager.settings.url_of(member))
+                    .unwrap_or_default(),
                 term: change.term,
             })
             .collect(),
@@ -74,18 +77,21 @@ async fn history(manager: Data<JobManager>) -> HttpResponse {
 }
 
 fn lost_taskmanagers(state: &ClusterState) -> Vec<LostTaskManager> {
-    let lost = state.taskmanagers.iter().filter_map(|(id, known)| {
-        let loss = known.lost.as_ref()?;
-        Some(LostTaskManager {
-            id: id.clone(),
-            host: known.host,
-            folder: known.folder.clone(),
-            since: known.since,
-            at: loss.at,
-            reason: loss.reason.clone(),
+    let mut lost: Vec<_> = state
+        .taskmanagers
+        .iter()
+        .filter_map(|(id, known)| {
+            let loss = known.lost.as_ref()?;
+            Some(LostTaskManager {
+                id: id.clone(),
+                host: known.host,
+                folder: known.folder.clone(),
+                since: known.since,
+                at: loss.at,
+                reason: loss.reason.clone(),
+            })
         })
-    });
-    let mut lost: Vec<_> = lost.collect();
+        .collect();
     lost.sort_by_key(|lost| lost.at);
     lost
 }

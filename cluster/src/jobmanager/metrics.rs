@@ -32,20 +32,23 @@ pub(super) const ROUTES: &[Entry] = &[get(
 
 async fn metrics(manager: Data<JobManager>) -> HttpResponse {
     let mut samples = samples_of_process(&manager);
-    let (mut jobs, mut of_regions) = (Vec::new(), String::new());
+    let mut jobs = Vec::new();
+    let mut of_regions = String::new();
     if manager.replica.leadership().leads {
         samples.extend(samples_of_cluster(&manager));
         samples.extend(manager.replica.read(failed_jobs));
         jobs = running_jobs(&manager);
         of_regions = regions::render(&manager).unwrap_or_default();
     }
-    let texts = jobs.iter().map(|job| metrics_of_job(&manager, job.master.as_ref()));
-    let texts = join_all(texts).await;
+
+    let texts =
+        join_all(jobs.iter().map(|job| metrics_of_job(&manager, job.master.as_ref()))).await;
     for (job, text) in jobs.iter().zip(&texts) {
         let labels = [("job_id", job.id.as_str()), ("job_name", job.name.as_str())];
         let answers = f64::from(u8::from(text.is_some()));
         samples.push(sample("cluster", "job.answers", &labels, answers));
     }
+
     let text = render_prometheus(&samples);
     let mut families = Families::default();
     families.add(&text, "");
@@ -54,9 +57,10 @@ async fn metrics(manager: Data<JobManager>) -> HttpResponse {
         let label = format!("job_id=\"{}\"", job.id);
         families.add(text.as_deref().unwrap_or_default(), &label);
     }
-    let mut response = HttpResponse::Ok();
-    response.content_type("text/plain; version=0.0.4; charset=utf-8");
-    response.body(families.render())
+
+    HttpResponse::Ok()
+        .content_type("text/plain; version=0.0.4; charset=utf-8")
+        .body(families.render())
 }
 
 /// Returns the metrics that the master of a job serves; `None` if it doesn't answer.
@@ -67,10 +71,9 @@ async fn metrics_of_job(manager: &JobManager, master: Option<&MasterAddress>) ->
 }
 
 fn sample(group: &str, name: &str, labels: &[(&str, &str)], value: f64) -> MetricSample {
-    let label = |(name, value): &(&str, &str)| ((*name).to_owned(), (*value).to_owned());
     MetricSample {
         scope: vec![group.to_owned()],
-        labels: labels.iter().map(label).collect(),
+        labels: labels.iter().map(|&(name, value)| (name.to_owned(), value.to_owned())).collect(),
         name: name.to_owned(),
         value: MetricValue::Gauge(value),
     }
@@ -83,6 +86,7 @@ fn samples_of_process(manager: &JobManager) -> Vec<MetricSample> {
     let metric = |name: &str, value| sample("jobmanager", name, &[("jobmanager", &id)], value);
     let mut cpu = metric("process.cpu.seconds", 0.0);
     cpu.value = MetricValue::Total(cpu_time().as_secs_f64());
+
     vec![
         metric("leads", f64::from(u8::from(leadership.leads))),
         metric("knows.leader", f64::from(u8::from(leadership.leader > 0))),
@@ -107,31 +111,31 @@ fn samples_of_cluster(manager: &JobManager) -> Vec<MetricSample> {
     {
         jobs.entry(status.to_string()).or_default();
     }
+
     let taskmanagers = taskmanager_statuses(manager);
-    let count = |of: fn(&super::taskmanagers::TaskManagerStatus) -> u32| {
-        taskmanagers.iter().map(of).sum::<u32>()
-    };
+    let slots: u32 = taskmanagers.iter().map(|taskmanager| taskmanager.slots).sum();
+    let free_slots: u32 = taskmanagers.iter().map(|taskmanager| taskmanager.free).sum();
     let cluster = |name: &str, value| sample("cluster", name, &[], value);
     let mut samples = vec![
         cluster("jobmanagers", members as f64),
         cluster("taskmanagers", taskmanagers.len() as f64),
-        cluster("slots", f64::from(count(|one| one.slots))),
-        cluster("free.slots", f64::from(count(|one| one.free))),
+        cluster("slots", f64::from(slots)),
+        cluster("free.slots", f64::from(free_slots)),
     ];
-    let by_status = jobs.iter();
-    samples.extend(by_status.map(|(status, count)| {
+    samples.extend(jobs.iter().map(|(status, count)| {
         let labels = [("status", status.as_str())];
         sample("cluster", "jobs", &labels, f64::from(*count))
     }));
-    for one in &taskmanagers {
-        let host = one.host.to_string();
-        let labels = [("host", host.as_str()), ("taskmanager", one.id.as_str())];
+
+    for taskmanager in &taskmanagers {
+        let host = taskmanager.host.to_string();
+        let labels = [("host", host.as_str()), ("taskmanager", taskmanager.id.as_str())];
         let metric = |name: &str, value| sample("taskmanager", name, &labels, value);
         samples.extend([
-            metric("memory.used.bytes", one.memory_used as f64),
-            metric("memory.total.bytes", one.memory_total as f64),
-            metric("slots", f64::from(one.slots)),
-            metric("free.slots", f64::from(one.free)),
+            metric("memory.used.bytes", taskmanager.memory_used as f64),
+            metric("memory.total.bytes", taskmanager.memory_total as f64),
+            metric("slots", f64::from(taskmanager.slots)),
+            metric("free.slots", f64::from(taskmanager.free)),
         ]);
     }
     samples
@@ -145,9 +149,10 @@ fn failed_jobs(state: &ClusterState) -> Vec<MetricSample> {
             .values()
             .any(|other| other.spec.name == job.spec.name && Some(other.submitted) > job.ended)
     };
-    let failed =
-        state.jobs.iter().filter(|(_, job)| job.status == JobStatus::Failed && !is_replaced(job));
-    failed
+    state
+        .jobs
+        .iter()
+        .filter(|(_, job)| job.status == JobStatus::Failed && !is_replaced(job))
         .map(|(id, job)| {
             sample("cluster", "job.failed", &[("job_id", id), ("job_name", &job.spec.name)], 1.0)
         })
@@ -164,12 +169,15 @@ struct RunningJob {
 
 fn running_jobs(manager: &JobManager) -> Vec<RunningJob> {
     manager.replica.read(|state| {
-        let running = state.jobs.iter().filter(|(_, job)| job.end.is_none());
-        let running = running.map(|(id, job)| RunningJob {
-            id: id.clone(),
-            name: job.spec.name.clone(),
-            master: MasterAddress::of(state, id),
-        });
-        running.collect()
+        state
+            .jobs
+            .iter()
+            .filter(|(_, job)| job.end.is_none())
+            .map(|(id, job)| RunningJob {
+                id: id.clone(),
+                name: job.spec.name.clone(),
+                master: MasterAddress::of(state, id),
+            })
+            .collect()
     })
 }

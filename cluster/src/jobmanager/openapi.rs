@@ -9,7 +9,8 @@ use serde_json::{Map, Value, json};
 
 /// Returns the names of a path's parameters, and the path without their patterns.
 fn parameters(path: &str) -> (Vec<&str>, String) {
-    let (mut names, mut plain) = (Vec::new(), String::new());
+    let mut names = Vec::new();
+    let mut plain = String::new();
     for segment in path.split('/').skip(1) {
         let name = segment.strip_prefix('{').map(|rest| {
             let end = rest.find([':', '}']).unwrap_or(rest.len());
@@ -59,12 +60,7 @@ impl Types {
 }
 
 /// Describes a route.
-fn operation(
-    entry: &Entry,
-    (names, path): (&[&str], &str),
-    group: &str,
-    types: &mut Types,
-) -> Value {
+fn operation(entry: &Entry, names: &[&str], path: &str, group: &str, types: &mut Types) -> Value {
     let string = json!({ "type": "string" });
     let parameters = names.iter().map(
         |name| json!({ "name": name, "in": "path", "required": true, "schema": string.clone() }),
@@ -79,6 +75,7 @@ fn operation(
             "503": { "description": "Too few JobManagers answer" },
         },
     });
+
     if entry.needs > Permission::Nothing {
         let role = format!("A token with the role {}", entry.needs.role());
         described["security"] = json!([{ "token": [] }]);
@@ -106,16 +103,18 @@ pub(super) fn describe<'a>(
 ) -> Value {
     let mut paths: Map<String, Value> = Map::new();
     let mut types = Types::new();
+
     // Internal routes are for the cluster's own processes.
     let ours = ours.filter(|entry| entry.needs < Permission::Internal);
     let groups = ours.map(|e| (e, "Tidegate")).chain(flink.map(|e| (e, "Flink")));
     for (entry, group) in groups {
         let (names, path) = parameters(entry.path);
         let method = (entry.method)().as_str().to_lowercase();
-        let described = operation(entry, (&names, &path), group, &mut types);
+        let described = operation(entry, &names, &path, group, &mut types);
         let operations = paths.entry(path).or_insert_with(|| json!({}));
         operations[method] = described;
     }
+
     json!({
         "openapi": "3.1.0",
         "info": {

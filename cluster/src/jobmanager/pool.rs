@@ -1,4 +1,4 @@
-//! Changes the number of TaskManagers: the record has the desired ones, and the leader starts and stops them.
+//! Changes the number of TaskManagers: the cluster state has the desired ones, and the leader starts and stops them.
 
 pub(super) mod draining;
 mod plan;
@@ -57,11 +57,14 @@ async fn resize(count: Json<u32>, manager: Data<JobManager>) -> Answer {
         let reason = "this cluster can't start TaskManagers; set taskmanager.orchestrator for its JobManagers";
         return Err(Failure::Invalid(reason.to_owned()));
     };
+
     wait_for_reports(&manager).await;
     let statuses = taskmanager_statuses(&manager);
-    let others = statuses.iter().filter(|one| one.instance.is_empty() && one.slots > 0);
-    let others = others.count() as u32;
+    let others =
+        statuses.iter().filter(|status| status.instance.is_empty() && status.slots > 0).count()
+            as u32;
     let own = count.saturating_sub(others);
+
     let (min, max) = (settings.min_instances, settings.max_instances);
     if own > max {
         return Err(Failure::Invalid(format!(
@@ -78,6 +81,7 @@ async fn resize(count: Json<u32>, manager: Data<JobManager>) -> Answer {
         let reason = "some JobManagers run an older version; upgrade them first";
         return Err(Failure::Invalid(reason.to_owned()));
     }
+
     tracing::info!(own, others, "changing the number of TaskManagers");
     loop {
         let pool = manager.replica.read(|state| state.pool.clone());
@@ -98,15 +102,17 @@ async fn resize(count: Json<u32>, manager: Data<JobManager>) -> Answer {
     Ok(HttpResponse::Ok().json(PoolSize { own, others }))
 }
 
-/// Waits until all TaskManagers have reported or are lost. A new leader would count too few, and take busy ones for idle.
+/// Waits until all TaskManagers have reported or are lost. A new leader would count too few, and treat busy ones as idle.
 async fn wait_for_reports(manager: &JobManager) {
     let began = Instant::now();
     while began.elapsed() < REPORT_TIMEOUT {
         let alive = manager.sessions.alive();
         let is_complete = manager.replica.read(|state| {
-            let mut known = state.taskmanagers.iter();
             state.keeps_history()
-                && known.all(|(id, one)| one.lost.is_some() || alive.contains_key(id))
+                && state
+                    .taskmanagers
+                    .iter()
+                    .all(|(id, known)| known.lost.is_some() || alive.contains_key(id))
         });
         if is_complete {
             return;
@@ -117,8 +123,10 @@ async fn wait_for_reports(manager: &JobManager) {
 
 /// Returns the used slots of each instance that reports.
 fn used_slots(manager: &JobManager) -> BTreeMap<String, u32> {
-    let statuses = taskmanager_statuses(manager).into_iter();
-    statuses.map(|one| (one.instance, one.slots - one.free)).collect()
+    taskmanager_statuses(manager)
+        .into_iter()
+        .map(|status| (status.instance, status.slots - status.free))
+        .collect()
 }
 
 fn now() -> i64 {

@@ -68,8 +68,8 @@ pub(super) fn status_of(view: &RegionView<'_>, lead: &Lead) -> RegionsStatus {
     })
 }
 
-/// Calls `read` until its result is good, or all processes have had the time to report. A new leader would otherwise take
-/// regions for silent.
+/// Calls `read` until its result is good, or all processes have had the time to report. A new leader would otherwise treat
+/// regions as silent.
 async fn read_with_reports<R>(
     manager: &JobManager,
     read: impl Fn(&RegionView<'_>, &Lead) -> R,
@@ -92,19 +92,19 @@ async fn status(manager: Data<JobManager>) -> Answer {
     if manager.settings.regions.is_none() {
         return Ok(HttpResponse::Ok().json(status_without_regions()));
     }
+
     let is_whole = |status: &RegionsStatus| {
-        let mut regions = status.regions.iter();
-        regions.all(|region| region.is_healthy || region.is_lost)
+        status.regions.iter().all(|region| region.is_healthy || region.is_lost)
     };
     Ok(HttpResponse::Ok().json(read_with_reports(&manager, status_of, is_whole).await?))
 }
 
 /// Returns the names of all regions. Fails if the cluster has none.
 fn region_names(manager: &JobManager) -> Result<Vec<String>, Failure> {
-    let settings = manager.settings.regions.as_ref();
-    let settings = settings.ok_or_else(|| Failure::Conflict(NO_REGIONS.to_owned()))?;
-    let names = |state: &ClusterState| settings.names(state).map(str::to_owned).collect();
-    Ok(manager.replica.read(names))
+    let Some(settings) = &manager.settings.regions else {
+        return Err(Failure::Conflict(NO_REGIONS.to_owned()));
+    };
+    Ok(manager.replica.read(|state| settings.names(state).map(str::to_owned).collect()))
 }
 
 /// Fails unless the cluster has this region.
@@ -113,7 +113,9 @@ pub(super) fn check_region(manager: &JobManager, region: &str) -> Result<(), Fai
     if names.iter().any(|name| name == region) {
         return Ok(());
     }
-    let (region, names) = (region.escape_debug(), names.join(", "));
+
+    let region = region.escape_debug();
+    let names = names.join(", ");
     Err(Failure::Missing(format!("region '{region}' not found; the cluster has {names}")))
 }
 
@@ -141,12 +143,14 @@ async fn set_endpoint(
             "invalid endpoint '{url}': expected the protocol http or https, a host, and a port from 1"
         )));
     }
+
     let names = region_names(manager)?;
     if names.len() >= MAX_REGIONS && !names.contains(&region) {
         let reason = format!("could not add {region}: a cluster has {MAX_REGIONS} regions at most");
         return Err(Failure::Conflict(reason));
     }
     check_version(manager)?;
+
     let command = Command::UpdateRegion {
         region,
         change: RegionChange::Registered(endpoint.clone()),
@@ -168,9 +172,11 @@ async fn register(
 async fn switch(manager: &JobManager, switch: Switch, region: &str) -> Answer {
     check_region(manager, region)?;
     check_version(manager)?;
-    let decide = |view: &RegionView<'_>, _: &Lead| view.switch(switch, region);
-    let decided = read_with_reports(manager, decide, Result::is_ok).await?;
-    let command = decided.map_err(Failure::Conflict)?;
+
+    let command = read_with_reports(manager, |view, _| view.switch(switch, region), Result::is_ok)
+        .await?
+        .map_err(Failure::Conflict)?;
+
     log_decision(&command);
     manager.change(command).await?;
     Ok(HttpResponse::Ok().json(true))

@@ -67,6 +67,7 @@ impl MasterAddress {
         if state.regions.is_lost(&job.placement.region) {
             return None;
         }
+
         Some(MasterAddress {
             job: id.to_owned(),
             address: job.address?,
@@ -99,6 +100,7 @@ impl MasterAddress {
                 answer => return answer,
             }
         }
+
         self.request_directly(manager, path, body).await
     }
 
@@ -113,22 +115,25 @@ impl MasterAddress {
         send(manager, &manager.clients.masters, url, body).await
     }
 
-    /// Returns the URLs of the JobManagers in the master's region, those that were heard last at the start. There are none
+    /// Returns the URLs of the JobManagers in the master's region, sorted by their latest message, newest first. There are none
     /// if this JobManager is one of them.
     fn relays(&self, manager: &JobManager) -> Vec<String> {
         let Some(settings) = &manager.settings.regions else {
             return Vec::new();
         };
+
         let mut relays = manager.replica.read(|state| {
-            let members = state.members.iter();
-            let near =
-                members.filter(|(_, one)| settings.of_member(state, &one.region) == self.region);
-            let near = near.map(|(id, member)| (*id, manager.settings.url_of(member)));
-            near.collect::<Vec<_>>()
+            state
+                .members
+                .iter()
+                .filter(|(_, member)| settings.of_member(state, &member.region) == self.region)
+                .map(|(id, member)| (*id, manager.settings.url_of(member)))
+                .collect::<Vec<_>>()
         });
         if relays.iter().any(|(id, _)| *id == manager.replica.id()) {
             return Vec::new();
         }
+
         relays.sort_by_cached_key(|(id, _)| Reverse(manager.regions.last_message(*id)));
         relays.into_iter().map(|(_, url)| url).collect()
     }
@@ -155,27 +160,32 @@ fn read_request(
 ) -> Result<(MasterAddress, Option<Bytes>), Failure> {
     failpoints::reach("relay::before_request");
     let id = request.match_info().get("job").unwrap_or_default();
-    let master = manager.replica.read(|state| MasterAddress::of(state, id));
-    let master = master.ok_or_else(|| Failure::Missing(format!("job {id} has no master now")))?;
+    let master = manager
+        .replica
+        .read(|state| MasterAddress::of(state, id))
+        .ok_or_else(|| Failure::Missing(format!("job {id} has no master now")))?;
     Ok((master, (request.method() == Method::POST).then_some(body)))
 }
 
 fn answer_of(master: &MasterAddress, answer: reqwest::Result<reqwest::Response>) -> Answer {
-    let silent = |error| {
-        let (job, cause) = (&master.job, root_cause(&error));
+    answer.map(relay).map_err(|error| {
+        let job = &master.job;
+        let cause = root_cause(&error);
         Failure::Missing(format!("job {job} does not answer: {cause}"))
-    };
-    answer.map(relay).map_err(silent)
+    })
 }
 
 async fn relay_request(request: HttpRequest, body: Bytes, manager: Data<JobManager>) -> Answer {
     let (master, body) = read_request(&request, body, &manager)?;
-    let path = request.uri().path_and_query().map(|path| path.as_str());
-    let path = path.and_then(|path| path.strip_prefix(PREFIX));
     // The master's path follows the job's id.
-    let path = path.and_then(|path| Some(&path[path.find('/')?..]));
-    let answer = master.request_directly(&manager, path.unwrap_or("/"), body);
-    answer_of(&master, answer.await)
+    let path = request
+        .uri()
+        .path_and_query()
+        .and_then(|path| path.as_str().strip_prefix(PREFIX))
+        .and_then(|path| Some(&path[path.find('/')?..]))
+        .unwrap_or("/");
+
+    answer_of(&master, master.request_directly(&manager, path, body).await)
 }
 
 async fn relay_checkpoint(request: HttpRequest, body: Bytes, manager: Data<JobManager>) -> Answer {

@@ -60,27 +60,29 @@ fn now() -> i64 {
 async fn raft(request: HttpRequest, body: Bytes, manager: Data<JobManager>) -> Answer {
     let messages: Vec<WireMessage> = codec::decode(&body)
         .map_err(|error| Failure::Invalid(format!("could not decode Raft messages: {error}")))?;
-    let version = request.headers().get(peers::VERSION);
-    let version = version.and_then(|value| value.to_str().ok()?.parse().ok());
+
+    let version =
+        request.headers().get(peers::VERSION).and_then(|value| value.to_str().ok()?.parse().ok());
     if let (Some(version), Some(first)) = (version, messages.first()) {
-        let versions = manager.versions.lock();
-        let mut versions = versions;
-        versions.insert(first.from, version);
+        manager.versions.lock().insert(first.from, version);
     }
+
     for message in messages {
-        // A removed member receives no more log entries, so this answer tells it. Until the group has removed it, its vote may
-        // still be needed for that.
-        let has_left = |state: &ClusterState| state.has_left(message.from);
-        if manager.replica.read(has_left) && !manager.replica.group().contains(message.from) {
+        // A removed member receives no more Raft log entries, so this answer tells it. Until the group has removed it, its
+        // vote may still be needed for that.
+        let has_left = manager.replica.read(|state| state.has_left(message.from));
+        if has_left && !manager.replica.group().contains(message.from) {
             tracing::debug!(member = message.from, "rejected messages of a removed member");
             return Ok(HttpResponse::Gone().finish());
         }
+
         let sender = manager.url(message.from);
         if sender.is_some_and(|url| !may_come_from(&manager.settings, &request, &url)) {
             return Ok(
                 HttpResponse::Forbidden().body("the certificate is that of another member\n")
             );
         }
+
         if manager.settings.regions.is_some() {
             let is_leader = manager.replica.leadership().leader == message.from;
             manager.regions.note_message(message.from, is_leader);
@@ -97,23 +99,25 @@ async fn taskmanager(
     manager: Data<JobManager>,
 ) -> HttpResponse {
     let report = report.into_inner();
-    // Read the term first: an outdated record must not be sent with the term of a newer leader.
+    // Read the term first: an outdated cluster state must not be sent with the term of a newer leader.
     let leadership = manager.replica.leadership();
     if !leadership.leads {
         return HttpResponse::ServiceUnavailable().body("another JobManager leads now\n");
     }
+
     let regions = manager.settings.regions.as_ref();
     let region = regions.map(|settings| settings.of_taskmanager(&report.region));
     let token = manager.settings.token.as_str();
     let (urls, mut processes) = manager.replica.read(|state| {
         let urls = manager.urls_for(state, region.unwrap_or_default());
-        let processes = orders_for((&id, region), &report, state, (&urls, token));
+        let processes = orders_for(&id, region, &report, state, &urls, token);
         (urls, processes)
     });
     let (copies, programs) = region
         .map(|region| copies::exchange(&manager, &id, region, &report.copies))
         .unwrap_or_default();
     processes.extend(manager.sessions.errands_of(&id));
+
     let exit = must_exit(&manager, &id, &report);
     let logs = manager.sessions.report(&id, report);
     HttpResponse::Ok().json(TaskManagerOrders {
@@ -133,13 +137,17 @@ async fn checkpoint(
     notice: Json<CheckpointNotice>,
     manager: Data<JobManager>,
 ) -> Answer {
-    let (job, CheckpointNotice { checkpoint, traits }) = (job.into_inner(), notice.into_inner());
-    let (id, run) = (checkpoint.id, checkpoint.run);
+    let job = job.into_inner();
+    let CheckpointNotice { checkpoint, traits } = notice.into_inner();
+    let id = checkpoint.id;
+    let run = checkpoint.run;
+
     copies::describe_job(&manager, &job, run, traits).await?;
     if copies::stays_held(&manager, &job, id).await {
         let reason = "the job is about to move, and its checkpoints wait\n";
         return Ok(HttpResponse::ServiceUnavailable().body(reason));
     }
+
     let complete = Command::Complete { job: job.clone(), checkpoint };
     let recording = match manager.replica.propose(complete).await? {
         Ok(()) => {
@@ -163,15 +171,18 @@ async fn master(
     report: Json<MasterReport>,
     manager: Data<JobManager>,
 ) -> Answer {
-    let (job, mut report) = (job.into_inner(), report.into_inner());
+    let job = job.into_inner();
+    let mut report = report.into_inner();
     let run = report.run;
     let known = manager.replica.read(|state| state.jobs.get(&job).cloned());
+
     if let Some(record) = &known
         && let Some(handover) = waiting_handover(record, run)
     {
-        handovers::hear_next_master(&manager, &job, (record, handover), &mut report).await?;
+        handovers::hear_next_master(&manager, &job, record, handover, &mut report).await?;
         return Ok(orders_for_master(&manager, &job, &report));
     }
+
     let Some(record) = known.filter(|record| record.run == run) else {
         // A leader that was replaced unnoticed does not know the latest run, and must not end it.
         manager.replica.confirm().await?;
@@ -182,8 +193,13 @@ async fn master(
     if record.end.is_some() {
         return Ok(orders_for_master(&manager, &job, &report));
     }
-    let (problem, support) = (report.problem.take(), report.support.take());
-    manager.sessions.record_heartbeat(master_key(&job, run), problem, support, report.load.take());
+
+    manager.sessions.record_heartbeat(
+        master_key(&job, run),
+        report.problem.take(),
+        report.support.take(),
+        report.load.take(),
+    );
     if let Some(pace) = report.pace.take() {
         manager.timelines.add(&job, &record, report.attempt, pace);
     }
@@ -191,9 +207,9 @@ async fn master(
     if !region.is_empty() {
         manager.regions.note_report(region);
     }
+
     if let Some(end) = report.end.take() {
-        let (end, at) = (Box::new(end), now());
-        let command = Command::End { job: job.clone(), run, end, at };
+        let command = Command::End { job: job.clone(), run, end: Box::new(end), at: now() };
         log_decision(&command);
         manager.change(command).await?;
     } else {
@@ -208,8 +224,7 @@ async fn master(
 
 /// Returns the handover in which this run waits for the switch.
 fn waiting_handover(record: &JobRecord, run: u64) -> Option<&Handover> {
-    let current = record.handovers.current.as_deref();
-    current.filter(|handover| handover.run == run && record.run != run)
+    record.handovers.current.as_deref().filter(|handover| handover.run == run && record.run != run)
 }
 
 /// Answers with the desired state of the run that has sent this report.
@@ -217,9 +232,10 @@ fn orders_for_master(manager: &JobManager, job: &str, report: &MasterReport) -> 
     let orders = manager.replica.read(|state| {
         let record = state.jobs.get(job)?;
         let is_present = record.run == report.run;
-        if !is_present {
-            waiting_handover(record, report.run)?;
+        if !is_present && waiting_handover(record, report.run).is_none() {
+            return None;
         }
+
         // A rollback couldn't undo a stop or a savepoint, so they wait for the first checkpoint of the new run.
         let may_start = |action: &OrderAction| {
             is_present
@@ -231,6 +247,7 @@ fn orders_for_master(manager: &JobManager, job: &str, report: &MasterReport) -> 
             .iter()
             .filter(|asked| asked.answer.is_none() && may_start(&asked.order.action));
         let workers = if is_present { &record.workers[..] } else { &[] };
+
         Some(MasterOrders {
             fenced: false,
             ended: record.end.is_some(),
@@ -246,24 +263,31 @@ fn orders_for_master(manager: &JobManager, job: &str, report: &MasterReport) -> 
             }),
         })
     });
+
+    // A run that is neither the present nor the next one of a known job is fenced.
     HttpResponse::Ok()
         .json(orders.unwrap_or_else(|| MasterOrders { fenced: true, ..MasterOrders::default() }))
 }
 
-/// Records a master's report if it differs from the record. Each change is synced to the disks of a majority, and most reports
-/// have no news.
+/// Records a master's report if it differs from the cluster state. Each change is synced to the disks of a majority, and most
+/// reports have no news.
 async fn record_news(
     manager: &JobManager,
     job: &str,
     record: &JobRecord,
     report: &MasterReport,
 ) -> Result<(), Failure> {
-    let restart = report.restart.clone();
-    let restart = restart.filter(|restart| !record.knows_restart(restart));
+    let restart = report.restart.clone().filter(|restart| !record.knows_restart(restart));
     if let Some(restart) = &restart {
-        let (run, attempt, reason) = (restart.run, restart.attempt, &restart.reason);
-        tracing::warn!(job, run, attempt, "the job restarts: {reason}");
+        let reason = &restart.reason;
+        tracing::warn!(
+            job,
+            run = restart.run,
+            attempt = restart.attempt,
+            "the job restarts: {reason}"
+        );
     }
+
     let is_news = restart.is_some()
         || !report.answers.is_empty()
         || record.status != report.status
@@ -273,7 +297,8 @@ async fn record_news(
     if !is_news {
         return Ok(());
     }
-    let (run, attempt, status) = (report.run, report.attempt, report.status);
+
+    let MasterReport { run, attempt, status, .. } = *report;
     let answers = report.answers.len();
     tracing::debug!(job, run, attempt, %status, answers, "recording the report of a master");
     let command = Command::Report {
@@ -293,23 +318,28 @@ async fn record_news(
 
 /// Returns the ends of a master's workers, as far as their TaskManagers have reported them.
 fn worker_ends(manager: &JobManager, job: &str, report: &MasterReport) -> Vec<WorkerEnd> {
-    let lives = report.call.iter().flat_map(|call| &call.lives);
-    let ends = lives.filter_map(|(worker, life)| {
-        let key = worker_key(job, report.run, *worker, *life);
-        let end = manager.sessions.end_of(&key)?;
-        Some(WorkerEnd {
-            worker: *worker,
-            life: *life,
-            status: end.status,
-            last_words: end.last_words,
+    report
+        .call
+        .iter()
+        .flat_map(|call| &call.lives)
+        .filter_map(|(worker, life)| {
+            let key = worker_key(job, report.run, *worker, *life);
+            let end = manager.sessions.end_of(&key)?;
+            Some(WorkerEnd {
+                worker: *worker,
+                life: *life,
+                status: end.status,
+                last_words: end.last_words,
+            })
         })
-    });
-    ends.collect()
+        .collect()
 }
 
 /// Returns the workers whose TaskManager is lost.
 fn unreachable_workers(state: &ClusterState, workers: &[WorkerSite]) -> Vec<u32> {
-    let is_lost = |id| state.taskmanagers.get(id).is_some_and(|one| one.lost.is_some());
-    let workers = (0..).zip(workers);
-    workers.filter_map(|(worker, site)| is_lost(&site.taskmanager).then_some(worker)).collect()
+    let is_lost = |id| state.taskmanagers.get(id).is_some_and(|known| known.lost.is_some());
+    (0..)
+        .zip(workers)
+        .filter_map(|(worker, site)| is_lost(&site.taskmanager).then_some(worker))
+        .collect()
 }

@@ -65,8 +65,7 @@ pub(super) fn flink() -> impl Iterator<Item = &'static Entry> {
 
 /// Returns the method and the path of each route, without the prefix `/v1` of Flink's API.
 pub fn routes() -> impl Iterator<Item = (String, &'static str)> {
-    let all = ours().chain(flink());
-    all.map(|entry| ((entry.method)().to_string(), entry.path))
+    ours().chain(flink()).map(|entry| ((entry.method)().to_string(), entry.path))
 }
 
 /// Adds all routes to a server.
@@ -101,6 +100,7 @@ fn resource(
         let asked = &request.head().method;
         *asked == method || method == Method::GET && *asked == Method::HEAD
     };
+
     web::resource(path)
         .guard(guard::fn_guard(fits))
         .route((entry.handler)(web::route()))
@@ -118,11 +118,13 @@ async fn answer(
     mut request: ServiceRequest,
     next: Next<BoxBody>,
 ) -> Result<ServiceResponse<BoxBody>, Error> {
-    let manager = request.app_data::<Data<JobManager>>().cloned();
-    let manager = manager.expect("every server of a JobManager has its parts");
-    let find = |hash: &str| tokens::find(&manager, hash);
-    let admitted = manager.guard.admit(&request, entry.needs, find);
-    // From any other caller, this header is forged.
+    let manager = request
+        .app_data::<Data<JobManager>>()
+        .cloned()
+        .expect("every server of a JobManager has its parts");
+
+    let admitted = manager.guard.admit(&request, entry.needs, |hash| tokens::find(&manager, hash));
+    // Only JobManagers forward requests. From any other caller, this header is forged.
     if !matches!(&admitted, Ok(caller) if caller.may >= Permission::JobManager) {
         request.headers_mut().remove(FORWARDED);
     }
@@ -136,18 +138,20 @@ async fn answer(
             return Ok(response);
         }
     };
+
     let content = match entry.content {
         Content::Program => match programs::routes::check_length(&request) {
             Ok(()) => None,
             Err(error) => return Ok(request.into_response(error.error_response())),
         },
-        // All may send these requests, so their bodies must not use memory.
+        // These requests need no token, so their bodies must not use memory.
         Content::Small if entry.needs == Permission::Nothing => Some(Bytes::new()),
         Content::Small => match forward::read_body(&mut request, entry.needs).await {
             Ok(content) => Some(content),
             Err(refusal) => return Ok(request.into_response(entry.refuse(refusal))),
         },
     };
+
     // Only the JobManager that receives the request directly sees the certificate.
     if entry.path == JOIN_PATH
         && !request.headers().contains_key(FORWARDED)
@@ -157,6 +161,7 @@ async fn answer(
         let refusal = Refusal::new(StatusCode::FORBIDDEN, reason);
         return Ok(request.into_response(entry.refuse(refusal)));
     }
+
     let forwarded = if entry.is_local {
         None
     } else {
@@ -172,6 +177,7 @@ async fn answer(
             next.call(request).await?
         }
     };
+
     manager.audit.write(entry, &caller.name, &response);
     Ok(end_stream_of_head(response))
 }

@@ -22,7 +22,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
 /// A rescale that the autoscaler has started. Dropping it stops the wait for slots.
 struct Change {
-    /// The slots that the job needs until its next run is in the record, present ones included.
+    /// The slots that the job needs until its next run is in the cluster state, present ones included.
     slots: u32,
     task: JoinHandle<()>,
 }
@@ -54,6 +54,7 @@ pub(super) async fn run(manager: Arc<JobManager>) {
         if !leadership.leads || !manager.replica.read(ClusterState::knows_handovers) {
             continue;
         }
+
         let lead = lead.get_or_insert_with(|| Lead::new(leadership.term));
         let lacks_slots = manager.replica.read(ClusterState::lacks_slots);
         let interval = manager.settings.autoscaler.check_interval();
@@ -84,9 +85,11 @@ impl Lead {
         let is_new = self.since.elapsed() < manager.settings.autoscaler.stabilization;
         let last_instance = manager.replica.read(|state| state.pool.last_instance);
         let view = self.observer.observe(manager, &self.changes, is_new);
+
         let plan = decide_scaling(Clock::System.now().0, &view, &mut self.trends);
         let ids = view.jobs.iter().map(|job| job.id.clone());
         *manager.verdicts.lock() = ids.zip(plan.verdicts.clone()).collect();
+
         if let Some(change) = plan.pool {
             resize_pool(manager, last_instance, change).await;
         }
@@ -102,14 +105,15 @@ impl Lead {
                     decision,
                     verdict.extra_slots,
                 );
-                let (slots, task) = (job.slots + verdict.extra_slots, actix_rt::spawn(work));
+                let slots = job.slots + verdict.extra_slots;
+                let task = actix_rt::spawn(work);
                 self.changes.insert(job.id, Change { slots, task });
             }
         }
     }
 }
 
-/// Adds or drains TaskManagers. If the record rejects that, the next check sees the reason.
+/// Adds or drains TaskManagers. If the cluster state rejects that, the next check sees the reason.
 async fn resize_pool(
     manager: &JobManager,
     last_instance: u64,
@@ -121,11 +125,12 @@ async fn resize_pool(
     }
 }
 
-/// Records and logs a decision. Returns `false` if the record has not accepted it.
+/// Records and logs a decision. Returns `false` if the cluster state has not accepted it.
 async fn record(manager: &JobManager, job: Option<&str>, decision: ScalingDecision) -> bool {
     let text = decision.text.clone();
     let command = Command::Decide { job: job.map(str::to_owned), decision: Box::new(decision) };
     let recorded = manager.change(command).await;
+
     match &recorded {
         Ok(()) => tracing::info!(job, "autoscaler: {text}"),
         Err(error) => tracing::warn!(job, "could not record a decision of the autoscaler: {error}"),

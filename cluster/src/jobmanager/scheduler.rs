@@ -1,5 +1,5 @@
-//! Decides where jobs run. The scheduler of the leader reconciles the desired state in the record with the actual state that
-//! TaskManagers and masters report: it proposes a command for each difference.
+//! Decides where jobs run. The scheduler of the leader reconciles the cluster state, which is the desired one, with the actual
+//! state that TaskManagers and masters report: it proposes a command for each difference.
 
 mod decision_log;
 mod handovers;
@@ -42,8 +42,10 @@ pub(super) async fn run(manager: Arc<JobManager>) {
     let mut is_confirmed = true;
     let mut changes = DecisionLog::default();
     let mut regions = RegionScheduler::default();
+
     loop {
         tokio::time::sleep(SCHEDULE_INTERVAL).await;
+
         // After a suspension of this process, all others seem to have been silent for as long.
         let since_last = std::mem::replace(&mut last_pass, Instant::now()).elapsed();
         if since_last > manager.sessions.timeout() / 2 {
@@ -54,17 +56,19 @@ pub(super) async fn run(manager: Arc<JobManager>) {
             leads_since = None;
             continue;
         }
-        // Decisions without an answer may still be applied. Once a later command is, the record shows which of them were, and
-        // the next decisions are based on it.
+
+        // Decisions without an answer may still be applied. Once a later command is, the cluster state shows which of them
+        // were, and the next decisions are based on it.
         if !is_confirmed && !propose_all(&manager.replica, vec![Command::Nothing]).await {
             continue;
         }
+
         let since = *leads_since.get_or_insert_with(Instant::now);
         let alive = manager.sessions.alive();
         let commands = manager.replica.read(|state| {
             let slots = alive
                 .iter()
-                // One that is to stop gets no new work.
+                // A draining TaskManager gets no new work.
                 .filter(|(_, (_, report))| !state.pool.is_leaving(&report.instance))
                 .map(|(id, (_, report))| (id.as_str(), report.slots))
                 // A TaskManager without slots is leaving, so its workers move immediately.
@@ -80,6 +84,7 @@ pub(super) async fn run(manager: Arc<JobManager>) {
                 now: Clock::System.now().0,
             };
             changes.log_changes(&view, state);
+
             let cluster = ClusterView {
                 leader: (leadership.leader, leadership.term),
                 alive: &alive,
@@ -89,9 +94,7 @@ pub(super) async fn run(manager: Arc<JobManager>) {
                 now: view.now,
             };
             let mut commands = match &manager.settings.regions {
-                Some(settings) => {
-                    regions.decide(&manager, settings, (&view, &cluster), state, since)
-                }
+                Some(settings) => regions.decide(&manager, settings, &view, &cluster, state, since),
                 None => view.decide(state),
             };
             commands.extend(cluster.missing_history(state));
@@ -110,8 +113,8 @@ async fn propose_all(replica: &Replica, commands: Vec<Command>) -> bool {
         replica.propose(command)
     });
     let answers = join_all(proposals).await;
-    let failed = answers.into_iter().filter_map(Result::err);
-    let failed: Vec<Unconfirmed> = failed.collect();
+
+    let failed: Vec<Unconfirmed> = answers.into_iter().filter_map(Result::err).collect();
     if let Some(error) = failed.first() {
         let count = failed.len();
         tracing::warn!("could not record {count} decisions: {error}");
@@ -129,9 +132,9 @@ struct View<'a> {
     sessions: &'a Sessions,
     /// The keys of all crashed processes.
     crashed: HashSet<String>,
-    /// `true` if the record counts crashes.
+    /// `true` if the cluster state counts crashes.
     counts_crashes: bool,
-    /// The TaskManagers of the record.
+    /// The TaskManagers in the cluster state.
     taskmanagers: &'a BTreeMap<String, TaskManagerRecord>,
     /// The region to which `slots` is limited.
     region: Option<&'a str>,
@@ -157,8 +160,8 @@ impl<'a> View<'a> {
     fn free_slots(&self, running: &[(&String, &JobRecord)]) -> BTreeMap<&'a str, u32> {
         let mut free: BTreeMap<&str, u32> = self.slots.iter().map(|(id, s)| (*id, *s)).collect();
         for (id, job) in running {
-            // A run that is over occupies no slots, though the record still lists its workers. During a back-off, the next run
-            // keeps them reserved.
+            // A run that is over occupies no slots, though the cluster state still lists its workers. During a back-off, the
+            // next run keeps them reserved.
             let is_over = job.is_replaced || self.has_lost_master(id, job);
             if !is_over || job.must_back_off(self.now) {
                 subtract_slots(job, &mut free);
@@ -201,6 +204,7 @@ impl<'a> View<'a> {
         if !knows_slots {
             return;
         }
+
         let reservable = self.reservable_slots(running);
         let mut first_waiting = None::<(&String, u32)>;
         for (id, job) in running.iter().filter(|(_, job)| job.run == 0) {
@@ -224,8 +228,8 @@ impl<'a> View<'a> {
     fn reservable_slots(&self, running: &[(&String, &JobRecord)]) -> u32 {
         let all: u32 = self.slots.values().sum();
         let lasts = |job: &JobRecord| job.run > 0 && self.now - job.submitted > MAX_EXPECTED_RUN_MS;
-        let lasting = running.iter().filter(|(_, job)| lasts(job));
-        let occupied: u32 = lasting.map(|(_, job)| job.spec.slots).sum();
+        let occupied: u32 =
+            running.iter().filter(|(_, job)| lasts(job)).map(|(_, job)| job.spec.slots).sum();
         all.saturating_sub(occupied)
     }
 
@@ -245,6 +249,7 @@ impl<'a> View<'a> {
                 return;
             }
         }
+
         let all_free: u32 = free.values().sum();
         let needed = job.spec.slots.max(1);
         if all_free < needed {
@@ -260,6 +265,7 @@ impl<'a> View<'a> {
             );
             return self.wait_for_master(id, job, reason, commands);
         }
+
         let workers = place_workers(needed, free);
         self.explain_freeze(id, job, commands);
         commands.push(Command::Begin {
@@ -307,19 +313,24 @@ impl<'a> View<'a> {
         free: &mut BTreeMap<&str, u32>,
         commands: &mut Vec<Command>,
     ) {
-        let mut reason = None;
         let call = job.call.as_ref();
-        let lost = job.workers.iter().enumerate().filter(|(worker, site)| {
-            // A worker with a connection to its master is alive, even if its TaskManager doesn't answer.
-            let is_connected = call.is_some_and(|call| call.connected.contains(&(*worker as u32)));
-            !is_connected && self.is_lost(&site.taskmanager)
-        });
-        let lost: Vec<_> = lost.collect();
+        let lost: Vec<_> = job
+            .workers
+            .iter()
+            .enumerate()
+            .filter(|(worker, site)| {
+                // A worker with a connection to its master is alive, even if its TaskManager doesn't answer.
+                let is_connected =
+                    call.is_some_and(|call| call.connected.contains(&(*worker as u32)));
+                !is_connected && self.is_lost(&site.taskmanager)
+            })
+            .collect();
         let needed: u32 = lost.iter().map(|(_, site)| site.slots).sum();
         let all_free: u32 = free.values().sum();
+
+        let mut reason = None;
         for (worker, site) in lost {
-            let mut others = free.iter_mut().filter(|(_, free)| **free >= site.slots);
-            match others.next() {
+            match free.iter_mut().find(|(_, free)| **free >= site.slots) {
                 Some((taskmanager, free)) => {
                     *free -= site.slots;
                     commands.push(Command::Move {
@@ -348,6 +359,7 @@ impl<'a> View<'a> {
                 }
             }
         }
+
         wait(id, job, reason, commands);
     }
 }
@@ -380,6 +392,7 @@ fn place_workers(needed: u32, free: &mut BTreeMap<&str, u32>) -> Vec<WorkerSite>
         let Some((taskmanager, free)) = emptiest.filter(|(_, free)| **free > 0) else {
             break;
         };
+
         let slots = missing.min(*free);
         *free -= slots;
         missing -= slots;
@@ -391,8 +404,7 @@ fn place_workers(needed: u32, free: &mut BTreeMap<&str, u32>) -> Vec<WorkerSite>
 /// Records why a job waits, if the reason has changed.
 fn wait(id: &str, job: &JobRecord, reason: Option<String>, commands: &mut Vec<Command>) {
     if job.waits != reason {
-        let job = id.to_owned();
-        commands.push(Command::Wait { job, reason });
+        commands.push(Command::Wait { job: id.to_owned(), reason });
     }
 }
 

@@ -24,7 +24,7 @@ pub struct JobManagerSettings {
     pub region: String,
     /// The URLs of the first members of a new cluster, or of any members of an existing one.
     pub members: Vec<String>,
-    /// The folder of its record and its audit log.
+    /// The folder of its Raft log and its audit log.
     pub folder: PathBuf,
     /// The folder of programs. JobManagers and TaskManagers of one machine may share it.
     pub artifacts: PathBuf,
@@ -38,7 +38,7 @@ pub struct JobManagerSettings {
     pub accept_programs: bool,
     /// The time without a report after which a TaskManager counts as lost.
     pub taskmanager_timeout: Duration,
-    /// The time for which the record keeps jobs that have ended.
+    /// The time for which the cluster state keeps jobs that have ended.
     pub job_retention: Duration,
     /// The limits for the logs that it stores.
     pub log_retention: LogRetention,
@@ -78,7 +78,7 @@ pub enum JobManagerError {
         /// The error of the operating system.
         cause: io::Error,
     },
-    /// Its record was written under another URL.
+    /// Its cluster state was written under another URL.
     #[error(
         "the record in this folder is that of {0}; start it with that address, or let it join anew with an empty folder"
     )]
@@ -97,13 +97,13 @@ pub enum JobManagerError {
     /// One of its tasks has panicked or returned.
     #[error("a task of this JobManager has stopped: {0}; start the JobManager again")]
     Stopped(String),
-    /// Its record was deleted during the start.
+    /// Its Raft log was deleted during the start.
     #[error("the record was deleted while this JobManager started; start it again")]
     Vanished,
     /// An admin or another JobManager has removed it from the cluster.
     #[error("this JobManager was removed from its cluster; it can join again with an empty folder")]
     Removed,
-    /// Its record can't be read or written.
+    /// Its Raft log can't be read or written.
     #[error(transparent)]
     Log(#[from] LogError),
     /// The operating system returned an error.
@@ -126,11 +126,11 @@ impl JobManagerSettings {
         self.tls.as_ref().is_some_and(|tls| tls.internal.is_some())
     }
 
-    /// Fails if the record belongs to another URL.
+    /// Fails if the cluster state lists this JobManager under another URL.
     pub(super) fn check_recorded(&self, replica: &Replica) -> Result<(), JobManagerError> {
         let id = replica.id();
-        let url = |member: &Member| self.url_of(member);
-        let recorded = replica.read(|state| state.members.get(&id).map(url));
+        let recorded =
+            replica.read(|state| state.members.get(&id).map(|member| self.url_of(member)));
         match recorded.filter(|url| *url != self.url) {
             Some(url) => Err(JobManagerError::Moved(url)),
             None => Ok(()),

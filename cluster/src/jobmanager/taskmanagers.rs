@@ -68,9 +68,12 @@ pub(super) fn taskmanager_statuses(manager: &JobManager) -> Vec<TaskManagerStatu
             *used.entry(site.taskmanager.clone()).or_default() += site.slots;
         }
     });
-    let alive = manager.sessions.alive().into_iter();
-    let status =
-        |(id, (seen, report)): (String, (Duration, TaskManagerReport))| TaskManagerStatus {
+
+    let mut all: Vec<TaskManagerStatus> = manager
+        .sessions
+        .alive()
+        .into_iter()
+        .map(|(id, (seen, report))| TaskManagerStatus {
             free: report.slots.saturating_sub(used.get(&id).copied().unwrap_or(0)),
             id,
             host: report.host,
@@ -85,8 +88,8 @@ pub(super) fn taskmanager_statuses(manager: &JobManager) -> Vec<TaskManagerStatu
             memory_parts_total: report.usage.parts_total,
             memory_parts_used: report.usage.parts_used,
             region: report.region,
-        };
-    let mut all: Vec<TaskManagerStatus> = alive.map(status).collect();
+        })
+        .collect();
     all.sort_by(|a, b| a.id.cmp(&b.id));
     all
 }

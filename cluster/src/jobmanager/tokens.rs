@@ -1,4 +1,4 @@
-//! The tokens of users and programs. The record only has their hashes.
+//! The tokens of users and programs. The cluster state only has their hashes.
 
 use super::http::failure::{Answer, Failure};
 use super::http::guard::hash_of;
@@ -45,20 +45,22 @@ pub struct TokenEntry {
 /// Returns the name and the role of the token with this hash.
 pub(super) fn find(manager: &JobManager, hash: &str) -> Option<(String, Role)> {
     manager.replica.read(|state| {
-        let mut tokens = state.tokens.iter();
-        let (name, token) = tokens.find(|(_, token)| token.hash == hash)?;
+        let (name, token) = state.tokens.iter().find(|(_, token)| token.hash == hash)?;
         Some((name.clone(), token.role))
     })
 }
 
 async fn list(manager: Data<JobManager>) -> HttpResponse {
     let entries: Vec<TokenEntry> = manager.replica.read(|state| {
-        let entry = |(name, token): (&String, &Token)| TokenEntry {
-            name: name.clone(),
-            role: token.role,
-            created: token.created,
-        };
-        state.tokens.iter().map(entry).collect()
+        state
+            .tokens
+            .iter()
+            .map(|(name, token)| TokenEntry {
+                name: name.clone(),
+                role: token.role,
+                created: token.created,
+            })
+            .collect()
     });
     HttpResponse::Ok().json(entries)
 }
@@ -71,11 +73,11 @@ async fn create(entry: Json<TokenEntry>, manager: Data<JobManager>) -> Answer {
             "invalid token name '{name}': expected up to {MAX_NAME_BYTES} letters, digits or any of -_.@"
         )));
     }
+
     let secret = new_secret().map_err(|error| Failure::Invalid(error.to_string()))?;
     let token = Token { role, hash: hash_of(&secret), created: Clock::System.now().0 };
     tracing::debug!(token = name, ?role, "creating a token");
-    let grant = Command::Grant { name, token };
-    manager.change(grant).await?;
+    manager.change(Command::Grant { name, token }).await?;
     Ok(HttpResponse::Ok().json(secret))
 }
 
@@ -87,6 +89,7 @@ async fn remove(name: Path<String>, manager: Data<JobManager>) -> Answer {
             "token '{name}' not found; `tidegate token list` lists them all"
         )));
     }
+
     manager.change(Command::Revoke { name }).await?;
     Ok(HttpResponse::Ok().finish())
 }

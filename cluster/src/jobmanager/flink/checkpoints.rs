@@ -41,6 +41,7 @@ fn spread(mut values: Vec<i64>) -> Value {
         0 => json!("NaN"),
         count => json!(values[((share * count as f64).ceil() as usize).clamp(1, count) - 1] as f64),
     };
+
     json!({
         "min": values.first().copied().unwrap_or(0),
         "max": values.last().copied().unwrap_or(0),
@@ -143,27 +144,27 @@ struct Checkpoints<'a> {
 async fn checkpoints(id: Path<String>, manager: Data<JobManager>) -> Answer {
     let view = view(&manager, &id).await?;
     let none = CheckpointHistory::default();
-    let shown = view.report.as_ref();
-    let shown = shown.map_or(&none, |report| &report.checkpoints);
+    let shown = view.report.as_ref().map_or(&none, |report| &report.checkpoints);
     let completed = || {
-        let history = shown.history.iter();
-        history.filter(|one| one.status == CheckpointStatus::Completed)
+        shown.history.iter().filter(|checkpoint| checkpoint.status == CheckpointStatus::Completed)
     };
-    let of = |value: fn(&CheckpointFigures) -> i64| spread(completed().map(value).collect());
+    let spread_of = |value: fn(&CheckpointFigures) -> i64| spread(completed().map(value).collect());
+
     let restored = shown.latest.restored.map(|restored| {
-        let known = completed().find(|one| one.id == restored);
+        let known = completed().find(|checkpoint| checkpoint.id == restored);
         // The history lacks checkpoints of other jobs. Their location is in the arguments.
         let given =
             || restore_location(&view.record.spec.arguments).map(|path| format!("file:{path}"));
         json!({
             "id": restored,
             "restore_timestamp": view.began(),
-            "is_savepoint": known.is_none_or(|one| one.is_savepoint),
-            "external_path": known.and_then(|one| one.external_path.clone()).or_else(given),
+            "is_savepoint": known.is_none_or(|known| known.is_savepoint),
+            "external_path": known.and_then(|known| known.external_path.clone()).or_else(given),
         })
     });
+
     let counts = shown.counts;
-    let latest = |one: &Option<CheckpointFigures>| json!(one.as_ref().map(Entry::of));
+    let latest = |checkpoint: &Option<CheckpointFigures>| json!(checkpoint.as_ref().map(Entry::of));
     let answer = Checkpoints {
         counts: json!({
             "restored": counts.restored,
@@ -173,12 +174,12 @@ async fn checkpoints(id: Path<String>, manager: Data<JobManager>) -> Answer {
             "failed": counts.failed,
         }),
         summary: json!({
-            "checkpointed_size": of(|one| one.state_size as i64),
-            "state_size": of(|one| one.state_size as i64),
-            "end_to_end_duration": of(|one| one.end_to_end_duration),
-            "alignment_buffered": of(|_| 0),
-            "processed_data": of(|_| 0),
-            "persisted_data": of(|one| one.persisted_data as i64),
+            "checkpointed_size": spread_of(|checkpoint| checkpoint.state_size as i64),
+            "state_size": spread_of(|checkpoint| checkpoint.state_size as i64),
+            "end_to_end_duration": spread_of(|checkpoint| checkpoint.end_to_end_duration),
+            "alignment_buffered": spread_of(|_| 0),
+            "processed_data": spread_of(|_| 0),
+            "persisted_data": spread_of(|checkpoint| checkpoint.persisted_data as i64),
         }),
         latest: json!({
             "completed": latest(&shown.latest.completed),
@@ -193,13 +194,15 @@ async fn checkpoints(id: Path<String>, manager: Data<JobManager>) -> Answer {
 
 async fn settings(id: Path<String>, manager: Data<JobManager>) -> Answer {
     let view = view(&manager, &id).await?;
-    let description = view.report.as_ref().map(|report| &report.description);
-    let description =
-        description.ok_or_else(|| FlinkError::missing(format!("job {} does not run yet", *id)))?;
+    let Some(report) = &view.report else {
+        return Err(FlinkError::missing(format!("job {} does not run yet", *id)));
+    };
+    let description = &report.description;
     let Some(settings) = &description.settings.checkpoints else {
         let text = format!("Checkpointing is not enabled for this job ({}).", *id);
         return Err(FlinkError::missing(text));
     };
+
     let ms = |time: Duration| time.as_millis() as u64;
     let mode = match settings.mode {
         CheckpointMode::ExactlyOnce => "exactly_once",
@@ -209,6 +212,7 @@ async fn settings(id: Path<String>, manager: Data<JobManager>) -> Answer {
         StateBackend::Memory => "HashMapStateBackend",
         _ => "EmbeddedRocksDBStateBackend",
     };
+
     ok(json!({
         "mode": mode,
         // For Flink, this number means "never".
@@ -230,12 +234,14 @@ async fn settings(id: Path<String>, manager: Data<JobManager>) -> Answer {
 }
 
 fn find(view: &JobView, number: u64) -> Result<&CheckpointFigures, FlinkError> {
-    let mut all = view.report.iter().flat_map(|report| &report.checkpoints.history);
-    let found = all.find(|checkpoint| checkpoint.id.0 == number);
-    found.ok_or_else(|| {
-        let text = format!("Could not find checkpointing statistics for checkpoint {number}.");
-        FlinkError::missing(text)
-    })
+    view.report
+        .iter()
+        .flat_map(|report| &report.checkpoints.history)
+        .find(|checkpoint| checkpoint.id.0 == number)
+        .ok_or_else(|| {
+            let text = format!("Could not find checkpointing statistics for checkpoint {number}.");
+            FlinkError::missing(text)
+        })
 }
 
 /// Returns the acknowledgements of a vertex, and `true` if it is the first of its task. All vertices of a task share their
@@ -245,40 +251,44 @@ fn acknowledged<'a>(
     checkpoint: &'a CheckpointFigures,
     vertex: &PlanVertex,
 ) -> (Vec<&'a SubtaskFigures>, bool) {
-    let of_task = checkpoint.subtasks.iter().filter(|one| one.who.task == vertex.task);
+    let of_task = checkpoint.subtasks.iter().filter(|ack| ack.who.task == vertex.task);
     let first = view.vertices().iter().find(|other| other.task == vertex.task);
     (of_task.collect(), first.is_some_and(|first| first.id == vertex.id))
 }
 
 fn task(view: &JobView, checkpoint: &CheckpointFigures, vertex: &PlanVertex) -> Value {
-    let (all, has_file) = acknowledged(view, checkpoint, vertex);
-    let size: u64 = all.iter().map(|one| if has_file { one.state_size } else { 0 }).sum();
-    let is_complete = all.len() == vertex.parallelism as usize;
+    let (acks, has_file) = acknowledged(view, checkpoint, vertex);
+    let size: u64 = acks.iter().map(|ack| if has_file { ack.state_size } else { 0 }).sum();
+    let is_complete = acks.len() == vertex.parallelism as usize;
     let status = match checkpoint.status {
         // A vertex may be complete while others still write.
         CheckpointStatus::InProgress if is_complete => CheckpointStatus::Completed,
         status => status,
     };
+
     json!({
         "id": checkpoint.id,
         "status": status,
-        "latest_ack_timestamp": all.iter().map(|one| one.ack_timestamp).max().unwrap_or(-1),
+        "latest_ack_timestamp": acks.iter().map(|ack| ack.ack_timestamp).max().unwrap_or(-1),
         "checkpointed_size": size,
         "state_size": size,
-        "end_to_end_duration": all.iter().map(|one| one.end_to_end_duration).max().unwrap_or(0),
+        "end_to_end_duration": acks.iter().map(|ack| ack.end_to_end_duration).max().unwrap_or(0),
         "alignment_buffered": 0,
         "processed_data": 0,
         "persisted_data": 0,
         "num_subtasks": vertex.parallelism,
-        "num_acknowledged_subtasks": all.len(),
+        "num_acknowledged_subtasks": acks.len(),
     })
 }
 
 async fn details(path: Path<(String, u64)>, manager: Data<JobManager>) -> Answer {
     let view = view(&manager, &path.0).await?;
     let checkpoint = find(&view, path.1)?;
-    let vertices = view.vertices().iter();
-    let tasks = vertices.map(|vertex| (flink_vertex_id(vertex), task(&view, checkpoint, vertex)));
+
+    let tasks = view
+        .vertices()
+        .iter()
+        .map(|vertex| (flink_vertex_id(vertex), task(&view, checkpoint, vertex)));
     let mut answer = Entry::of(checkpoint);
     answer.tasks = tasks.collect();
     Ok(HttpResponse::Ok().json(answer))
@@ -288,50 +298,54 @@ async fn subtasks(path: Path<(String, u64, String)>, manager: Data<JobManager>) 
     let view = view(&manager, &path.0).await?;
     let checkpoint = find(&view, path.1)?;
     let vertex = view.vertex(&path.2)?;
-    let (all, has_file) = acknowledged(&view, checkpoint, vertex);
-    let size = |one: &SubtaskFigures| if has_file { one.state_size as i64 } else { 0 };
-    let spread_of =
-        |value: &dyn Fn(&SubtaskFigures) -> i64| spread(all.iter().map(|one| value(one)).collect());
-    let sync = |one: &SubtaskFigures| (one.timing.sync_micros / 1000) as i64;
-    let delay = |one: &SubtaskFigures| one.timing.start_delay;
-    let aligned = |one: &SubtaskFigures| one.timing.alignment;
-    let rest = |one: &SubtaskFigures| {
-        (one.end_to_end_duration - sync(one) - delay(one) - aligned(one)).max(0)
+    let (acks, has_file) = acknowledged(&view, checkpoint, vertex);
+
+    let size = |ack: &SubtaskFigures| if has_file { ack.state_size as i64 } else { 0 };
+    let spread_of = |value: &dyn Fn(&SubtaskFigures) -> i64| {
+        spread(acks.iter().map(|ack| value(ack)).collect())
     };
+    let sync = |ack: &SubtaskFigures| (ack.timing.sync_micros / 1000) as i64;
+    let delay = |ack: &SubtaskFigures| ack.timing.start_delay;
+    let aligned = |ack: &SubtaskFigures| ack.timing.alignment;
+    let rest = |ack: &SubtaskFigures| {
+        (ack.end_to_end_duration - sync(ack) - delay(ack) - aligned(ack)).max(0)
+    };
+
     let mut answer = task(&view, checkpoint, vertex);
     answer["summary"] = json!({
         "checkpointed_size": spread_of(&size),
         "state_size": spread_of(&size),
-        "end_to_end_duration": spread_of(&|one| one.end_to_end_duration),
+        "end_to_end_duration": spread_of(&|ack| ack.end_to_end_duration),
         "checkpoint_duration": { "sync": spread_of(&sync), "async": spread_of(&rest) },
         "alignment": {
             "buffered": spread_of(&|_| 0),
             "processed": spread_of(&|_| 0),
-            "persisted": spread_of(&|one| one.timing.persisted as i64),
+            "persisted": spread_of(&|ack| ack.timing.persisted as i64),
             "duration": spread_of(&aligned),
         },
         "start_delay": spread_of(&delay),
     });
+
     let entries = (0..vertex.parallelism).map(|number| {
-        let Some(one) = all.iter().find(|one| one.who.subtask == number) else {
+        let Some(ack) = acks.iter().find(|ack| ack.who.subtask == number) else {
             return json!({ "className": "pending", "index": number, "status": "pending_or_failed" });
         };
         json!({
             "className": "completed",
             "index": number,
-            "ack_timestamp": one.ack_timestamp,
-            "end_to_end_duration": one.end_to_end_duration,
-            "checkpointed_size": size(one),
-            "state_size": size(one),
-            "checkpoint": { "sync": sync(one), "async": rest(one) },
+            "ack_timestamp": ack.ack_timestamp,
+            "end_to_end_duration": ack.end_to_end_duration,
+            "checkpointed_size": size(ack),
+            "state_size": size(ack),
+            "checkpoint": { "sync": sync(ack), "async": rest(ack) },
             "alignment": {
                 "buffered": 0,
                 "processed": 0,
-                "persisted": one.timing.persisted,
-                "duration": aligned(one),
+                "persisted": ack.timing.persisted,
+                "duration": aligned(ack),
             },
-            "start_delay": delay(one),
-            "unaligned_checkpoint": one.timing.unaligned_checkpoint,
+            "start_delay": delay(ack),
+            "unaligned_checkpoint": ack.timing.unaligned_checkpoint,
             "aborted": checkpoint.status == CheckpointStatus::Failed,
             "status": "completed",
         })

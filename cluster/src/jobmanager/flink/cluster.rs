@@ -59,13 +59,13 @@ async fn config_info() -> Answer {
 async fn overview(manager: Data<JobManager>) -> Answer {
     let (total, free) = slots(&manager);
     let taskmanagers = manager.sessions.alive().len();
-    let counts = manager.replica.read(|cluster_state| {
+    let (running, [finished, cancelled, failed]) = manager.replica.read(|cluster_state| {
         let running = ["CREATED", "INITIALIZING", "RUNNING", "RESTARTING"];
         let running: usize = running.iter().map(|state| jobs_in(cluster_state, state)).sum();
         let ended = ["FINISHED", "CANCELED", "FAILED"];
         (running, ended.map(|state| jobs_in(cluster_state, state)))
     });
-    let (running, [finished, cancelled, failed]) = counts;
+
     ok(json!({
         "taskmanagers": taskmanagers,
         "slots-total": total,
@@ -85,7 +85,8 @@ async fn datasets() -> Answer {
 
 /// Returns the settings of this JobManager, except its token.
 pub(super) async fn jobmanager_config(manager: Data<JobManager>) -> Answer {
-    let (settings, memory) = (&manager.settings, total_memory().unwrap_or(0));
+    let settings = &manager.settings;
+    let memory = total_memory().unwrap_or(0);
     let all = [
         ("rest.address", settings.url.clone()),
         ("rest.bind-address", settings.listen.ip().to_string()),
@@ -100,6 +101,7 @@ pub(super) async fn jobmanager_config(manager: Data<JobManager>) -> Answer {
         ("jobmanager.memory.jvm-overhead.min", "0b".to_owned()),
         ("jobmanager.memory.jvm-overhead.max", "0b".to_owned()),
     ];
+
     let all = all.map(|(key, value)| json!({ "key": key, "value": value }));
     ok(json!(all))
 }
@@ -124,6 +126,7 @@ fn values_of_jobmanager(manager: &JobManager) -> Vec<(String, f64)> {
         ("numRunningJobs".to_owned(), running as f64),
         ("numRegisteredTaskManagers".to_owned(), manager.sessions.alive().len() as f64),
     ];
+
     let used = resident_bytes().unwrap_or(0);
     values.extend(metrics::of_process(used, total_memory().unwrap_or(0), cpu_time()));
     values.extend(values_of_parts(Default::default(), Default::default()));
@@ -168,15 +171,17 @@ fn bytes_of(segments: u64) -> u64 {
 }
 
 /// Returns the memory of a TaskManager that is neither for state nor for the network.
-fn program_memory(of: &TaskManagerStatus) -> u64 {
-    let MemoryParts { state, network } = of.memory_parts_total;
-    of.memory_total.saturating_sub(state).saturating_sub(network)
+fn program_memory(status: &TaskManagerStatus) -> u64 {
+    let MemoryParts { state, network } = status.memory_parts_total;
+    status.memory_total.saturating_sub(state).saturating_sub(network)
 }
 
 async fn all_metrics(Options(choice): Options<Choice>, manager: Data<JobManager>) -> Answer {
-    let all = taskmanager_statuses(&manager);
-    let chosen = all.iter().filter(|one| choice.has_taskmanager(&one.id));
-    let values: Vec<_> = chosen.map(values_of).collect();
+    let values: Vec<_> = taskmanager_statuses(&manager)
+        .iter()
+        .filter(|status| choice.has_taskmanager(&status.id))
+        .map(values_of)
+        .collect();
     ok(metrics::aggregate(&choice, &values)?)
 }
 
@@ -189,92 +194,103 @@ async fn own_metrics(
 }
 
 pub(super) fn find(manager: &JobManager, id: &str) -> Result<TaskManagerStatus, FlinkError> {
-    let all = taskmanager_statuses(manager);
-    let found = all.into_iter().find(|one| one.id == id);
-    found.ok_or_else(|| FlinkError::missing(format!("TaskManager {id} not found")))
+    taskmanager_statuses(manager)
+        .into_iter()
+        .find(|status| status.id == id)
+        .ok_or_else(|| FlinkError::missing(format!("TaskManager {id} not found")))
 }
 
 /// Returns the resources of some slots in Flink's format, with memory in megabytes.
-fn resources(slots: u32, of: &TaskManagerStatus) -> Value {
-    let share = f64::from(slots) / f64::from(of.slots.max(1));
+fn resources(slots: u32, status: &TaskManagerStatus) -> Value {
+    let share = f64::from(slots) / f64::from(status.slots.max(1));
     let megabytes = |bytes: u64| (bytes as f64 * share) as u64 >> 20;
     json!({
         "cpuCores": f64::from(slots),
-        "taskHeapMemory": megabytes(program_memory(of)),
+        "taskHeapMemory": megabytes(program_memory(status)),
         "taskOffHeapMemory": 0,
-        "managedMemory": megabytes(of.memory_parts_total.state),
-        "networkMemory": megabytes(of.memory_parts_total.network),
+        "managedMemory": megabytes(status.memory_parts_total.state),
+        "networkMemory": megabytes(status.memory_parts_total.network),
         "extendedResources": {},
     })
 }
 
-fn describe(one: &TaskManagerStatus, manager: &JobManager) -> Value {
+fn describe(status: &TaskManagerStatus, manager: &JobManager) -> Value {
     let assigned = manager.replica.read(|cluster_state| {
-        let running = cluster_state.jobs.values().filter(|job| job.end.is_none());
-        let mine = running.filter(|job| job.workers.iter().any(|p| p.taskmanager == one.id));
-        mine.map(|job| job.spec.subtasks).sum::<u32>()
+        cluster_state
+            .jobs
+            .values()
+            .filter(|job| job.end.is_none())
+            .filter(|job| job.workers.iter().any(|site| site.taskmanager == status.id))
+            .map(|job| job.spec.subtasks)
+            .sum::<u32>()
     });
+
     json!({
-        "id": one.id,
-        "path": format!("http://{}", one.host),
+        "id": status.id,
+        "path": format!("http://{}", status.host),
         "dataPort": 0,
         "jmxPort": -1,
         // Despite its name, this field has the time of the last heartbeat in Flink, too.
-        "timeSinceLastHeartbeat": now() - one.seen_ms as i64,
-        "slotsNumber": one.slots,
-        "freeSlots": one.free,
+        "timeSinceLastHeartbeat": now() - status.seen_ms as i64,
+        "slotsNumber": status.slots,
+        "freeSlots": status.free,
         "assignedTasks": assigned,
-        "totalResource": resources(one.slots, one),
-        "freeResource": resources(one.free, one),
+        "totalResource": resources(status.slots, status),
+        "freeResource": resources(status.free, status),
         "hardware": {
-            "cpuCores": one.cores,
-            "physicalMemory": one.memory_total,
-            "freeMemory": one.memory_total.saturating_sub(one.memory_used),
-            "managedMemory": one.memory_parts_total.state,
+            "cpuCores": status.cores,
+            "physicalMemory": status.memory_total,
+            "freeMemory": status.memory_total.saturating_sub(status.memory_used),
+            "managedMemory": status.memory_parts_total.state,
         },
         "memoryConfiguration": {
             "frameworkHeap": 0,
-            "taskHeap": program_memory(one),
+            "taskHeap": program_memory(status),
             "frameworkOffHeap": 0,
             "taskOffHeap": 0,
-            "networkMemory": one.memory_parts_total.network,
-            "managedMemory": one.memory_parts_total.state,
+            "networkMemory": status.memory_parts_total.network,
+            "managedMemory": status.memory_parts_total.state,
             "jvmMetaspace": 0,
             "jvmOverhead": 0,
-            "totalFlinkMemory": one.memory_total,
-            "totalProcessMemory": one.memory_total,
+            "totalFlinkMemory": status.memory_total,
+            "totalProcessMemory": status.memory_total,
         },
     })
 }
 
 async fn taskmanagers(manager: Data<JobManager>) -> Answer {
     let all = taskmanager_statuses(&manager);
-    let all: Vec<Value> = all.iter().map(|one| describe(one, &manager)).collect();
+    let all: Vec<Value> = all.iter().map(|status| describe(status, &manager)).collect();
     ok(json!({ "taskmanagers": all }))
 }
 
 async fn taskmanager(id: Path<String>, manager: Data<JobManager>) -> Answer {
-    let one = find(&manager, &id)?;
-    let mut answer = describe(&one, &manager);
+    let status = find(&manager, &id)?;
+    let mut answer = describe(&status, &manager);
+
     let slots = manager.replica.read(|cluster_state| {
-        let running = cluster_state.jobs.iter().filter(|(_, job)| job.end.is_none());
-        let sites = running.flat_map(|(id, job)| job.workers.iter().map(move |p| (id, job, p)));
-        let mine = sites.filter(|(_, _, site)| site.taskmanager == one.id);
-        let slots = mine.flat_map(|(id, job, site)| {
-            let tasks = job.spec.subtasks / job.spec.slots.max(1);
-            (0..site.slots).map(move |_| (id.clone(), tasks))
-        });
-        slots.collect::<Vec<_>>()
+        cluster_state
+            .jobs
+            .iter()
+            .filter(|(_, job)| job.end.is_none())
+            .flat_map(|(id, job)| job.workers.iter().map(move |site| (id, job, site)))
+            .filter(|(_, _, site)| site.taskmanager == status.id)
+            .flat_map(|(id, job, site)| {
+                let tasks = job.spec.subtasks / job.spec.slots.max(1);
+                (0..site.slots).map(move |_| (id.clone(), tasks))
+            })
+            .collect::<Vec<_>>()
     });
     let slots = slots.into_iter().map(|(job, tasks)| {
-        json!({ "jobId": job, "resource": resources(1, &one), "assignedTasks": tasks })
+        json!({ "jobId": job, "resource": resources(1, &status), "assignedTasks": tasks })
     });
     answer["allocatedSlots"] = json!(slots.collect::<Vec<_>>());
-    let [used, free, all] = segments(one.memory_parts_used, one.memory_parts_total);
+
+    let [used, free, all] = segments(status.memory_parts_used, status.memory_parts_total);
     answer["metrics"] = json!({
-        "heapUsed": one.memory_used,
-        "heapCommitted": one.memory_used,
-        "heapMax": one.memory_total,
+        "heapUsed": status.memory_used,
+        "heapCommitted": status.memory_used,
+        "heapMax": status.memory_total,
         "nonHeapUsed": 0,
         "nonHeapCommitted": 0,
         "nonHeapMax": 0,

@@ -71,24 +71,28 @@ pub(super) struct JobConfiguration {
 impl JobConfiguration {
     /// Reads the settings that a client has sent.
     pub fn new(given: BTreeMap<String, Value>) -> Result<Self, FlinkError> {
-        let plain = |(name, value): (String, Value)| match value {
-            Value::Null => None,
-            Value::String(text) => Some((name, text.trim().to_owned())),
-            value => Some((name, value.to_string())),
-        };
-        let mut given: BTreeMap<String, String> = given.into_iter().filter_map(plain).collect();
+        let mut given: BTreeMap<String, String> = given
+            .into_iter()
+            .filter_map(|(name, value)| match value {
+                Value::Null => None,
+                Value::String(text) => Some((name, text.trim().to_owned())),
+                value => Some((name, value.to_string())),
+            })
+            .collect();
+
         let mut settings = BTreeMap::new();
         for (name, earlier, form) in SETTINGS {
             let names = std::iter::once(name).chain(*earlier);
             // If several names are set, the current one has priority.
             let values: Vec<String> = names.filter_map(|name| given.remove(*name)).collect();
             if let Some(value) = values.into_iter().next() {
-                settings.insert(*name, written(name, value, *form)?);
+                settings.insert(*name, normalize_value(name, value, *form)?);
             }
         }
         if let Some(strategy) = restart_strategy(&mut given)? {
             settings.insert(RESTART_STRATEGY, strategy);
         }
+
         let mut first = |names: [&str; 2]| {
             let values: Vec<String> = names.iter().filter_map(|name| given.remove(*name)).collect();
             values.into_iter().next()
@@ -109,7 +113,7 @@ impl JobConfiguration {
     }
 }
 
-fn written(name: &str, value: String, form: Form) -> Result<String, FlinkError> {
+fn normalize_value(name: &str, value: String, form: Form) -> Result<String, FlinkError> {
     Ok(match form {
         Form::Text => value,
         Form::Word => value.to_uppercase(),
@@ -133,6 +137,7 @@ fn milliseconds(name: &str, text: &str) -> Result<u64, FlinkError> {
         "d" | "day" => Some(86_400_000),
         _ => None,
     };
+
     let number = number.parse::<u64>().ok();
     let time = number.zip(factor).and_then(|(n, factor)| n.checked_mul(factor));
     time.ok_or_else(|| {
@@ -148,6 +153,7 @@ fn restart_strategy(given: &mut BTreeMap<String, String>) -> Result<Option<Strin
     let Some(chosen) = chosen.into_iter().flatten().next() else {
         return Ok(None);
     };
+
     let mut take = |name: &str, default: &str| {
         let value = given.remove(&format!("restart-strategy.{name}"));
         value.unwrap_or_else(|| default.to_owned())
@@ -161,7 +167,8 @@ fn restart_strategy(given: &mut BTreeMap<String, String>) -> Result<Option<Strin
         }
         "failurerate" => {
             let failures = take("failure-rate.max-failures-per-interval", "1");
-            let (interval, delay) = ("failure-rate.failure-rate-interval", "failure-rate.delay");
+            let interval = "failure-rate.failure-rate-interval";
+            let delay = "failure-rate.delay";
             format!(
                 "rate:{failures}:{}:{}",
                 milliseconds(interval, &take(interval, "1 min"))?,

@@ -8,7 +8,7 @@ use crate::jobmanager::jobs::masters::query_master;
 use crate::jobmanager::relay::MasterAddress;
 use crate::jobmanager::state::manager::JobManager;
 use actix_web::web::{Data, Path};
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 use serde::Deserialize;
 use serde_json::{Value, json};
 use std::collections::HashMap;
@@ -43,22 +43,19 @@ struct Taken {
 }
 
 impl FlameGraphs {
-    fn lock(&self) -> MutexGuard<'_, HashMap<(String, u32), Taken>> {
-        self.0.lock()
-    }
-
     /// Returns the latest answer, and `true` if the caller has to start the next graph.
     fn latest(&self, key: &(String, u32)) -> (Value, bool) {
-        let mut all = self.lock();
+        let mut all = self.0.lock();
         all.retain(|_, taken| taken.asked.elapsed() < 10 * REFRESH_INTERVAL);
-        let begins = all.get(key).is_none_or(|taken| taken.asked.elapsed() > REFRESH_INTERVAL);
+
+        let must_sample = all.get(key).is_none_or(|taken| taken.asked.elapsed() > REFRESH_INTERVAL);
         let taken = all
             .entry(key.clone())
             .or_insert_with(|| Taken { asked: Instant::now(), answer: without_graph(NOT_READY) });
-        if begins {
+        if must_sample {
             taken.asked = Instant::now();
         }
-        (taken.answer.clone(), begins)
+        (taken.answer.clone(), must_sample)
     }
 }
 
@@ -76,9 +73,10 @@ fn without_graph(reason: i64) -> Value {
 
 /// Returns the busiest subtask of a vertex.
 fn busiest(view: &JobView, vertex: &PlanVertex) -> u32 {
-    let subtasks = view.subtasks(vertex).into_iter();
-    let busiest = subtasks.max_by(|a, b| a.busy.total_cmp(&b.busy));
-    busiest.map_or(0, |subtask| subtask.subtask)
+    view.subtasks(vertex)
+        .into_iter()
+        .max_by(|a, b| a.busy.total_cmp(&b.busy))
+        .map_or(0, |subtask| subtask.subtask)
 }
 
 async fn flame_graph(
@@ -93,6 +91,7 @@ async fn flame_graph(
     if subtask >= vertex.parallelism {
         return Err(FlinkError::missing(format!("vertex {} has no subtask {subtask}", path.1)));
     }
+
     let Some(master) = manager.replica.read(|state| MasterAddress::of(state, &view.id)) else {
         return ok(without_graph(JOB_ENDED));
     };
@@ -100,20 +99,21 @@ async fn flame_graph(
     if choice.kind.as_deref().is_some_and(|kind| kind.eq_ignore_ascii_case("off_cpu")) {
         return ok(without_graph(FEATURE_DISABLED));
     }
+
     let key = (path.0.clone(), subtask);
-    let (latest, begins) = graphs.latest(&key);
-    if begins {
+    let (latest, must_sample) = graphs.latest(&key);
+    if must_sample {
         actix_web::rt::spawn(async move {
             let path = format!("/subtasks/{subtask}/flame-graph?seconds=2");
             let text = query_master(&manager, &master, &path, SAMPLING_TIMEOUT).await;
-            let graph = serde_json::from_str::<FlameGraph>(&text);
-            let answer = match graph {
+            let answer = match serde_json::from_str::<FlameGraph>(&text) {
                 Ok(graph) => json!({ "endTimestamp": now(), "data": tree(&graph) }),
                 // The program was built without the feature `flame-graph`.
                 Err(_) if text.contains("built without") => without_graph(FEATURE_DISABLED),
                 Err(_) => without_graph(NOT_READY),
             };
-            if let Some(taken) = graphs.lock().get_mut(&key) {
+
+            if let Some(taken) = graphs.0.lock().get_mut(&key) {
                 taken.answer = answer;
             }
         });
@@ -135,6 +135,7 @@ fn tree(graph: &FlameGraph) -> Value {
             }
         }
     };
+
     for frame in &graph.frames {
         close(&mut open, frame.depth as usize + 1);
         open.push(call(&frame.name, frame.samples));

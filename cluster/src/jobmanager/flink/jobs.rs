@@ -58,24 +58,28 @@ pub(super) const ROUTES: &[Entry] = &[
 
 async fn jobs(manager: Data<JobManager>) -> Answer {
     let jobs: Vec<Value> = manager.replica.read(|cluster_state| {
-        let jobs = cluster_state.jobs.iter();
-        jobs.map(|(id, job)| json!({ "id": id, "status": job_state(job) })).collect()
+        cluster_state
+            .jobs
+            .iter()
+            .map(|(id, job)| json!({ "id": id, "status": job_state(job) }))
+            .collect()
     });
     ok(json!({ "jobs": jobs }))
 }
 
 /// Returns all jobs, the newest first.
 fn newest_first(cluster_state: &ClusterState) -> Vec<(&str, &JobRecord)> {
-    let jobs = cluster_state.jobs.iter();
-    let mut jobs: Vec<_> = jobs.map(|(id, job)| (id.as_str(), job)).collect();
+    let mut jobs: Vec<_> = cluster_state.jobs.iter().map(|(id, job)| (id.as_str(), job)).collect();
     jobs.sort_by_key(|(_, job)| Reverse(job.submitted));
     jobs
 }
 
 async fn jobs_overview(manager: Data<JobManager>) -> Answer {
     Ok(manager.replica.read(|cluster_state| {
-        let jobs = newest_first(cluster_state).into_iter();
-        let jobs: Vec<_> = jobs.map(|(id, job)| Overview::of(id, job)).collect();
+        let jobs: Vec<_> = newest_first(cluster_state)
+            .into_iter()
+            .map(|(id, job)| Overview::of(id, job))
+            .collect();
         HttpResponse::Ok().json(BTreeMap::from([("jobs", jobs)]))
     }))
 }
@@ -96,17 +100,18 @@ struct Application<'a> {
 /// Lists applications: each job is one.
 async fn applications(manager: Data<JobManager>) -> Answer {
     Ok(manager.replica.read(|cluster_state| {
-        let all = newest_first(cluster_state).into_iter();
-        let all = all.map(|(id, job)| Application {
-            id,
-            name: &job.spec.name,
-            start_time: job.submitted,
-            end_time: job.ended.unwrap_or(-1),
-            duration: duration(job.submitted, job.ended),
-            status: job_state(job),
-            jobs: BTreeMap::from([(job_state(job), 1)]),
-        });
-        let all: Vec<_> = all.collect();
+        let all: Vec<_> = newest_first(cluster_state)
+            .into_iter()
+            .map(|(id, job)| Application {
+                id,
+                name: &job.spec.name,
+                start_time: job.submitted,
+                end_time: job.ended.unwrap_or(-1),
+                duration: duration(job.submitted, job.ended),
+                status: job_state(job),
+                jobs: BTreeMap::from([(job_state(job), 1)]),
+            })
+            .collect();
         HttpResponse::Ok().json(BTreeMap::from([("applications", all)]))
     }))
 }
@@ -114,6 +119,7 @@ async fn applications(manager: Data<JobManager>) -> Answer {
 async fn application(id: Path<String>, manager: Data<JobManager>) -> Answer {
     let record = record(&manager, &id)?;
     let time = |state: &str| record.times.get(state).copied().unwrap_or(0);
+
     ok(json!({
         "id": *id,
         "name": record.spec.name,
@@ -139,6 +145,7 @@ async fn details(id: Path<String>, manager: Data<JobManager>) -> Answer {
     let record = &view.record;
     let vertices: Vec<Value> = view.vertices().iter().map(|v| vertex_entry(&view, v)).collect();
     let max_parallelism = view.vertices().iter().map(|v| v.max_parallelism).max();
+
     ok(json!({
         "jid": view.id,
         "application-id": view.id,
@@ -179,7 +186,7 @@ fn plan_of(view: &JobView) -> Value {
 
 /// Returns a plan in Flink's format, the last vertices first.
 pub(super) fn plan_nodes(id: &str, name: &str, vertices: &[PlanVertex]) -> Value {
-    let node = |vertex: &PlanVertex| {
+    let nodes = vertices.iter().rev().map(|vertex| {
         let names = vertex.operators.iter().map(|operator| operator.name.as_str());
         let mut node = json!({
             "id": flink_vertex_id(vertex),
@@ -189,26 +196,32 @@ pub(super) fn plan_nodes(id: &str, name: &str, vertices: &[PlanVertex]) -> Value
             "description": names.collect::<Vec<_>>().join("<br/>+- ") + "<br/>",
             "optimizer_properties": {},
         });
-        let inputs = vertex.inputs.iter().enumerate().filter_map(|(number, input)| {
-            let from = vertices.iter().find(|other| other.id == input.from)?;
-            Some(json!({
-                "id": flink_vertex_id(from),
-                "num": number,
-                "exchange": "pipelined_bounded",
-                "ship_strategy": strategy(input.kind),
-            }))
-        });
-        let inputs: Vec<Value> = inputs.collect();
+
+        let inputs: Vec<Value> = vertex
+            .inputs
+            .iter()
+            .enumerate()
+            .filter_map(|(number, input)| {
+                let from = vertices.iter().find(|other| other.id == input.from)?;
+                Some(json!({
+                    "id": flink_vertex_id(from),
+                    "num": number,
+                    "exchange": "pipelined_bounded",
+                    "ship_strategy": strategy(input.kind),
+                }))
+            })
+            .collect();
         if !inputs.is_empty() {
             node["inputs"] = json!(inputs);
         }
         node
-    };
+    });
+
     json!({
         "jid": id,
         "name": name,
         "type": "STREAMING",
-        "nodes": vertices.iter().rev().map(node).collect::<Vec<_>>(),
+        "nodes": nodes.collect::<Vec<_>>(),
     })
 }
 
@@ -226,6 +239,7 @@ async fn config_of(id: Path<String>, manager: Data<JobManager>) -> Answer {
     };
     let spec = &view.record.spec;
     let variables = spec.environment.iter().map(|(name, _)| (name.clone(), json!("******")));
+
     ok(json!({
         "jid": view.id,
         "name": spec.name,
@@ -240,7 +254,7 @@ async fn config_of(id: Path<String>, manager: Data<JobManager>) -> Answer {
 }
 
 #[derive(Deserialize)]
-struct Most {
+struct Limit {
     #[serde(rename = "maxExceptions")]
     exceptions: Option<usize>,
 }
@@ -261,23 +275,26 @@ fn failure(name: &str, text: &str, at: i64, task: Option<&str>) -> Value {
 
 /// Returns the failures of a job, the latest first.
 fn failures(view: &JobView) -> Vec<Value> {
-    let restarts = view.record.restarts.iter();
-    let mut failures: Vec<Value> = restarts
+    let mut failures: Vec<Value> = view
+        .record
+        .restarts
+        .iter()
         .map(|restart| {
             let operator = restart.operator.as_deref();
             failure("Failure", &restart.reason, restart.at, operator)
         })
         .collect();
-    let is_known = |at| {
-        let mut restarts = view.record.restarts.iter();
-        restarts.any(|known| known.at == at)
-    };
-    // The last failure is no restart, and masters of older programs don't report theirs.
-    let events = view.report.iter().flat_map(|report| &report.events);
-    let others = events.filter(|event| event.kind == EventKind::Failure && !is_known(event.at));
-    let others = others
+
+    let is_known = |at| view.record.restarts.iter().any(|known| known.at == at);
+    // The last failure causes no restart, and masters of older programs don't report theirs.
+    let others = view
+        .report
+        .iter()
+        .flat_map(|report| &report.events)
+        .filter(|event| event.kind == EventKind::Failure && !is_known(event.at))
         .map(|event| failure("Failure", &event.text, event.at, event.operator.as_deref()))
         .collect::<Vec<_>>();
+
     let end = view.record.end.as_ref();
     // A job that failed at its start, or long ago, has no stored events.
     if let Some(error) = end.and_then(|end| end.error.as_ref())
@@ -286,6 +303,7 @@ fn failures(view: &JobView) -> Vec<Value> {
         let at = view.record.ended.unwrap_or_default();
         failures.push(failure("Failure", &error.to_string(), at, error.operator()));
     }
+
     failures.extend(others);
     failures.sort_by_key(|failure| std::cmp::Reverse(failure["timestamp"].as_i64()));
     failures
@@ -293,14 +311,14 @@ fn failures(view: &JobView) -> Vec<Value> {
 
 async fn exceptions(
     id: Path<String>,
-    Options(most): Options<Most>,
+    Options(limit): Options<Limit>,
     manager: Data<JobManager>,
 ) -> Answer {
     let view = view(&manager, &id).await?;
     let mut entries = failures(&view);
-    let most = most.exceptions.unwrap_or(20);
-    let truncated = entries.len() > most;
-    entries.truncate(most);
+    let limit = limit.exceptions.unwrap_or(20);
+    let truncated = entries.len() > limit;
+    entries.truncate(limit);
     ok(json!({ "exceptionHistory": { "entries": entries, "truncated": truncated } }))
 }
 
@@ -324,6 +342,7 @@ async fn result(id: Path<String>, manager: Data<JobManager>) -> Answer {
     let Some(ended) = record.ended else {
         return ok(json!({ "status": { "id": "IN_PROGRESS" } }));
     };
+
     let status = match job_state(&record) {
         "FINISHED" => "SUCCEEDED",
         other => other,
@@ -353,6 +372,7 @@ fn values(view: &JobView) -> Vec<(String, String)> {
         None if view.report.is_some() => now() - view.began(),
         _ => 0,
     };
+
     let values = [
         ("uptime", uptime.to_string()),
         ("runningTime", uptime.to_string()),
@@ -389,20 +409,20 @@ async fn all_metrics(Options(choice): Options<Choice>, manager: Data<JobManager>
     let ids: Vec<String> = manager.replica.read(|cluster_state| match chosen {
         // As in Flink, a job that is gone is left out.
         Some(chosen) => {
-            let known = chosen.into_iter();
-            known.filter(|id| cluster_state.jobs.contains_key(id)).collect()
+            chosen.into_iter().filter(|id| cluster_state.jobs.contains_key(id)).collect()
         }
-        None => {
-            let running = cluster_state.jobs.iter().filter(|(_, job)| job.end.is_none());
-            running.map(|(id, _)| id.clone()).collect()
-        }
+        None => cluster_state
+            .jobs
+            .iter()
+            .filter(|(_, job)| job.end.is_none())
+            .map(|(id, _)| id.clone())
+            .collect(),
     });
+
     // Request all reports together: each master that does not answer costs some seconds.
     let views = try_join_all(ids.iter().map(|id| view(&manager, id))).await?;
     let numbers = views.iter().map(|view| {
-        let values = values(view).into_iter();
-        let numbers = values.filter_map(|(id, value)| Some((id, value.parse().ok()?)));
-        numbers.collect()
+        values(view).into_iter().filter_map(|(id, value)| Some((id, value.parse().ok()?))).collect()
     });
     ok(metrics::aggregate(&choice, &numbers.collect::<Vec<_>>())?)
 }

@@ -52,18 +52,18 @@ pub(super) const ROUTES: &[Entry] = &[
 ];
 
 fn text(text: String) -> Answer {
-    let mut response = HttpResponse::Ok();
-    Ok(response.content_type("text/plain; charset=utf-8").body(text))
+    Ok(HttpResponse::Ok().content_type("text/plain; charset=utf-8").body(text))
 }
 
 async fn own_logs() -> Answer {
-    let entry = |file: PathBuf| {
-        let (name, data) = (file.file_name()?.to_string_lossy(), file.metadata().ok()?);
-        let changed = data.modified().ok()?.duration_since(SystemTime::UNIX_EPOCH);
-        let changed = changed.unwrap_or_default().as_millis() as u64;
-        Some(json!({ "name": name, "size": data.len(), "mtime": changed }))
-    };
-    let logs: Vec<Value> = own_file().and_then(entry).into_iter().collect();
+    let entry = own_file().and_then(|file| {
+        let name = file.file_name()?.to_string_lossy();
+        let metadata = file.metadata().ok()?;
+        let since_epoch = metadata.modified().ok()?.duration_since(SystemTime::UNIX_EPOCH);
+        let changed = since_epoch.unwrap_or_default().as_millis() as u64;
+        Some(json!({ "name": name, "size": metadata.len(), "mtime": changed }))
+    });
+    let logs: Vec<Value> = entry.into_iter().collect();
     ok(json!({ "logs": logs }))
 }
 
@@ -78,7 +78,9 @@ async fn threads() -> Answer {
         let name = fs::read_to_string(task.path().join("comm")).ok()?;
         let status = fs::read_to_string(task.path().join("status")).ok()?;
         let state = status.lines().find(|line| line.starts_with("State:"))?;
-        let (name, id) = (name.trim(), task.file_name());
+
+        let name = name.trim();
+        let id = task.file_name();
         let text = format!("\"{name}\" Id={} {state}\n", id.to_string_lossy());
         Some(json!({ "threadName": name, "stringifiedThreadInfo": text }))
     });
@@ -88,6 +90,7 @@ async fn threads() -> Answer {
 /// Lists the processes of a TaskManager instead of threads, which it does not report.
 async fn processes(id: Path<String>, manager: Data<JobManager>) -> Answer {
     find(&manager, &id)?;
+
     let processes = manager.sessions.processes_on(&id);
     let processes = processes.iter().map(|process| {
         let state = match &process.end {
@@ -121,6 +124,7 @@ async fn log(path: Path<(String, String)>, manager: Data<JobManager>) -> Answer 
 
 async fn all_logs(id: Path<String>, manager: Data<JobManager>) -> Answer {
     find(&manager, &id)?;
+
     let mut all = process_log(&manager, &id).await;
     for process in manager.sessions.processes_on(&id) {
         let log = process_log(&manager, &process.key).await;

@@ -31,17 +31,22 @@ impl Choice {
         let Some(jobs) = &self.jobs else {
             return Ok(None);
         };
+
         let ids = jobs.split(',').filter(|id| !id.is_empty()).map(|id| {
-            let id = Some(id).filter(|id| is_id(id)).map(str::to_lowercase);
-            id.ok_or_else(|| invalid_option("jobs", jobs, "ids of 32 hexadecimal digits"))
+            if is_id(id) {
+                Ok(id.to_lowercase())
+            } else {
+                Err(invalid_option("jobs", jobs, "ids of 32 hexadecimal digits"))
+            }
         });
         ids.collect::<Result<_, _>>().map(Some)
     }
 
     /// Returns `true` if the metrics of a TaskManager are requested.
     pub fn has_taskmanager(&self, id: &str) -> bool {
-        let chosen = self.taskmanagers.as_deref();
-        chosen.is_none_or(|chosen| chosen.split(',').any(|chosen| chosen == id))
+        self.taskmanagers
+            .as_deref()
+            .is_none_or(|chosen| chosen.split(',').any(|chosen| chosen == id))
     }
 
     /// Returns the requested aggregates, in lower case.
@@ -49,11 +54,17 @@ impl Choice {
         let Some(agg) = &self.agg else {
             return Ok(AGGREGATES.map(str::to_owned).to_vec());
         };
-        let names = agg.split(',').map(|name| {
-            let known = Some(name.to_lowercase()).filter(|name| AGGREGATES.contains(&&**name));
-            known.ok_or_else(|| invalid_option("agg", name, &AGGREGATES.join(", ")))
-        });
-        names.collect()
+
+        agg.split(',')
+            .map(|name| {
+                let lowercase = name.to_lowercase();
+                if AGGREGATES.contains(&lowercase.as_str()) {
+                    Ok(lowercase)
+                } else {
+                    Err(invalid_option("agg", name, &AGGREGATES.join(", ")))
+                }
+            })
+            .collect()
     }
 }
 
@@ -77,10 +88,11 @@ pub(super) fn list(choice: &Choice, values: &[(String, f64)]) -> Value {
 pub(super) fn list_texts(choice: &Choice, values: &[(String, String)]) -> Value {
     match choice.wanted() {
         None => values.iter().map(|(id, _)| json!({ "id": id })).collect(),
-        Some(wanted) => {
-            let chosen = values.iter().filter(|(id, _)| wanted.contains(&id.as_str()));
-            chosen.map(|(id, value)| json!({ "id": id, "value": value })).collect()
-        }
+        Some(wanted) => values
+            .iter()
+            .filter(|(id, _)| wanted.contains(&id.as_str()))
+            .map(|(id, value)| json!({ "id": id, "value": value }))
+            .collect(),
     }
 }
 
@@ -94,6 +106,7 @@ pub(super) fn aggregate(
     for (id, value) in subjects.iter().flatten() {
         all.entry(id).or_default().push(*value);
     }
+
     let Some(wanted) = choice.wanted() else {
         return Ok(all.keys().map(|id| json!({ "id": id })).collect());
     };
@@ -113,12 +126,13 @@ pub(super) fn aggregate(
 fn of_all(values: &[f64]) -> [(&'static str, f64); 5] {
     let sum: f64 = values.iter().sum();
     let mean = sum / values.len().max(1) as f64;
-    let away: f64 = values.iter().map(|value| (value - mean).abs()).sum();
+    let total_distance: f64 = values.iter().map(|value| (value - mean).abs()).sum();
     // As in Flink: the mean distance from the mean, in percent of the mean, and 100 at most.
     let skew = match mean {
         0.0 => 0.0,
-        mean => (100.0 * away / values.len() as f64 / mean).min(100.0),
+        mean => (100.0 * total_distance / values.len() as f64 / mean).min(100.0),
     };
+
     [
         ("min", values.iter().copied().fold(f64::INFINITY, f64::min)),
         ("max", values.iter().copied().fold(f64::NEG_INFINITY, f64::max)),

@@ -74,6 +74,7 @@ async fn cancel(
             return Err(FlinkError::bad(text));
         }
     }
+
     let job = record(&manager, &id).map_err(|error| match error.status.as_u16() {
         404 => FlinkError::missing("Job could not be found."),
         _ => error,
@@ -169,33 +170,31 @@ async fn checkpoint(id: Path<String>, bytes: Bytes, manager: Data<JobManager>) -
         let text = format!("invalid triggerId '{order}': expected 32 hexadecimal digits");
         return Err(FlinkError::bad(text));
     }
+
     let order = request.order.map(|order| order.to_lowercase());
     begin(&manager, &id, order, OrderAction::Checkpoint).await
 }
 
+/// Returns an order, and `true` if its job has ended.
 fn find(manager: &JobManager, id: &str, order: &str) -> Result<(OrderRecord, bool), FlinkError> {
     let job = record(manager, id)?;
-    let mut orders = job.orders.iter();
-    let found = orders.find(|known| known.order.id.eq_ignore_ascii_case(order));
-    let found = found.cloned().ok_or_else(|| {
-        FlinkError::missing(format!(
+    let Some(found) = job.orders.iter().find(|known| known.order.id.eq_ignore_ascii_case(order))
+    else {
+        return Err(FlinkError::missing(format!(
             "There is no savepoint operation with triggerId={order} for job {id}."
-        ))
-    })?;
-    Ok((found, job.end.is_some()))
+        )));
+    };
+    Ok((found.clone(), job.end.is_some()))
 }
 
 /// Returns the outcome of an order. A failure becomes an HTTP error, because in a successful answer Flink's clients expect a
 /// serialized Java exception.
-fn outcome(
-    (found, has_ended): (OrderRecord, bool),
-    success: impl FnOnce(String) -> Value,
-) -> Answer {
+fn outcome(order: OrderRecord, has_ended: bool, success: impl FnOnce(String) -> Value) -> Answer {
     let failed = |reason: String| FlinkError {
         status: actix_web::http::StatusCode::INTERNAL_SERVER_ERROR,
         text: reason,
     };
-    match found.answer {
+    match order.answer {
         Some(Ok(text)) => {
             ok(json!({ "status": { "id": "COMPLETED" }, "operation": success(text) }))
         }
@@ -206,8 +205,8 @@ fn outcome(
 }
 
 async fn savepoint_status(ids: Path<(String, String)>, manager: Data<JobManager>) -> Answer {
-    let found = find(&manager, &ids.0, &ids.1)?;
-    outcome(found, |location| {
+    let (order, has_ended) = find(&manager, &ids.0, &ids.1)?;
+    outcome(order, has_ended, |location| {
         let is_path = location.starts_with('/');
         let location = if is_path { format!("file:{location}") } else { location };
         json!({ "location": location })
@@ -215,8 +214,12 @@ async fn savepoint_status(ids: Path<(String, String)>, manager: Data<JobManager>
 }
 
 async fn checkpoint_status(ids: Path<(String, String)>, manager: Data<JobManager>) -> Answer {
-    let found = find(&manager, &ids.0, &ids.1)?;
-    outcome(found, |number| json!({ "checkpointId": number.parse::<u64>().unwrap_or(0) }))
+    let (order, has_ended) = find(&manager, &ids.0, &ids.1)?;
+    outcome(
+        order,
+        has_ended,
+        |number| json!({ "checkpointId": number.parse::<u64>().unwrap_or(0) }),
+    )
 }
 
 #[derive(Deserialize, JsonSchema)]
@@ -229,6 +232,7 @@ struct Disposal {
 async fn dispose(bytes: Bytes, manager: Data<JobManager>) -> Answer {
     let disposal: Disposal = body(&bytes)?;
     let location = local_path(disposal.path);
+
     let deleted = web::block(move || {
         let (storage, folder) = of_checkpoint(FilePath::new(&location))?;
         // Checkpoints are only deleted by their job, because later ones refer to their files.
@@ -242,6 +246,7 @@ async fn dispose(bytes: Bytes, manager: Data<JobManager>) -> Answer {
         Ok(Err(error)) => Err(error.to_string()),
         Err(error) => Err(error.to_string()),
     };
+
     let order = random_id();
     manager.sessions.store_disposal(&order, outcome);
     ok(json!({ "request-id": order }))
@@ -289,6 +294,7 @@ async fn require(
     for (vertex, requirement) in wanted.iter() {
         vertices.insert(view.vertex(vertex)?.id, requirement.parallelism.upper);
     }
+
     let (plan, _) = plan_vertices(&manager, &id).await?;
     rescale(&manager, &id, &plan, vertices, &RescaleOptions::default()).await?;
     ok(json!({}))

@@ -44,11 +44,18 @@ pub(super) const ROUTES: &[Entry] = &[
 
 async fn list(manager: Data<JobManager>) -> Answer {
     let files: Vec<Value> = manager.replica.read(|state| {
-        let programs = state.programs.iter();
-        let entry = |(id, program): (&String, &Program)| {
-            json!({ "id": id, "name": program.name, "uploaded": program.uploaded, "entry": [] })
-        };
-        programs.map(entry).collect()
+        state
+            .programs
+            .iter()
+            .map(|(id, program)| {
+                json!({
+                    "id": id,
+                    "name": program.name,
+                    "uploaded": program.uploaded,
+                    "entry": [],
+                })
+            })
+            .collect()
     });
     ok(json!({ "address": manager.settings.url, "files": files }))
 }
@@ -62,35 +69,40 @@ fn file_name(name: Option<&str>) -> String {
     if name.is_empty() { "program".to_owned() } else { name.to_owned() }
 }
 
-fn closed(error: ArtifactError) -> FlinkError {
+fn to_flink_error(error: ArtifactError) -> FlinkError {
     FlinkError { status: error.status_code(), text: error.to_string() }
 }
 
 async fn upload(mut form: Multipart, manager: Data<JobManager>) -> Answer {
     let broken = |error: actix_multipart::MultipartError| FlinkError::bad(error.to_string());
-    check_accepts_programs(&manager).map_err(closed)?;
+    check_accepts_programs(&manager).map_err(to_flink_error)?;
+
     while let Some(field) = form.try_next().await.map_err(broken)? {
         let disposition = field.content_disposition();
         if disposition.and_then(|d| d.get_name()) != Some("jarfile") {
             continue;
         }
+
         let name = file_name(disposition.and_then(|d| d.get_filename()));
-        let stored = manager.programs.store(None, field.map_err(|error| error.to_string()));
-        let artifact = stored.await.map_err(|error| FlinkError::bad(error.to_string()))?;
+        let artifact = manager
+            .programs
+            .store(None, field.map_err(|error| error.to_string()))
+            .await
+            .map_err(|error| FlinkError::bad(error.to_string()))?;
         crate::jobmanager::programs::routes::share(&manager, &artifact).await;
+
         // Two programs may have the same name.
         let id = format!("{}_{name}", random_id());
         let program = Program { name, artifact, uploaded: now() };
-        let add = Command::Store { id: id.clone(), program };
-        manager.change(add).await?;
+        manager.change(Command::Store { id: id.clone(), program }).await?;
         return ok(json!({ "filename": id, "status": "success" }));
     }
+
     Err(FlinkError::bad("Exactly 1 file must be sent, received 0: name the field 'jarfile'."))
 }
 
 fn find(manager: &JobManager, id: &str) -> Result<Program, FlinkError> {
-    let found = manager.replica.read(|state| state.programs.get(id).cloned());
-    found.ok_or_else(|| {
+    manager.replica.read(|state| state.programs.get(id).cloned()).ok_or_else(|| {
         FlinkError::missing(format!("File {id} does not exist in the upload folder."))
     })
 }
@@ -145,6 +157,7 @@ impl StartOptions {
         let list = self.list.map(|list| list.split(',').map(str::to_owned).collect());
         let line = self.line.map(|line| line.split_whitespace().map(str::to_owned).collect());
         let mut arguments: Vec<String> = self.arguments.or(list).or(line).unwrap_or_default();
+
         if let Some(parallelism) = self.parallelism {
             arguments.extend(["--parallelism".to_owned(), parallelism.to_string()]);
         }
@@ -178,11 +191,13 @@ impl StartRequest {
         let mut options = StartOptions::read(query, bytes)?;
         let configuration =
             JobConfiguration::new(options.configuration.take().unwrap_or_default())?;
+
         let job = options.job.take();
         if let Some(id) = job.as_ref().filter(|id| !is_id(id)) {
             let text = format!("invalid jobId '{id}': expected 32 hexadecimal digits");
             return Err(FlinkError::bad(text));
         }
+
         Ok(StartRequest {
             spec: JobSpec {
                 artifact: find(manager, program)?.artifact,
@@ -210,12 +225,12 @@ async fn plan(
 
 /// Rejects the id of an existing job. As in Flink, this tells a client that its earlier request has arrived.
 fn check_is_new(manager: &JobManager, job: &str) -> Result<(), FlinkError> {
-    let known = |state: &ClusterState| state.jobs.get(job).map(|job| job.end.is_some());
-    let has_ended = match manager.replica.read(known) {
-        None => return Ok(()),
-        Some(true) => " and has ended",
-        Some(false) => "",
-    };
+    let has_ended =
+        match manager.replica.read(|state| state.jobs.get(job).map(|job| job.end.is_some())) {
+            None => return Ok(()),
+            Some(true) => " and has ended",
+            Some(false) => "",
+        };
     Err(FlinkError::bad(format!(
         "org.apache.flink.runtime.client.DuplicateJobSubmissionException: job {job} has already been submitted{has_ended}"
     )))
@@ -231,15 +246,18 @@ async fn run(
     let mut spec = start.spec;
     let job = start.job.unwrap_or_else(random_id);
     check_is_new(&manager, &job)?;
+
     // The number of slots follows from the plan.
     let plan = plan_of(&manager, &spec).await?;
     let parallelism = || plan.vertices.iter().map(|vertex| vertex.parallelism);
     spec.name = plan.job.clone();
     spec.slots = parallelism().max().unwrap_or(1);
     spec.subtasks = parallelism().sum();
+
     // A repeated request may have submitted the job in the meantime.
     check_is_new(&manager, &job)?;
     add_job(&manager, &job, spec, Origin::Arguments).await?;
+
     let mut response = HttpResponse::Ok();
     if !start.ignored.is_empty() {
         let names = start.ignored.join(", ");

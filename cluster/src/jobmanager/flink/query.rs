@@ -25,15 +25,15 @@ impl<T: DeserializeOwned> FromRequest for Options<T> {
 }
 
 fn read<T: DeserializeOwned>(query: &str) -> Result<T, FlinkError> {
-    let read = Query::from_query(&join_lists(query));
-    let invalid =
-        |error| FlinkError::bad(format!("Bad request, could not parse parameters: {error}"));
-    read.map(Query::into_inner).map_err(invalid)
+    Query::from_query(&join_lists(query)).map(Query::into_inner).map_err(|error| {
+        FlinkError::bad(format!("Bad request, could not parse parameters: {error}"))
+    })
 }
 
 /// Joins the values of each repeated list with commas.
 fn join_lists(query: &str) -> String {
-    let (mut lists, mut joined) = (BTreeMap::<&str, Vec<&str>>::new(), Vec::new());
+    let mut lists = BTreeMap::<&str, Vec<&str>>::new();
+    let mut joined = Vec::new();
     for option in query.split('&') {
         match option.split_once('=') {
             Some((name, value)) if LISTS.contains(&name) => {
@@ -42,8 +42,8 @@ fn join_lists(query: &str) -> String {
             _ => joined.push(option.to_owned()),
         }
     }
-    let lists = lists.iter();
-    joined.extend(lists.map(|(name, values)| format!("{name}={}", values.join(","))));
+
+    joined.extend(lists.iter().map(|(name, values)| format!("{name}={}", values.join(","))));
     joined.join("&")
 }
 
@@ -56,15 +56,17 @@ pub(super) fn invalid_option(name: &str, value: &str, expected: &str) -> FlinkEr
 
 /// Reads numbers and ranges of numbers, such as `0-3,7`.
 pub(super) fn read_ranges(name: &str, text: &str) -> Result<Vec<RangeInclusive<u32>>, FlinkError> {
-    let texts = text.split(',').map(str::trim);
-    let ranges = texts.filter(|text| !text.is_empty()).map(|text| {
-        let (first, last) = text.split_once('-').unwrap_or((text, text));
-        let range = first.trim().parse().ok().zip(last.trim().parse().ok());
-        let range = range.filter(|(first, last)| first <= last);
-        let range = range.map(|(first, last)| first..=last);
-        range.ok_or_else(|| invalid_option(name, text, "numbers and ranges, such as 0-3,7"))
-    });
-    ranges.collect()
+    text.split(',')
+        .map(str::trim)
+        .filter(|text| !text.is_empty())
+        .map(|text| {
+            let (first, last) = text.split_once('-').unwrap_or((text, text));
+            match (first.trim().parse::<u32>(), last.trim().parse::<u32>()) {
+                (Ok(first), Ok(last)) if first <= last => Ok(first..=last),
+                _ => Err(invalid_option(name, text, "numbers and ranges, such as 0-3,7")),
+            }
+        })
+        .collect()
 }
 
 #[cfg(test)]

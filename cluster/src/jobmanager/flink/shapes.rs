@@ -11,12 +11,13 @@ const SHAPES: &str = include_str!("shapes.txt");
 /// Returns the JSON schema of an answer.
 pub(in crate::jobmanager) fn shape_of(method: &str, path: &str) -> Option<Value> {
     let lines = SHAPES.lines().filter_map(|line| {
-        let (of, shape) = line.split_once(' ')?;
-        let (at, shape) = shape.split_once(' ')?;
-        (of == method && at == path).then_some(shape)
+        let (line_method, shape) = line.split_once(' ')?;
+        let (line_path, shape) = shape.split_once(' ')?;
+        (line_method == method && line_path == path).then_some(shape)
     });
     let mut schemas: Vec<Value> =
         lines.filter_map(|shape| Some(schema(&serde_json::from_str(shape).ok()?))).collect();
+
     match schemas.len() {
         0 | 1 => schemas.pop(),
         _ => Some(json!({ "anyOf": schemas })),
@@ -26,7 +27,7 @@ pub(in crate::jobmanager) fn shape_of(method: &str, path: &str) -> Option<Value>
 fn schema(shape: &Value) -> Value {
     match shape {
         Value::Object(fields) => match fields.get("{id}") {
-            Some(each) => json!({ "type": "object", "additionalProperties": schema(each) }),
+            Some(value) => json!({ "type": "object", "additionalProperties": schema(value) }),
             None if fields.is_empty() => json!({ "type": "object" }),
             None => object(fields),
         },

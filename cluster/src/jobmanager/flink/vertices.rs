@@ -79,10 +79,11 @@ pub(super) const ROUTES: &[Entry] = &[
 /// Returns the amounts that subtasks have read and written. The size of a record is that in memory, because few are encoded.
 fn io_metrics(view: &JobView, subtasks: &[&SubtaskFigures]) -> Value {
     let sum = |value: fn(&SubtaskFigures) -> u64| subtasks.iter().map(|s| value(s)).sum::<u64>();
-    let (busy, blocked) = (sum(|s| s.busy_ms), sum(|s| s.blocked_ms));
+    let busy = sum(|s| s.busy_ms);
+    let blocked = sum(|s| s.blocked_ms);
     let ran = view.ran_until_report();
-    let idle = subtasks.iter().map(|s| ran.saturating_sub(s.busy_ms + s.blocked_ms));
-    let idle = idle.sum::<u64>();
+    let idle = subtasks.iter().map(|s| ran.saturating_sub(s.busy_ms + s.blocked_ms)).sum::<u64>();
+
     json!({
         "read-bytes": sum(|s| s.bytes_in),
         "read-bytes-complete": true,
@@ -100,7 +101,8 @@ fn io_metrics(view: &JobView, subtasks: &[&SubtaskFigures]) -> Value {
 
 /// Returns the entry of a vertex in the details of its job.
 pub(super) fn vertex_entry(view: &JobView, vertex: &PlanVertex) -> Value {
-    let (began, state) = (view.began(), task_state(&view.record));
+    let began = view.began();
+    let state = task_state(&view.record);
     json!({
         "id": flink_vertex_id(vertex),
         "slotSharingGroupId": view.id,
@@ -125,6 +127,7 @@ fn spread(mut values: Vec<u64>) -> Value {
     };
     let sum: u64 = values.iter().sum();
     let mean = sum / values.len().max(1) as u64;
+
     json!({
         "min": at(0.0), "max": at(1.0), "avg": mean, "sum": sum,
         "median": at(0.5), "p25": at(0.25), "p75": at(0.75), "p95": at(0.95),
@@ -143,10 +146,12 @@ fn aggregated(view: &JobView, subtasks: &[&SubtaskFigures]) -> Value {
             }
         }
     }
+
     let metrics = all.into_iter().map(|(name, values)| (name, spread(values)));
-    let durations = view.state_durations().into_iter();
-    let durations =
-        durations.map(|(state, ms)| (state.to_owned(), spread(vec![ms; subtasks.len()])));
+    let durations = view
+        .state_durations()
+        .into_iter()
+        .map(|(state, ms)| (state.to_owned(), spread(vec![ms; subtasks.len()])));
     json!({
         "metrics": metrics.collect::<Map<_, _>>(),
         "status-duration": durations.collect::<Map<_, _>>(),
@@ -155,8 +160,10 @@ fn aggregated(view: &JobView, subtasks: &[&SubtaskFigures]) -> Value {
 
 /// Returns a subtask with its TaskManager.
 fn entry(view: &JobView, manager: &JobManager, subtask: &SubtaskFigures) -> Value {
-    let (began, state) = (view.began(), task_state(&view.record));
+    let began = view.began();
+    let state = task_state(&view.record);
     let (taskmanager, host) = view.site(manager, subtask.subtask);
+
     json!({
         "subtask": subtask.subtask,
         "status": state,
@@ -181,6 +188,7 @@ async fn details(path: VertexPath, manager: Data<JobManager>) -> Answer {
     let vertex = view.vertex(&path.1)?;
     let subtasks = view.subtasks(vertex);
     let entries: Vec<Value> = subtasks.iter().map(|s| entry(&view, &manager, s)).collect();
+
     ok(json!({
         "id": path.1,
         "name": vertex_name(vertex),
@@ -197,9 +205,10 @@ fn find<'a>(
     vertex: &str,
     number: u32,
 ) -> Result<&'a SubtaskFigures, FlinkError> {
-    let subtasks = view.subtasks(view.vertex(vertex)?);
-    let found = subtasks.into_iter().find(|subtask| subtask.subtask == number);
-    found.ok_or_else(|| FlinkError::missing(format!("Invalid subtask index for vertex {vertex}")))
+    view.subtasks(view.vertex(vertex)?)
+        .into_iter()
+        .find(|subtask| subtask.subtask == number)
+        .ok_or_else(|| FlinkError::missing(format!("Invalid subtask index for vertex {vertex}")))
 }
 
 async fn subtask(path: SubtaskPath, manager: Data<JobManager>) -> Answer {
@@ -218,13 +227,13 @@ async fn attempt(path: Path<(String, String, u32, u32)>, manager: Data<JobManage
 }
 
 fn level(ratio: f64) -> &'static str {
-    let level = PRESSURE_LEVELS.iter().find(|(from, _)| ratio > *from);
-    level.map_or("ok", |(_, name)| *name)
+    PRESSURE_LEVELS.iter().find(|(from, _)| ratio > *from).map_or("ok", |(_, name)| *name)
 }
 
 async fn pressure(path: VertexPath, manager: Data<JobManager>) -> Answer {
     let view = view(&manager, &path.0).await?;
     let subtasks = view.subtasks(view.vertex(&path.1)?);
+
     let worst = subtasks.iter().map(|subtask| subtask.blocked).fold(0.0, f64::max);
     let subtasks = subtasks.iter().map(|subtask| {
         let level = level(subtask.blocked);
@@ -237,6 +246,7 @@ async fn pressure(path: VertexPath, manager: Data<JobManager>) -> Answer {
             "backpressure-level": level,
         })
     });
+
     let at = view.report.as_ref().map_or(0, |report| report.figures.at);
     ok(json!({
         "status": "ok",
@@ -255,6 +265,7 @@ async fn accumulators(path: VertexPath, manager: Data<JobManager>) -> Answer {
 async fn subtask_accumulators(path: VertexPath, manager: Data<JobManager>) -> Answer {
     let view = view(&manager, &path.0).await?;
     let vertex = view.vertex(&path.1)?;
+
     let subtasks = (0..vertex.parallelism).map(|subtask| {
         json!({
             "subtask": subtask,
@@ -277,8 +288,8 @@ fn values(vertex: &PlanVertex, subtask: &SubtaskFigures) -> Vec<(String, f64)> {
         of_task.iter().map(|(id, value)| ((*id).to_owned(), *value)).collect();
     values.push(("accumulateBusyTimeMs".to_owned(), subtask.busy_ms as f64));
     values.push(("accumulateBackPressuredTimeMs".to_owned(), subtask.blocked_ms as f64));
-    let first = vertex.operators.first();
-    if let Some(source) = first.filter(|operator| operator.kind == "source") {
+
+    if let Some(source) = vertex.operators.first().filter(|operator| operator.kind == "source") {
         let name: String =
             source.name.chars().map(|c| if c.is_ascii_alphanumeric() { c } else { '_' }).collect();
         for (id, value) in of_task {
@@ -299,8 +310,9 @@ async fn vertex_metrics(
     let vertex = view.vertex(&path.1)?;
     let subtasks = view.subtasks(vertex);
     let all = subtasks.iter().flat_map(|subtask| {
-        let values = values(vertex, subtask).into_iter();
-        values.map(|(id, value)| (format!("{}.{id}", subtask.subtask), value))
+        values(vertex, subtask)
+            .into_iter()
+            .map(|(id, value)| (format!("{}.{id}", subtask.subtask), value))
     });
     ok(metrics::list(&choice, &all.collect::<Vec<_>>()))
 }
@@ -322,14 +334,19 @@ async fn all_metrics(
 ) -> Answer {
     let view = view(&manager, &path.0).await?;
     let vertex = view.vertex(&path.1)?;
-    let chosen = choice.subtasks.as_deref();
-    let chosen = chosen.map(|text| read_ranges("subtasks", text)).transpose()?;
+
+    let chosen =
+        choice.subtasks.as_deref().map(|text| read_ranges("subtasks", text)).transpose()?;
     let is_chosen = |number: u32| {
-        let chosen = chosen.as_ref();
-        chosen.is_none_or(|chosen| chosen.iter().any(|range| range.contains(&number)))
+        chosen.as_ref().is_none_or(|chosen| chosen.iter().any(|range| range.contains(&number)))
     };
-    let subtasks = view.subtasks(vertex).into_iter().filter(|s| is_chosen(s.subtask));
-    let all: Vec<_> = subtasks.map(|subtask| values(vertex, subtask)).collect();
+
+    let all: Vec<_> = view
+        .subtasks(vertex)
+        .into_iter()
+        .filter(|subtask| is_chosen(subtask.subtask))
+        .map(|subtask| values(vertex, subtask))
+        .collect();
     ok(metrics::aggregate(&choice, &all)?)
 }
 
@@ -348,6 +365,7 @@ async fn times(path: VertexPath, manager: Data<JobManager>) -> Answer {
     let view = view(&manager, &path.0).await?;
     let vertex = view.vertex(&path.1)?;
     let record = &view.record;
+
     let mut timestamps: Map<String, Value> =
         super::view::TASK_STATES.iter().map(|state| ((*state).to_owned(), json!(0))).collect();
     for (state, at) in &record.times {
@@ -356,6 +374,7 @@ async fn times(path: VertexPath, manager: Data<JobManager>) -> Answer {
         }
     }
     timestamps.insert("CREATED".to_owned(), json!(record.submitted));
+
     let subtasks = (0..vertex.parallelism).map(|subtask| {
         json!({
             "subtask": subtask,
@@ -375,12 +394,15 @@ async fn times(path: VertexPath, manager: Data<JobManager>) -> Answer {
 async fn taskmanagers(path: VertexPath, manager: Data<JobManager>) -> Answer {
     let view = view(&manager, &path.0).await?;
     let vertex = view.vertex(&path.1)?;
+
     let mut sites: BTreeMap<(String, String), Vec<&SubtaskFigures>> = BTreeMap::new();
     for subtask in view.subtasks(vertex) {
         let site = view.site(&manager, subtask.subtask);
         sites.entry(site).or_default().push(subtask);
     }
-    let (began, state) = (view.began(), task_state(&view.record));
+
+    let began = view.began();
+    let state = task_state(&view.record);
     let taskmanagers = sites.iter().map(|((id, host), subtasks)| {
         json!({
             "endpoint": host,

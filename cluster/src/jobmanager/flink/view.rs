@@ -1,4 +1,4 @@
-//! A job with Flink's names and statuses, from the record and the report of its master.
+//! A job with Flink's names and statuses, from the cluster state and the report of its master.
 
 use super::FlinkError;
 use crate::jobmanager::jobs::masters::latest_report;
@@ -70,15 +70,18 @@ pub(super) struct JobView {
     subtasks: Arc<Vec<SubtaskFigures>>,
 }
 
-/// Returns the record of a job by its whole id.
+/// Looks up a job in the cluster state by its whole id.
 pub(super) fn record(manager: &JobManager, id: &str) -> Result<JobRecord, FlinkError> {
     if !is_id(id) {
         return Err(FlinkError::bad(format!(
             "Bad request, could not parse parameters: Cannot resolve path parameter (jobid) from value \"{id}\"."
         )));
     }
-    let found = manager.replica.read(|cluster_state| cluster_state.jobs.get(id).cloned());
-    found.ok_or_else(|| FlinkError::missing(format!("Job {id} not found")))
+
+    manager
+        .replica
+        .read(|cluster_state| cluster_state.jobs.get(id).cloned())
+        .ok_or_else(|| FlinkError::missing(format!("Job {id} not found")))
 }
 
 /// Returns a job with the latest report of its master.
@@ -119,7 +122,7 @@ pub(super) fn task_state(record: &JobRecord) -> &'static str {
     }
 }
 
-/// Returns the number of subtasks in each status, all in one.
+/// Returns the number of subtasks in each status: `count` in `state`, and 0 in the others.
 pub(super) fn counts(state: &str, count: u32) -> Value {
     let counts = TASK_STATES.iter().map(|other| {
         let count = if *other == state { count } else { 0 };
@@ -205,29 +208,29 @@ impl JobView {
 
     /// Returns a vertex by Flink's id.
     pub fn vertex(&self, id: &str) -> Result<&PlanVertex, FlinkError> {
-        let mut all = self.vertices().iter();
-        let found = all.find(|vertex| flink_vertex_id(vertex) == id);
-        found.ok_or_else(|| FlinkError::missing(format!("JobVertex {id} not found")))
+        self.vertices()
+            .iter()
+            .find(|vertex| flink_vertex_id(vertex) == id)
+            .ok_or_else(|| FlinkError::missing(format!("JobVertex {id} not found")))
     }
 
     /// Returns the metrics of a vertex's subtasks, in their order.
     pub fn subtasks(&self, vertex: &PlanVertex) -> Vec<&SubtaskFigures> {
-        let all = self.subtasks.iter();
-        all.filter(|subtask| subtask.vertex == vertex.id).collect()
+        self.subtasks.iter().filter(|subtask| subtask.vertex == vertex.id).collect()
     }
 
     /// Returns the start time of the current attempt.
     pub fn began(&self) -> i64 {
-        let times = &self.record.times;
-        let starts = ["INITIALIZING", "RESTARTING"];
-        let starts = starts.iter().filter_map(|state| times.get(*state).copied());
-        starts.max().unwrap_or(self.record.submitted)
+        ["INITIALIZING", "RESTARTING"]
+            .iter()
+            .filter_map(|state| self.record.times.get(*state).copied())
+            .max()
+            .unwrap_or(self.record.submitted)
     }
 
     /// Returns the time at which all subtasks of the current attempt were running.
     fn runs_since(&self) -> Option<i64> {
-        let since = self.record.times.get("RUNNING").copied();
-        since.filter(|since| *since >= self.began())
+        self.record.times.get("RUNNING").copied().filter(|since| *since >= self.began())
     }
 
     /// Returns the milliseconds from the start of the current attempt to its latest metrics.
@@ -256,8 +259,9 @@ impl JobView {
         let workers = &self.record.workers;
         let slots: Vec<u32> = workers.iter().map(|site| site.slots).collect();
         let worker = SubtaskRanges::of_slots(&slots).worker_of(subtask);
-        let id = workers.get(worker as usize).map(|site| site.taskmanager.clone());
-        let id = id.unwrap_or_default();
+
+        let id =
+            workers.get(worker as usize).map(|site| site.taskmanager.clone()).unwrap_or_default();
         let host = manager.sessions.alive().get(&id).map(|(_, report)| report.host.to_string());
         (id, host.unwrap_or_else(|| "(unassigned)".to_owned()))
     }
@@ -276,12 +280,12 @@ pub(super) fn vertex_name(vertex: &PlanVertex) -> String {
 /// Returns the number of slots of all TaskManagers, and of the free ones.
 pub(super) fn slots(manager: &JobManager) -> (u32, u32) {
     let all = taskmanager_statuses(manager);
-    let total = all.iter().map(|one| one.slots).sum();
-    (total, all.iter().map(|one| one.free).sum())
+    let total = all.iter().map(|status| status.slots).sum();
+    let free = all.iter().map(|status| status.free).sum();
+    (total, free)
 }
 
 /// Returns the number of jobs in a status.
 pub(super) fn jobs_in(cluster_state: &ClusterState, state: &str) -> usize {
-    let jobs = cluster_state.jobs.values();
-    jobs.filter(|job| job_state(job) == state).count()
+    cluster_state.jobs.values().filter(|job| job_state(job) == state).count()
 }

@@ -33,6 +33,7 @@ impl Audit {
         if !is_logged || request.headers().contains_key(FORWARDED) {
             return;
         }
+
         let from = request.peer_addr().map(|peer| peer.ip().to_canonical().to_string());
         let line = serde_json::json!({
             "at": Clock::System.now().to_string(),

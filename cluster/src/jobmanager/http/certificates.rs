@@ -26,8 +26,9 @@ impl Clients {
     pub fn new(settings: &JobManagerSettings) -> Result<Self, JobManagerError> {
         let tls = settings.tls.as_ref();
         let jobmanagers = tls.map(|tls| tls.to_jobmanager().client(None));
-        let masters = tls.and_then(|tls| tls.internal.as_ref());
-        let masters = masters.map(|files| files.client(Some(CertificateRole::TaskManager)));
+        let masters = tls
+            .and_then(|tls| tls.internal.as_ref())
+            .map(|files| files.client(Some(CertificateRole::TaskManager)));
         Ok(Clients {
             jobmanagers: client(jobmanagers.transpose()?)?,
             masters: client(masters.transpose()?)?,
@@ -38,27 +39,30 @@ impl Clients {
 /// Creates the clients for the endpoints of regions, in the order in which they are tried. An endpoint may have the
 /// certificate of a public authority, one of the cluster's for its name, or that of any JobManager behind a load balancer.
 pub(crate) fn endpoint_clients(settings: &JobManagerSettings) -> Vec<reqwest::Client> {
-    let of_cluster = |role| settings.tls.as_ref()?.to_jobmanager().client(role).ok();
-    let of_cluster = [None, Some(CertificateRole::JobManager)].map(of_cluster);
-    let all = std::iter::once(None).chain(of_cluster.into_iter().filter(Option::is_some));
-    all.filter_map(|tls| client(tls).ok()).collect()
+    let of_cluster = [None, Some(CertificateRole::JobManager)]
+        .map(|role| settings.tls.as_ref()?.to_jobmanager().client(role).ok());
+    std::iter::once(None)
+        .chain(of_cluster.into_iter().filter(Option::is_some))
+        .filter_map(|tls| client(tls).ok())
+        .collect()
 }
 
 fn client(tls: Option<ClientConfig>) -> Result<reqwest::Client, reqwest::Error> {
-    let client = || {
+    let builder = || {
         reqwest::Client::builder()
             // A proxy would see the token, and may not reach the other processes.
             .no_proxy()
-            // Requests go to the addresses in the record and the settings, and nowhere else.
+            // Requests go to the addresses in the cluster state and the settings, and nowhere else.
             .redirect(reqwest::redirect::Policy::none())
             .dns_resolver(CachingResolver)
             .tcp_nodelay(true)
             .connect_timeout(CONNECT_TIMEOUT)
     };
+
     match tls {
-        Some(tls) => client().https_only(true).tls_backend_preconfigured(tls).build(),
+        Some(tls) => builder().https_only(true).tls_backend_preconfigured(tls).build(),
         // Small systems lack the certificates of public authorities, which plain HTTP doesn't need.
-        None => client().build().or_else(|_| client().tls_certs_only([]).build()),
+        None => builder().build().or_else(|_| builder().tls_certs_only([]).build()),
     }
 }
 
@@ -93,9 +97,9 @@ pub(crate) fn may_come_from(
     if !settings.has_certificates() {
         return true;
     }
-    let host = url.parse::<actix_web::http::Uri>().ok();
-    let host = host.as_ref().and_then(|url| url.host());
-    let host = host.map(|host| host.trim_matches(['[', ']']));
+
+    let uri = url.parse::<actix_web::http::Uri>().ok();
+    let host = uri.as_ref().and_then(|uri| uri.host()).map(|host| host.trim_matches(['[', ']']));
     let shown = request.conn_data::<PeerCertificate>();
     shown.zip(host).is_some_and(|(shown, host)| shown.is_valid_for(host))
 }

@@ -65,9 +65,9 @@ impl Guard {
     ) -> Result<Caller, Refusal> {
         self.check_page(request, needs)?;
         if needs == Permission::Nothing {
-            let name = String::new();
-            return Ok(Caller { name, may: needs });
+            return Ok(Caller { name: String::new(), may: needs });
         }
+
         let peer = request.peer_addr();
         let (name, may) = match header_text(request, header::AUTHORIZATION) {
             Some(given) if has_token(given.as_bytes(), &self.token) => {
@@ -94,6 +94,7 @@ impl Guard {
         if may >= needs {
             return Ok(Caller { name, may });
         }
+
         let refused = match name.as_str() {
             CLUSTER if needs == Permission::JobManager => {
                 "this needs the certificate of a JobManager".to_owned()
@@ -110,6 +111,7 @@ impl Guard {
                 ..Refusal::new(StatusCode::FORBIDDEN, refused)
             });
         }
+
         let reason = "send a token: set TIDEGATE_TOKEN, or the header 'Authorization: Bearer TOKEN'; an admin makes one \
                       with `tidegate token create`";
         Err(Refusal::new(StatusCode::UNAUTHORIZED, reason))
@@ -131,7 +133,8 @@ impl Guard {
     /// Rejects requests of web pages from other servers. Their links may lead to pages of the cluster, but must not change
     /// anything.
     fn check_page(&self, request: &ServiceRequest, needs: Permission) -> Result<(), Refusal> {
-        let linked = || ForeignPage::with_link(request).filter(|_| needs >= Permission::Change);
+        let linked =
+            || if needs >= Permission::Change { ForeignPage::with_link(request) } else { None };
         let reason = match ForeignPage::of(request, self.address).or_else(linked) {
             None => return Ok(()),
             Some(ForeignPage::Host(host)) => {
@@ -149,9 +152,10 @@ impl Guard {
     fn refuse_token(&self, address: Option<IpAddr>) -> Refusal {
         let mut wrong = self.wrong.lock();
         wrong.retain(|_, (since, _)| since.elapsed() < WRONG_TOKEN_INTERVAL);
+
         // A flood from many addresses must not fill the memory.
-        if let Some(address) =
-            address.filter(|a| wrong.len() < MAX_COUNTED_ADDRESSES || wrong.contains_key(a))
+        if let Some(address) = address
+            && (wrong.len() < MAX_COUNTED_ADDRESSES || wrong.contains_key(&address))
         {
             let (_, count) = wrong.entry(address).or_insert((Instant::now(), 0));
             *count += 1;
@@ -159,6 +163,7 @@ impl Guard {
                 return Refusal::new(StatusCode::TOO_MANY_REQUESTS, "too many wrong tokens");
             }
         }
+
         let reason = "this token is not known here, or was removed";
         Refusal::new(StatusCode::UNAUTHORIZED, reason)
     }
@@ -177,6 +182,7 @@ fn is_same_user(peer: SocketAddr, local: SocketAddr) -> bool {
         let sockets = std::fs::read_to_string(table).unwrap_or_default();
         owner_of(&sockets, peer, local.port()) == Some(user)
     };
+
     match peer.ip() {
         // Java opens sockets for both versions of IP. Linux lists them with those of version 6, even where they speak version 4.
         IpAddr::V4(ip) => {
@@ -194,20 +200,20 @@ fn owner_of(sockets: &str, peer: SocketAddr, port: u16) -> Option<u32> {
         IpAddr::V4(ip) => vec![u32::from_ne_bytes(ip.octets())],
         IpAddr::V6(ip) => {
             let octets = ip.octets();
-            let words = octets.as_chunks::<4>().0.iter();
-            words.map(|word| u32::from_ne_bytes(*word)).collect()
+            octets.as_chunks::<4>().0.iter().map(|word| u32::from_ne_bytes(*word)).collect()
         }
     };
     let address: String = words.iter().map(|word| format!("{word:08X}")).collect();
     let address = format!("{address}:{:04X}", peer.port());
     let port = format!(":{port:04X}");
+
     sockets.lines().skip(1).find_map(|line| {
         let fields: Vec<&str> = line.split_whitespace().collect();
         // Linux lists a socket that its owner has closed as one of root's, without an inode.
-        let is_it = fields.get(1) == Some(&address.as_str())
+        let is_match = fields.get(1) == Some(&address.as_str())
             && fields.get(2).is_some_and(|remote| remote.ends_with(&port))
             && fields.get(9).is_some_and(|inode| *inode != "0");
-        is_it.then(|| fields.get(7)?.parse().ok())?
+        if is_match { fields.get(7)?.parse().ok() } else { None }
     })
 }
 

@@ -71,8 +71,7 @@ pub(crate) struct Refusal {
 
 impl Refusal {
     pub fn new(status: StatusCode, reason: impl Into<String>) -> Self {
-        let reason = reason.into();
-        Refusal { status, reason, caller: None }
+        Refusal { status, reason: reason.into(), caller: None }
     }
 }
 

@@ -117,6 +117,7 @@ impl Entry {
         if is_ours {
             return refusal.into();
         }
+
         let text = serde_json::json!({ "errors": [refusal.reason] }).to_string();
         let mut response = HttpResponse::from(refusal).set_body(BoxBody::new(text));
         let json = HeaderValue::from_static("application/json");

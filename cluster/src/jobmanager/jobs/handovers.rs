@@ -5,12 +5,11 @@ use crate::jobmanager::http::failure::Failure;
 use crate::jobmanager::scheduler::log_decision;
 use crate::jobmanager::state::manager::JobManager;
 use crate::jobmanager::state::process_key::master_key;
+use crate::jobmanager::state::sessions::MasterSupport;
 use crate::jobmanager::taskmanagers::{TaskManagerStatus, taskmanager_statuses};
 use crate::registry::{ClusterState, Command, Handover, HandoverChange, JobRecord, NextRun};
 use std::time::Duration;
-use tidegate_actors::cluster_client::{
-    HandoverOptions, HandoverReport, HandoverSupport, JobSpec, MasterReport,
-};
+use tidegate_actors::cluster_client::{HandoverOptions, HandoverReport, JobSpec, MasterReport};
 use tidegate_actors::journal::JobStatus;
 use tidegate_engine::clock::Clock;
 
@@ -19,23 +18,23 @@ const HEARTBEAT_TIMEOUT: Duration = Duration::from_secs(1);
 
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
-/// The longest reason for an abort that the record keeps. A check may have many findings.
+/// The longest reason for an abort that the cluster state keeps. A check may have many findings.
 const MAX_REASON_BYTES: usize = 16 << 10;
 
 /// Rejects an invalid id of a handover.
 pub(crate) fn check_id(id: &str) -> Result<(), Failure> {
-    let invalid =
-        || Failure::Invalid(format!("invalid handover id '{id}': expected 32 hexadecimal digits"));
-    is_id(id).then_some(()).ok_or_else(invalid)
+    if is_id(id) {
+        return Ok(());
+    }
+    Err(Failure::Invalid(format!("invalid handover id '{id}': expected 32 hexadecimal digits")))
 }
 
 /// Returns the TaskManagers on which a job can run: those of its region.
 pub(crate) fn taskmanagers_of(manager: &JobManager, record: &JobRecord) -> Vec<TaskManagerStatus> {
     let mut taskmanagers = taskmanager_statuses(manager);
     if let Some(settings) = &manager.settings.regions {
-        let region = |state: &ClusterState| settings.of_job(state, record).to_owned();
-        let region = manager.replica.read(region);
-        taskmanagers.retain(|one| settings.of_taskmanager(&one.region) == region);
+        let region = manager.replica.read(|state| settings.of_job(state, record).to_owned());
+        taskmanagers.retain(|taskmanager| settings.of_taskmanager(&taskmanager.region) == region);
     }
     taskmanagers
 }
@@ -49,11 +48,17 @@ pub(crate) async fn find_obstacle(
     options: HandoverOptions,
 ) -> Option<String> {
     let support = support_of(manager, id, record).await;
-    let forgetful = support.iter().flatten().flat_map(|support| &support.forgetful);
-    let forgetful: Vec<String> = forgetful.map(|name| format!("'{name}'")).collect();
-    let free: u32 = taskmanagers_of(manager, record).iter().map(|one| one.free).sum();
+    let forgetful: Vec<String> = match &support {
+        MasterSupport::Supported(support) => {
+            support.forgetful.iter().map(|name| format!("'{name}'")).collect()
+        }
+        MasterSupport::Unknown | MasterSupport::Unsupported => Vec::new(),
+    };
+    let free: u32 =
+        taskmanagers_of(manager, record).iter().map(|taskmanager| taskmanager.free).sum();
     // The slots of a handover that is replaced become free.
     let free = free + record.handovers.next_workers().iter().map(|site| site.slots).sum::<u32>();
+
     Some(if !record.spec.checkpoints {
         "the job takes no checkpoints, so it has nothing to resume from; submit it with --checkpoint-dir".to_owned()
     } else if !spec.checkpoints {
@@ -63,11 +68,11 @@ pub(crate) async fn find_obstacle(
             "the job is not running now, but {}; wait, or cancel it and submit the new program with --restore",
             record.status
         )
-    } else if record.is_replaced || support.is_none() {
+    } else if record.is_replaced || matches!(support, MasterSupport::Unknown) {
         "the job is not running now, as its master is being replaced or has not reported; try again in a moment".to_owned()
     } else if !manager.replica.read(ClusterState::knows_handovers) {
         "a JobManager has an older version; update all of them first".to_owned()
-    } else if support == Some(None) {
+    } else if matches!(support, MasterSupport::Unsupported) {
         "the job's program was built before handovers; use `tidegate stop`, and --restore"
             .to_owned()
     } else if record.placement.target.is_some() {
@@ -89,24 +94,20 @@ pub(crate) async fn find_obstacle(
     })
 }
 
-/// Returns the master's support of handovers; `None` if it doesn't report.
-async fn support_of(
-    manager: &JobManager,
-    id: &str,
-    record: &JobRecord,
-) -> Option<Option<HandoverSupport>> {
+/// Returns the master's support of handovers. For a running job, waits briefly for the first heartbeat.
+async fn support_of(manager: &JobManager, id: &str, record: &JobRecord) -> MasterSupport {
     let key = master_key(id, record.run);
     let heard = async {
         loop {
             match manager.sessions.support_of(&key) {
-                None if record.status == JobStatus::Running => {
+                MasterSupport::Unknown if record.status == JobStatus::Running => {
                     tokio::time::sleep(POLL_INTERVAL).await
                 }
                 support => return support,
             }
         }
     };
-    tokio::time::timeout(HEARTBEAT_TIMEOUT, heard).await.ok()?
+    tokio::time::timeout(HEARTBEAT_TIMEOUT, heard).await.unwrap_or(MasterSupport::Unknown)
 }
 
 /// Starts a handover with this id.
@@ -114,10 +115,12 @@ pub(crate) async fn prepare(
     manager: &JobManager,
     job: &str,
     record: &JobRecord,
-    (id, spec, options): (String, JobSpec, HandoverOptions),
+    id: String,
+    spec: JobSpec,
+    options: HandoverOptions,
 ) -> Result<(), Failure> {
-    let (run, spec) = (record.run, Box::new(spec));
-    change(manager, job, HandoverChange::Prepare { id, run, spec, options }).await
+    let prepare = HandoverChange::Prepare { id, run: record.run, spec: Box::new(spec), options };
+    change(manager, job, prepare).await
 }
 
 /// Records a change of a job's handover.
@@ -126,8 +129,7 @@ pub(crate) async fn change(
     job: &str,
     change: HandoverChange,
 ) -> Result<(), Failure> {
-    let (job, at) = (job.to_owned(), Clock::System.now().0);
-    let command = Command::Handover { job, change, at };
+    let command = Command::Handover { job: job.to_owned(), change, at: Clock::System.now().0 };
     log_decision(&command);
     manager.change(command).await
 }
@@ -136,7 +138,8 @@ pub(crate) async fn change(
 pub(crate) async fn hear_next_master(
     manager: &JobManager,
     job: &str,
-    (record, handover): (&JobRecord, &Handover),
+    record: &JobRecord,
+    handover: &Handover,
     report: &mut MasterReport,
 ) -> Result<(), Failure> {
     let run = handover.run;
@@ -144,13 +147,14 @@ pub(crate) async fn hear_next_master(
     if let Some(end) = report.end.take() {
         return change(manager, job, abort(run, record.describe_end_of_run(end))).await;
     }
-    let is_outdated =
-        |next: &&NextRun| (&next.call, next.address) != (&report.call, report.address);
-    if let Some(next) = handover.next.as_ref().filter(is_outdated) {
-        let (call, address) = (report.call.clone(), report.address);
-        let next = NextRun { call, address, ..next.clone() };
+
+    if let Some(next) = &handover.next
+        && (next.call != report.call || next.address != report.address)
+    {
+        let next = NextRun { call: report.call.clone(), address: report.address, ..next.clone() };
         change(manager, job, HandoverChange::Assign(run, next)).await?;
     }
+
     record_step(manager, job, handover, report.handover.take()).await
 }
 

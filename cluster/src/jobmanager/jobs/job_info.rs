@@ -25,7 +25,13 @@ pub(crate) const ROUTES: &[Entry] = &[
         "Returns the program, arguments and configuration of a job, its savepoints and its restarts",
         |r| r.to(info),
     )
-    .answers::<JobInfo>(), get("/tidegate/v1/jobs/{job}/timeline", "Returns the pace of a job's last ten minutes over all runs, with its rescales, upgrades and restarts", |r| r.to(timeline)).answers::<Vec<TimelinePoint>>(),
+    .answers::<JobInfo>(),
+    get(
+        "/tidegate/v1/jobs/{job}/timeline",
+        "Returns the pace of a job's last ten minutes over all runs, with its rescales, upgrades and restarts",
+        |r| r.to(timeline),
+    )
+    .answers::<Vec<TimelinePoint>>(),
     post(
         Change,
         "/tidegate/v1/jobs/{job}/resume",
@@ -81,11 +87,13 @@ async fn timeline(job: Path<String>, manager: Data<JobManager>) -> Answer {
 
 /// Returns the configuration of the user who submitted a job.
 fn configuration(spec: &JobSpec) -> BTreeMap<String, String> {
-    let shown = spec.settings().into_iter().map(|(name, value)| {
-        let value = if is_secret(&name) { HIDDEN.to_owned() } else { hide_in_text(&value) };
-        (name, value)
-    });
-    shown.collect()
+    spec.settings()
+        .into_iter()
+        .map(|(name, value)| {
+            let value = if is_secret(&name) { HIDDEN.to_owned() } else { hide_in_text(&value) };
+            (name, value)
+        })
+        .collect()
 }
 
 #[derive(Deserialize)]

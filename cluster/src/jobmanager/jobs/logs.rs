@@ -54,12 +54,13 @@ pub(crate) const ROUTES: &[Entry] = &[
 ];
 
 async fn store(pieces: Json<Vec<LogPiece>>, manager: Data<JobManager>) -> Answer {
-    let stored = tokio::task::spawn_blocking(move || {
-        let mut pieces = pieces.iter();
-        pieces.try_for_each(|piece| manager.logs.add(&piece.log, &piece.text))
-    });
-    let stored: io::Result<()> = stored.await.map_err(io::Error::other).flatten();
-    stored.map_err(|error| Failure::Invalid(format!("could not store logs: {error}")))?;
+    tokio::task::spawn_blocking(move || {
+        pieces.iter().try_for_each(|piece| manager.logs.add(&piece.log, &piece.text))
+    })
+    .await
+    .map_err(io::Error::other)
+    .flatten()
+    .map_err(|error| Failure::Invalid(format!("could not store logs: {error}")))?;
     Ok(HttpResponse::Ok().finish())
 }
 
@@ -73,17 +74,23 @@ async fn stored_logs(manager: &JobManager, name: &str) -> Vec<(String, String)> 
     if !own.is_empty() {
         return own;
     }
-    let urls = manager.urls().into_iter();
-    let others = urls.filter(|url| *url != manager.settings.url);
+
+    let others = manager.urls().into_iter().filter(|url| *url != manager.settings.url);
     let requests = others.map(|url| async move {
         let url = format!("{url}/tidegate/v1/internal/logs/{name}");
-        let request = manager.clients.jobmanagers.get(url).timeout(STORED_TIMEOUT);
-        let answer = request.bearer_auth(&manager.settings.token).send().await;
-        let text = answer.ok()?.text().await.ok()?;
+        let answer = manager
+            .clients
+            .jobmanagers
+            .get(url)
+            .timeout(STORED_TIMEOUT)
+            .bearer_auth(&manager.settings.token)
+            .send()
+            .await
+            .ok()?;
+        let text = answer.text().await.ok()?;
         serde_json::from_str::<Vec<(String, String)>>(&text).ok()
     });
-    let found = join_all(requests).await.into_iter().flatten();
-    found.max_by_key(Vec::len).unwrap_or_default()
+    join_all(requests).await.into_iter().flatten().max_by_key(Vec::len).unwrap_or_default()
 }
 
 /// Returns the end of a process's log. Its TaskManager sends it with the next report.
@@ -98,17 +105,15 @@ pub(crate) async fn process_log(manager: &JobManager, key: &str) -> String {
             tokio::time::sleep(Duration::from_millis(10)).await;
         }
     }
-    let stored = stored_logs(manager, key).await;
-    let stored = stored.into_iter().find(|(name, _)| name == key);
-    stored.map_or_else(
-        || "(its TaskManager does not answer, and no log is stored)\n".to_owned(),
-        |(_, text)| text,
-    )
+
+    match stored_logs(manager, key).await.into_iter().find(|(name, _)| name == key) {
+        Some((_, text)) => text,
+        None => "(its TaskManager does not answer, and no log is stored)\n".to_owned(),
+    }
 }
 
 fn text_response(text: String) -> HttpResponse {
-    let mut response = HttpResponse::Ok();
-    response.content_type("text/plain; charset=utf-8").body(text)
+    HttpResponse::Ok().content_type("text/plain; charset=utf-8").body(text)
 }
 
 /// Collects the ends of the logs of all processes of a job.
@@ -125,6 +130,7 @@ async fn job_logs(manager: &JobManager, id: &str, record: &JobRecord) -> String 
     let stored = stored_logs(manager, id).await;
     logs.extend(stored.into_iter().filter(|(name, _)| !live.contains(name)));
     logs.sort();
+
     let mut text = String::new();
     if let Some(error) = record.end.as_ref().and_then(|end| end.error.as_ref()) {
         text.push_str(&format!("==> failure <==\n{error}\n\n"));
@@ -145,13 +151,14 @@ async fn log_of_process(name: Path<String>, manager: Data<JobManager>) -> Answer
         let text = stored.into_iter().map(|(_, text)| text).collect();
         return Ok(text_response(text));
     }
+
     let is_known = |id: &str| id.starts_with(&name) && name.len() >= MIN_ID_CHARS;
-    let mut known: BTreeSet<String> = manager.replica.read(|state| {
-        let listed = state.taskmanagers.keys();
-        listed.filter(|id| is_known(id)).cloned().collect()
-    });
+    let mut known: BTreeSet<String> = manager
+        .replica
+        .read(|state| state.taskmanagers.keys().filter(|id| is_known(id)).cloned().collect());
     let alive = manager.sessions.alive();
     known.extend(alive.into_keys().filter(|id| is_known(id)));
+
     match known.first() {
         Some(id) if known.len() == 1 => Ok(text_response(process_log(&manager, id).await)),
         Some(_) => Err(Failure::Missing(format!(
@@ -178,16 +185,18 @@ pub(crate) fn start_sender(manager: &Arc<JobManager>) -> io::Result<()> {
     let managers = JobManagers::new(urls, Some(settings.token.clone()));
     let tls = settings.tls.as_ref().map(TlsSettings::to_jobmanager);
     let managers = Arc::new(managers.with_tls(tls));
+
     let manager = Arc::downgrade(manager);
-    let run = move || send_log(&manager, &managers);
-    let thread = thread::Builder::new().name("tidegate-logs".into());
-    thread.spawn(run).map(drop)
+    thread::Builder::new()
+        .name("tidegate-logs".into())
+        .spawn(move || send_log(&manager, &managers))
+        .map(drop)
 }
 
 fn send_log(manager: &Weak<JobManager>, managers: &Arc<JobManagers>) {
     let mut sender = LogSender::new(managers.clone());
     let mut checked = None::<Instant>;
-    // The thread must not keep the record open after the end of this JobManager.
+    // The thread must not keep the Raft log open after the end of this JobManager.
     while let Some(manager) = manager.upgrade() {
         managers.update_urls(manager.urls());
         let own = crate::log_file::own_file()
@@ -196,6 +205,7 @@ fn send_log(manager: &Weak<JobManager>, managers: &Arc<JobManagers>) {
             manager.logs.delete_old(manager.settings.log_retention);
             checked = Some(Instant::now());
         }
+
         drop(manager);
         sender.send(own.as_slice());
         pause(SEND_INTERVAL);

@@ -29,6 +29,7 @@ pub(crate) async fn latest_report(
     if let Some(report) = manager.reports.fresh(id) {
         return Some(report);
     }
+
     let text = query_master(manager, &master, "/report", REPORT_TIMEOUT).await;
     let report = serde_json::from_str::<JobReport>(&text).ok()?;
     let report = CachedReport::new(Arc::new(report));
@@ -44,8 +45,7 @@ pub(crate) async fn query_master(
     timeout: Duration,
 ) -> String {
     let text = async { master.request_job(manager, path).await?.text().await };
-    let text = tokio::time::timeout(timeout, text).await;
-    text.ok().and_then(Result::ok).unwrap_or_default()
+    tokio::time::timeout(timeout, text).await.ok().and_then(Result::ok).unwrap_or_default()
 }
 
 /// Sends a request to the master of a job, and returns the response as soon as it starts. Its body has no time limit, because it
@@ -55,8 +55,7 @@ pub(crate) async fn start_response(
     job: &str,
     timeout: Duration,
 ) -> Result<reqwest::Response, Failure> {
-    let response = tokio::time::timeout(timeout, request).await;
-    let response = response.map_err(|_| {
+    let response = tokio::time::timeout(timeout, request).await.map_err(|_| {
         Failure::Late(format!(
             "the master of job {job} did not answer within {timeout:?}; `tidegate logs {job}` shows its log"
         ))
@@ -81,6 +80,7 @@ pub(crate) async fn plan_vertices(
         let usual = vertices_with.into_iter().max_by_key(|(_, count)| *count);
         return Ok((plan.vertices, usual.map_or(1, |(parallelism, _)| parallelism)));
     };
+
     let description = &report.description;
     let vertices = description.plan.vertices.clone();
     Ok((vertices, description.settings.parallelism))

@@ -26,12 +26,14 @@ pub(crate) fn find(manager: &JobManager, id: &str) -> Result<(String, JobRecord)
         if let Some(job) = state.jobs.get(id) {
             return Ok((id.to_owned(), job.clone()));
         }
+
         let jobs = state.jobs.iter().filter(|(known, job)| match id {
             // If only one job runs, its id is not needed.
             "current" => job.end.is_none(),
             id => id.len() >= MIN_ID_CHARS && known.starts_with(id),
         });
         let found: Vec<_> = jobs.take(2).collect();
+
         let missing = match (id, &found[..]) {
             (_, [(id, job)]) => return Ok(((*id).clone(), (*job).clone())),
             ("current", []) => "no job runs".to_owned(),
@@ -64,6 +66,7 @@ pub(crate) async fn give_order(
     if record.orders.iter().any(|known| known.order.id == id) {
         return Ok(id);
     }
+
     if id.len() > MAX_ORDER_ID_BYTES {
         let reason = format!("the id of an order has {MAX_ORDER_ID_BYTES} characters at most");
         return Err(Failure::Invalid(reason));
@@ -74,6 +77,7 @@ pub(crate) async fn give_order(
     {
         return Err(Failure::Invalid(format!("the job does not run now: {reason}")));
     }
+
     tracing::debug!(job, run = record.run, order = id, ?action, "recording an order");
     let order = JobOrder { id: id.clone(), action };
     let at = Clock::System.now().0;
@@ -81,7 +85,7 @@ pub(crate) async fn give_order(
     Ok(id)
 }
 
-/// Rejects or rewrites the URL of a savepoint. The job's program may be an older one, which takes it for a local folder.
+/// Rejects or rewrites the URL of a savepoint. The job's program may be an older one, which treats it as a local folder.
 fn resolve_folder(action: &mut OrderAction) -> Result<(), Failure> {
     if let OrderAction::Savepoint { folder: Some(folder) }
     | OrderAction::Stop { folder: Some(folder), .. } = action

@@ -20,12 +20,11 @@ const MAX_QUOTED_CHARS: usize = 2_000;
 
 /// Returns the plan of a job.
 pub(crate) async fn plan_of(manager: &JobManager, spec: &JobSpec) -> Result<Plan, Failure> {
-    let alive = manager.sessions.alive();
-    let taskmanager = alive.keys().min().cloned();
-    let taskmanager = taskmanager.ok_or_else(|| {
+    let taskmanager = manager.sessions.alive().keys().min().cloned().ok_or_else(|| {
         let reason = "could not get the plan of the program: no TaskManager runs; start one first";
         Failure::Invalid(reason.to_owned())
     })?;
+
     let mut arguments = spec.arguments.clone();
     arguments.push("--plan=json".to_owned());
     let key = format!("plan/{}", random_id());
@@ -38,6 +37,7 @@ pub(crate) async fn plan_of(manager: &JobManager, spec: &JobSpec) -> Result<Plan
         folder: spec.folder.clone(),
     };
     manager.sessions.add_errand(&taskmanager, errand);
+
     let began = Instant::now();
     let ended = loop {
         match manager.sessions.end_of(&key) {
@@ -48,25 +48,24 @@ pub(crate) async fn plan_of(manager: &JobManager, spec: &JobSpec) -> Result<Plan
     };
     let text = process_log(manager, &key).await;
     manager.sessions.remove_errand(&key);
+
     let Some(ended) = ended else {
         let reason = format!(
             "could not get the plan of the program within {PLAN_TIMEOUT:?}; see the logs of the TaskManagers"
         );
         return Err(Failure::Invalid(reason));
     };
+
     // The log has other messages, too.
-    let beginnings = text.match_indices('{').map(|(at, _)| &text[at..]);
-    let mut plans = beginnings.filter_map(|text| {
+    let plan = text.match_indices('{').find_map(|(start, _)| {
         // The program may print more after its plan.
-        let mut values = serde_json::Deserializer::from_str(text).into_iter::<Plan>();
-        values.next()?.ok()
+        serde_json::Deserializer::from_str(&text[start..]).into_iter::<Plan>().next()?.ok()
     });
-    let plan = plans.next();
     plan.ok_or_else(|| {
         // Programs print an invalid argument first, and then their usage. A program that could not start has printed nothing.
         let printed: String = text.trim().chars().take(MAX_QUOTED_CHARS).collect();
-        let (status, last) = (ended.status, ended.last_words);
-        let printed = if printed.is_empty() { last } else { printed };
+        let printed = if printed.is_empty() { ended.last_words } else { printed };
+        let status = ended.status;
         Failure::Invalid(format!("the program printed no plan and ended with {status}:\n{printed}"))
     })
 }

@@ -28,7 +28,7 @@ pub(crate) const ROUTES: &[Entry] = &[post(
 )
 .takes::<u32>()];
 
-/// The way in which a job is rescaled.
+/// The options of a request to rescale a job.
 #[derive(Default, Deserialize)]
 #[serde(default, rename_all = "kebab-case")]
 pub(crate) struct RescaleOptions {
@@ -41,16 +41,20 @@ pub(crate) struct RescaleOptions {
 async fn set_parallelism(
     job: Path<String>,
     wanted: Json<u32>,
-    way: Query<RescaleOptions>,
+    options: Query<RescaleOptions>,
     manager: Data<JobManager>,
 ) -> Answer {
-    way.handover.as_deref().map_or(Ok(()), handovers::check_id)?;
+    if let Some(handover) = &options.handover {
+        handovers::check_id(handover)?;
+    }
     let (id, record) = find(&manager, &job)?;
-    if way.handover.as_ref().is_some_and(|id| record.handovers.status(id).is_some()) {
+    // A repeated request finds the handover that it has started.
+    if options.handover.as_ref().is_some_and(|id| record.handovers.status(id).is_some()) {
         return Ok(HttpResponse::Ok().json(Rescaled::Handover));
     }
-    let rescaled = rescale_job(&manager, &id, *wanted, &way).await?;
-    Ok(match way.handover {
+
+    let rescaled = rescale_job(&manager, &id, *wanted, &options).await?;
+    Ok(match options.handover {
         Some(_) => HttpResponse::Ok().json(rescaled),
         None => HttpResponse::Ok().finish(),
     })
@@ -61,16 +65,19 @@ pub(crate) async fn rescale_job(
     manager: &JobManager,
     id: &str,
     wanted: u32,
-    way: &RescaleOptions,
+    options: &RescaleOptions,
 ) -> Result<Rescaled, Failure> {
     let (vertices, default) = plan_vertices(manager, id).await?;
     // Vertices that were rescaled before no longer have the parallelism of the job.
     let changed = find(manager, id)?.1.spec.parallelism;
-    let same = vertices.iter().filter(|vertex| {
-        vertex.parallelism == default && !vertex.is_fixed || changed.contains_key(&vertex.id)
-    });
-    let same: Vec<&PlanVertex> = same.collect();
-    let Some(most) = same.iter().map(|vertex| vertex.max_parallelism).max() else {
+    let affected: Vec<&PlanVertex> = vertices
+        .iter()
+        .filter(|vertex| {
+            vertex.parallelism == default && !vertex.is_fixed || changed.contains_key(&vertex.id)
+        })
+        .collect();
+
+    let Some(most) = affected.iter().map(|vertex| vertex.max_parallelism).max() else {
         let reason = "all operators of this job name their own parallelism";
         return Err(Failure::Invalid(reason.to_owned()));
     };
@@ -79,10 +86,10 @@ pub(crate) async fn rescale_job(
             "the job can have a parallelism of {most} at most, its number of key groups"
         )));
     }
+
     // Some sources and sinks can only have one subtask.
-    let same = same.into_iter();
-    let wanted = same.map(|vertex| (vertex.id, wanted.min(vertex.max_parallelism)));
-    rescale(manager, id, &vertices, wanted.collect(), way).await
+    let wanted = affected.into_iter().map(|vertex| (vertex.id, wanted.min(vertex.max_parallelism)));
+    rescale(manager, id, &vertices, wanted.collect(), options).await
 }
 
 /// Changes the parallelism of some vertices, given by number.
@@ -91,7 +98,7 @@ pub(crate) async fn rescale(
     id: &str,
     vertices: &[PlanVertex],
     wanted: BTreeMap<u32, u32>,
-    way: &RescaleOptions,
+    options: &RescaleOptions,
 ) -> Result<Rescaled, Failure> {
     let parallelism =
         |vertex: &PlanVertex| wanted.get(&vertex.id).copied().unwrap_or(vertex.parallelism);
@@ -104,6 +111,7 @@ pub(crate) async fn rescale(
             )));
         }
     }
+
     let (id, record) = end_earlier_handover(manager, id).await?;
     let present = |vertex: &PlanVertex| {
         *record.spec.parallelism.get(&vertex.id).unwrap_or(&vertex.parallelism)
@@ -111,16 +119,19 @@ pub(crate) async fn rescale(
     if vertices.iter().all(|vertex| parallelism(vertex) == present(vertex)) {
         return Ok(Rescaled::Unchanged);
     }
+
     let mut spec = record.spec.clone();
     spec.parallelism.extend(&wanted);
     spec.slots = vertices.iter().map(parallelism).max().unwrap_or(1);
     spec.subtasks = vertices.iter().map(parallelism).sum();
-    let obstacle = match way.in_place {
-        true => Some("this was requested".to_owned()),
-        false => hand_over(manager, &id, &record, &spec, way.handover.clone()).await?,
-    };
-    let Some(reason) = obstacle else {
-        return Ok(Rescaled::Handover);
+
+    let reason = if options.in_place {
+        "this was requested".to_owned()
+    } else {
+        match hand_over(manager, &id, &record, &spec, options.handover.clone()).await? {
+            HandoverOutcome::Started | HandoverOutcome::Switched => return Ok(Rescaled::Handover),
+            HandoverOutcome::NotPossible(reason) => reason,
+        }
     };
     restart_with(manager, &id, spec).await?;
     Ok(Rescaled::InPlace(reason))
@@ -146,31 +157,44 @@ async fn end_earlier_handover(
     find(manager, &id)
 }
 
-/// Hands a job over to `spec`, or returns the reason why that is not possible. Without an id, waits for the switch.
+/// The outcome of an attempt to rescale a job by a handover.
+enum HandoverOutcome {
+    /// The handover has started, and the client follows it by its id.
+    Started,
+    /// The job has switched to the next run, or a later request has replaced the handover.
+    Switched,
+    /// The handover could not start, or has failed, for this reason. The job has to restart instead.
+    NotPossible(String),
+}
+
+/// Hands a job over to `spec`. Without an id from the client, waits for the switch.
 async fn hand_over(
     manager: &JobManager,
     job: &str,
     record: &JobRecord,
     spec: &JobSpec,
     id: Option<String>,
-) -> Result<Option<String>, Failure> {
-    // The program has proved itself.
+) -> Result<HandoverOutcome, Failure> {
+    // A rescale keeps the program, so it needs no trial.
     let options = HandoverOptions { trial: Some(false), ..HandoverOptions::default() };
     if let Some(obstacle) = find_obstacle(manager, job, record, spec, options).await {
-        return Ok(Some(obstacle));
+        return Ok(HandoverOutcome::NotPossible(obstacle));
     }
-    let (waits, id) = (id.is_none(), id.unwrap_or_else(random_id));
-    handovers::prepare(manager, job, record, (id.clone(), spec.clone(), options)).await?;
-    if !waits {
-        return Ok(None);
+
+    let client_follows = id.is_some();
+    let id = id.unwrap_or_else(random_id);
+    handovers::prepare(manager, job, record, id.clone(), spec.clone(), options).await?;
+    if client_follows {
+        return Ok(HandoverOutcome::Started);
     }
-    wait_for(manager, job, |now| match now.handovers.status(&id) {
-        Some(HandoverStatus::Running(_)) if !now.handovers.can_go_back() => None,
-        // Unless a later request has replaced it.
-        Some(HandoverStatus::Failed(reason)) if now.handovers.current.is_none() => {
-            Some(Some(reason))
+
+    wait_for(manager, job, |record| match record.handovers.status(&id) {
+        Some(HandoverStatus::Running(_)) if !record.handovers.can_go_back() => None,
+        // A handover that a later request has replaced fails, too, but must not cause a restart.
+        Some(HandoverStatus::Failed(reason)) if record.handovers.current.is_none() => {
+            Some(HandoverOutcome::NotPossible(reason))
         }
-        _ => Some(None),
+        _ => Some(HandoverOutcome::Switched),
     })
     .await
 }
@@ -178,13 +202,16 @@ async fn hand_over(
 /// Restarts a job with the parallelism of `spec`.
 async fn restart_with(manager: &JobManager, id: &str, spec: JobSpec) -> Result<(), Failure> {
     let (id, record) = find(manager, id)?;
-    let (slots, taskmanagers) = (spec.slots, taskmanagers_of(manager, &record));
-    let free: u32 = taskmanagers.iter().map(|one| one.free).sum();
+    let slots = spec.slots;
+
+    let taskmanagers = taskmanagers_of(manager, &record);
+    let free: u32 = taskmanagers.iter().map(|taskmanager| taskmanager.free).sum();
     // The job returns its current slots before it resumes.
-    let is_alive = |site: &&WorkerSite| taskmanagers.iter().any(|one| one.id == site.taskmanager);
+    let is_alive = |site: &&WorkerSite| {
+        taskmanagers.iter().any(|taskmanager| taskmanager.id == site.taskmanager)
+    };
     let held: u32 = if has_live_master(&manager.sessions, &id, &record) {
-        let sites = record.workers.iter().filter(is_alive);
-        sites.map(|site| site.slots).sum()
+        record.workers.iter().filter(is_alive).map(|site| site.slots).sum()
     } else {
         0
     };
@@ -194,11 +221,13 @@ async fn restart_with(manager: &JobManager, id: &str, spec: JobSpec) -> Result<(
             free + held
         )));
     }
+
     // A waiting job resumes from its newest checkpoint. It may wait for slots, and a lower parallelism lets it run.
     let waits = record.status != JobStatus::Running;
     if !waits || !record.spec.checkpoints && record.earlier_attempts + record.attempt > 0 {
         take_checkpoint(manager, &id).await?;
     }
+
     tracing::debug!(job = id, run = record.run, slots, "rescaling a job");
     let command = Command::Rescale {
         job: id,
@@ -227,19 +256,19 @@ pub(crate) async fn restart_elsewhere(manager: &JobManager, id: &str) -> Result<
 /// Takes a checkpoint, so that no work is repeated after the restart.
 async fn take_checkpoint(manager: &JobManager, id: &str) -> Result<(), Failure> {
     let order = give_order(manager, id, None, OrderAction::Checkpoint).await?;
-    let taken = wait_for(manager, id, |now| {
-        let asked = now.orders.iter().find(|known| known.order.id == order);
-        let ended = now.end.as_ref().map(|_| Err("the job has ended".to_owned()));
+    let taken = wait_for(manager, id, |record| {
+        let asked = record.orders.iter().find(|known| known.order.id == order);
+        let ended = record.end.as_ref().map(|_| Err("the job has ended".to_owned()));
         asked.and_then(|known| known.answer.clone()).or(ended)
-    });
-    let taken = taken.await?;
-    let refused = |reason| {
+    })
+    .await?;
+
+    taken.map(drop).map_err(|reason| {
         Failure::Invalid(format!("the job can't be restarted without a checkpoint: {reason}"))
-    };
-    taken.map(drop).map_err(refused)
+    })
 }
 
-/// Waits until `result` finds one in the record of a job.
+/// Calls `result` with a job after each change of the cluster state, until it returns a value.
 async fn wait_for<T>(
     manager: &JobManager,
     id: &str,
@@ -251,9 +280,8 @@ async fn wait_for<T>(
         if let Some(result) = result(&find(manager, id)?.1) {
             return Ok(result);
         }
-        let stopping = |_| {
+        changes.changed().await.map_err(|_| {
             Failure::Invalid("could not rescale the job: this JobManager is stopping".to_owned())
-        };
-        changes.changed().await.map_err(stopping)?;
+        })?;
     }
 }

@@ -189,7 +189,6 @@ pub struct JobSummary {
 
 impl JobSummary {
     pub(crate) fn new(id: &str, job: &JobRecord, sessions: &Sessions) -> Self {
-        let problem = || sessions.problem_of(&master_key(id, job.run));
         let error = job.end.as_ref().and_then(|end| end.error.as_ref());
         JobSummary {
             id: id.to_owned(),
@@ -202,7 +201,11 @@ impl JobSummary {
             ended: job.ended,
             waits: job.waits.clone(),
             error: error.map(ToString::to_string),
-            problem: job.end.is_none().then(problem).flatten(),
+            problem: if job.end.is_none() {
+                sessions.problem_of(&master_key(id, job.run))
+            } else {
+                None
+            },
             loss: job.restarts.last().cloned(),
             region: job.placement.region.clone(),
             handover: job.handovers.current.as_ref().map(|current| current.step.to_string()),
@@ -213,10 +216,7 @@ impl JobSummary {
 /// Returns all jobs: the running ones first, and the newest first among them.
 fn summaries(manager: &JobManager) -> Vec<JobSummary> {
     let mut jobs: Vec<JobSummary> = manager.replica.read(|state| {
-        let jobs = state.jobs.iter();
-        let summary =
-            |(id, job): (&String, &JobRecord)| JobSummary::new(id, job, &manager.sessions);
-        jobs.map(summary).collect()
+        state.jobs.iter().map(|(id, job)| JobSummary::new(id, job, &manager.sessions)).collect()
     });
     jobs.sort_by_key(|job| (job.ended.is_some(), std::cmp::Reverse(job.started)));
     jobs
@@ -238,6 +238,7 @@ async fn live(manager: Data<JobManager>) -> HttpResponse {
                 let event = Bytes::from(format!("event: jobs\ndata: {text}\n\n"));
                 return Some((Ok::<_, Infallible>(event), (manager, Some(jobs))));
             }
+
             // Regular comments show both ends that the connection is alive.
             if quiet >= KEEP_ALIVE_INTERVAL {
                 return Some((Ok(Bytes::from_static(b":\n\n")), (manager, sent)));
@@ -247,10 +248,11 @@ async fn live(manager: Data<JobManager>) -> HttpResponse {
         }
         None
     });
-    let mut response = HttpResponse::Ok();
-    response.content_type("text/event-stream");
-    response.insert_header((header::CACHE_CONTROL, "no-store"));
-    response.streaming(events)
+
+    HttpResponse::Ok()
+        .content_type("text/event-stream")
+        .insert_header((header::CACHE_CONTROL, "no-store"))
+        .streaming(events)
 }
 
 /// Rejects an invalid id of a new job, because it is used in file names.
@@ -331,8 +333,12 @@ async fn order(
 async fn answer(path: Path<(String, String)>, manager: Data<JobManager>) -> Answer {
     let (job, order) = path.into_inner();
     let (_, record) = find(&manager, &job)?;
-    let found = record.orders.into_iter().find(|known| known.order.id == order);
-    let found = found.ok_or_else(|| Failure::Missing(format!("job {job} has no order {order}")))?;
+    let found = record
+        .orders
+        .into_iter()
+        .find(|known| known.order.id == order)
+        .ok_or_else(|| Failure::Missing(format!("job {job} has no order {order}")))?;
+
     // A job that has ended answers no more orders.
     let gone = record.end.is_some().then(|| Err("the job ended before that".to_owned()));
     Ok(HttpResponse::Ok().json(found.answer.or(gone)))
@@ -341,9 +347,10 @@ async fn answer(path: Path<(String, String)>, manager: Data<JobManager>) -> Answ
 /// Forwards a request to the job's master. After the end of the job, its last report has the answer.
 async fn forward_to_master(request: HttpRequest, manager: Data<JobManager>) -> Answer {
     let job = request.match_info().get("job").unwrap_or_default();
-    // Behind the job's id, the path is the same at the master.
+    // After the job's id, the path is the same at the master.
     let path = request.path().splitn(6, '/').nth(5).unwrap_or_default();
     let (id, record) = find(&manager, job)?;
+
     if let Some(end) = &record.end {
         let answer = end.last.as_deref().and_then(|last| last_answer(last, path));
         return answer.ok_or_else(|| {
@@ -355,6 +362,7 @@ async fn forward_to_master(request: HttpRequest, manager: Data<JobManager>) -> A
         let reason = record.waits.unwrap_or_else(|| "its processes are starting".to_owned());
         return Err(Failure::Missing(format!("job {id} does not run yet: {reason}")));
     };
+
     let mut path_at_master = String::new();
     if !path.is_empty() {
         path_at_master.push_str(&format!("/{path}"));
@@ -362,6 +370,7 @@ async fn forward_to_master(request: HttpRequest, manager: Data<JobManager>) -> A
     if !request.query_string().is_empty() {
         path_at_master.push_str(&format!("?{}", request.query_string()));
     }
+
     let request = master.request_job(&manager, &path_at_master);
     let timeout =
         if path.ends_with("/flame-graph") { FLAME_GRAPH_TIMEOUT } else { RESPONSE_TIMEOUT };

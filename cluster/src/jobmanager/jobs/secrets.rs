@@ -28,15 +28,17 @@ pub(super) fn is_secret(name: &str) -> bool {
 /// Returns the arguments of a program without secrets.
 pub(super) fn hide_in_arguments(arguments: &[String]) -> Vec<String> {
     let mut follows_secret = false;
-    let shown = arguments.iter().map(|argument| {
-        let is_option = argument.starts_with('-');
-        if std::mem::take(&mut follows_secret) && !is_option {
-            return HIDDEN.to_owned();
-        }
-        follows_secret = is_option && !argument.contains('=') && is_secret(argument);
-        hide_in_text(argument)
-    });
-    shown.collect()
+    arguments
+        .iter()
+        .map(|argument| {
+            let is_option = argument.starts_with('-');
+            if std::mem::take(&mut follows_secret) && !is_option {
+                return HIDDEN.to_owned();
+            }
+            follows_secret = is_option && !argument.contains('=') && is_secret(argument);
+            hide_in_text(argument)
+        })
+        .collect()
 }
 
 /// Returns a text without the passwords of URLs, and without the secrets in pairs such as `password=..`.
@@ -56,8 +58,9 @@ pub(super) fn hide_in_text(text: &str) -> String {
             }
             _ => shown.push_str(&hide_password(piece)),
         }
-        let separator = after.chars().next().map_or(0, char::len_utf8);
-        let (separator, next) = after.split_at(separator);
+
+        let separator_len = after.chars().next().map_or(0, char::len_utf8);
+        let (separator, next) = after.split_at(separator_len);
         shown.push_str(separator);
         rest = next;
     }
@@ -68,9 +71,9 @@ pub(super) fn hide_in_text(text: &str) -> String {
 fn hide_password(text: &str) -> String {
     let hidden = || {
         let (scheme, rest) = text.split_once("://")?;
-        let host = rest.find('/').unwrap_or(rest.len());
-        let (user, _) = rest[..rest[..host].rfind('@')?].split_once(':')?;
-        let host = &rest[rest[..host].rfind('@')?..];
+        let authority_end = rest.find('/').unwrap_or(rest.len());
+        let (credentials, host) = rest.split_at(rest[..authority_end].rfind('@')?);
+        let (user, _) = credentials.split_once(':')?;
         Some(format!("{scheme}://{user}:{HIDDEN}{host}"))
     };
     hidden().unwrap_or_else(|| text.to_owned())

@@ -1,4 +1,4 @@
-//! Adds a job to the record, with the state of the job that it continues.
+//! Adds a job to the cluster state, with the state of the job that it continues.
 
 use crate::jobmanager::http::failure::Failure;
 use crate::jobmanager::regions::check_region;
@@ -8,10 +8,10 @@ use crate::registry::{ClusterState, Command, Origin, Refused};
 use tidegate_actors::cluster_client::{JOB_REGION_VARIABLE, JobSpec};
 use tidegate_engine::clock::Clock;
 
-/// The plans for one start. Each further one means that another request was faster.
+/// The most attempts to plan one start. A plan becomes outdated if another request is faster.
 const MAX_PLANS: usize = 20;
 
-/// Adds a job to the record. A repeated request has no second effect. Fails if another job has the same id.
+/// Adds a job to the cluster state. A repeated request has no second effect. Fails if another job has the same id.
 pub(crate) async fn add_job(
     manager: &JobManager,
     id: &str,
@@ -29,11 +29,12 @@ pub(crate) async fn add_job(
             tracing::debug!(job = id, from = restore_location(&spec.arguments), "submitted a job");
         }
         match manager.change(command).await {
-            // The next plan sees which job the record has.
+            // The next round checks which job the cluster state has under this id.
             Ok(()) | Err(Failure::Refused(Refused::Outdated(_))) => {}
             Err(failure) => return Err(failure),
         }
     }
+
     Err(Failure::Conflict(format!(
         "could not submit the job: others with the name '{}' keep starting; try again",
         spec.name
@@ -50,7 +51,7 @@ pub(crate) fn is_same_submission(one: &JobSpec, other: &JobSpec) -> bool {
     one.has_program_of(&other)
 }
 
-/// Returns the command that adds the job; `None` if the record has it.
+/// Returns the command that adds the job; `None` if the cluster state has it.
 fn plan(
     manager: &JobManager,
     state: &ClusterState,
@@ -77,8 +78,10 @@ fn plan(
 }
 
 fn check_chosen_region(manager: &JobManager, spec: &JobSpec) -> Result<(), Failure> {
-    let checked = spec.region().map(|region| check_region(manager, region));
-    checked.transpose().map(drop).map_err(|error| Failure::Invalid(error.to_string()))
+    if let Some(region) = spec.region() {
+        check_region(manager, region).map_err(|error| Failure::Invalid(error.to_string()))?;
+    }
+    Ok(())
 }
 
 /// Lets a job start in the region that has its checkpoint. `active` is `None` on a cluster without regions.

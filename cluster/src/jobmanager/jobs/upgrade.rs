@@ -46,16 +46,20 @@ async fn upgrade(
     request: Json<UpgradeRequest>,
     manager: Data<JobManager>,
 ) -> Answer {
-    let ((job, handover), UpgradeRequest { spec, options }) =
-        (path.into_inner(), request.into_inner());
+    let (job, handover) = path.into_inner();
+    let UpgradeRequest { spec, options } = request.into_inner();
     check_id(&handover)?;
     let (id, record) = find(&manager, &job)?;
+    // A repeated request finds the handover that it has started.
     if record.handovers.status(&handover).is_some() {
         return Ok(HttpResponse::Ok().finish());
     }
+
     let refuse = |reason: &str| Failure::Invalid(format!("could not upgrade job {id}: {reason}"));
-    let spec = spec.or_else(|| record.handovers.previous.as_deref().cloned());
-    let mut spec = spec.ok_or_else(|| refuse("it has had no upgrade that could be rolled back"))?;
+    // A request without a program is a rollback.
+    let mut spec = spec
+        .or_else(|| record.handovers.previous.as_deref().cloned())
+        .ok_or_else(|| refuse("it has had no upgrade that could be rolled back"))?;
     check_environment(&spec)?;
     if query.allow_non_restored_state {
         spec.arguments = allowing_non_restored_state(&spec.arguments);
@@ -70,6 +74,7 @@ async fn upgrade(
     if changes && let Some(reason) = find_obstacle(&manager, &id, &record, &spec, options).await {
         return Err(refuse(&reason));
     }
-    prepare(&manager, &id, &record, (handover, spec, options)).await?;
+
+    prepare(&manager, &id, &record, handover, spec, options).await?;
     Ok(HttpResponse::Ok().finish())
 }

@@ -41,10 +41,12 @@ impl Streak {
 /// Checks the JobManagers for as long as this process runs.
 pub(crate) async fn run(manager: Arc<JobManager>) {
     let settings = manager.settings.availability;
-    let (alarm_delay, timeout) = (settings.leader_alarm_delay, settings.instance_timeout);
+    let alarm_delay = settings.leader_alarm_delay;
+    let timeout = settings.instance_timeout;
     let mut has_leader = Streak::new(true);
     let mut answers = HashMap::<u64, Streak>::new();
     let mut transfers = Transfers::default();
+
     loop {
         tokio::time::sleep(settings.heartbeat_interval).await;
         // Followers don't talk to each other until an election.
@@ -60,6 +62,7 @@ pub(crate) async fn run(manager: Arc<JobManager>) {
             answers.clear();
             continue;
         }
+
         let members = statuses(&manager).await;
         note_differences(&manager, &members);
         let lagging = manager.replica.group().lagging;
@@ -73,16 +76,18 @@ pub(crate) async fn run(manager: Arc<JobManager>) {
                     "JobManager {id} at {url} is lost: it has not answered for {timeout:?}"
                 );
             }
+
             let rank = leader_rank(&manager, &member.region, member.standby);
             let is_stable = streak.since.elapsed() >= timeout && !lagging.contains(id);
             if rank < my_rank && member.can_lead() && is_stable {
                 successors.push((rank, *id));
             }
         }
-        let Some(((is_far, _), id)) = successors.into_iter().min() else {
+
+        let Some((rank, id)) = successors.into_iter().min() else {
             continue;
         };
-        let (attempts, reason) = if is_far == my_rank.0 {
+        let (attempts, reason) = if rank.is_far == my_rank.is_far {
             (1, "this one is a standby")
         } else {
             (MAX_DISTANT_ATTEMPTS, "it is in the active region")
@@ -117,7 +122,10 @@ impl Transfers {
 /// Notes the members whose settings for regions differ from this leader's, for the status.
 fn note_differences(manager: &JobManager, members: &[MemberStatus]) {
     let hash = manager.settings.regions.as_ref().map(RegionSettings::hash);
-    let differing = members.iter().filter(|one| one.alive && one.regions_hash != hash);
-    let differing = differing.map(|member| member.id).collect();
+    let differing = members
+        .iter()
+        .filter(|member| member.alive && member.regions_hash != hash)
+        .map(|member| member.id)
+        .collect();
     manager.view_regions(|_, lead| lead.differing_members = differing);
 }

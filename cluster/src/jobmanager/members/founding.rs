@@ -1,4 +1,4 @@
-//! The start of a JobManager without a record: it founds a cluster, or joins one.
+//! The start of a JobManager without a cluster state: it founds a cluster, or joins one.
 //!
 //! A JobManager that has lost its disk looks like a new one, and must not vote under its old number. So a cluster is only
 //! founded after all of its first members have answered that they are new, too.
@@ -22,17 +22,19 @@ const REQUEST_TIMEOUT: Duration = Duration::from_secs(1);
 /// The time after which a waiting JobManager logs the reason.
 const NOTICE_DELAY: Duration = Duration::from_secs(5);
 
-/// Waits until this JobManager can found or join a cluster. Returns its first record, and the members that it has to know.
+/// Waits until this JobManager can found or join a cluster. Returns its first cluster state, and the members that it has to know.
 pub(crate) async fn birth(
     settings: &JobManagerSettings,
     listener: &TcpListener,
     client: &reqwest::Client,
 ) -> Result<(Birth, BTreeMap<u64, Member>), JobManagerError> {
     check_url(settings)?;
+
     let reason = "this JobManager waits for the others, to found a cluster or to join theirs";
     let outside = Outside::serve(settings, listener, reason.to_owned(), true)?;
     let found = decide(settings, client).await;
     outside.stop().await;
+
     // The server may have changed this mode of the shared socket.
     listener.set_nonblocking(true)?;
     found
@@ -51,9 +53,11 @@ fn is_same(one: &str, other: &str) -> bool {
 fn check_url(settings: &JobManagerSettings) -> Result<(), JobManagerError> {
     let url = &settings.url;
     let has_others = settings.members.iter().any(|other| !is_same(other, url));
-    let host = url.parse::<Uri>().ok();
-    let host = host.as_ref().and_then(|url| url.host());
-    let host = host.and_then(|host| host.trim_matches(['[', ']']).parse::<IpAddr>().ok());
+    let uri = url.parse::<Uri>().ok();
+    let host = uri
+        .as_ref()
+        .and_then(|uri| uri.host())
+        .and_then(|host| host.trim_matches(['[', ']']).parse::<IpAddr>().ok());
     if has_others && host.is_some_and(|host| host.is_unspecified()) {
         return Err(settings.not_among_members());
     }
@@ -65,15 +69,17 @@ async fn decide(
     client: &reqwest::Client,
 ) -> Result<(Birth, BTreeMap<u64, Member>), JobManagerError> {
     let me = Member { url: settings.url.clone(), region: settings.region.clone() };
-    let others = settings.members.iter();
-    let others: Vec<&String> = others.filter(|url| !is_same(url, &me.url)).collect();
+    let others: Vec<&String> =
+        settings.members.iter().filter(|url| !is_same(url, &me.url)).collect();
     let is_listed = others.len() < settings.members.len() || others.is_empty();
     // All first members run this, so exactly one of them must found the cluster.
     let is_first = others.iter().all(|other| me.url < **other);
+
     let began = Instant::now();
     let mut has_warned = false;
     loop {
-        let (mut silent, mut has_cluster) = (Vec::new(), false);
+        let mut silent = Vec::new();
+        let mut has_cluster = false;
         for other in &others {
             match request_founding(other, settings, client).await {
                 Some(Founding::New) => {}
@@ -89,12 +95,13 @@ async fn decide(
                 None => silent.push(other.as_str()),
             }
         }
+
         let is_late = began.elapsed() > NOTICE_DELAY;
         // An unlisted JobManager may only join a cluster: the others would not wait for it to found one.
         if !is_listed && !has_cluster && (silent.is_empty() || is_late) {
             return Err(settings.not_among_members());
         }
-        // A silent member may have a record, so all must answer before a cluster is founded.
+        // A silent member may have a cluster state, so all must answer before a cluster is founded.
         if silent.is_empty() && !has_cluster && is_first {
             let first = ClusterState {
                 members: BTreeMap::from([(1, me.clone())]),
@@ -104,6 +111,7 @@ async fn decide(
             tracing::debug!(url = me.url, "founding a cluster");
             return Ok((Birth { id: 1, first }, BTreeMap::new()));
         }
+
         if !has_warned && !silent.is_empty() && is_late {
             has_warned = true;
             tracing::warn!(
@@ -115,14 +123,19 @@ async fn decide(
     }
 }
 
-/// Requests whether another JobManager has a record. Returns `None` if it does not answer.
+/// Requests whether another JobManager has a cluster state. Returns `None` if it does not answer.
 async fn request_founding(
     other: &str,
     settings: &JobManagerSettings,
     client: &reqwest::Client,
 ) -> Option<Founding> {
-    let request = client.get(format!("{other}{FOUNDING_PATH}")).timeout(REQUEST_TIMEOUT);
-    let answer = request.bearer_auth(&settings.token).send().await.ok()?;
+    let answer = client
+        .get(format!("{other}{FOUNDING_PATH}"))
+        .timeout(REQUEST_TIMEOUT)
+        .bearer_auth(&settings.token)
+        .send()
+        .await
+        .ok()?;
     let text = answer.error_for_status().ok()?.text().await.ok()?;
     serde_json::from_str(&text).ok()
 }
@@ -133,11 +146,16 @@ async fn join(
     settings: &JobManagerSettings,
     client: &reqwest::Client,
 ) -> Option<Admission> {
-    let request = client.post(format!("{other}{JOIN_PATH}"));
-    let request = request.bearer_auth(&settings.token).timeout(5 * REQUEST_TIMEOUT);
-    let request = request.header("content-type", "application/json");
-    let sent = request.body(serde_json::to_vec(me).ok()?).send().await.ok()?;
-    let text = sent.error_for_status().ok()?.text().await.ok()?;
+    let answer = client
+        .post(format!("{other}{JOIN_PATH}"))
+        .bearer_auth(&settings.token)
+        .timeout(5 * REQUEST_TIMEOUT)
+        .header("content-type", "application/json")
+        .body(serde_json::to_vec(me).ok()?)
+        .send()
+        .await
+        .ok()?;
+    let text = answer.error_for_status().ok()?.text().await.ok()?;
     serde_json::from_str(&text).ok()
 }
 

@@ -1,7 +1,7 @@
 //! Removes JobManagers from the cluster.
 //!
 //! A majority of the old members must store the removal, and the leaving member may be needed for that. So it leaves the
-//! Raft group first and the record afterwards: a member that is missing in the record has to exit.
+//! Raft group first and the cluster state afterwards: a member that the cluster state doesn't list has to exit.
 
 use super::member_status::{MemberStatus, statuses, transfer_leadership};
 use crate::jobmanager::forward;
@@ -27,6 +27,7 @@ pub(super) async fn leave(id: Path<u64>, manager: Data<JobManager>) -> Answer {
     let id = id.into_inner();
     // Two removals at the same time could remove the majority.
     let _guard = manager.membership.lock().await;
+
     let members = manager.replica.read(|state| state.members.clone());
     if !members.contains_key(&id) {
         let has_left = id > 0 && manager.replica.read(|state| state.has_left(id));
@@ -46,11 +47,13 @@ pub(super) async fn leave(id: Path<u64>, manager: Data<JobManager>) -> Answer {
     if let Some(reason) = refusal(&known, &manager.replica.group(), id) {
         return Err(Failure::Invalid(reason));
     }
+
     tracing::debug!(member = id, "removing a JobManager");
     let deadline = Instant::now() + REMOVAL_TIMEOUT;
     if id == manager.replica.id() {
         return leave_as_leader(&manager, id, deadline).await;
     }
+
     while manager.replica.group().contains(id) {
         if !manager.replica.leadership().leads {
             return Err(Unconfirmed::NotLeader.into());
@@ -65,6 +68,7 @@ pub(super) async fn leave(id: Path<u64>, manager: Data<JobManager>) -> Answer {
         manager.replica.change_member(MemberChange::Leave(id));
         tokio::time::sleep(POLL_INTERVAL).await;
     }
+
     manager.change(Command::Leave { id }).await?;
     Ok(HttpResponse::Ok().finish())
 }
@@ -72,14 +76,17 @@ pub(super) async fn leave(id: Path<u64>, manager: Data<JobManager>) -> Answer {
 /// Returns the reason why a JobManager can't leave: without it, or already now, no majority answers.
 fn refusal(members: &[MemberStatus], group: &Group, id: u64) -> Option<String> {
     let answers = |voter: &&u64| members.iter().any(|m| m.id == **voter && m.alive);
-    let (all, alive) = (group.voters.len(), group.voters.iter().filter(answers).count());
+    let all = group.voters.len();
+    let alive = group.voters.iter().filter(answers).count();
     if 2 * alive <= all {
         return Some(format!(
             "could not remove JobManager {id}: a majority of all {all} must agree, and {alive} answer; start the others first"
         ));
     }
+
     let others = group.voters.iter().filter(|voter| **voter != id);
-    let (all, alive) = (others.clone().count(), others.filter(answers).count());
+    let all = others.clone().count();
+    let alive = others.filter(answers).count();
     (2 * alive <= all).then(|| {
         format!(
             "without JobManager {id}, only {alive} of {all} would answer, and they decide by majority; start another one first, \
@@ -101,24 +108,31 @@ async fn leave_as_leader(manager: &JobManager, id: u64, deadline: Instant) -> An
         }
         tokio::time::sleep(POLL_INTERVAL).await;
     }
+
     let reason = "could not remove the leader: no other JobManager takes the lead; `tidegate members` shows which of them answer";
     Err(Failure::Late(reason.to_owned()))
 }
 
 /// Returns `true` if another JobManager no longer lists this one. A removed member receives no messages, so it has to ask.
 pub(super) async fn was_removed(manager: &JobManager) -> bool {
-    let (me, group) = (manager.replica.id(), manager.replica.group());
+    let me = manager.replica.id();
+    let group = manager.replica.group();
     // A joining member knows no group at first.
     if group.voters.is_empty() || group.contains(me) {
         return false;
     }
+
     for url in manager.urls().iter().filter(|url| **url != manager.settings.url) {
-        let request = manager.clients.jobmanagers.get(format!("{url}/tidegate/v1/members"));
-        let request = request.timeout(REQUEST_TIMEOUT).bearer_auth(&manager.settings.token);
+        let request = manager
+            .clients
+            .jobmanagers
+            .get(format!("{url}/tidegate/v1/members"))
+            .timeout(REQUEST_TIMEOUT)
+            .bearer_auth(&manager.settings.token);
         let answer = async { request.send().await?.error_for_status()?.text().await };
-        let members = answer.await.ok().map(|text| serde_json::from_str(&text));
-        if let Some(Ok(members)) = members {
-            let members: Vec<MemberStatus> = members;
+        if let Ok(text) = answer.await
+            && let Ok(members) = serde_json::from_str::<Vec<MemberStatus>>(&text)
+        {
             return members.iter().all(|member| member.id != me);
         }
     }

@@ -73,6 +73,7 @@ pub(crate) fn own_status(manager: &JobManager) -> MemberStatus {
     let known = manager.replica.read(|state| state.members.get(&id).cloned());
     let (url, region) =
         known.map(|member| (manager.settings.url_of(&member), member.region)).unwrap_or_default();
+
     MemberStatus {
         id,
         url,
@@ -109,14 +110,21 @@ pub(crate) async fn statuses(manager: &JobManager) -> Vec<MemberStatus> {
             found.push(own_status(manager));
             continue;
         }
+
         let url = manager.settings.url_of(&member);
-        let request = manager.clients.jobmanagers.get(format!("{url}/tidegate/v1/members/self"));
-        let request = request.timeout(REQUEST_TIMEOUT);
-        let answer = request.bearer_auth(&manager.settings.token).send().await;
+        let answer = manager
+            .clients
+            .jobmanagers
+            .get(format!("{url}/tidegate/v1/members/self"))
+            .timeout(REQUEST_TIMEOUT)
+            .bearer_auth(&manager.settings.token)
+            .send()
+            .await;
         let (text, problem) = match answer {
             Ok(answer) => (answer.text().await.unwrap_or_default(), None),
             Err(error) => (String::new(), Some(root_cause(&error))),
         };
+
         let status: Option<MemberStatus> = serde_json::from_str(&text).ok();
         // After the loss of a disk, a JobManager with a new number may answer at the same address.
         let alive = status.as_ref().filter(|status| status.id == id);
@@ -141,24 +149,34 @@ pub(crate) async fn statuses(manager: &JobManager) -> Vec<MemberStatus> {
     found
 }
 
-/// Returns the rank of a JobManager as a leader, the lowest first: those of the active region, and among them primaries.
-pub(crate) fn leader_rank(manager: &JobManager, region: &str, is_standby: bool) -> (bool, bool) {
+/// The rank of a JobManager as a leader, the lowest first: those of the active region, and among them primaries.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct LeaderRank {
+    /// `true` outside of the active region.
+    pub is_far: bool,
+    pub is_standby: bool,
+}
+
+/// Returns the rank of a JobManager in `region`.
+pub(crate) fn leader_rank(manager: &JobManager, region: &str, is_standby: bool) -> LeaderRank {
     let is_far = manager.settings.regions.as_ref().is_some_and(|settings| {
-        let is_far =
-            |state: &ClusterState| settings.of_member(state, region) != settings.active(state);
-        manager.replica.read(is_far)
+        manager.replica.read(|state| settings.of_member(state, region) != settings.active(state))
     });
-    (is_far, is_standby)
+    LeaderRank { is_far, is_standby }
 }
 
 /// Transfers the leadership to a voter that answers, if possible to a primary in the active region. Returns `false` if
 /// there is none.
 pub(crate) async fn transfer_leadership(manager: &JobManager) -> bool {
-    let candidates = statuses(manager).await.into_iter().filter(MemberStatus::can_lead);
-    let rank = |member: &MemberStatus| leader_rank(manager, &member.region, member.standby);
-    let Some(next) = candidates.min_by_key(rank) else {
+    let next = statuses(manager)
+        .await
+        .into_iter()
+        .filter(MemberStatus::can_lead)
+        .min_by_key(|member| leader_rank(manager, &member.region, member.standby));
+    let Some(next) = next else {
         return false;
     };
+
     tracing::debug!(member = next.id, "transferring the leadership");
     manager.replica.transfer(next.id);
     true

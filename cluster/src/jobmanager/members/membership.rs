@@ -1,4 +1,4 @@
-//! Changes the voters of Raft to the members of the record, one at a time, so that a majority always remains.
+//! Changes the voters of Raft to the members in the cluster state, one at a time, so that a majority always remains.
 
 use super::leaving::was_removed;
 use super::member_status::transfer_leadership;
@@ -16,21 +16,21 @@ const POLL_INTERVAL: Duration = Duration::from_millis(50);
 /// The voters that the exclusion of a region leaves at least. Fewer would survive no loss, not even after its return.
 const MIN_VOTERS: usize = 3;
 
-/// The next change towards the members of the record.
+/// The next change towards the members in the cluster state.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Step {
     Change(MemberChange),
-    /// Removes a member from the record, because its JobManager has joined again under a new number.
+    /// Removes a member from the cluster state, because its JobManager has joined again under a new number.
     Forget(u64),
     /// Transfers the leadership, because this JobManager is leaving.
     TransferLeadership,
 }
 
-/// Reconciles the voters with the record for as long as this process runs.
+/// Reconciles the voters with the cluster state for as long as this process runs.
 pub(crate) async fn run(manager: Arc<JobManager>) {
     loop {
         tokio::time::sleep(POLL_INTERVAL).await;
-        // During a removal, the member is in the record and not in the group, and would be added again.
+        // During a removal, the member is in the cluster state and not in the group, and would be added again.
         let Ok(_guard) = manager.membership.try_lock() else {
             continue;
         };
@@ -42,6 +42,7 @@ pub(crate) async fn run(manager: Arc<JobManager>) {
             }
             continue;
         }
+
         let group = manager.replica.group();
         let me = manager.replica.id();
         let next = manager
@@ -50,6 +51,7 @@ pub(crate) async fn run(manager: Arc<JobManager>) {
         if let Some(step) = &next {
             tracing::debug!(?step, "changing the members");
         }
+
         match next {
             Some(Step::Change(change)) => manager.replica.change_member(change),
             Some(Step::TransferLeadership) => {
@@ -68,10 +70,9 @@ pub(crate) async fn run(manager: Arc<JobManager>) {
     }
 }
 
-/// Returns the next version of the record, if all members support it.
+/// Returns the next version of the cluster state, if all members support it.
 fn next_version(manager: &JobManager) -> Option<u32> {
     let known = manager.versions.lock();
-    let known = known;
     let version_of = |id| {
         if id == manager.replica.id() {
             Some(version::supported())
@@ -79,6 +80,7 @@ fn next_version(manager: &JobManager) -> Option<u32> {
             known.get(&id).copied()
         }
     };
+
     manager.replica.read(|state| {
         let members = state.members.keys().copied();
         version::next(state.version, members, version_of)
@@ -87,12 +89,15 @@ fn next_version(manager: &JobManager) -> Option<u32> {
 
 /// Returns the members in excluded regions.
 fn excluded_members(state: &ClusterState) -> Vec<u64> {
-    let members = state.members.iter();
-    let excluded = members.filter(|(_, member)| state.regions.is_excluded(&member.region));
-    excluded.map(|(id, _)| *id).collect()
+    state
+        .members
+        .iter()
+        .filter(|(_, member)| state.regions.is_excluded(&member.region))
+        .map(|(id, _)| *id)
+        .collect()
 }
 
-/// Returns the next step, until the group has exactly the members of the record. The `excluded` ones don't vote.
+/// Returns the next step, until the group has exactly the members in the cluster state. The `excluded` ones don't vote.
 fn next_step(
     members: &BTreeMap<u64, Member>,
     excluded: &[u64],
@@ -104,10 +109,12 @@ fn next_step(
     if group.voters.is_empty() {
         return None;
     }
-    // New members are learners first: a voter without the record only makes a majority harder to reach.
+
+    // New members are learners first: a voter without the cluster state only makes a majority harder to reach.
     if let Some(new) = members.keys().find(|id| !known(id)) {
         return Some(Step::Change(MemberChange::Listen(*new)));
     }
+
     let ready = group
         .learners
         .iter()
@@ -115,24 +122,27 @@ fn next_step(
     if let Some((ready, _)) = ready {
         return Some(Step::Change(MemberChange::Vote(*ready)));
     }
-    // The others then survive one more loss.
-    let mut silent = excluded.iter().filter(|id| **id != me);
-    if let Some(silent) = silent.find(|id| group.voters.contains(id))
+
+    // Voters of an excluded region become learners, so that the remaining voters survive one more loss.
+    if let Some(silent) = excluded.iter().find(|id| **id != me && group.voters.contains(id))
         && group.voters.len() > MIN_VOTERS
     {
         return Some(Step::Change(MemberChange::Listen(*silent)));
     }
+
     // A JobManager that lost its disk has joined again with a new number and its old address.
     let replaced = members.iter().find(|(id, member)| {
-        let newer = members.range(*id + 1..);
-        let mut same = newer.filter(|(_, newer)| newer.address() == member.address());
-        same.any(|(newer, _)| group.voters.contains(newer))
+        members
+            .range(*id + 1..)
+            .filter(|(_, newer)| newer.address() == member.address())
+            .any(|(newer, _)| group.voters.contains(newer))
     });
     if let Some((replaced, _)) = replaced {
         return Some(Step::Forget(*replaced));
     }
-    let mut all = group.voters.iter().chain(group.learners.keys());
-    let gone = *all.find(|id| !members.contains_key(id))?;
+
+    let gone =
+        *group.voters.iter().chain(group.learners.keys()).find(|id| !members.contains_key(id))?;
     Some(if gone == me {
         Step::TransferLeadership
     } else {

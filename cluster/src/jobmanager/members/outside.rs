@@ -44,7 +44,7 @@ pub(crate) struct Outside {
 }
 
 impl Outside {
-    /// Answers requests at `listener` with a reason. `is_new` is `true` if this JobManager has no record, which the others
+    /// Answers requests at `listener` with a reason. `is_new` is `true` if this JobManager has no cluster state, which the others
     /// have to know before they found a cluster.
     pub fn serve(
         settings: &JobManagerSettings,
@@ -69,6 +69,7 @@ impl Outside {
                 }
             }
         };
+
         let app = move || {
             let reason = reason.clone();
             let ready = reason.clone();
@@ -87,8 +88,12 @@ impl Outside {
                     async move { HttpResponse::ServiceUnavailable().body(text) }
                 }))
         };
-        let server = HttpServer::new(app).workers(1).disable_signals();
-        let server = server.on_connect(keep_certificate).shutdown_timeout(1);
+
+        let server = HttpServer::new(app)
+            .workers(1)
+            .disable_signals()
+            .on_connect(keep_certificate)
+            .shutdown_timeout(1);
         let shared = listener.try_clone()?;
         let server: Server = match certificates::server(settings)? {
             Some(tls) => server.listen_rustls_0_23(shared, tls)?.run(),

@@ -12,7 +12,7 @@ use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
 /// The path at which a JobManager receives the messages.
 pub(crate) const PATH: &str = "/tidegate/v1/internal/raft";
 
-/// The header with the latest version of the record that the sender supports.
+/// The header with the latest version of the cluster state that the sender supports.
 pub(crate) const VERSION: &str = "x-tidegate-version";
 
 /// The most messages in a request. Later ones are dropped, because Raft sends them again.
@@ -51,15 +51,21 @@ async fn send_to(manager: Arc<JobManager>, to: u64, mut messages: UnboundedRecei
             // Without this report, Raft would wait for the snapshot, and send this member nothing more.
             manager.replica.snapshot_sent(to, false);
         }
+
         let has_snapshot = batch.iter().any(WireMessage::has_snapshot);
         let sent = async {
             let url = manager.url(to)?;
             let body = codec::encode(&batch).ok()?;
-            let request = manager.clients.jobmanagers.post(format!("{url}{PATH}"));
-            let request = request.bearer_auth(&manager.settings.token).body(body);
-            let request = request.header(VERSION, version::supported());
-            // A snapshot of the whole record may take longer.
+            let request = manager
+                .clients
+                .jobmanagers
+                .post(format!("{url}{PATH}"))
+                .bearer_auth(&manager.settings.token)
+                .body(body)
+                .header(VERSION, version::supported());
+            // A snapshot of the whole cluster state may take longer.
             let request = if has_snapshot { request } else { request.timeout(REQUEST_TIMEOUT) };
+
             let answer = request.send().await.ok()?;
             // The receiver knows that this JobManager was removed.
             if answer.status() == reqwest::StatusCode::GONE {
@@ -67,6 +73,7 @@ async fn send_to(manager: Arc<JobManager>, to: u64, mut messages: UnboundedRecei
             }
             answer.error_for_status().ok()
         };
+
         let arrived = sent.await.is_some();
         if has_snapshot {
             manager.replica.snapshot_sent(to, arrived);

@@ -17,7 +17,7 @@ pub(crate) const ROUTES: &[Entry] = &[
         Permission::JobManager,
         FOUNDING_PATH,
         "Returns whether this JobManager has a record",
-        |r| r.to(has_record),
+        |r| r.to(has_cluster_state),
     )
     .local(),
     post(Permission::JobManager, JOIN_PATH, "Adds a JobManager to the cluster", |r| r.to(join)),
@@ -40,7 +40,7 @@ pub(crate) const ROUTES: &[Entry] = &[
     ),
 ];
 
-async fn has_record() -> HttpResponse {
+async fn has_cluster_state() -> HttpResponse {
     HttpResponse::Ok().json(Founding::Member)
 }
 
@@ -55,18 +55,18 @@ pub(crate) fn asks_for_itself(
     member.map_or(true, |member| may_come_from(&manager.settings, request, &member.url))
 }
 
-/// Adds a JobManager to the record, and returns its number.
+/// Adds a JobManager to the cluster state, and returns its number.
 async fn join(member: Json<Member>, manager: Data<JobManager>) -> Answer {
     let member = member.into_inner();
-    let join = Command::Join { member: member.clone() };
-    manager.change(join).await?;
+    manager.change(Command::Join { member: member.clone() }).await?;
+
     let members = manager.replica.read(|state| state.members.clone());
     // A repeated request may have added this URL twice. The newest number is valid.
-    let mut mine = members.iter().filter(|(_, known)| **known == member);
-    let id = mine.next_back().map(|(id, _)| *id);
-    let id = id.ok_or_else(|| {
-        Failure::Missing("this JobManager was removed while it joined; start it again".to_owned())
-    })?;
+    let Some((&id, _)) = members.iter().rfind(|(_, known)| **known == member) else {
+        let reason = "this JobManager was removed while it joined; start it again";
+        return Err(Failure::Missing(reason.to_owned()));
+    };
+
     tracing::debug!(member = id, url = member.url, "admitted a JobManager");
     Ok(HttpResponse::Ok().json(Admission { id, members }))
 }

@@ -28,10 +28,11 @@ impl<'a> Families<'a> {
                 }
                 continue;
             }
+
             let series = &mut self.0.entry(name).or_default().series;
             match (line.split_once('{'), line.split_once(' ')) {
                 _ if label.is_empty() => series.push_str(line),
-                // A brace behind the first space belongs to no label.
+                // A brace after the first space belongs to no label.
                 (Some((metric, rest)), _) if !metric.contains(' ') => {
                     let _ = write!(series, "{metric}{{{label},{rest}");
                 }

@@ -17,6 +17,7 @@ pub(super) fn render(manager: &JobManager) -> Option<String> {
         ..sample("", "generation", &[], generation as f64)
     }];
     let mut times = Vec::new();
+
     manager.view_regions(|view, lead| {
         let status = status_of(view, lead);
         for region in &status.regions {
@@ -25,6 +26,7 @@ pub(super) fn render(manager: &JobManager) -> Option<String> {
         samples.extend(status.jobs.iter().filter_map(|job| lag_of(view, job)));
         let interval = view.settings.replication_interval.as_secs_f64();
         samples.push(sample("replication", "interval.seconds", &[], interval));
+
         let recorded = &view.cluster_state.regions;
         for (kind, count, of_kind) in [
             ("planned", recorded.planned_moves, &lead.move_times),
@@ -35,6 +37,7 @@ pub(super) fn render(manager: &JobManager) -> Option<String> {
             times.push(summary("region", "move.seconds", &labels, of_kind));
         }
     })?;
+
     Some(render_prometheus(&samples) + &in_seconds(&render_prometheus(&times)))
 }
 
@@ -49,6 +52,7 @@ fn add_region(
     let gauge = |name, value: u32| sample("region", name, &labels, f64::from(value));
     let stats = lead.copies.stats.get(&region.name).cloned().unwrap_or_default();
     let missing = lead.copies.missing_bytes(&region.name);
+
     samples.extend([
         gauge("up", region.is_healthy.into()),
         gauge("active", (region.role == "active").into()),
@@ -65,10 +69,13 @@ fn add_region(
 
 /// Returns the work that a job with checkpoints would repeat. Without a copy, that is all of it.
 fn lag_of(view: &RegionView<'_>, job: &JobRegionStatus) -> Option<MetricSample> {
-    let record = view.cluster_state.jobs.get(&job.id);
-    let record = record.filter(|record| record.spec.checkpoints && record.run > 0)?;
-    let all = (view.now - record.submitted).max(0) as u64;
-    let seconds = job.copy_age_ms.unwrap_or(all) as f64 / 1000.0;
+    let record = view
+        .cluster_state
+        .jobs
+        .get(&job.id)
+        .filter(|record| record.spec.checkpoints && record.run > 0)?;
+    let job_age_ms = (view.now - record.submitted).max(0) as u64;
+    let seconds = job.copy_age_ms.unwrap_or(job_age_ms) as f64 / 1000.0;
     let labels = [("job_id", job.id.as_str()), ("job_name", job.name.as_str())];
     Some(sample("replication", "lag.seconds", &labels, seconds))
 }
@@ -89,11 +96,14 @@ fn in_seconds(text: &str) -> String {
     let convert = |line: &str| {
         let (series, value) = line.rsplit_once(' ')?;
         let is_time = !line.starts_with('#') && !series.split('{').next()?.ends_with("_count");
-        let millis: f64 = value.parse().ok().filter(|_| is_time)?;
+        if !is_time {
+            return None;
+        }
+        let millis: f64 = value.parse().ok()?;
         Some(format!("{series} {}\n", millis / 1000.0))
     };
-    let lines = text.lines();
-    lines.map(|line| convert(line).unwrap_or_else(|| format!("{line}\n"))).collect()
+
+    text.lines().map(|line| convert(line).unwrap_or_else(|| format!("{line}\n"))).collect()
 }
 
 #[cfg(test)]

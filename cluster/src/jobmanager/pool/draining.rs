@@ -23,6 +23,7 @@ pub(in crate::jobmanager) async fn run(manager: Arc<JobManager>) {
         if !manager.replica.leadership().leads {
             continue;
         }
+
         for job in find_movable_jobs(&manager) {
             let manager = manager.clone();
             moves.entry(job.clone()).or_insert_with(|| {
@@ -43,18 +44,20 @@ fn find_movable_jobs(manager: &JobManager) -> Vec<String> {
     if pool.kept().count() == pool.instances.len() {
         return Vec::new();
     }
-    let statuses = taskmanager_statuses(manager).into_iter();
-    let (draining, others): (Vec<_>, Vec<_>) =
-        statuses.partition(|one| pool.is_leaving(&one.instance));
-    let mut free: u32 = others.iter().map(|one| one.free).sum();
+
+    let (draining, others): (Vec<_>, Vec<_>) = taskmanager_statuses(manager)
+        .into_iter()
+        .partition(|taskmanager| pool.is_leaving(&taskmanager.instance));
+    let mut free: u32 = others.iter().map(|taskmanager| taskmanager.free).sum();
+
     let mut movable = Vec::new();
     manager.replica.read(|state| {
         for (id, job) in &state.jobs {
-            let is_affected = draining.iter().any(|one| runs_on(job, &one.id));
+            let is_affected = draining.iter().any(|taskmanager| runs_on(job, &taskmanager.id));
             let stays = job
                 .workers
                 .iter()
-                .filter(|site| others.iter().any(|one| one.id == site.taskmanager));
+                .filter(|site| others.iter().any(|taskmanager| taskmanager.id == site.taskmanager));
             let needed = job.spec.slots.saturating_sub(stays.map(|site| site.slots).sum());
             if is_affected && job.spec.checkpoints && needed <= free {
                 free -= needed;
@@ -72,7 +75,7 @@ pub(super) fn runs_on(job: &JobRecord, taskmanager: &str) -> bool {
     job.end.is_none() && workers.chain(&job.master).any(|site| site == taskmanager)
 }
 
-/// Returns `true` if a TaskManager is to exit now. It waits for jobs that have no checkpoints or no room elsewhere.
+/// Returns `true` if a TaskManager should exit now. It waits for jobs that have no checkpoints or no room elsewhere.
 pub(in crate::jobmanager) fn must_exit(
     manager: &JobManager,
     id: &str,

@@ -24,9 +24,9 @@ pub(super) enum Step {
     Add(u32),
     /// Drains the instances above the maximum.
     Drain(Vec<String>),
-    /// Removes an instance that has ended from the record.
+    /// Removes an instance that has ended from the cluster state.
     Dismiss(String),
-    /// Deletes an instance that the record doesn't have any more.
+    /// Deletes an instance that the cluster state doesn't have any more.
     Delete(String),
 }
 
@@ -57,17 +57,19 @@ pub(super) struct View {
 impl View {
     /// Returns the steps that bring desired and actual state together. If nothing differs, there are none.
     pub fn next_steps(&self) -> Vec<Step> {
-        // A later leader has started those with higher numbers than this record knows.
+        // Instances with numbers that this cluster state doesn't know stay: a later leader has started them.
         let removed = self
             .actual
             .keys()
             .filter(|name| self.pool.has_removed(name) && !self.actual[*name].is_deleted);
         let mut steps: Vec<Step> = removed.cloned().map(Step::Delete).collect();
+
         let kept = self.pool.kept().count();
         if kept > self.max {
             steps.push(Step::Drain(least_used(&self.pool, &self.reporting, kept - self.max)));
             return steps;
         }
+
         let mut room = self.max.saturating_sub(self.count_live());
         for (name, instance) in &self.pool.instances {
             match self.step_for(name, instance) {
@@ -79,6 +81,7 @@ impl View {
                 step => steps.extend(step),
             }
         }
+
         if kept < self.min {
             steps.push(Step::Add((self.min - kept) as u32));
         }
@@ -86,10 +89,10 @@ impl View {
     }
 
     fn count_live(&self) -> usize {
-        let is_live = |one: &&InstanceStatus| {
-            matches!(one.phase, InstancePhase::Pending | InstancePhase::Running)
-                && !self.lost.contains(&one.name)
-                && !one.is_deleted
+        let is_live = |status: &&InstanceStatus| {
+            matches!(status.phase, InstancePhase::Pending | InstancePhase::Running)
+                && !self.lost.contains(&status.name)
+                && !status.is_deleted
         };
         self.actual.values().filter(is_live).count()
     }
@@ -104,6 +107,7 @@ impl View {
         if instance.draining.is_some() {
             return (!runs || is_abandoned).then(|| Step::Dismiss(name.clone()));
         }
+
         let message = status.map_or("", |status| &status.message);
         let reason = match phase {
             InstancePhase::Incomplete => return Some(Step::Create(name.clone())),
@@ -126,8 +130,10 @@ impl View {
     }
 
     fn is_young(&self, name: &str) -> bool {
-        let instance = self.pool.instances.get(name);
-        instance.is_some_and(|instance| self.now - instance.created < START_WINDOW_MS)
+        self.pool
+            .instances
+            .get(name)
+            .is_some_and(|instance| self.now - instance.created < START_WINDOW_MS)
     }
 
     fn is_last_attempt(&self, name: &str) -> bool {
@@ -138,7 +144,7 @@ impl View {
     /// Returns the number of failed attempts in a row that ends with this instance.
     pub fn failed_attempts(&self, name: &str) -> u32 {
         let has_failed =
-            self.actual.get(name).is_some_and(|one| one.phase == InstancePhase::Failed);
+            self.actual.get(name).is_some_and(|status| status.phase == InstancePhase::Failed);
         if (has_failed || self.abandoned.contains(name)) && self.is_young(name) {
             self.failures.get(name).unwrap_or(&0) + 1
         } else {
@@ -154,25 +160,34 @@ impl View {
     /// Returns `true` for an instance with another template than that of all JobManagers.
     pub fn is_outdated(&self, name: &str) -> bool {
         let hashes = self.actual.get(name).zip(self.template_hash.as_ref());
-        hashes.is_some_and(|(one, current)| one.template_hash != *current)
+        hashes.is_some_and(|(status, current)| status.template_hash != *current)
     }
 
     /// Replaces one outdated instance, which shows that the new template works. The others follow together, so that a job
     /// doesn't restart once for each.
     fn replace_outdated(&self) -> Vec<Step> {
-        let all = least_used(&self.pool, &self.reporting, usize::MAX).into_iter();
-        let (outdated, current): (Vec<_>, Vec<_>) = all.partition(|name| self.is_outdated(name));
+        let (outdated, current): (Vec<_>, Vec<_>) =
+            least_used(&self.pool, &self.reporting, usize::MAX)
+                .into_iter()
+                .partition(|name| self.is_outdated(name));
         if !current.iter().all(|name| self.reporting.contains_key(name)) {
             return Vec::new();
         }
+
         // A busy instance stays until its replacement runs, so both count towards the maximum.
         let is_idle = |name: &&String| self.reporting.get(*name).is_none_or(|used| *used == 0);
         let room = self.max.saturating_sub(self.pool.instances.len())
             + outdated.iter().filter(is_idle).count();
         let count = if current.is_empty() { room.min(1) } else { room };
-        let replace =
-            |name| Step::Replace { name, reason: "its image or settings are outdated".to_owned() };
-        outdated.into_iter().take(count).map(replace).collect()
+
+        outdated
+            .into_iter()
+            .take(count)
+            .map(|name| Step::Replace {
+                name,
+                reason: "its image or settings are outdated".to_owned(),
+            })
+            .collect()
     }
 }
 

@@ -1,4 +1,4 @@
-//! The leader's loop that creates and deletes TaskManagers. A new leader needs only the record to continue it.
+//! The leader's loop that creates and deletes TaskManagers. A new leader needs only the cluster state to continue it.
 
 use super::draining::runs_on;
 use super::plan::{MAX_ATTEMPTS, Step, View};
@@ -14,10 +14,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-/// The time between two checks whether the record has changed.
+/// The time between two checks whether the cluster state has changed.
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
-/// The time between two comparisons while the record stays the same.
+/// The time between two comparisons while the cluster state stays the same.
 const LIST_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The delay after the platform has rejected a TaskManager, for example because of a quota.
@@ -38,11 +38,13 @@ pub(in crate::jobmanager) async fn run(
         let leads = manager.replica.leadership().leads;
         manager.replica.read(|state| (leads, state.pool.clone(), state.lacks_slots()))
     };
+
     loop {
         let before = inputs();
         let problems =
             reconciler.reconcile().await.unwrap_or_else(|error| vec![problem("", &error)]);
         manager.set_pool_problems(problems);
+
         let ended = Instant::now();
         loop {
             tokio::time::sleep(POLL_INTERVAL).await;
@@ -61,7 +63,7 @@ fn problem(instance: &str, error: &OrchestratorError) -> PoolProblem {
     }
 }
 
-/// The observations of a leader that the record doesn't have.
+/// The observations of a leader that the cluster state doesn't have.
 #[derive(Default)]
 struct Memory {
     /// The time since which each instance runs without a report.
@@ -93,11 +95,14 @@ impl Reconciler<'_> {
         if self.manager.template_hash.get().is_none() {
             let _ = self.manager.template_hash.set(self.orchestrator.template_hash().await?);
         }
+
+        // A leader that was replaced unnoticed must not start or stop TaskManagers.
         let may_act = replica.leadership().leads && replica.read(|state| state.keeps_history());
         if !may_act || replica.confirm().await.is_err() {
             self.memory = Memory::default();
             return Ok(Vec::new());
         }
+
         let mut view = self.observe(self.orchestrator.list_instances().await?);
         view.template_hash = self.agreed_template(&view).await;
         self.note_attempts(&view);
@@ -119,28 +124,32 @@ impl Reconciler<'_> {
     fn observe(&mut self, actual: Vec<InstanceStatus>) -> View {
         let reporting = used_slots(self.manager);
         let (pool, lacks_slots, lost) = self.manager.replica.read(|state| {
-            let lost = state
+            let lost: BTreeSet<String> = state
                 .taskmanagers
                 .values()
-                .filter(|one| one.lost.is_some() && !reporting.contains_key(&one.instance));
-            let lost: BTreeSet<String> = lost.map(|one| one.instance.clone()).collect();
+                .filter(|known| known.lost.is_some() && !reporting.contains_key(&known.instance))
+                .map(|known| known.instance.clone())
+                .collect();
             (state.pool.clone(), state.lacks_slots(), lost)
         });
+
         let memory = &mut self.memory;
         let silent_before = std::mem::take(&mut memory.silent);
-        let is_silent = |one: &&InstanceStatus| {
-            one.phase == InstancePhase::Running && !reporting.contains_key(&one.name)
+        let is_silent = |status: &&InstanceStatus| {
+            status.phase == InstancePhase::Running && !reporting.contains_key(&status.name)
         };
-        for one in actual.iter().filter(is_silent) {
-            let since = silent_before.get(&one.name).copied();
-            memory.silent.insert(one.name.clone(), since.unwrap_or_else(Instant::now));
-            if lost.contains(&one.name) && !one.machine.is_empty() {
-                memory.lost_machines.insert(one.machine.clone(), Instant::now());
+        for status in actual.iter().filter(is_silent) {
+            let since = silent_before.get(&status.name).copied();
+            memory.silent.insert(status.name.clone(), since.unwrap_or_else(Instant::now));
+            if lost.contains(&status.name) && !status.machine.is_empty() {
+                memory.lost_machines.insert(status.machine.clone(), Instant::now());
             }
         }
+
         memory.lost_machines.retain(|_, at| at.elapsed() < AVOIDANCE_TIME);
         memory.rejections.retain(|_, (at, _)| at.elapsed() < REJECTION_DELAY);
         memory.failures.retain(|name, _| pool.instances.contains_key(name));
+
         let timeout = self.manager.settings.availability.instance_timeout;
         let abandoned = memory.silent.iter().filter(|(_, since)| since.elapsed() > timeout);
         let reports = self.manager.sessions.alive().into_values();
@@ -151,7 +160,7 @@ impl Reconciler<'_> {
                 .filter_map(|(_, report)| report.is_stopping.then_some(report.instance))
                 .collect(),
             abandoned: abandoned.map(|(name, _)| name.clone()).collect(),
-            actual: actual.into_iter().map(|one| (one.name.clone(), one)).collect(),
+            actual: actual.into_iter().map(|status| (status.name.clone(), status)).collect(),
             failures: memory.failures.clone(),
             template_hash: None,
             now: now(),
@@ -166,13 +175,16 @@ impl Reconciler<'_> {
     /// change of the leader would otherwise replace all TaskManagers.
     async fn agreed_template(&self, view: &View) -> Option<String> {
         let hash = self.manager.template_hash.get()?;
-        view.actual.values().find(|one| one.template_hash != *hash)?;
+        if view.actual.values().all(|status| status.template_hash == *hash) {
+            return None;
+        }
+
         let members = statuses(self.manager).await;
         let all_agree = members.iter().all(|member| member.template_hash.as_ref() == Some(hash));
         all_agree.then(|| hash.clone())
     }
 
-    /// Performs a step. If the record doesn't accept a change, the next comparison finds the same difference.
+    /// Performs a step. If the cluster state doesn't accept a change, the next comparison finds the same difference.
     async fn perform(
         &mut self,
         step: &Step,
@@ -200,6 +212,7 @@ impl Reconciler<'_> {
             Step::Add(count) => (*count, Vec::new()),
             Step::Drain(names) => (0, names.clone()),
         };
+
         let resize = Command::Resize { last_instance: *last_instance, add, drain, at: now() };
         if self.manager.change(resize).await.is_ok() {
             *last_instance += u64::from(add);
@@ -207,7 +220,7 @@ impl Reconciler<'_> {
         Ok(())
     }
 
-    /// Remembers the work of each instance. It has moved on by the time that the platform names the reason for an eviction.
+    /// Remembers the attempts that each instance runs. When the platform reports an eviction, the jobs have already moved.
     fn note_attempts(&mut self, view: &View) {
         self.manager.replica.read(|state| {
             for (taskmanager, TaskManagerRecord { instance, .. }) in &state.taskmanagers {
@@ -224,7 +237,7 @@ impl Reconciler<'_> {
         });
     }
 
-    /// Removes an instance from the record. Its reason is saved first, as it ends with the pod.
+    /// Removes an instance from the cluster state. Stores the reason for an eviction, which is lost when the pod is deleted.
     async fn dismiss(&mut self, name: &str, view: &View) {
         let failed = view.actual.get(name).filter(|status| status.phase == InstancePhase::Failed);
         match failed {
@@ -233,7 +246,9 @@ impl Reconciler<'_> {
         }
 
         // It may have been replaced at its SIGTERM, before that was known to be a failure.
-        if let Some(successor) = self.memory.successors.remove(name).filter(|_| failed.is_some()) {
+        if let Some(successor) = self.memory.successors.remove(name)
+            && failed.is_some()
+        {
             self.memory.failures.insert(successor, view.failed_attempts(name));
         }
 
@@ -250,6 +265,7 @@ impl Reconciler<'_> {
         if let Some((_, error)) = self.memory.rejections.get(name) {
             return Err(error.clone());
         }
+
         let spec = InstanceSpec {
             name: name.to_owned(),
             jobmanagers: self.manager.urls(),
@@ -274,10 +290,18 @@ fn describe_problems(view: &View) -> Vec<PoolProblem> {
         let is_lasting = view.must_back_off(name);
         let reason = match phase {
             _ if is_lasting => {
-                let cause = if *phase == InstancePhase::Failed { message } else { "it runs, and does not report" };
-                format!("{MAX_ATTEMPTS} attempts have failed, and the next one follows after 5 min: {cause}")
+                let cause = if *phase == InstancePhase::Failed {
+                    message
+                } else {
+                    "it runs, and does not report"
+                };
+                format!(
+                    "{MAX_ATTEMPTS} attempts have failed, and the next one follows after 5 min: {cause}"
+                )
             }
-            InstancePhase::Pending if !message.is_empty() && !view.reporting.contains_key(name) => format!("it has not started yet: {message}"),
+            InstancePhase::Pending if !message.is_empty() && !view.reporting.contains_key(name) => {
+                format!("it has not started yet: {message}")
+            }
             _ if view.is_outdated(name) && view.pool.kept().count() >= view.max => {
                 "it is outdated, and its replacement needs room; raise taskmanager.instances.max".to_owned()
             }

@@ -34,8 +34,7 @@ async fn needed(manager: Data<JobManager>) -> HttpResponse {
 fn needed_programs(state: &ClusterState) -> BTreeSet<String> {
     let of_jobs = state.jobs.values().flat_map(JobRecord::artifacts);
     let stored = state.programs.values().map(|program| &program.artifact);
-    let all = of_jobs.chain(stored);
-    all.map(|hash| hash.to_lowercase()).collect()
+    of_jobs.chain(stored).map(|hash| hash.to_lowercase()).collect()
 }
 
 /// Checks the programs for as long as this process runs.
@@ -51,15 +50,15 @@ pub(crate) async fn run(manager: Arc<JobManager>) {
 /// disk.
 async fn fetch_missing(manager: &JobManager) {
     let named: BTreeSet<String> = manager.replica.read(|state| {
-        let jobs = state.jobs.values().filter(|job| job.end.is_none());
-        let of_jobs = jobs.flat_map(JobRecord::artifacts);
+        let of_jobs =
+            state.jobs.values().filter(|job| job.end.is_none()).flat_map(JobRecord::artifacts);
         let stored = state.programs.values().map(|program| &program.artifact);
         of_jobs.chain(stored).cloned().collect()
     });
+
     for hash in named {
-        let path = manager.programs.path(&hash);
-        let is_here = path.map_or(true, |path| path.is_file());
-        if !is_here && let Some(answer) = fetch_from_others(manager, &hash).await {
+        let is_missing = manager.programs.path(&hash).is_ok_and(|path| !path.is_file());
+        if is_missing && let Some(answer) = fetch_from_others(manager, &hash).await {
             let pieces = answer.bytes_stream().map_err(|error| error.to_string());
             if let Err(error) = manager.programs.store(Some(&hash), pieces).await {
                 tracing::warn!("could not keep a copy of the program {hash}: {error}");
@@ -74,6 +73,7 @@ async fn delete_unneeded(manager: &JobManager) {
     if program_files::find_unneeded(folder, &known).is_empty() {
         return;
     }
+
     // This JobManager may lack the latest jobs, and others may use the same folder. So the leader's list decides.
     if let Some(needed) = leaders_list(manager).await {
         program_files::delete(&program_files::find_unneeded(folder, &needed));
@@ -84,8 +84,15 @@ async fn delete_unneeded(manager: &JobManager) {
 async fn leaders_list(manager: &JobManager) -> Option<BTreeSet<String>> {
     let leader = manager.url(manager.replica.leadership().leader)?;
     let url = format!("{leader}{}", program_files::PATH);
-    let request = manager.clients.jobmanagers.get(url).timeout(REQUEST_TIMEOUT);
-    let answer = request.bearer_auth(&manager.settings.token).send().await;
-    let answer = answer.ok()?.error_for_status().ok()?;
+    let answer = manager
+        .clients
+        .jobmanagers
+        .get(url)
+        .timeout(REQUEST_TIMEOUT)
+        .bearer_auth(&manager.settings.token)
+        .send()
+        .await
+        .and_then(reqwest::Response::error_for_status)
+        .ok()?;
     serde_json::from_str(&answer.text().await.ok()?).ok()
 }

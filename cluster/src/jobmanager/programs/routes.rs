@@ -79,8 +79,10 @@ async fn store(
 
 /// Rejects a program that is too large before any of it is read.
 pub(crate) fn check_length(request: &ServiceRequest) -> Result<(), ArtifactError> {
-    let length = request.headers().get(header::CONTENT_LENGTH);
-    let length = length.and_then(|value| value.to_str().ok()?.parse::<u64>().ok());
+    let length = request
+        .headers()
+        .get(header::CONTENT_LENGTH)
+        .and_then(|value| value.to_str().ok()?.parse::<u64>().ok());
     if length.is_some_and(|length| length > MAX_PROGRAM_BYTES) {
         return Err(ArtifactError::TooLarge);
     }
@@ -110,11 +112,13 @@ async fn store_copy(
 
 /// Copies a program to the other JobManagers, so that it survives the loss of this one.
 pub(crate) async fn share(manager: &Data<JobManager>, hash: &str) {
-    let (manager, hash) = (manager.clone().into_inner(), hash.to_owned());
+    let manager = manager.clone().into_inner();
+    let hash = hash.to_owned();
     let copies = actix_rt::spawn(async move {
         let others = others(&manager);
         join_all(others.iter().map(|url| copy_to(&manager, url, &hash))).await;
     });
+
     // The copies continue in the background. A JobManager that hangs must not delay the job.
     let _ = tokio::time::timeout(COPY_TIMEOUT, copies).await;
 }
@@ -122,35 +126,46 @@ pub(crate) async fn share(manager: &Data<JobManager>, hash: &str) {
 /// Returns the URLs of the other JobManagers.
 fn others(manager: &JobManager) -> Vec<String> {
     let members = manager.replica.read(|state| state.members.clone());
-    let others = members.iter().filter(|(id, _)| **id != manager.replica.id());
-    others.map(|(_, member)| manager.settings.url_of(member)).collect()
+    members
+        .iter()
+        .filter(|(id, _)| **id != manager.replica.id())
+        .map(|(_, member)| manager.settings.url_of(member))
+        .collect()
 }
 
 /// Returns `true` if a JobManager has a program, and `None` if it does not answer.
-async fn has(manager: &JobManager, jobmanager: &str, hash: &str) -> Option<bool> {
+async fn has_program(manager: &JobManager, jobmanager: &str, hash: &str) -> Option<bool> {
     let url = format!("{jobmanager}/tidegate/v1/artifacts/{hash}");
-    let asked = manager.clients.jobmanagers.get(url).timeout(REQUEST_TIMEOUT);
-    let asked = asked.bearer_auth(&manager.settings.token);
-    let answer = asked.send().await.ok()?;
+    let answer = manager
+        .clients
+        .jobmanagers
+        .get(url)
+        .timeout(REQUEST_TIMEOUT)
+        .bearer_auth(&manager.settings.token)
+        .send()
+        .await
+        .ok()?;
     answer.text().await.ok().map(|text| text == "true")
 }
 
 /// Copies a program to a JobManager that doesn't have it.
 async fn copy_to(manager: &JobManager, jobmanager: &str, hash: &str) {
     // A JobManager that does not answer fetches the program itself later.
-    if has(manager, jobmanager, hash).await != Some(false) {
+    if has_program(manager, jobmanager, hash).await != Some(false) {
         return;
     }
     let Ok(path) = manager.programs.path(hash) else {
         return;
     };
+
     if let Ok(file) = tokio::fs::File::open(&path).await {
-        let copy = manager
+        let request = manager
             .clients
             .jobmanagers
-            .put(format!("{jobmanager}/tidegate/v1/internal/artifacts/{hash}"));
-        let copy = copy.body(reqwest::Body::wrap_stream(chunks(file)));
-        if let Err(error) = copy.bearer_auth(&manager.settings.token).send().await {
+            .put(format!("{jobmanager}/tidegate/v1/internal/artifacts/{hash}"))
+            .body(reqwest::Body::wrap_stream(chunks(file)))
+            .bearer_auth(&manager.settings.token);
+        if let Err(error) = request.send().await {
             tracing::warn!("could not copy a program to {jobmanager}: {error}");
         }
     }
@@ -162,12 +177,14 @@ pub(crate) async fn fetch_from_others(
     hash: &str,
 ) -> Option<reqwest::Response> {
     for jobmanager in others(manager) {
-        if has(manager, &jobmanager, hash).await == Some(true) {
-            let asked = manager
+        if has_program(manager, &jobmanager, hash).await == Some(true) {
+            let answer = manager
                 .clients
                 .jobmanagers
-                .get(format!("{jobmanager}/tidegate/v1/internal/artifacts/{hash}"));
-            let answer = asked.bearer_auth(&manager.settings.token).send().await;
+                .get(format!("{jobmanager}/tidegate/v1/internal/artifacts/{hash}"))
+                .bearer_auth(&manager.settings.token)
+                .send()
+                .await;
             if let Some(answer) = answer.ok().filter(|answer| answer.status().is_success()) {
                 return Some(answer);
             }

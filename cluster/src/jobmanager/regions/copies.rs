@@ -24,6 +24,7 @@ pub(in crate::jobmanager) fn exchange(
     reports: &[CopyReport],
 ) -> (Vec<CopyOrder>, Vec<String>) {
     manager.regions.note_report(region);
+
     let exchanged = manager.view_regions(|view, lead| {
         let copier = Copier {
             id,
@@ -35,6 +36,7 @@ pub(in crate::jobmanager) fn exchange(
         (orders, commands, view.standby_programs(region))
     });
     let (orders, commands, programs) = exchanged.unwrap_or_default();
+
     for command in commands {
         // The answer to the report must not wait for a quorum.
         actix_rt::spawn(record(manager.clone(), command));
@@ -46,6 +48,7 @@ async fn record(manager: Data<JobManager>, command: Command) {
     failpoints::reach("regions::before_record_copy");
     let recorded = manager.change(command.clone()).await;
     failpoints::reach("regions::after_record_copy");
+
     match &recorded {
         Ok(()) => tracing::debug!(?command, "recorded the work of a TaskManager"),
         Err(error) => {
@@ -64,14 +67,16 @@ pub(in crate::jobmanager) async fn describe_job(
     mut traits: JobTraits,
 ) -> Result<(), Failure> {
     traits.bound = traits.bound.map(shortened);
-    let is_news = |cluster_state: &ClusterState| {
+    let is_news = manager.replica.read(|cluster_state| {
         let record = cluster_state.jobs.get(job).filter(|record| record.run == run);
-        let differs = record.is_some_and(|one| one.placement.traits.as_ref() != Some(&traits));
+        let differs =
+            record.is_some_and(|record| record.placement.traits.as_ref() != Some(&traits));
         differs && cluster_state.knows_regions() && manager.settings.regions.is_some()
-    };
-    if manager.replica.read(is_news) {
+    });
+
+    if is_news {
         let job = job.to_owned();
-        // The record rejects the checkpoint of a replaced run, too, and that tells its master.
+        // A refusal needs no handling: the checkpoint of a replaced run is rejected next, which stops its master.
         let _ = manager.replica.propose(Command::DescribeJob { job, run, traits }).await?;
     }
     Ok(())
@@ -84,7 +89,7 @@ pub(in crate::jobmanager) async fn stays_held(manager: &JobManager, job: &str, i
         let is_held = manager.view_regions(|view, lead| {
             let record = view.cluster_state.jobs.get(job);
             // A run that resumes records the newest checkpoint again.
-            lead.held.contains(job) && record.is_some_and(|one| id > one.newest_checkpoint())
+            lead.held.contains(job) && record.is_some_and(|record| id > record.newest_checkpoint())
         });
         if is_held != Some(true) {
             return false;
@@ -103,12 +108,13 @@ pub(in crate::jobmanager) fn note_arrival(
     report: &MasterReport,
 ) {
     let is_start = record.status == JobStatus::Initializing && report.status == JobStatus::Running;
-    let change = record.placement.last_move.as_ref();
-    let Some(change) =
-        change.filter(|change| is_start && (change.run, 1) == (report.run, report.attempt))
-    else {
+    let Some(change) = &record.placement.last_move else {
         return;
     };
+    if !is_start || report.run != change.run || report.attempt != 1 {
+        return;
+    }
+
     manager.view_regions(|view, lead| {
         let times = if change.is_failover { &lead.failover_times } else { &lead.move_times };
         times.record((view.now - change.since).max(0) as u64);
@@ -119,8 +125,9 @@ pub(in crate::jobmanager) fn note_arrival(
 /// and then its checkpoints are the copies.
 pub(in crate::jobmanager) fn shared_checkpoints(record: &JobRecord) -> Vec<u64> {
     let placement = &record.placement;
-    let is_same = |storage: &str| storage_in(storage, "") == storage;
-    let copies = placement.copies.values();
-    let copies = copies.filter(|_| placement.storage().is_some_and(is_same));
-    copies.map(|copy| copy.id).collect()
+    let is_shared = placement.storage().is_some_and(|storage| storage_in(storage, "") == storage);
+    if !is_shared {
+        return Vec::new();
+    }
+    placement.copies.values().map(|copy| copy.id).collect()
 }

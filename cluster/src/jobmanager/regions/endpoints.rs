@@ -40,20 +40,30 @@ async fn register(manager: &JobManager) {
 }
 
 async fn send_registration(manager: &JobManager, endpoint: &RegionEndpoint) -> Result<(), String> {
-    let (region, leadership) = (&manager.settings.region, manager.replica.leadership());
+    let region = &manager.settings.region;
+    let leadership = manager.replica.leadership();
     if leadership.leads {
-        let set = set_endpoint(manager, region.clone(), endpoint).await;
-        return set.map_err(|error| error.to_string());
+        return set_endpoint(manager, region.clone(), endpoint)
+            .await
+            .map_err(|error| error.to_string());
     }
+
     let leader = manager.url(leadership.leader).ok_or("no JobManager leads")?;
     let url = format!("{leader}/tidegate/v1/regions/{region}");
-    let request = manager.clients.jobmanagers.put(url).timeout(REQUEST_TIMEOUT);
-    let request = request.bearer_auth(&manager.settings.token);
-    let request = request.header("content-type", "application/json");
     let body = serde_json::to_vec(endpoint).map_err(|error| error.to_string())?;
-    let answer = request.body(body).send().await;
-    let answer = answer.and_then(reqwest::Response::error_for_status);
-    answer.map(drop).map_err(|error| root_cause(&error))
+    manager
+        .clients
+        .jobmanagers
+        .put(url)
+        .timeout(REQUEST_TIMEOUT)
+        .bearer_auth(&manager.settings.token)
+        .header("content-type", "application/json")
+        .body(body)
+        .send()
+        .await
+        .and_then(reqwest::Response::error_for_status)
+        .map_err(|error| root_cause(&error))?;
+    Ok(())
 }
 
 /// Checks all endpoints while this JobManager leads: once in each interval, and when one has changed.
@@ -66,14 +76,17 @@ async fn check_all(manager: &JobManager, settings: &RegionSettings) {
         if !leadership.leads || manager.view_regions(|_, _| ()).is_none() {
             continue;
         }
+
         let urls = manager.replica.read(|state| check_urls(settings, state));
         let is_fresh = last.as_ref().is_some_and(|(at, term, checked)| {
             at.elapsed() < settings.health_check_interval
-                && (*term, checked) == (leadership.term, &urls)
+                && *term == leadership.term
+                && *checked == urls
         });
         if is_fresh {
             continue;
         }
+
         let began = Instant::now();
         let results = join_all(urls.values().map(|url| check(&clients, url))).await;
         manager.view_regions(|_, lead| {
@@ -95,13 +108,14 @@ async fn check_all(manager: &JobManager, settings: &RegionSettings) {
 
 /// Returns the URL of each region's check.
 fn check_urls(settings: &RegionSettings, state: &ClusterState) -> BTreeMap<String, String> {
-    let urls = settings.names(state).filter_map(|region| {
-        let endpoint = settings.endpoint(state, region)?;
-        let path = settings.health_check_paths.get(region);
-        let path = path.map_or(DEFAULT_PATH, String::as_str);
-        Some((region.to_owned(), format!("{endpoint}{path}")))
-    });
-    urls.collect()
+    settings
+        .names(state)
+        .filter_map(|region| {
+            let endpoint = settings.endpoint(state, region)?;
+            let path = settings.health_check_paths.get(region).map_or(DEFAULT_PATH, String::as_str);
+            Some((region.to_owned(), format!("{endpoint}{path}")))
+        })
+        .collect()
 }
 
 /// Requests a URL, without the token. Returns the reason why it fails with the last client that could try it.

@@ -50,30 +50,35 @@ async fn rescale(
     decision: &ScalingDecision,
     extra_slots: u32,
 ) -> Result<Rescaled, Failure> {
-    let (began, spec) = (Instant::now(), find(manager, job)?.1.spec);
+    let began = Instant::now();
+    let spec = find(manager, job)?.1.spec;
     let free = loop {
         let record = find(manager, job)?.1;
         // A user's change overrides this one.
         if record.spec != spec || record.handovers.current.is_some() || record.end.is_some() {
             return Ok(Rescaled::Unchanged);
         }
+
         let pool = manager.replica.read(|state| state.pool.clone());
-        let staying = taskmanagers_of(manager, &record)
+        let free: u32 = taskmanagers_of(manager, &record)
             .into_iter()
-            .filter(|one| !pool.is_leaving(&one.instance));
-        let free: u32 = staying.map(|one| one.free).sum();
+            .filter(|taskmanager| !pool.is_leaving(&taskmanager.instance))
+            .map(|taskmanager| taskmanager.free)
+            .sum();
         let is_rejected = manager.pool_problems().iter().any(|problem| problem.is_lasting);
         if free >= extra_slots || is_rejected || began.elapsed() > SLOTS_TIMEOUT {
             break free;
         }
         tokio::time::sleep(POLL_INTERVAL).await;
     };
-    // The TaskManagers that exist are better than none.
+
+    // If slots are still missing, the job grows as far as the free ones allow.
     let to = decision.to.min(free + spec.slots);
     if to == decision.from {
         let problem = manager.pool_problems().pop().map(|problem| problem.reason);
         let reason = problem.unwrap_or_else(|| "no slot has become free within 5 min".to_owned());
         return Err(Failure::Late(reason));
     }
+
     rescale_job(manager, job, to, &RescaleOptions::default()).await
 }

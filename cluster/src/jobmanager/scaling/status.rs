@@ -1,5 +1,6 @@
 //! The route that shows the load of all jobs, and the decisions of the autoscaler.
 
+use crate::autoscaler::Verdict;
 use crate::jobmanager::http::route::{Entry, get};
 use crate::jobmanager::state::manager::JobManager;
 use crate::jobmanager::state::process_key::master_key;
@@ -17,36 +18,49 @@ pub(in crate::jobmanager) const ROUTES: &[Entry] = &[get(
 
 async fn status(manager: Data<JobManager>) -> HttpResponse {
     let verdicts = manager.verdicts.lock().clone();
-    let describe = |(id, job): (&String, &JobRecord)| {
-        let verdict = verdicts.get(id);
-        let settings = manager.settings.autoscaler.of_job(&job.spec);
-        JobScaling {
-            id: id.clone(),
-            name: job.spec.name.clone(),
-            is_enabled: settings.is_ok_and(|settings| settings.is_enabled),
-            slots: job.spec.slots,
-            load: manager.sessions.load_of(&master_key(id, job.run)),
-            utilization: verdict.and_then(|verdict| verdict.utilization),
-            text: verdict
-                .map_or("The job has not been checked yet.", |verdict| &verdict.text)
-                .to_owned(),
-            decisions: job.decisions.clone(),
-        }
-    };
-    HttpResponse::Ok().json(manager.replica.read(|state| ScalingStatus {
+    let status = manager.replica.read(|state| ScalingStatus {
         text: describe_pool(&manager, state),
         decisions: state.decisions.clone(),
-        jobs: state.jobs.iter().filter(|(_, job)| job.end.is_none()).map(describe).collect(),
-    }))
+        jobs: state
+            .jobs
+            .iter()
+            .filter(|(_, job)| job.end.is_none())
+            .map(|(id, job)| describe_job(&manager, id, job, verdicts.get(id)))
+            .collect(),
+    });
+    HttpResponse::Ok().json(status)
+}
+
+fn describe_job(
+    manager: &JobManager,
+    id: &str,
+    job: &JobRecord,
+    verdict: Option<&Verdict>,
+) -> JobScaling {
+    let settings = manager.settings.autoscaler.of_job(&job.spec);
+    JobScaling {
+        id: id.to_owned(),
+        name: job.spec.name.clone(),
+        is_enabled: settings.is_ok_and(|settings| settings.is_enabled),
+        slots: job.spec.slots,
+        load: manager.sessions.load_of(&master_key(id, job.run)),
+        utilization: verdict.and_then(|verdict| verdict.utilization),
+        text: verdict
+            .map_or("The job has not been checked yet.", |verdict| &verdict.text)
+            .to_owned(),
+        decisions: job.decisions.clone(),
+    }
 }
 
 fn describe_pool(manager: &JobManager, state: &ClusterState) -> String {
     let autoscaler = &manager.settings.autoscaler;
-    let Some(orchestrator) =
-        manager.settings.orchestrator.as_ref().filter(|_| autoscaler.is_enabled)
-    else {
-        return "The number of TaskManagers stays as it is; with taskmanager.orchestrator, the autoscaler changes it.".to_owned();
+    let orchestrator = match &manager.settings.orchestrator {
+        Some(orchestrator) if autoscaler.is_enabled => orchestrator,
+        _ => {
+            return "The number of TaskManagers stays as it is; with taskmanager.orchestrator, the autoscaler changes it.".to_owned();
+        }
     };
+
     let (min, max) = (orchestrator.min_instances, orchestrator.max_instances);
     let verb = if autoscaler.is_dry_run { "only advises on" } else { "keeps" };
     let present = state.pool.kept().count();

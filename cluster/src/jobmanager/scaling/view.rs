@@ -1,9 +1,10 @@
-//! Collects the autoscaler's view from the record and from the latest reports.
+//! Collects the autoscaler's view from the cluster state and from the latest reports.
 
 use super::Change;
 use crate::autoscaler::{AutoscalerSettings, ClusterView, InstanceView, JobView, PoolView};
 use crate::jobmanager::state::manager::JobManager;
 use crate::jobmanager::state::process_key::master_key;
+use crate::jobmanager::state::sessions::MasterSupport;
 use crate::jobmanager::taskmanagers::{TaskManagerStatus, taskmanager_statuses};
 use crate::registry::{ClusterState, JobRecord, TaskManagerPool};
 use std::cmp::Reverse;
@@ -42,14 +43,18 @@ impl Observer {
         let taskmanagers = &taskmanager_statuses(manager);
         let before = std::mem::take(&mut self.cpu_ms);
         let mut cpu = HashMap::new();
-        for one in taskmanagers {
-            self.cpu_ms.insert(one.id.clone(), (Instant::now(), one.cpu_ms));
-            if let Some((at, used)) = before.get(&one.id) {
+        for status in taskmanagers {
+            self.cpu_ms.insert(status.id.clone(), (Instant::now(), status.cpu_ms));
+            if let Some((at, used)) = before.get(&status.id) {
                 let available =
-                    at.elapsed().as_millis() as u64 * u64::from(one.cores.min(one.slots));
-                cpu.insert(one.id.as_str(), share(one.cpu_ms.saturating_sub(*used), available));
+                    at.elapsed().as_millis() as u64 * u64::from(status.cores.min(status.slots));
+                cpu.insert(
+                    status.id.as_str(),
+                    share(status.cpu_ms.saturating_sub(*used), available),
+                );
             }
         }
+
         manager.replica.read(|cluster_state| {
             Moment { manager, cluster_state, taskmanagers, changes, is_new }.view(&cpu)
         })
@@ -73,25 +78,28 @@ impl Moment<'_> {
 
     fn view(&self, cpu: &HashMap<&str, f64>) -> ClusterView {
         let mut pool = self.pool(cpu);
-        // In a dry run, only the TaskManagers that exist can help a job that overrides it.
-        let grows = pool.as_ref().filter(|pool| !pool.settings.is_dry_run);
+        // In a dry run, the pool doesn't grow: a job that turns the dry run off can only use existing TaskManagers.
+        let growing_pool = pool.as_ref().filter(|pool| !pool.settings.is_dry_run);
         let mut capacity = BTreeMap::<String, u32>::new();
-        for one in self
+        for status in self
             .taskmanagers
             .iter()
-            .filter(|one| !self.cluster_state.pool.is_leaving(&one.instance))
+            .filter(|status| !self.cluster_state.pool.is_leaving(&status.instance))
         {
-            if grows.is_none() || one.instance.is_empty() {
-                *capacity.entry(self.region_of_taskmanager(&one.region)).or_default() += one.slots;
+            if growing_pool.is_none() || status.instance.is_empty() {
+                *capacity.entry(self.region_of_taskmanager(&status.region)).or_default() +=
+                    status.slots;
             }
         }
-        if let Some(pool) = grows {
+        if let Some(pool) = growing_pool {
             *capacity.entry(pool.region.clone()).or_default() +=
                 pool.max.saturating_mul(pool.slots);
         }
+
         let mut room = capacity.clone();
         for (id, job) in self.jobs() {
-            let (region, slots) = (self.region_of_job(job), self.demand_of(id, job));
+            let region = self.region_of_job(job);
+            let slots = self.demand_of(id, job);
             let pool = pool.as_mut().filter(|pool| pool.region == region);
             let most = pool
                 .as_ref()
@@ -106,36 +114,44 @@ impl Moment<'_> {
             }
             room.entry(region).and_modify(|room| *room = room.saturating_sub(slots));
         }
+
         let jobs = self.jobs().map(|(id, job)| self.job(id, job)).collect();
         ClusterView { jobs, room, pool }
     }
 
     /// Returns the slots that a job needs now, with those of its next run.
     fn demand_of(&self, id: &str, job: &JobRecord) -> u32 {
-        let next = job.handovers.current.as_ref();
-        let next = next.filter(|one| one.switched_at().is_none() && !one.options.check);
-        let recorded = job.spec.slots.saturating_add(next.map_or(0, |one| one.spec.slots));
+        let next = job
+            .handovers
+            .current
+            .as_ref()
+            .filter(|handover| handover.switched_at().is_none() && !handover.options.check);
+        let recorded = job.spec.slots.saturating_add(next.map_or(0, |next| next.spec.slots));
         recorded.max(self.changes.get(id).map_or(0, |change| change.slots))
     }
 
     fn pool(&self, cpu: &HashMap<&str, f64>) -> Option<PoolView> {
         let settings = self.manager.settings.autoscaler;
-        let orchestrator =
-            self.manager.settings.orchestrator.as_ref().filter(|_| settings.is_enabled)?;
+        if !settings.is_enabled {
+            return None;
+        }
+        let orchestrator = self.manager.settings.orchestrator.as_ref()?;
+
         let region = self.region_of_taskmanager("");
-        let is_other = |one: &&TaskManagerStatus| {
-            one.instance.is_empty() && self.region_of_taskmanager(&one.region) == region
+        let is_other = |status: &&TaskManagerStatus| {
+            status.instance.is_empty() && self.region_of_taskmanager(&status.region) == region
         };
         let mut instances: Vec<_> =
             self.cluster_state.pool.kept().map(|name| self.instance(name, cpu)).collect();
-        instances.sort_by_key(|one| Reverse(TaskManagerPool::number_of(&one.name)));
+        instances.sort_by_key(|instance| Reverse(TaskManagerPool::number_of(&instance.name)));
+
         Some(PoolView {
             settings,
             min: orchestrator.min_instances,
             max: orchestrator.max_instances,
             slots: orchestrator.instance.slots,
             demand: 0,
-            other_slots: self.taskmanagers.iter().filter(is_other).map(|one| one.slots).sum(),
+            other_slots: self.taskmanagers.iter().filter(is_other).map(|status| status.slots).sum(),
             instances,
             last_decision: self.cluster_state.decisions.last().cloned(),
             region,
@@ -144,21 +160,24 @@ impl Moment<'_> {
 
     fn instance(&self, name: &str, cpu: &HashMap<&str, f64>) -> InstanceView {
         let name = name.to_owned();
-        let Some(one) = self.taskmanagers.iter().find(|one| one.instance == name) else {
+        let Some(status) = self.taskmanagers.iter().find(|status| status.instance == name) else {
             return InstanceView { name, ..InstanceView::default() };
         };
-        let (used, total) = (one.memory_parts_used, one.memory_parts_total);
+
+        let (used, total) = (status.memory_parts_used, status.memory_parts_total);
         let shares = [
-            share(one.memory_used, one.memory_total),
+            share(status.memory_used, status.memory_total),
             share(used.state, total.state),
             share(used.network, total.network),
         ];
-        let runs_here = |job: &JobRecord| job.workers.iter().any(|site| site.taskmanager == one.id);
+        let runs_here =
+            |job: &JobRecord| job.workers.iter().any(|site| site.taskmanager == status.id);
+
         InstanceView {
             name,
-            used_slots: one.slots - one.free,
+            used_slots: status.slots - status.free,
             is_movable: self.jobs().all(|(_, job)| job.spec.checkpoints || !runs_here(job)),
-            cpu: cpu.get(one.id.as_str()).copied().unwrap_or(0.0),
+            cpu: cpu.get(status.id.as_str()).copied().unwrap_or(0.0),
             memory: shares.into_iter().fold(0.0, f64::max),
         }
     }
@@ -169,18 +188,25 @@ impl Moment<'_> {
             Ok(settings) => (settings, self.find_hindrance(id, job, &settings)),
             Err(reason) => (cluster, Some(format!("The job keeps its size: {reason}."))),
         };
-        let (mut cores, mut used, mut total) = (HashMap::new(), 0.0, 0.0);
+
+        let mut cores = HashMap::new();
+        let mut used = 0.0;
+        let mut total = 0.0;
         for site in &job.workers {
-            if let Some(one) = self.taskmanagers.iter().find(|one| one.id == site.taskmanager) {
-                cores.insert(one.host, one.cores);
+            if let Some(status) =
+                self.taskmanagers.iter().find(|status| status.id == site.taskmanager)
+            {
+                cores.insert(status.host, status.cores);
                 // Caches and buffers adapt to the memory that they get.
-                let caches = one.memory_parts_used;
+                let caches = status.memory_parts_used;
                 let fixed =
-                    one.memory_used.saturating_sub(caches.state.saturating_add(caches.network));
-                used += fixed as f64 * share(site.slots.into(), (one.slots - one.free).into());
-                total += one.memory_total as f64 * share(site.slots.into(), one.slots.into());
+                    status.memory_used.saturating_sub(caches.state.saturating_add(caches.network));
+                used +=
+                    fixed as f64 * share(site.slots.into(), (status.slots - status.free).into());
+                total += status.memory_total as f64 * share(site.slots.into(), status.slots.into());
             }
         }
+
         JobView {
             id: id.to_owned(),
             name: job.spec.name.clone(),
@@ -214,13 +240,15 @@ impl Moment<'_> {
             "The job is not running, or is about to move."
         } else if self.is_new {
             "A new leader is measuring the load."
-        } else if support == Some(None) {
+        } else if matches!(support, MasterSupport::Unsupported) {
             "The job keeps its size, because its program is older than the autoscaler."
         } else if settings.is_dry_run {
             return None;
         } else if !job.spec.checkpoints {
             "The job keeps its size, because it takes no checkpoints."
-        } else if support.flatten().is_some_and(|support| !support.forgetful.is_empty()) {
+        } else if let MasterSupport::Supported(support) = &support
+            && !support.forgetful.is_empty()
+        {
             "The job keeps its size, because a source that can't be replayed would lose records."
         } else {
             return None;

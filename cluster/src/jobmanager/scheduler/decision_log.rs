@@ -124,18 +124,24 @@ impl DecisionLog {
         if !tracing::enabled!(tracing::Level::DEBUG) {
             return;
         }
+
         let mut logged = HashMap::new();
-        let jobs = state.jobs.iter();
-        for (id, job) in jobs.filter(|(_, job)| job.end.is_none() && job.run > 0) {
-            let (run, attempt, loss) = (job.run, job.attempt, view.find_loss(id, job));
-            let before = self.0.get(id).filter(|before| before.run == run);
-            let before = before.copied().unwrap_or_default();
+        for (id, job) in state.jobs.iter().filter(|(_, job)| job.end.is_none() && job.run > 0) {
+            let run = job.run;
+            let attempt = job.attempt;
+            let loss = view.find_loss(id, job);
+            let before =
+                self.0.get(id).filter(|before| before.run == run).copied().unwrap_or_default();
+
             if attempt > before.attempt {
                 tracing::debug!(job = id, run, attempt, "an attempt has started");
             }
-            if let Some(loss) = loss.as_ref().filter(|_| !before.has_lost_master) {
+            if let Some(loss) = &loss
+                && !before.has_lost_master
+            {
                 tracing::debug!(job = id, run, attempt, "the job's master is lost: it {loss}");
             }
+
             let now = Logged { run, attempt, has_lost_master: loss.is_some() };
             logged.insert(id.clone(), now);
         }

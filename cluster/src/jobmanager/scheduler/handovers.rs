@@ -15,10 +15,13 @@ const PREPARATION_FACTOR: i64 = 3;
 impl View<'_> {
     /// Rolls a job back if its new run has lost its master, or takes no checkpoint. Returns `true` if so.
     pub(super) fn roll_back(&self, id: &str, job: &JobRecord, commands: &mut Vec<Command>) -> bool {
-        let Some(handover) = job.handovers.current.as_ref().filter(|_| job.handovers.can_go_back())
-        else {
+        let Some(handover) = &job.handovers.current else {
             return false;
         };
+        if !job.handovers.can_go_back() {
+            return false;
+        }
+
         let preparation = handover.since.saturating_sub(handover.requested).max(0);
         let timeout = FIRST_CHECKPOINT_TIMEOUT_MS + PREPARATION_FACTOR * preparation;
         let reason = match self.find_loss(id, job) {
@@ -28,6 +31,7 @@ impl View<'_> {
             }
             None => return false,
         };
+
         commands.push(self.change(id, HandoverChange::Abort(handover.run, shortened(reason))));
         true
     }
@@ -40,11 +44,14 @@ impl View<'_> {
         free: &mut BTreeMap<&str, u32>,
         commands: &mut Vec<Command>,
     ) {
-        let Some(handover) =
-            job.handovers.current.as_ref().filter(|_| !job.handovers.can_go_back())
-        else {
+        let Some(handover) = &job.handovers.current else {
             return;
         };
+        // After the switch, the next run is the present one.
+        if job.handovers.can_go_back() {
+            return;
+        }
+
         let abort = |reason| HandoverChange::Abort(handover.run, shortened(reason));
         let change = match &handover.next {
             Some(next) => self.find_loss_of_next_run(id, handover, next).map(abort),
@@ -65,21 +72,25 @@ impl View<'_> {
         next: &NextRun,
     ) -> Option<String> {
         let key = master_key(id, handover.run);
-        let timeout = next.address.map_or(MIN_START_TIMEOUT, |_| self.sessions.timeout());
+        let timeout =
+            if next.address.is_some() { self.sessions.timeout() } else { MIN_START_TIMEOUT };
         let silence = self.sessions.silence_of(&next.master, &key);
         let frozen = silence.filter(|silence| self.has_all_reports && *silence > timeout);
         let ended = self.sessions.end_of(&key).map(Loss::Ended);
         if let Some(loss) = ended.or(frozen.map(Loss::Frozen)) {
             return Some(format!("the master of the next run {loss}"));
         }
-        let mut sites = next.workers.iter().map(|site| &site.taskmanager).chain([&next.master]);
-        let lost = sites.find(|site| self.is_lost(site));
-        lost.map(|site| format!("the next run has lost TaskManager {site}"))
+
+        next.workers
+            .iter()
+            .map(|site| &site.taskmanager)
+            .chain([&next.master])
+            .find(|site| self.is_lost(site))
+            .map(|site| format!("the next run has lost TaskManager {site}"))
     }
 
     fn change(&self, id: &str, change: HandoverChange) -> Command {
-        let (job, at) = (id.to_owned(), self.now);
-        Command::Handover { job, change, at }
+        Command::Handover { job: id.to_owned(), change, at: self.now }
     }
 }
 
@@ -96,9 +107,13 @@ fn choose_taskmanagers(
             "the next run needs {needed} slots beside the present one, and {all_free} are free"
         ));
     }
+
     let workers = place_workers(needed, free);
-    let master = workers.first().map(|site| &site.taskmanager).or(job.master.as_ref());
-    let master = master.ok_or("the job has no master")?.clone();
-    let (call, address) = (None, None);
-    Ok(NextRun { master, workers, call, address })
+    let master = workers
+        .first()
+        .map(|site| &site.taskmanager)
+        .or(job.master.as_ref())
+        .ok_or("the job has no master")?
+        .clone();
+    Ok(NextRun { master, workers, call: None, address: None })
 }

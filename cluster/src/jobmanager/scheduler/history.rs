@@ -1,11 +1,11 @@
-//! Keeps the history of the cluster in the record: its leaders, its TaskManagers, and the jobs that have ended.
+//! Keeps the history in the cluster state: the leaders, the TaskManagers, and the jobs that have ended.
 
 use crate::registry::{ClusterState, Command};
 use std::collections::HashMap;
 use std::time::Duration;
 use tidegate_actors::cluster_client::TaskManagerReport;
 
-/// The most jobs that one command removes from the record.
+/// The most jobs that one command removes from the cluster state.
 const MAX_FORGOTTEN: usize = 100;
 
 /// The TaskManagers that report, with the time since their last report.
@@ -20,23 +20,22 @@ pub(super) struct ClusterView<'a> {
     pub has_all_reports: bool,
     /// The time without a report after which a TaskManager is lost.
     pub timeout: Duration,
-    /// The time for which the record keeps jobs that have ended.
+    /// The time for which the cluster state keeps jobs that have ended.
     pub job_retention: Duration,
     pub now: i64,
 }
 
 impl ClusterView<'_> {
-    /// Returns the commands that complete the history in the record. If nothing is missing, there are none.
+    /// Returns the commands that complete the history in the cluster state. If nothing is missing, there are none.
     pub fn missing_history(&self, state: &ClusterState) -> Vec<Command> {
         if !state.keeps_history() {
             return Vec::new();
         }
+
         let (member, term) = self.leader;
         let mut commands = Vec::new();
-        let latest = state.leaders.last();
-        if latest.is_none_or(|latest| latest.term < term) {
-            let at = self.now;
-            commands.push(Command::Lead { member, term, at });
+        if state.leaders.last().is_none_or(|latest| latest.term < term) {
+            commands.push(Command::Lead { member, term, at: self.now });
         }
         self.list_taskmanagers(state, &mut commands);
         self.forget_old_jobs(state, &mut commands);
@@ -44,13 +43,11 @@ impl ClusterView<'_> {
     }
 
     fn list_taskmanagers(&self, state: &ClusterState, commands: &mut Vec<Command>) {
-        let is_listed = |id: &String| {
-            let known = state.taskmanagers.get(id);
-            known.is_some_and(|known| known.lost.is_none())
-        };
-        let new = self.alive.iter();
+        let is_listed =
+            |id: &String| state.taskmanagers.get(id).is_some_and(|known| known.lost.is_none());
+
         // A TaskManager without slots is leaving.
-        let new = new.filter(|(id, (_, report))| report.slots > 0 && !is_listed(id));
+        let new = self.alive.iter().filter(|(id, (_, report))| report.slots > 0 && !is_listed(id));
         commands.extend(new.map(|(id, (_, report))| Command::Enlist {
             taskmanager: id.clone(),
             host: report.host,
@@ -58,6 +55,7 @@ impl ClusterView<'_> {
             instance: report.instance.clone(),
             at: self.now,
         }));
+
         for id in state.taskmanagers.keys().filter(|id| is_listed(id)) {
             let loss = match self.alive.get(id) {
                 Some((_, report)) if report.slots > 0 => continue,
@@ -72,10 +70,15 @@ impl ClusterView<'_> {
     fn forget_old_jobs(&self, state: &ClusterState, commands: &mut Vec<Command>) {
         let retention = i64::try_from(self.job_retention.as_millis()).unwrap_or(i64::MAX);
         let limit = self.now.saturating_sub(retention);
-        let old = state.jobs.iter();
-        let old = old.filter(|(_, job)| job.ended.is_some_and(|ended| ended < limit));
-        let old = old.filter(|(id, job)| !state.is_awaited(id, job));
-        let jobs: Vec<String> = old.take(MAX_FORGOTTEN).map(|(id, _)| id.clone()).collect();
+        let jobs: Vec<String> = state
+            .jobs
+            .iter()
+            .filter(|(_, job)| job.ended.is_some_and(|ended| ended < limit))
+            .filter(|(id, job)| !state.is_awaited(id, job))
+            .take(MAX_FORGOTTEN)
+            .map(|(id, _)| id.clone())
+            .collect();
+
         if !jobs.is_empty() {
             commands.push(Command::Forget { jobs });
         }

@@ -29,7 +29,8 @@ pub(in crate::jobmanager) fn has_live_master(
     id: &str,
     job: &JobRecord,
 ) -> bool {
-    let (alive, key) = (sessions.alive(), master_key(id, job.run));
+    let alive = sessions.alive();
+    let key = master_key(id, job.run);
     let site = job.master.as_ref();
     let may_live =
         site.is_some_and(|site| alive.contains_key(site)) || sessions.has_heartbeat(&key);
@@ -66,6 +67,7 @@ impl View<'_> {
         if job.run == 0 {
             return None;
         }
+
         let key = master_key(id, job.run);
         if let Some(end) = self.sessions.end_of(&key) {
             return Some(Loss::Ended(end));
@@ -73,6 +75,7 @@ impl View<'_> {
         if let Some(silence) = self.find_freeze(id, job) {
             return Some(Loss::Frozen(silence));
         }
+
         let site = job.master.as_ref();
         let is_silent =
             site.is_none_or(|site| self.is_lost(site)) && !self.sessions.has_heartbeat(&key);
@@ -81,7 +84,11 @@ impl View<'_> {
 
     /// Describes the loss of a job's master for users. `None` if it isn't lost, or if another run was to replace it.
     pub(super) fn describe_loss(&self, id: &str, job: &JobRecord) -> Option<String> {
-        let loss = self.find_loss(id, job).filter(|_| !job.is_replaced)?;
+        let loss = self.find_loss(id, job)?;
+        if job.is_replaced {
+            return None;
+        }
+
         let taskmanager = job.master.as_deref().unwrap_or_default();
         let machine = match self.host_of(taskmanager) {
             Some(host) => format!("TaskManager {taskmanager} at {host}"),
@@ -93,7 +100,7 @@ impl View<'_> {
         }))
     }
 
-    /// Returns the machine of a TaskManager. A new leader knows those that were lost before only from the record.
+    /// Returns the machine of a TaskManager. A new leader knows those that were lost before only from the cluster state.
     fn host_of(&self, taskmanager: &str) -> Option<IpAddr> {
         let recorded = self.taskmanagers.get(taskmanager).map(|known| known.host);
         recorded.or_else(|| self.sessions.host_of(taskmanager))
@@ -102,7 +109,11 @@ impl View<'_> {
     /// Returns the silence of a frozen master: its process runs, and has not reported for too long.
     fn find_freeze(&self, id: &str, job: &JobRecord) -> Option<Duration> {
         // Some masters may not have reported to a new leader yet.
-        let site = job.master.as_ref().filter(|_| self.has_all_reports)?;
+        if !self.has_all_reports {
+            return None;
+        }
+
+        let site = job.master.as_ref()?;
         let silence = self.sessions.silence_of(site, &master_key(id, job.run))?;
         (silence > self.master_timeout(job)).then_some(silence)
     }
@@ -112,12 +123,14 @@ impl View<'_> {
         let timeout = self.sessions.timeout();
         if job.address.is_none() && job.attempt == 0 {
             // `main` may load a lot of data first, so each run gets as much time as all earlier ones together.
-            let since = job.times.get(&JobStatus::Initializing.to_string());
-            let since = since.filter(|_| job.run > 1);
-            let tried = since.map_or(0, |since| job.began.saturating_sub(*since));
-            let tried = Duration::from_millis(tried.try_into().unwrap_or(0));
+            let tried_ms = match job.times.get(&JobStatus::Initializing.to_string()) {
+                Some(since) if job.run > 1 => job.began.saturating_sub(*since),
+                _ => 0,
+            };
+            let tried = Duration::from_millis(tried_ms.try_into().unwrap_or(0));
             return tried.clamp(MIN_START_TIMEOUT, MAX_START_TIMEOUT).max(timeout);
         }
+
         if job.spec.checkpoints || job.attempt == 0 {
             timeout
         } else {
@@ -135,11 +148,12 @@ impl View<'_> {
         }
     }
 
-    /// Counts the crash of a worker. The record keeps the count for the next masters.
+    /// Counts the crash of a worker. The cluster state keeps the count for the next masters.
     pub(super) fn count_crash(&self, id: &str, job: &JobRecord, commands: &mut Vec<Command>) {
         if self.crashed.is_empty() || !self.counts_crashes {
             return;
         }
+
         let lives = job.call.iter().flat_map(|call| &call.lives);
         let mut keys = lives.map(|(worker, life)| worker_key(id, job.run, *worker, *life));
         if !job.crashes.has(job.run, job.attempt) && keys.any(|key| self.crashed.contains(&key)) {
@@ -160,6 +174,7 @@ impl View<'_> {
             _ => None,
         };
         let crashed = ended.filter(|end| self.counts_crashes && is_crash(&end.status));
+
         if let Some((status, error)) = find_final_status(job, loss.as_ref(), ended, crashed) {
             commands.push(Command::End {
                 job: id.to_owned(),
@@ -169,10 +184,13 @@ impl View<'_> {
             });
             return ControlFlow::Break(());
         }
+
+        // Count the crash first: with the new count, the next pass decides whether the job fails.
         if crashed.is_some() && !job.crashes.has(job.run, job.attempt) {
             commands.push(count_crash(id, job));
             return ControlFlow::Break(());
         }
+
         if job.must_back_off(self.now) {
             let losses = job.quick_losses + 1;
             let last = ended.map_or_else(String::new, |ended| {
@@ -184,6 +202,7 @@ impl View<'_> {
             self.wait_for_master(id, job, reason, commands);
             return ControlFlow::Break(());
         }
+
         ControlFlow::Continue(())
     }
 }
@@ -197,19 +216,23 @@ fn find_final_status(
     crashed: Option<&ProcessEnd>,
 ) -> Option<(JobStatus, Option<Error>)> {
     let fail = |error| Some((JobStatus::Failed, Some(error)));
+
     // A program that never reported would end in the same way again, unless it was killed.
     let has_never_reported = job.earlier_attempts + job.attempt == 0 && job.address.is_none();
-    if let Some(ended) = ended.filter(|end| has_never_reported && !was_killed(&end.status)) {
-        let (status, last) = (&ended.status, &ended.last_words);
+    if let Some(ProcessEnd { status, last_words: last, .. }) = ended
+        && has_never_reported
+        && !was_killed(status)
+    {
         return fail(Error::external(format_args!(
             "the job's program ended with {status}: {last}"
         )));
     }
+
     // The lost master may have started to cancel the job.
-    let cancels = |asked: &OrderRecord| asked.order.action == OrderAction::Cancel;
-    if job.orders.iter().any(cancels) {
+    if job.orders.iter().any(|asked| asked.order.action == OrderAction::Cancel) {
         return Some((JobStatus::Canceled, None));
     }
+
     if !job.spec.checkpoints && job.attempt > 0 {
         let loss = loss.unwrap_or(&Loss::Unreachable);
         return fail(Error::external(format_args!(
@@ -217,8 +240,14 @@ fn find_final_status(
              --checkpoint-dir"
         )));
     }
-    let crashed = crashed.filter(|_| job.crashes.has(job.run, job.attempt))?;
-    (job.crashes.count >= MAX_CRASHES).then(|| (JobStatus::Failed, Some(crash_error(job, crashed))))
+
+    if let Some(crashed) = crashed
+        && job.crashes.has(job.run, job.attempt)
+        && job.crashes.count >= MAX_CRASHES
+    {
+        return fail(crash_error(job, crashed));
+    }
+    None
 }
 
 fn count_crash(id: &str, job: &JobRecord) -> Command {
@@ -227,7 +256,8 @@ fn count_crash(id: &str, job: &JobRecord) -> Command {
 
 /// Returns the error of a job whose processes crashed too often. The last one was its master, which ended like this.
 fn crash_error(job: &JobRecord, ended: &ProcessEnd) -> Error {
-    let (count, status, last) = (job.crashes.count, &ended.status, &ended.last_words);
+    let count = job.crashes.count;
+    let ProcessEnd { status, last_words: last, .. } = ended;
     let advice = match job.checkpoints.last() {
         Some(newest) if newest.id > 0 => {
             format!("fix the cause, and submit the job again with --restore {}", newest.location)

@@ -1,4 +1,4 @@
-//! The desired state of TaskManagers: the processes that each one must run, according to the record.
+//! The desired state of TaskManagers: the processes that each one must run, according to the cluster state.
 
 use crate::jobmanager::state::process_key::{master_key, worker_key};
 use crate::registry::{ClusterState, JobRecord, WorkerSite};
@@ -30,50 +30,59 @@ fn is_cleaning_up(id: &str, job: &JobRecord, report: &TaskManagerReport) -> bool
     let now = Clock::System.now().0;
     let is_recent = |ended: i64| now.saturating_sub(ended) < CLEAN_UP_TIME.as_millis() as i64;
     let key = master_key(id, job.run);
-    let mut processes = report.processes.iter();
-    job.ended.is_some_and(is_recent) && processes.any(|p| p.key == key && p.end.is_none())
+    job.ended.is_some_and(is_recent)
+        && report.processes.iter().any(|process| process.key == key && process.end.is_none())
 }
 
 /// Returns the latest restarts of a job that fit into an environment variable.
 fn latest_restarts(job: &JobRecord) -> Vec<JobRestart> {
     let mut bytes = 0;
-    let latest = job.restarts.iter().rev().take_while(|restart| {
-        bytes += serde_json::to_string(restart).map_or(0, |text| text.len());
-        bytes < MAX_RESTART_BYTES
-    });
-    let mut latest: Vec<JobRestart> = latest.cloned().collect();
+    let mut latest: Vec<JobRestart> = job
+        .restarts
+        .iter()
+        .rev()
+        .take_while(|restart| {
+            bytes += serde_json::to_string(restart).map_or(0, |text| text.len());
+            bytes < MAX_RESTART_BYTES
+        })
+        .cloned()
+        .collect();
     latest.reverse();
     latest
 }
 
-/// Returns the region of a job's master. `fallback` is that of its TaskManager, for a job that the record has not placed.
+/// Returns the region of a job's master. `fallback` is that of its TaskManager, for a job without a recorded region.
 fn master_region(job: &JobRecord, run: u64, fallback: Option<&str>) -> Option<MasterRegion> {
     let placement = &job.placement;
-    let name = Some(placement.region.as_str()).filter(|name| !name.is_empty());
+    let name = if placement.region.is_empty() { fallback? } else { placement.region.as_str() };
     let last_move = placement.last_move.as_ref();
     let planned = last_move.filter(|change| change.run == run && !change.is_failover);
+
     Some(MasterRegion {
-        name: name.or(fallback)?.to_owned(),
+        name: name.to_owned(),
         epoch: placement.epoch,
         last_checkpoint: placement.last_checkpoint,
         restore_from: placement.restore_from.clone(),
         // A planned move may follow a failover before the job has taken a checkpoint.
         is_failover: last_move
-            .is_some_and(|one| one.is_failover || one.checkpoint < one.last_checkpoint),
+            .is_some_and(|change| change.is_failover || change.checkpoint < change.last_checkpoint),
         moved: planned.map(|change| change.text.clone()),
     })
 }
 
 /// Returns the desired processes of a TaskManager in a region. `urls` and `token` let masters reach the JobManagers.
 pub(in crate::jobmanager) fn orders_for(
-    (taskmanager, region): (&str, Option<&str>),
+    taskmanager: &str,
+    region: Option<&str>,
     report: &TaskManagerReport,
     state: &ClusterState,
-    (urls, token): (&[String], &str),
+    urls: &[String],
+    token: &str,
 ) -> Vec<ProcessOrder> {
     let mut orders = Vec::new();
-    let jobs = state.jobs.iter();
-    for (id, job) in jobs.filter(|(id, job)| job.end.is_none() || is_cleaning_up(id, job, report)) {
+    let jobs =
+        state.jobs.iter().filter(|(id, job)| job.end.is_none() || is_cleaning_up(id, job, report));
+    for (id, job) in jobs {
         for run in runs_of(job) {
             if run.master == Some(taskmanager) {
                 let slots = match run.slots() {
@@ -157,14 +166,16 @@ impl Run<'_> {
 
     /// Returns the workers of a TaskManager. They start after the master has reported the address to which they connect.
     fn worker_orders(&self, job: &str, taskmanager: &str) -> Vec<ProcessOrder> {
-        let sites = (0..).zip(self.workers).filter(|(_, site)| site.taskmanager == taskmanager);
-        let order = |(worker, _)| {
-            let call = self.call?;
-            let key = worker_key(job, self.number, worker, *call.lives.get(&worker)?);
-            let ranges = SubtaskRanges::of_slots(&self.slots());
-            let variables = worker_environment(worker, &ranges, call.master, &call.token);
-            Some(self.order(job, key, variables.map(|(name, value)| (name.to_owned(), value))))
-        };
-        sites.filter_map(order).collect()
+        (0..)
+            .zip(self.workers)
+            .filter(|(_, site)| site.taskmanager == taskmanager)
+            .filter_map(|(worker, _)| {
+                let call = self.call?;
+                let key = worker_key(job, self.number, worker, *call.lives.get(&worker)?);
+                let ranges = SubtaskRanges::of_slots(&self.slots());
+                let variables = worker_environment(worker, &ranges, call.master, &call.token);
+                Some(self.order(job, key, variables.map(|(name, value)| (name.to_owned(), value))))
+            })
+            .collect()
     }
 }

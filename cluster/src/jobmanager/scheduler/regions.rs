@@ -23,28 +23,35 @@ impl RegionScheduler {
         &mut self,
         manager: &JobManager,
         settings: &RegionSettings,
-        (view, cluster): (&View<'_>, &ClusterView<'_>),
+        view: &View<'_>,
+        cluster: &ClusterView<'_>,
         cluster_state: &ClusterState,
         leads_since: Instant,
     ) -> Vec<Command> {
-        let ((me, term), watch) = (cluster.leader, &manager.regions);
+        let (me, term) = cluster.leader;
+        let watch = &manager.regions;
         let start = match self.start {
             Some((since, start)) if since == leads_since => start,
             _ => watch.start_of_silence(settings.failover_delay),
         };
         self.start = Some((leads_since, start));
+
         let mut contacts = Contacts {
             regions: watch.contacts(settings, cluster_state, me, start),
             has_all_reports: view.has_all_reports,
         };
-        let alive = cluster.alive.iter();
-        let regions =
-            alive.map(|(id, (_, report))| (&**id, settings.of_taskmanager(&report.region)));
-        let round = Round { view, settings, cluster_state, regions: regions.collect() };
+        let regions = cluster
+            .alive
+            .iter()
+            .map(|(id, (_, report))| (id.as_str(), settings.of_taskmanager(&report.region)))
+            .collect();
+        let round = Round { view, settings, cluster_state, regions };
         let plan = round.decide(&mut self.planner, &mut contacts);
+
         watch.publish(term, cluster.timeout, contacts);
         watch.with_lead(term, |_, lead| {
-            (lead.held, lead.overtaken) = (plan.held, plan.overtaken);
+            lead.held = plan.held;
+            lead.overtaken = plan.overtaken;
         });
         plan.commands
     }
@@ -71,6 +78,7 @@ impl<'a> Round<'a> {
     /// Returns a plan with all commands, including those that start runs. Adds the slots of each region to `contacts`.
     fn decide(&self, planner: &mut Planner, contacts: &mut Contacts) -> Plan {
         let mut sites = self.sites();
+
         // Free slots go to the region's own jobs, then to those that move there, and then to new ones.
         let mut commands = Vec::new();
         for (region, site) in &mut sites {
@@ -81,6 +89,7 @@ impl<'a> Round<'a> {
             contact.slots = site.view.slots.values().sum();
             contact.free = site.free.values().sum();
         }
+
         let mut plan = planner.plan(&RegionView {
             settings: self.settings,
             cluster_state: self.cluster_state,
@@ -96,6 +105,7 @@ impl<'a> Round<'a> {
                 self.move_job(id, change, site, &mut commands);
             }
         }
+
         for (region, site) in &mut sites {
             self.start_new(region, site, &mut commands);
         }
@@ -109,20 +119,24 @@ impl<'a> Round<'a> {
         let free = self.view.free_slots(&running);
         let create = |region: &'a str| {
             let is_here = |id: &str| self.regions.get(id) == Some(&region);
-            let (mut view, mut free) = (self.view.clone(), free.clone());
+            let mut view = self.view.clone();
             view.slots.retain(|id, _| is_here(id));
             view.region = Some(region);
+            let mut free = free.clone();
             free.retain(|id, _| is_here(id));
-            let jobs = Vec::new();
-            Site { view, jobs, free }
+            Site { view, jobs: Vec::new(), free }
         };
+
         let mut sites = BTreeMap::new();
         for region in self.regions.values() {
             sites.entry(*region).or_insert_with(|| create(region));
         }
         for (id, job) in running {
-            let region = self.region_of_master(job).filter(|_| job.placement.region.is_empty());
-            let region = region.unwrap_or_else(|| self.settings.of_job(self.cluster_state, job));
+            let region = match self.region_of_master(job) {
+                // A job without a recorded region belongs to that of its master.
+                Some(region) if job.placement.region.is_empty() => region,
+                _ => self.settings.of_job(self.cluster_state, job),
+            };
             let site = sites.entry(region).or_insert_with(|| create(region));
             site.jobs.push((id, job));
         }
@@ -133,7 +147,7 @@ impl<'a> Round<'a> {
         self.regions.get(job.master.as_deref()?).copied()
     }
 
-    /// Records the region of jobs that have started before the record had regions.
+    /// Records the region of jobs that have started before the cluster state had regions.
     fn place_running(&self, region: &str, site: &Site<'_>, commands: &mut Vec<Command>) {
         for (id, job) in &site.jobs {
             let is_known = self.view.has_all_reports || self.region_of_master(job).is_some();
@@ -144,9 +158,9 @@ impl<'a> Round<'a> {
     }
 
     fn record_region(&self, job: &str, region: &str) -> Option<Command> {
-        let (job, region) = (job.to_owned(), region.to_owned());
-        let knows_regions = self.cluster_state.knows_regions();
-        knows_regions.then_some(Command::PlaceJob { job, region })
+        self.cluster_state
+            .knows_regions()
+            .then(|| Command::PlaceJob { job: job.to_owned(), region: region.to_owned() })
     }
 
     /// Starts the next run of a job in another region, unless the job ends or restarts in its own.
@@ -157,14 +171,19 @@ impl<'a> Round<'a> {
         site: &mut Site<'_>,
         commands: &mut Vec<Command>,
     ) {
-        let is_decided = |command: &Command| matches!(command, Command::End { job, .. } | Command::Begin { job, .. } if *job == id);
-        if commands.iter().any(is_decided) {
+        let is_decided = commands.iter().any(|command| match command {
+            Command::End { job, .. } | Command::Begin { job, .. } => *job == id,
+            _ => false,
+        });
+        if is_decided {
             return;
         }
+
         let workers = place_workers(self.cluster_state.jobs[&id].spec.slots.max(1), &mut site.free);
         let Some(master) = workers.first().map(|site| site.taskmanager.clone()) else {
             return;
         };
+
         commands.retain(|command| !matches!(command, Command::Wait { job, .. } if *job == id));
         commands.push(Command::Begin {
             job: id,

@@ -45,6 +45,7 @@ impl LogStore {
         let Ok(path) = self.path(name) else {
             return Vec::new();
         };
+
         let mut found = Vec::new();
         if path.is_file() {
             let newer = log_file::read_end(&path, max_bytes);
@@ -52,6 +53,7 @@ impl LogStore {
             let older = log_file::read_end(&path.with_extension("log.1"), missing);
             found.push((name.to_owned(), format!("{older}{newer}")));
         }
+
         let mut below: Vec<String> = fs::read_dir(path.with_extension(""))
             .into_iter()
             .flatten()
@@ -65,8 +67,8 @@ impl LogStore {
             .collect();
         below.sort();
         below.dedup();
-        let below = below.iter().map(|part| format!("{name}/{part}"));
-        found.extend(below.flat_map(|name| self.read(&name, max_bytes)));
+
+        found.extend(below.iter().flat_map(|part| self.read(&format!("{name}/{part}"), max_bytes)));
         found
     }
 

@@ -34,13 +34,13 @@ pub(crate) struct JobManager {
     pub clients: Clients,
     pub guard: Guard,
     pub audit: Audit,
-    /// The members at the time when this one joined. They are reachable before the record lists them.
+    /// The members at the time when this one joined. They are reachable before the cluster state lists them.
     pub contacts: BTreeMap<u64, Member>,
     /// Held during each change of the members.
     pub membership: AsyncMutex<()>,
     /// Notified when the cluster has removed this JobManager.
     pub removed: Notify,
-    /// The latest version of the record that each other member supports, from its Raft messages.
+    /// The latest version of the cluster state that each other member supports, from its Raft messages.
     pub versions: Mutex<HashMap<u64, u32>>,
     pub reports: Reports,
     pub timelines: Timelines,
@@ -94,22 +94,22 @@ impl JobManager {
 
     /// Returns the URL of a member.
     pub fn url(&self, id: u64) -> Option<String> {
-        let known = |state: &ClusterState| state.members.get(&id).cloned();
-        let member = self.replica.read(known);
-        let member = member.or_else(|| self.contacts.get(&id).cloned());
-        member.map(|member| self.settings.url_of(&member))
+        self.replica
+            .read(|state| state.members.get(&id).cloned())
+            .or_else(|| self.contacts.get(&id).cloned())
+            .map(|member| self.settings.url_of(&member))
     }
 
-    /// Changes the record. The change is durable once this returns.
+    /// Changes the cluster state. The change is durable once this returns.
     pub async fn change(&self, command: Command) -> Result<(), Failure> {
         Ok(self.replica.propose(command).await??)
     }
 
     /// Returns the URLs of all members. This one comes first, so that a new process doesn't wait for a lost machine.
     pub fn urls(&self) -> Vec<String> {
-        let url = |member: &Member| self.settings.url_of(member);
-        let mut urls: Vec<String> =
-            self.replica.read(|state| state.members.values().map(url).collect());
+        let mut urls: Vec<String> = self.replica.read(|state| {
+            state.members.values().map(|member| self.settings.url_of(member)).collect()
+        });
         urls.sort_by_key(|url| *url != self.settings.url);
         urls
     }
@@ -122,6 +122,7 @@ impl JobManager {
         for (id, member) in &state.members {
             let url = self.settings.url_of(member);
             let is_other = url != self.settings.url;
+            // The rank: outside of `region`; the position within the member's region; in this JobManager's region.
             let mut rank = (false, 0, false);
             if let Some(settings) = &self.settings.regions {
                 let of_member = settings.of_member(state, &member.region);
@@ -135,6 +136,7 @@ impl JobManager {
             }
             urls.push(((rank, is_other, *id), url));
         }
+
         urls.sort_unstable();
         urls.into_iter().map(|(_, url)| url).collect()
     }
@@ -156,7 +158,8 @@ impl JobManager {
     /// Returns the reasons why desired TaskManagers are missing.
     pub fn pool_problems(&self) -> Vec<PoolProblem> {
         let mut problems = self.pool_problems.lock().clone();
-        self.replica.read(|state| problems.retain(|one| !state.pool.is_leaving(&one.instance)));
+        self.replica
+            .read(|state| problems.retain(|problem| !state.pool.is_leaving(&problem.instance)));
         problems
     }
 
@@ -164,7 +167,7 @@ impl JobManager {
     pub fn set_pool_problems(&self, problems: Vec<PoolProblem>) {
         let mut known = self.pool_problems.lock();
         for PoolProblem { instance, reason, is_lasting } in
-            problems.iter().filter(|one| !known.contains(one))
+            problems.iter().filter(|problem| !known.contains(problem))
         {
             match (instance.as_str(), is_lasting) {
                 ("", _) => tracing::warn!("could not manage TaskManagers, retrying: {reason}"),

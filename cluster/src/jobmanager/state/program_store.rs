@@ -74,9 +74,9 @@ impl ProgramStore {
     ) -> Result<String, ArtifactError> {
         // Several clients may send the same program at the same time.
         let partial = self.0.join(format!("{}.part", random_id()));
-        let mut options = OpenOptions::new();
-        let file = private_file::open(&partial, options.write(true).create_new(true))?;
+        let file = private_file::open(&partial, OpenOptions::new().write(true).create_new(true))?;
         let mut file = tokio::fs::File::from_std(file);
+
         let received = async {
             let mut length = 0;
             while let Some(chunk) = content.next().await {
@@ -87,20 +87,24 @@ impl ProgramStore {
                 }
                 file.write_all(&chunk).await?;
             }
+
             // After a crash, no complete name may have incomplete content.
             file.sync_all().await?;
             // A TaskManager may share this folder, and can't start a program that is open for writing.
             drop(file);
 
             let stored = std::fs::File::open(&partial)?;
-            let found = tokio::task::spawn_blocking(move || artifact_hash(&stored)).await;
-            let found = found.map_err(io::Error::other)??;
+            let found = tokio::task::spawn_blocking(move || artifact_hash(&stored))
+                .await
+                .map_err(io::Error::other)??;
             if expected.is_some_and(|expected| !expected.eq_ignore_ascii_case(&found)) {
                 return Err(ArtifactError::Other(found));
             }
+
             tokio::fs::rename(&partial, self.path(&found)?).await?;
             Ok(found)
         };
+
         let received = received.await;
         if received.is_err() {
             let _ = tokio::fs::remove_file(&partial).await;

@@ -3,7 +3,7 @@
 
 use crate::regions::{Contact, Contacts, Copies, RegionSettings};
 use crate::registry::ClusterState;
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::time::{Duration, Instant};
 use tidegate_engine::metrics::Histogram;
@@ -46,19 +46,15 @@ pub(crate) struct Lead {
 }
 
 impl RegionWatch {
-    fn lock(&self) -> MutexGuard<'_, State> {
-        self.0.lock()
-    }
-
     /// Notes the report of a TaskManager or master.
     pub fn note_report(&self, region: &str) {
-        let reported = &mut self.lock().reported;
-        reported.insert(region.to_owned(), Instant::now());
+        self.0.lock().reported.insert(region.to_owned(), Instant::now());
     }
 
     /// Notes a message of a member.
     pub fn note_message(&self, member: u64, is_leader: bool) {
-        let (mut state, now) = (self.lock(), Instant::now());
+        let mut state = self.0.lock();
+        let now = Instant::now();
         state.heard.insert(member, now);
         if is_leader {
             state.leader_heard = Some(now);
@@ -67,7 +63,7 @@ impl RegionWatch {
 
     /// Returns the time of a member's latest message.
     pub fn last_message(&self, member: u64) -> Option<Instant> {
-        self.lock().heard.get(&member).copied()
+        self.0.lock().heard.get(&member).copied()
     }
 
     /// Returns the time from which a new leader counts the silence of regions: that at which its predecessor fell silent.
@@ -75,7 +71,7 @@ impl RegionWatch {
     pub fn start_of_silence(&self, failover_delay: Duration) -> Instant {
         let now = Instant::now();
         let earliest = now.checked_sub(failover_delay / 2).unwrap_or(now);
-        self.lock().leader_heard.map_or(now, |at| at.max(earliest))
+        self.0.lock().leader_heard.map_or(now, |at| at.max(earliest))
     }
 
     /// Returns the silence of all regions, as leader `me` counts it from `start`.
@@ -86,19 +82,23 @@ impl RegionWatch {
         me: u64,
         start: Instant,
     ) -> BTreeMap<String, Contact> {
-        let (mut state, now) = (self.lock(), Instant::now());
+        let mut state = self.0.lock();
+        let now = Instant::now();
         state.leader_heard = Some(now);
         state.heard.retain(|id, _| !cluster_state.has_left(*id));
         state.heard.insert(me, now);
+
         let silence = |at: Option<&Instant>| now - at.map_or(start, |at| start.max(*at));
         let mut contacts = BTreeMap::new();
         let reporting = state.reported.keys().map(String::as_str);
         for region in settings.names(cluster_state).chain(reporting) {
             let reported = state.reported.get(region);
-            let members = cluster_state.members.iter();
-            let members =
-                members.filter(|(_, one)| settings.of_member(cluster_state, &one.region) == region);
-            let heard: Vec<&Instant> = members.filter_map(|(id, _)| state.heard.get(id)).collect();
+            let heard: Vec<&Instant> = cluster_state
+                .members
+                .iter()
+                .filter(|(_, member)| settings.of_member(cluster_state, &member.region) == region)
+                .filter_map(|(id, _)| state.heard.get(id))
+                .collect();
             let live = heard.iter().filter(|at| now - ***at < MEMBER_TIMEOUT);
             let contact = Contact {
                 silence: silence(reported),
@@ -115,7 +115,7 @@ impl RegionWatch {
     /// Stores the contacts of the scheduler's latest pass. In a new term, the work starts anew. `timeout` is that of
     /// TaskManagers.
     pub fn publish(&self, term: u64, timeout: Duration, contacts: Contacts) {
-        let mut state = self.lock();
+        let mut state = self.0.lock();
         let lead = match state.lead.take() {
             Some((known, _, lead)) if known == term => lead,
             _ => Lead { copies: Copies::new(term, timeout), ..Lead::default() },
@@ -129,7 +129,7 @@ impl RegionWatch {
         term: u64,
         work: impl FnOnce(&Contacts, &mut Lead) -> R,
     ) -> Option<R> {
-        let mut state = self.lock();
+        let mut state = self.0.lock();
         let (known, contacts, lead) = state.lead.as_mut()?;
         (*known == term).then(|| work(contacts, lead))
     }

@@ -44,17 +44,19 @@ impl CachedReport {
         let plan = &report.description.plan;
         let mut subtasks = report.subtasks.clone();
         if subtasks.is_empty() {
-            let all = plan.vertices.iter();
-            let all = all.flat_map(|v| (0..v.parallelism).map(|subtask| (v.id, subtask)));
-            let figures = all.map(|(vertex, subtask)| SubtaskFigures {
-                vertex,
-                subtask,
-                ..SubtaskFigures::default()
-            });
-            subtasks = figures.collect();
+            subtasks = plan
+                .vertices
+                .iter()
+                .flat_map(|vertex| (0..vertex.parallelism).map(|subtask| (vertex.id, subtask)))
+                .map(|(vertex, subtask)| SubtaskFigures {
+                    vertex,
+                    subtask,
+                    ..SubtaskFigures::default()
+                })
+                .collect();
         }
+
         count_waits_of_sinks(plan, &mut subtasks);
-        let subtasks = Arc::new(subtasks);
-        CachedReport { report, subtasks }
+        CachedReport { report, subtasks: Arc::new(subtasks) }
     }
 }

@@ -1,7 +1,7 @@
 //! The recent pace of each job over all its runs. A master knows only its own run, so the leader keeps it, in memory.
 
 use crate::registry::JobRecord;
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 use schemars::JsonSchema;
 use serde::Serialize;
 use std::collections::{HashMap, VecDeque};
@@ -46,13 +46,9 @@ struct Timeline {
 pub(crate) struct Timelines(Mutex<HashMap<String, Timeline>>);
 
 impl Timelines {
-    fn lock(&self) -> MutexGuard<'_, HashMap<String, Timeline>> {
-        self.0.lock()
-    }
-
     /// Adds the pace in a heartbeat of the job's present run.
     pub fn add(&self, id: &str, job: &JobRecord, attempt: u32, pace: Pace) {
-        let mut timelines = self.lock();
+        let mut timelines = self.0.lock();
         if !timelines.contains_key(id) {
             timelines.retain(|_, other| other.end() > Some(pace.at.saturating_sub(MAX_AGE_MS)));
         }
@@ -61,7 +57,7 @@ impl Timelines {
 
     /// Returns the points of a job, oldest first.
     pub fn of(&self, id: &str) -> VecDeque<TimelinePoint> {
-        self.lock().get(id).map(|timeline| timeline.points.clone()).unwrap_or_default()
+        self.0.lock().get(id).map(|timeline| timeline.points.clone()).unwrap_or_default()
     }
 }
 
