@@ -1,7 +1,7 @@
 //! Decides how many slots each job gets, and how many TaskManagers the cluster runs. It has no clock and sends no request.
 //!
-//! The decisions depend on the leader's view, on earlier decisions in the record, and on the trends of earlier checks. A new
-//! leader starts without trends, which only delays its first decision.
+//! The decisions depend on the leader's view, on earlier decisions in the cluster state, and on the trends of earlier checks.
+//! A new leader starts without trends, which only delays its first decision.
 
 mod job_rules;
 mod pool_rules;
@@ -56,26 +56,30 @@ pub(crate) struct Plan {
 
 /// Checks all jobs and the TaskManagers at the time `now`, in milliseconds since 1970.
 pub(crate) fn decide_scaling(now: i64, view: &ClusterView, trends: &mut Trends) -> Plan {
-    let (mut room, mut earlier) = (view.room.clone(), std::mem::take(&mut trends.jobs));
-    let (mut plan, mut extra_slots) = (Plan::default(), 0);
+    let mut room = view.room.clone();
+    let mut earlier = std::mem::take(&mut trends.jobs);
+    let mut plan = Plan::default();
+    let mut extra_slots = 0;
     let is_pooled =
         |job: &JobView| view.pool.as_ref().is_some_and(|pool| pool.region == job.region);
+
     for job in &view.jobs {
         let mut trend = earlier.remove(&job.id).unwrap_or_default();
         let room = room.entry(job.region.clone()).or_default();
         let verdict = job.check(now, *room, &mut trend);
         *room = room.saturating_sub(verdict.extra_slots);
-        extra_slots += if is_pooled(job) { verdict.extra_slots } else { 0 };
+        if is_pooled(job) {
+            extra_slots += verdict.extra_slots;
+        }
         trends.jobs.insert(job.id.clone(), trend);
         plan.verdicts.push(verdict);
     }
+
     plan.pool = view.pool.as_ref().and_then(|pool| pool.check(now, extra_slots, &mut trends.pool));
     let added = plan.pool.as_ref().map_or(0, |change| change.add);
-    let needy = view.jobs.iter().zip(&mut plan.verdicts);
-    for (_, verdict) in
-        needy.filter(|(job, verdict)| added > 0 && verdict.extra_slots > 0 && is_pooled(job))
-    {
-        if let Some(decision) = &mut verdict.decision {
+    for (job, verdict) in view.jobs.iter().zip(&mut plan.verdicts) {
+        let gets_taskmanagers = added > 0 && verdict.extra_slots > 0 && is_pooled(job);
+        if gets_taskmanagers && let Some(decision) = &mut verdict.decision {
             decision.text += &format!(" Adding {}.", sentences::count(added, "TaskManager"));
         }
     }

@@ -76,10 +76,12 @@ impl JobView {
         let verdict = match (self.find_hindrance(now), check) {
             (None, Some(check)) => check.decide(trend),
             (hindrance, _) => {
-                (trend.overloaded_checks, trend.low) = (0, None);
+                trend.overloaded_checks = 0;
+                trend.low = None;
                 let window = sentences::time(self.settings.window);
-                let measuring = || format!("The load is being measured over {window}.");
-                Verdict { text: hindrance.unwrap_or_else(measuring), ..Verdict::default() }
+                let text = hindrance
+                    .unwrap_or_else(|| format!("The load is being measured over {window}."));
+                Verdict { text, ..Verdict::default() }
             }
         };
         Verdict { utilization, ..verdict }
@@ -87,7 +89,8 @@ impl JobView {
 
     fn find_hindrance(&self, now: i64) -> Option<String> {
         let has = |property: fn(&JobLoad) -> bool| self.load.as_ref().is_some_and(property);
-        let changed = self.decisions.iter().rfind(|one| one.action.is_change());
+        let changed = self.decisions.iter().rfind(|decision| decision.action.is_change());
+
         let text = if self.hindrance.is_some() {
             return self.hindrance.clone();
         } else if !self.settings.is_enabled {
@@ -98,7 +101,9 @@ impl JobView {
             "The job keeps its size, because all its operators name their own parallelism."
         } else if has(|load| load.has_failing_checkpoints) {
             "The job keeps its size while its checkpoints fail."
-        } else if changed.is_some_and(|one| is_within(now, one.at, self.settings.stabilization)) {
+        } else if changed
+            .is_some_and(|decision| is_within(now, decision.at, self.settings.stabilization))
+        {
             "The job has just been rescaled."
         } else {
             return None;
@@ -126,10 +131,12 @@ impl<'a> Check<'a> {
         let size = load.parallelism.max(1);
         // Advice names the size that the job needs.
         let room = if job.settings.is_dry_run { u32::MAX } else { room };
+
         // Containers on one machine report their quotas as its cores, so the job may use more.
         let cores = f64::from(job.cores.max(1)).max(load.cpu);
         // Busy time is wall time, so it includes the wait for a core.
         let mut needed_cores = load.needed_cores * (cores / load.busy).min(1.0);
+
         let backlog = load.backlog.unwrap_or(0) as f64;
         let has_backlog = backlog > (MIN_BACKLOG_SECONDS * load.arriving).max(1.0);
         let falls_behind = has_backlog && load.arriving > MIN_GROWTH * load.processed;
@@ -138,6 +145,7 @@ impl<'a> Check<'a> {
             // The cause is unknown, so the job's rate counts as its capacity.
             needed_cores = f64::from(size) * load.arriving / load.processed;
         }
+
         let settings = &job.settings;
         Check { job, settings, load, now, room, size, needed_cores, has_backlog, falls_behind }
     }
@@ -157,10 +165,12 @@ impl<'a> Check<'a> {
     }
 
     fn describe_load(&self) -> String {
-        match self.falls_behind {
-            true => sentences::overload(self.load),
-            false if self.has_backlog => sentences::catching_up(self.load, self.utilization()),
-            false => sentences::usage(self.load, self.utilization()),
+        if self.falls_behind {
+            sentences::overload(self.load)
+        } else if self.has_backlog {
+            sentences::catching_up(self.load, self.utilization())
+        } else {
+            sentences::usage(self.load, self.utilization())
         }
     }
 
@@ -172,6 +182,7 @@ impl<'a> Check<'a> {
             || self.load.obstacle.is_some();
         trend.overloaded_checks =
             if is_overloaded { trend.overloaded_checks.saturating_add(1) } else { 0 };
+
         let is_low = !is_overloaded
             && !self.has_backlog
             && self.utilization() < self.settings.min_utilization;
@@ -184,28 +195,35 @@ impl<'a> Check<'a> {
                 self.settings;
             return self.resize(limited, &format!("Its parallelism must be from {min} to {max}."));
         }
-        match (trend.overloaded_checks >= OVERLOADED_CHECKS, futile, trend.low) {
-            (true, Some((size, reason)), _) => self.change(ScalingAction::GoBack, size, &reason),
-            (true, None, _) => self.scale_up(),
-            (false, _, Some((since, largest)))
-                if !is_within(self.now, since, self.settings.scale_down_delay) =>
-            {
-                // The next step down needs another period of low load.
-                trend.low = None;
-                self.scale_down(largest)
-            }
-            _ => Verdict { text: self.describe_load(), ..Verdict::default() },
+
+        if trend.overloaded_checks >= OVERLOADED_CHECKS {
+            return match futile {
+                Some((size, reason)) => self.change(ScalingAction::GoBack, size, &reason),
+                None => self.scale_up(),
+            };
         }
+        if let Some((since, largest)) = trend.low
+            && !is_within(self.now, since, self.settings.scale_down_delay)
+        {
+            // The next step down needs another period of low load.
+            trend.low = None;
+            return self.scale_down(largest);
+        }
+        Verdict { text: self.describe_load(), ..Verdict::default() }
     }
 
     /// Returns the size before the latest scale-up and the reason to go back, if that scale-up had no effect.
     fn find_futile_scale_up(&self, trend: &mut JobTrend) -> Option<(u32, String)> {
-        let latest = self.job.decisions.iter().rfind(|one| one.action.is_change())?;
+        let latest = self.job.decisions.iter().rfind(|decision| decision.action.is_change())?;
         let is_open = latest.action == ScalingAction::ScaleUp
             && latest.from < self.size
             && trend.confirmed != Some(latest.at)
             && is_within(self.now, latest.at, self.settings.scale_down_delay);
-        let before = latest.load.as_ref().filter(|_| is_open)?.processed;
+        if !is_open {
+            return None;
+        }
+
+        let before = latest.load.as_ref()?.processed;
         let capacity = before * f64::from(self.size) / f64::from(latest.from.max(1));
         // A job that catches up can process more records than arrive.
         let waiting = self.load.backlog.unwrap_or(0) as f64 / self.settings.window.as_secs_f64();
@@ -218,6 +236,7 @@ impl<'a> Check<'a> {
             trend.confirmed = Some(latest.at);
             return None;
         }
+
         let reason = format!(
             "More slots had no effect: the job processed {} records per second before, and {} now. {}The next attempt waits for {}.",
             rate(before),
@@ -225,7 +244,8 @@ impl<'a> Check<'a> {
             self.load.obstacle.as_ref().map_or(String::new(), |text| format!("{text} ")),
             sentences::time(self.settings.block_time())
         );
-        Some((self.limited(latest.from), reason)).filter(|(size, _)| *size < self.size)
+        let size = self.limited(latest.from);
+        (size < self.size).then_some((size, reason))
     }
 
     fn scale_up(&self) -> Verdict {
@@ -260,23 +280,26 @@ impl<'a> Check<'a> {
         };
         let fits_memory = |to: &u32| self.job.memory * size / f64::from(*to) <= MAX_MEMORY_SHARE;
         let mut smaller = (gentle..self.size).filter(fits_busiest).peekable();
+        if smaller.peek().is_none() {
+            return Verdict { text: self.describe_load(), ..Verdict::default() };
+        }
+
         let delay = sentences::time(self.settings.scale_down_delay);
         let low = sentences::percent(self.settings.min_utilization);
         let reason = format!("{} That was below {low} for {delay}.", self.describe_load());
-        match (smaller.peek().is_some(), smaller.find(fits_memory)) {
-            (_, Some(to)) => self.resize(to, &reason),
-            (true, None) => self
+        match smaller.find(fits_memory) {
+            Some(to) => self.resize(to, &reason),
+            None => self
                 .stay(&format!("{reason} Its state would not fit into the memory of fewer slots.")),
-            (false, None) => Verdict { text: self.describe_load(), ..Verdict::default() },
         }
     }
 
     /// Changes the size as far as the cluster has room, unless an earlier decision blocks that.
     fn resize(&self, wanted: u32, reason: &str) -> Verdict {
-        let blocks = |one: &&ScalingDecision| {
-            let is_relevant = one.action == ScalingAction::Fail
-                || one.action == ScalingAction::GoBack && wanted > self.size;
-            is_relevant && is_within(self.now, one.at, self.settings.block_time())
+        let blocks = |decision: &&ScalingDecision| {
+            let is_relevant = decision.action == ScalingAction::Fail
+                || decision.action == ScalingAction::GoBack && wanted > self.size;
+            is_relevant && is_within(self.now, decision.at, self.settings.block_time())
         };
         if let Some(block) = self.job.decisions.iter().rfind(blocks) {
             let cause =
@@ -286,6 +309,7 @@ impl<'a> Check<'a> {
                 "{reason} The last change {cause}, so the next one waits for {time}."
             ));
         }
+
         let full = format!("{reason} It needs {wanted}, and the cluster can't get more slots.");
         match wanted.min(self.room.saturating_add(self.job.slots)) {
             to if to < self.size => self.change(ScalingAction::ScaleDown, to, reason),
@@ -295,17 +319,22 @@ impl<'a> Check<'a> {
     }
 
     fn change(&self, action: ScalingAction, to: u32, reason: &str) -> Verdict {
-        let (name, from, slots) = (&self.job.name, self.size, count(to, "slot"));
+        let name = &self.job.name;
+        let from = self.size;
+        let slots = count(to, "slot");
         if self.settings.is_dry_run {
             let text =
                 format!("{name}: would go from {from} to {slots}, but this is a dry run. {reason}");
             return self.conclude(ScalingAction::Advise, to, text);
         }
+
         // Operators with a fixed parallelism may be wider than the others.
         let needed = if self.job.slots > from { to.max(self.job.slots) } else { to };
-        let (pause, extra_slots) = match needed <= self.room {
-            true => ("", needed),
-            false => (", with a pause", needed.saturating_sub(self.job.slots)),
+        // A handover needs room for both runs. Without it, the job restarts in place and reuses its slots.
+        let (pause, extra_slots) = if needed <= self.room {
+            ("", needed)
+        } else {
+            (", with a pause", needed.saturating_sub(self.job.slots))
         };
         let text = format!("{name}: {from} -> {slots}{pause}. {reason}");
         Verdict { extra_slots, ..self.conclude(action, to, text) }
@@ -326,6 +355,7 @@ impl<'a> Check<'a> {
                 if is_same { self.settings.block_time() } else { self.settings.stabilization };
             !action.is_change() && is_within(self.now, last.at, time)
         });
+
         let decision = ScalingDecision {
             at: self.now,
             action,

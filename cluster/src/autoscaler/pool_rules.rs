@@ -66,79 +66,95 @@ impl PoolView {
         extra_slots: u32,
         trend: &mut PoolTrend,
     ) -> Option<PoolChange> {
-        let (settings, present) = (&self.settings, self.instances.len() as u32);
+        let settings = &self.settings;
+        let present = self.instances.len() as u32;
         let demand = self.demand.saturating_add(extra_slots);
         let by_slots = demand.saturating_sub(self.other_slots).div_ceil(self.slots.max(1));
         let full = self.observe(now, trend);
-        // One without work gives the next run of a job room.
-        let busy = self.instances.iter().filter(|one| one.used_slots > 0).count() as u32;
-        let by_memory = full.map_or(0, |_| busy + 1);
+        // If an instance is short of memory, an idle one gives the next run of a job room.
+        let busy = self.instances.iter().filter(|instance| instance.used_slots > 0).count() as u32;
+        let by_memory = if full.is_some() { busy + 1 } else { 0 };
         let needed = by_slots.max(by_memory).max(self.min).min(self.max);
+
         if std::mem::replace(&mut trend.present, present) != present || needed >= present {
             trend.surplus = None;
         }
+
         let jobs = format!("The jobs need {}", count(demand, "slot"));
         if needed > present {
-            let reason = match full.filter(|_| by_memory > by_slots) {
-                Some(one) => {
-                    format!("{} uses {} of its memory.", one.name, sentences::percent(one.memory))
+            let reason = match full {
+                Some(instance) if by_memory > by_slots => {
+                    format!(
+                        "{} uses {} of its memory.",
+                        instance.name,
+                        sentences::percent(instance.memory)
+                    )
                 }
-                None if by_slots > present => format!("{jobs}, handovers included."),
+                _ if by_slots > present => format!("{jobs}, handovers included."),
                 // The orchestrator itself keeps the minimum.
-                None => return None,
+                _ => return None,
             };
             return self.conclude(now, needed - present, Vec::new(), &reason);
         }
+
         let (since, largest) = trend.surplus.unwrap_or((now, 0));
         let largest = largest.max(needed);
         trend.surplus = (needed < present).then_some((since, largest));
         if needed == present || is_within(now, since, settings.scale_down_delay) {
             return None;
         }
+
         trend.surplus = None;
         let (drain, pause) = self.choose(now, present - largest, trend);
+        if drain.is_empty() {
+            return None;
+        }
+
         let delay = sentences::time(settings.scale_down_delay);
         let reason = format!(
             "{jobs}, and have needed no more than {} for {delay}.{pause}",
             count(largest, "TaskManager")
         );
-        (!drain.is_empty()).then(|| self.conclude(now, 0, drain, &reason))?
+        self.conclude(now, 0, drain, &reason)
     }
 
     /// Updates the trend. Returns an instance that has been short of memory for a whole window.
     fn observe(&self, now: i64, trend: &mut PoolTrend) -> Option<&InstanceView> {
         let earlier = std::mem::take(&mut trend.calm_since);
-        for one in self
-            .instances
-            .iter()
-            .filter(|one| one.cpu.max(one.memory) < self.settings.min_utilization)
-        {
-            trend
-                .calm_since
-                .insert(one.name.clone(), earlier.get(&one.name).copied().unwrap_or(now));
+        for instance in &self.instances {
+            if instance.cpu.max(instance.memory) < self.settings.min_utilization {
+                let since = earlier.get(&instance.name).copied().unwrap_or(now);
+                trend.calm_since.insert(instance.name.clone(), since);
+            }
         }
-        let full = self.instances.iter().find(|one| one.memory > self.settings.max_utilization);
+
+        let full =
+            self.instances.iter().find(|instance| instance.memory > self.settings.max_utilization);
         trend.full_since = full.map(|_| trend.full_since.unwrap_or(now));
-        full.filter(|_| {
-            trend.full_since.is_some_and(|since| !is_within(now, since, self.settings.window))
-        })
+        if is_within(now, trend.full_since?, self.settings.window) { None } else { full }
     }
 
     /// Chooses up to `surplus` instances without work, or else one that is hardly used. Returns a sentence about its jobs, too.
     fn choose(&self, now: i64, surplus: u32, trend: &PoolTrend) -> (Vec<String>, &'static str) {
-        let name = |one: &InstanceView| one.name.clone();
-        let idle = self.instances.iter().filter(|one| one.used_slots == 0);
-        let idle: Vec<String> = idle.take(surplus as usize).map(name).collect();
+        let name = |instance: &InstanceView| instance.name.clone();
+        let idle: Vec<String> = self
+            .instances
+            .iter()
+            .filter(|instance| instance.used_slots == 0)
+            .take(surplus as usize)
+            .map(name)
+            .collect();
         if !idle.is_empty() {
             return (idle, "");
         }
-        let is_calm = |one: &&InstanceView| {
-            let since = trend.calm_since.get(&one.name);
-            one.is_movable
+
+        let is_calm = |instance: &&InstanceView| {
+            let since = trend.calm_since.get(&instance.name);
+            instance.is_movable
                 && since
                     .is_some_and(|since| !is_within(now, *since, self.settings.scale_down_delay))
         };
-        let calm = self.instances.iter().filter(is_calm).min_by_key(|one| one.used_slots);
+        let calm = self.instances.iter().filter(is_calm).min_by_key(|instance| instance.used_slots);
         (calm.map(name).into_iter().collect(), " Its jobs move, with a pause.")
     }
 
@@ -152,6 +168,7 @@ impl PoolView {
             let decision = decision(action, format!("TaskManagers: {from} -> {to}. {reason}"));
             return Some(PoolChange { add, drain, decision });
         }
+
         let text =
             format!("TaskManagers: would go from {from} to {to}, but this is a dry run. {reason}");
         let decision = decision(ScalingAction::Advise, text);

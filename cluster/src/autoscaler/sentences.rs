@@ -28,7 +28,8 @@ pub(super) fn time(time: Duration) -> String {
 
 /// Describes the load of a job that falls behind.
 pub(super) fn overload(load: &JobLoad) -> String {
-    let (arriving, processed) = (rate(load.arriving), rate(load.processed));
+    let arriving = rate(load.arriving);
+    let processed = rate(load.processed);
     let slots = count(load.parallelism, "slot");
     let verb = if load.parallelism == 1 { "processes" } else { "process" };
     format!("{arriving} records arrive per second, and {slots} {verb} {processed}.")
@@ -47,6 +48,7 @@ pub(super) fn catching_up(load: &JobLoad, utilization: f64) -> String {
 
 /// Describes the load of a job that keeps up.
 pub(super) fn usage(load: &JobLoad, utilization: f64) -> String {
-    let (arriving, slots) = (rate(load.arriving), count(load.parallelism, "slot"));
+    let arriving = rate(load.arriving);
+    let slots = count(load.parallelism, "slot");
     format!("{arriving} records arrive per second, and need {} of {slots}.", percent(utilization))
 }

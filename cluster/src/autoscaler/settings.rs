@@ -61,7 +61,9 @@ impl AutoscalerSettings {
                 _ => {}
             }
         }
-        self.check().map(|()| self)
+
+        self.check()?;
+        Ok(self)
     }
 
     /// Returns the target utilization. If the thresholds don't enclose it, each change would call for the next one, so
@@ -82,6 +84,7 @@ impl AutoscalerSettings {
                 "invalid job.autoscaler.utilization.min '{down}': expected less than job.autoscaler.utilization.max, which is {up}"
             ));
         }
+
         let (min, max) = (self.min_parallelism, self.max_parallelism);
         if !(1..=max).contains(&min) {
             return Err(format!(

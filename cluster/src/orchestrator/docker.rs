@@ -67,10 +67,13 @@ impl Docker {
         tolerated: &[u16],
     ) -> Result<Response, OrchestratorError> {
         // New engines reject old versions of the API, and an engine may be upgraded while its containers run.
-        let ping = self.api.client.get("http://docker/_ping");
-        let ping = self.api.send(ping, None, &[]).await?;
-        let version = ping.headers.get("api-version").and_then(|value| value.to_str().ok());
-        let version = version.ok_or_else(|| self.api.invalid("the header Api-Version"))?;
+        let ping = self.api.send(self.api.client.get("http://docker/_ping"), None, &[]).await?;
+        let version = ping
+            .headers
+            .get("api-version")
+            .and_then(|value| value.to_str().ok())
+            .ok_or_else(|| self.api.invalid("the header Api-Version"))?;
+
         let url = format!("http://docker/v{version}/{path}");
         self.api.send(self.api.client.request(method, url), content, tolerated).await
     }
@@ -103,8 +106,9 @@ impl Docker {
     async fn map_user(&self, container: &mut Value) -> Result<(), OrchestratorError> {
         // A proxy in front of the socket may allow only requests about containers.
         let engine = self.call(Method::GET, "info", None, &[403]).await?.json;
-        let has =
-            |option: &str| elements(&engine["SecurityOptions"]).iter().any(|one| one == option);
+        let has = |option: &str| {
+            elements(&engine["SecurityOptions"]).iter().any(|enabled| enabled == option)
+        };
 
         if has("name=rootless") {
             container["User"] = "0:0".into();
@@ -130,6 +134,7 @@ impl Docker {
             _ if message.starts_with("Exited (0)") => InstancePhase::Stopped,
             _ => InstancePhase::Failed,
         };
+
         InstanceStatus {
             name: text(&container["Labels"][INSTANCE_LABEL]).to_owned(),
             phase,
@@ -156,8 +161,9 @@ impl Orchestrator for Docker {
             }
 
             let mut statuses: Vec<_> =
-                elements(&listed).iter().map(|one| self.status(one)).collect();
-            for status in statuses.iter_mut().filter(|one| one.phase == InstancePhase::Failed) {
+                elements(&listed).iter().map(|container| self.status(container)).collect();
+            for status in statuses.iter_mut().filter(|status| status.phase == InstancePhase::Failed)
+            {
                 if let Some(line) = self.last_line(&status.name).await {
                     status.message += &format!(": {line}");
                 }
@@ -177,12 +183,15 @@ impl Orchestrator for Docker {
                     ))
                 },
             )?;
+
             let name = format!("{}-{}", self.cluster, spec.name);
             let mut container = self.container(spec);
             self.map_user(&mut container).await?;
             container["Labels"][TEMPLATE_LABEL] = self.template_hash().await?.into();
-            let (create, start) =
-                (format!("containers/create?name={name}"), format!("containers/{name}/start"));
+
+            // A repeated call finds that the container exists (409), or that it runs (304).
+            let create = format!("containers/create?name={name}");
+            let start = format!("containers/{name}/start");
             self.call(Method::POST, &create, Some(&container), &[409]).await?;
             self.call(Method::POST, &start, None, &[304]).await.map(drop)
         })
@@ -203,6 +212,7 @@ pub fn remove_containers(folder: &Path, token: &str) -> Result<usize, Orchestrat
     let Ok(socket) = std::fs::read_to_string(&file) else {
         return Ok(0);
     };
+
     let settings = DockerSettings { socket: socket.into(), ..DockerSettings::default() };
     let docker = Docker::new(settings, InstanceSettings::default(), token)?;
     block_on(async {

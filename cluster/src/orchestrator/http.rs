@@ -36,13 +36,18 @@ impl Api {
     pub fn new(name: String, builder: ClientBuilder) -> Result<Self, OrchestratorError> {
         // An error means that a provider is installed already, and any is good.
         drop(rustls::crypto::ring::default_provider().install_default());
-        // A proxy or the target of a redirection would see the token and the template.
-        let builder = builder.no_proxy().redirect(reqwest::redirect::Policy::none());
-        // Commands have a runtime for each request, and connections end with it.
-        let builder = builder.pool_max_idle_per_host(0);
-        let client = builder.timeout(REQUEST_TIMEOUT).build().map_err(|error| {
-            Rejected(format!("could not prepare requests to {name}: {}", root_cause(&error)))
-        })?;
+
+        let client = builder
+            // A proxy or the target of a redirection would see the token and the template.
+            .no_proxy()
+            .redirect(reqwest::redirect::Policy::none())
+            // Commands have a runtime for each request, and connections end with it.
+            .pool_max_idle_per_host(0)
+            .timeout(REQUEST_TIMEOUT)
+            .build()
+            .map_err(|error| {
+                Rejected(format!("could not prepare requests to {name}: {}", root_cause(&error)))
+            })?;
         Ok(Api { client, name, secrets: Vec::new() })
     }
 
@@ -57,6 +62,7 @@ impl Api {
         if let Some(content) = content {
             request = request.header(CONTENT_TYPE, "application/json").body(content.to_string());
         }
+
         let lost = |error| Unavailable(format!("{name} does not answer: {}", root_cause(&error)));
         let mut response = request.send().await.map_err(lost)?;
         let mut body = Vec::new();
@@ -66,12 +72,14 @@ impl Api {
             }
             body.extend_from_slice(&chunk);
         }
+
         let json: Value = serde_json::from_slice(&body).unwrap_or_default();
         let status = response.status().as_u16();
         if response.status().is_success() || tolerated.contains(&status) {
             let headers = response.headers().clone();
             return Ok(Response { status, headers, json, body });
         }
+
         let body = String::from_utf8_lossy(&body);
         let reason = self.printable(json["message"].as_str().unwrap_or(&body));
         let message = format!("{name} answers {status}: {reason}");
@@ -88,8 +96,10 @@ impl Api {
 
     /// Returns a text of the platform as one short line, without secrets and control characters.
     pub fn printable(&self, text: &str) -> String {
-        let hide = |text: String, secret: &String| text.replace(secret, "******");
-        let text = self.secrets.iter().fold(text.trim().to_owned(), hide);
+        let text = self
+            .secrets
+            .iter()
+            .fold(text.trim().to_owned(), |text, secret| text.replace(secret, "******"));
         shortened(text).replace(char::is_control, " ")
     }
 }

@@ -90,8 +90,12 @@ impl Kubernetes {
     /// Returns the fields of a pod that its template may change.
     fn defaults(&self, own_pod: &Value) -> Value {
         let containers = elements(&own_pod["spec"]["containers"]);
-        let jobmanager = containers.iter().find(|one| one["name"] == "jobmanager");
-        let jobmanager = jobmanager.or(containers.first()).unwrap_or(&Value::Null);
+        let jobmanager = containers
+            .iter()
+            .find(|container| container["name"] == "jobmanager")
+            .or(containers.first())
+            .unwrap_or(&Value::Null);
+
         let resources = json!({
             "cpu": format!("{}m", self.instance.millicores),
             "memory": self.instance.memory.map(|bytes| format!("{}Mi", bytes >> 20)),
@@ -107,7 +111,11 @@ impl Kubernetes {
             ],
             "resources": { "requests": resources, "limits": resources },
             "terminationMessagePolicy": "FallbackToLogsOnError",
-            "securityContext": { "readOnlyRootFilesystem": true, "allowPrivilegeEscalation": false, "capabilities": { "drop": ["ALL"] } },
+            "securityContext": {
+                "readOnlyRootFilesystem": true,
+                "allowPrivilegeEscalation": false,
+                "capabilities": { "drop": ["ALL"] },
+            },
             "volumeMounts": [
                 { "name": "security", "mountPath": SECURITY, "readOnly": true },
                 { "name": "home", "mountPath": HOME },
@@ -115,11 +123,16 @@ impl Kubernetes {
                 { "name": "state", "mountPath": self.settings.state_folder },
             ],
         });
+
         let name = format!("{}-taskmanager", self.settings.cluster_id);
         json!({
             "metadata": {
                 // A strict mesh refuses connections to pods without a Service. Ours have their own TLS.
-                "labels": { "app": name, "app.kubernetes.io/name": "tidegate", "sidecar.istio.io/inject": "false" },
+                "labels": {
+                    "app": name,
+                    "app.kubernetes.io/name": "tidegate",
+                    "sidecar.istio.io/inject": "false",
+                },
                 // Otherwise an `emptyDir` keeps its node from being removed.
                 "annotations": { "cluster-autoscaler.kubernetes.io/safe-to-evict": "true" },
             },
@@ -146,6 +159,7 @@ impl Kubernetes {
         let mut arguments = self.instance.command(spec, &format!("{HOME}/{}", spec.name));
         let config = format!("{SECURITY}/config.yaml");
         arguments.extend(["--config", &config, "--host", "$(POD_IP)"].map(str::to_owned));
+
         let mut container = json!({ "name": CONTAINER, "args": arguments });
         if let Some(image) = &self.settings.image {
             container["image"] = json!(image);
@@ -199,8 +213,9 @@ impl Kubernetes {
         let code = cause["exitCode"].as_i64().map(|code| format!("exit code {code}"));
         // The message of a container that has exited is the end of its log.
         let message = text(&cause["message"]).lines().last();
-        let parts = [cause["reason"].as_str(), code.as_deref(), message];
-        let parts: Vec<&str> = parts.into_iter().flatten().collect();
+        let parts: Vec<&str> =
+            [cause["reason"].as_str(), code.as_deref(), message].into_iter().flatten().collect();
+
         let labels = &pod["metadata"]["labels"];
         InstanceStatus {
             name: text(&labels[INSTANCE_LABEL]).to_owned(),
@@ -217,11 +232,15 @@ impl Kubernetes {
 /// Returns the phase of a pod, and the object that has its reason. A sidecar keeps a pod running after the TaskManager's exit.
 fn find_phase(status: &Value) -> (InstancePhase, &Value) {
     let containers = elements(&status["containerStatuses"]);
-    let ours = containers.iter().find(|one| one["name"] == CONTAINER);
+    let ours = containers.iter().find(|container| container["name"] == CONTAINER);
     let state = &ours.unwrap_or(&Value::Null)["state"];
-    let all = elements(&status["initContainerStatuses"]).iter().chain(ours);
-    let mut waiting = all.map(|one| &one["state"]["waiting"]);
+    let start_error = elements(&status["initContainerStatuses"])
+        .iter()
+        .chain(ours)
+        .map(|container| &container["state"]["waiting"])
+        .find(|waiting| START_ERRORS.contains(&text(&waiting["reason"])));
     let exit = &state["terminated"];
+
     // An evicted TaskManager exits without an error.
     if status["reason"] == "Evicted" {
         (InstancePhase::Failed, status)
@@ -233,12 +252,12 @@ fn find_phase(status: &Value) -> (InstancePhase, &Value) {
         (InstancePhase::Failed, status)
     } else if state["running"].is_object() {
         (InstancePhase::Running, &Value::Null)
-    } else if let Some(error) = waiting.find(|one| START_ERRORS.contains(&text(&one["reason"]))) {
+    } else if let Some(error) = start_error {
         (InstancePhase::Failed, error)
     } else {
-        let mut conditions = elements(&status["conditions"]).iter();
-        let unscheduled =
-            conditions.find(|one| one["type"] == "PodScheduled" && one["status"] == "False");
+        let unscheduled = elements(&status["conditions"]).iter().find(|condition| {
+            condition["type"] == "PodScheduled" && condition["status"] == "False"
+        });
         (InstancePhase::Pending, unscheduled.unwrap_or(&state["waiting"]))
     }
 }
@@ -253,8 +272,12 @@ fn security_context(own_pod: &Value, jobmanager: &Value) -> Value {
             .filter(|id| *id > 0)
             .unwrap_or(IMAGE_USER)
     };
+
     json!({
-        "runAsNonRoot": true, "runAsUser": id("runAsUser"), "runAsGroup": id("runAsGroup"), "fsGroup": id("fsGroup"),
+        "runAsNonRoot": true,
+        "runAsUser": id("runAsUser"),
+        "runAsGroup": id("runAsGroup"),
+        "fsGroup": id("fsGroup"),
         "seccompProfile": { "type": "RuntimeDefault" },
     })
 }
@@ -265,7 +288,7 @@ fn claim_disk(pod: &mut Value, bytes: u64) {
     let mut container =
         json!({ "name": CONTAINER, "resources": { "requests": storage, "limits": storage } });
 
-    // Other kinds of volumes don't count, and have a size of their own.
+    // Other kinds of volumes don't count, and have their own size.
     let is_on_node = |volume: &Value| volume["name"] == "state" && volume["emptyDir"].is_object();
     if elements(&pod["spec"]["volumes"]).iter().any(is_on_node) {
         let budget = bytes / 100 * STATE_DISK_PERCENT;
@@ -276,10 +299,13 @@ fn claim_disk(pod: &mut Value, bytes: u64) {
 
 /// Returns the fields of a pod that prefers all other nodes to these.
 fn avoiding(nodes: &[String]) -> Value {
-    let other = |node| json!({ "key": "metadata.name", "operator": "NotIn", "values": [node] });
-    let fields: Vec<Value> = nodes.iter().map(other).collect();
+    let fields: Vec<Value> = nodes
+        .iter()
+        .map(|node| json!({ "key": "metadata.name", "operator": "NotIn", "values": [node] }))
+        .collect();
     let preference = json!({ "weight": 100, "preference": { "matchFields": fields } });
-    json!({ "spec": { "affinity": { "nodeAffinity": { "preferredDuringSchedulingIgnoredDuringExecution": [preference] } } } })
+    let affinity = json!({ "preferredDuringSchedulingIgnoredDuringExecution": [preference] });
+    json!({ "spec": { "affinity": { "nodeAffinity": affinity } } })
 }
 
 impl Orchestrator for Kubernetes {

@@ -47,8 +47,7 @@ impl KubernetesApi {
 }
 
 fn read(file: &Path) -> Result<String, OrchestratorError> {
-    let text = fs::read_to_string(file).map(|text| text.trim().to_owned());
-    text.map_err(|error| {
+    fs::read_to_string(file).map(|text| text.trim().to_owned()).map_err(|error| {
         Rejected(format!(
             "could not read the credentials for Kubernetes in {}: {error}",
             file.display()
@@ -76,6 +75,7 @@ impl Namespace {
             }
             client = client.tls_certs_only(authorities);
         }
+
         let api = Api::new(format!("Kubernetes at {}", server.url), client)?;
         Ok(Namespace { server, api })
     }

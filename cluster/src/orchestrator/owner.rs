@@ -1,7 +1,7 @@
 //! The owner of the pods of TaskManagers.
 //!
 //! `kubectl drain` refuses pods without a controller, and a StatefulSet disowns those that it has not created. So an empty
-//! ConfigMap stands between them: it controls the pods, and is deleted with the StatefulSet.
+//! ConfigMap links them: it controls the pods, and is deleted with the StatefulSet.
 
 use super::kubernetes_api::Namespace;
 use super::{OrchestratorError, elements};
@@ -14,15 +14,26 @@ pub(super) async fn owners(
     cluster_id: &str,
     jobmanager: &Value,
 ) -> Result<Vec<Value>, OrchestratorError> {
-    let without_control = |owner: &Value| json!({ "apiVersion": owner["apiVersion"], "kind": owner["kind"], "name": owner["name"], "uid": owner["uid"] });
+    let without_control = |owner: &Value| {
+        json!({
+            "apiVersion": owner["apiVersion"],
+            "kind": owner["kind"],
+            "name": owner["name"],
+            "uid": owner["uid"],
+        })
+    };
     let of_jobmanager: Vec<Value> =
         elements(&jobmanager["metadata"]["ownerReferences"]).iter().map(without_control).collect();
 
     let name = format!("{cluster_id}-taskmanager-owner");
     match write_config_map(namespace, &name, &of_jobmanager).await {
-        Ok(uid) => Ok(vec![
-            json!({ "apiVersion": "v1", "kind": "ConfigMap", "name": name, "uid": uid, "controller": true }),
-        ]),
+        Ok(uid) => Ok(vec![json!({
+            "apiVersion": "v1",
+            "kind": "ConfigMap",
+            "name": name,
+            "uid": uid,
+            "controller": true,
+        })]),
         // The Role of earlier manifests allows only pods.
         Err(OrchestratorError::Rejected(reason)) => {
             tracing::warn!(
@@ -40,7 +51,11 @@ async fn write_config_map(
     name: &str,
     owners: &[Value],
 ) -> Result<Value, OrchestratorError> {
-    let map = json!({ "apiVersion": "v1", "kind": "ConfigMap", "metadata": { "name": name, "ownerReferences": owners } });
+    let map = json!({
+        "apiVersion": "v1",
+        "kind": "ConfigMap",
+        "metadata": { "name": name, "ownerReferences": owners },
+    });
 
     let mut written =
         namespace.call(Method::PUT, &format!("configmaps/{name}"), Some(&map), &[404]).await?;

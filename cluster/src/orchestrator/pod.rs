@@ -30,17 +30,20 @@ impl fmt::Debug for PodTemplate {
 impl PodTemplate {
     /// Checks a pod. The error says what to change.
     pub fn new(pod: Value) -> Result<Self, String> {
-        let (spec, containers) = (&pod["spec"], &pod["spec"]["containers"]);
+        let spec = &pod["spec"];
+        let containers = &spec["containers"];
         let is_pod = pod["kind"] == "Pod"
             && (spec.is_null() || spec.is_object())
             && (containers.is_null() || containers.is_array());
         if !is_pod {
             return Err("expected `kind: Pod`, with a list in spec.containers".to_owned());
         }
+
         if !spec["restartPolicy"].is_null() {
             return Err("remove restartPolicy: the cluster replaces TaskManagers itself".to_owned());
         }
-        if elements(containers).iter().filter(|one| one["name"] == CONTAINER).count() > 1 {
+        let ours = elements(containers).iter().filter(|container| container["name"] == CONTAINER);
+        if ours.count() > 1 {
             return Err(format!("expected at most one container with the name '{CONTAINER}'"));
         }
         Ok(PodTemplate(pod))
@@ -55,10 +58,14 @@ impl PodTemplate {
 
     /// Returns the values of all environment variables.
     pub(super) fn secrets(&self) -> Vec<String> {
-        let lists = ["containers", "initContainers"].map(|list| elements(&self.0["spec"][list]));
-        let variables = lists.into_iter().flatten().flat_map(|one| elements(&one["env"]));
-        let values = variables.filter_map(|variable| variable["value"].as_str());
-        values.filter(|value| value.len() >= MIN_SECRET_BYTES).map(str::to_owned).collect()
+        ["containers", "initContainers"]
+            .into_iter()
+            .flat_map(|list| elements(&self.0["spec"][list]))
+            .flat_map(|container| elements(&container["env"]))
+            .filter_map(|variable| variable["value"].as_str())
+            .filter(|value| value.len() >= MIN_SECRET_BYTES)
+            .map(str::to_owned)
+            .collect()
     }
 }
 

@@ -52,22 +52,24 @@ impl Processes {
     }
 
     fn list(&self) -> Vec<InstanceStatus> {
-        let runs = |child: &mut Child| !matches!(child.try_wait(), Ok(Some(_)));
-        self.children.borrow_mut().retain_mut(runs);
-        let status = |(name, process): (String, LocalProcess)| {
-            let (phase, message) =
-                if process.is_alive() || process.pid == 0 && is_recent(&self.file(&name)) {
-                    (InstancePhase::Running, String::new())
-                } else {
-                    let output = last_words(&read_end(&self.log(&name), LAST_OUTPUT_BYTES));
-                    (
-                        InstancePhase::Failed,
-                        format!("its process has exited; its last output: {output}"),
-                    )
-                };
-            InstanceStatus { name, phase, message, ..InstanceStatus::default() }
+        // `try_wait` reaps the children that have exited.
+        self.children.borrow_mut().retain_mut(|child| !matches!(child.try_wait(), Ok(Some(_))));
+
+        processes(&self.folder)
+            .into_iter()
+            .map(|(name, process)| self.status(name, &process))
+            .collect()
+    }
+
+    fn status(&self, name: String, process: &LocalProcess) -> InstanceStatus {
+        let runs = process.is_alive() || process.pid == 0 && is_recent(&self.file(&name));
+        let (phase, message) = if runs {
+            (InstancePhase::Running, String::new())
+        } else {
+            let output = last_words(&read_end(&self.log(&name), LAST_OUTPUT_BYTES));
+            (InstancePhase::Failed, format!("its process has exited; its last output: {output}"))
         };
-        processes(&self.folder).into_iter().map(status).collect()
+        InstanceStatus { name, phase, message, ..InstanceStatus::default() }
     }
 
     fn create(&self, spec: &InstanceSpec) -> io::Result<()> {
@@ -78,6 +80,7 @@ impl Processes {
             Err(error) if error.kind() == io::ErrorKind::AlreadyExists => return Ok(()),
             created => created?,
         };
+
         let arguments = self.instance.command(spec, &self.folder.join(name).to_string_lossy());
         let mut process = LocalProcess { pid: 0, arguments };
         let memory = self.instance.memory.map(|bytes| ("TIDEGATE_MEMORY", bytes.to_string()));
@@ -90,6 +93,7 @@ impl Processes {
         if let Some(process) = processes(&self.folder).remove(name) {
             process.signal(Signal::KILL);
         }
+
         // JobManagers have the end of the log.
         ignore_missing(fs::remove_file(self.log(name)))?;
         ignore_missing(fs::remove_dir_all(self.folder.join(name)))?;
@@ -131,20 +135,21 @@ fn ignore_missing(deleted: io::Result<()>) -> io::Result<()> {
 }
 
 fn is_recent(file: &Path) -> bool {
-    let changed = fs::metadata(file).and_then(|data| data.modified());
-    changed.is_ok_and(|at| at.elapsed().is_ok_and(|age| age < START_TIMEOUT))
+    fs::metadata(file)
+        .and_then(|data| data.modified())
+        .is_ok_and(|at| at.elapsed().is_ok_and(|age| age < START_TIMEOUT))
 }
 
 /// Returns the processes of all TaskManagers in this folder, by name. One that is just being started has the id 0.
 pub fn processes(folder: &Path) -> BTreeMap<String, LocalProcess> {
     let files = fs::read_dir(folder).into_iter().flatten().flatten();
-    let processes = files.filter_map(|file| {
-        let name = file.file_name().to_string_lossy().into_owned();
-        let name = name.strip_suffix(".json")?.to_owned();
-        let text = fs::read(file.path()).ok()?;
-        Some((name, serde_json::from_slice(&text).unwrap_or_default()))
-    });
-    processes.collect()
+    files
+        .filter_map(|file| {
+            let name = file.file_name().to_string_lossy().strip_suffix(".json")?.to_owned();
+            let text = fs::read(file.path()).ok()?;
+            Some((name, serde_json::from_slice(&text).unwrap_or_default()))
+        })
+        .collect()
 }
 
 #[cfg(test)]

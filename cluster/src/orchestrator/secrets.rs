@@ -34,11 +34,14 @@ impl Secrets {
             404 => (
                 Method::POST,
                 "secrets",
-                json!({ "metadata": { "name": name, "labels": { "app.kubernetes.io/name": "tidegate" } } }),
+                json!({
+                    "metadata": { "name": name, "labels": { "app.kubernetes.io/name": "tidegate" } },
+                }),
             ),
             _ if found.json.is_object() => (Method::PUT, path.as_str(), found.json),
             _ => return Err(failed(self.0.api.invalid("a Secret"))),
         };
+
         let before = decode(&object["data"]);
         let mut content = before.clone();
         change(&mut content)?;
@@ -52,10 +55,12 @@ impl Secrets {
 
 /// Returns the files that contain text.
 fn decode(data: &Value) -> Secret {
-    let files = data.as_object().into_iter().flatten();
-    let files = files.filter_map(|(name, content)| {
-        let bytes = BASE64_STANDARD.decode(text(content)).ok()?;
-        Some((name.clone(), String::from_utf8(bytes).ok()?))
-    });
-    files.collect()
+    data.as_object()
+        .into_iter()
+        .flatten()
+        .filter_map(|(name, content)| {
+            let bytes = BASE64_STANDARD.decode(text(content)).ok()?;
+            Some((name.clone(), String::from_utf8(bytes).ok()?))
+        })
+        .collect()
 }
