@@ -2,7 +2,7 @@
 
 use super::http::route::{Entry, get};
 use super::state::manager::JobManager;
-use crate::registry::{ClusterState, Member};
+use crate::registry::ClusterState;
 use actix_web::HttpResponse;
 use actix_web::web::Data;
 use schemars::JsonSchema;

@@ -9,8 +9,6 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use std::collections::HashMap;
 use std::net::IpAddr;
-use std::time::Duration;
-use tidegate_actors::cluster_client::TaskManagerReport;
 use tidegate_actors::memory_use::MemoryParts;
 
 pub(super) const ROUTES: &[Entry] =

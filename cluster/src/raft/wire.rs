@@ -146,8 +146,8 @@ mod protobuf_free {
     impl From<WireSnapshot> for Snapshot {
         fn from(wire: WireSnapshot) -> Self {
             let mut metadata = SnapshotMetadata::default();
-            metadata.index = wire.index;
-            metadata.term = wire.term;
+            metadata.set_index(wire.index);
+            metadata.set_term(wire.term);
             metadata.set_conf_state(wire.conf.into());
 
             let mut snapshot = Snapshot::default();

@@ -42,7 +42,7 @@ use prefetch::Prefetch;
 use rdkafka::config::ClientConfig;
 use serde::de::DeserializeOwned;
 use settings::Topics;
-use split::{Restored, Split, owner};
+use split::{Restored, owner};
 use std::collections::BTreeSet;
 use std::fmt::Display;
 use std::sync::Arc;

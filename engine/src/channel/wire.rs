@@ -123,7 +123,7 @@ struct RecordSpan {
 #[derive(Serialize, Deserialize)]
 struct Trailer {
     /// The spans that precede the trailer, in order.
-    runs: Vec<RecordSpan>,
+    spans: Vec<RecordSpan>,
     starved: bool,
     cost: u32,
     signals: Vec<WireSignal>,
@@ -296,7 +296,7 @@ impl<T: Record> Wire for BatchWire<T> {
         // Signals follow the last record.
         let signals = if count == all { std::mem::take(&mut batch.signals) } else { Vec::new() };
         let trailer = Trailer {
-            runs: spans,
+            spans,
             starved: std::mem::take(&mut batch.starved),
             cost: batch.cost,
             signals: signals.into_iter().map(WireSignal::from).collect(),

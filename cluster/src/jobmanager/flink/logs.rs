@@ -11,7 +11,6 @@ use actix_web::HttpResponse;
 use actix_web::web::{Data, Path};
 use serde_json::{Value, json};
 use std::fs;
-use std::path::PathBuf;
 use std::time::SystemTime;
 
 pub(super) const ROUTES: &[Entry] = &[

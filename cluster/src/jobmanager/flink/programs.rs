@@ -12,7 +12,7 @@ use crate::jobmanager::jobs::start::add_job;
 use crate::jobmanager::programs::routes::check_accepts_programs;
 use crate::jobmanager::state::manager::JobManager;
 use crate::jobmanager::state::program_store::ArtifactError;
-use crate::registry::{ClusterState, Command, Origin, Program};
+use crate::registry::{Command, Origin, Program};
 use actix_multipart::Multipart;
 use actix_web::http::header::HeaderValue;
 use actix_web::web::{Bytes, Data, Path};

@@ -3,7 +3,6 @@
 use crate::jobmanager::health;
 use crate::jobmanager::state::manager::JobManager;
 use crate::regions::RegionSettings;
-use crate::registry::ClusterState;
 use crate::root_cause::root_cause;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};

@@ -3,7 +3,7 @@
 use crate::jobmanager::http::failure::Failure;
 use crate::jobmanager::state::manager::JobManager;
 use crate::regions::Copier;
-use crate::registry::{ClusterState, Command, JobRecord};
+use crate::registry::{Command, JobRecord};
 use actix_web::web::Data;
 use std::time::{Duration, Instant};
 use tidegate_actors::cluster_client::{CopyOrder, CopyReport, JobTraits, MasterReport, storage_in};

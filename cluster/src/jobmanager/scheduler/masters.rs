@@ -3,7 +3,7 @@
 use super::{View, wait};
 use crate::jobmanager::state::process_key::{master_key, worker_key};
 use crate::jobmanager::state::sessions::Sessions;
-use crate::registry::{Command, JobRecord, OrderRecord};
+use crate::registry::{Command, JobRecord};
 use std::fmt;
 use std::net::IpAddr;
 use std::ops::ControlFlow;

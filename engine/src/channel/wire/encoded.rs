@@ -26,7 +26,7 @@ impl EncodedBatch {
     pub fn open(
         frame: impl AsRef<FrameBuffer> + Send + 'static,
     ) -> Result<(Self, Option<Barrier>)> {
-        let Trailer { runs: spans, starved, cost, signals } = read_trailer(frame.as_ref())?;
+        let Trailer { spans, starved, cost, signals } = read_trailer(frame.as_ref())?;
         let signals: Vec<Signal> = signals.into_iter().map(Signal::from).collect();
         let barrier = barrier_of(&signals);
 
@@ -110,7 +110,7 @@ fn read_trailer(frame: &FrameBuffer) -> Result<Trailer> {
     let mut bytes = frame.slice(start..end, &mut scratch);
     let trailer: Trailer = read_value(&mut bytes)?;
 
-    let spans = &trailer.runs;
+    let spans = &trailer.spans;
     if !bytes.is_empty() || spans.iter().map(|span| span.bytes as usize).sum::<usize>() != start {
         return Err(damaged("its parts don't add up to its length"));
     }

@@ -194,7 +194,7 @@ fn a_number_of_records_that_lies_allocates_nothing() {
     let mut frame = frame(100);
     frame.extend(&[0; LEAST_RECORD]);
     let trailer = Trailer {
-        runs: vec![RecordSpan { records: u32::MAX, bytes: LEAST_RECORD as u32 }],
+        spans: vec![RecordSpan { records: u32::MAX, bytes: LEAST_RECORD as u32 }],
         starved: false,
         cost: 1,
         signals: Vec::new(),
