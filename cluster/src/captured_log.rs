@@ -1,8 +1,8 @@
 //! Captures log messages for tests.
 
-use parking_lot::Mutex;
 use std::fmt::{self, Write};
 use std::sync::Arc;
+use tidegate_engine::sync::Mutex;
 use tracing::field::{Field, Visit};
 use tracing::span::{Attributes, Id, Record};
 use tracing::{Event, Level, Metadata, Subscriber};

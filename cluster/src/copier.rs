@@ -3,7 +3,6 @@
 //! Files never change, and the metadata comes last. So a copy fetches what is missing or damaged, and an interrupted one
 //! resumes.
 
-use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::io::{self, Read};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
@@ -20,6 +19,7 @@ use tidegate_engine::checkpoint::storage::{
 use tidegate_engine::checkpoint::verification::{ExpectedFile, FileVerifier, expected_files};
 use tidegate_engine::checkpoint::{BarrierKind, CheckpointError, CheckpointId, CheckpointMetadata};
 use tidegate_engine::clock::Clock;
+use tidegate_engine::sync::Mutex;
 use tidegate_engine::time::Timestamp;
 
 /// The whole copies of a job that stay.

@@ -3,7 +3,6 @@
 use crate::emitted::{Emitter, RestoredFunction};
 use context::{Shared, State};
 use crossbeam_channel::{Receiver, RecvTimeoutError, bounded};
-use parking_lot::Mutex;
 use std::fmt::Display;
 use std::future::{Future, poll_fn};
 use std::marker::PhantomData;
@@ -17,6 +16,7 @@ use tidegate_engine::checkpoint::StateParameters;
 use tidegate_engine::error::{Error, Result, catch};
 use tidegate_engine::source::{Source, SourceReader};
 use tidegate_engine::stage::{Collector, Poll};
+use tidegate_engine::sync::Mutex;
 use tokio::sync::{Notify, oneshot};
 
 mod context;

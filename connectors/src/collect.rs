@@ -1,10 +1,10 @@
 //! A sink that keeps all records in memory, for tests and small results.
 
-use parking_lot::Mutex;
 use std::sync::Arc;
 use tidegate_engine::build::OpenContext;
 use tidegate_engine::error::Result;
 use tidegate_engine::sink::{Sink, SinkWriter};
+use tidegate_engine::sync::Mutex;
 use tidegate_engine::time::Timestamp;
 
 /// Keeps all records in memory. Clones share them, so keep one to read the records after the job.

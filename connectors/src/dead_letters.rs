@@ -6,7 +6,6 @@ mod skipped;
 use crate::failpoints::failpoint;
 use crate::letter_line::{LetterLine, RawRecord};
 use crate::writer_thread::{BlockingWriter, WriterThread};
-use parking_lot::Mutex;
 use skipped::SkippedInput;
 pub(crate) use skipped::SkippedInputs;
 use std::fs::{self, File};
@@ -16,6 +15,7 @@ use std::sync::{Arc, Weak};
 use tidegate_engine::build::OpenContext;
 use tidegate_engine::error::{Error, Result};
 use tidegate_engine::location::{local_path, without_file_scheme};
+use tidegate_engine::sync::Mutex;
 use tidegate_engine::waker::Waker;
 
 const BUFFER: usize = 64 * 1024;

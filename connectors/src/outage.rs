@@ -1,7 +1,6 @@
 //! Measures for how long an external system has not answered. Reports it in the log, in a metric and on the dashboard,
 //! and decides when the job has waited long enough.
 
-use parking_lot::Mutex;
 use std::fmt;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
@@ -9,6 +8,7 @@ use std::time::{Duration, Instant};
 use tidegate_engine::error::Error;
 use tidegate_engine::metrics::Gauge;
 use tidegate_engine::observe::SubtaskStats;
+use tidegate_engine::sync::Mutex;
 
 /// Shorter outages are normal and not reported.
 const REPORT_AFTER: Duration = Duration::from_secs(3);

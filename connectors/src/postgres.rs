@@ -27,7 +27,6 @@ use crate::transactional::{Transactional, TransactionalWriter};
 use budget::RowBudget;
 use connection::Connection;
 use crossbeam_channel::bounded;
-use parking_lot::Mutex;
 use postgres::Config;
 use recovery::{Attempt, Begun, commit_restored, decode};
 use serde::Serialize;
@@ -41,6 +40,7 @@ use tidegate_engine::build::OpenContext;
 use tidegate_engine::checkpoint::{StateParameters, codec};
 use tidegate_engine::error::{Error, Result};
 use tidegate_engine::sink::{JobRun, LockContext, OutputLock, RecoveryContext, Sink};
+use tidegate_engine::sync::Mutex;
 use transactions::{Rows, Target};
 
 /// Silence after which the system probes if the server is still reachable.

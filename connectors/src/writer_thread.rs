@@ -1,12 +1,12 @@
 //! A thread that does a sink's blocking work, so that the subtask's turns never block. A bounded channel connects them.
 
 use crossbeam_channel::{Receiver, Sender, TrySendError, bounded};
-use parking_lot::Mutex;
 use std::collections::VecDeque;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::SeqCst};
 use std::thread::{self, JoinHandle};
 use tidegate_engine::error::{Error, Result, catch};
+use tidegate_engine::sync::Mutex;
 use tidegate_engine::waker::Waker;
 
 /// The most orders that wait in the channel.

@@ -3,8 +3,9 @@
 //! The engine starts no threads and sends no requests, so the owner of a cache runs its lookups.
 
 use crate::clock::Clock;
+use crate::sync::Mutex;
 use crate::time::Timestamp;
-use parking_lot::{Condvar, Mutex};
+use parking_lot::Condvar;
 use std::collections::BTreeMap;
 use std::io;
 use std::net::{IpAddr, SocketAddr};

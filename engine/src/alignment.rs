@@ -7,8 +7,9 @@
 //! A board has the members of one process, which find it through the job's statistics. If other processes have members
 //! too, it also knows the lowest watermark of those.
 
+use crate::sync::Mutex;
 use crate::time::{Timestamp, millis};
-use parking_lot::{Mutex, RwLock};
+use parking_lot::RwLock;
 use std::collections::HashMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicI64, Ordering::Relaxed};

@@ -3,7 +3,7 @@
 //! A source sets a position before it emits a record, which costs three stores. It becomes text only on request, such
 //! as by an operator that gives a record up.
 
-use parking_lot::Mutex;
+use crate::sync::Mutex;
 use std::fmt;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};

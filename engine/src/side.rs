@@ -6,8 +6,8 @@
 use crate::channel::{EdgeId, Signal};
 use crate::error::Result;
 use crate::stage::{Collector, Delivery, Stage, Turn};
+use crate::sync::Mutex;
 use crate::time::Timestamp;
-use parking_lot::Mutex;
 use std::marker::PhantomData;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};

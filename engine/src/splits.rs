@@ -5,7 +5,7 @@
 //! split. With watermark alignment, the strategy marks splits that are too far ahead, and the source reads the others
 //! meanwhile.
 
-use parking_lot::Mutex;
+use crate::sync::Mutex;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering::Relaxed};
 

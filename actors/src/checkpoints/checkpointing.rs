@@ -18,7 +18,6 @@ use crate::checkpoints::ledger::{CheckpointLedger, LedgerProgress};
 use crate::monitoring::journal::JobStatus;
 use crate::system::failpoints::failpoint;
 use export::Holds;
-use parking_lot::Mutex;
 use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
@@ -32,6 +31,7 @@ use tidegate_engine::checkpoint::{
 };
 use tidegate_engine::clock::Clock;
 use tidegate_engine::error::Error;
+use tidegate_engine::sync::Mutex;
 use tidegate_engine::time::Timestamp;
 
 /// The state from which a job starts.

@@ -3,11 +3,11 @@
 //! The cluster state has the step, and both masters receive it with their orders. The master whose turn it is
 //! carries it out, and reports the step that follows. A [`HandoverBoard`] connects a master's session with its job's thread.
 
-use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use std::fmt;
 use std::time::Instant;
 use tidegate_engine::checkpoint::{CheckpointId, Rehearsal};
+use tidegate_engine::sync::Mutex;
 use tokio::sync::watch;
 
 /// A step of a handover.

@@ -6,12 +6,12 @@
 
 use crate::checkpoints::fencing;
 use crate::system::pause::pause;
-use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
 use std::time::Duration;
 use tidegate_engine::checkpoint::{CheckpointId, CheckpointStorage};
 use tidegate_engine::error::Error;
+use tidegate_engine::sync::Mutex;
 
 /// The delay before a request to a ledger that didn't answer is repeated.
 const RETRY_DELAY: Duration = Duration::from_millis(200);

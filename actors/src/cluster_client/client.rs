@@ -5,7 +5,6 @@ use crate::http::TOKEN_VARIABLE;
 use crate::system::pause::pause;
 use crate::system::{dns, private_file};
 use crate::tls::TlsFiles;
-use parking_lot::Mutex;
 use serde::Serialize;
 use serde::de::{DeserializeOwned, IgnoredAny};
 use std::fs::{File, OpenOptions};
@@ -14,6 +13,7 @@ use std::path::Path;
 use std::sync::OnceLock;
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 use std::time::{Duration, Instant};
+use tidegate_engine::sync::Mutex;
 use ureq::http::Method;
 use ureq::{Agent, Body};
 

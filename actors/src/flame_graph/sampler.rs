@@ -3,9 +3,9 @@
 use super::{IN_USE, Stack};
 use crate::system::pause::pause;
 use nix::sys::signal::{Signal, raise};
-use parking_lot::Mutex;
 use pprof::{Frames, ProfilerGuard, ProfilerGuardBuilder};
 use std::time::{Duration, Instant};
+use tidegate_engine::sync::Mutex;
 
 /// Samples per second of processor time.
 const SAMPLING_FREQUENCY: i32 = 199;

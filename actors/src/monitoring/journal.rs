@@ -1,12 +1,12 @@
 //! The journal of a job: its status, and its events such as attempts, failures, checkpoints and bottlenecks.
 
-use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use std::collections::VecDeque;
 use std::fmt;
 use std::sync::Arc;
 use tidegate_engine::clock::Clock;
 use tidegate_engine::error::Error;
+use tidegate_engine::sync::Mutex;
 
 /// The number of events that are kept. Older ones are dropped.
 const MAX_EVENTS: usize = 1000;

@@ -1,9 +1,9 @@
 //! Keeps the metrics of the last ten minutes, and publishes those of each second.
 
 use crate::monitoring::figures::{JobFigures, SubtaskFigures};
-use parking_lot::Mutex;
 use std::collections::VecDeque;
 use std::sync::Arc;
+use tidegate_engine::sync::Mutex;
 use tokio::sync::watch;
 
 /// The number of intervals that are kept: ten minutes.

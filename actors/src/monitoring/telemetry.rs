@@ -10,7 +10,6 @@ use crate::protocol::PressureReport;
 use crate::state_backend::{StateBoard, StateReport, add_up_totals};
 use crate::system::memory_use::resident_bytes;
 use crate::system::threads::SubtaskThreads;
-use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
 use std::time::Instant;
@@ -22,6 +21,7 @@ use tidegate_engine::metrics::{
     MetricRegistry, MetricSample, MetricValue, render_prometheus, subtask_samples,
 };
 use tidegate_engine::observe::{JobStats, SubtaskSnapshot};
+use tidegate_engine::sync::Mutex;
 
 /// The history of a job's checkpoints over all attempts, for readers outside of actors. Clones share it.
 #[derive(Clone, Debug, Default)]

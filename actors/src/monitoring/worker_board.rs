@@ -1,11 +1,11 @@
 //! The metrics that workers report to the master, for readers outside of actors.
 
 use crate::flame_graph::{FlameGraph, FlameGraphRequest, IN_USE};
-use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 use tidegate_engine::metrics::MetricSample;
+use tidegate_engine::sync::Mutex;
 use tokio::sync::oneshot;
 use tokio::time::timeout;
 

@@ -7,7 +7,6 @@ use crate::subtask::addresses::SubtaskAddresses;
 use crate::system::memory_use::{MemoryUse, cpu_time};
 use crate::system::threads::available_cores;
 use actix::prelude::*;
-use parking_lot::Mutex;
 use std::collections::HashMap;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
@@ -17,6 +16,7 @@ use tidegate_engine::flow::{PressureLevel, StageControl, Surroundings};
 use tidegate_engine::graph::TaskId;
 use tidegate_engine::job::Job;
 use tidegate_engine::observe::JobStats;
+use tidegate_engine::sync::Mutex;
 
 /// The time without a missing credit after which the next one of the same pipeline stage is reported again.
 const ALARM_INTERVAL: Duration = Duration::from_secs(10);

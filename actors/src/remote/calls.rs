@@ -1,11 +1,11 @@
 //! Requests for workers that a cluster starts. The master lists the workers that it needs, and receives their exit
 //! status.
 
-use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::net::SocketAddr;
 use std::sync::Arc;
+use tidegate_engine::sync::Mutex;
 
 /// The workers that a master needs, and the address at which they reach it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -1,7 +1,6 @@
 //! Creates the configuration of rustls from PEM files.
 
 use super::{Callers, CertificateRole, Channel, TlsError, TlsFiles};
-use parking_lot::Mutex;
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::client::{
     ResolvesClientCert, WebPkiServerVerifier, verify_server_cert_signed_by_trust_anchor,
@@ -25,6 +24,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 use tidegate_engine::clock::Clock;
+use tidegate_engine::sync::Mutex;
 use tidegate_engine::time::Timestamp;
 use tokio::io::{AsyncRead, AsyncWrite, split};
 use tokio::net::TcpStream;

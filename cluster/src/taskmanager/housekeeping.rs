@@ -6,7 +6,6 @@ use crate::log_file;
 use crate::log_retention::{CHECK_INTERVAL, delete_old};
 use crate::log_sender::{LogSender, LogSource, SEND_INTERVAL};
 use crate::program_files;
-use parking_lot::Mutex;
 use std::collections::BTreeSet;
 use std::io;
 use std::path::Path;
@@ -15,6 +14,7 @@ use std::thread;
 use std::time::Instant;
 use tidegate_actors::cluster_client::JobManagers;
 use tidegate_actors::pause::pause;
+use tidegate_engine::sync::Mutex;
 
 /// The logs of the processes that the TaskManager reports.
 #[derive(Clone, Default)]

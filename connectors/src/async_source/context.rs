@@ -1,13 +1,13 @@
 //! The context through which a future emits, and the queue that it shares with its subtask.
 
 use crate::emitted::{Emitted, position_of};
-use parking_lot::Mutex;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use std::sync::Arc;
 use tidegate_engine::checkpoint::codec;
 use tidegate_engine::clock::Clock;
 use tidegate_engine::error::Result;
+use tidegate_engine::sync::Mutex;
 use tidegate_engine::time::Timestamp;
 use tidegate_engine::waker::Waker;
 use tokio::sync::Notify;

@@ -1,9 +1,9 @@
 //! Logs skipped records: the first reason of each input, such as a file, and their number at its end.
 
-use parking_lot::Mutex;
 use std::collections::HashMap;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::sync::{Arc, Weak};
+use tidegate_engine::sync::Mutex;
 
 /// The inputs in which the subtasks of this process skip records. Clones share them.
 #[derive(Clone, Debug, Default)]

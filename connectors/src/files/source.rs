@@ -19,12 +19,12 @@ pub(crate) mod text;
 use super::format::{Csv, Format, JsonLines, Lines};
 use crate::dead_letters::{OnError, SkippedInputs};
 use crate::mapping;
-use parking_lot::Mutex;
 use plan::{Inputs, Split};
 use serde::de::DeserializeOwned;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
+use tidegate_engine::sync::Mutex;
 
 /// Files and folders to read: one path or several.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

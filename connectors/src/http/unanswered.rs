@@ -1,7 +1,7 @@
 //! Remembers the idempotency keys of requests without a final answer, because the service may still process them.
 
-use parking_lot::Mutex;
 use std::collections::HashSet;
+use tidegate_engine::sync::Mutex;
 
 /// Limit for the remembered keys. Requests that were given up leave theirs.
 const MAX_KEYS: usize = 10_000;

@@ -1,11 +1,11 @@
 //! Remembers the errors that librdkafka reports in the background, so that a call that times out can say why.
 
-use parking_lot::Mutex;
 use rdkafka::client::ClientContext;
 use rdkafka::config::RDKafkaLogLevel;
 use rdkafka::consumer::ConsumerContext;
 use rdkafka::error::{KafkaError, RDKafkaErrorCode};
 use std::sync::Arc;
+use tidegate_engine::sync::Mutex;
 
 /// Context of a client: it remembers the last error. Clones share it.
 #[derive(Clone, Debug, Default)]

@@ -42,7 +42,6 @@ use committable::{Committable, Owner, Segments};
 use committer::Committer;
 use delivery::Delivery;
 use formats::FieldFormat;
-use parking_lot::Mutex;
 use plain::PlainProducer;
 use progress::Progress;
 use rdkafka::producer::{BaseProducer, ThreadedProducer};
@@ -60,6 +59,7 @@ use tidegate_engine::checkpoint::{CheckpointMode, StateParameters};
 use tidegate_engine::error::{Error, Result};
 use tidegate_engine::location::local_path;
 use tidegate_engine::sink::{RecoveryContext, Sink};
+use tidegate_engine::sync::Mutex;
 use writer::{Closing, Commits, DeliveryMode, Plain};
 
 /// Number of buffers that fit into `max_unacknowledged` records, so that one alone does not fill the queue.

@@ -1,11 +1,11 @@
 //! Requests of a cache that have no answer yet. Records that need the same answer wait for one request, and share its
 //! error.
 
-use parking_lot::Mutex;
 use std::any::Any;
 use std::collections::HashMap;
 use std::hash::Hash;
 use tidegate_engine::error::Error;
+use tidegate_engine::sync::Mutex;
 use tokio::sync::watch;
 
 /// The result of a request for those that wait for it; `Err(None)` if its error can't be shared.

@@ -2,9 +2,9 @@
 //! serde would read an optional field as missing then.
 
 use super::type_fields::{TypeFields, fields_of};
-use parking_lot::Mutex;
 use serde::de::DeserializeOwned;
 use std::collections::BTreeSet;
+use tidegate_engine::sync::Mutex;
 
 /// The most warnings of a process. Each file of a folder may have other columns.
 const MAX_WARNINGS: usize = 100;

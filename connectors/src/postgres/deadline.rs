@@ -3,12 +3,12 @@
 use super::failure::Failure;
 use crate::outage::Outage;
 use crossbeam_channel::{Receiver, bounded, never, select};
-use parking_lot::Mutex;
 use std::convert::Infallible;
 use std::sync::{Arc, Weak};
 use std::thread;
 use std::time::{Duration, Instant};
 use tidegate_engine::error::{Error, catch};
+use tidegate_engine::sync::Mutex;
 
 /// Time that a server has for its answer once the sink is dropped.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(1);

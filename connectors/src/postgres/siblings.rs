@@ -3,7 +3,7 @@
 
 use super::server::Server;
 use super::transactions::Target;
-use parking_lot::Mutex;
+use tidegate_engine::sync::Mutex;
 
 /// The sinks of all jobs that this process leads.
 static SINKS: Mutex<Vec<Sibling>> = Mutex::new(Vec::new());

@@ -5,7 +5,6 @@ use super::source::Reconnect;
 use crate::dns;
 use crate::format::frames;
 use crossbeam_channel::{Receiver, Sender};
-use parking_lot::Mutex;
 use socket2::{SockRef, TcpKeepalive};
 use std::io::{self, Read};
 use std::net::{Shutdown, SocketAddr, TcpStream};
@@ -13,6 +12,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
 use std::time::Duration;
 use tidegate_engine::error::{Error, Result};
+use tidegate_engine::sync::Mutex;
 use tidegate_engine::waker::Waker;
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);

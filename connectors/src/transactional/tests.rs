@@ -2,10 +2,10 @@
 
 use super::*;
 use crate::testing::{Attempt, Writing, write_all};
-use parking_lot::{Mutex, MutexGuard};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use tidegate_engine::error::Error;
+use tidegate_engine::sync::{Mutex, MutexGuard};
 
 #[derive(Default)]
 struct Database {

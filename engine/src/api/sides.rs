@@ -7,7 +7,7 @@ use crate::graph::OperatorId;
 use crate::job::GraphRef;
 use crate::side::{BranchHead, NoMainStream, SideBuffer, SideOutput, SideStage, WithSides};
 use crate::stage::Stage;
-use parking_lot::Mutex;
+use crate::sync::Mutex;
 use std::any::Any;
 use std::sync::Arc;
 

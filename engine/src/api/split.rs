@@ -9,7 +9,7 @@ use crate::graph::OperatorId;
 use crate::job::GraphRef;
 use crate::side::{Branch, BranchHead, Fork, SideBuffer, SideOutput, SideStage};
 use crate::stage::{Collector, Stage};
-use parking_lot::Mutex;
+use crate::sync::Mutex;
 use std::sync::Arc;
 
 type BranchFactory<T> = Box<dyn Fn(&mut BuildContext) -> Result<Box<dyn Branch<T>>> + Send + Sync>;

@@ -106,6 +106,22 @@ pub enum CheckpointError {
         /// The reason why the path is invalid.
         reason: &'static str,
     },
+    /// The newest checkpoint can't be restored. An older one is only used if the user names it.
+    #[error(
+        "the newest {what}, {newest} ({folder}), can't be restored: {cause}. {}", older(.others)
+    )]
+    NewestUnusable {
+        /// The kind: a checkpoint, or the savepoint that ended the job.
+        what: &'static str,
+        /// The number of the checkpoint.
+        newest: CheckpointId,
+        /// The folder of the checkpoint.
+        folder: String,
+        /// The reason why it can't be restored.
+        cause: Box<CheckpointError>,
+        /// The folders of older complete checkpoints, newest first.
+        others: Vec<String>,
+    },
     /// The location is a URL of a storage that Tidegate doesn't have.
     #[error(
         "could not use {location} for checkpoints: this kind of URL is not supported; give a path, or a URL with \
@@ -125,22 +141,6 @@ pub enum CheckpointError {
         location: String,
         /// The newest checkpoint or savepoint in the local folder.
         path: String,
-    },
-    /// The newest checkpoint can't be restored. An older one is only used if the user names it.
-    #[error(
-        "the newest {what}, {newest} ({folder}), can't be restored: {cause}. {}", older(.others)
-    )]
-    NewestUnusable {
-        /// The kind: a checkpoint, or the savepoint that ended the job.
-        what: &'static str,
-        /// The number of the checkpoint.
-        newest: CheckpointId,
-        /// The folder of the checkpoint.
-        folder: String,
-        /// The reason why it can't be restored.
-        cause: Box<CheckpointError>,
-        /// The folders of older complete checkpoints, newest first.
-        others: Vec<String>,
     },
 }
 

@@ -14,7 +14,7 @@ use super::metadata::FileRef;
 use super::snapshot::{StateData, TaskStateSnapshot};
 use super::storage::{CheckpointStorage, SHARED, join};
 use crate::error::{Error, Result};
-use parking_lot::Mutex;
+use crate::sync::Mutex;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, HashMap};
 use std::fmt;

@@ -24,8 +24,8 @@ use super::storage::{
     ABORTED, CLAIMS, CheckpointStorage, METADATA, SHARED, Stored, abort, checkpoints, join,
     parse_folder, publish_to, read_metadata,
 };
+use crate::sync::Mutex;
 use crate::time::Timestamp;
-use parking_lot::Mutex;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;

@@ -17,7 +17,7 @@ pub(crate) use compare::{compare, is_compatible, of_any_path};
 pub use compare::{has_same_schema, unknown_fields};
 
 use crate::error::{Error, Result};
-use parking_lot::Mutex;
+use crate::sync::Mutex;
 use serde::de::DeserializeOwned;
 use std::any::{TypeId, type_name};
 use std::borrow::Cow;

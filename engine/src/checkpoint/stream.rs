@@ -13,7 +13,7 @@ use super::metadata::SubtaskFile;
 use super::snapshot::{KeyGroupSnapshot, StateData, TaskStateSnapshot};
 use super::storage::{CheckpointStorage, join};
 use crate::error::{Error, Result};
-use parking_lot::Mutex;
+use crate::sync::Mutex;
 use serde::{Deserialize, Serialize};
 use std::fmt;
 use std::sync::Arc;

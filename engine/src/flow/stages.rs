@@ -10,7 +10,7 @@ use super::{
     combine,
 };
 use crate::constants::{CRITICAL_PRESSURE, HIGH_PRESSURE, MODERATE_PRESSURE};
-use parking_lot::Mutex;
+use crate::sync::Mutex;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::fmt;

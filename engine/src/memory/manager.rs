@@ -6,7 +6,7 @@
 
 use super::segment::{Block, SEGMENT_ALIGNMENT, Segment};
 use super::{MemoryError, NetworkBufferPool};
-use parking_lot::Mutex;
+use crate::sync::Mutex;
 use serde::Serialize;
 use std::collections::BTreeMap;
 use std::fmt;

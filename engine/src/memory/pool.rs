@@ -5,7 +5,7 @@
 //! its maximum it borrows more buffers, and returns them when they are idle.
 
 use super::{MemoryError, MemoryManager, Segment};
-use parking_lot::Mutex;
+use crate::sync::Mutex;
 use serde::Serialize;
 use std::fmt;
 use std::ops::{Deref, DerefMut};

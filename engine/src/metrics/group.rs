@@ -4,7 +4,7 @@
 //! so a restarted subtask continues to count. When a job ends, its metrics are removed by label.
 
 use super::{Counter, Gauge, Histogram, Meter, MetricSample, MetricValue};
-use parking_lot::Mutex;
+use crate::sync::Mutex;
 use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::Arc;

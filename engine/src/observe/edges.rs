@@ -1,6 +1,6 @@
 //! Live statistics of the edges, and samples of the records that take them.
 
-use parking_lot::Mutex;
+use crate::sync::Mutex;
 use serde::{Deserialize, Serialize};
 use std::sync::atomic::{AtomicU32, AtomicU64, Ordering::Relaxed};
 

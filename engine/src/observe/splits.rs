@@ -1,6 +1,6 @@
 //! The event time of each split of a source, and their backlog, for readers outside of its subtask.
 
-use parking_lot::Mutex;
+use crate::sync::Mutex;
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering::Relaxed};

@@ -6,7 +6,7 @@ use crate::checkpoint::backing_store::{
 use crate::checkpoint::codec::{decode, encode};
 use crate::checkpoint::{FilesIndex, IncrementalSnapshot, RestoredFiles};
 use crate::error::Result;
-use parking_lot::Mutex;
+use crate::sync::Mutex;
 use std::collections::BTreeMap;
 use std::ops::Bound;
 use std::sync::Arc;

@@ -2,8 +2,8 @@
 
 use crate::checkpoint::storage::{Make, Stored};
 use crate::checkpoint::{CheckpointError, CheckpointStorage};
+use crate::sync::Mutex;
 use crate::time::Timestamp;
-use parking_lot::Mutex;
 use std::collections::BTreeMap;
 
 /// Files in memory. Their names are numbered, so that a test can expect them.

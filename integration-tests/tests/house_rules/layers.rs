@@ -19,6 +19,7 @@ const ENGINE: Layers = Layers {
     folder: "engine/src/",
     root: "crate::",
     modules: &[
+        "sync",
         "time",
         "frontier",
         "watermark_manager",

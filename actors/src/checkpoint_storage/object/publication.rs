@@ -3,12 +3,12 @@
 use super::{ObjectStorage, status};
 use object_store::path::Path as ObjectPath;
 use object_store::{Error as StoreError, ObjectStore, PutMode, PutPayload};
-use parking_lot::Mutex;
 use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
 use std::time::Duration;
 use tidegate_engine::checkpoint::storage::has_content;
 use tidegate_engine::checkpoint::{CheckpointError, CheckpointStorage};
+use tidegate_engine::sync::Mutex;
 
 /// Conflicts with other requests after which a publication fails.
 const MAX_CONFLICTS: u32 = 10;

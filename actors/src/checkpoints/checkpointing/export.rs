@@ -3,13 +3,13 @@
 
 use super::Checkpointing;
 use crate::system::failpoints::failpoint;
-use parking_lot::Mutex;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::time::{Duration, Instant};
 use tidegate_engine::checkpoint::storage::{LARGEST_METADATA, METADATA, checkpoint_folder, join};
 use tidegate_engine::checkpoint::verification::{ExpectedFile, expected_files};
 use tidegate_engine::checkpoint::{CheckpointError, CheckpointId, CheckpointMetadata};
+use tidegate_engine::sync::Mutex;
 
 /// The time for which a checkpoint stays after it was read last.
 const HOLD_TIME: Duration = Duration::from_secs(60);

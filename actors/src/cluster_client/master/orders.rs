@@ -8,13 +8,13 @@ use crate::execution::attempt::JobControl;
 use crate::monitoring::journal::JobStatus;
 use crate::monitoring::telemetry::Telemetry;
 use crate::system::pause::pause;
-use parking_lot::{Mutex, MutexGuard};
 use std::collections::HashSet;
 use std::sync::Arc;
 use std::thread;
 use std::time::Duration;
 use tidegate_engine::checkpoint::SavepointKind;
 use tidegate_engine::checkpoint::history::CheckpointStatus;
+use tidegate_engine::sync::{Mutex, MutexGuard};
 
 /// The time between two checks of a checkpoint in progress.
 const CHECKPOINT_POLL_INTERVAL: Duration = Duration::from_millis(10);

@@ -6,9 +6,9 @@ use crate::checkpoints::coordinator::CheckpointCoordinator;
 use crate::execution::supervisor::Supervisor;
 use crate::protocol::{Cancel, CheckpointEvent, TakeSavepoint};
 use actix::prelude::*;
-use parking_lot::Mutex;
 use std::sync::{Arc, OnceLock};
 use tidegate_engine::checkpoint::{Event, SavepointKind};
+use tidegate_engine::sync::Mutex;
 use tokio::sync::Notify;
 
 /// Controls a job from other threads, across all of its attempts.

@@ -5,7 +5,6 @@ use super::database::backend::Backend;
 use super::factory::RocksStoreFactory;
 use super::resources::SharedResources;
 use crate::state_backend::report::{BackendId, BackendReport, PRESSURE, SCOPE, StateReport};
-use parking_lot::Mutex;
 use rocksdb::statistics::Ticker;
 use std::collections::HashMap;
 use std::rc::Rc;
@@ -16,6 +15,7 @@ use tidegate_engine::error::Result;
 use tidegate_engine::hash::random;
 use tidegate_engine::metrics::{MetricSample, MetricValue};
 use tidegate_engine::state::RocksDbSettings;
+use tidegate_engine::sync::Mutex;
 
 #[derive(Default)]
 struct Tracked {

@@ -18,7 +18,6 @@ use super::options::WRITE_BUFFERS;
 use super::process_folder::ProcessFolder;
 use backend::Backend;
 use compaction::Compactor;
-use parking_lot::Mutex;
 use rocksdb::{
     BoundColumnFamily, ColumnFamilyDescriptor, DBWithThreadMode, MultiThreaded, Options,
 };
@@ -29,6 +28,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 use tidegate_engine::checkpoint::UploadedFiles;
 use tidegate_engine::error::Result;
+use tidegate_engine::sync::Mutex;
 
 pub(super) type Db = DBWithThreadMode<MultiThreaded>;
 

@@ -3,12 +3,13 @@
 //! Indexes, filters and RocksDB's cache share one pool: five eighths of the limit, and an allowance. Use beyond the
 //! allowance counts towards the limit, so that the tables make room for it.
 
-use parking_lot::{Condvar, Mutex};
+use parking_lot::Condvar;
 use rocksdb::{Cache, WriteBufferManager};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use tidegate_engine::checkpoint::backing_store::{MemoryReservation, StateMemory};
 use tidegate_engine::state::RocksDbSettings;
+use tidegate_engine::sync::Mutex;
 
 /// Bytes of the pool that don't count towards the limit.
 const ALLOWANCE_BYTES: u64 = 40 << 20;

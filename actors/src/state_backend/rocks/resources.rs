@@ -4,12 +4,12 @@ use super::error::failed;
 use super::memory::BackendMemory;
 use super::process_folder::ProcessFolder;
 use crate::system::open_files::raise_file_limit;
-use parking_lot::Mutex;
 use std::path::PathBuf;
 use std::sync::{Arc, Weak};
 use tidegate_engine::error::{Error, Result};
 use tidegate_engine::location::without_file_scheme;
 use tidegate_engine::state::RocksDbSettings;
+use tidegate_engine::sync::Mutex;
 
 /// Settings and memory that databases of a process share.
 pub(super) struct SharedResources {

@@ -8,13 +8,13 @@ use crate::jobmanager::jobs::masters::query_master;
 use crate::jobmanager::relay::MasterAddress;
 use crate::jobmanager::state::manager::JobManager;
 use actix_web::web::{Data, Path};
-use parking_lot::Mutex;
 use serde::Deserialize;
 use serde_json::{Value, json};
 use std::collections::HashMap;
 use std::time::{Duration, Instant};
 use tidegate_actors::flame_graph::FlameGraph;
 use tidegate_engine::graph::PlanVertex;
+use tidegate_engine::sync::Mutex;
 
 /// The time after which a request starts the next flame graph.
 const REFRESH_INTERVAL: Duration = Duration::from_secs(10);

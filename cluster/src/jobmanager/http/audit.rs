@@ -4,10 +4,10 @@ use super::permission::Permission;
 use super::route::{Entry, FORWARDED};
 use crate::log_file::{self, MAX_LOG_BYTES};
 use actix_web::dev::ServiceResponse;
-use parking_lot::Mutex;
 use std::io;
 use std::path::{Path, PathBuf};
 use tidegate_engine::clock::Clock;
+use tidegate_engine::sync::Mutex;
 
 /// The file `audit.log` in the folder of a JobManager: a line of JSON for each request that people or programs made to
 /// change something.

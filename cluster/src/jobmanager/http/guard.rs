@@ -18,7 +18,6 @@ use crate::jobmanager::settings::JobManagerSettings;
 use crate::registry::Role;
 use actix_web::dev::ServiceRequest;
 use actix_web::http::{StatusCode, header};
-use parking_lot::Mutex;
 use sha2::{Digest, Sha256};
 use std::collections::HashMap;
 use std::net::{IpAddr, SocketAddr};
@@ -26,6 +25,7 @@ use std::time::Instant;
 use tidegate_actors::hex::hex;
 use tidegate_actors::http::{ForeignPage, has_token, header_text};
 use tidegate_actors::tls::CertificateRole;
+use tidegate_engine::sync::Mutex;
 
 /// The wrong tokens that an address may send per [`WRONG_TOKEN_INTERVAL`] before it gets status 429.
 const MAX_WRONG_TOKENS: u32 = 20;

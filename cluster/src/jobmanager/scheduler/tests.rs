@@ -5,7 +5,6 @@ use crate::captured_log::capture;
 use crate::jobmanager::state::process_key::master_key;
 use crate::raft::{Birth, RaftSettings, WireMessage};
 use crate::registry::Member;
-use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::sync::mpsc::channel;
 use std::thread;
@@ -13,6 +12,7 @@ use tidegate_actors::cluster_client::{
     CheckpointEntry, JobOrder, JobSpec, OrderAction, ProcessEnd, ProcessReport, TaskManagerReport,
     Usage,
 };
+use tidegate_engine::sync::Mutex;
 
 /// The TaskManagers of a record that doesn't list them.
 static NO_TASKMANAGERS: BTreeMap<String, TaskManagerRecord> = BTreeMap::new();

@@ -15,13 +15,13 @@ use crate::jobmanager::settings::JobManagerSettings;
 use crate::raft::Replica;
 use crate::regions::RegionView;
 use crate::registry::{ClusterState, Command, Member};
-use parking_lot::Mutex;
 use schemars::JsonSchema;
 use serde::Serialize;
 use std::collections::{BTreeMap, HashMap};
 use std::io;
 use std::sync::OnceLock;
 use tidegate_engine::clock::Clock;
+use tidegate_engine::sync::Mutex;
 use tokio::sync::{Mutex as AsyncMutex, Notify};
 
 /// The shared state of a JobManager that is a member of its cluster.

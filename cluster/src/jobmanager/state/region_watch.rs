@@ -3,10 +3,10 @@
 
 use crate::regions::{Contact, Contacts, Copies, RegionSettings};
 use crate::registry::ClusterState;
-use parking_lot::Mutex;
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::time::{Duration, Instant};
 use tidegate_engine::metrics::Histogram;
+use tidegate_engine::sync::Mutex;
 
 /// The silence after which a JobManager no longer counts as live. The leader has answers several times a second.
 const MEMBER_TIMEOUT: Duration = Duration::from_secs(2);

@@ -1,12 +1,12 @@
 //! A cache of the latest reports of masters: a page sends many requests at the same time, and one report answers them all.
 
-use parking_lot::Mutex;
 use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 use tidegate_actors::cluster_client::JobReport;
 use tidegate_actors::figures::SubtaskFigures;
 use tidegate_actors::flink_metrics::count_waits_of_sinks;
+use tidegate_engine::sync::Mutex;
 
 /// The time for which a report answers further requests.
 const MAX_REPORT_AGE: Duration = Duration::from_millis(500);

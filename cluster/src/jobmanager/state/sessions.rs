@@ -1,13 +1,13 @@
 //! The latest reports of all TaskManagers. They aren't recorded: a new leader receives them within a second.
 
 use super::process_key::is_master;
-use parking_lot::Mutex;
 use std::collections::{HashMap, HashSet, VecDeque};
 use std::net::IpAddr;
 use std::time::{Duration, Instant};
 use tidegate_actors::cluster_client::{
     HandoverSupport, JobLoad, ProcessEnd, ProcessOrder, ProcessReport, TaskManagerReport, is_crash,
 };
+use tidegate_engine::sync::Mutex;
 
 /// The most that the time between two reports of a TaskManager adds to the silence of its masters: in a longer gap, the whole
 /// machine may have been frozen or overloaded.

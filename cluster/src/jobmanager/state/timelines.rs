@@ -1,12 +1,12 @@
 //! The recent pace of each job over all its runs. A master knows only its own run, so the leader keeps it, in memory.
 
 use crate::registry::JobRecord;
-use parking_lot::Mutex;
 use schemars::JsonSchema;
 use serde::Serialize;
 use std::collections::{HashMap, VecDeque};
 use tidegate_actors::cluster_client::JobSpec;
 use tidegate_actors::pace::Pace;
+use tidegate_engine::sync::Mutex;
 
 /// The seconds that are kept of each job.
 const MAX_POINTS: usize = 600;

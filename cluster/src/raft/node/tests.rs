@@ -2,10 +2,10 @@
 
 use super::*;
 use crate::registry::Member as JobManager;
-use parking_lot::Mutex;
 use std::thread;
 use std::time::Instant;
 use tidegate_actors::cluster_client::JobSpec;
+use tidegate_engine::sync::Mutex;
 
 type Running = Arc<Mutex<Vec<Option<Replica>>>>;
 

@@ -3,12 +3,12 @@
 use super::Encode;
 use crate::leaves::{LeafVisitor, Leaves, Step, Varying};
 use csv::{ErrorKind, Writer, WriterBuilder};
-use parking_lot::Mutex;
 use serde::Serialize;
 use serde::ser::{Error as _, SerializeTuple, Serializer};
 use std::collections::HashSet;
 use std::io::{self, Write};
 use std::sync::Arc;
+use tidegate_engine::sync::Mutex;
 
 /// Writes records as rows, with a header if the records have named fields.
 ///

@@ -1,11 +1,11 @@
 //! Line numbers in ranges of a file. Only messages need them, so lines are counted on request.
 
 use super::fetch::FileMark;
-use parking_lot::Mutex;
 use std::fs::File;
 use std::io::{self, Read, Seek, SeekFrom};
 use std::path::Path;
 use std::sync::Arc;
+use tidegate_engine::sync::Mutex;
 
 /// The most bytes that are searched for one message. A turn of the subtask waits for them.
 const MAX_COUNTED_BYTES: u64 = 1 << 30;

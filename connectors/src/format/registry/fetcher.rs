@@ -3,11 +3,11 @@
 use super::client::{Client, Failure, Settings};
 use super::ids::SchemaId;
 use super::schemas::RegisteredSchema;
-use parking_lot::Mutex;
 use std::collections::HashMap;
 use std::sync::Arc;
 use std::thread::{self, Thread};
 use std::time::{Duration, Instant};
+use tidegate_engine::sync::Mutex;
 use tidegate_engine::waker::Waker;
 
 const RETRY_DELAY: Duration = Duration::from_millis(500);

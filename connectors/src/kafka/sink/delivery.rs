@@ -4,7 +4,6 @@ use super::record::Frame;
 use super::requests::Requests;
 use crate::kafka::client_errors::ClientErrors;
 use crate::kafka::outage::Outage;
-use parking_lot::Mutex;
 use rdkafka::config::RDKafkaLogLevel;
 use rdkafka::error::KafkaError;
 use rdkafka::message::{DeliveryResult, Header, Message, OwnedHeaders};
@@ -16,6 +15,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::SeqCst};
 use std::time::{Duration, Instant};
 use tidegate_engine::error::Error;
+use tidegate_engine::sync::Mutex;
 use tidegate_engine::waker::Waker;
 
 /// Pause between two checks if everything is acknowledged.

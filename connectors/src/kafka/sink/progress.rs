@@ -4,7 +4,6 @@
 
 use super::protocol::{CommitError, Marker, Markers};
 use crate::kafka::client_errors::ClientErrors;
-use parking_lot::Mutex;
 use rdkafka::config::ClientConfig;
 use rdkafka::consumer::{BaseConsumer, Consumer};
 use rdkafka::error::KafkaError;
@@ -16,6 +15,7 @@ use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
 use std::thread;
 use std::time::{Duration, Instant};
 use tidegate_engine::error::{Error, Result};
+use tidegate_engine::sync::Mutex;
 
 /// Timeout for one read. Open transactions of other slots end sooner.
 const READ_TIMEOUT: Duration = Duration::from_secs(10);

@@ -5,7 +5,6 @@
 use super::committable::{About, Committable, HEADER, Segment, Segments};
 use crate::failpoints::failpoint;
 use crate::writer_thread::BlockingWriter;
-use parking_lot::Mutex;
 use std::collections::{BTreeMap, VecDeque};
 use std::fs::File;
 use std::io::{self, Write as _};
@@ -14,6 +13,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use tidegate_engine::checkpoint::{LocalFiles, UploadedFiles};
 use tidegate_engine::error::{Error, Result};
+use tidegate_engine::sync::Mutex;
 
 /// The spilled segments of one epoch.
 #[derive(Debug)]

@@ -5,7 +5,6 @@
 
 use super::listen::Consumer;
 use super::split::Split;
-use parking_lot::Mutex;
 use rdkafka::consumer::Consumer as _;
 use rdkafka::error::KafkaResult;
 use rdkafka::{Offset, TopicPartitionList};
@@ -14,6 +13,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicI64, Ordering::SeqCst};
 use std::time::Duration;
 use tidegate_engine::metrics::{Gauge, MetricGroup};
+use tidegate_engine::sync::Mutex;
 
 /// Interval at which the lag is updated.
 pub(super) const UPDATE_INTERVAL: Duration = Duration::from_secs(1);

@@ -3,13 +3,13 @@
 //! librdkafka keeps reading at its offset when the id changes, and its safe bindings return no ids. So they come from its
 //! log, which names a new id before any record is fetched under it. Brokers before Kafka 2.8 have none.
 
-use parking_lot::Mutex;
 use rdkafka::ClientConfig;
 use rdkafka::config::RDKafkaLogLevel;
 use std::collections::HashMap;
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 use std::sync::atomic::Ordering::SeqCst;
+use tidegate_engine::sync::Mutex;
 
 /// The id of a topic that has none.
 const NO_ID: &str = "AAAAAAAAAAAAAAAAAAAAAA";

@@ -1,8 +1,8 @@
 //! The calls in flight of one subtask, and how they wake it.
 
 use crate::error::catch;
+use crate::sync::Mutex;
 use crate::waker::Waker as SubtaskWaker;
-use parking_lot::Mutex;
 use std::collections::HashMap;
 use std::fmt::Display;
 use std::future::Future;

@@ -3,8 +3,8 @@
 use super::*;
 use crate::operators::DeadLetter;
 use crate::side::SideOutput;
+use crate::sync::{Mutex, MutexGuard};
 use crate::testing::{Attempt, Collected, OperatorHarness};
-use parking_lot::{Mutex, MutexGuard};
 use std::collections::HashMap;
 use std::pin::Pin;
 use std::sync::Arc;

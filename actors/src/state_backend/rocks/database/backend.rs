@@ -2,12 +2,12 @@
 
 use super::Database;
 use crate::state_backend::rocks::resources::SharedResources;
-use parking_lot::Mutex;
 use std::fs;
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Weak};
 use tidegate_engine::error::Result;
+use tidegate_engine::sync::Mutex;
 
 /// The databases of one subtask. Deletes its folder when dropped.
 pub struct Backend {

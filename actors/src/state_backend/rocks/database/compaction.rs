@@ -8,11 +8,11 @@
 use super::Database;
 use crate::state_backend::rocks::layout::{SHARDS, shard_name, shard_number};
 use crate::state_backend::rocks::options::shard_compaction_trigger;
-use parking_lot::Mutex;
 use rocksdb::{CompactOptions, LiveFile};
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use tidegate_engine::sync::Mutex;
 
 /// Bytes that compaction may write for each flushed byte. A higher value makes checkpoints larger. With a lower one,
 /// RocksDB compacts first, and some checkpoints are much larger than others.

@@ -4,9 +4,9 @@ use super::bloom::Bloom;
 use super::hash_lists::HashLists;
 use crate::state_backend::rocks::layout::PREFETCH_KEYS;
 use crate::state_backend::rocks::shards::Shards;
-use parking_lot::{Mutex, MutexGuard};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
+use tidegate_engine::sync::{Mutex, MutexGuard};
 
 /// Divisor of a filter's memory for the buffers of its hash lists. Each list then has about 6,000 keys.
 const LISTS_DIVISOR: u64 = 16;

@@ -6,8 +6,8 @@
 //! have their own schedule.
 
 use super::Shards;
-use parking_lot::Mutex;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use tidegate_engine::sync::Mutex;
 
 /// Entries that may be written for each key that the state has had at one time. RocksDB allows as much space by default.
 const WRITTEN_PER_KEY: u64 = 3;
