@@ -192,7 +192,7 @@ fn short_name(full: &str) -> String {
 
         // The compiler ends a symbol with `h` and 16 hexadecimal digits.
         let is_hash = |name: &String| {
-            name.len() == 17 && name[1..].bytes().all(|byte| byte.is_ascii_hexdigit())
+            name.len() == 17 && name.bytes().skip(1).all(|byte| byte.is_ascii_hexdigit())
         };
         if let Some(name) = name.filter(|name| !name.is_empty() && !is_hash(name)) {
             is_closure = false;
@@ -253,6 +253,7 @@ mod tests {
             ("<alloc::vec::Vec<u8>>::push", "Vec::push"),
             ("alloc::vec::Vec<T,A>::push", "Vec::push"),
             ("memcpy", "memcpy"),
+            ("shop::überweise_betrag", "shop::überweise_betrag"),
         ];
         for (full, short) in cases {
             assert_eq!(short_name(full), short, "{full}");

@@ -118,8 +118,8 @@ impl<T: Serialize + DeserializeOwned> PostgresSink<T> {
         }
     }
 
-    /// Sets the database: `postgres://user:password@host:port/database`, or `host=.. user=.. dbname=..`. The connection
-    /// is not encrypted.
+    /// Sets the database: `postgres://user:password@host:port/database`, or `host=.. user=.. dbname=..`. With the feature
+    /// `tls`, `sslmode` works as in libpq.
     ///
     /// ```
     /// # use tidegate::{connectors::PostgresSink, prelude::*, window::Windowed};

@@ -265,6 +265,8 @@ fn a_pod_has_the_ids_and_the_present_owner_of_its_jobmanager() {
 
         let [_, _, (_, map), (_, pod)] = std::array::from_fn(|_| platform.next_request());
         assert_eq!(map["metadata"]["ownerReferences"][0]["uid"], "new");
+        // `kubectl drain` needs a controller, which only the ConfigMap may be.
+        assert_eq!(pod["metadata"]["ownerReferences"][0]["controller"] == true, expected == "map");
         for (path, expected) in [
             ("/metadata/ownerReferences/0/uid", json!(expected)),
             ("/spec/securityContext/runAsUser", json!(7000)),

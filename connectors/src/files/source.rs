@@ -24,6 +24,7 @@ use serde::de::DeserializeOwned;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
+use tidegate_engine::location::without_file_scheme;
 use tidegate_engine::sync::Mutex;
 
 /// Files and folders to read: one path or several.
@@ -209,7 +210,7 @@ impl<F: Format> FileSource<F> {
     /// # Ok::<(), Error>(())
     /// ```
     pub fn and(mut self, paths: impl Into<Paths>) -> Self {
-        self.inputs.paths.append(&mut paths.into().0);
+        self.inputs.paths.extend(paths.into().0.into_iter().map(without_file_scheme));
         self
     }
 

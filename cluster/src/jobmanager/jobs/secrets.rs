@@ -32,7 +32,7 @@ pub(super) fn hide_in_arguments(arguments: &[String]) -> Vec<String> {
         .iter()
         .map(|argument| {
             let is_option = argument.starts_with('-');
-            if std::mem::take(&mut follows_secret) && !is_option {
+            if std::mem::take(&mut follows_secret) && !argument.starts_with("--") {
                 return HIDDEN.to_owned();
             }
             follows_secret = is_option && !argument.contains('=') && is_secret(argument);
@@ -48,15 +48,15 @@ pub(super) fn hide_in_text(text: &str) -> String {
     while !rest.is_empty() {
         let end = rest.find([' ', '&', ';', ',', '?', '\n', '\t']);
         let (piece, after) = rest.split_at(end.unwrap_or(rest.len()));
-        match piece.split_once('=') {
-            Some((name, value)) if is_secret(name) => {
-                shown.push_str(&format!("{name}={HIDDEN}"));
-                if value.starts_with(['\'', '"']) {
-                    // The value may contain any separator, so the rest is hidden, too.
+        match split_at_secret(piece) {
+            Some((name, value)) => {
+                shown.push_str(&format!("{}={HIDDEN}", hide_password(name)));
+                if value.starts_with(['\'', '"']) || name.starts_with('-') {
+                    // A quoted value, or that of an option, may contain any separator, so the rest is hidden, too.
                     return shown;
                 }
             }
-            _ => shown.push_str(&hide_password(piece)),
+            None => shown.push_str(&hide_password(piece)),
         }
 
         let separator_len = after.chars().next().map_or(0, char::len_utf8);
@@ -65,6 +65,18 @@ pub(super) fn hide_in_text(text: &str) -> String {
         rest = next;
     }
     shown
+}
+
+/// Splits a text at the first `=` that follows the name of a secret, as in `--conf=password=x`.
+fn split_at_secret(text: &str) -> Option<(&str, &str)> {
+    let mut end = 0;
+    for name in text.split_inclusive('=') {
+        end += name.len();
+        if name.ends_with('=') && is_secret(name) {
+            return Some((&text[..end - 1], &text[end..]));
+        }
+    }
+    None
 }
 
 /// Hides the password of a URL such as `postgres://user:password@host`.
@@ -89,6 +101,8 @@ mod tests {
             ("--topic orders --parallelism 4", "--topic orders --parallelism 4"),
             ("--db-password hunter2 --fast", "--db-password ****** --fast"),
             ("--api_key=abc --port=5", "--api_key=****** --port=5"),
+            ("--conf=password=x --token=a,b", "--conf=password=****** --token=******"),
+            ("--password -abc", "--password ******"),
             ("--quiet-token --fast x", "--quiet-token --fast x"),
             (
                 "postgres://ann:p@ss@db:5432/shop?sslmode=require",

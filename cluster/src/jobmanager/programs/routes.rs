@@ -32,7 +32,7 @@ pub(crate) const ROUTES: &[Entry] = &[
         "Returns whether the program with this SHA-256 is stored",
         |r| r.to(is_known),
     )
-    .answers_with("application/octet-stream")
+    .answers::<bool>()
     .local(),
     put(Manage, "/tidegate/v1/artifacts/{hash}", "Stores a program under its SHA-256", |r| {
         r.to(store)

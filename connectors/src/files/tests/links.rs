@@ -58,3 +58,13 @@ fn positions_name_the_file_and_not_its_link() {
     let link = logs.path().join("a.log");
     assert!(position(&link).ends_with("a.log:1"), "a single link is read by its name");
 }
+
+#[test]
+fn a_further_path_may_be_a_file_url() {
+    let logs = folder(&[("a.log", b"1\n"), ("b.log", b"2\n")]);
+    let url = |name| format!("file://{}/{name}", logs.path().display());
+    assert_eq!(
+        lines(|| FileSource::lines(url("a.log")).and(url("b.log"))),
+        [["1", "2"], ["1", "2"]]
+    );
+}
