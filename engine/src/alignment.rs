@@ -11,6 +11,7 @@ use crate::sync::Mutex;
 use crate::time::{Timestamp, millis};
 use parking_lot::RwLock;
 use std::collections::HashMap;
+use std::panic::RefUnwindSafe;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicI64, Ordering::Relaxed};
 use std::time::Duration;
@@ -41,6 +42,9 @@ struct Group {
     /// The lowest watermark of the members in other processes.
     others: AtomicI64,
 }
+
+// Programs may pass an `AlignmentMember` to `catch_unwind`, and no code that can panic runs under this lock.
+impl RefUnwindSafe for Group {}
 
 impl AlignmentBoard {
     /// Adds a member without a watermark. The others wait for it until it has one, is idle, or ends.
