@@ -3,7 +3,7 @@
 # Builds with all features go to a cache outside the checkout, so that a fresh clone need not compile RocksDB again.
 # `make demo` and `cargo` by hand share ./target instead. A CARGO_TARGET_DIR of your own wins everywhere.
 CACHE := $(or $(XDG_CACHE_HOME),$(HOME)/.cache)
-ALL_FEATURES := check test test-slow doc-examples sim chaos chaos-kafka chaos-cluster chaos-life backlog failover region-failover region-faults flink-clients rest-latency state-speed s3 platforms golden bench bench-flink bench-workers worker-memory handover-gap autoscale lint docs format clippy page tests house-rules deny advisories package semver dist dist-check dist-test
+ALL_FEATURES := install manual pictures check test test-slow doc-examples sim chaos chaos-kafka chaos-cluster chaos-life backlog failover region-failover region-faults flink-clients rest-latency state-speed s3 platforms golden bench bench-flink bench-workers worker-memory handover-gap autoscale lint docs format clippy page tests house-rules deny advisories package semver dist dist-check dist-test
 $(ALL_FEATURES): export CARGO_TARGET_DIR := $(or $(CARGO_TARGET_DIR),$(CACHE)/tidegate/target)
 
 # RocksDB is linked as its project has compiled it, where that can be had; otherwise cargo compiles it.
@@ -51,6 +51,9 @@ setup-test:
 
 demo: ## Run the flights job on a bundled month of real data and compare with its answer
 	@.ci/demo
+
+install: setup-test ## Install the command `tidegate` for the tutorial and for development; `make dist` is for production
+	cargo install --locked --profile ci --features cluster --path .
 
 kafka: setup ## Start an Apache Kafka broker on localhost:9092 (.ci/kafka stop ends it)
 	@.ci/kafka
@@ -151,7 +154,7 @@ bench: setup ## Measure the NEXMark queries against bare loops, and against othe
 	"$$(.ci/example nexmark full)" --bench
 	@.ci/bench/peers
 
-bench-flink: setup ## Compare with Apache Flink on this machine, and print the rows of the table in README.md
+bench-flink: setup ## Compare with Apache Flink on this machine, and print the rows of the table in docs/benchmarks.md
 	@.ci/bench/flink
 
 bench-workers: setup ## Measure two workers against one process, and their connection against a bare TCP stream
@@ -182,6 +185,12 @@ autoscale: setup ## Print the load and the size of a job on a cluster that sizes
 	  cargo test $(FAST) --test cluster -- --ignored --nocapture follow_a_load
 
 ##@ Release
+
+manual: setup-test ## Write the references of the manual again, and the examples with their output
+	@TIDEGATE_WRITE_MANUAL=1 TEST=manual:: $(LOOP) test
+
+pictures: setup ## Take the manual's pictures of the dashboard again
+	@TIDEGATE_SCREENSHOTS=$(CURDIR)/docs/pictures TEST=pictures:: $(LOOP) test
 
 semver: setup ## Compare the public API with that of the released version (cargo-semver-checks, installed into the cache)
 	@.ci/semver

@@ -6,7 +6,7 @@
 //! ```
 //!
 //! The service runs inside this program. It rejects some payments always and some once, never answers others, and pauses
-//! for some seconds. `examples/PIPELINE.md` compares this program with `pipeline_standard` and `pipeline_manual`, which
+//! for some seconds. `docs/jobs/slow-services.md` compares this program with `pipeline_standard` and `pipeline_manual`, which
 //! do the same in other ways.
 
 #[path = "pipeline/payments.rs"]

@@ -5,7 +5,7 @@
 //! ```
 //!
 //! The program has the same five stages, limits, retries, outputs and status lines, but no checkpoints: a crash loses the
-//! customers' invoice numbers and all payments in memory. `examples/PIPELINE.md` compares the three programs.
+//! customers' invoice numbers and all payments in memory. `docs/jobs/slow-services.md` compares the three programs.
 
 #[path = "pipeline/payments.rs"]
 mod payments;

@@ -4,7 +4,7 @@
 //! cargo run --release --example pipeline_standard -- --dashboard
 //! ```
 //!
-//! The job has back pressure without any code for it. `examples/PIPELINE.md` compares the three programs.
+//! The job has back pressure without any code for it. `docs/jobs/slow-services.md` compares the three programs.
 
 #[path = "pipeline/payments.rs"]
 mod payments;

@@ -27,25 +27,25 @@ UNAFFECTED = {
     "integration-tests": {"engine", "actors", "connectors", "cluster"},
 }
 
-PACKAGING = r"Cargo\.(toml|lock)$|new_project|^\.ci/release/"
+PACKAGING = r"Cargo\.(toml|lock)$|new_project|/tidegate/new|^\.ci/release/"
 
 # For each step of `make test-slow`, the paths that add it. Those of its own tests are among them.
 SLOW_STEPS = {
     "scripts": r"\.py$|^\.ci/scripts|^\.config/",
-    "page": r"^actors/(dashboard|src/http)/|^\.ci/page",
+    "page": r"^actors/(dashboard|src/http)|^\.ci/page",
     "package": PACKAGING + r"|^\.ci/package",
     "deny": PACKAGING + r"|deny",
     "dist-check": PACKAGING,
-    "new-crates": PACKAGING + r"|compile_errors|rocksdb_command",
+    "new-crates": PACKAGING + r"|compile_errors|rocksdb_command|/tidegate/rocksdb|tutorial",
     "whole-year": r"^examples/flights/|/programs/flights",
-    "regions": r"^cluster/src/(regions|copier|raft/|jobmanager/(region|relay))|^integration-tests/.*/(regions|wan)",
-    "browser": r"^actors/src/http/|/dashboard/",
-    "registry": r"^connectors/src/(format|mapping)/|/formats",
+    "regions": r"^cluster/src/(regions|copier|raft|jobmanager/(.*region|relay))|^integration-tests/.*/(regions|wan)",
+    "browser": r"^actors/src/http|/dashboard/",
+    "registry": r"^connectors/src/(format|mapping)|/formats",
     "alerts": r"alerts",
     "azure": r"/checkpoint_storage/(bucket|object)|/clouds",
-    "broker-faults": r"^connectors/src/kafka/sink/|/kafka/(broker_faults|topics|worker)",
+    "broker-faults": r"^connectors/src/kafka/sink|/kafka/(broker_faults|topics|worker)",
     "platforms": r"orchestrator/|jobmanager/pool|kubernetes|/docker\.rs|^\.ci/platforms",
-    "timing": r"^actors/src/pressure/|^engine/src/exchange/"
+    "timing": r"^actors/src/pressure|^engine/src/exchange"
     r"|^integration-tests/tests/(cluster|dashboard|jobs|kafka|recovery)/",
 }
 
@@ -68,13 +68,13 @@ class Changes:
 
         crates = set.intersection(*(UNAFFECTED.get(folder, set()) for folder in self.folders()))
         tests = {f"the unit tests of {crate}/": [Tests(f"{PACKAGES[crate]}*")] for crate in sorted(crates)}
-        if all(path.startswith(("cluster/", "src/cluster/")) for path in self.paths):
+        if all(path.startswith(("cluster/", "src/bin/tidegate/cluster/")) for path in self.paths):
             tests["whole jobs that start no `tidegate` command"] = tests_without_command()
         return tests
 
     def slow_steps(self) -> set[str]:
         steps = {step for step, pattern in SLOW_STEPS.items() if any(re.search(pattern, path) for path in self.paths)}
-        if self.has_doc_comments or any(path.endswith("README.md") for path in self.paths):
+        if self.has_doc_comments or any(path.endswith(".md") for path in self.paths):
             steps |= {"docs", "doc-examples"}
         return steps
 

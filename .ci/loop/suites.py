@@ -68,7 +68,7 @@ TIMING = [
         "state_speed::",
         "user_code::a_job_that_fails_again_and_again",
     ),
-    *integration("dashboard", "large::"),
+    *integration("dashboard", "large::", "pictures::"),
     *integration(
         "jobs",
         "back_pressure::a_busy_job_is_not_held",
@@ -97,7 +97,7 @@ TIMING = [
 SUITES = {
     "timing": TIMING,
     "new-crates": [
-        *integration("programs", "compile_errors::", "rocksdb_command::"),
+        *integration("programs", "compile_errors::", "rocksdb_command::", "tutorial::"),
         Tests("tidegate::front_door", "new_project::a_new_crate_prints*"),
     ],
     "whole-year": integration("programs", "flights::the_whole_year"),

@@ -1,6 +1,6 @@
 //! Message formats: each encodes one record, and works in Kafka, files and sockets.
 //!
-#![cfg_attr(all(feature = "avro", feature = "kafka"), doc = include_str!("format/README.md"))]
+//! `docs/connectors/formats.md` is the guide: registries, and how values become your types.
 
 #[cfg(feature = "avro")]
 pub(crate) mod avro;

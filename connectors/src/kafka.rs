@@ -1,6 +1,6 @@
 //! Source and sink for Apache Kafka, built on librdkafka.
 //!
-//! `README.md` in this folder is the guide: topics and partitions, settings, tuning, and the causes of errors.
+//! `docs/connectors/kafka.md` is the guide: topics and partitions, settings, tuning, and the causes of errors.
 
 mod admin;
 pub mod client;

@@ -162,7 +162,7 @@ fn parse_seconds(text: &str) -> Result<f64, String> {
 
 macro_rules! queries {
     ($($variant:ident $name:literal,)*) => {
-        /// The queries; `baseline/mod.rs` describes them. q10 and q13 need files and a service beside the stream.
+        /// The queries; `baseline.rs` describes them. q10 and q13 need files and a service beside the stream.
         #[derive(Clone, Copy, Debug, PartialEq, Eq)]
         #[allow(missing_docs)]
         pub enum Query { $($variant),* }

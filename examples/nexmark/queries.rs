@@ -1,4 +1,4 @@
-//! NEXMark's queries as jobs on the engine, with the answers that `baseline/mod.rs` defines.
+//! NEXMark's queries as jobs on the engine, with the answers that `baseline.rs` defines.
 
 mod auctions;
 mod joins;

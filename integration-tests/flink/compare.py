@@ -1,4 +1,4 @@
-"""Runs the same queries on Apache Flink and on Tidegate, and prints the rows of the comparison in README.md.
+"""Runs the same queries on Apache Flink and on Tidegate, and prints the rows of the comparison in docs/benchmarks.md.
 
 Arguments: the folder with Flink's libraries (`.ci/flink` prints it), and the one with Tidegate's programs. A third one,
 `state`, compares only state that is larger than memory.

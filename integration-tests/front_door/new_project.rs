@@ -177,14 +177,15 @@ fn counted_flights(data: &Path) -> Vec<String> {
         .collect()
 }
 
-/// Compares the size of a program in README.md, such as "a program of 24 MB", with the measured one.
+/// Compares the size of a program in docs/install.md, such as "a program of 24 MB", with the measured one.
 fn check_stated_size(measured: u64) {
-    let readme = fs::read_to_string(Path::new(CHECKOUT).join("README.md")).expect("README.md");
-    let stated = readme.split("a program of ").nth(1);
+    let page =
+        fs::read_to_string(Path::new(CHECKOUT).join("docs/install.md")).expect("docs/install.md");
+    let stated = page.split("a program of ").nth(1);
     let stated = stated.and_then(|text| text.split(' ').next()?.parse::<u64>().ok());
-    let stated = stated.expect("README.md states the size of a program");
+    let stated = stated.expect("docs/install.md states the size of a program");
     assert!(
         measured.abs_diff(stated) * 10 <= stated,
-        "README.md states {stated} MB; a new program has {measured} MB"
+        "docs/install.md states {stated} MB; a new program has {measured} MB"
     );
 }

@@ -1,4 +1,4 @@
-# Submits a job as cluster/kubernetes/README.md describes it. The test listens at the address of the control plane.
+# Submits a job as docs/cluster/kubernetes.md describes it. The test listens at the address of the control plane.
 apiVersion: batch/v1
 kind: Job
 metadata:

@@ -1,4 +1,4 @@
-# A cluster with one JobManager, which starts its own TaskManagers. ../README.md explains it.
+# A cluster with one JobManager, which starts its own TaskManagers. docs/cluster/kubernetes.md explains it.
 apiVersion: kustomize.config.k8s.io/v1beta1
 kind: Kustomization
 namespace: tidegate
@@ -11,7 +11,7 @@ labels:
   - pairs: { app.kubernetes.io/name: tidegate }
     includeTemplates: true
 images:
-  - { name: tidegate, newTag: 0.1.0 }
+  - { name: tidegate, newTag: 0.1.1 }
 # The name gets a hash of the files, so each change starts a rolling update.
 configMapGenerator:
   - name: tidegate-config

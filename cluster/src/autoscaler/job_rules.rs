@@ -1,4 +1,4 @@
-//! The rules for the size of one job. `cluster/AUTOSCALER.md` has their table.
+//! The rules for the size of one job. `docs/cluster/autoscaling.md` has their table.
 
 use super::sentences::{self, count, rate};
 use super::{AutoscalerSettings, Verdict};

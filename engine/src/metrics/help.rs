@@ -20,7 +20,10 @@ const HELP: &[(&str, &str)] = &[
     ("cluster.jobs", "Jobs with this status."),
     ("cluster.slots", "Slots of all TaskManagers."),
     ("cluster.taskmanagers", "TaskManagers that report to the leader."),
-    ("generation", "Number of times that the cluster was founded anew from a survivor's record."),
+    (
+        "generation",
+        "Number of times that the cluster was founded anew from a surviving JobManager.",
+    ),
     ("http.silence.seconds", "Seconds since the service answered last; 0 while it does."),
     ("job.checkpoint.last.bytes", "Bytes of state in the newest complete checkpoint."),
     (
@@ -91,6 +94,10 @@ const HELP: &[(&str, &str)] = &[
     ),
     ("region.moves", "Moves of jobs to other regions."),
     ("region.up", "1 if the region reports, otherwise 0."),
+    (
+        "registry.silence.seconds",
+        "Seconds since the schema registry answered last; 0 while it does.",
+    ),
     ("replication.bytes", "Bytes of checkpoints copied into the region."),
     ("replication.copies", "Checkpoints copied into the region."),
     ("replication.failures", "Copies into the region that failed."),

@@ -1,4 +1,4 @@
-//! The life of a cluster in a real Kubernetes, as `cluster/kubernetes/README.md` describes it. `make platforms` starts one,
+//! The life of a cluster in a real Kubernetes, as `docs/cluster/kubernetes.md` describes it. `make platforms` starts one,
 //! runs this test, and prints its times.
 
 use super::gaps::Gaps;

@@ -79,7 +79,8 @@ fn one_of_two_jobmanagers_leaves() {
 
 /// Returns the commands of a section of the guide, one text for each block.
 fn commands_of(section: &str) -> Vec<String> {
-    let guide = fs::read_to_string(root().join("cluster/README.md")).expect("there is a guide");
+    let guide =
+        fs::read_to_string(root().join("docs/operate/maintenance.md")).expect("there is a guide");
     let begin = guide.find(section).expect("the guide has this section");
     let text = &guide[begin + section.len()..];
     let text = &text[..text.find("\n## ").unwrap_or(text.len())];
@@ -100,7 +101,7 @@ fn the_guide_founds_a_new_cluster_when_most_jobmanagers_are_lost() {
         cluster.prepare(shell.args(["-e", "-c", commands]).env("DIR", folder(number)));
         run_command(shell.env("PATH", path))
     };
-    let [look, found, join] = &commands_of("### Most JobManagers are lost for good")[..] else {
+    let [look, found, join] = &commands_of("## Most JobManagers are lost for good")[..] else {
         panic!("the guide has three steps");
     };
     let refused = follow(1, found);

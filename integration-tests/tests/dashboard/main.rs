@@ -4,6 +4,7 @@ mod browser;
 mod charts;
 mod cluster;
 mod large;
+mod pictures;
 mod regions;
 mod tools;
 

@@ -13,7 +13,7 @@ pub struct Checkout {
 pub struct File {
     /// Relative to the top of the checkout.
     pub path: String,
-    /// Empty unless a rule looks into such a file: `.rs` and `Cargo.toml`.
+    /// Empty unless a rule looks into such a file: `.rs`, `.md` and `Cargo.toml`.
     pub text: String,
 }
 
@@ -33,7 +33,7 @@ impl Checkout {
 
 impl File {
     fn read(top: &Path, path: String) -> Self {
-        let matters = path.ends_with(".rs") || path.ends_with("Cargo.toml");
+        let matters = [".rs", ".md", "Cargo.toml"].iter().any(|end| path.ends_with(end));
         let text = match matters.then(|| std::fs::read_to_string(top.join(&path))) {
             None => String::new(),
             Some(Ok(text)) => text,

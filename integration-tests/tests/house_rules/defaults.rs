@@ -10,17 +10,6 @@ use std::fs;
 use tidegate::EnvArgs;
 use tidegate::engine::constants::JOB_MANAGER_HTTP_PORT;
 
-/// Returns `README.md` and the `README.md` of each folder, by path and text.
-fn documents() -> Vec<(String, String)> {
-    let folders = fs::read_dir(root()).expect("the checkout").flatten();
-    let folders = folders.map(|folder| folder.file_name().to_string_lossy().into_owned());
-    let paths = folders.map(|folder| format!("{folder}/README.md"));
-    std::iter::once("README.md".to_owned())
-        .chain(paths)
-        .filter_map(|path| Some((path.clone(), fs::read_to_string(root().join(path)).ok()?)))
-        .collect()
-}
-
 /// Returns the first word of a default without punctuation, so that `10,000)` equals `10000]`.
 fn first_word(text: &str) -> String {
     let text = text.trim_start_matches([':', ' ']);
@@ -79,8 +68,9 @@ fn wrong_defaults(path: &str, text: &str) -> Vec<String> {
 
 #[test]
 fn documents_state_the_defaults_of_the_code() {
-    let documents = documents();
-    let complaints = documents.iter().map(|(path, text)| wrong_defaults(path, text));
+    let documents = integration_tests::manual::pages();
+    let complaints =
+        documents.iter().map(|(path, text)| wrong_defaults(&path.to_string_lossy(), text));
     let complaints: Vec<String> = complaints.flatten().collect();
     assert!(complaints.is_empty(), "{}", complaints.join("\n"));
     let lines = documents.iter().flat_map(|(_, text)| text.lines());

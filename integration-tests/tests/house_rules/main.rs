@@ -14,6 +14,7 @@ mod features;
 mod front_page;
 mod functions;
 mod layers;
+mod links;
 
 use checkout::{Checkout, File, Lengths};
 use code::{code_of, contains_word, has_safety_comment, numbered};
@@ -64,6 +65,11 @@ const RULES: &[Rule] = &[
             "engine/src/time.rs",
             "//! Time.\n//!\n//! ```\n//! use tidegate_engine::time::Timestamp;\n//! ```\n",
         ),
+    },
+    Rule {
+        name: "links resolve",
+        check: links::links_resolve,
+        broken_by: ("docs/a.md", "# A page\n[good](a.md#a-page), [bad](../docs/a.md#another)\n"),
     },
     Rule {
         name: "banned calls",
@@ -129,6 +135,7 @@ const TOP_LEVEL: &[&str] = &[
     "actors",
     "cluster",
     "connectors",
+    "docs",
     "engine",
     "examples",
     "integration-tests",

@@ -80,7 +80,7 @@ fn three_ways_to_charge_payments_end_alike() {
 fn the_guide_counts_the_lines_of_the_three_programs() {
     let read =
         |path: &str| fs::read_to_string(root().join(path)).expect("it is part of the checkout");
-    let guide = read("examples/PIPELINE.md");
+    let guide = read("docs/jobs/slow-services.md");
     for program in PROGRAMS {
         let is_code = |line: &&str| !line.trim().is_empty() && !line.trim().starts_with("//");
         let lines = read(&format!("examples/{program}.rs")).lines().filter(is_code).count();

@@ -13,7 +13,7 @@ use std::process::Command;
 const CASES: &str = "integration-tests/tests/programs/compile_errors";
 
 /// The folder of compiled dependencies, beside this program's.
-fn target() -> PathBuf {
+pub fn target() -> PathBuf {
     let test = std::env::current_exe().expect("Linux knows it");
     let folder = test.ancestors().nth(3).expect("tests are in target/PROFILE/deps");
     folder.join("compile-errors")

@@ -6,5 +6,7 @@ mod examples;
 mod flights;
 mod info;
 mod locations;
+mod manual;
 mod nexmark;
 mod rocksdb_command;
+mod tutorial;

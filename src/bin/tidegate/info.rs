@@ -56,7 +56,7 @@ fn defaults() -> Vec<(&'static str, String)> {
         ("checkpoint timeout", seconds(constants::DEFAULT_CHECKPOINT_TIMEOUT)),
         ("checkpoints kept", constants::DEFAULT_RETAINED_CHECKPOINTS.to_string()),
         ("state folder", constants::DEFAULT_STATE_DIR.to_owned()),
-        ("memory budget", format!("{} bytes", constants::DEFAULT_MAX_MEMORY)),
+        ("operators' buffers", format!("{} bytes", constants::DEFAULT_MAX_MEMORY)),
         ("turn timeout", seconds(constants::DEFAULT_TURN_PATIENCE)),
         ("stop timeout", seconds(constants::DEFAULT_STOP_PATIENCE)),
         ("TaskManager timeout", seconds(constants::DEFAULT_TASK_MANAGER_TIMEOUT)),

@@ -1,4 +1,4 @@
-# The part that all regions share. Apply the folder of a region: ../../README.md explains it.
+# The part that all regions share. Apply the folder of a region: docs/cluster/kubernetes.md explains it.
 apiVersion: kustomize.config.k8s.io/v1beta1
 kind: Kustomization
 namespace: tidegate
@@ -11,7 +11,7 @@ labels:
   - pairs: { app.kubernetes.io/name: tidegate }
     includeTemplates: true
 images:
-  - { name: tidegate, newTag: 0.1.0 }
+  - { name: tidegate, newTag: 0.1.1 }
 configMapGenerator:
   - name: tidegate-config
     behavior: replace

@@ -1,4 +1,4 @@
-# The third region: one JobManager for the majority, and no TaskManagers. ../../README.md explains it.
+# The third region: one JobManager for the majority, and no TaskManagers. docs/cluster/kubernetes.md explains it.
 apiVersion: kustomize.config.k8s.io/v1beta1
 kind: Kustomization
 namespace: tidegate

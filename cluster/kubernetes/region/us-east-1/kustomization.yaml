@@ -1,4 +1,4 @@
-# The primary region: two JobManagers, and TaskManagers. ../../README.md explains it.
+# The primary region: two JobManagers, and TaskManagers. docs/cluster/kubernetes.md explains it.
 apiVersion: kustomize.config.k8s.io/v1beta1
 kind: Kustomization
 namespace: tidegate

@@ -29,7 +29,8 @@ const SEND_INTERVAL: Duration = Duration::from_millis(50);
 
 /// Returns the manual's configuration with the addresses of the test, and without TLS.
 fn configuration(regions: &Regions) -> String {
-    let manual = fs::read_to_string(root().join("cluster/REGIONS.md")).expect("it is readable");
+    let manual =
+        fs::read_to_string(root().join("docs/cluster/regions.md")).expect("it is readable");
     let (_, rest) = manual.split_once("```haproxy\n").expect("it has a configuration");
     let lines = rest.lines().take_while(|line| *line != "```");
     let mut text: String =

@@ -1,0 +1,64 @@
+//! The pages of the manual. Their Rust blocks are doctests of this crate, which has all features.
+
+use crate::processes::root;
+use std::fs;
+use std::path::{Path, PathBuf};
+
+macro_rules! compile_pages {
+    ($($name:ident: $page:literal,)*) => {
+        /// The pages in `docs/` whose Rust blocks are compiled.
+        pub const COMPILED_PAGES: &[&str] = &[$($page),*];
+
+        $(
+            #[cfg(doctest)]
+            #[doc = include_str!(concat!("../../docs/", $page))]
+            mod $name {}
+        )*
+    };
+}
+
+compile_pages! {
+    custom: "connectors/custom.md",
+    formats: "connectors/formats.md",
+    http: "connectors/http.md",
+    kafka: "connectors/kafka.md",
+    postgres: "connectors/postgres.md",
+    actor_graphs: "jobs/actor-graphs.md",
+    joins: "jobs/joins.md",
+    process_functions: "jobs/process-functions.md",
+    state: "jobs/state.md",
+    testing: "jobs/testing.md",
+    time_and_windows: "jobs/time-and-windows.md",
+    tutorial: "tutorial.md",
+}
+
+/// Returns the path and the text of each page in `docs/`.
+pub fn pages() -> Vec<(PathBuf, String)> {
+    let mut pages = Vec::new();
+    let mut paths = vec![root().join("docs")];
+
+    while let Some(path) = paths.pop() {
+        if let Ok(entries) = fs::read_dir(&path) {
+            paths.extend(entries.flatten().map(|entry| entry.path()));
+        } else if path.extension().is_some_and(|extension| extension == "md") {
+            let text = fs::read_to_string(&path).expect("a page is text");
+            pages.push((path, text));
+        }
+    }
+    pages
+}
+
+/// Checks that a page has this text. Under `make manual`, writes it instead.
+///
+/// # Panics
+///
+/// Panics with the first line that differs.
+pub fn check_page(path: &Path, expected: &str) {
+    if std::env::var_os("TIDEGATE_WRITE_MANUAL").is_some() {
+        fs::write(path, expected).expect("the page can be written");
+    }
+
+    let text = fs::read_to_string(path).unwrap_or_default();
+    let difference = text.lines().zip(expected.lines()).find(|(old, new)| old != new);
+    assert!(text == expected, "{} is stale; run `make manual`: {difference:?}", path.display());
+}
