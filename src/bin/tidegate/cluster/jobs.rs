@@ -64,7 +64,10 @@ pub(crate) fn list(arguments: &ListArgs) -> Outcome {
 /// Sends an order to a job, and waits for the result.
 fn order(arguments: &JobArgs, action: &OrderAction) -> Outcome {
     let managers = arguments.cluster.managers()?;
-    let orders = format!("/tidegate/v1/jobs/{}/orders", arguments.job);
+    // The order may end the job, which `current` then no longer names.
+    let job = JobSummary::fetch(&managers, &arguments.job)?;
+    let orders = format!("/tidegate/v1/jobs/{}/orders", job.id);
+
     // The client repeats a request until a JobManager answers. The id keeps the order from being carried out twice.
     let id: String = managers.post(&format!("{orders}?id={}", random_id()), action)?;
 
