@@ -3,6 +3,7 @@
 //! `--help`, `tidegate info` and `tidegate config show` are made from `engine/src/constants.rs` and the settings. After
 //! you change a default there, these tests list the lines of the documents that still state the old one.
 
+use super::checkout::Checkout;
 use clap::{Args, Command};
 use integration_tests::processes::root;
 use std::collections::BTreeMap;
@@ -68,10 +69,9 @@ fn wrong_defaults(path: &str, text: &str) -> Vec<String> {
 
 #[test]
 fn documents_state_the_defaults_of_the_code() {
-    let documents = integration_tests::manual::pages();
-    let complaints =
-        documents.iter().map(|(path, text)| wrong_defaults(&path.to_string_lossy(), text));
-    let complaints: Vec<String> = complaints.flatten().collect();
+    let checkout = Checkout::here();
+    let complaints: Vec<String> =
+        checkout.documents().flat_map(|page| wrong_defaults(&page.path, &page.text)).collect();
     assert!(complaints.is_empty(), "{}", complaints.join("\n"));
     let lines = documents.iter().flat_map(|(_, text)| text.lines());
     let checked = lines.flat_map(stated_defaults).count();

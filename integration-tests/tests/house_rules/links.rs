@@ -53,7 +53,7 @@ fn exists(checkout: &Checkout, page: &str, link: &str) -> bool {
 pub fn links_resolve(checkout: &Checkout) -> Vec<String> {
     let mut complaints = Vec::new();
 
-    for page in checkout.files.iter().filter(|file| file.path.ends_with(".md")) {
+    for page in checkout.documents() {
         for (line, number) in prose(&page.text) {
             for (link, _) in line.split("](").skip(1).filter_map(|rest| rest.split_once(')')) {
                 if !link.contains("://") && !exists(checkout, &page.path, link) {

@@ -31,12 +31,12 @@ pub(super) fn hide_in_arguments(arguments: &[String]) -> Vec<String> {
     arguments
         .iter()
         .map(|argument| {
-            let is_option = argument.starts_with('-');
-            if std::mem::take(&mut follows_secret) && !argument.starts_with("--") {
-                return HIDDEN.to_owned();
-            }
-            follows_secret = is_option && !argument.contains('=') && is_secret(argument);
-            hide_in_text(argument)
+            // A word with one dash may be the secret, or the option that names the next one.
+            let is_hidden = follows_secret && !argument.starts_with("--");
+            follows_secret =
+                argument.starts_with('-') && !argument.contains('=') && is_secret(argument);
+
+            if is_hidden { HIDDEN.to_owned() } else { hide_in_text(argument) }
         })
         .collect()
 }
@@ -48,15 +48,16 @@ pub(super) fn hide_in_text(text: &str) -> String {
     while !rest.is_empty() {
         let end = rest.find([' ', '&', ';', ',', '?', '\n', '\t']);
         let (piece, after) = rest.split_at(end.unwrap_or(rest.len()));
-        match split_at_secret(piece) {
+        let piece = hide_password(piece);
+        match split_at_secret(&piece) {
             Some((name, value)) => {
-                shown.push_str(&format!("{}={HIDDEN}", hide_password(name)));
+                shown.push_str(&format!("{name}={HIDDEN}"));
                 if value.starts_with(['\'', '"']) || name.starts_with('-') {
                     // A quoted value, or that of an option, may contain any separator, so the rest is hidden, too.
                     return shown;
                 }
             }
-            None => shown.push_str(&hide_password(piece)),
+            None => shown.push_str(&piece),
         }
 
         let separator_len = after.chars().next().map_or(0, char::len_utf8);
@@ -102,6 +103,8 @@ mod tests {
             ("--db-password hunter2 --fast", "--db-password ****** --fast"),
             ("--api_key=abc --port=5", "--api_key=****** --port=5"),
             ("--conf=password=x --token=a,b", "--conf=password=****** --token=******"),
+            ("--quiet-token -password x", "--quiet-token ****** ******"),
+            ("--db=postgres://ann:mysecret=@db", "--db=postgres://ann:******@db"),
             ("--password -abc", "--password ******"),
             ("--quiet-token --fast x", "--quiet-token --fast x"),
             (

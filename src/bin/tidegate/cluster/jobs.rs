@@ -62,8 +62,7 @@ pub(crate) fn list(arguments: &ListArgs) -> Outcome {
 }
 
 /// Sends an order to a job, and waits for the result.
-fn order(cluster: &ClusterArgs, job: &str, action: &OrderAction) -> Outcome {
-    let managers = cluster.managers()?;
+fn order(managers: &JobManagers, job: &str, action: &OrderAction) -> Outcome {
     let orders = format!("/tidegate/v1/jobs/{job}/orders");
     // The client repeats a request until a JobManager answers. The id keeps the order from being carried out twice.
     let id: String = managers.post(&format!("{orders}?id={}", random_id()), action)?;
@@ -119,8 +118,8 @@ fn absolute(folder: &str) -> Result<String, CallError> {
 /// Takes a savepoint, and returns its location.
 pub(crate) fn savepoint(arguments: &SavepointArgs) -> Outcome {
     let folder = arguments.folder.as_deref().map(absolute).transpose()?;
-    let location =
-        order(&arguments.job.cluster, &arguments.job.job, &OrderAction::Savepoint { folder })?;
+    let managers = arguments.job.cluster.managers()?;
+    let location = order(&managers, &arguments.job.job, &OrderAction::Savepoint { folder })?;
     let text = format!("savepoint: {location}\n");
     Ok(arguments.job.render("savepoint", &location, text))
 }
@@ -128,7 +127,7 @@ pub(crate) fn savepoint(arguments: &SavepointArgs) -> Outcome {
 /// Takes a checkpoint immediately, and returns its number.
 pub(crate) fn checkpoint(job: String, cluster: ClusterArgs, json: bool) -> Outcome {
     let arguments = JobArgs { job, cluster, json };
-    let number = order(&arguments.cluster, &arguments.job, &OrderAction::Checkpoint)?;
+    let number = order(&arguments.cluster.managers()?, &arguments.job, &OrderAction::Checkpoint)?;
     let text = format!("checkpoint: {number}\n");
     Ok(arguments.render("checkpoint", &number, text))
 }
@@ -141,7 +140,7 @@ pub(crate) fn stop(arguments: &StopArgs) -> Outcome {
     let folder = arguments.savepoint_path.as_deref().map(absolute).transpose()?;
     let action = OrderAction::Stop { folder, drain: arguments.drain };
     // Once the job has ended, `current` no longer names it.
-    let location = order(&arguments.job.cluster, &job.id, &action)?;
+    let location = order(&managers, &job.id, &action)?;
     // The job can be resumed once it has ended. The savepoint is complete in either case.
     wait_for_end(&managers, &job.id)?;
 
