@@ -1,0 +1,161 @@
+"""Runs the jobs of examples/real_jobs on Tidegate, Flink, a bare loop and DuckDB, in turns. Prints medians."""
+
+import argparse
+import contextlib
+import os
+import shutil
+import statistics
+import sys
+import tempfile
+from collections.abc import Iterator, Sequence
+from dataclasses import astuple, replace
+
+from real_engines import Case, Cost, DuckDb, Engine, Flink, Rust, measure
+
+PARTS = ["json", "avro", "wide", "files", "backlog", "latency"]
+
+# Flink is warm when a round takes at least this share of the fastest one before.
+WARM = 0.97
+
+# Ten seconds of orders.
+LATENCY_RECORDS = 100_000
+
+
+def row(*cells: str) -> None:
+    job, engine, *figures = cells
+    print(f"{job:<42}{engine:<11}" + "".join(f"{figure:>16}" for figure in figures), flush=True)
+
+
+class Bench:
+    def __init__(self, arguments: argparse.Namespace) -> None:
+        self.arguments = arguments
+        self.case = Case(arguments.broker, arguments.records)
+        others = [Rust(os.path.basename(program), program) for program in arguments.also]
+        self.builds = [Rust("Tidegate", arguments.program), *others]
+
+    def step(self, name: str, case: Case) -> str:
+        return measure([self.arguments.program, name, *case.options()])[1]
+
+    def run(self, engine: Engine, case: Case) -> Cost:
+        if case.format.endswith("-file"):
+            shutil.rmtree(case.output, ignore_errors=True)
+            os.mkdir(case.output)
+        else:
+            self.step("clear", case)
+        return engine.run(case)
+
+    @contextlib.contextmanager
+    def engines(self, case: Case) -> Iterator[list[Rust | Flink]]:
+        """Yields the engines for topics, with a Flink that has run this case until its time no longer falls."""
+        if self.arguments.alone:
+            yield [*self.builds]
+            return
+
+        with contextlib.closing(Flink(self.arguments.classpath, self.arguments.flink_batch_size)) as flink:
+            times: list[float] = []
+            while len(times) < 2 or times[-1] < WARM * min(times[:-1]):
+                times.append(self.run(flink, case).cpu_seconds)
+            print("Flink warmed up, CPU-seconds:", *(f"{time:.1f}" for time in times), file=sys.stderr)
+            yield [*self.builds, flink, Rust("bare loop", self.arguments.program, "bare")]
+
+    def compare(self, title: str, case: Case, engines: Sequence[Engine]) -> None:
+        rounds: list[list[Cost]] = [[] for _ in engines]
+        for number in range(self.arguments.rounds):
+            for engine, costs in zip(engines, rounds, strict=True):
+                costs.append(self.run(engine, case))
+                if number == 0:
+                    self.step("check", case)
+
+        medians = [Cost(*map(statistics.median, zip(*map(astuple, costs), strict=True))) for costs in rounds]
+        for engine, cost in zip(engines, medians, strict=True):
+            ratio = cost.cpu_seconds / medians[0].cpu_seconds
+            figures = [f"{figure:.2f}" for figure in (cost.cpu_seconds, ratio, cost.seconds)]
+            row(title, engine.name, *figures, f"{cost.peak_mb:.0f}")
+
+    def topics(self, orders: Case, parallelisms: list[int]) -> None:
+        self.step("fill", orders)
+        for query in ("totals", "forward"):
+            case = replace(orders, query=query)
+            with self.engines(case) as engines:
+                for parallelism in parallelisms:
+                    title = f"{query}, {case.format}, {case.partitions} partitions, p{parallelism}"
+                    self.compare(title, replace(case, parallelism=parallelism), engines)
+
+    def files(self) -> None:
+        for name in ("json-file", "csv-file"):
+            with tempfile.TemporaryDirectory() as folder:
+                case = replace(self.case, format=name, input=f"{folder}/orders", output=f"{folder}/totals")
+                self.step("fill", case)
+                self.compare(f"totals, {name}, 3 fields", case, [*self.builds, DuckDb()])
+                self.compare(f"totals, {name}, 9 fields", replace(case, all_fields=True), self.builds)
+
+    def backlog(self) -> None:
+        print()
+        row("a source with a backlog", "engine", "without input")
+        for title, skewed in (("8 full partitions", False), ("1 full and 7 idle partitions", True)):
+            case = replace(self.case, skewed=skewed, unbounded=True)
+            self.step("fill", case)
+            self.step("clear", case)
+            for build in self.builds:
+                shares = [self.starve(build, case) for _ in range(self.arguments.rounds)]
+                row(title, build.name, f"{statistics.median(shares):.1%}")
+
+    def starve(self, build: Rust, case: Case) -> float:
+        with case.job_options() as options:
+            return float(measure([build.program, "starve", *options])[1])
+
+    def latency(self) -> None:
+        warm_up = replace(self.case, query="forward", records=5 * LATENCY_RECORDS)
+        self.step("fill", warm_up)
+
+        with self.engines(warm_up) as engines:
+            print()
+            row("forward, 10,000 records per second", "engine", "p50, ms", "p99, ms")
+            for title, no_transactions in (("at least once", True), ("exactly once", False)):
+                case = replace(warm_up, records=LATENCY_RECORDS, unbounded=True, no_transactions=no_transactions)
+                for engine in engines:
+                    self.step("fill", replace(case, records=0))
+                    self.step("clear", case)
+                    with engine.running(case):
+                        row(title, engine.name, *self.step("latency", case).split())
+
+
+def parse_arguments() -> argparse.Namespace:
+    parser = argparse.ArgumentParser(prog=".ci/bench/real", description=__doc__)
+    parser.add_argument("--only", nargs="+", choices=PARTS, default=PARTS, help="wide: JSON in 64 partitions")
+    parser.add_argument("--records", type=int, default=4_000_000)
+    parser.add_argument("--rounds", type=int, default=3)
+    parser.add_argument("--parallelism", type=int, nargs="+", default=[1, 2])
+    parser.add_argument("--also", nargs="+", default=[], metavar="PROGRAM", help="other builds of real_jobs")
+    parser.add_argument("--alone", action="store_true", help="leave out Flink and the bare loop")
+    parser.add_argument("--flink-batch-size", type=int, default=16_384, help="batch.size of Flink's producer")
+    for name in ("--program", "--classpath", "--broker"):
+        parser.add_argument(name, required=True, help=argparse.SUPPRESS)
+
+    arguments = parser.parse_args()
+    if min(arguments.records, arguments.rounds, *arguments.parallelism) < 1:
+        parser.error("--records, --rounds and --parallelism must be 1 or more")
+    return arguments
+
+
+def main() -> None:
+    arguments = parse_arguments()
+    bench = Bench(arguments)
+
+    print(f"{arguments.records:,} orders, exactly once, a checkpoint each second. A wrong answer ends the run.\n")
+    row("job and parallelism", "engine", "CPU-seconds", "of Tidegate's", "seconds", "peak MB")
+    for name in ("json", "avro"):
+        if name in arguments.only:
+            bench.topics(replace(bench.case, format=name), arguments.parallelism)
+    if "wide" in arguments.only:
+        bench.topics(replace(bench.case, partitions=64), [1])
+    if "files" in arguments.only:
+        bench.files()
+    if "backlog" in arguments.only:
+        bench.backlog()
+    if "latency" in arguments.only:
+        bench.latency()
+
+
+if __name__ == "__main__":
+    main()

@@ -1,0 +1,163 @@
+"""The engines that real.py compares. Each runs a case, and measures its whole process."""
+
+import contextlib
+import dataclasses
+import os
+import pathlib
+import subprocess
+import sys
+import tempfile
+import time
+from collections.abc import Iterator
+
+# Flink's own scripts open these packages, too.
+JAVA_OPENS = [f"--add-opens=java.base/java.{name}=ALL-UNNAMED" for name in ("lang", "util", "util.concurrent")]
+
+# It prints the times of the query alone, without the start of Python.
+DUCKDB_PROGRAM = """
+import duckdb, sys, time
+database = duckdb.connect(config={"threads": 1, "autoinstall_known_extensions": False})
+database.execute("SET enable_progress_bar = false")
+cpu, clock = time.process_time(), time.monotonic()
+orders = database.read_csv(sys.argv[1]) if sys.argv[3] == "csv-file" else database.read_json(sys.argv[1])
+totals = database.sql('''SELECT customer, order_time - order_time % 900000 AS window_start, sum(cents) AS cents
+                         FROM orders GROUP BY ALL''')
+totals.write_csv(sys.argv[2] + "/totals.csv")
+print(time.process_time() - cpu, time.monotonic() - clock)
+"""
+
+
+@dataclasses.dataclass(frozen=True)
+class Case:
+    """A job with its input and output. The fields are options of the example real_jobs."""
+
+    broker: str
+    records: int
+    query: str = "totals"
+    format: str = "json"
+    input: str = "real-orders"
+    output: str = "real-results"
+    partitions: int = 8
+    parallelism: int = 1
+    skewed: bool = False
+    all_fields: bool = False
+    unbounded: bool = False
+    no_transactions: bool = False
+
+    def options(self) -> list[str]:
+        options = []
+        for field, value in dataclasses.asdict(self).items():
+            name = "--" + field.replace("_", "-")
+            if value is not False:
+                options += [name] if value is True else [name, str(value)]
+        return options
+
+    @contextlib.contextmanager
+    def job_options(self) -> Iterator[list[str]]:
+        """Yields the options with an empty folder for checkpoints."""
+        with tempfile.TemporaryDirectory() as folder:
+            yield [*self.options(), "--checkpoint-dir", folder, "--checkpoint-interval", "1000", "--progress", "off"]
+
+
+@dataclasses.dataclass
+class Cost:
+    cpu_seconds: float
+    seconds: float
+    peak_mb: float
+
+
+def measure(command: list[str]) -> tuple[Cost, str]:
+    """Runs a command, and returns its cost and its output. A failure ends the benchmark."""
+    began = time.monotonic()
+    with tempfile.TemporaryFile("w+") as output, tempfile.TemporaryFile("w+") as log:
+        process = subprocess.Popen(command, stdout=output, stderr=log)
+        _, status, usage = os.wait4(process.pid, 0)
+        cost = Cost(usage.ru_utime + usage.ru_stime, time.monotonic() - began, usage.ru_maxrss * 1024 / 1e6)
+
+        output.seek(0)
+        log.seek(0)
+        if status != 0:
+            sys.exit(f"bench-real: {' '.join(command)} failed:\n{log.read()}")
+        return cost, output.read()
+
+
+@dataclasses.dataclass
+class Rust:
+    """Tidegate or the bare loop: a step of the example real_jobs."""
+
+    name: str
+    program: str
+    step: str = "run"
+
+    def run(self, case: Case) -> Cost:
+        with case.job_options() as options:
+            return measure([self.program, self.step, *options])[0]
+
+    @contextlib.contextmanager
+    def running(self, case: Case) -> Iterator[None]:
+        with case.job_options() as options:
+            with subprocess.Popen([self.program, self.step, *options], stderr=subprocess.DEVNULL) as process:
+                try:
+                    yield
+                finally:
+                    process.kill()
+
+
+class DuckDb:
+    name = "DuckDB"
+
+    def run(self, case: Case) -> Cost:
+        cost, times = measure([sys.executable, "-c", DUCKDB_PROGRAM, case.input, case.output, case.format])
+        cpu_seconds, seconds = map(float, times.split())
+        return Cost(cpu_seconds, seconds, cost.peak_mb)
+
+
+class Flink:
+    """One JVM, which runs job after job. Its heap is twice that of a TaskManager with Flink's default settings."""
+
+    name = "Flink"
+
+    def __init__(self, classpath: str, batch_size: int) -> None:
+        java = ["java", "-Xmx1g", *JAVA_OPENS, "-Dlog4j2.level=OFF", "-cp", classpath, "RealJobs"]
+        self.process = subprocess.Popen(java, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True)
+        self.proc = pathlib.Path(f"/proc/{self.process.pid}")
+        self.options = ["--batch-size", str(batch_size)]
+
+    def close(self) -> None:
+        self.process.terminate()
+        self.process.wait()
+
+    def run(self, case: Case) -> Cost:
+        # This resets the peak of the memory.
+        (self.proc / "clear_refs").write_text("5")
+        cpu_before = self.cpu_seconds()
+        began = time.monotonic()
+
+        with case.job_options() as options:
+            self.send(options)
+            self.wait()
+
+        peak_kb = (self.proc / "status").read_text().split("VmHWM:")[1].split()[0]
+        return Cost(self.cpu_seconds() - cpu_before, time.monotonic() - began, int(peak_kb) * 1024 / 1e6)
+
+    @contextlib.contextmanager
+    def running(self, case: Case) -> Iterator[None]:
+        with case.job_options() as options:
+            self.send(options)
+            yield
+            self.send([])
+            self.wait()
+
+    def send(self, options: list[str]) -> None:
+        print("\t".join(self.options + options), file=self.process.stdin, flush=True)
+
+    def wait(self) -> None:
+        if "done\n" not in (self.process.stdout or []):
+            sys.exit("bench-real: Flink's job has failed")
+
+    def cpu_seconds(self) -> float:
+        user, system = (self.proc / "stat").read_text().rsplit(")", 1)[1].split()[11:13]
+        return (int(user) + int(system)) / os.sysconf("SC_CLK_TCK")
+
+
+Engine = Rust | DuckDb | Flink

@@ -1,0 +1,118 @@
+//! Tidegate's jobs, with the default settings of all connectors.
+
+use super::orders::{MAX_DELAY, Message, Order, Sale, Total, WINDOW};
+use super::{Case, Format, Query};
+use anyhow::{Result, ensure};
+use std::thread;
+use std::time::Instant;
+use tidegate::connectors::format::Avro;
+use tidegate::connectors::kafka::source::{Deserializer, KafkaSourceBuilder};
+use tidegate::prelude::*;
+use tidegate::println;
+
+/// Returns the totals of a stream of orders or sales.
+macro_rules! totals {
+    ($orders:expr, $order:ty) => {{
+        let watermarks = WatermarkStrategy::bounded_out_of_orderness(MAX_DELAY);
+        $orders
+            .watermarks(watermarks.timestamps(|order: &$order| order.order_time))
+            .key_by(|order| order.customer.clone())
+            .window(Tumbling::event_time(WINDOW))
+            .aggregate(tidegate::window::sum(|order: &$order| order.cents))
+            .map(|sum| Total {
+                customer: sum.key,
+                window_start: sum.window.start.millis(),
+                cents: sum.value,
+            })
+    }};
+}
+
+pub fn run(case: &Case, env: &StreamEnv) -> Result<()> {
+    define(case, env)?;
+    env.execute("real")?;
+    Ok(())
+}
+
+/// Prints the share of the time between the first and the last order in which the source waits for input.
+pub fn measure_starving(case: &Case, env: &StreamEnv) -> Result<()> {
+    define(case, env)?;
+    let job = env.start("backlog")?;
+    let idle_time_at = |records: u64| loop {
+        let source = job.stats().snapshot().swap_remove(0);
+        if source.records_in >= records {
+            return Ok((Instant::now(), source.idle_ns));
+        }
+        ensure!(!job.ended(), "the job has ended after {} orders", source.records_in);
+        thread::park_timeout(Duration::from_millis(5));
+    };
+
+    let (began, idle_before) = idle_time_at(1)?;
+    let (ended, idle) = idle_time_at(case.records)?;
+    let idle = Duration::from_nanos(idle - idle_before);
+    println!("{}", idle.div_duration_f64(ended - began));
+
+    job.cancel();
+    // A cancelled job always returns an error.
+    let _ = job.wait();
+    Ok(())
+}
+
+fn define(case: &Case, env: &StreamEnv) -> Result<()> {
+    if case.format.is_file() {
+        ensure!(case.query == Query::Totals, "only the totals are computed from files");
+        let totals = if case.all_fields {
+            totals!(read_file::<Order>(case, env), Order).boxed()
+        } else {
+            totals!(read_file::<Sale>(case, env), Sale).boxed()
+        };
+        totals.sink("totals", FileSink::csv(&case.output));
+        return Ok(());
+    }
+
+    let orders = match case.format {
+        Format::Avro => {
+            read_topic(case, env, KafkaSource::decoder(Avro::plain(Order::AVRO_SCHEMA)))?
+        }
+        _ => read_topic(case, env, KafkaSource::json())?,
+    };
+    match case.query {
+        Query::Totals => totals!(orders, Order).sink("totals", topic_sink(case)?),
+        Query::Forward => {
+            orders.filter(Order::is_taxed).map(Order::with_tax).sink("taxed", topic_sink(case)?)
+        }
+    };
+    Ok(())
+}
+
+fn read_file<T: StateValue + Clone>(case: &Case, env: &StreamEnv) -> DataStream<T> {
+    match case.format {
+        Format::CsvFile => env.source("orders", FileSource::csv(&case.input)).boxed(),
+        _ => env.source("orders", FileSource::json_lines(&case.input)).boxed(),
+    }
+}
+
+fn read_topic(
+    case: &Case,
+    env: &StreamEnv,
+    source: KafkaSourceBuilder<impl Deserializer<Item = Order>>,
+) -> Result<DataStream<Order>> {
+    let source = source.bootstrap_servers(&case.broker).topic(&case.input);
+    Ok(env.source("orders", source.bounded(!case.unbounded).build()?).boxed())
+}
+
+fn topic_sink<T: Message>(case: &Case) -> Result<KafkaSink<T>> {
+    let format = match case.format {
+        Format::Avro => KafkaSink::encoder(Avro::plain(T::AVRO_SCHEMA)),
+        _ => KafkaSink::json(),
+    };
+    let sink = format
+        .bootstrap_servers(&case.broker)
+        .topic(&case.output)
+        .key(|record: &T| record.customer().to_owned());
+
+    if case.no_transactions {
+        return Ok(sink.build()?);
+    }
+    // Each run has an empty topic, but finds the progress of the run before.
+    Ok(sink.exactly_once(&case.output).allow_reemit(true).build()?)
+}
