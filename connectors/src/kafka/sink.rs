@@ -13,6 +13,7 @@ mod committer;
 mod constructors;
 mod delivery;
 mod formats;
+mod grouping;
 mod plain;
 mod progress;
 mod protocol;
@@ -42,6 +43,7 @@ use committable::{Committable, Owner, Segments};
 use committer::Committer;
 use delivery::Delivery;
 use formats::FieldFormat;
+use grouping::Grouping;
 use plain::PlainProducer;
 use progress::Progress;
 use rdkafka::producer::{BaseProducer, ThreadedProducer};
@@ -246,6 +248,7 @@ impl<T: 'static> KafkaSink<T> {
         let sender = PlainProducer {
             producer,
             delivery: delivery.clone(),
+            grouping: Grouping::new(&settings.topic, &config),
             topic: settings.topic.as_str().into(),
             servers: settings.client.servers().to_owned(),
             is_guaranteed,

@@ -1,9 +1,10 @@
 //! The [`Broker`] that exactly-once output uses, on top of librdkafka. All calls may block.
 
 use super::delivery::{Delivery, Undelivered, acknowledged, message, queue_full};
+use super::grouping::Grouping;
 use super::progress::Progress;
 use super::protocol::{Broker, CommitError, Instance, Marker, Markers};
-use super::record::{Frame, Frames};
+use super::record::Frame;
 use super::requests::Requests;
 use super::settings::SinkSettings;
 use super::topic;
@@ -120,6 +121,7 @@ impl Broker for KafkaBroker {
         let instance = KafkaInstance {
             producer,
             delivery,
+            grouping: Grouping::new(&self.settings.topic, &config),
             broker: self.clone(),
             id,
             transaction: Transaction::None,
@@ -166,6 +168,7 @@ impl Broker for KafkaBroker {
 pub(super) struct KafkaInstance {
     producer: BaseProducer<Delivery>,
     delivery: Delivery,
+    grouping: Grouping,
     broker: KafkaBroker,
     id: String,
     transaction: Transaction,
@@ -277,10 +280,15 @@ impl KafkaInstance {
         let began = Instant::now();
         let queued = self.poll_events();
         while began.elapsed() < timeout
-            && acknowledged(&self.producer, CALL_TIMEOUT, |pause| self.producer.poll(pause))
-                .is_err()
+            && acknowledged(&self.producer, CALL_TIMEOUT, |pause| self.wait(pause)).is_err()
             && self.poll_events() >= queued
         {}
+    }
+
+    /// Sleeps, and then handles the client's events. A poll with a timeout would spin through its last millisecond.
+    fn wait(&self, pause: Duration) {
+        thread::park_timeout(pause);
+        self.poll_events();
     }
 
     /// Handles the client's waiting events. Returns the number of records in flight, and of events that have come since.
@@ -363,7 +371,7 @@ impl KafkaInstance {
                 Ok(()) => return Ok(()),
                 Err((error, back)) if queue_full(&error) => {
                     record = back;
-                    self.producer.poll(FULL_QUEUE_DELAY);
+                    self.wait(FULL_QUEUE_DELAY);
                     self.delivered()?;
 
                     // Most records are sent immediately, so only the others read the clock.
@@ -387,7 +395,7 @@ impl KafkaInstance {
     /// Waits until the brokers have acknowledged all records.
     fn flush(&self) -> Result<(), CommitError> {
         self.persist("can't send its records", || {
-            acknowledged(&self.producer, CALL_TIMEOUT, |pause| self.producer.poll(pause))
+            acknowledged(&self.producer, CALL_TIMEOUT, |pause| self.wait(pause))
         })?;
         self.delivered()
     }
@@ -455,7 +463,7 @@ impl Instance for KafkaInstance {
 
     fn produce(&mut self, records: &[u8]) -> Result<(), CommitError> {
         let topic = &self.broker.settings.topic;
-        for (n, frame) in Frames::new(records).enumerate() {
+        for (n, frame) in self.grouping.frames(records, self.producer.client()).enumerate() {
             self.send(topic, &frame?)?;
             // Failed deliveries are reported only while polling. Find them before all other records are sent.
             if n % 1024 == 0 {

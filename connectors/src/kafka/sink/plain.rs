@@ -2,7 +2,7 @@
 //! checkpoints.
 
 use super::delivery::{Delivery, Undelivered, acknowledged, message, queue_full};
-use super::record::Frames;
+use super::grouping::Grouping;
 use super::topic;
 use crate::writer_thread::BlockingWriter;
 use rdkafka::producer::{Producer, ThreadedProducer};
@@ -23,6 +23,7 @@ const FLUSH_CALL_TIMEOUT: Duration = Duration::from_millis(100);
 pub(super) struct PlainProducer {
     pub(super) producer: ThreadedProducer<Delivery>,
     pub(super) delivery: Delivery,
+    pub(super) grouping: Grouping,
     pub(super) topic: Arc<str>,
     pub(super) servers: String,
     /// `true` if a record that can't be delivered fails the job.
@@ -82,7 +83,7 @@ impl BlockingWriter for PlainProducer {
 
         let topic = self.topic.clone();
         let mut refused: Option<(u64, Undelivered)> = None;
-        for frame in Frames::new(buffer) {
+        for frame in self.grouping.frames(buffer, self.producer.client()) {
             let mut record = message(&topic, &frame?);
             while let Err((error, back)) = self.producer.send(record) {
                 if !queue_full(&error) {
@@ -99,7 +100,7 @@ impl BlockingWriter for PlainProducer {
                     return Ok(());
                 }
                 record = back;
-                self.producer.poll(FULL_QUEUE_DELAY);
+                thread::park_timeout(FULL_QUEUE_DELAY);
                 self.delivered()?;
             }
         }

@@ -267,8 +267,13 @@ impl<'a> Frames<'a> {
         Frames(buffer)
     }
 
-    fn frame(rest: &mut &'a [u8]) -> Option<Frame<'a>> {
-        let topic = std::str::from_utf8(read_bytes(rest)??).ok()?;
+    /// Takes the first record off the bytes. Returns `None` if it is damaged.
+    #[inline]
+    pub(super) fn frame(rest: &mut &'a [u8]) -> Option<Frame<'a>> {
+        let topic = match read_bytes(rest)?? {
+            [] => "",
+            name => std::str::from_utf8(name).ok()?,
+        };
         let partition = i32::from_le_bytes(fixed(rest)?);
         let timestamp = i64::from_le_bytes(fixed(rest)?);
         let key = read_bytes(rest)?;
