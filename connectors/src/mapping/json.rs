@@ -1,17 +1,45 @@
 //! Reads JSON for all connectors.
 
+mod cursor;
+mod quick;
+
 use super::budget::Budget;
 use super::misfit::{Cause, Misfit};
 use super::tree::Tree;
 use super::watch::Notes;
 use serde::de::{DeserializeOwned, IgnoredAny};
+use std::cell::Cell;
 
 /// The deepest nesting, as in serde_json.
 const MAX_DEPTH: u32 = 128;
 
+/// After this many records in a row that the quick reader has left to serde_json, it tries only one in `RETRY_INTERVAL`.
+const MAX_MISSES: u32 = 8;
+
+const RETRY_INTERVAL: u32 = 128;
+
+thread_local! {
+    /// The records since the quick reader's last success. Sources that share a thread take long turns, so they can share this.
+    static MISSES: Cell<u32> = const { Cell::new(0) };
+}
+
 /// Reads a JSON value. An error names the key, and may end with "at line 1 column 12".
 #[inline]
 pub(crate) fn read<T: DeserializeOwned>(json: &[u8]) -> Result<T, String> {
+    let misses = MISSES.get();
+    if (misses < MAX_MISSES || misses.is_multiple_of(RETRY_INTERVAL))
+        && let Some(record) = quick::read(json)
+    {
+        MISSES.set(0);
+        return Ok(record);
+    }
+
+    MISSES.set(misses.wrapping_add(1));
+    read_with_library(json)
+}
+
+#[inline(never)]
+fn read_with_library<T: DeserializeOwned>(json: &[u8]) -> Result<T, String> {
     let notes = Notes::default();
     let mut input = serde_json::Deserializer::from_slice(json);
     let first =

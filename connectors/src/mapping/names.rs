@@ -124,13 +124,22 @@ pub(crate) fn has_same_letters(one: &str, other: &str) -> bool {
 /// Returns `true` if two names differ only in case and in the spaces around them.
 #[inline]
 pub(crate) fn is_similar(one: &str, other: &str) -> bool {
-    let (one, other) = (one.trim(), other.trim());
+    let (one, other) = (trim(one), trim(other));
     if one.is_ascii() || other.is_ascii() {
         return one.eq_ignore_ascii_case(other);
     }
 
     let lower = |name: &'_ str| name.chars().flat_map(char::to_lowercase).collect::<String>();
     lower(one) == lower(other)
+}
+
+/// Removes the white space around a name. This is quick for a name without any.
+#[inline(always)]
+pub(crate) fn trim(name: &str) -> &str {
+    match name.as_bytes() {
+        [first, .., last] if first.is_ascii_graphic() && last.is_ascii_graphic() => name,
+        _ => name.trim(),
+    }
 }
 
 /// Returns a warning that fields keep their defaults, with the names in the input; `None` if there are no such fields.

@@ -2,7 +2,7 @@
 
 use super::budget::{Budget, MAP_BYTES};
 use super::misfit::{Cause, Misfit};
-use super::names::is_similar;
+use super::names::{is_similar, trim};
 use super::numbers::{visit_float, visit_narrow};
 use super::times::check_millis;
 use super::tree::Tree;
@@ -25,11 +25,21 @@ pub(crate) struct Notes<'de> {
     path: RefCell<Vec<&'de str>>,
     /// The last text without escapes.
     text: Cell<Option<&'de str>>,
+    /// `true` after an error of the deserializer, even if the user's type has ignored it.
+    has_failed: Cell<bool>,
+    /// The lists, maps and enums around the current value, and their limit if the deserializer has none.
+    depth: Cell<u32>,
+    max_depth: Option<u32>,
     enum_depth: Cell<u32>,
     budget: Budget,
 }
 
 impl<'de> Notes<'de> {
+    #[inline(always)]
+    pub fn with_max_depth(levels: u32) -> Self {
+        Notes { max_depth: Some(levels), ..Notes::default() }
+    }
+
     #[inline(always)]
     pub fn watch<I>(&self, inner: I) -> Watch<'_, 'de, I> {
         Watch { inner, notes: self }
@@ -44,6 +54,33 @@ impl<'de> Notes<'de> {
     #[inline(always)]
     pub fn is_exact(&self) -> bool {
         !self.has_similar.get()
+    }
+
+    #[inline(always)]
+    pub fn has_failed(&self) -> bool {
+        self.has_failed.get()
+    }
+
+    #[inline(always)]
+    fn note_failure<T, E>(&self, result: Result<T, E>) -> Result<T, E> {
+        if result.is_err() {
+            self.has_failed.set(true);
+        }
+        result
+    }
+
+    /// Reads the content of a list, a map or an enum.
+    #[inline(always)]
+    fn descend<T, E: Error>(&self, read: impl FnOnce() -> Result<T, E>) -> Result<T, E> {
+        let depth = self.depth.get();
+        if Some(depth) == self.max_depth {
+            return Err(too_deep(depth));
+        }
+
+        self.depth.set(depth + 1);
+        let content = read();
+        self.depth.set(depth);
+        content
     }
 
     /// Adds the path to the library's error.
@@ -70,6 +107,11 @@ impl<'de> Notes<'de> {
     }
 }
 
+#[cold]
+fn too_deep<E: Error>(levels: u32) -> E {
+    E::custom(format_args!("the record has more than {levels} levels"))
+}
+
 /// A deserializer, a seed, or the access to a list or an enum.
 pub(crate) struct Watch<'n, 'de, I> {
     inner: I,
@@ -80,7 +122,7 @@ macro_rules! watch_visitor {
     ($($method:ident($($argument:ident: $type:ty),*))*) => {$(
         #[inline]
         fn $method<V: Visitor<'de>>(self, $($argument: $type,)* visitor: V) -> Result<V::Value, Self::Error> {
-            self.inner.$method($($argument,)* self.notes.visitor(visitor, &[]))
+            self.notes.note_failure(self.inner.$method($($argument,)* self.notes.visitor(visitor, &[])))
         }
     )*};
 }
@@ -95,12 +137,13 @@ impl<'de, D: Deserializer<'de>> Deserializer<'de> for Watch<'_, 'de, D> {
         fields: &'static [&'static str],
         visitor: V,
     ) -> Result<V::Value, D::Error> {
-        self.inner.deserialize_struct(name, fields, self.notes.visitor(visitor, fields))
+        let visitor = self.notes.visitor(visitor, fields);
+        self.notes.note_failure(self.inner.deserialize_struct(name, fields, visitor))
     }
 
     #[inline]
     fn deserialize_ignored_any<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, D::Error> {
-        self.inner.deserialize_ignored_any(visitor)
+        self.notes.note_failure(self.inner.deserialize_ignored_any(visitor))
     }
 
     watch_visitor! {
@@ -247,7 +290,7 @@ impl<'de, V: Visitor<'de>> Visitor<'de> for Visit<'_, 'de, V> {
 
     #[inline]
     fn visit_seq<A: SeqAccess<'de>>(self, items: A) -> Result<V::Value, A::Error> {
-        self.inner.visit_seq(self.notes.watch(items))
+        self.notes.descend(|| self.inner.visit_seq(self.notes.watch(items)))
     }
 
     #[inline]
@@ -255,25 +298,20 @@ impl<'de, V: Visitor<'de>> Visitor<'de> for Visit<'_, 'de, V> {
         if self.fields.is_empty() {
             self.notes.budget.spend(MAP_BYTES)?;
         }
-        self.inner.visit_map(Entries {
-            inner: entries,
-            notes: self.notes,
-            fields: self.fields,
-            key: None,
-        })
+
+        let entries = Entries { inner: entries, notes: self.notes, fields: self.fields, key: None };
+        self.notes.descend(|| self.inner.visit_map(entries))
     }
 
     #[inline]
     fn visit_enum<A: EnumAccess<'de>>(self, variant: A) -> Result<V::Value, A::Error> {
         let depth = self.notes.enum_depth.get();
         if depth == MAX_ENUM_DEPTH {
-            return Err(Error::custom(format_args!(
-                "the record has more than {MAX_ENUM_DEPTH} levels"
-            )));
+            return Err(too_deep(depth));
         }
 
         self.notes.enum_depth.set(depth + 1);
-        let value = self.inner.visit_enum(self.notes.watch(variant));
+        let value = self.notes.descend(|| self.inner.visit_enum(self.notes.watch(variant)));
         self.notes.enum_depth.set(depth);
         value
     }
@@ -292,7 +330,7 @@ impl<A> Entries<'_, '_, A> {
     #[inline]
     fn may_mean_a_field(&self) -> bool {
         let mut fields = self.fields.iter();
-        match self.key.map(str::trim) {
+        match self.key.map(trim) {
             // The length alone excludes most names, and records may have many unknown keys.
             Some(key) => fields.any(|field| field.len() == key.len() && is_similar(field, key)),
             // Python escapes all letters outside of ASCII.

@@ -1,0 +1,234 @@
+//! Reads the common parts of JSON faster than serde_json: structs, lists, integers, and text without escapes. It hands
+//! all other values to serde_json, and shows a type exactly what serde_json would.
+//!
+//! It explains no error. After any, even one that the user's type ignores, serde_json must read the whole record.
+
+use super::cursor::Cursor;
+use crate::mapping::watch::Notes;
+use serde::de::value::BorrowedStrDeserializer;
+use serde::de::{
+    DeserializeOwned, DeserializeSeed, Deserializer, Error as _, IgnoredAny, MapAccess, SeqAccess,
+    Visitor,
+};
+use serde_json::de::StrRead;
+use serde_json::{Error, Result};
+
+/// Deeper records are left to serde_json, which has the exact limit.
+const MAX_DEPTH: u32 = 64;
+
+/// Returns the record, unless there is any doubt about it.
+#[inline]
+pub(super) fn read<T: DeserializeOwned>(json: &[u8]) -> Option<T> {
+    let text = simdutf8::basic::from_utf8(json).ok()?;
+    let mut reader = Reader { cursor: Cursor::new(text), has_given_up: false };
+    let notes = Notes::with_max_depth(MAX_DEPTH);
+
+    let record = T::deserialize(notes.watch(&mut reader)).ok()?;
+    let is_whole = !reader.has_given_up && reader.cursor.peek().is_none();
+    (is_whole && notes.is_exact() && !notes.has_failed()).then_some(record)
+}
+
+struct Reader<'de> {
+    cursor: Cursor<'de>,
+    has_given_up: bool,
+}
+
+impl<'de> Reader<'de> {
+    #[cold]
+    fn give_up(&mut self) -> Error {
+        self.has_given_up = true;
+        Error::custom("")
+    }
+
+    #[inline(always)]
+    fn expect(&mut self, sign: u8) -> Result<()> {
+        if self.cursor.take(sign) { Ok(()) } else { Err(self.give_up()) }
+    }
+
+    /// Lets serde_json read the next value.
+    #[inline(never)]
+    fn delegate<T>(
+        &mut self,
+        read: impl FnOnce(&mut serde_json::Deserializer<StrRead<'de>>) -> Result<T>,
+    ) -> Result<T> {
+        let mut library = serde_json::Deserializer::from_str(self.cursor.rest());
+        let value = read(&mut library);
+        // Only its iterator tells how far it has read.
+        self.cursor.advance(library.into_iter::<IgnoredAny>().byte_offset());
+        value
+    }
+}
+
+macro_rules! integers {
+    ($($method:ident)*) => {$(
+        #[inline]
+        fn $method<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value> {
+            match self.cursor.integer() {
+                Some(number @ 0..) => visitor.visit_u64(number.cast_unsigned()),
+                Some(number) => visitor.visit_i64(number),
+                None => self.delegate(|library| library.$method(visitor)),
+            }
+        }
+    )*};
+}
+
+macro_rules! texts {
+    ($($method:ident)*) => {$(
+        #[inline]
+        fn $method<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value> {
+            match self.cursor.plain_text() {
+                Some(text) => visitor.visit_borrowed_str(text),
+                None => self.delegate(|library| library.$method(visitor)),
+            }
+        }
+    )*};
+}
+
+macro_rules! delegated {
+    ($($method:ident($($argument:ident: $type:ty),*))*) => {$(
+        #[inline]
+        fn $method<V: Visitor<'de>>(self, $($argument: $type,)* visitor: V) -> Result<V::Value> {
+            self.delegate(|library| library.$method($($argument,)* visitor))
+        }
+    )*};
+}
+
+impl<'de> Deserializer<'de> for &mut Reader<'de> {
+    type Error = Error;
+
+    integers! {
+        deserialize_i8 deserialize_i16 deserialize_i32 deserialize_i64
+        deserialize_u8 deserialize_u16 deserialize_u32 deserialize_u64
+    }
+
+    texts! { deserialize_char deserialize_str deserialize_string deserialize_identifier }
+
+    delegated! {
+        deserialize_any() deserialize_map() deserialize_f32() deserialize_f64() deserialize_i128() deserialize_u128()
+        deserialize_bytes() deserialize_byte_buf() deserialize_unit() deserialize_unit_struct(name: &'static str)
+        deserialize_enum(name: &'static str, variants: &'static [&'static str])
+    }
+
+    #[inline]
+    fn deserialize_bool<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value> {
+        let value = self.cursor.take_word("true");
+        if value || self.cursor.take_word("false") {
+            visitor.visit_bool(value)
+        } else {
+            Err(self.give_up())
+        }
+    }
+
+    #[inline]
+    fn deserialize_option<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value> {
+        if self.cursor.take_word("null") { visitor.visit_none() } else { visitor.visit_some(self) }
+    }
+
+    #[inline]
+    fn deserialize_newtype_struct<V: Visitor<'de>>(
+        self,
+        name: &'static str,
+        visitor: V,
+    ) -> Result<V::Value> {
+        // serde_json recognises its `RawValue` by such a name.
+        if name.starts_with("$serde_json") {
+            return self.delegate(|library| library.deserialize_newtype_struct(name, visitor));
+        }
+        visitor.visit_newtype_struct(self)
+    }
+
+    #[inline]
+    fn deserialize_seq<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value> {
+        self.expect(b'[')?;
+        let list = visitor.visit_seq(Members { reader: self, is_first: true })?;
+        self.expect(b']')?;
+        Ok(list)
+    }
+
+    #[inline]
+    fn deserialize_tuple<V: Visitor<'de>>(self, _length: usize, visitor: V) -> Result<V::Value> {
+        self.deserialize_seq(visitor)
+    }
+
+    #[inline]
+    fn deserialize_tuple_struct<V: Visitor<'de>>(
+        self,
+        _name: &'static str,
+        _length: usize,
+        visitor: V,
+    ) -> Result<V::Value> {
+        self.deserialize_seq(visitor)
+    }
+
+    #[inline]
+    fn deserialize_struct<V: Visitor<'de>>(
+        self,
+        _name: &'static str,
+        _fields: &'static [&'static str],
+        visitor: V,
+    ) -> Result<V::Value> {
+        self.expect(b'{')?;
+        let record = visitor.visit_map(Members { reader: self, is_first: true })?;
+        self.expect(b'}')?;
+        Ok(record)
+    }
+
+    #[inline]
+    fn deserialize_ignored_any<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value> {
+        if self.cursor.plain_text().is_some() || self.cursor.integer().is_some() {
+            return visitor.visit_unit();
+        }
+        self.delegate(|library| library.deserialize_ignored_any(visitor))
+    }
+}
+
+/// The items of a list, or the fields of a struct.
+struct Members<'r, 'de> {
+    reader: &'r mut Reader<'de>,
+    is_first: bool,
+}
+
+impl Members<'_, '_> {
+    /// Moves to the next member. Without one, the caller checks that the closing bracket follows.
+    #[inline(always)]
+    fn has_next(&mut self, closing: u8) -> bool {
+        let cursor = &mut self.reader.cursor;
+        if std::mem::take(&mut self.is_first) {
+            cursor.peek() != Some(closing)
+        } else {
+            cursor.take(b',')
+        }
+    }
+}
+
+impl<'de> SeqAccess<'de> for Members<'_, 'de> {
+    type Error = Error;
+
+    #[inline]
+    fn next_element_seed<S: DeserializeSeed<'de>>(&mut self, seed: S) -> Result<Option<S::Value>> {
+        if !self.has_next(b']') {
+            return Ok(None);
+        }
+        seed.deserialize(&mut *self.reader).map(Some)
+    }
+}
+
+impl<'de> MapAccess<'de> for Members<'_, 'de> {
+    type Error = Error;
+
+    #[inline(always)]
+    fn next_key_seed<S: DeserializeSeed<'de>>(&mut self, seed: S) -> Result<Option<S::Value>> {
+        if !self.has_next(b'}') {
+            return Ok(None);
+        }
+
+        let key = self.reader.cursor.plain_text().ok_or_else(|| self.reader.give_up())?;
+        seed.deserialize(BorrowedStrDeserializer::new(key)).map(Some)
+    }
+
+    #[inline(always)]
+    fn next_value_seed<S: DeserializeSeed<'de>>(&mut self, seed: S) -> Result<S::Value> {
+        self.reader.expect(b':')?;
+        seed.deserialize(&mut *self.reader)
+    }
+}
