@@ -183,7 +183,7 @@ pub struct Message<'a> {
     #[cfg_attr(not(feature = "schema-registry"), allow(dead_code))]
     pub(crate) topic: &'a str,
     #[cfg(feature = "kafka")]
-    pub(crate) headers: Option<&'a rdkafka::message::BorrowedHeaders>,
+    pub(crate) fetched: Option<crate::kafka::source::Fetched<'a>>,
 }
 
 impl<'a> Message<'a> {
@@ -194,7 +194,7 @@ impl<'a> Message<'a> {
             bytes,
             topic: "",
             #[cfg(feature = "kafka")]
-            headers: None,
+            fetched: None,
         }
     }
 
@@ -209,22 +209,11 @@ impl<'a> Message<'a> {
     #[cfg_attr(not(feature = "kafka"), allow(unused_variables))]
     pub fn header(&self, name: &str) -> Option<&'a [u8]> {
         #[cfg(feature = "kafka")]
-        if let Some(headers) = self.headers {
-            return list_headers(headers).filter(|(key, _)| *key == name).last()?.1;
+        if let Some(fetched) = self.fetched {
+            return fetched.headers().filter(|(key, _)| *key == name).last()?.1;
         }
         None
     }
-}
-
-/// Returns the names and values of Kafka headers. It skips those whose name is not UTF-8, for which the client library panics.
-#[cfg(feature = "kafka")]
-pub(crate) fn list_headers(
-    headers: &rdkafka::message::BorrowedHeaders,
-) -> impl Iterator<Item = (&str, Option<&[u8]>)> {
-    use rdkafka::message::Headers;
-    (0..headers.count())
-        .filter_map(|n| std::panic::catch_unwind(|| headers.try_get(n)).ok()?)
-        .map(|header| (header.key, header.value))
 }
 
 /// Reads UTF-8 text.

@@ -7,6 +7,7 @@
 //! A subtask polls librdkafka in its own turns, so it reads only when the job has room. The records that librdkafka
 //! fetches ahead are bounded too (`prefetch.rs`).
 
+mod batch;
 mod builder;
 mod decode;
 mod deserialize;
@@ -30,6 +31,7 @@ pub use deserialize::{Bytes, Deserializer, Json, Nullable, Number, Text, With};
 pub use formats::{KeyValue, ValueOnly};
 pub use reader::KafkaReader;
 pub use record::ConsumerRecord;
+pub(crate) use record::Fetched;
 pub use settings::{ConsumerPreset, EventTime, StartingOffsets};
 
 use crate::dead_letters::OnError;

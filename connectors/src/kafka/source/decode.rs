@@ -1,7 +1,7 @@
 //! Turns messages into records of the stream, and counts them.
 
 use super::deserialize::Deserializer;
-use super::record::{ConsumerRecord, Received};
+use super::record::{ConsumerRecord, Fetched};
 use super::settings::EventTime;
 use super::split::Split;
 use crate::dead_letters::BadRecords;
@@ -81,17 +81,16 @@ impl<D: Deserializer> Decoding<D> {
     pub(super) fn emit_message<C: Collector<D::Item>>(
         &mut self,
         split: &mut Split,
-        message: &impl Received,
+        message: Fetched<'_>,
         out: &mut C,
     ) -> Result<Outcome> {
-        let offset = message.offset();
+        let record = ConsumerRecord::of(split, message);
+        let offset = record.offset();
         if offset < split.next && !self.was_reset(split, offset) {
             return Ok(Outcome::Skipped);
         }
 
         self.origin.set(offset as u64, 0);
-        // `message.topic()` would check the name for valid UTF-8 with every record.
-        let record = ConsumerRecord::of(&split.topic, message);
         let at = Decoded::from(self.event_time.of(&record));
         let decoded =
             at.and_then(|at| self.deserializer.decode_record(&record).map(|item| (at, item)));
@@ -106,28 +105,28 @@ impl<D: Deserializer> Decoding<D> {
         };
 
         // A bad record counts as read too, or it would come again after a recovery.
-        split.next = offset + 1;
         self.turn.records += 1;
         self.turn.newest = record.timestamp();
+        split.next = offset + 1;
         Ok(outcome)
     }
 
-    /// Emits the messages that had to wait, as far as possible. Returns the number of emitted records.
+    /// Emits stray messages until one has to wait. Returns the number of emitted records.
     #[cold]
-    pub(super) fn emit_pending<C: Collector<D::Item>>(
+    pub(super) fn emit_strays<C: Collector<D::Item>>(
         &mut self,
         split: &mut Split,
-        pending: &mut VecDeque<OwnedMessage>,
+        strays: &mut VecDeque<OwnedMessage>,
         out: &mut C,
     ) -> Result<usize> {
         let mut emitted = 0;
-        while let Some(message) = pending.front() {
-            match self.emit_message(split, message, out)? {
+        while let Some(message) = strays.front() {
+            match self.emit_message(split, Fetched::Stray(message), out)? {
                 Outcome::Emitted => emitted += 1,
                 Outcome::Skipped => {}
                 Outcome::Pending => break,
             }
-            pending.pop_front();
+            strays.pop_front();
         }
         Ok(emitted)
     }

@@ -1,17 +1,18 @@
 //! Reads the queue of one partition.
 
+use super::batch::{BatchMessage, BatchQueue};
 use super::decode::{Decoding, Outcome};
 use super::deserialize::Deserializer;
 use super::lag::Reading;
-use super::listen::{Consumer, Listener};
+use super::listen::Consumer;
+use super::record::Fetched;
 use super::split::Split;
-use rdkafka::TopicPartitionList;
-use rdkafka::consumer::base_consumer::PartitionQueue;
-use rdkafka::error::KafkaError;
-use rdkafka::message::{Message, OwnedMessage};
+use rdkafka::ClientContext;
+use rdkafka::consumer::Consumer as _;
+use rdkafka::error::{KafkaError, RDKafkaErrorCode};
+use rdkafka::message::OwnedMessage;
 use std::collections::VecDeque;
 use std::sync::Arc;
-use std::time::Duration;
 use tidegate_engine::error::Result;
 use tidegate_engine::stage::Collector;
 
@@ -22,9 +23,13 @@ pub(super) struct Partition {
     /// The number of the split in the tracker.
     pub number: usize,
     /// `None` after the end of the partition.
-    pub queue: Option<PartitionQueue<Listener>>,
-    /// Messages that wait for their decoder. The queue is not read meanwhile.
-    pub pending: VecDeque<OwnedMessage>,
+    pub queue: Option<BatchQueue>,
+    /// Messages that came through the consumer's main queue. They are read first.
+    pub strays: VecDeque<OwnedMessage>,
+    /// `true` if the next message waits for its decoder.
+    pub is_stalled: bool,
+    /// The end of the partition, if no record was read since it was reached.
+    pub reached_end: Option<i64>,
     pub reading: Arc<Reading>,
     pub consumer: Arc<Consumer>,
 }
@@ -51,57 +56,71 @@ impl Partition {
         emitted: &mut usize,
         out: &mut C,
     ) -> Result<ReadState> {
-        let Partition { split, queue: Some(queue), pending, .. } = self else {
+        let Partition { split, queue: Some(queue), strays, .. } = self else {
             return Ok(ReadState::Open);
         };
 
-        if !pending.is_empty() {
-            let waiting = pending.len();
-            *emitted += decoding.emit_pending(split, pending, out)?;
-            *taken += waiting - pending.len();
+        if !strays.is_empty() {
+            let waiting = strays.len();
+            *emitted += decoding.emit_strays(split, strays, out)?;
+            *taken += waiting - strays.len();
+            self.reached_end = None;
         }
+        self.is_stalled = !strays.is_empty();
 
         let end = split.end.unwrap_or(i64::MAX);
+        let mut state = ReadState::Open;
         // Stop at the end immediately: the next message or end-of-partition event may take long.
         while *taken == 0 || split.next < end {
-            if *taken >= most || !pending.is_empty() {
-                return Ok(ReadState::Open);
+            if *taken >= most || self.is_stalled {
+                return Ok(state);
             }
-
-            let message = match queue.poll(Duration::ZERO) {
-                None => return Ok(ReadState::Open),
-                Some(Ok(message)) => message,
-                Some(Err(KafkaError::PartitionEOF(_))) => return Ok(ReadState::AtEnd),
-                Some(Err(error)) => return Ok(ReadState::Failed(error)),
+            let Some(message) = queue.front(most - *taken) else {
+                return Ok(state);
             };
-            *taken += 1;
-            if message.offset() >= end {
-                break;
-            }
 
-            match decoding.emit_message(split, &message, out)? {
-                Outcome::Emitted => *emitted += 1,
-                Outcome::Skipped => {}
-                Outcome::Pending => pending.push_back(message.detach()),
+            match message.error() {
+                None if message.offset() >= end => break,
+                None => {
+                    let outcome = decoding.emit_message(split, Fetched::Batched(message), out)?;
+                    if matches!(outcome, Outcome::Pending) {
+                        self.is_stalled = true;
+                        return Ok(ReadState::Open);
+                    }
+
+                    *taken += 1;
+                    *emitted += usize::from(matches!(outcome, Outcome::Emitted));
+                    self.reached_end = None;
+                    state = ReadState::Open;
+                }
+                // Newer records may follow in this batch, and nothing would wake the subtask for them.
+                Some(RDKafkaErrorCode::PartitionEOF) => {
+                    self.reached_end = Some(message.offset());
+                    state = ReadState::AtEnd;
+                }
+                Some(code) => {
+                    let error = report(&self.consumer, code, message);
+                    queue.pop();
+                    return Ok(ReadState::Failed(error));
+                }
             }
+            queue.pop();
         }
         Ok(ReadState::Over)
     }
 
     /// Returns the offset for the consumer group. It follows the markers and aborted records after the last record, or tools
-    /// would show them as a lag for ever. `consumed` has the positions of librdkafka.
-    pub fn group_offset(&self, consumed: &[TopicPartitionList]) -> i64 {
-        let Split { topic, partition, next, end } = &self.split;
-        if self.queue.is_none() {
-            return end.unwrap_or(*next);
-        }
-        if !self.pending.is_empty() {
-            return *next;
-        }
-
-        consumed
-            .iter()
-            .filter_map(|list| list.find_partition(topic, *partition)?.offset().to_raw())
-            .fold(*next, i64::max)
+    /// would show them as a lag for ever.
+    pub fn group_offset(&self) -> i64 {
+        let end = if self.queue.is_some() { self.reached_end } else { self.split.end };
+        end.unwrap_or(self.split.next)
     }
+}
+
+/// Returns the error in a batch, and tells the consumer's context about it as a poll would.
+#[cold]
+fn report(consumer: &Consumer, code: RDKafkaErrorCode, message: &BatchMessage) -> KafkaError {
+    let reason = String::from_utf8_lossy(message.value().unwrap_or_default());
+    consumer.context().error(KafkaError::Global(code), &reason);
+    KafkaError::MessageConsumption(code)
 }

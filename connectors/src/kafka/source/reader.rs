@@ -3,6 +3,7 @@
 mod replaced;
 
 use super::KafkaSource;
+use super::batch::BatchQueue;
 use super::decode::{Decoding, Meters, Turn};
 use super::deserialize::Deserializer;
 use super::enumerate::{DiscoveryEvent, Searching};
@@ -157,19 +158,17 @@ impl<D: Deserializer> KafkaReader<D> {
 
             // Split the queue before the assignment: records that are fetched earlier would go to the consumer's
             // main queue.
-            let mut queue = consumer
-                .split_partition_queue(&split.topic, split.partition)
+            let wake = wake_callback(&self.clients.is_waiting, &self.clients.waker);
+            let queue = BatchQueue::split(&consumer, &split.topic, split.partition, wake)
                 .ok_or_else(|| Error::external(format_args!("{} can't be read", split.name())))?;
-            queue.set_nonempty_callback(wake_callback(
-                &self.clients.is_waiting,
-                &self.clients.waker,
-            ));
 
             self.partitions.push(Partition {
                 number: self.track.add(split.name()),
                 queue: Some(queue),
                 topic_id: None,
-                pending: VecDeque::new(),
+                strays: VecDeque::new(),
+                is_stalled: false,
+                reached_end: None,
                 reading: self.lag.of(&split),
                 consumer: consumer.clone(),
                 split,
@@ -185,6 +184,7 @@ impl<D: Deserializer> KafkaReader<D> {
     fn finish(&mut self, index: usize) -> Result {
         let partition = &mut self.partitions[index];
         partition.queue = None;
+        partition.is_stalled = false;
         partition.reading.over();
         self.track.end(partition.number);
 
@@ -263,7 +263,7 @@ impl<D: Deserializer> KafkaReader<D> {
                 && *partition.split.topic == *message.topic()
         });
         if let Some(partition) = receiver {
-            partition.pending.push_back(message.detach());
+            partition.strays.push_back(message.detach());
         }
     }
 
@@ -320,15 +320,10 @@ impl<D: Deserializer> KafkaReader<D> {
             return;
         }
 
-        let consumed: Vec<_> =
-            self.consumers.iter().flat_map(|consumer| consumer.position()).collect();
         let splits: Vec<Split> = self
             .partitions
             .iter()
-            .map(|partition| Split {
-                next: partition.group_offset(&consumed),
-                ..partition.split.clone()
-            })
+            .map(|partition| Split { next: partition.group_offset(), ..partition.split.clone() })
             .collect();
         self.group_offsets.cover(checkpoint, splits.iter());
     }
@@ -363,8 +358,7 @@ impl<D: Deserializer> KafkaReader<D> {
             }
         }
 
-        self.track
-            .set_stalled(self.partitions.iter().any(|partition| !partition.pending.is_empty()));
+        self.track.set_stalled(self.partitions.iter().any(|partition| partition.is_stalled));
         Ok((taken, emitted))
     }
 

@@ -1,7 +1,9 @@
 //! A record as it is stored in Kafka, for deserializers.
 
+use super::batch::BatchMessage;
+use super::split::Split;
 use crate::format;
-use rdkafka::message::{BorrowedHeaders, BorrowedMessage, Message, OwnedHeaders, OwnedMessage};
+use rdkafka::message::{Headers, Message, OwnedMessage};
 use tidegate_engine::time::Timestamp;
 
 /// A record of a partition. It borrows librdkafka's buffer, so a deserializer copies what it keeps.
@@ -18,26 +20,35 @@ pub struct ConsumerRecord<'a> {
 
 /// The message of a record. librdkafka parses its headers only when they are needed.
 #[derive(Clone, Copy, Debug)]
-pub(super) enum Fetched<'a> {
-    Borrowed(&'a BorrowedMessage<'a>),
-    Owned(&'a OwnedMessage),
+pub(crate) enum Fetched<'a> {
+    Batched(&'a BatchMessage),
+    /// The copy of a message that came through the consumer's main queue.
+    Stray(&'a OwnedMessage),
 }
 
-/// A message in librdkafka's buffer, or the copy of one that had to wait.
-pub(super) trait Received: Message {
-    fn as_fetched(&self) -> Fetched<'_>;
-}
-
-impl Received for BorrowedMessage<'_> {
-    #[inline(always)]
-    fn as_fetched(&self) -> Fetched<'_> {
-        Fetched::Borrowed(self)
+impl<'a> Fetched<'a> {
+    /// Returns the names and values of the headers. It skips those whose name is not UTF-8.
+    #[inline]
+    pub fn headers(self) -> impl Iterator<Item = (&'a str, Option<&'a [u8]>)> {
+        (0..)
+            .map_while(move |index| self.header(index))
+            .filter_map(|(name, value)| Some((name?, value)))
     }
-}
 
-impl Received for OwnedMessage {
-    fn as_fetched(&self) -> Fetched<'_> {
-        Fetched::Owned(self)
+    #[inline]
+    fn header(self, index: usize) -> Option<(Option<&'a str>, Option<&'a [u8]>)> {
+        match self {
+            Fetched::Batched(message) => {
+                message.header(index).map(|(name, value)| (name.to_str().ok(), value))
+            }
+            // rdkafka panics at a name that is not UTF-8.
+            Fetched::Stray(message) => {
+                match std::panic::catch_unwind(|| message.headers()?.try_get(index)) {
+                    Ok(header) => header.map(|header| (Some(header.key), header.value)),
+                    Err(_) => Some((None, None)),
+                }
+            }
+        }
     }
 }
 
@@ -63,15 +74,27 @@ impl<'a> ConsumerRecord<'a> {
     }
 
     #[inline(always)]
-    pub(super) fn of(topic: &'a str, message: &'a impl Received) -> Self {
+    pub(super) fn of(split: &'a Split, message: Fetched<'a>) -> Self {
+        let (offset, millis, key, value) = match message {
+            Fetched::Batched(message) => {
+                (message.offset(), message.timestamp(), message.key(), message.value())
+            }
+            Fetched::Stray(message) => (
+                message.offset(),
+                message.timestamp().to_millis(),
+                message.key(),
+                message.payload(),
+            ),
+        };
+
         ConsumerRecord {
-            topic,
-            partition: message.partition(),
-            offset: message.offset(),
-            timestamp: message.timestamp().to_millis().map(Timestamp),
-            key: message.key(),
-            value: message.payload(),
-            message: Some(message.as_fetched()),
+            topic: &split.topic,
+            partition: split.partition,
+            offset,
+            timestamp: millis.map(Timestamp),
+            key,
+            value,
+            message: Some(message),
         }
     }
 
@@ -80,16 +103,8 @@ impl<'a> ConsumerRecord<'a> {
     pub(super) fn message(&self, bytes: &'a [u8]) -> format::Message<'a> {
         let mut message = format::Message::new(bytes);
         message.topic = self.topic;
-        message.headers = self.raw_headers();
+        message.fetched = self.message;
         message
-    }
-
-    #[inline(always)]
-    fn raw_headers(&self) -> Option<&'a BorrowedHeaders> {
-        match self.message? {
-            Fetched::Borrowed(message) => message.headers(),
-            Fetched::Owned(message) => message.headers().map(OwnedHeaders::as_borrowed),
-        }
     }
 
     /// Returns the topic.
@@ -175,7 +190,7 @@ impl<'a> ConsumerRecord<'a> {
     /// });
     /// ```
     pub fn headers(&self) -> impl Iterator<Item = (&'a str, Option<&'a [u8]>)> {
-        self.raw_headers().into_iter().flat_map(format::list_headers)
+        self.message.into_iter().flat_map(Fetched::headers)
     }
 
     /// Returns the value of the last header with this name, or `None` if there is none or it is null.
