@@ -15,7 +15,7 @@ use crate::metrics::{MetricGroup, MetricRegistry};
 use crate::observe::{EdgeMeter, JobStats, SubtaskStats, VertexMeter};
 use crate::origin::RecordOrigin;
 use crate::side::{SideBuffer, SideOutput};
-use crate::splits::SplitTracker;
+use crate::splits::{CurrentSplit, SplitTracker};
 use crate::state::OperatorStates;
 use crate::sync::Mutex;
 use crate::waker::Waker;
@@ -55,6 +55,7 @@ pub struct BuildContext {
     pub origin: RecordOrigin,
     sides: RefCell<HashMap<u64, RegisteredSide>>,
     splits: RefCell<HashMap<VertexId, SplitTracker>>,
+    pub(crate) current_split: CurrentSplit,
 }
 
 /// A side output that a stream takes.
@@ -95,6 +96,7 @@ impl BuildContext {
             origin: RecordOrigin::default(),
             sides: RefCell::default(),
             splits: RefCell::default(),
+            current_split: CurrentSplit::default(),
         }
     }
 
@@ -396,7 +398,8 @@ impl OpenContext<'_> {
     pub fn split_tracker(&self) -> SplitTracker {
         let vertex = self.build.job.vertex_of(self.operator);
         let mut trackers = self.build.splits.borrow_mut();
-        trackers.entry(vertex).or_default().clone()
+        let create = || SplitTracker::new(self.build.current_split.clone());
+        trackers.entry(vertex).or_insert_with(create).clone()
     }
 
     /// Connects a side output whose records the caller reads itself, such as a sink that hosts an operator. Must come

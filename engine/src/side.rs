@@ -5,6 +5,7 @@
 
 use crate::channel::{EdgeId, Signal};
 use crate::error::Result;
+use crate::splits::CurrentSplit;
 use crate::stage::{Collector, Delivery, Stage, Turn};
 use crate::sync::Mutex;
 use crate::time::Timestamp;
@@ -48,7 +49,12 @@ impl<S> SideOutput<S> {
 /// lets operators with a buffer be `Send`, as prototypes must be.
 pub struct SideBuffer<S>(Option<Arc<Mutex<SideRecords<S>>>>);
 
-type SideRecords<S> = Vec<(Timestamp, S)>;
+struct SideRecords<S> {
+    records: Vec<(Timestamp, S)>,
+    /// The split of each record.
+    splits: Vec<usize>,
+    current_split: CurrentSplit,
+}
 
 impl<S> Clone for SideBuffer<S> {
     fn clone(&self) -> Self {
@@ -65,7 +71,12 @@ impl<S> Default for SideBuffer<S> {
 impl<S> SideBuffer<S> {
     /// Creates a buffer that has a reader.
     pub fn connected() -> Self {
-        SideBuffer(Some(Arc::default()))
+        Self::in_task(CurrentSplit::default())
+    }
+
+    pub(crate) fn in_task(current_split: CurrentSplit) -> Self {
+        let records = SideRecords { records: Vec::new(), splits: Vec::new(), current_split };
+        SideBuffer(Some(Arc::new(Mutex::new(records))))
     }
 
     /// Returns `true` if the records have a reader.
@@ -76,7 +87,9 @@ impl<S> SideBuffer<S> {
     /// Adds a record.
     pub fn collect(&self, at: Timestamp, value: S) {
         if let Some(buffer) = &self.0 {
-            buffer.lock().push((at, value));
+            let buffer = &mut *buffer.lock();
+            buffer.records.push((at, value));
+            buffer.splits.push(buffer.current_split.get());
         }
     }
 
@@ -90,7 +103,9 @@ impl<S> SideBuffer<S> {
     /// Swaps the collected records with the contents of `into`.
     pub fn take(&self, into: &mut Vec<(Timestamp, S)>) {
         if let Some(buffer) = &self.0 {
-            std::mem::swap(&mut *buffer.lock(), into);
+            let buffer = &mut *buffer.lock();
+            std::mem::swap(&mut buffer.records, into);
+            buffer.splits = vec![buffer.current_split.get(); buffer.records.len()];
         }
     }
 }
@@ -129,6 +144,9 @@ const FORK_BUFFER_RECORDS: usize = 256;
 /// The end of a chain that continues in several branches. Each receives every record.
 pub struct Fork<T> {
     gathered: Vec<(Timestamp, T)>,
+    /// The split of all gathered records.
+    split: usize,
+    current_split: CurrentSplit,
     copies: Vec<(Timestamp, T)>,
     branches: Vec<Box<dyn Branch<T>>>,
     copy: fn(&T) -> T,
@@ -139,10 +157,16 @@ impl<T> Fork<T> {
     pub fn new(branches: Vec<Box<dyn Branch<T>>>, copy: fn(&T) -> T) -> Self {
         Fork {
             gathered: Vec::with_capacity(FORK_BUFFER_RECORDS),
+            split: 0,
+            current_split: CurrentSplit::default(),
             copies: Vec::new(),
             branches,
             copy,
         }
+    }
+
+    pub(crate) fn in_task(self, current_split: CurrentSplit) -> Self {
+        Fork { current_split, ..self }
     }
 
     fn flush(&mut self) -> Result {
@@ -152,13 +176,14 @@ impl<T> Fork<T> {
 
         let last = self.branches.len().saturating_sub(1);
         for (index, branch) in self.branches.iter_mut().enumerate() {
-            if index == last {
-                branch.collect_batch(&mut self.gathered)?;
+            let batch = if index == last {
+                &mut self.gathered
             } else {
                 let copy = self.copy;
                 self.copies.extend(self.gathered.iter().map(|(at, value)| (*at, copy(value))));
-                branch.collect_batch(&mut self.copies)?;
-            }
+                &mut self.copies
+            };
+            self.current_split.replay(self.split, || branch.collect_batch(batch))?;
         }
 
         // Without branches, the records are still in the buffer.
@@ -170,6 +195,11 @@ impl<T> Fork<T> {
 impl<T> Collector<T> for Fork<T> {
     #[inline(always)]
     fn collect(&mut self, at: Timestamp, value: T) -> Result {
+        if self.split != self.current_split.get() {
+            self.flush()?;
+            self.split = self.current_split.get();
+        }
+
         self.gathered.push((at, value));
         if self.gathered.len() >= FORK_BUFFER_RECORDS { self.flush() } else { Ok(()) }
     }
@@ -232,12 +262,19 @@ impl<S, D> SideStage<S, D> {
     }
 
     fn flush(&mut self) -> Result {
-        // `take` swaps the two vectors, so `taken` must be empty. The branch drains it each time.
-        self.buffer.take(&mut self.taken);
-        if self.taken.is_empty() {
+        let Some(buffer) = &self.buffer.0 else {
             return Ok(());
-        }
-        self.branch.collect_batch(&mut self.taken)
+        };
+
+        // Only operators before this stage fill the buffer, so the branch never waits for the lock.
+        let SideRecords { records, splits, current_split } = &mut *buffer.lock();
+        let mut records = records.drain(..);
+        let passed = splits.chunk_by(usize::eq).try_for_each(|run| {
+            self.taken.extend(records.by_ref().take(run.len()));
+            current_split.replay(run[0], || self.branch.collect_batch(&mut self.taken))
+        });
+        splits.clear();
+        passed
     }
 }
 

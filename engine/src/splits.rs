@@ -16,8 +16,7 @@ pub struct SplitTracker(Arc<Inner>);
 #[derive(Debug, Default)]
 struct Inner {
     declared: AtomicBool,
-    /// The split of the next records.
-    current: AtomicUsize,
+    current: CurrentSplit,
     /// Grows with each change of `known`.
     version: AtomicU64,
     known: Mutex<SplitList>,
@@ -25,6 +24,31 @@ struct Inner {
     holds: AtomicBool,
     held: Mutex<Vec<bool>>,
     is_stalled: AtomicBool,
+}
+
+/// The split of the records that pass through a task. Clones share it.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct CurrentSplit(Arc<AtomicUsize>);
+
+impl CurrentSplit {
+    #[inline(always)]
+    pub(crate) fn get(&self) -> usize {
+        self.0.load(Relaxed)
+    }
+
+    #[inline(always)]
+    fn set(&self, split: usize) {
+        self.0.store(split, Relaxed);
+    }
+
+    /// Passes on buffered records of `split`. The source may be at another one by now, whose watermark they must not move.
+    pub(crate) fn replay<R>(&self, split: usize, pass_on: impl FnOnce() -> R) -> R {
+        let present = self.get();
+        self.set(split);
+        let result = pass_on();
+        self.set(present);
+        result
+    }
 }
 
 /// The splits that a source has reported.
@@ -39,6 +63,10 @@ pub(crate) struct SplitList {
 }
 
 impl SplitTracker {
+    pub(crate) fn new(current: CurrentSplit) -> Self {
+        SplitTracker(Arc::new(Inner { current, ..Inner::default() }))
+    }
+
     /// Announces that the source will report its splits. Must be called when the source is opened.
     pub fn declare(&self) {
         self.0.declared.store(true, Relaxed);
@@ -61,7 +89,7 @@ impl SplitTracker {
     /// Sets the split of the records that follow.
     #[inline(always)]
     pub fn enter(&self, split: usize) {
-        self.0.current.store(split, Relaxed);
+        self.0.current.set(split);
     }
 
     /// Reports that a split has records that can't be read yet. No split is idle meanwhile, or they would be late.
@@ -123,7 +151,7 @@ impl SplitTracker {
 
     #[inline(always)]
     pub(crate) fn current(&self) -> usize {
-        self.0.current.load(Relaxed)
+        self.0.current.get()
     }
 
     pub(crate) fn version(&self) -> u64 {

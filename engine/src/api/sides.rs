@@ -50,7 +50,7 @@ impl Sides {
             junction: Box::new(junction.clone()),
             make: Box::new(move |cx| {
                 let branch = BranchHead(branches.build(cx, S::clone)?);
-                let buffer = SideBuffer::<S>::connected();
+                let buffer = SideBuffer::<S>::in_task(cx.current_split.clone());
                 cx.register_side(tag, buffer.clone());
                 let stage = SideStage::new(buffer, Box::new(branch), NoMainStream);
                 Ok(Box::new(stage) as Box<dyn Stage>)

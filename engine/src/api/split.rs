@@ -52,7 +52,7 @@ impl<T: 'static> Branches<T> {
         let origin = std::mem::take(&mut cx.origin);
         let branches: Result<Vec<_>> = factories.iter().map(|make| make(cx)).collect();
         cx.origin = origin;
-        Ok(Fork::new(branches?, copy))
+        Ok(Fork::new(branches?, copy).in_task(cx.current_split.clone()))
     }
 }
 
@@ -283,7 +283,7 @@ impl<U: Upstream, S: 'static> Upstream for WithSide<U, S> {
                 return Err(error.at(&cx.name(operator)));
             }
 
-            let buffer = SideBuffer::<S>::connected();
+            let buffer = SideBuffer::<S>::in_task(cx.current_split.clone());
             // The operator that fills the buffer is opened after this.
             cx.register_side(tag.id(), buffer.clone());
             Ok(SideStage::new(buffer, Box::new(branch), down))

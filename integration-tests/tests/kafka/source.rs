@@ -97,6 +97,62 @@ fn no_record_is_late_because_another_partition_is_ahead() {
     }
 }
 
+#[derive(Clone)]
+struct ToSide(SideOutput<Vec<u8>>, SideBuffer<Vec<u8>>);
+
+impl tidegate::operator::Operator<Vec<u8>> for ToSide {
+    type Out = ();
+
+    fn open(&mut self, context: &mut OpenContext<'_>) -> Result {
+        self.1 = context.side_output(&self.0);
+        Ok(())
+    }
+
+    fn process<C: Collector<()>>(&mut self, at: Timestamp, value: Vec<u8>, _: &mut C) -> Result {
+        self.1.collect(at, value);
+        Ok(())
+    }
+
+    fn state(&mut self, _: &mut tidegate::operator::StateVisitor<'_>) -> Result {
+        Ok(())
+    }
+}
+
+#[test]
+fn records_keep_their_partition_through_a_box_and_a_side_output() {
+    let Some(broker) = broker() else { return };
+    let topic = Topic::new(broker, "boxed", 2);
+    // One partition is days ahead, and too short to fill a buffer.
+    for n in 0..5000 {
+        topic.append(0, None, Some(b"x"), 1 + n * 10_000);
+    }
+    topic.append(1, None, Some(b"x"), 1_000_000_000);
+    topic.flush();
+
+    for has_side in [false, true] {
+        let output = tidegate::testing::run(1, |env| {
+            let source = env.source("events", source_of(KafkaSource::bytes(), &topic));
+            let events = if has_side {
+                let tag = SideOutput::new("all");
+                let (main, side) = source
+                    .operate("divert", ToSide(tag.clone(), SideBuffer::default()))
+                    .side_output(&tag);
+                main.sink("nothing", BlackHole);
+                side
+            } else {
+                source.boxed()
+            };
+
+            events
+                .watermarks(WatermarkStrategy::monotonous())
+                .key_by(|_| ())
+                .window(Tumbling::event_time(Duration::from_secs(60)))
+                .count()
+        });
+        assert_eq!(output.unwrap().result.late(), 0, "with a side output: {has_side}");
+    }
+}
+
 #[test]
 fn starting_offsets_are_kept() {
     let Some(broker) = broker() else { return };
