@@ -3,7 +3,7 @@
 # Builds with all features go to a cache outside the checkout, so that a fresh clone need not compile RocksDB again.
 # `make demo` and `cargo` by hand share ./target instead. A CARGO_TARGET_DIR of your own wins everywhere.
 CACHE := $(or $(XDG_CACHE_HOME),$(HOME)/.cache)
-ALL_FEATURES := install manual pictures check test test-slow doc-examples sim chaos chaos-kafka chaos-cluster chaos-life backlog failover region-failover region-faults flink-clients rest-latency state-speed s3 platforms golden bench bench-real bench-flink bench-workers worker-memory handover-gap autoscale lint docs format clippy page tests house-rules deny advisories package semver dist dist-check dist-test
+ALL_FEATURES := install manual pictures check test test-slow doc-examples sim valgrind chaos chaos-kafka chaos-cluster chaos-life backlog failover region-failover region-faults flink-clients rest-latency state-speed s3 platforms golden bench bench-real bench-flink bench-workers worker-memory handover-gap autoscale lint docs format clippy page tests house-rules deny advisories package semver dist dist-check dist-test
 $(ALL_FEATURES): export CARGO_TARGET_DIR := $(or $(CARGO_TARGET_DIR),$(CACHE)/tidegate/target)
 
 # RocksDB is linked as its project has compiled it, where that can be had; otherwise cargo compiles it.
@@ -124,6 +124,10 @@ sim: setup ## Simulate checkpoints and recovery under crashes: SEEDS=n of them, 
 
 fuzz: setup ## Fuzz the parsers of Avro, CSV and schema ids for MINUTES=n each, or only TARGET=name
 	@MINUTES='$(MINUTES)' TARGET='$(TARGET)' .ci/fuzz
+
+valgrind: setup ## Run the tests of the Kafka source's unsafe code under valgrind, which you must install
+	cargo test $(ALL) --exclude engine-docs --lib kafka::source::batch \
+	  --config 'target."cfg(unix)".runner = "valgrind --error-exitcode=1 --leak-check=full --errors-for-leak-kinds=definite --show-leak-kinds=definite"'
 
 chaos: setup ## Kill running jobs KILLS=n times, with WORKERS=n processes each, and compare their output with a run without kills
 	@KILLS='$(KILLS)' SEED='$(SEED)' WORKERS='$(WORKERS)' .ci/chaos

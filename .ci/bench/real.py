@@ -72,14 +72,21 @@ class Bench:
             figures = [f"{figure:.2f}" for figure in (cost.cpu_seconds, ratio, cost.seconds)]
             row(title, engine.name, *figures, f"{cost.peak_mb:.0f}")
 
-    def topics(self, orders: Case, parallelisms: list[int]) -> None:
+    def topics(self, name: str) -> None:
+        orders = replace(self.case, format=name)
         self.step("fill", orders)
         for query in ("totals", "forward"):
             case = replace(orders, query=query)
             with self.engines(case) as engines:
-                for parallelism in parallelisms:
-                    title = f"{query}, {case.format}, {case.partitions} partitions, p{parallelism}"
+                for parallelism in self.arguments.parallelism:
+                    title = f"{query}, {name}, parallelism {parallelism}"
                     self.compare(title, replace(case, parallelism=parallelism), engines)
+
+    def wide(self) -> None:
+        orders = replace(self.case, partitions=64)
+        self.step("fill", orders)
+        for query in ("totals", "forward"):
+            self.compare(f"{query}, json, 64 partitions", replace(orders, query=query), self.builds)
 
     def files(self) -> None:
         for name in ("json-file", "csv-file"):
@@ -143,12 +150,12 @@ def main() -> None:
     bench = Bench(arguments)
 
     print(f"{arguments.records:,} orders, exactly once, a checkpoint each second. A wrong answer ends the run.\n")
-    row("job and parallelism", "engine", "CPU-seconds", "of Tidegate's", "seconds", "peak MB")
+    row("job", "engine", "CPU-seconds", "of Tidegate's", "seconds", "peak MB")
     for name in ("json", "avro"):
         if name in arguments.only:
-            bench.topics(replace(bench.case, format=name), arguments.parallelism)
+            bench.topics(name)
     if "wide" in arguments.only:
-        bench.topics(replace(bench.case, partitions=64), [1])
+        bench.wide()
     if "files" in arguments.only:
         bench.files()
     if "backlog" in arguments.only:

@@ -79,19 +79,19 @@ impl Hasher for KeyHasher {
 
     #[inline]
     fn write(&mut self, bytes: &[u8]) {
-        let mut chunks = bytes.chunks_exact(8);
-        for chunk in &mut chunks {
-            let mut word = [0; 8];
-            word.copy_from_slice(chunk);
-            self.write_u64(u64::from_le_bytes(word));
+        let (words, rest) = bytes.as_chunks();
+        for word in words {
+            self.write_u64(u64::from_le_bytes(*word));
         }
 
-        let rest = chunks.remainder();
-        let mut word = [0; 8];
-        word[..rest.len()].copy_from_slice(rest);
+        // A copy of the rest into a word would be a call, and reading that word would wait for its single bytes.
+        let last = match bytes.last_chunk() {
+            Some(end) => u64::from_le_bytes(*end).unbounded_shr(64 - 8 * rest.len() as u32),
+            None => rest.iter().rfold(0, |word, byte| (word << 8) | u64::from(*byte)),
+        };
         // The length separates "a" from "a\0".
         self.0 ^= (bytes.len() as u64).rotate_left(32);
-        self.write_u64(u64::from_le_bytes(word));
+        self.write_u64(last);
     }
 }
 
@@ -160,6 +160,9 @@ mod tests {
         assert_eq!(key_hash(&1u64), 0x0093_c56e_1dcb_401d);
         assert_eq!(key_hash("tide"), 0xce25_3eae_9ed3_ac4b);
         assert_eq!(key_hash(&(7u32, "a")), 0x98a2_29f1_d978_2385);
+
+        let hashes = (0..=25).map(|length| key_hash(&"each length up to 25 bytes"[..length]));
+        assert_eq!(hashes.fold(0, |all, hash| all ^ hash), 0xf035_3635_f7af_2212);
     }
 
     #[test]

@@ -182,7 +182,8 @@ pub trait Encode<T>: Clone + Send + Sync + 'static {
 
 /// Returns the bytes as text, or the reason why they are not text.
 fn utf8(bytes: &[u8]) -> Result<&str, Bad> {
-    str::from_utf8(bytes).map_err(|error| {
+    // The quick check doesn't tell where the text is invalid.
+    simdutf8::basic::from_utf8(bytes).or_else(|_| str::from_utf8(bytes)).map_err(|error| {
         Bad::Record(format!(
             "it is not UTF-8 text (byte {} of the record)",
             error.valid_up_to() + 1

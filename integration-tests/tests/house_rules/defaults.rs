@@ -73,7 +73,7 @@ fn documents_state_the_defaults_of_the_code() {
     let complaints: Vec<String> =
         checkout.documents().flat_map(|page| wrong_defaults(&page.path, &page.text)).collect();
     assert!(complaints.is_empty(), "{}", complaints.join("\n"));
-    let lines = documents.iter().flat_map(|(_, text)| text.lines());
+    let lines = checkout.documents().flat_map(|page| page.text.lines());
     let checked = lines.flat_map(stated_defaults).count();
     assert!(checked > 0, "no document states a default as (default 4)");
 }

@@ -144,6 +144,9 @@ const TOP_LEVEL: &[&str] = &[
 
 const UNSAFE_HOME: &str = "engine/src/memory/";
 
+/// It calls a function of librdkafka for which there is no safe wrapper.
+const UNSAFE_EXCEPTION: &str = "connectors/src/kafka/source/batch.rs";
+
 /// At most one source file in twenty may have more lines of code.
 const MAX_LINES: usize = 500;
 
@@ -331,7 +334,8 @@ fn banned_calls(checkout: &Checkout) -> Vec<String> {
 
 fn unsafe_in_its_place(checkout: &Checkout) -> Vec<String> {
     let mut complaints = Vec::new();
-    for file in checkout.sources().filter(|file| !file.path.starts_with(UNSAFE_HOME)) {
+    let is_allowed = |path: &str| path.starts_with(UNSAFE_HOME) || path == UNSAFE_EXCEPTION;
+    for file in checkout.sources().filter(|file| !is_allowed(&file.path)) {
         for (number, line) in numbered(&code_of(&file.text)) {
             if contains_word(line, "unsafe") {
                 complaints.push(format!(

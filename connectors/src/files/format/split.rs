@@ -41,12 +41,10 @@ impl Dialect {
         }
 
         let mut begin = 0;
-        for (at, byte) in record.bytes().enumerate() {
-            if byte == self.delimiter {
-                fields.push((begin, at as u32));
-                begin = at as u32 + 1;
-            }
-        }
+        for_each_position(self.delimiter, record.as_bytes(), |at| {
+            fields.push((begin, at));
+            begin = at + 1;
+        });
         fields.push((begin, record.len() as u32));
 
         if self.is_spaced {
@@ -132,6 +130,44 @@ impl Dialect {
     }
 }
 
+/// Calls `found` with each position of a byte. It looks at eight bytes at a time; fields are too short for `memchr`.
+#[inline(always)]
+fn for_each_position(wanted: u8, bytes: &[u8], mut found: impl FnMut(u32)) {
+    const LOW_BITS: u64 = u64::from_ne_bytes([0x7f; 8]);
+    let (words, rest) = bytes.as_chunks();
+
+    let mut start = 0;
+    for word in words {
+        let difference = u64::from_le_bytes(*word) ^ u64::from_ne_bytes([wanted; 8]);
+        // This leaves the top bit of each byte that is zero.
+        let mut matches = !(((difference & LOW_BITS) + LOW_BITS) | difference | LOW_BITS);
+        while matches != 0 {
+            found(start + matches.trailing_zeros() / 8);
+            matches &= matches - 1;
+        }
+        start += 8;
+    }
+
+    for (at, byte) in (start..).zip(rest) {
+        if *byte == wanted {
+            found(at);
+        }
+    }
+}
+
 fn count_spaces(field: &[u8]) -> usize {
     field.iter().take_while(|byte| **byte == b' ').count()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    proptest::proptest! {
+        // `-` differs from a comma in the lowest bit, and a byte of `¬` in the highest.
+        #[test]
+        fn a_row_without_quotes_is_split_at_each_delimiter(row in "[-,¬a]{0,40}") {
+            assert_eq!(Dialect::new(b',').fields_of(&row).unwrap(), row.split(',').collect::<Vec<_>>());
+        }
+    }
 }

@@ -130,15 +130,17 @@ fn ids_may_have_eight_bytes() {
 #[cfg(feature = "kafka")]
 #[test]
 fn a_guid_may_be_in_a_header() {
-    use rdkafka::message::{Header, OwnedHeaders};
+    use crate::kafka::source::Fetched;
+    use rdkafka::message::{Header, OwnedHeaders, OwnedMessage};
     let registry =
         expecting(["/guids/01010101-0101-0101-0101-010101010101 ", "Bearer t"]).bearer_token("t");
     let headers =
         OwnedHeaders::new().insert(Header { key: "__value_schema_id", value: Some(&[1; 17]) });
+    let message = OwnedMessage::new(None, None, String::new(), 0.into(), 0, 0, Some(headers));
     assert_eq!(
         wait_for(
             &registry,
-            Message { bytes: &[0], topic: "", headers: Some(headers.as_borrowed()) }
+            Message { bytes: &[0], topic: "", fetched: Some(Fetched::Stray(&message)) }
         ),
         "0"
     );

@@ -125,3 +125,95 @@ fn murmur2(key: &[u8]) -> u32 {
 fn fnv1a(key: &[u8]) -> u32 {
     key.iter().fold(0x811c_9dc5, |hash, byte| (hash ^ u32::from(*byte)).wrapping_mul(0x0100_0193))
 }
+
+#[cfg(test)]
+mod tests {
+    use super::super::delivery::message;
+    use super::super::record::KafkaRecord;
+    use super::*;
+    use rdkafka::consumer::{BaseConsumer, Consumer};
+    use rdkafka::mocking::MockCluster;
+    use rdkafka::producer::{BaseProducer, Producer};
+    use rdkafka::{Message, Offset, TopicPartitionList};
+
+    const PARTITIONS: i32 = 7;
+    const RECORDS: i64 = 1000;
+    const TIMEOUT: Duration = Duration::from_secs(30);
+
+    /// Groups and sends records with keys of many lengths. Returns their timestamps as they were grouped, and as the
+    /// partitions have them. `change` gets the last record.
+    fn send(partitioner: &str, change: fn(&mut KafkaRecord)) -> (Vec<i64>, Vec<i64>) {
+        let cluster = MockCluster::new(1).expect("librdkafka has one");
+        cluster.create_topic("out", PARTITIONS, 1).expect("the name is free");
+        let mut config = ClientConfig::new();
+        config
+            .set("bootstrap.servers", cluster.bootstrap_servers())
+            .set("partitioner", partitioner);
+        let producer: BaseProducer<_> =
+            config.create_with_context(Delivery::default()).expect("it is valid");
+
+        let mut buffer = Vec::new();
+        for number in 1..=RECORDS {
+            let mut record = KafkaRecord::default();
+            record.timestamp(number);
+            record.key().extend((0..=number % 23).map(|at| (number * 31 + at) as u8));
+            if number == RECORDS {
+                change(&mut record);
+            }
+            record.write(&mut buffer);
+        }
+
+        for frame in Frames::new(&buffer).flatten() {
+            let mut record = message("out", &frame);
+            record.topic = "out";
+            assert!(producer.send(record).is_ok());
+        }
+        producer.flush(TIMEOUT).expect("the cluster answers");
+
+        // A busy machine may miss the short timeout for the number of partitions.
+        let mut attempts = (0..60).map(|_| Grouping::new("out", &config));
+        let counted = attempts.find_map(|mut grouping| {
+            grouping.count_partitions(producer.client()).map(|_| grouping)
+        });
+        let frames = counted.expect("the cluster answers").frames(&buffer, producer.client());
+        (frames.flatten().filter_map(|frame| frame.timestamp).collect(), read(&mut config))
+    }
+
+    fn read(config: &mut ClientConfig) -> Vec<i64> {
+        config
+            .set("group.id", "readers")
+            .set("enable.auto.commit", "false")
+            .set("fetch.wait.max.ms", "10");
+        let consumer: BaseConsumer = config.create().expect("it is valid");
+        let mut list = TopicPartitionList::new();
+        list.add_partition_range("out", 0, PARTITIONS - 1);
+        list.set_all_offsets(Offset::Beginning)
+            .and_then(|()| consumer.assign(&list))
+            .expect("they exist");
+
+        let mut messages: Vec<_> =
+            (0..RECORDS).map_while(|_| consumer.poll(TIMEOUT)?.ok()).collect();
+        messages.sort_by_key(|message| (message.partition(), message.offset()));
+        messages.iter().filter_map(|message| message.timestamp().to_millis()).collect()
+    }
+
+    #[test]
+    fn records_are_grouped_as_librdkafka_partitions_them() {
+        for partitioner in ["murmur2_random", "consistent_random", "fnv1a_random"] {
+            let (grouped, stored) = send(partitioner, |record| record.partition(2));
+            assert_eq!(grouped, stored, "{partitioner}");
+        }
+    }
+
+    #[test]
+    fn one_unknown_partition_keeps_all_records_in_their_order() {
+        for (grouped, _) in [
+            send("random", |_| {}),
+            send("murmur2_random", KafkaRecord::no_key),
+            send("murmur2_random", |record| record.topic("other")),
+            send("consistent_random", |record| record.key().clear()),
+        ] {
+            assert!(grouped.into_iter().eq(1..=RECORDS));
+        }
+    }
+}

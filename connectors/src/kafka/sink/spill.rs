@@ -7,7 +7,7 @@ use crate::failpoints::failpoint;
 use crate::writer_thread::BlockingWriter;
 use std::collections::{BTreeMap, VecDeque};
 use std::fs::File;
-use std::io::{self, Write as _};
+use std::io::{self, Read, Write as _};
 use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -34,14 +34,34 @@ impl EpochFile {
         Ok(())
     }
 
-    fn read(&self, n: usize) -> io::Result<Vec<u8>> {
-        let (before, rest) = self.segments.split_at(n.min(self.segments.len()));
-        let length = rest.first().map_or(0, |segment| segment.length);
-        let mut bytes = vec![0; length as usize];
-        let offset = before.iter().map(|segment| segment.length).sum();
-        // A commit and a checkpoint may read at the same time, so they can't share the file's cursor.
-        self.file.read_exact_at(&mut bytes, offset)?;
+    fn open(self: &Arc<Self>, n: usize) -> SegmentReader {
+        let offset = self.segments.iter().take(n).map(|segment| segment.length).sum();
+        let left = self.segments.get(n).map_or(0, |segment| segment.length as usize);
+        SegmentReader { epoch: self.clone(), offset, left }
+    }
+
+    fn read(self: &Arc<Self>, n: usize) -> io::Result<Vec<u8>> {
+        let mut reader = self.open(n);
+        let mut bytes = vec![0; reader.left];
+        reader.read_exact(&mut bytes)?;
         Ok(bytes)
+    }
+}
+
+/// Reads one segment. A commit and a checkpoint may read at the same time, so they can't share the file's cursor.
+struct SegmentReader {
+    epoch: Arc<EpochFile>,
+    offset: u64,
+    left: usize,
+}
+
+impl Read for SegmentReader {
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        let length = buffer.len().min(self.left);
+        self.epoch.file.read_exact_at(&mut buffer[..length], self.offset)?;
+        self.offset += length as u64;
+        self.left -= length;
+        Ok(length)
     }
 }
 
@@ -133,6 +153,11 @@ impl LocalFiles for Kept {
     fn read(&self, name: &str) -> Result<Vec<u8>, String> {
         let (file, n) = self.files.get(name).ok_or("it is not there")?;
         file.read(*n).map_err(|error| error.to_string())
+    }
+
+    fn open(&self, name: &str) -> Result<Box<dyn Read>, String> {
+        let (file, n) = self.files.get(name).ok_or("it is not there")?;
+        Ok(Box::new(file.open(*n)))
     }
 
     fn stored(&self) -> &UploadedFiles {

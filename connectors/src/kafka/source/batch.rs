@@ -11,7 +11,6 @@ use rdkafka::bindings as native;
 use rdkafka::consumer::Consumer as _;
 use rdkafka::consumer::base_consumer::PartitionQueue;
 use rdkafka::error::{IsError, RDKafkaErrorCode};
-use std::collections::VecDeque;
 use std::ffi::{CStr, CString, c_void};
 use std::panic::RefUnwindSafe;
 use std::ptr::{self, NonNull};
@@ -22,7 +21,9 @@ const MAX_MESSAGES: usize = 256;
 
 /// The queue of one partition. It only lends its messages, so none outlives the consumer.
 pub(super) struct BatchQueue {
-    batch: VecDeque<BatchMessage>,
+    batch: Vec<BatchMessage>,
+    /// The index of the next message in the batch.
+    next: usize,
     /// A second handle of `_queue`, which hides its own.
     handle: NonNull<native::rd_kafka_queue_t>,
     /// Keeps the consumer and the callback alive.
@@ -50,7 +51,12 @@ impl BatchQueue {
         // SAFETY: the client and the name are alive during the call.
         let handle =
             unsafe { native::rd_kafka_queue_get_partition(client, topic.as_ptr(), partition) };
-        Some(BatchQueue { batch: VecDeque::new(), handle: NonNull::new(handle)?, _queue: queue })
+        Some(BatchQueue {
+            batch: Vec::new(),
+            next: 0,
+            handle: NonNull::new(handle)?,
+            _queue: queue,
+        })
     }
 
     /// Returns the next message, without waiting for one. A new batch has at most `most` messages.
@@ -59,13 +65,18 @@ impl BatchQueue {
         if self.batch.is_empty() {
             self.take_batch(most);
         }
-        self.batch.front()
+        self.batch.get(self.next)
     }
 
-    /// Destroys the next message.
+    /// Moves past the next message.
     #[inline(always)]
     pub fn pop(&mut self) {
-        self.batch.pop_front();
+        self.next += 1;
+        // Freeing takes a lock that the fetching thread needs for each message, so it is done in one go.
+        if self.next >= self.batch.len() {
+            self.batch.clear();
+            self.next = 0;
+        }
     }
 
     fn take_batch(&mut self, most: usize) {
@@ -194,3 +205,6 @@ impl Drop for BatchMessage {
         unsafe { native::rd_kafka_message_destroy(self.raw.as_ptr()) };
     }
 }
+
+#[cfg(test)]
+mod tests;

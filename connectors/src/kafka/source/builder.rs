@@ -40,14 +40,13 @@ const FIXED: [(&str, &str); 3] = [
     ("enable.partition.eof", "true"),
 ];
 
-const DEFAULTS: [(&str, &str); 8] = [
+const DEFAULTS: [(&str, &str); 7] = [
     ("isolation.level", "read_committed"),
     // An offset that was deleted is an error; otherwise records would be skipped silently.
     ("auto.offset.reset", "error"),
     ("allow.auto.create.topics", "false"),
-    // Queues are short, so one that was full must be filled again soon, even while other partitions have no records.
-    ("fetch.queue.backoff.ms", "10"),
-    ("fetch.wait.max.ms", "100"),
+    // Queues are short, so one that was full must be filled again soon.
+    ("fetch.queue.backoff.ms", "5"),
     // The outage timer runs on these statistics.
     ("statistics.interval.ms", "1000"),
     // With librdkafka's default of 10 s, the job would continue late after an outage.

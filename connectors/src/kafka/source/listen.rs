@@ -1,7 +1,7 @@
 //! The consumers of a source and the events that they report besides records.
 
 use super::group_offsets::GroupAccess;
-use super::prefetch::{MAX_LARGE_BUFFERS, Prefetch};
+use super::prefetch::Prefetch;
 use super::topic_ids::TopicIds;
 use crate::kafka::client_errors::ClientErrors;
 use crate::kafka::outage::Outage;
@@ -110,13 +110,12 @@ pub(super) struct Clients {
 }
 
 impl Clients {
-    /// Creates the first client. It discovers partitions, measures outages, and reads up to [`MAX_LARGE_BUFFERS`]
-    /// partitions.
+    /// Creates the first client. It discovers partitions, measures outages, and reads a subtask's only partition.
     pub(super) fn first(&self) -> Result<Arc<Consumer>> {
-        self.create(self.config.clone(), MAX_LARGE_BUFFERS)
+        self.create(self.config.clone(), 1)
     }
 
-    /// Creates another client, with the smaller buffers of a subtask that has `partitions` partitions.
+    /// Creates another client, with the limits of a subtask that has `partitions` partitions.
     pub(super) fn another(&self, partitions: usize) -> Result<Arc<Consumer>> {
         // The statistics of the first client are enough to detect an outage.
         let mut config = self.config.clone();

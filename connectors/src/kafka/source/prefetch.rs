@@ -13,7 +13,7 @@ const MAX_BYTES: u64 = 64 << 20;
 const MIN_PARTITION_BYTES: u64 = 64 << 10;
 
 /// The number of partitions up to which each gets the largest share.
-pub(super) const MAX_LARGE_BUFFERS: usize = 4;
+const MAX_LARGE_BUFFERS: usize = 4;
 
 /// The bytes that a small message takes in a queue, with a reserve.
 const MESSAGE_BYTES: u64 = 512;
@@ -22,6 +22,8 @@ const MESSAGE_BYTES: u64 = 512;
 const FETCH_GROWTH: u64 = 16;
 
 const QUEUE_KBYTES: &str = "queued.max.messages.kbytes";
+
+const FETCH_WAIT: &str = "fetch.wait.max.ms";
 
 /// The limited properties, each with librdkafka's default and the divisor of a partition's bytes.
 const LIMITS: [(&str, u64, u64); 4] = [
@@ -68,5 +70,36 @@ impl Prefetch {
             let value = preset.unwrap_or(default).min(share / divisor);
             config.set(name, value.to_string());
         }
+        if config.get(FETCH_WAIT).is_none() {
+            config.set(FETCH_WAIT, fetch_wait_millis(partitions).to_string());
+        }
+    }
+}
+
+/// Returns the time for which a broker may wait for records. While one queue is full, a fetch for the idle partitions
+/// blocks the connection. It must return before a fast job has emptied that queue. Each empty fetch costs some CPU time.
+fn fetch_wait_millis(partitions: usize) -> u32 {
+    match partitions {
+        ..=1 => 100,
+        2..=MAX_LARGE_BUFFERS => 10,
+        _ => 5,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn fetches_wait_less_with_more_partitions_unless_the_user_has_chosen() {
+        let wait = |partitions, chosen: Option<&str>| {
+            let mut config = ClientConfig::new();
+            config.extend(chosen.map(|millis| (FETCH_WAIT.to_owned(), millis.to_owned())));
+            Prefetch::new(&ClientSettings::new()).limit(&mut config, partitions);
+            config.get(FETCH_WAIT).unwrap().to_owned()
+        };
+
+        assert_eq!([1, 4, 8].map(|partitions| wait(partitions, None)), ["100", "10", "5"]);
+        assert_eq!(wait(8, Some("500")), "500");
     }
 }

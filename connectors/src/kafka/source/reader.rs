@@ -11,7 +11,6 @@ use super::group_offsets::GroupOffsets;
 use super::lag::Lag;
 use super::listen::{Clients, Consumer, wake_callback};
 use super::partition::{Partition, ReadState};
-use super::prefetch::MAX_LARGE_BUFFERS;
 use super::read_error::{self, refused};
 use super::settings::Topics;
 use super::split::{BEGINNING, PartitionSet, Saved, Split};
@@ -128,11 +127,11 @@ impl<D: Deserializer> KafkaReader<D> {
         self
     }
 
-    /// Returns the client that reads `partitions` more. Many partitions need a client with smaller buffers.
+    /// Returns the client that reads `partitions` more. Several partitions need a client with other limits.
     fn consumer_for(&mut self, partitions: usize) -> Result<Arc<Consumer>> {
-        // A client can't change the size of its buffers later.
+        // A client can't change its properties later.
         let all = self.partitions.len() + partitions;
-        if !self.clients.prefetch.is_custom() && all > MAX_LARGE_BUFFERS {
+        if !self.clients.prefetch.is_custom() && all > 1 {
             self.consumers.push(self.clients.another(all)?);
         }
         self.consumers

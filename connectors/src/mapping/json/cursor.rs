@@ -1,7 +1,21 @@
 //! Takes the simple tokens of JSON off a text. Each method skips white space, and leaves any other token in its place.
 
-/// Numbers with more digits may not fit into an `i64`.
-const MAX_DIGITS: usize = 18;
+/// The digits of the largest `u64`.
+const LARGEST: &[u8] = b"18446744073709551615";
+
+/// A number without a fraction or an exponent.
+pub(super) enum Integer {
+    Unsigned(u64),
+    Negative(i64),
+}
+
+/// The start of a string.
+pub(super) enum Text<'a> {
+    /// The whole content, which was taken.
+    Plain(&'a str),
+    /// The number of bytes before the first escape or fault. Nothing was taken.
+    Escaped(usize),
+}
 
 pub(super) struct Cursor<'a> {
     text: &'a str,
@@ -59,9 +73,9 @@ impl<'a> Cursor<'a> {
         is_next
     }
 
-    /// Takes a string without escapes, and returns its content.
+    /// Takes a string if it has no escapes.
     #[inline(always)]
-    pub fn plain_text(&mut self) -> Option<&'a str> {
+    pub fn text(&mut self) -> Option<Text<'a>> {
         if !self.is_at(b'"') {
             return None;
         }
@@ -70,37 +84,93 @@ impl<'a> Cursor<'a> {
         let start = self.at + 1;
         let end = start + plain_length(bytes.get(start..)?);
         if bytes.get(end) != Some(&b'"') {
-            return None;
+            return Some(Text::Escaped(end - start));
         }
 
         self.at = end + 1;
-        self.text.get(start..end)
+        self.text.get(start..end).map(Text::Plain)
     }
 
-    /// Takes a number that has neither a fraction nor an exponent.
+    /// Takes the string for which [`Cursor::text`] has returned `Escaped(plain)`. `push` gets its content: each plain part,
+    /// with the character that follows.
+    #[inline(never)]
+    pub fn escaped_text(
+        &mut self,
+        mut plain: usize,
+        mut push: impl FnMut(&str, Option<char>),
+    ) -> Option<()> {
+        let mut rest = self.rest().strip_prefix('"')?;
+        loop {
+            let (part, behind) = rest.split_at_checked(plain)?;
+            if let Some(behind) = behind.strip_prefix('"') {
+                push(part, None);
+                self.at = self.text.len() - behind.len();
+                return Some(());
+            }
+
+            let (character, length) = unescape(behind.as_bytes())?;
+            push(part, Some(character));
+            rest = behind.get(length..)?;
+            plain = plain_length(rest.as_bytes());
+        }
+    }
+
     #[inline(always)]
-    pub fn integer(&mut self) -> Option<i64> {
+    pub fn integer(&mut self) -> Option<Integer> {
         let is_negative = self.peek()? == b'-';
         let start = self.at + usize::from(is_negative);
         let rest = self.text.as_bytes().get(start..)?;
 
-        let mut number = 0_i64;
+        let mut number = 0_u64;
         let mut digits = 0;
         while let Some(digit @ b'0'..=b'9') = rest.get(digits) {
-            number = number.wrapping_mul(10).wrapping_add(i64::from(digit - b'0'));
+            number = number.wrapping_mul(10).wrapping_add(u64::from(digit - b'0'));
             digits += 1;
         }
 
         // `01` is invalid, and `-0` is a float.
         let has_odd_zero = rest.first() == Some(&b'0') && (digits > 1 || is_negative);
         let is_float = matches!(rest.get(digits), Some(b'.' | b'e' | b'E'));
-        if !(1..=MAX_DIGITS).contains(&digits) || has_odd_zero || is_float {
+        let is_too_large = (digits, &rest[..digits]) > (LARGEST.len(), LARGEST);
+        if digits == 0 || is_too_large || has_odd_zero || is_float {
             return None;
         }
 
+        let integer = if is_negative {
+            Integer::Negative(0_i64.checked_sub_unsigned(number)?)
+        } else {
+            Integer::Unsigned(number)
+        };
         self.at = start + digits;
-        Some(if is_negative { -number } else { number })
+        Some(integer)
     }
+}
+
+/// Returns the character of the escape at the start of the bytes, and the length of that escape.
+#[inline]
+fn unescape(bytes: &[u8]) -> Option<(char, usize)> {
+    let character = match *bytes.strip_prefix(b"\\")?.first()? {
+        same @ (b'"' | b'\\' | b'/') => char::from(same),
+        b'b' => '\x08',
+        b'f' => '\x0c',
+        b'n' => '\n',
+        b'r' => '\r',
+        b't' => '\t',
+        _ => {
+            let units = bytes.as_chunks().0.iter().map_while(utf16_unit);
+            let character = char::decode_utf16(units).next()?.ok()?;
+            return Some((character, 6 * character.len_utf16()));
+        }
+    };
+    Some((character, 2))
+}
+
+#[inline]
+fn utf16_unit(escape: &[u8; 6]) -> Option<u16> {
+    let digits = escape.strip_prefix(b"\\u")?;
+    digits
+        .iter()
+        .try_fold(0, |unit, digit| Some((unit << 4) | char::from(*digit).to_digit(16)? as u16))
 }
 
 /// Returns the number of bytes before the first quote, backslash or control character. It looks at eight at a time.

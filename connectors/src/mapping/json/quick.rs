@@ -1,9 +1,10 @@
-//! Reads the common parts of JSON faster than serde_json: structs, lists, integers, and text without escapes. It hands
+//! Reads the common parts of JSON faster than serde_json: structs, lists, integers and text. It hands
 //! all other values to serde_json, and shows a type exactly what serde_json would.
 //!
 //! It explains no error. After any, even one that the user's type ignores, serde_json must read the whole record.
 
-use super::cursor::Cursor;
+use super::cursor::{Cursor, Integer, Text};
+use crate::mapping::forward;
 use crate::mapping::watch::Notes;
 use serde::de::value::BorrowedStrDeserializer;
 use serde::de::{
@@ -16,11 +17,15 @@ use serde_json::{Error, Result};
 /// Deeper records are left to serde_json, which has the exact limit.
 const MAX_DEPTH: u32 = 64;
 
+/// Most texts with escapes fit into one allocation of this size.
+const RESERVED_TEXT_BYTES: usize = 1024;
+
 /// Returns the record, unless there is any doubt about it.
 #[inline]
 pub(super) fn read<T: DeserializeOwned>(json: &[u8]) -> Option<T> {
     let text = simdutf8::basic::from_utf8(json).ok()?;
-    let mut reader = Reader { cursor: Cursor::new(text), has_given_up: false };
+    let mut reader =
+        Reader { cursor: Cursor::new(text), unescaped: String::new(), has_given_up: false };
     let notes = Notes::with_max_depth(MAX_DEPTH);
 
     let record = T::deserialize(notes.watch(&mut reader)).ok()?;
@@ -30,6 +35,7 @@ pub(super) fn read<T: DeserializeOwned>(json: &[u8]) -> Option<T> {
 
 struct Reader<'de> {
     cursor: Cursor<'de>,
+    unescaped: String,
     has_given_up: bool,
 }
 
@@ -43,6 +49,18 @@ impl<'de> Reader<'de> {
     #[inline(always)]
     fn expect(&mut self, sign: u8) -> Result<()> {
         if self.cursor.take(sign) { Ok(()) } else { Err(self.give_up()) }
+    }
+
+    fn unescape(&mut self, plain: usize) -> Result<&str> {
+        self.unescaped.clear();
+        self.unescaped.reserve(self.cursor.rest().len().min(RESERVED_TEXT_BYTES));
+
+        let taken = self.cursor.escaped_text(plain, |part, character| {
+            self.unescaped.push_str(part);
+            self.unescaped.extend(character);
+        });
+        taken.ok_or_else(|| self.give_up())?;
+        Ok(&self.unescaped)
     }
 
     /// Lets serde_json read the next value.
@@ -64,20 +82,8 @@ macro_rules! integers {
         #[inline]
         fn $method<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value> {
             match self.cursor.integer() {
-                Some(number @ 0..) => visitor.visit_u64(number.cast_unsigned()),
-                Some(number) => visitor.visit_i64(number),
-                None => self.delegate(|library| library.$method(visitor)),
-            }
-        }
-    )*};
-}
-
-macro_rules! texts {
-    ($($method:ident)*) => {$(
-        #[inline]
-        fn $method<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value> {
-            match self.cursor.plain_text() {
-                Some(text) => visitor.visit_borrowed_str(text),
+                Some(Integer::Unsigned(number)) => visitor.visit_u64(number),
+                Some(Integer::Negative(number)) => visitor.visit_i64(number),
                 None => self.delegate(|library| library.$method(visitor)),
             }
         }
@@ -101,12 +107,21 @@ impl<'de> Deserializer<'de> for &mut Reader<'de> {
         deserialize_u8 deserialize_u16 deserialize_u32 deserialize_u64
     }
 
-    texts! { deserialize_char deserialize_str deserialize_string deserialize_identifier }
+    forward!('de, deserialize_str: deserialize_char deserialize_string deserialize_identifier);
 
     delegated! {
         deserialize_any() deserialize_map() deserialize_f32() deserialize_f64() deserialize_i128() deserialize_u128()
         deserialize_bytes() deserialize_byte_buf() deserialize_unit() deserialize_unit_struct(name: &'static str)
         deserialize_enum(name: &'static str, variants: &'static [&'static str])
+    }
+
+    #[inline]
+    fn deserialize_str<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value> {
+        match self.cursor.text() {
+            Some(Text::Plain(text)) => visitor.visit_borrowed_str(text),
+            Some(Text::Escaped(plain)) => visitor.visit_str(self.unescape(plain)?),
+            None => Err(self.give_up()),
+        }
     }
 
     #[inline]
@@ -175,7 +190,13 @@ impl<'de> Deserializer<'de> for &mut Reader<'de> {
 
     #[inline]
     fn deserialize_ignored_any<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value> {
-        if self.cursor.plain_text().is_some() || self.cursor.integer().is_some() {
+        let is_skipped = match self.cursor.text() {
+            Some(Text::Plain(_)) => true,
+            Some(Text::Escaped(plain)) => self.cursor.escaped_text(plain, |_, _| {}).is_some(),
+            None => self.cursor.integer().is_some(),
+        };
+
+        if is_skipped {
             return visitor.visit_unit();
         }
         self.delegate(|library| library.deserialize_ignored_any(visitor))
@@ -222,7 +243,9 @@ impl<'de> MapAccess<'de> for Members<'_, 'de> {
             return Ok(None);
         }
 
-        let key = self.reader.cursor.plain_text().ok_or_else(|| self.reader.give_up())?;
+        let Some(Text::Plain(key)) = self.reader.cursor.text() else {
+            return Err(self.reader.give_up());
+        };
         seed.deserialize(BorrowedStrDeserializer::new(key)).map(Some)
     }
 
@@ -232,3 +255,6 @@ impl<'de> MapAccess<'de> for Members<'_, 'de> {
         seed.deserialize(&mut *self.reader)
     }
 }
+
+#[cfg(test)]
+mod tests;
