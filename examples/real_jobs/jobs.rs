@@ -58,23 +58,35 @@ pub fn measure_starving(case: &Case, env: &StreamEnv) -> Result<()> {
 }
 
 fn define(case: &Case, env: &StreamEnv) -> Result<()> {
-    if case.format.is_file() {
-        ensure!(case.query == Query::Totals, "only the totals are computed from files");
-        let totals = if case.all_fields {
-            totals!(read_file::<Order>(case, env), Order).boxed()
-        } else {
-            totals!(read_file::<Sale>(case, env), Sale).boxed()
-        };
-        totals.sink("totals", FileSink::csv(&case.output));
-        return Ok(());
+    macro_rules! sum_file {
+        ($format:ident, $order:ty) => {{
+            ensure!(case.query == Query::Totals, "only the totals are computed from files");
+            let orders = env.source("orders", FileSource::$format(&case.input));
+            totals!(orders, $order).sink("totals", FileSink::csv(&case.output));
+            Ok(())
+        }};
     }
 
-    let orders = match case.format {
+    match case.format {
+        Format::Json => between_topics(case, env, KafkaSource::json()),
         Format::Avro => {
-            read_topic(case, env, KafkaSource::decoder(Avro::plain(Order::AVRO_SCHEMA)))?
+            between_topics(case, env, KafkaSource::decoder(Avro::plain(Order::AVRO_SCHEMA)))
         }
-        _ => read_topic(case, env, KafkaSource::json())?,
-    };
+        Format::JsonFile if case.all_fields => sum_file!(json_lines, Order),
+        Format::JsonFile => sum_file!(json_lines, Sale),
+        Format::CsvFile if case.all_fields => sum_file!(csv, Order),
+        Format::CsvFile => sum_file!(csv, Sale),
+    }
+}
+
+fn between_topics(
+    case: &Case,
+    env: &StreamEnv,
+    source: KafkaSourceBuilder<impl Deserializer<Item = Order>>,
+) -> Result<()> {
+    let source = source.bootstrap_servers(&case.broker).topic(&case.input);
+    let orders = env.source("orders", source.bounded(!case.unbounded).build()?);
+
     match case.query {
         Query::Totals => totals!(orders, Order).sink("totals", topic_sink(case)?),
         Query::Forward => {
@@ -82,22 +94,6 @@ fn define(case: &Case, env: &StreamEnv) -> Result<()> {
         }
     };
     Ok(())
-}
-
-fn read_file<T: StateValue + Clone>(case: &Case, env: &StreamEnv) -> DataStream<T> {
-    match case.format {
-        Format::CsvFile => env.source("orders", FileSource::csv(&case.input)).boxed(),
-        _ => env.source("orders", FileSource::json_lines(&case.input)).boxed(),
-    }
-}
-
-fn read_topic(
-    case: &Case,
-    env: &StreamEnv,
-    source: KafkaSourceBuilder<impl Deserializer<Item = Order>>,
-) -> Result<DataStream<Order>> {
-    let source = source.bootstrap_servers(&case.broker).topic(&case.input);
-    Ok(env.source("orders", source.bounded(!case.unbounded).build()?).boxed())
 }
 
 fn topic_sink<T: Message>(case: &Case) -> Result<KafkaSink<T>> {

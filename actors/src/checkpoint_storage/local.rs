@@ -230,6 +230,14 @@ impl CheckpointStorage for LocalStorage {
         self.store(path, make, rename)
     }
 
+    #[cfg(target_os = "linux")]
+    fn release_cache(&self, path: &str) {
+        // The next file then gets the same pages, which is cheaper than fresh ones. A failure only loses that gain.
+        if let Ok(Ok(file)) = self.full(path).map(File::open) {
+            let _ = rustix::fs::fadvise(file, 0, None, rustix::fs::Advice::DontNeed);
+        }
+    }
+
     fn publish(&self, path: &str, bytes: &[u8]) -> Result<(), CheckpointError> {
         self.store(path, &mut |put| put(bytes), rename_once)
     }

@@ -99,6 +99,11 @@ pub trait LocalFiles: Send + Sync {
         Ok(Box::new(Cursor::new(self.read(name)?)))
     }
 
+    /// Returns `true` if the copies in checkpoints are hardly ever read, like those of output that is about to be committed.
+    fn are_rarely_restored(&self) -> bool {
+        false
+    }
+
     /// Returns the files of the store that are known to be uploaded.
     fn stored(&self) -> &UploadedFiles;
 }
@@ -266,6 +271,9 @@ fn upload_file(
         }
     })?;
 
+    if local.are_rarely_restored() {
+        storage.release_cache(&path);
+    }
     Ok(FileRef { path, length, checksum: Checksum::end(&hash) })
 }
 

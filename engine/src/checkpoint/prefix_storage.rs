@@ -49,6 +49,10 @@ impl CheckpointStorage for PrefixStorage {
         self.storage.write(&self.full_path(path), chunks)
     }
 
+    fn release_cache(&self, path: &str) {
+        self.storage.release_cache(&self.full_path(path));
+    }
+
     fn publish(&self, path: &str, bytes: &[u8]) -> Result<(), CheckpointError> {
         self.storage.publish(&self.full_path(path), bytes)
     }

@@ -82,6 +82,9 @@ pub trait CheckpointStorage: Send + Sync {
         self.write_stream(path, &mut |put| chunks.iter().try_for_each(|chunk| put(chunk)))
     }
 
+    /// Hints that a file will hardly be read, so it need not stay in any cache.
+    fn release_cache(&self, _path: &str) {}
+
     /// Writes a file atomically: readers see all of it or nothing. Fails with
     /// [`CheckpointError::Exists`] if the file exists.
     fn publish(&self, path: &str, bytes: &[u8]) -> Result<(), CheckpointError>;

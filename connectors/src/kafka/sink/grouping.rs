@@ -9,11 +9,15 @@ use super::record::{Frame, Frames};
 use rdkafka::ClientConfig;
 use rdkafka::client::Client;
 use std::num::NonZeroU32;
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 use tidegate_engine::error::Result;
 
 /// Smaller buffers come from jobs with a low rate. They gain nothing, and must not wait for metadata.
 const MIN_BUFFER_BYTES: usize = 32 << 10;
+
+/// A large buffer is sorted in pieces of this size for each partition, so that a piece stays in the processor's cache.
+const PIECE_BYTES: usize = 32 << 10;
 
 /// The age at which the number of partitions is requested again.
 const COUNT_LIFETIME: Duration = Duration::from_secs(5);
@@ -25,8 +29,9 @@ const REQUEST_TIMEOUT: Duration = Duration::from_millis(500);
 type KeyHash = fn(&[u8]) -> Option<u32>;
 
 /// Orders the buffers of one producer.
+#[derive(Clone)]
 pub(super) struct Grouping {
-    topic: String,
+    topic: Arc<str>,
     hash: KeyHash,
     partitions: Option<NonZeroU32>,
     counted_at: Option<Instant>,
@@ -43,44 +48,53 @@ impl Grouping {
             }
             _ => |_| None,
         };
-        Grouping { topic: topic.to_owned(), hash, partitions: None, counted_at: None }
+        Grouping { topic: topic.into(), hash, partitions: None, counted_at: None }
     }
 
-    /// Returns the records of a buffer, partition by partition. They keep their order within each, and altogether if the
-    /// partition of any record is unknown.
+    /// Returns the records of a buffer, grouped by partition. They keep their order within each partition, and altogether
+    /// once a piece has a record whose partition is unknown.
     pub fn frames<'a>(
         &mut self,
         buffer: &'a [u8],
         client: &Client<Delivery>,
     ) -> impl Iterator<Item = Result<Frame<'a>>> + use<'a> {
-        let mut parts = self.split(buffer, client).unwrap_or_else(|| vec![(0, buffer)]);
-        parts.sort_by_key(|(partition, _)| *partition);
-        parts.into_iter().flat_map(|(_, bytes)| Frames::new(bytes))
+        let is_worthwhile = buffer.len() >= MIN_BUFFER_BYTES && !self.topic.is_empty();
+        let partitions = if is_worthwhile { self.count_partitions(client) } else { None };
+
+        let grouping = self.clone();
+        let mut rest = buffer;
+        let pieces = std::iter::from_fn(move || {
+            rest.first()?;
+            let sorted =
+                partitions.and_then(|partitions| grouping.take_piece(&mut rest, partitions));
+            Some(sorted.unwrap_or_else(|| vec![(0, std::mem::take(&mut rest))]))
+        });
+        pieces.flatten().flat_map(|(_, bytes)| Frames::new(bytes))
     }
 
-    /// Returns the partition and the bytes of each record.
-    fn split<'a>(
-        &mut self,
-        buffer: &'a [u8],
-        client: &Client<Delivery>,
+    /// Returns the partition and the bytes of the first records, sorted. Takes nothing if one can't be predicted.
+    fn take_piece<'a>(
+        &self,
+        buffer: &mut &'a [u8],
+        partitions: NonZeroU32,
     ) -> Option<Vec<(u32, &'a [u8])>> {
-        if buffer.len() < MIN_BUFFER_BYTES || self.topic.is_empty() {
-            return None;
-        }
-        let partitions = self.count_partitions(client)?;
+        let bytes_after = buffer.len().saturating_sub(PIECE_BYTES * partitions.get() as usize);
 
         let mut records = Vec::new();
-        let mut rest = buffer;
-        while !rest.is_empty() {
+        let mut rest = *buffer;
+        while rest.len() > bytes_after {
             let before = rest;
             let partition = self.predict(&Frames::frame(&mut rest)?, partitions)?;
             records.push((partition, &before[..before.len() - rest.len()]));
         }
+
+        *buffer = rest;
+        records.sort_by_key(|(partition, _)| *partition);
         Some(records)
     }
 
     fn predict(&self, frame: &Frame<'_>, partitions: NonZeroU32) -> Option<u32> {
-        if !frame.topic.is_empty() && frame.topic != self.topic {
+        if !frame.topic.is_empty() && *frame.topic != *self.topic {
             return None;
         }
 
@@ -203,6 +217,34 @@ mod tests {
             let (grouped, stored) = send(partitioner, |record| record.partition(2));
             assert_eq!(grouped, stored, "{partitioner}");
         }
+    }
+
+    #[test]
+    fn the_pieces_of_a_large_buffer_keep_the_order_of_each_partition() {
+        let mut buffer = Vec::new();
+        for number in 0..10_000 {
+            let mut record = KafkaRecord::default();
+            record.timestamp(number.into());
+            // The last piece can't be predicted.
+            if number != 9_999 {
+                record.partition(number % 2);
+            }
+            record.write(&mut buffer);
+        }
+
+        let config = ClientConfig::new();
+        let producer: BaseProducer<_> = config.create_with_context(Delivery::default()).unwrap();
+        let mut grouping = Grouping {
+            partitions: NonZeroU32::new(2),
+            counted_at: Some(Instant::now() + TIMEOUT),
+            ..Grouping::new("out", &config)
+        };
+        let frames = grouping.frames(&buffer, producer.client());
+        let mut numbers: Vec<_> = frames.filter_map(|frame| frame.unwrap().timestamp).collect();
+
+        assert!(numbers.starts_with(&[0, 2, 4]) && numbers.ends_with(&[9_997, 9_998, 9_999]));
+        numbers.sort_by_key(|number| number % 2);
+        assert!(numbers.into_iter().eq((0..10_000).step_by(2).chain((1..10_000).step_by(2))));
     }
 
     #[test]

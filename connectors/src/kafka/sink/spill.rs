@@ -160,6 +160,10 @@ impl LocalFiles for Kept {
         Ok(Box::new(file.open(*n)))
     }
 
+    fn are_rarely_restored(&self) -> bool {
+        true
+    }
+
     fn stored(&self) -> &UploadedFiles {
         &self.stored
     }
