@@ -127,7 +127,7 @@ fuzz: setup ## Fuzz the parsers of Avro, CSV and schema ids for MINUTES=n each, 
 
 valgrind: setup ## Run the tests of the Kafka source's unsafe code under valgrind, which you must install
 	cargo test $(ALL) --exclude engine-docs --lib kafka::source::batch \
-	  --config 'target."cfg(unix)".runner = "valgrind --error-exitcode=1 --leak-check=full --errors-for-leak-kinds=definite --show-leak-kinds=definite"'
+	  --config 'target."cfg(unix)".runner = "valgrind --suppressions=$(CURDIR)/.config/valgrind.supp --error-exitcode=1 --leak-check=full --errors-for-leak-kinds=definite --show-leak-kinds=definite"'
 
 chaos: setup ## Kill running jobs KILLS=n times, with WORKERS=n processes each, and compare their output with a run without kills
 	@KILLS='$(KILLS)' SEED='$(SEED)' WORKERS='$(WORKERS)' .ci/chaos
