@@ -23,7 +23,7 @@ use tidegate_engine::api::{ActorGraph, DataStream, Upstream, from_source};
 use tidegate_engine::error::{Error, ErrorKind, Result};
 use tidegate_engine::graph::JobSettings;
 use tidegate_engine::job::{GraphError, GraphRef, Job};
-use tidegate_engine::source::Source;
+use tidegate_engine::source::{Source, SourceGate};
 
 /// Environment variable with the name of the job, which overrides the one in the program. `tidegate run --name` sets it.
 pub const JOB_NAME_VARIABLE: &str = "TIDEGATE_JOB_NAME";
@@ -214,6 +214,11 @@ impl StreamEnv {
         source: S,
     ) -> DataStream<S::Item, impl Upstream<Out = S::Item> + use<S>> {
         from_source(&self.graph, name, source)
+    }
+
+    /// Puts all sources that are defined from now on behind one gate.
+    pub(crate) fn gate_sources(&self) -> SourceGate {
+        self.graph.edit(|graph| graph.gate_sources())
     }
 
     /// Returns the graph of actors, to define a job vertex by vertex.

@@ -5,15 +5,19 @@
 //! | an operator with state, timers and side outputs | [`OperatorHarness`]: no threads, a clock that the test moves |
 //! | a job, or a part of one | [`run`]: runs the job and returns the records that its stream emits |
 //! | that parallelism doesn't change the result | [`same_at`] |
+//! | that crashes and rescales don't change it | [`through_crashes`] |
 //! | a job that reads or writes files | [`TempDir`] |
 //! | a job with several outputs or special settings | [`StreamEnv::with_parallelism`], and a [`Collect`] per output |
 //!
 //! [`OperatorHarness`] and [`run`] also check the grammar of the stream: a watermark that goes back, or a record after
 //! the last watermark, is an error. [`GrammarCheck`] is that check for chains that a test builds itself.
 
+mod committed;
+mod crashes;
 mod temp_dir;
 
 use crate::env::StreamEnv;
+pub use crashes::{Crashes, through_crashes, through_crashes_with};
 use std::fmt::Debug;
 use std::ops::Deref;
 pub use temp_dir::TempDir;

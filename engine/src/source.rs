@@ -4,6 +4,10 @@
 //! asked for bounded slices and must not block. Without input it says when to ask again, or keeps the
 //! [`Waker`](crate::waker::Waker) that it was given and calls it.
 
+mod gate;
+
+pub use gate::SourceGate;
+
 use crate::build::OpenContext;
 use crate::channel::Signal;
 use crate::checkpoint::visitor::{Opaque, SnapshotBuilder};
@@ -178,6 +182,7 @@ pub struct SourceHead<S: Source, D> {
     identity: Option<Identity>,
     /// Snapshots that wait until the reader's dead letters are written, oldest first.
     saving: VecDeque<(Barrier, OperatorSnapshot)>,
+    gate: Option<SourceGate>,
 }
 
 /// Interval at which a source checks whether its dead letters are written.
@@ -209,7 +214,12 @@ impl<S: Source, D> SourceHead<S, D> {
             participant: Participant::default(),
             identity: None,
             saving: VecDeque::new(),
+            gate: None,
         }
+    }
+
+    pub(crate) fn behind(self, gate: Option<SourceGate>) -> Self {
+        SourceHead { gate, ..self }
     }
 
     /// Joins the subtask's checkpoints.
@@ -346,6 +356,10 @@ impl<S: Source, D: Collector<S::Item> + Stage> Head for SourceHead<S, D> {
             return Ok(Poll::Wait(START_CHECK_INTERVAL));
         }
 
+        let Some(budget) = self.gate.as_ref().map_or(Some(budget), |gate| gate.reserve(budget))
+        else {
+            return Ok(Poll::Wait(gate::CHECK_INTERVAL));
+        };
         let polled = if self.drained { Ok(Poll::End) } else { reader.poll(budget, &mut self.down) };
         let found = match polled {
             Ok(found) => found,
@@ -355,6 +369,9 @@ impl<S: Source, D: Collector<S::Item> + Stage> Head for SourceHead<S, D> {
             }
         };
 
+        if let Some(gate) = &self.gate {
+            gate.settle(budget, found);
+        }
         match found {
             Poll::Read(records) => self.read += records as u64,
             Poll::Wait(_) => {}

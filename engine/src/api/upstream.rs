@@ -73,6 +73,7 @@ impl<S: Source> Upstream for FromSource<S> {
             g.add_recovery(operator, Arc::new(move |_, _| begins.begin()));
             g.add_check(operator, Arc::new(move || checked.check()));
 
+            let gate = g.gate.clone();
             let factory = move |cx: &mut BuildContext| {
                 // The end of the chain comes first, so that operators find the side outputs of later stages.
                 let down = make(cx)?;
@@ -87,6 +88,7 @@ impl<S: Source> Upstream for FromSource<S> {
                 };
 
                 let head = SourceHead::<S, D>::new(reader, name, cx.stats_of(operator), down)
+                    .behind(gate.clone())
                     .participate(cx.participant.clone(), cx.identity(operator));
                 Ok(Box::new(head) as Box<dyn Head>)
             };

@@ -7,6 +7,7 @@ use super::{Check, Factory, GraphError, Job, Locking, Recovery, RegionBound};
 use crate::channel::{EdgeId, EdgeKind, Record, Wire, wire};
 use crate::exchange::{Repartition, StreamPartitioner};
 use crate::graph::{Edge, JobSettings, OperatorId, OperatorInfo, TaskId, Vertex, VertexId};
+use crate::source::SourceGate;
 use std::cell::RefCell;
 use std::collections::HashMap;
 use std::rc::Rc;
@@ -39,6 +40,7 @@ pub struct GraphBuilder {
     /// Sources and sinks that need the files of their region.
     bound: Vec<(OperatorId, RegionBound)>,
     pub(crate) resumption: Resumption,
+    pub(crate) gate: Option<SourceGate>,
 }
 
 /// A shared handle to a graph under construction.
@@ -150,6 +152,11 @@ impl GraphBuilder {
     /// Marks a source or sink that needs the files of its region.
     pub(crate) fn set_region_bound(&mut self, operator: OperatorId, kind: RegionBound) {
         self.bound.push((operator, kind));
+    }
+
+    /// Puts all sources that are added from now on behind one gate.
+    pub fn gate_sources(&mut self) -> SourceGate {
+        self.gate.get_or_insert_default().clone()
     }
 
     /// Marks the job as unbounded, because a source has no end.

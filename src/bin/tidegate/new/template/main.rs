@@ -50,8 +50,8 @@ mod tests {
             departed_at: departed_at.parse().expect("a time"),
             carrier: carrier.to_owned(),
         });
-        // Runs the job with one and with three subtasks per operator: the results must be equal.
-        let counts = testing::same_at([1, 3], |env| {
+        // Runs the job through crashes and rescales, which must not change its results.
+        let counts = testing::through_crashes(|env| {
             flights_per_day(env.source("flights", Values::new(flights.clone())))
         })?;
         assert_eq!(
