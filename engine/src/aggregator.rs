@@ -2,12 +2,25 @@
 //!
 //! Accumulators can be merged, because overlapping windows share their slices.
 
+mod distinct;
+mod filtered;
+#[cfg(feature = "sketches")]
+mod sketch;
+mod top;
+mod tuple;
+
+pub use distinct::{distinct, distinct_if};
+pub use filtered::{count_if, filtered};
+#[cfg(feature = "sketches")]
+pub use sketch::{approx_distinct, quantiles};
+pub use top::top;
+
 use crate::checkpoint::{StateParameters, StateValue};
 use std::any::Any;
 use std::cmp::Ordering;
 use std::ops::Add;
 
-/// Computes the result of a window from its records, one by one.
+/// Computes the result of a window from its records, one by one. A tuple of up to 12 aggregators computes all their results.
 pub trait Aggregator<T>: Clone + Send + 'static {
     /// The accumulator that is kept for each key and slice of time.
     type Acc: StateValue + Clone;
@@ -20,11 +33,25 @@ pub trait Aggregator<T>: Clone + Send + 'static {
     /// Adds a record to the accumulator.
     fn add(&self, acc: &mut Self::Acc, value: T);
 
+    /// Adds a record that other aggregators of a tuple need, too. Implement it to save the clone.
+    #[inline(always)]
+    fn add_ref(&self, acc: &mut Self::Acc, value: &T)
+    where
+        T: Clone,
+    {
+        self.add(acc, value.clone());
+    }
+
     /// Merges an accumulator of later records into an earlier one.
     fn merge(&self, into: &mut Self::Acc, other: &Self::Acc);
 
     /// Returns the result of the accumulated records.
     fn result(&self, acc: &Self::Acc) -> Self::Out;
+
+    /// Returns a sentence that describes an invalid setting, if there is one. A job with such windows doesn't start.
+    fn invalid_setting(&self) -> Option<String> {
+        None
+    }
 
     /// Returns the parameters on which accumulators depend. A job refuses to resume from windows with other ones.
     fn state_parameters(&self) -> StateParameters {
@@ -50,6 +77,11 @@ impl<T> Aggregator<T> for Count {
 
     #[inline(always)]
     fn add(&self, acc: &mut u64, _value: T) {
+        *acc += 1;
+    }
+
+    #[inline(always)]
+    fn add_ref(&self, acc: &mut u64, _value: &T) {
         *acc += 1;
     }
 
@@ -148,6 +180,52 @@ where
     }
 }
 
+/// Aggregates the value that a function reads from each record.
+#[derive(Clone)]
+pub(crate) struct OfValue<F, A>(pub F, pub A);
+
+impl<T, V, F, A> Aggregator<T> for OfValue<F, A>
+where
+    F: Fn(&T) -> V + Clone + Send + 'static,
+    A: Aggregator<V>,
+{
+    type Acc = A::Acc;
+    type Out = A::Out;
+
+    #[inline(always)]
+    fn create(&self) -> A::Acc {
+        self.1.create()
+    }
+
+    #[inline(always)]
+    fn add(&self, acc: &mut A::Acc, record: T) {
+        self.1.add(acc, (self.0)(&record));
+    }
+
+    #[inline(always)]
+    fn add_ref(&self, acc: &mut A::Acc, record: &T) {
+        self.1.add(acc, (self.0)(record));
+    }
+
+    #[inline(always)]
+    fn merge(&self, into: &mut A::Acc, other: &A::Acc) {
+        self.1.merge(into, other);
+    }
+
+    #[inline(always)]
+    fn result(&self, acc: &A::Acc) -> A::Out {
+        self.1.result(acc)
+    }
+
+    fn invalid_setting(&self) -> Option<String> {
+        self.1.invalid_setting()
+    }
+
+    fn state_parameters(&self) -> StateParameters {
+        self.1.state_parameters()
+    }
+}
+
 /// Combines records pair by pair: `function(so far, record)`.
 #[derive(Clone)]
 pub struct Reduced<F>(F);
@@ -199,13 +277,14 @@ where
     V: StateValue + Default + Copy + Add<Output = V> + Send,
     F: Fn(&T) -> V + Clone + Send + 'static,
 {
-    Folded {
+    let sum = Folded {
         initial: V::default(),
-        add: move |acc: &mut V, record: T| *acc = *acc + value(&record),
+        add: |acc: &mut V, value: V| *acc = *acc + value,
         merge: |into: &mut V, other: &V| *into = *into + *other,
         finish: |acc: &V| *acc,
         name: Some("sum"),
-    }
+    };
+    OfValue(value, sum)
 }
 
 /// Computes the least value that `value` reads from the records, in the order of [`max`]: NaN only if there is no
@@ -280,10 +359,10 @@ where
         }
     };
 
-    Folded {
+    let best = Folded {
         name: Some(name),
         initial: None,
-        add: move |acc: &mut Option<V>, record: T| keep(acc, value(&record)),
+        add: keep,
         merge: move |into: &mut Option<V>, other: &Option<V>| {
             if let Some(new) = other {
                 keep(into, new.clone());
@@ -292,7 +371,8 @@ where
         finish: |acc: &Option<V>| {
             acc.clone().expect("a window is emitted for keys that have a record")
         },
-    }
+    };
+    OfValue(value, best)
 }
 
 /// Computes the arithmetic mean of the values that `value` reads from the records.
@@ -300,60 +380,17 @@ pub fn avg<T, F>(value: F) -> impl Aggregator<T, Acc = (f64, u64), Out = f64>
 where
     F: Fn(&T) -> f64 + Clone + Send + 'static,
 {
-    aggregate_with(
-        (0.0, 0),
-        move |acc: &mut (f64, u64), record: T| *acc = (acc.0 + value(&record), acc.1 + 1),
-        |into, other| *into = (into.0 + other.0, into.1 + other.1),
-        |acc| acc.0 / acc.1 as f64,
-    )
+    let mean = Folded {
+        initial: (0.0, 0),
+        add: |acc: &mut (f64, u64), value: f64| *acc = (acc.0 + value, acc.1 + 1),
+        merge: |into: &mut (f64, u64), other: &(f64, u64)| {
+            *into = (into.0 + other.0, into.1 + other.1)
+        },
+        finish: |acc: &(f64, u64)| acc.0 / acc.1 as f64,
+        name: Some("avg"),
+    };
+    OfValue(value, mean)
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-
-    fn halves<T: Copy, A: Aggregator<T>>(aggregator: &A, values: &[T], at: usize) -> A::Out {
-        let fold = |half: &[T]| {
-            let mut acc = aggregator.create();
-            half.iter().for_each(|v| aggregator.add(&mut acc, *v));
-            acc
-        };
-        let mut acc = fold(&values[..at]);
-        aggregator.merge(&mut acc, &fold(&values[at..]));
-        aggregator.result(&acc)
-    }
-
-    #[test]
-    fn merged_accumulators_equal_one_of_all_records() {
-        let values = [3, -1, 4, 1, 5];
-        for at in 0..=values.len() {
-            assert_eq!(halves(&Count, &values, at), 5);
-            assert_eq!(halves(&sum(|v: &i64| *v), &values, at), 12);
-            assert_eq!(halves(&min(|v: &i64| *v), &values, at), -1);
-            assert_eq!(halves(&max(|v: &i64| *v), &values, at), 5);
-            assert_eq!(halves(&avg(|v: &i64| *v as f64), &values, at), 2.4);
-            assert_eq!(halves(&Reduced::new(|a: &i64, b: i64| a + b), &values, at), 12);
-        }
-    }
-
-    #[test]
-    fn min_and_max_do_not_depend_on_the_order_of_records() {
-        let (nan, infinity) = (f64::NAN, f64::INFINITY);
-        let sets = [
-            ([nan, 1.0, -2.0], "-2 NaN"),
-            ([nan, -nan, infinity], "inf NaN"),
-            ([nan, nan, nan], "NaN NaN"),
-            ([0.0, -0.0, 0.0], "-0 0"),
-        ];
-        for (values, expected) in sets {
-            for order in [[0, 1, 2], [0, 2, 1], [1, 0, 2], [1, 2, 0], [2, 0, 1], [2, 1, 0]] {
-                let values = order.map(|index| values[index]);
-                for at in 0..=values.len() {
-                    let least = halves(&min(|v: &f64| *v), &values, at);
-                    let greatest = halves(&max(|v: &f64| *v as f32), &values, at);
-                    assert_eq!(format!("{least} {greatest}"), expected, "{values:?}");
-                }
-            }
-        }
-    }
-}
+mod tests;

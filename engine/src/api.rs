@@ -9,6 +9,7 @@
 mod async_io;
 mod broadcast;
 mod by_hand;
+mod by_time;
 mod chaining;
 mod checked;
 mod connect;
@@ -16,6 +17,7 @@ mod joins;
 mod keyed;
 mod partition;
 mod process;
+mod same_window;
 mod sealed;
 mod sides;
 mod sinks;
@@ -30,8 +32,8 @@ pub use broadcast::{BroadcastConnectedStreams, KeyedBroadcastConnectedStreams};
 pub use by_hand::{ActorGraph, KeyedVertexHandle, Nothing, Outlet, SideHandle, VertexHandle};
 pub use connect::{ConnectedStreams, KeyedConnectedStreams};
 pub use joins::{
-    ByWindow, CoGroup, InnerJoin, IntervalJoined, IntervalMatch, JoinedStreams, Offset,
-    WindowedJoin,
+    AsOfJoined, ByWindow, CoGroup, InnerJoin, IntervalJoined, IntervalMatch, JoinedStreams,
+    LeftOuterJoin, Offset, WindowedJoin,
 };
 pub use keyed::{KeyedStream, KeyedUpstream};
 pub use sinks::SinkHandle;

@@ -1,6 +1,6 @@
 //! Windows: finite sections of a stream, and the operators that compute a result for each of them.
 //!
-//! Aligned windows (tumbling, sliding) begin at the same times for all keys. Their contents are
+//! Aligned windows (tumbling, sliding, cumulative) begin at the same times for all keys. Their contents are
 //! stored in *slices*: a window consists of consecutive slices, and overlapping windows share them.
 //! A record is added to exactly one slice. Slices are ordered by time, so the windows that end
 //! first are found without a search through all keys.
@@ -16,6 +16,7 @@ mod group_function;
 mod late;
 mod pane_function;
 mod panes;
+mod same;
 mod schedule;
 mod session;
 mod session_list;
@@ -43,6 +44,8 @@ pub use pane_function::{
     AggregateElements, Aggregated, Buffered, PaneContext, PaneFunction, ProcessFn,
     ProcessWindowFunction, WindowContext, WindowOutput,
 };
+pub use same::SameWindow;
+pub(crate) use same::SameWindowParts;
 pub use session::SessionWindows;
 pub use session_spec::{DynamicGap, FixedGap, Session, SessionGap};
 pub use sliced::SlicedWindows;
@@ -149,7 +152,7 @@ pub enum TimeKind {
 
 impl TimeKind {
     /// Returns the name under which checkpoints save it.
-    fn name(self) -> &'static str {
+    pub(crate) fn name(self) -> &'static str {
         match self {
             TimeKind::Event => "event time",
             TimeKind::Processing => "processing time",
@@ -157,13 +160,15 @@ impl TimeKind {
     }
 }
 
-/// Windows that begin at the same times for all keys. [`Tumbling`] and [`Sliding`] create them.
+/// Windows that begin at the same times for all keys. [`Tumbling`], [`Sliding`] and [`Cumulative`] create them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct AlignedWindows {
     time: TimeKind,
     size: i64,
     slide: i64,
     offset: i64,
+    /// `true` if windows grow by `slide` until they have `size`.
+    is_cumulative: bool,
 }
 
 /// Windows of one size that follow each other without gaps or overlaps.
@@ -193,13 +198,44 @@ impl Sliding {
     pub fn event_time(size: Duration, slide: Duration) -> AlignedWindows {
         let size = millis(size);
         let slide = millis(slide);
-        AlignedWindows { time: TimeKind::Event, size, slide, offset: 0 }
+        AlignedWindows { time: TimeKind::Event, size, slide, offset: 0, is_cumulative: false }
     }
 
     /// Creates processing-time windows of length `size`, one every `slide`. `slide` must not be
     /// longer than `size`.
     pub fn processing_time(size: Duration, slide: Duration) -> AlignedWindows {
         AlignedWindows { time: TimeKind::Processing, ..Sliding::event_time(size, slide) }
+    }
+}
+
+/// Windows that share their start and grow step by step, such as the day so far, each hour.
+///
+/// ```
+/// use tidegate::{prelude::*, testing};
+///
+/// let so_far = testing::run(1, |env| {
+///     env.source("sales", Values::timestamped([(500, 'a'), (2_500, 'a')]))
+///         .key_by(|shop| *shop)
+///         .window(Cumulative::event_time(Duration::from_secs(1), Duration::from_secs(3)))
+///         .count()
+///         .map(|sales| (sales.window.end.millis(), sales.value))
+/// })?;
+/// assert_eq!(so_far.values(), [(1_000, 1), (2_000, 1), (3_000, 2)]);
+/// # Ok::<(), Error>(())
+/// ```
+#[derive(Clone, Copy, Debug)]
+pub enum Cumulative {}
+
+impl Cumulative {
+    /// Creates event-time windows that begin with each `period`, and end after each `step` of it. `step` must divide
+    /// `period`.
+    pub fn event_time(step: Duration, period: Duration) -> AlignedWindows {
+        AlignedWindows { is_cumulative: true, ..Sliding::event_time(period, step) }
+    }
+
+    /// Creates the same windows in processing time.
+    pub fn processing_time(step: Duration, period: Duration) -> AlignedWindows {
+        AlignedWindows { time: TimeKind::Processing, ..Cumulative::event_time(step, period) }
     }
 }
 
@@ -228,6 +264,12 @@ impl AlignedWindows {
         if self.size <= 0 {
             return Some("a window of size 0 ms holds nothing; give it at least 1 ms".to_owned());
         }
+        if self.is_cumulative && self.size.checked_rem(self.slide) != Some(0) {
+            return Some(format!(
+                "a step of {} ms doesn't divide the period of {} ms; give the step first, then a multiple of it",
+                self.slide, self.size
+            ));
+        }
         if self.slide <= 0 {
             return Some("windows every 0 ms never end; give a slide of at least 1 ms".to_owned());
         }
@@ -247,10 +289,22 @@ impl AlignedWindows {
         // The job reports invalid windows. Their operator is created nevertheless and must not
         // divide by 0.
         let size = self.size.max(1);
-        SliceLayout::new(size, self.slide.clamp(1, size), self.offset)
+        let slide = self.slide.clamp(1, size);
+        if self.is_cumulative {
+            return SliceLayout::cumulative(size, slide, self.offset);
+        }
+        SliceLayout::new(size, slide, self.offset)
     }
 
     fn parameters(&self) -> StateParameters {
+        if self.is_cumulative {
+            return StateParameters::of_kind("cumulative windows")
+                .fixed("time", self.time.name())
+                .fixed("step", Millis(self.slide))
+                .fixed("period", Millis(self.size))
+                .fixed("offset", Millis(self.offset.rem_euclid(self.size.max(1))));
+        }
+
         // Offsets that differ by whole slides give the same windows.
         let offset = self.offset.rem_euclid(self.slide.max(1));
 

@@ -16,8 +16,10 @@ use std::hash::Hash;
 use std::marker::PhantomData;
 use std::time::Duration;
 
+mod as_of;
 mod interval;
 
+pub use as_of::{AsOfJoined, LeftOuterJoin};
 pub use interval::{IntervalJoined, Offset};
 
 /// Joins pair by pair: one record of each stream, with the same key and window.

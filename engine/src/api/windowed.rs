@@ -166,7 +166,9 @@ pub trait AggregatingWindows<T: Record>: WindowAssigner<T> + Sealed {
         A::Acc: Send,
     {
         // All records have one key, so other subtasks would have no work.
-        windows.keyed().aggregate(aggregator).parallelism(1)
+        let windows = windows.keyed();
+        windows.stream.report("window", windows.spec.problem());
+        Self::aggregate(windows, aggregator).parallelism(1)
     }
 }
 
@@ -203,6 +205,7 @@ where
         A::Acc: Send,
     {
         self.stream.report("window", self.spec.problem());
+        self.stream.report("window", aggregator.invalid_setting());
         S::aggregate(self, aggregator)
     }
 
@@ -418,6 +421,9 @@ where
         A: Aggregator<T>,
         A::Acc: Send,
     {
+        if let Some(problem) = aggregator.invalid_setting() {
+            self.stream.graph.edit(|g| g.add_problem(format!("'window_all': {problem}")));
+        }
         S::aggregate_all(self, aggregator)
     }
 

@@ -65,7 +65,7 @@ where
     U: KeyedUpstream<K, T>,
     As: WindowAssigner<T>,
 {
-    fn with_default_trigger(self) -> TriggeredStream<K, T, U, As, As::DefaultTrigger> {
+    pub(super) fn with_default_trigger(self) -> TriggeredStream<K, T, U, As, As::DefaultTrigger> {
         let trigger = self.spec.default_trigger();
         self.trigger(trigger)
     }

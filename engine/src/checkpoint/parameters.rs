@@ -77,6 +77,14 @@ impl StateParameters {
         self
     }
 
+    /// Adds a place to the names, for one of several parts that have the same parameters.
+    pub(crate) fn within(mut self, place: &str) -> Self {
+        for parameter in &mut self.parameters {
+            parameter.name = format!("{} in {place}", parameter.name);
+        }
+        self
+    }
+
     /// Replaces the value of a parameter, for a part that wraps another one.
     pub(crate) fn map_value(mut self, name: &str, map: impl FnOnce(&str) -> String) -> Self {
         if let Some(parameter) = self.parameters.iter_mut().find(|parameter| parameter.name == name)

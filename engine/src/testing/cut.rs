@@ -60,9 +60,9 @@ pub(crate) type Numbered = (u8, u32);
 /// The outcome of a script. The order of records does not count.
 #[derive(Debug, PartialEq)]
 pub(crate) struct Outcome<V, S> {
-    emitted: Vec<(Timestamp, V)>,
-    late_records: Vec<(Timestamp, S)>,
-    late: u64,
+    pub emitted: Vec<(Timestamp, V)>,
+    pub late_records: Vec<(Timestamp, S)>,
+    pub late: u64,
 }
 
 /// Generates records around a time that watermarks advance, and a clock that moves at times.

@@ -248,9 +248,15 @@ pub struct MergeAccumulators<T, A> {
     record: PhantomData<fn(T)>,
 }
 
+impl<T, A> MergeAccumulators<T, A> {
+    pub(crate) fn new(inner: A) -> Self {
+        MergeAccumulators { inner, record: PhantomData }
+    }
+}
+
 impl<T, A: Clone> Clone for MergeAccumulators<T, A> {
     fn clone(&self) -> Self {
-        MergeAccumulators { inner: self.inner.clone(), record: PhantomData }
+        MergeAccumulators::new(self.inner.clone())
     }
 }
 
@@ -308,7 +314,7 @@ impl<T: 'static, A: Aggregator<T>> FinalAggregation<T, A> {
         lateness: Duration,
         late_output: Option<SideOutput<T>>,
     ) -> Self {
-        let merging = MergeAccumulators { inner: aggregator, record: PhantomData };
+        let merging = MergeAccumulators::new(aggregator);
         // Slices don't show single records, so only `PartialAggregation` can find late ones.
         let windows = SlicedWindows::new(spec, merging).allowed_lateness(lateness);
         FinalAggregation { windows, late_output, late: SideBuffer::default() }

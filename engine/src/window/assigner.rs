@@ -54,6 +54,11 @@ impl<T: 'static> WindowAssigner<T> for AlignedWindows {
     type DefaultEvictor = NoEvictor;
 
     fn assign(&self, _value: &T, at: Timestamp, windows: &mut Vec<TimeWindow>) -> Result {
+        if self.is_cumulative {
+            windows.extend(self.layout().windows_of(at));
+            return Ok(());
+        }
+
         let AlignedWindows { size, slide, .. } = *self;
         // `i128`, because the difference may not fit into 64 bits at the ends of time.
         let into_slide = (i128::from(at.0) - i128::from(self.offset)).rem_euclid(slide.into());

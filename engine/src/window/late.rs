@@ -37,10 +37,20 @@ impl<T> LateRecords<T> {
         }
     }
 
+    pub(crate) fn has_output(&self) -> bool {
+        self.output.is_some()
+    }
+
+    /// Counts a late record that the operator still uses.
+    #[cold]
+    pub(crate) fn count(&self) {
+        self.stats.late.fetch_add(1, Relaxed);
+    }
+
     /// Counts a late record and emits it.
     #[cold]
     pub(crate) fn emit(&mut self, at: Timestamp, value: T) {
-        self.stats.late.fetch_add(1, Relaxed);
+        self.count();
         self.buffer.collect(at, value);
     }
 }

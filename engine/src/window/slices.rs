@@ -2,7 +2,7 @@
 //!
 //! Slices and windows are numbered. Window `k` consists of `per_window` slices from `k * per_slide`
 //! on. A slice is as long as the greatest common divisor of size and slide, so no window border
-//! divides it.
+//! divides it. Cumulative window `k` ends with slice `k`, and begins with the first slice of its period.
 
 use super::TimeWindow;
 use super::slices_state::{FiredWindows, PendingSliceSnapshot};
@@ -21,12 +21,14 @@ use std::ops::Range;
 pub struct SliceLayout {
     size: i64,
     slide: i64,
-    /// Start of a window, in `0..slide`.
+    /// Start of a window, in `0..slide`, or of a period.
     offset: i64,
     /// Length of a slice in milliseconds.
     step: i64,
     per_window: i64,
     per_slide: i64,
+    /// The number of windows that share their start: 1 unless they are cumulative.
+    per_period: i64,
 }
 
 fn gcd(a: i64, b: i64) -> i64 {
@@ -43,7 +45,34 @@ impl SliceLayout {
     pub(super) fn new(size: i64, slide: i64, offset: i64) -> Self {
         let step = gcd(size, slide);
         let offset = offset.rem_euclid(slide);
-        SliceLayout { size, slide, offset, step, per_window: size / step, per_slide: slide / step }
+        SliceLayout {
+            size,
+            slide,
+            offset,
+            step,
+            per_window: size / step,
+            per_slide: slide / step,
+            per_period: 1,
+        }
+    }
+
+    /// Creates the layout for windows that grow by `step` ms to `period` ms. Apart from their start, they are tumbling.
+    pub(super) fn cumulative(period: i64, step: i64, offset: i64) -> Self {
+        SliceLayout {
+            offset: offset.rem_euclid(period),
+            per_period: period / step,
+            ..SliceLayout::new(step, step, 0)
+        }
+    }
+
+    /// Returns the number of earlier windows with the same start.
+    fn place_in_period(&self, window: i64) -> i64 {
+        // The last number stands for the end of the input, and must have no slice.
+        if self.per_period == 1 || window == i64::MAX {
+            0
+        } else {
+            window.rem_euclid(self.per_period)
+        }
     }
 
     /// Returns the slice that contains a timestamp.
@@ -67,20 +96,25 @@ impl SliceLayout {
 
     /// Returns the last window that contains a slice.
     pub fn last_window(&self, slice: i64) -> i64 {
+        if self.per_period > 1 {
+            let later = self.per_period - 1 - self.place_in_period(slice);
+            return slice.saturating_add(later).min(i64::MAX - 1);
+        }
         slice.div_euclid(self.per_slide)
     }
 
     /// Returns the slices of a window.
     pub fn slices_of(&self, window: i64) -> Range<i64> {
         let first = window.saturating_mul(self.per_slide);
-        first..first.saturating_add(self.per_window)
+        first.saturating_sub(self.place_in_period(window))..first.saturating_add(self.per_window)
     }
 
     /// Returns the start and end of a window.
     pub fn window(&self, window: i64) -> TimeWindow {
         let start = i128::from(window) * i128::from(self.slide) + i128::from(self.offset);
         let end = start + i128::from(self.size);
-        TimeWindow::new(clamped(start), clamped(end))
+        let earlier = i128::from(self.place_in_period(window) * self.step);
+        TimeWindow::new(clamped(start - earlier), clamped(end))
     }
 
     /// Returns the last timestamp of a window. It is complete when time reaches it.

@@ -4,31 +4,26 @@ use super::Job;
 use crate::answer_rows::{BidderSession, BidderWindow, HighestBid, HotAuction, NewSeller};
 use crate::events::{Bid, Event, JoinSide};
 use crate::rules::{self, SESSION_GAP, SLIDE, WINDOW};
+use std::cmp::Reverse;
 use tidegate::prelude::*;
-use tidegate::window::aggregate_with;
+use tidegate::window::{Windowed, aggregate_with, top};
 
 const WINDOW_SIZE: Duration = Duration::from_millis(WINDOW);
 const SLIDE_SIZE: Duration = Duration::from_millis(SLIDE);
 
-/// The result of a sliding window is stamped with its last millisecond, so the hottest of each is that
-/// of a tumbling window as long as the slide.
 pub fn q5<E: Event>(job: &Job<E>) {
     job.events()
         .filter_map(|event: E| event.bid().map(|bid| bid.auction))
         .key_by(|auction| *auction)
         .window(Sliding::event_time(WINDOW_SIZE, SLIDE_SIZE))
         .count()
-        .map(|hot| (hot.key, hot.value))
-        .window_all(Tumbling::event_time(SLIDE_SIZE))
-        .reduce(
-            |best: &(u64, u64), item| {
-                if rules::q5_is_hotter(item, *best) { item } else { *best }
-            },
-        )
+        .window_all(SameWindow)
+        .aggregate(top(1, |auction: &Windowed<u64, u64>| (auction.value, Reverse(auction.key))))
+        .flat_map(|window| window.value)
         .map(|hottest| HotAuction {
             window_end: hottest.window.end.0 as u64,
-            auction: hottest.value.0,
-            bids: hottest.value.1,
+            auction: hottest.key,
+            bids: hottest.value,
         })
         .sink("rows", job.rows.clone());
 }

@@ -10,7 +10,10 @@ use super::functions::{Kept, Mean, Meeting, Ruled, Waiting};
 use std::path::Path;
 use tidegate::RunningJob;
 use tidegate::prelude::*;
-use tidegate::window::{CountEvictor, CountTrigger, CountWindow, GlobalWindows, PurgingTrigger};
+use tidegate::window::{
+    CountEvictor, CountTrigger, CountWindow, GlobalWindows, PurgingTrigger, Windowed,
+    approx_distinct, count_if, distinct, distinct_if, filtered, min, quantiles, top,
+};
 
 /// The number of the job's events.
 pub const EVENTS: u64 = 1_000;
@@ -45,6 +48,7 @@ pub fn define(run: &Run, folder: &Path, out: &Path, ledger: &Ledger) -> StreamEn
     windows(&env, ledger);
     functions(&env, ledger);
     files(&env, out);
+    ready_operators(&env, ledger);
     env
 }
 
@@ -138,6 +142,65 @@ fn functions(env: &StreamEnv, ledger: &Ledger) {
         .process(Waiting { end: EVENTS - 200 })
         .uid("waiting")
         .sink("waiting out", ledger.page("waiting"));
+}
+
+/// Begins each line of [`ready_operators`]. The first savepoint with their state is 0.1.1.
+pub const READY: &str = "ready ";
+
+fn ready_operators(env: &StreamEnv, ledger: &Ledger) {
+    let [totals, unique, sorted, joined, versions] = timed(env, "for ready operators").fork_n();
+    let second = Duration::from_secs(1);
+    let key = |e: &Event| e.key;
+    let is_even = |e: &Event| e.key.is_multiple_of(2);
+
+    let exact = (
+        count_if(is_even),
+        filtered(is_even, min(key)),
+        distinct(key),
+        distinct_if(move |e| [is_even(e)], key),
+    );
+    let estimates = (approx_distinct(key), quantiles([0.5], |e: &Event| e.key as f64));
+    totals
+        .key_by(class)
+        .window(Cumulative::event_time(second, second * 4))
+        .aggregate((exact, estimates, top(1, |e: &Event| e.at)))
+        .uid("cumulative")
+        .map(|Windowed { key, window, value: (exact, estimates, last) }| {
+            let value = format!(
+                "{READY}top {} {key} {exact:?} {estimates:.1?} {}",
+                window.end.0, last[0].at
+            );
+            Windowed { key, window, value }
+        })
+        .window_all(SameWindow)
+        .aggregate(top(2, |w: &Windowed<u64, String>| w.key))
+        .uid("top")
+        .flat_map(|best| best.value)
+        .map(|w| w.value)
+        .sink("top out", ledger.page("top"));
+    unique
+        .key_by(class)
+        .first_within(second * 3600)
+        .uid("unique")
+        .map(|e| format!("{READY}unique {}", class(&e)))
+        .sink("unique out", ledger.page("unique"));
+
+    // A few records are enough, and keep the recorded output short.
+    let is_rare = |e: &Event| class(e) == 0;
+    sorted
+        .filter(is_rare)
+        .key_by(class)
+        .in_event_time_order()
+        .uid("sorted")
+        .map(|e| format!("{READY}sorted {}", e.at))
+        .sink("sorted out", ledger.page("sorted"));
+    joined
+        .filter(is_rare)
+        .key_by(class)
+        .as_of_join(versions.filter(is_even).key_by(class))
+        .map(|e, version| format!("{READY}as of {} {}", e.at, version.at))
+        .uid("as of")
+        .sink("as of out", ledger.page("as of"));
 }
 
 /// A source of files, and sinks into parts and into one file.

@@ -10,7 +10,7 @@ use super::job as savepoint_job;
 use super::job::{Run, has_read};
 use super::ledger::Ledger;
 use super::pace::Pace;
-use job::{EVENTS, RATE, output, start};
+use job::{EVENTS, RATE, READY, output, start};
 use std::ffi::OsString;
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -116,6 +116,12 @@ fn carry_on(golden: &Path, savepoint: &Path, parallelism: u32) -> Result<Vec<Str
 
 #[track_caller]
 fn assert_same(got: &[String], want: &[String], what: &str) {
+    // Older savepoints were recorded without the ready operators.
+    let has_ready = want.iter().any(|line| line.starts_with(READY));
+    let got: Vec<_> =
+        got.iter().filter(|line| has_ready || !line.starts_with(READY)).cloned().collect();
+    let got = &got[..];
+
     let lacking = |these: &[String], those: &[String]| {
         let lacks = |line: &&String| those.binary_search(line).is_err();
         these.iter().filter(lacks).take(5).cloned().collect::<Vec<_>>()

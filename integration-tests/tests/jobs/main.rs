@@ -6,6 +6,7 @@ mod back_pressure;
 mod broadcast;
 mod by_hand;
 mod chaining;
+mod crashes;
 mod extreme_times;
 mod idleness;
 mod joins;

@@ -159,3 +159,33 @@ fn what_only_the_whole_graph_tells_comes_with_all_else() {
         assert!(all.contains(part), "{part} is missing in: {all}");
     }
 }
+
+#[test]
+fn ready_operators_refuse_settings_that_make_no_sense() {
+    use tidegate::window::{Count, filtered, quantiles, top};
+    let env = StreamEnv::with_parallelism(1);
+    let numbers = || env.source("numbers", Generator::new(1, |n| n)).key_by(|n| *n);
+    let windows = |step| {
+        numbers().window(Cumulative::event_time(Duration::from_secs(step), Duration::from_secs(60)))
+    };
+    let join = |age| numbers().as_of_join(numbers()).max_age(Duration::from_secs(age));
+
+    // Without sinks, nothing is compiled for them.
+    let _ = windows(7).aggregate((Count, filtered(|_| true, top(0, |n: &u64| *n))));
+    let _ = windows(0).aggregate(quantiles([0.5, 99.0], |_: &u64| 0.0));
+    let _ = numbers().first_within(Duration::ZERO);
+    let _ = [join(0), join(1).processing_time()].map(|join| join.map(|_, _| ()));
+
+    let problems = problems(&env).join("\n");
+    for part in [
+        "step of 7000 ms doesn't divide",
+        "step of 0 ms",
+        "top(0, ..)",
+        "no quantile 99",
+        "within 0 ms",
+        "max_age of 0 ms",
+        "leave out one",
+    ] {
+        assert!(problems.contains(part), "{part} is missing in: {problems}");
+    }
+}

@@ -83,6 +83,7 @@ where
         A: Aggregator<T>,
         A::Out: Send,
     {
+        self.windows.stream.report("window", aggregator.invalid_setting());
         self.process_with(AggregateElements(aggregator))
     }
 

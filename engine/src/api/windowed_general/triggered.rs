@@ -58,7 +58,10 @@ where
         EvictingStream { windows: self, evictor }
     }
 
-    pub(super) fn emit<F>(self, function: F) -> DataStream<F::Out, impl Upstream<Out = F::Out>>
+    pub(in crate::api) fn emit<F>(
+        self,
+        function: F,
+    ) -> DataStream<F::Out, impl Upstream<Out = F::Out>>
     where
         F: PaneFunction<K, T> + Send,
         F::Pane: Send,
@@ -100,6 +103,7 @@ where
         A: Aggregator<T>,
         A::Acc: Send,
     {
+        self.stream.report("window", aggregator.invalid_setting());
         self.emit(Aggregated(aggregator))
     }
 

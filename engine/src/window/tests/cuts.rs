@@ -8,7 +8,7 @@ use crate::graph::JobSettings;
 use crate::hash::{key_group, key_hash, owner_of_group};
 use crate::operator::Operator;
 use crate::side::SideOutput;
-use crate::testing::cut::{Case, Cuts, Numbered, Step, cuts, script};
+use crate::testing::cut::{Case, Cuts, Kept, Numbered, Step, cuts, script};
 use crate::testing::{Attempt, OperatorHarness};
 use crate::window::*;
 use proptest::prelude::*;
@@ -121,6 +121,36 @@ proptest! {
                 .late_output(Some(tag))
         };
         check(make, &script, &cuts)?;
+    }
+
+    #[test]
+    fn cumulative_windows(
+        script in script(), cuts in cuts(), step in 1i64..15, steps in 1i64..6, offset in -50i64..50, lateness in 0i64..30,
+    ) {
+        let spec = Cumulative::event_time(ms(step), ms(step * steps)).offset_ms(offset);
+        let windows = SlicedWindows::new(spec, RecordNumbers);
+        check(|tag| windows.clone().allowed_lateness(ms(lateness)).late_output(Some(tag)), &script, &cuts)?;
+
+        // Each record belongs to the windows of its period that end after it and have not fired.
+        let mut model = std::collections::BTreeMap::<_, Vec<u32>>::new();
+        let mut watermark = i64::MIN;
+        for input in &script {
+            match *input {
+                Step::Watermark(at) => watermark = at,
+                Step::Advance(_) => {}
+                Step::Record(at, (key, number)) => {
+                    let start = at - (at - offset).rem_euclid(step * steps);
+                    for end in (1..=steps).map(|n| start + n * step).filter(|end| *end > at.max(watermark + 1)) {
+                        model.entry((TimeWindow::new(start, end), key)).or_default().push(number);
+                    }
+                }
+            }
+        }
+
+        let case = Case { make: &|| windows.clone(), key: |record: &Numbered| record.0, tag: &SideOutput::<()>::new("") };
+        let emitted = case.run(&script, &[], Kept::InMemory).emitted;
+        let found: Vec<_> = emitted.into_iter().map(|(_, result)| ((result.window, result.key), result.value)).collect();
+        prop_assert_eq!(found, Vec::from_iter(model));
     }
 
     #[test]

@@ -78,6 +78,16 @@ fn sliding_windows_share_their_slices() {
 }
 
 #[test]
+fn cumulative_windows_end_at_the_ends_of_time() {
+    let mut harness = counting(crate::window::Cumulative::event_time(ms(1), ms(5)), 0);
+    harness.push(i64::MIN + 1, 1).expect("counts");
+    harness.push(i64::MAX - 1, 2).expect("counts");
+    harness.end().expect("fires");
+    let keys: Vec<_> = results(&mut harness).iter().map(|result| result.2).collect();
+    assert_eq!(keys, [1, 1, 2]);
+}
+
+#[test]
 fn an_offset_shifts_windows_forward_or_back() {
     for (offset, start) in [(3, 3), (-3, 7), (13, 3), (-23, 7)] {
         let mut harness = counting(Tumbling::event_time(ms(10)).offset_ms(offset), 0);

@@ -1,0 +1,112 @@
+//! Aggregates of only those records that meet a condition, like SQL's `FILTER`.
+
+use super::{AGGREGATE, Aggregator, Folded, OfValue};
+use crate::checkpoint::StateParameters;
+
+/// Counts the records that meet a condition.
+///
+/// ```
+/// use tidegate::window::{Aggregator, Count, count_if};
+///
+/// let errors_of_all = (count_if(|status: &u16| *status >= 500), Count);
+/// let mut acc = errors_of_all.create();
+/// errors_of_all.add(&mut acc, 200);
+/// errors_of_all.add(&mut acc, 503);
+/// assert_eq!(errors_of_all.result(&acc), (1, 2));
+/// ```
+pub fn count_if<T, F>(condition: F) -> impl Aggregator<T, Acc = u64, Out = u64>
+where
+    F: Fn(&T) -> bool + Clone + Send + 'static,
+{
+    let count = Folded {
+        initial: 0,
+        add: |count: &mut u64, is_met: bool| *count += u64::from(is_met),
+        merge: |into: &mut u64, other: &u64| *into += other,
+        finish: |count: &u64| *count,
+        name: Some("count_if"),
+    };
+    OfValue(condition, count)
+}
+
+/// Aggregates the records that meet a condition. The result is `None` if none does.
+///
+/// ```
+/// use tidegate::window::{Aggregator, filtered, min};
+///
+/// let least_delay = filtered(|delay: &i32| *delay > 0, min(|delay: &i32| *delay));
+/// let mut acc = least_delay.create();
+/// least_delay.add(&mut acc, -5);
+/// assert_eq!(least_delay.result(&acc), None);
+/// least_delay.add(&mut acc, 12);
+/// assert_eq!(least_delay.result(&acc), Some(12));
+/// ```
+pub fn filtered<T, F, A>(
+    condition: F,
+    aggregator: A,
+) -> impl Aggregator<T, Acc = Option<A::Acc>, Out = Option<A::Out>>
+where
+    F: Fn(&T) -> bool + Clone + Send + 'static,
+    A: Aggregator<T>,
+{
+    Filtered { condition, inner: aggregator }
+}
+
+#[derive(Clone)]
+struct Filtered<F, A> {
+    condition: F,
+    inner: A,
+}
+
+impl<T, F, A> Aggregator<T> for Filtered<F, A>
+where
+    F: Fn(&T) -> bool + Clone + Send + 'static,
+    A: Aggregator<T>,
+{
+    // Some aggregators have no result without a record.
+    type Acc = Option<A::Acc>;
+    type Out = Option<A::Out>;
+
+    #[inline(always)]
+    fn create(&self) -> Self::Acc {
+        None
+    }
+
+    #[inline(always)]
+    fn add(&self, acc: &mut Self::Acc, value: T) {
+        if (self.condition)(&value) {
+            self.inner.add(acc.get_or_insert_with(|| self.inner.create()), value);
+        }
+    }
+
+    #[inline(always)]
+    fn add_ref(&self, acc: &mut Self::Acc, value: &T)
+    where
+        T: Clone,
+    {
+        if (self.condition)(value) {
+            self.inner.add_ref(acc.get_or_insert_with(|| self.inner.create()), value);
+        }
+    }
+
+    #[inline]
+    fn merge(&self, into: &mut Self::Acc, other: &Self::Acc) {
+        match (into.as_mut(), other) {
+            (Some(into), Some(other)) => self.inner.merge(into, other),
+            (Some(_), None) => {}
+            (None, _) => into.clone_from(other),
+        }
+    }
+
+    #[inline]
+    fn result(&self, acc: &Self::Acc) -> Self::Out {
+        acc.as_ref().map(|acc| self.inner.result(acc))
+    }
+
+    fn invalid_setting(&self) -> Option<String> {
+        self.inner.invalid_setting()
+    }
+
+    fn state_parameters(&self) -> StateParameters {
+        self.inner.state_parameters().within("the filter").fixed(AGGREGATE, "filtered")
+    }
+}

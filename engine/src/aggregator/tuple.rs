@@ -1,0 +1,65 @@
+//! A tuple of aggregators is an aggregator: it computes all their results from one entry of state.
+
+use super::{AGGREGATE, Aggregator};
+use crate::checkpoint::StateParameters;
+
+macro_rules! tuple {
+    ($($part:ident $index:tt)*) => {
+        impl<T: Clone, $($part: Aggregator<T>),*> Aggregator<T> for ($($part,)*) {
+            type Acc = ($($part::Acc,)*);
+            type Out = ($($part::Out,)*);
+
+            #[inline(always)]
+            fn create(&self) -> Self::Acc {
+                ($(self.$index.create(),)*)
+            }
+
+            #[inline(always)]
+            fn add(&self, acc: &mut Self::Acc, value: T) {
+                self.add_ref(acc, &value);
+            }
+
+            #[inline(always)]
+            fn add_ref(&self, acc: &mut Self::Acc, value: &T) {
+                $(self.$index.add_ref(&mut acc.$index, value);)*
+            }
+
+            #[inline(always)]
+            fn merge(&self, into: &mut Self::Acc, other: &Self::Acc) {
+                $(self.$index.merge(&mut into.$index, &other.$index);)*
+            }
+
+            #[inline(always)]
+            fn result(&self, acc: &Self::Acc) -> Self::Out {
+                ($(self.$index.result(&acc.$index),)*)
+            }
+
+            fn invalid_setting(&self) -> Option<String> {
+                [$(self.$index.invalid_setting()),*].into_iter().flatten().next()
+            }
+
+            fn state_parameters(&self) -> StateParameters {
+                parameters_of(vec![$(self.$index.state_parameters()),*])
+            }
+        }
+    };
+}
+
+fn parameters_of(parts: Vec<StateParameters>) -> StateParameters {
+    let tuple = StateParameters::default().fixed(AGGREGATE, format!("a tuple of {}", parts.len()));
+    (1..)
+        .zip(parts)
+        .fold(tuple, |all, (place, part)| all.and(part.within(&format!("place {place}"))))
+}
+
+tuple!(A 0 B 1);
+tuple!(A 0 B 1 C 2);
+tuple!(A 0 B 1 C 2 D 3);
+tuple!(A 0 B 1 C 2 D 3 E 4);
+tuple!(A 0 B 1 C 2 D 3 E 4 F 5);
+tuple!(A 0 B 1 C 2 D 3 E 4 F 5 G 6);
+tuple!(A 0 B 1 C 2 D 3 E 4 F 5 G 6 H 7);
+tuple!(A 0 B 1 C 2 D 3 E 4 F 5 G 6 H 7 I 8);
+tuple!(A 0 B 1 C 2 D 3 E 4 F 5 G 6 H 7 I 8 J 9);
+tuple!(A 0 B 1 C 2 D 3 E 4 F 5 G 6 H 7 I 8 J 9 K 10);
+tuple!(A 0 B 1 C 2 D 3 E 4 F 5 G 6 H 7 I 8 J 9 K 10 L 11);

@@ -1,0 +1,116 @@
+//! Keyed state whose entries are visited when event time reaches them.
+//!
+//! Each entry that is due at some time has a timer for that time or an earlier one. Timers are never deleted, because a
+//! visit that comes too early finds nothing to do.
+
+use crate::checkpoint::{Key, StateValue, StateVisitor};
+use crate::error::{Error, Result};
+use crate::operator::Progress;
+use crate::stage::{Collector, EmitBudget};
+use crate::state::{BackedTable, Timer, TimerQueue};
+use crate::time::Timestamp;
+
+/// Visits may load entries into memory, whose limit is enforced only between turns.
+const MAX_VISITS_PER_TURN: usize = 4096;
+
+/// The state of one key.
+pub(super) trait Entry: StateValue + Default {
+    /// The operator's setting on which [`Entry::due`] depends.
+    type Setting: Copy;
+
+    /// Returns the watermark at which it needs a visit.
+    fn due(&self, setting: Self::Setting) -> Option<Timestamp>;
+
+    /// Returns `true` if it can be removed.
+    fn is_empty(&self) -> bool;
+}
+
+pub(super) struct Scheduled<K, V: Entry> {
+    entries: BackedTable<K, V>,
+    timers: TimerQueue<K>,
+    pub setting: V::Setting,
+    pub watermark: Timestamp,
+}
+
+impl<K: Key, V: Entry> Scheduled<K, V> {
+    pub fn new(setting: V::Setting) -> Self {
+        Scheduled {
+            entries: BackedTable::default(),
+            timers: TimerQueue::default(),
+            setting,
+            watermark: Timestamp::MIN,
+        }
+    }
+
+    #[inline]
+    pub fn get(&mut self, hash: u64, key: &K) -> Result<Option<&V>> {
+        self.entries.get(hash, key)
+    }
+
+    /// Changes the entry of a key, which is empty at first.
+    #[inline]
+    pub fn change(&mut self, hash: u64, key: &K, change: impl FnOnce(&mut V)) -> Result {
+        let entry = match self.entries.get_mut(hash, key)? {
+            Some(entry) => entry,
+            None => self.entries.insert_new(hash, key.clone(), V::default())?,
+        };
+        let due_before = entry.due(self.setting);
+        change(entry);
+
+        if entry.is_empty() {
+            self.entries.remove(hash, key)?;
+        } else if let Some(due) = entry.due(self.setting)
+            && due_before.is_none_or(|before| due < before)
+        {
+            self.timers.register(due, hash, key)?;
+        }
+        Ok(())
+    }
+
+    /// Visits the entries that are due. A visit must finish its entry's work, unless the budget stops it.
+    pub fn visit_due<O, C: Collector<O>>(
+        &mut self,
+        out: &mut C,
+        mut visit: impl FnMut(&mut V, &mut EmitBudget, &mut C) -> Result,
+    ) -> Result<Progress> {
+        let mut budget = EmitBudget::default();
+        for _ in 0..MAX_VISITS_PER_TURN {
+            if !budget.renew(out) {
+                break;
+            }
+            let Some(Timer { hash, key, .. }) = self.timers.pop_due(self.watermark)? else {
+                return Ok(Progress::Forward);
+            };
+            let Some(entry) = self.entries.get_mut(hash, &key)? else {
+                continue;
+            };
+
+            visit(entry, &mut budget, out)?;
+            if entry.is_empty() {
+                self.entries.remove(hash, &key)?;
+            } else if let Some(due) = entry.due(self.setting) {
+                self.timers.register(due, hash, &key)?;
+            }
+        }
+        Ok(Progress::Suspended)
+    }
+
+    pub fn state(&mut self, name: &str, state: &mut StateVisitor<'_>) -> Result {
+        state.keyed(name, &mut self.entries)?;
+        state.keyed("timers", &mut self.timers)
+    }
+}
+
+/// Fails for a record without event time.
+#[inline(always)]
+pub(super) fn require_event_time(at: Timestamp) -> Result {
+    if at == Timestamp::MIN {
+        return Err(Error::user(
+            "a record has no event time; assign timestamps with .watermarks(...)",
+        ));
+    }
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests;
