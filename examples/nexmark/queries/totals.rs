@@ -4,6 +4,7 @@ use super::Job;
 use crate::answer_rows::{AuctionDayTotals, ChannelDayTotals, DayTotals, RunningCount};
 use crate::events::{Bid, Event, WholeBid};
 use crate::rules::{self, DAY};
+use std::num::NonZeroU64;
 use tidegate::prelude::*;
 use tidegate::window::{Aggregator, Windowed, count_if, distinct_if, max, min, sum};
 
@@ -100,13 +101,17 @@ pub fn q16<E: Event>(job: &Job<E>) {
 }
 
 pub fn q17<E: Event>(job: &Job<E>) {
-    let price = |(_, price): &(u64, u64)| *price;
+    // No bid is free. `min` and `max` keep an `Option`, which takes no extra room for a type without zero.
+    let positive = |(_, price): &(u64, NonZeroU64)| *price;
+    let price = |(_, price): &(u64, NonZeroU64)| price.get();
 
     job.events()
-        .filter_map(|event: E| event.bid().map(|bid| (bid.auction, bid.price)))
+        .filter_map(|event: E| {
+            event.bid().and_then(|bid| Some((bid.auction, NonZeroU64::new(bid.price)?)))
+        })
         .key_by(|(auction, _)| *auction)
         .window(Tumbling::event_time(ONE_DAY))
-        .aggregate((ranks(price), min(price), max(price), sum(price)))
+        .aggregate((ranks(price), min(positive), max(positive), sum(price)))
         .map(|day| {
             let ((rank1_bids, rank2_bids, rank3_bids), min_price, max_price, sum_price) = day.value;
             let bids = rank1_bids + rank2_bids + rank3_bids;
@@ -117,8 +122,8 @@ pub fn q17<E: Event>(job: &Job<E>) {
                 rank1_bids,
                 rank2_bids,
                 rank3_bids,
-                min_price,
-                max_price,
+                min_price: min_price.get(),
+                max_price: max_price.get(),
                 average_price: sum_price / bids,
                 sum_price,
             }
