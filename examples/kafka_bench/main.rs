@@ -12,9 +12,9 @@
 mod bare;
 mod jobs;
 mod latency;
-#[path = "../nexmark/bench/quantiles.rs"]
+#[path = "../nexmark/benchmarks/quantiles.rs"]
 mod quantiles;
-#[path = "../nexmark/bench/table.rs"]
+#[path = "../nexmark/benchmarks/table.rs"]
 #[allow(dead_code, reason = "another benchmark uses the rest")]
 mod table;
 

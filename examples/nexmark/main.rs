@@ -14,27 +14,27 @@
 //! | `generator.rs` | event number n of a seed |
 //! | `rules.rs`, `answer_rows.rs` | rules of the queries: filters, classes, ties; the rows of their results |
 //! | `digest.rs`, `csv_out.rs` | the sink of rows: count, order-independent digest, CSV |
-//! | `baseline/` | the queries as bare loops, and the table that defines them |
-//! | `bench/` | `--bench`: tables of ratios, medians of alternating runs in one process |
+//! | `bare_loops/` | the queries as bare loops, and the table that defines them |
+//! | `benchmarks/` | `--bench`: tables of ratios, medians of alternating runs in one process |
 //! | `options.rs`, `report.rs` | the command line, the line that it prints |
 
 mod answer_rows;
-mod baseline;
-mod bench;
+mod bare_loops;
+mod benchmarks;
 mod csv_out;
 mod digest;
 mod events;
 mod generator;
+mod jobs;
 mod options;
-mod queries;
 mod report;
 mod rules;
 
 use crate::csv_out::RowFile;
 use crate::digest::RowSink;
 use crate::events::{Event, FullEvent, LeanEvent};
+use crate::jobs::Run;
 use crate::options::{Arguments, Mode, Options, Query};
-use crate::queries::Run;
 use crate::report::{Report, Stopwatch};
 use anyhow::Result;
 use clap::Parser;
@@ -44,14 +44,14 @@ use tidegate::{eprintln, println};
 fn main() -> ExitCode {
     let arguments = Arguments::parse();
     if let Some(part) = arguments.bench_part {
-        return match bench::run_child(part, &arguments) {
+        return match benchmarks::run_child(part, &arguments) {
             Ok(()) => ExitCode::SUCCESS,
             Err(error) => failed(&error),
         };
     }
     if arguments.bench {
         // A missed target is printed, but isn't an error.
-        bench::run(&arguments);
+        benchmarks::run(&arguments);
         return ExitCode::SUCCESS;
     }
     let (query, options) = match arguments.check() {
@@ -91,10 +91,10 @@ fn run<E: Event>(arguments: &Arguments, query: Query, options: &Options) -> Resu
         if arguments.count_only { RowSink::counting() } else { RowSink::new(file.clone()) };
     let watch = Stopwatch::start();
     let (outcome, parallelism) = if arguments.baseline {
-        baseline::run::<E>(query, options, &mut sink);
+        bare_loops::run::<E>(query, options, &mut sink);
         (sink.outcome(), 1)
     } else {
-        (queries::run::<E>(query, options, sink, Run::of(arguments))?, options.parallelism)
+        (jobs::run::<E>(query, options, sink, Run::of(arguments))?, options.parallelism)
     };
     let report = Report::new(
         (query.name(), arguments.mode.name()),

@@ -3,13 +3,13 @@
 #![allow(dead_code, reason = "what only `main` uses")]
 
 mod answer_rows;
-mod baseline;
-mod bench;
+mod bare_loops;
+mod benchmarks;
 mod csv_out;
 mod digest;
 mod events;
 mod generator;
+mod jobs;
 mod options;
-mod queries;
 mod report;
 mod rules;

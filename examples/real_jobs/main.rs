@@ -14,7 +14,7 @@ mod clients;
 mod jobs;
 mod latency;
 mod orders;
-#[path = "../nexmark/bench/quantiles.rs"]
+#[path = "../nexmark/benchmarks/quantiles.rs"]
 #[allow(dead_code, reason = "another benchmark uses the rest")]
 mod quantiles;
 

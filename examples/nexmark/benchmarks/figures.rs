@@ -2,8 +2,8 @@
 
 use super::pairs::{Case, Comparison, Runner};
 use super::table::{Score, Table, Target, millions};
+use crate::jobs::Watch;
 use crate::options::{Mode, Query};
-use crate::queries::Watch;
 use anyhow::Result;
 
 /// CPU time of a run in seconds, enough for several updates of the metrics.

@@ -2,10 +2,10 @@
 
 use super::Half;
 use crate::answer_rows::HotAuction;
-use crate::baseline::BareQuery;
-use crate::baseline::joins::{LocalSellers, NewSellers};
-use crate::baseline::totals::RunningCounts;
-use crate::baseline::windows::{BidderWindows, HighestBids, HotAuctions};
+use crate::bare_loops::BareQuery;
+use crate::bare_loops::joins::{LocalSellers, NewSellers};
+use crate::bare_loops::totals::RunningCounts;
+use crate::bare_loops::windows::{BidderWindows, HighestBids, HotAuctions};
 use crate::digest::RowSink;
 use crate::events::{Bid, Event, JoinSide, LeanEvent};
 use crate::rules;

@@ -4,12 +4,12 @@
 //! ratio of their times, that of a case the median of its pairs. Both sides must give the same answer.
 
 use super::table::{Score, Table, Target, median, millions, ratio};
-use crate::baseline::{self, two_threads};
+use crate::bare_loops::{self, two_threads};
 use crate::digest::{Outcome, RowSink};
 use crate::events::{Event, FullEvent, LeanEvent};
 use crate::generator::Generator;
+use crate::jobs::{self, Watch};
 use crate::options::{Mode, Options, Query};
-use crate::queries::{self, Watch};
 use crate::report::Stopwatch;
 use anyhow::{Context, Result, ensure};
 use tidegate::{CheckpointArgs, StateArgs, StateBackendName};
@@ -73,11 +73,11 @@ impl Case {
         };
         timed(|| match runner {
             Runner::Engine(_) => {
-                queries::run::<E>(self.query, &options, RowSink::default(), queries::Run::default())
+                jobs::run::<E>(self.query, &options, RowSink::default(), jobs::Run::default())
             }
             Runner::Watched(_, watch) => {
-                let run = queries::Run { watch, ..queries::Run::default() };
-                queries::run::<E>(self.query, &options, RowSink::default(), run)
+                let run = jobs::Run { watch, ..jobs::Run::default() };
+                jobs::run::<E>(self.query, &options, RowSink::default(), run)
             }
             Runner::Checkpointed(_) | Runner::RocksDb(_) => {
                 let below = |name| folder.as_ref().map(|folder| folder.path().join(name));
@@ -85,7 +85,7 @@ impl Case {
                     Runner::RocksDb(_) => StateBackendName::Rocksdb,
                     _ => StateBackendName::Memory,
                 };
-                let run = queries::Run {
+                let run = jobs::Run {
                     checkpoints: CheckpointArgs {
                         checkpoint_dir: below("checkpoints"),
                         checkpoint_interval: Some(1000),
@@ -96,13 +96,13 @@ impl Case {
                         state_dir: below("state"),
                         ..StateArgs::default()
                     },
-                    ..queries::Run::default()
+                    ..jobs::Run::default()
                 };
-                queries::run::<E>(self.query, &options, RowSink::default(), run)
+                jobs::run::<E>(self.query, &options, RowSink::default(), run)
             }
             Runner::Loop => {
                 let mut sink = RowSink::default();
-                baseline::run::<E>(self.query, &options, &mut sink);
+                bare_loops::run::<E>(self.query, &options, &mut sink);
                 Ok(sink.outcome())
             }
             Runner::TwoLoops => two_threads::run(self.query, &options)
@@ -271,7 +271,7 @@ pub fn run(seconds: f64, score: &mut Score) {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::queries::totals;
+    use crate::jobs::totals;
 
     #[test]
     fn all_sides_answer_alike_and_are_measured() {
@@ -295,11 +295,11 @@ mod tests {
             | Runner::RocksDb(parallelism)
             | Runner::Watched(parallelism, _) => {
                 options.parallelism = parallelism;
-                let (run, build) = (queries::Run::default(), totals::count::<LeanEvent>);
-                queries::run_as(query, &options, sink, run, build)
+                let (run, build) = (jobs::Run::default(), totals::count::<LeanEvent>);
+                jobs::run_as(query, &options, sink, run, build)
             }
             Runner::Loop => {
-                baseline::run::<LeanEvent>(query, &options, &mut sink);
+                bare_loops::run::<LeanEvent>(query, &options, &mut sink);
                 Ok(sink.outcome())
             }
             Runner::TwoLoops => Ok(two_threads::run(query, &options).expect("it has one")),
