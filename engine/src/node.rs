@@ -9,7 +9,7 @@ use crate::error::{Error, HookMark, PanicMark, Result};
 use crate::observe::Obstacle;
 use crate::operator::{Operator, Progress};
 use crate::origin::RecordOrigin;
-use crate::stage::{Collector, Stage, Turn};
+use crate::stage::{Collector, OperatorState, Stage, Turn};
 use crate::time::Timestamp;
 use checkpoints::{NodeCheckpoints, SnapshotProgress};
 use std::collections::VecDeque;
@@ -240,6 +240,11 @@ where
 
     fn each_ref(&self, visit: &mut dyn FnMut(&dyn Stage)) {
         visit(&self.down);
+    }
+
+    fn each_state(&mut self, visit: &mut dyn FnMut(OperatorState<'_>) -> Result) -> Result {
+        self.show_state(visit)?;
+        self.down.each_state(visit)
     }
 
     fn signal(&mut self, signal: Signal) -> Result {

@@ -20,7 +20,7 @@ mod emit_budget;
 pub use emit_budget::EmitBudget;
 
 use crate::channel::{AnyBatch, EdgeId, Outbox, Signal};
-use crate::checkpoint::{Barrier, CheckpointId, Notice};
+use crate::checkpoint::{Barrier, CheckpointId, Identity, Notice, StateVisitor};
 use crate::error::Result;
 use crate::observe::Obstacle;
 use crate::time::Timestamp;
@@ -141,6 +141,18 @@ pub enum Delivery<'a> {
     },
 }
 
+/// The state of an operator in a chain.
+pub struct OperatorState<'a> {
+    /// The operator's subtask.
+    pub identity: &'a Identity,
+    /// The operator's name.
+    pub name: &'a str,
+    /// `true` if a part of the state is on its way downstream.
+    pub is_emitting: bool,
+    /// Calls the operator's hook `state`.
+    pub declare: &'a mut dyn FnMut(&mut StateVisitor<'_>) -> Result,
+}
+
 /// The control side of a link. By default, each method forwards to the next stages.
 pub trait Stage {
     /// Visits the next stages.
@@ -207,6 +219,11 @@ pub trait Stage {
     /// Handles the completion or the abort of a checkpoint.
     fn notify(&mut self, notice: Notice) -> Result {
         self.each(&mut |next| next.notify(notice))
+    }
+
+    /// Visits the states of the operators in this stage and all later ones.
+    fn each_state(&mut self, visit: &mut dyn FnMut(OperatorState<'_>) -> Result) -> Result {
+        self.each(&mut |next| next.each_state(visit))
     }
 
     /// Returns `true` once all output that the job's last checkpoint covers is committed.

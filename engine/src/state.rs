@@ -34,7 +34,7 @@ pub use map::MapState;
 pub use registry::{KeyScope, KeyedStates, StateTable};
 pub use settings::{AutoState, RocksDbSettings, StateBackend};
 pub use table::KeyTable;
-pub(crate) use timers::TimerQueue;
 pub use timers::{Timer, Timers};
+pub(crate) use timers::{TimerFormat, TimerQueue};
 pub use ttl::{Expiring, Forever, Lifetime, StateTtl};
 pub use value::ValueState;

@@ -12,8 +12,9 @@ mod queues;
 use queues::{InputQueues, QueuedBatch};
 
 use crate::channel::{EdgeId, Message, Outbox};
+use crate::checkpoint::lookup::{Lookup, StateAnswer, StateQuery};
 use crate::checkpoint::{
-    Barrier, CheckpointId, HandoverNotice, Notice, Participant, TaskStateSnapshot,
+    Barrier, CheckpointId, HandoverNotice, Notice, Participant, StateVisitor, TaskStateSnapshot,
 };
 use crate::error::Result;
 use crate::observe::Obstacle;
@@ -334,6 +335,24 @@ impl Subtask {
     /// Returns the reason why the chain takes no input, if it takes none.
     pub fn obstacle(&self) -> Option<Obstacle> {
         self.head.obstacle()
+    }
+
+    /// Answers a query about the state of the subtask's operators.
+    pub fn read_state(&mut self, query: &StateQuery) -> Result<StateAnswer> {
+        let mut answer = StateAnswer::default();
+
+        self.head.each_state(&mut |operator| match query {
+            StateQuery::Entries { uid, .. } if *uid != operator.identity.uid => Ok(()),
+            StateQuery::Entries { .. } if operator.is_emitting => {
+                answer.is_busy = true;
+                Ok(())
+            }
+            _ => {
+                let lookup = Lookup { query, operator: operator.identity, answer: &mut answer };
+                (operator.declare)(&mut StateVisitor::read(lookup))
+            }
+        })?;
+        Ok(answer)
     }
 
     /// Returns the number of waiting batches.

@@ -50,6 +50,7 @@ pub use session::SessionWindows;
 pub use session_spec::{DynamicGap, FixedGap, Session, SessionGap};
 pub use sliced::SlicedWindows;
 pub use slices::SliceLayout;
+pub(crate) use spilled::slices_in_files;
 pub use trigger::{Trigger, TriggerContext, TriggerResult};
 pub use triggers::{
     ContinuousEventTimeTrigger, ContinuousProcessingTimeTrigger, ContinuousTrigger, CountTrigger,

@@ -59,7 +59,7 @@ impl BaseCheckpoint {
 
     /// Adds the states whose changes are in the snapshot of a subtask, and their earlier changes. All entries stay in the
     /// storage.
-    pub(super) fn complete(
+    pub(crate) fn complete(
         &self,
         storage: &dyn CheckpointStorage,
         subtask: &SubtaskFile,

@@ -146,13 +146,13 @@ const REMOVED: &str = " (removed keys)";
 pub(super) const NO_VALUE: &str = "()";
 
 /// Returns the names of the changed entries and of the removed keys of a state.
-pub(super) fn change_names(state: &str) -> [String; 2] {
+pub(crate) fn change_names(state: &str) -> [String; 2] {
     [CHANGED, REMOVED].map(|end| format!("{state}{end}"))
 }
 
 /// Returns the name under which a restore finds the changes that precede those of `layer`. The newest ones have the name of
 /// their state.
-pub(super) fn earlier(layer: &str) -> String {
+pub(crate) fn earlier(layer: &str) -> String {
     format!("{layer} (earlier)")
 }
 
@@ -162,7 +162,7 @@ pub(super) fn changed_state(name: &str) -> Option<&str> {
 }
 
 /// Returns `true` for the name of changed entries or removed keys.
-pub(super) fn is_change(name: &str) -> bool {
+pub(crate) fn is_change(name: &str) -> bool {
     name.ends_with(CHANGED) || name.ends_with(REMOVED)
 }
 

@@ -2,8 +2,10 @@
 
 use super::chunked_buffer::ChunkedBuffer;
 use super::codec::{Key, decode_from, encode_into};
+use super::conversion::EntryCodec;
 use super::handover::VisitTable;
 use super::incremental::{IncrementalSnapshot, RestoredFiles};
+use super::lookup::FoundEntries;
 use super::progress;
 use super::snapshot::{KeyGroupSnapshot, StateData};
 use super::stream::{EntryStream, Streamed};
@@ -34,6 +36,17 @@ pub trait CheckpointedState {
     /// and none of them applies.
     fn accept(&mut self, _saved: &str) -> Result<bool> {
         Ok(false)
+    }
+
+    /// Returns the types of the entries as they are written. Without them, tools can't read the state, and its types
+    /// can't change.
+    fn entry_codec(&self) -> Option<EntryCodec> {
+        None
+    }
+
+    /// Adds the entries that a query asks for. This must not count as a change, or renew a time to live.
+    fn find_entries(&mut self, _found: &mut FoundEntries<'_>) -> Result {
+        Err(Error::user("this state can only be read from a savepoint"))
     }
 
     /// Starts a snapshot at a barrier. [`CheckpointedState::write_snapshot`] then writes the state of this moment,
@@ -245,6 +258,13 @@ impl KeyedSection {
         }
     }
 
+    /// Adds several encoded entries to a key group.
+    pub(crate) fn put_block(&mut self, group: u32, count: u64, block: &[u8]) {
+        let (entries, bytes) = self.group(group);
+        *entries += count;
+        bytes.end().extend_from_slice(block);
+    }
+
     /// Adds entries that were encoded before.
     pub fn extend(&mut self, encoded: &EncodedEntries) {
         for (hash, entry) in encoded.iter() {
@@ -397,6 +417,14 @@ pub struct Named<'a, P>(pub &'a mut P, pub (&'static str, &'static str));
 impl<P: CheckpointedState> CheckpointedState for Named<'_, P> {
     fn types(&self) -> (&'static str, &'static str) {
         self.1
+    }
+
+    fn entry_codec(&self) -> Option<EntryCodec> {
+        self.0.entry_codec()
+    }
+
+    fn find_entries(&mut self, found: &mut FoundEntries<'_>) -> Result {
+        self.0.find_entries(found)
     }
 
     fn start_snapshot(&mut self) -> Result {

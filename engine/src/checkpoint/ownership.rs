@@ -5,13 +5,14 @@
 //! its own. Only the program that saved them can rely on the old key groups. It reads just its own
 //! groups, and takes the files of a backing store as they are.
 
+use super::conversion::Conversion;
 use super::handover::{Rehearsal, earlier};
 use super::incremental::RestoredFiles;
 use super::keyed::{CheckpointedState, Entries, KeyedSection};
 use super::progress;
-use super::restore::{RestoredGroup, RestoredOperator};
+use super::restore::{PresentState, RestoredGroup, RestoredOperator};
 use super::schema::is_compatible;
-use super::snapshot::StateData;
+use super::snapshot::{StateData, StateKind};
 use super::stream::ENTRIES;
 use crate::error::{Error, Result};
 use std::iter::successors;
@@ -22,22 +23,18 @@ pub(super) fn load(
     name: &str,
     state: &mut (impl CheckpointedState + ?Sized),
 ) -> Result {
-    let (key, _) = state.types();
-    let mut value = state.value_type();
     // A state that fails the check of its type still counts as declared.
     from.skip(&[name]);
+    let (conversion, migrates) = prepare_types(from, name, state)?;
+    let conversion = conversion.as_ref();
+    let converts = migrates || conversion.is_some();
 
-    let mut converts = false;
-    if let Some(saved) = from.value_type(name)
-        && !is_compatible(saved, &value)
-    {
-        converts = state.accept(saved).map_err(|error| from.in_state(name, error))?;
-        if converts {
-            // The state converts the entries itself, so the check of the types must accept the saved one.
-            value = saved.into();
-        }
-    }
-    let groups = from.groups(name, (key, &value))?;
+    let value = state.value_type();
+    let types = match from.saved_types(name) {
+        Some(saved) if converts => saved,
+        _ => (state.types().0, &*value),
+    };
+    let groups = from.groups(name, types)?;
 
     let mut is_table = false;
     state.visit_table(&mut |_| {
@@ -56,7 +53,7 @@ pub(super) fn load(
         match from.files(name) {
             Some(files) if from.is_same_program() && !converts => state.load_files(&files)?,
             // Another program may hash keys into other key groups, so all entries must be read one by one.
-            Some(files) => load_entries(from, name, state, &files)?,
+            Some(files) => load_entries(from, name, state, &files, conversion)?,
             None => {}
         }
 
@@ -64,7 +61,7 @@ pub(super) fn load(
             table.reserve(expected_entries(from, &groups));
             Ok(())
         })?;
-        each_group(from, name, &groups, &mut |entries| load_group(state, entries))?;
+        each_group(from, name, &groups, conversion, &mut |entries| load_group(state, entries))?;
 
         layers = successors(Some(name.to_owned()), |layer| Some(earlier(layer)))
             .take_while(|layer| from.has_changes(layer))
@@ -73,19 +70,47 @@ pub(super) fn load(
 
     // The oldest changes go first, so that newer ones overwrite them.
     for layer in layers.iter().rev() {
-        let [changed, removed] = from.changes(layer, (key, &value))?;
+        let [changed, removed] = from.changes(layer, types)?;
         if !is_table && !removed.is_empty() {
             let reason = "its operator can't apply the changes of a handover; start from an earlier or later checkpoint";
             return Err(from.in_state(name, Error::user(reason)));
         }
 
-        each_group(from, name, &removed, &mut |keys| {
+        let of_keys = conversion.map(Conversion::of_removed_keys);
+        each_group(from, name, &removed, of_keys.as_ref(), &mut |keys| {
             state.visit_table(&mut |table| table.remove_keys(keys))
         })?;
-        each_group(from, name, &changed, &mut |entries| load_group(state, entries))?;
+        each_group(from, name, &changed, conversion, &mut |entries| load_group(state, entries))?;
     }
 
     finish_table(from, name, state)
+}
+
+/// Returns the conversion that the saved entries need, and `true` if the state migrates their values itself.
+fn prepare_types(
+    from: &RestoredOperator<'_>,
+    name: &str,
+    state: &mut (impl CheckpointedState + ?Sized),
+) -> Result<(Option<Conversion>, bool)> {
+    let value = state.value_type();
+    let accepted = match from.value_type(name) {
+        Some(saved) if !is_compatible(saved, &value) => state.accept(saved),
+        _ => Ok(false),
+    };
+
+    let migrates = matches!(accepted, Ok(true));
+    let present = PresentState {
+        kind: StateKind::Keyed,
+        types: (state.types().0, &value),
+        codec: state.entry_codec(),
+        migrates,
+    };
+    match (from.conversion(name, &present), accepted) {
+        // A migration that doesn't fit may be left over from an earlier change.
+        (Ok(conversion), _) => Ok((conversion, migrates)),
+        (Err(_), Err(no_migration)) => Err(from.in_state(name, no_migration)),
+        (Err(error), Ok(_)) => Err(error),
+    }
 }
 
 /// Warms a loaded table up, and keeps it for the switch if it was loaded in advance.
@@ -142,14 +167,25 @@ fn each_group<'a>(
     from: &RestoredOperator<'a>,
     name: &str,
     groups: &[RestoredGroup<'a>],
+    conversion: Option<&Conversion>,
     visit: &mut dyn FnMut(&mut Entries<'_>) -> Result,
 ) -> Result {
     for group in groups {
         let bytes = from.read(*group)?;
-        visit(&mut Entries::new(&bytes).owned_by(from.share()))
+        visit_entries(from, &bytes, conversion, visit)
             .map_err(|error| from.in_state(name, error))?;
     }
     Ok(())
+}
+
+fn visit_entries(
+    from: &RestoredOperator<'_>,
+    bytes: &[u8],
+    conversion: Option<&Conversion>,
+    visit: &mut dyn FnMut(&mut Entries<'_>) -> Result,
+) -> Result {
+    let converted = conversion.map(|conversion| conversion.apply(bytes)).transpose()?;
+    visit(&mut Entries::new(converted.as_deref().unwrap_or(bytes)).owned_by(from.share()))
 }
 
 /// Loads the entries of stored files in bounded steps.
@@ -158,6 +194,7 @@ fn load_entries(
     name: &str,
     state: &mut (impl CheckpointedState + ?Sized),
     files: &RestoredFiles<'_>,
+    conversion: Option<&Conversion>,
 ) -> Result {
     for image in &files.images {
         let mut entries = state.read_files(files, image)?;
@@ -171,8 +208,18 @@ fn load_entries(
                 continue;
             };
             for group in groups {
-                let bytes = group.bytes.joined();
-                load_group(state, &mut Entries::new(&bytes).owned_by(from.share()))
+                let stored = group.bytes.joined().into_owned();
+                let bytes = match (conversion, state.entry_codec()) {
+                    (Some(conversion), _) => conversion.saved.split_stored(stored),
+                    (None, Some(codec)) => codec.split_stored(stored),
+                    (None, None) => Ok(stored),
+                };
+                bytes
+                    .and_then(|bytes| {
+                        visit_entries(from, &bytes, conversion, &mut |entries| {
+                            load_group(state, entries)
+                        })
+                    })
                     .map_err(|error| from.in_state(name, error))?;
             }
         }

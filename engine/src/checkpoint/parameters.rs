@@ -154,7 +154,7 @@ impl fmt::Debug for StateParameters {
 pub(crate) struct Millis(pub i64);
 
 impl Millis {
-    fn parse(text: &str) -> Option<Millis> {
+    pub fn parse(text: &str) -> Option<Millis> {
         let (number, unit) = text.split_once(' ')?;
         let factor = if unit == "s" { 1000 } else { 1 };
         number.parse::<i64>().ok()?.checked_mul(factor).map(Millis)

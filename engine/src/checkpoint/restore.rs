@@ -4,8 +4,10 @@ mod changes;
 mod group;
 mod meaning;
 mod size;
+mod types;
 
 pub(crate) use group::RestoredGroup;
+pub(super) use types::PresentState;
 
 use super::barrier::CheckpointId;
 use super::handover::is_change;
@@ -13,7 +15,7 @@ use super::identity::{Identity, TIME_TO_LIVE};
 use super::incremental::{FilesOrigin, RestoredFiles};
 use super::parameters::SavedParameters;
 use super::participant::Participant;
-use super::schema::{abbreviated, compare, is_compatible, paths_only};
+use super::schema::{abbreviated, compare};
 use super::snapshot::{IN_FLIGHT, OperatorSnapshot, StateData, StateKind, StateSnapshot};
 use crate::error::{Error, ErrorKind, Result};
 use crate::hash::KeyShare;
@@ -452,42 +454,6 @@ impl<'a> RestoredOperator<'a> {
             "operator '{}', state '{}': it was saved as {:?} state and is {kind:?} state now",
             self.uid, state.name, state.kind
         ))
-    }
-
-    fn check_types(&self, state: &StateSnapshot, kind: StateKind, types: (&str, &str)) -> Result {
-        if state.kind != kind {
-            return Err(self.kind_error(state, kind));
-        }
-
-        let changed = |what: &str, old: &str, new: &str, advice: &str| {
-            // The schemas matter only if the paths are equal. Otherwise they would make the message hard to read.
-            let paths = (paths_only(old), paths_only(new));
-            let (old, new) = if paths.0 == paths.1 {
-                (abbreviated(old).into_owned(), abbreviated(new).into_owned())
-            } else {
-                paths
-            };
-            Err(Error::user(format_args!(
-                "operator '{}', state '{}': its {what} was saved as {old} and is {new} now; {advice}",
-                self.uid, state.name
-            )))
-        };
-
-        if !is_compatible(&state.key_type, types.0) {
-            let advice = "go back to the old type, or give the state a new name";
-            return changed("key", &state.key_type, types.0, advice);
-        }
-        if !is_compatible(&state.value_type, types.1) {
-            let advice = if self.images.iter().any(|image| image.name == IN_FLIGHT) {
-                "restart with the program that sent these records; a savepoint contains none of them, so after one their \
-                 type may change"
-            } else {
-                "go back to the old type, declare a migration from a type with its fields, whatever that is called, \
-                 or give the state a new name"
-            };
-            return changed("value", &state.value_type, types.1, advice);
-        }
-        Ok(())
     }
 }
 

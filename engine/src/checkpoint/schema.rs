@@ -7,14 +7,30 @@
 //! path only. The crate at the beginning of a path is not compared, because it changes with the
 //! name of the program.
 
+mod aliases;
+mod by_name;
 mod compare;
+mod from_json;
+mod input;
+mod mismatch;
 mod node;
+mod samples;
+mod shape;
+mod shape_text;
+mod to_json;
 mod trace;
 mod tracer;
 mod values;
 
+pub(crate) use by_name::{ByName, LostFields};
 pub(crate) use compare::{compare, is_compatible, of_any_path};
 pub use compare::{has_same_schema, unknown_fields};
+pub use from_json::{from_json, parse_key};
+pub use input::{Input, Nested};
+pub use mismatch::{Matched, Mismatch};
+pub(crate) use samples::{Convert, check_conversion};
+pub use shape::Shape;
+pub use to_json::to_json;
 
 use crate::error::{Error, Result};
 use crate::sync::Mutex;

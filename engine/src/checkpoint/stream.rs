@@ -19,7 +19,7 @@ use std::fmt;
 use std::sync::Arc;
 
 /// The number of entries that are read at once.
-pub(super) const ENTRIES: usize = if cfg!(test) { 5 } else { 4096 };
+pub(crate) const ENTRIES: usize = if cfg!(test) { 5 } else { 4096 };
 /// The size in bytes up to which a file is read as a whole.
 pub const READ_WHOLE: u64 = 32 << 20;
 

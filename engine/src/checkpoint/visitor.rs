@@ -5,10 +5,15 @@
 //! by step while records flow again. In a later attempt the same call loads the state. So the saved
 //! and the loaded state always match.
 
+use std::collections::BTreeMap;
+
 use super::codec::{StateValue, decode, encode};
+use super::conversion::EntryCodec;
+use super::entry_type::{EntryType, Layout, types_state};
 use super::handover::{NO_VALUE, Tracking, change_names};
 use super::keyed::{CheckpointedState, KeyedSection};
-use super::restore::RestoredOperator;
+use super::lookup::{FoundEntries, Lookup};
+use super::restore::{PresentState, RestoredOperator};
 use super::schema::{check_readable, stored_name};
 use super::snapshot::{StateData, StateKind, StateSnapshot};
 use super::{ownership, progress};
@@ -26,11 +31,25 @@ pub trait CheckpointedList {
 
     /// Adds restored elements to the list.
     fn load(&mut self, elements: &[&[u8]]) -> Result;
+
+    /// Returns the type of the elements. Without it, tools can't read the state, and its type can't change.
+    fn element_codec(&self) -> Option<EntryCodec> {
+        None
+    }
+
+    /// Adds the elements that a query asks for.
+    fn find_elements(&self, found: &mut FoundEntries<'_>) -> Result {
+        self.write_snapshot()?.into_iter().try_for_each(|element| found.add_encoded(element))
+    }
 }
 
 impl<T: StateValue> CheckpointedList for Vec<T> {
     fn type_name(&self) -> &'static str {
         stored_name::<T>()
+    }
+
+    fn element_codec(&self) -> Option<EntryCodec> {
+        Some(EntryCodec::of::<(), T>(Layout::List))
     }
 
     fn write_snapshot(&self) -> Result<Vec<Vec<u8>>> {
@@ -76,6 +95,7 @@ pub struct SnapshotBuilder {
     has_loaded_base: bool,
     /// The states of which only the changes are saved, each with the position of its changed entries in `states`.
     changed: Vec<(String, usize)>,
+    types: BTreeMap<String, EntryType>,
 }
 
 #[derive(Debug)]
@@ -144,6 +164,16 @@ impl SnapshotBuilder {
             .collect()
     }
 
+    /// Returns the snapshots, followed by the description of their entries.
+    pub(crate) fn into_described_states(self) -> Vec<StateSnapshot> {
+        let types = (!self.states.is_empty()).then(|| types_state(&self.types));
+        self.into_states().into_iter().chain(types).collect()
+    }
+
+    fn describe(&mut self, name: &str, codec: Option<EntryCodec>) {
+        self.types.extend(codec.map(|codec| (name.to_owned(), codec.entry_type())));
+    }
+
     fn add_state(
         &mut self,
         name: &str,
@@ -182,6 +212,7 @@ impl SnapshotBuilder {
     fn start_keyed(&mut self, name: &str, state: &mut (impl CheckpointedState + ?Sized)) -> Result {
         let (key, _) = state.types();
         let value = state.value_type();
+        self.describe(name, state.entry_codec());
 
         let tracking = self.tracking;
         let mut has_changes = false;
@@ -261,6 +292,7 @@ enum Mode<'a> {
     Spill(&'a mut SpillState<'a>),
     EnforceMemoryLimit,
     Load(&'a mut RestoredOperator<'a>),
+    Read(Lookup<'a>),
 }
 
 /// Opens the backing store of the state with this name: see [`super::OpenBacking`].
@@ -301,6 +333,11 @@ impl<'a> StateVisitor<'a> {
         StateVisitor(Mode::Load(from))
     }
 
+    /// Answers a query about the present state.
+    pub(crate) fn read(lookup: Lookup<'a>) -> Self {
+        StateVisitor(Mode::Read(lookup))
+    }
+
     /// Returns `true` if state is being loaded. The operator must then rebuild everything that it
     /// derives from its state.
     pub fn loads(&self) -> bool {
@@ -310,6 +347,11 @@ impl<'a> StateVisitor<'a> {
     /// Returns `true` if state moves from memory to a backing store.
     pub fn spills(&self) -> bool {
         matches!(self.0, Mode::Spill(_))
+    }
+
+    /// Returns `true` if a person asks about the state, to whom the operator's bookkeeping means nothing.
+    pub(crate) fn answers_query(&self) -> bool {
+        matches!(self.0, Mode::Read(_))
     }
 
     /// Ends the visit, after the operator has named all its states. Fails if saved state was not
@@ -379,6 +421,10 @@ impl<'a> StateVisitor<'a> {
             }
             Mode::Spill(open) => state.spill(&mut || open(name)),
             Mode::EnforceMemoryLimit => state.enforce_memory_limit(),
+            Mode::Read(lookup) => {
+                lookup.visit(name, state.entry_codec(), &mut |found| state.find_entries(found));
+                Ok(())
+            }
             Mode::Load(from) => {
                 let loaded = ownership::load(from, name, state);
                 from.collect_problem(loaded)
@@ -420,6 +466,8 @@ impl<'a> StateVisitor<'a> {
         // The current value must not be merged with the restored ones.
         let mut all: Vec<T> = match self.0 {
             Mode::Load(_) => Vec::new(),
+            // Such values are the operator's bookkeeping, which queries leave out.
+            Mode::Read(_) => return Ok(()),
             _ => vec![value.clone()],
         };
         self.elements(name, StateKind::Union, &mut all)?;
@@ -444,6 +492,7 @@ impl<'a> StateVisitor<'a> {
                 if !elements.is_empty() {
                     check_readable(state.type_name())?;
                 }
+                builder.describe(name, state.element_codec());
                 let captured = builder.add_state(name, kind, "", state.type_name())?;
                 captured.image.data = StateData::Elements(elements);
                 Ok(())
@@ -454,11 +503,45 @@ impl<'a> StateVisitor<'a> {
             | Mode::Spill(_)
             | Mode::EnforceMemoryLimit => Ok(()),
             Mode::Load(from) => {
-                let loaded = from.elements(name, kind, state.type_name()).and_then(|elements| {
-                    state.load(&elements).map_err(|error| from.in_state(name, error))
-                });
+                let loaded = load_elements(from, name, kind, state);
                 from.collect_problem(loaded)
+            }
+            Mode::Read(lookup) => {
+                lookup.visit(name, state.element_codec(), &mut |found| {
+                    if kind == StateKind::Broadcast && !found.claim_all_keys() {
+                        return Ok(());
+                    }
+                    state.find_elements(found)
+                });
+                Ok(())
             }
         }
     }
+}
+
+fn load_elements(
+    from: &mut RestoredOperator<'_>,
+    name: &str,
+    kind: StateKind,
+    state: &mut (impl CheckpointedList + ?Sized),
+) -> Result {
+    // A state that fails the check of its type still counts as declared.
+    from.skip(&[name]);
+
+    let present = PresentState {
+        kind,
+        types: ("", state.type_name()),
+        codec: state.element_codec(),
+        migrates: false,
+    };
+    let Some(conversion) = from.conversion(name, &present)? else {
+        let elements = from.elements(name, kind, state.type_name())?;
+        return state.load(&elements).map_err(|error| from.in_state(name, error));
+    };
+
+    let saved = from.elements(name, kind, from.value_type(name).unwrap_or_default())?;
+    let converted: Result<Vec<_>> = saved.iter().map(|element| conversion.apply(element)).collect();
+    converted
+        .and_then(|elements| state.load(&elements.iter().map(Vec::as_slice).collect::<Vec<_>>()))
+        .map_err(|error| from.in_state(name, error))
 }

@@ -7,7 +7,7 @@ use crate::checkpoint::{
 };
 use crate::error::Result;
 use crate::operator::Operator;
-use crate::stage::{Collector, Stage};
+use crate::stage::{Collector, OperatorState, Stage};
 use crate::time::Timestamp;
 
 /// Bytes of keyed state that an operator writes in one turn, approximately: some milliseconds of work for large values.
@@ -214,7 +214,7 @@ where
         }
 
         let PendingSnapshot { barrier, watermark, .. } = pending;
-        let states = pending.builder.into_states();
+        let states = pending.builder.into_described_states();
         let image =
             (!states.is_empty()).then(|| checkpoints.identity.image(&self.name, watermark, states));
         checkpoints.participant.saved(barrier, image);
@@ -228,6 +228,23 @@ where
             SnapshotProgress::Waiting
         } else {
             SnapshotProgress::Writing
+        })
+    }
+
+    /// Shows the operator's state to `visit`, unless the operator is absent.
+    pub(super) fn show_state(
+        &mut self,
+        visit: &mut dyn FnMut(OperatorState<'_>) -> Result,
+    ) -> Result {
+        let Some(checkpoints) = &self.checkpoints else {
+            return Ok(());
+        };
+
+        visit(OperatorState {
+            identity: &checkpoints.identity,
+            name: &self.name,
+            is_emitting: self.op.emitting(),
+            declare: &mut |visitor| self.op.state(visitor),
         })
     }
 }

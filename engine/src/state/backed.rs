@@ -7,8 +7,8 @@ use crate::checkpoint::backing_store::AccessPattern;
 use crate::checkpoint::handover::{TrackedTable, VisitTable};
 use crate::checkpoint::stream::EntryStream;
 use crate::checkpoint::{
-    CheckpointedState, Entries, IncrementalSnapshot, Key, KeyedSection, OpenBacking, RestoredFiles,
-    StateValue, progress, stored_name,
+    CheckpointedState, Entries, EntryCodec, FoundEntries, IncrementalSnapshot, Key, KeyedSection,
+    Layout, OpenBacking, RestoredFiles, StateValue, Wanted, progress, stored_name,
 };
 use crate::error::Result;
 use crate::hash::key_hash;
@@ -17,6 +17,11 @@ use std::time::Instant;
 
 /// Entries that move to the cache before it enforces the memory limit.
 const MOVED_AT_ONCE: usize = 1024;
+
+/// Entries that a query without a key reads from the backing store.
+const LISTED_FROM_STORE: usize = 1024;
+
+type AddFound<'a, K, V> = dyn Fn(&mut FoundEntries<'_>, &K, &V) -> Result + 'a;
 
 /// Keyed state of one operator, which may be larger than memory if the job allows it. Every access may fail, since it
 /// may have to read the backing store.
@@ -182,6 +187,44 @@ impl<K: Key, V: StateValue> BackedTable<K, V> {
         }
     }
 
+    /// Calls `add` with the entries that a query asks for.
+    pub(crate) fn find_for(
+        &mut self,
+        found: &mut FoundEntries<'_>,
+        add: &AddFound<'_, K, V>,
+    ) -> Result {
+        match found.wanted()? {
+            Wanted::Nothing => return Ok(()),
+            Wanted::Key(hash, key) => {
+                return self.get(hash, &key)?.map_or(Ok(()), |value| add(found, &key, value));
+            }
+            Wanted::Any => {}
+        }
+
+        for (key, value) in (0..self.buckets()).filter_map(|bucket| self.bucket(bucket)) {
+            add(found, key, value)?;
+            if found.is_full() {
+                return Ok(());
+            }
+        }
+
+        if self.has_spilled() {
+            // One step, as records wait meanwhile.
+            let mut added = Ok(());
+            let rest = self.walk(&[], LISTED_FROM_STORE, &mut |key, value| {
+                if added.is_ok() && !found.is_full() {
+                    added = add(found, &key, &value);
+                }
+            })?;
+            added?;
+
+            if rest.is_some() {
+                found.mark_incomplete();
+            }
+        }
+        Ok(())
+    }
+
     /// Makes the next snapshot of all entries independent of earlier ones.
     pub(super) fn forget_uploads(&mut self) {
         if let Kind::Cache(cache) = &mut self.0 {
@@ -279,6 +322,14 @@ impl<K: Key, V: StateValue> TrackedTable for BackedTable<K, V> {
 impl<K: Key, V: StateValue> CheckpointedState for BackedTable<K, V> {
     fn types(&self) -> (&'static str, &'static str) {
         (stored_name::<K>(), stored_name::<V>())
+    }
+
+    fn entry_codec(&self) -> Option<EntryCodec> {
+        Some(EntryCodec::of::<K, V>(Layout::Table))
+    }
+
+    fn find_entries(&mut self, found: &mut FoundEntries<'_>) -> Result {
+        self.find_for(found, &|found, key, value| found.add(key, value))
     }
 
     fn start_snapshot(&mut self) -> Result {

@@ -5,7 +5,9 @@ use super::migration::Migrations;
 use super::registry::{Declared, StateTable};
 use crate::checkpoint::codec::{decode, encode};
 use crate::checkpoint::visitor::CheckpointedList;
-use crate::checkpoint::{Key, StateValue, StateVisitor, stored_name};
+use crate::checkpoint::{
+    EntryCodec, FoundEntries, Key, Layout, StateValue, StateVisitor, stored_name,
+};
 use crate::error::Result;
 use crate::hash::key_hash;
 use crate::state::BroadcastContext;
@@ -44,6 +46,14 @@ impl<K: Key, V: StateValue> StateTable for Table<K, V> {
 impl<K: Key, V: StateValue> CheckpointedList for KeyTable<K, V> {
     fn type_name(&self) -> &'static str {
         stored_name::<(K, V)>()
+    }
+
+    fn element_codec(&self) -> Option<EntryCodec> {
+        Some(EntryCodec::of::<K, V>(Layout::Table))
+    }
+
+    fn find_elements(&self, found: &mut FoundEntries<'_>) -> Result {
+        self.find_for(found, &[])
     }
 
     fn write_snapshot(&self) -> Result<Vec<Vec<u8>>> {

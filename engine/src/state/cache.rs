@@ -18,7 +18,8 @@ mod store;
 pub(crate) use self::slots::{
     GroupSet, KeyLayout, Slots, UNKNOWN, next_key, split_group, split_number,
 };
-pub(crate) use self::store::{EvictionNeed, Transform, WriteBackStore, take_steps};
+pub(crate) use self::snapshot::Unchanged;
+pub(crate) use self::store::{EvictionNeed, ScanStream, Transform, WriteBackStore, take_steps};
 
 use crate::checkpoint::backing_store::{BackingStore, MemoryReservation};
 use crate::checkpoint::codec::{decode, encode};

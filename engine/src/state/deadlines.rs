@@ -6,8 +6,8 @@
 use super::{Timer, TimerQueue};
 use crate::checkpoint::stream::EntryStream;
 use crate::checkpoint::{
-    CheckpointedState, Entries, IncrementalSnapshot, Key, KeyedSection, OpenBacking, RestoredFiles,
-    StateVisitor, stored_name,
+    CheckpointedState, Entries, EntryCodec, IncrementalSnapshot, Key, KeyedSection, Layout,
+    OpenBacking, RestoredFiles, StateVisitor, stored_name,
 };
 use crate::error::Result;
 use crate::time::Timestamp;
@@ -62,6 +62,10 @@ impl<K: Key> SpilledDeadlines<K> {
 impl<K: Key> CheckpointedState for SpilledDeadlines<K> {
     fn types(&self) -> (&'static str, &'static str) {
         (stored_name::<K>(), "due")
+    }
+
+    fn entry_codec(&self) -> Option<EntryCodec> {
+        Some(EntryCodec::of::<K, ()>(Layout::Timers))
     }
 
     fn start_snapshot(&mut self) -> Result {

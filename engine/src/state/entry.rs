@@ -7,7 +7,9 @@ use crate::error::Result;
 use crate::hash::key_hash;
 use hashbrown::HashTable;
 use hashbrown::hash_table::Entry;
+use serde::de::{MapAccess, Visitor};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
+use std::fmt;
 use std::hash::Hash;
 use std::ops::Range;
 
@@ -200,17 +202,28 @@ impl<UK: Hash + Eq, V: StateValue, L: Lifetime> MapEntry<UK, V, L> {
 
 impl<UK: Key, V: StateValue, L: Lifetime> Serialize for MapEntry<UK, V, L> {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        serializer.collect_seq(self.0.iter())
+        serializer.collect_map(self.iter())
     }
 }
 
 impl<'de, UK: Key, V: StateValue, L: Lifetime> Deserialize<'de> for MapEntry<UK, V, L> {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        let mut map = MapEntry::default();
-        for (entry, kept) in Vec::<(UK, L::Kept<V>)>::deserialize(deserializer)? {
-            map.insert(entry, kept);
+        deserializer.deserialize_map(MapEntry::default())
+    }
+}
+
+impl<'de, UK: Key, V: StateValue, L: Lifetime> Visitor<'de> for MapEntry<UK, V, L> {
+    type Value = Self;
+
+    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("a map")
+    }
+
+    fn visit_map<M: MapAccess<'de>>(mut self, mut map: M) -> Result<Self, M::Error> {
+        while let Some((entry, kept)) = map.next_entry()? {
+            self.insert(entry, kept);
         }
-        Ok(map)
+        Ok(self)
     }
 }
 

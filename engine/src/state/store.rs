@@ -5,11 +5,12 @@ use super::entry::{StateEntry, ValueEntry};
 use super::migration::{Migration, Migrations, StateFormat, element_name, none_fits};
 use super::registry::{KeyScope, StateTable};
 use super::ttl::Lifetime;
+use crate::checkpoint::codec::{decode, encode};
 use crate::checkpoint::handover::VisitTable;
 use crate::checkpoint::stream::EntryStream;
 use crate::checkpoint::{
-    CheckpointedState, Entries, IncrementalSnapshot, Key, KeyedSection, OpenBacking, RestoredFiles,
-    StateValue, StateVisitor, stored_name,
+    CheckpointedState, Entries, EntryCodec, FoundEntries, IncrementalSnapshot, Key, KeyedSection,
+    Layout, OpenBacking, RestoredFiles, StateValue, StateVisitor, stored_name,
 };
 use crate::error::{Error, Result};
 use crate::hash::key_hash;
@@ -365,6 +366,25 @@ struct CheckpointedTable<'a, K, C: StateEntry> {
 impl<K: Key, C: StateEntry> CheckpointedState for CheckpointedTable<'_, K, C> {
     fn types(&self) -> (&'static str, &'static str) {
         (stored_name::<K>(), stored_name::<C::Element>())
+    }
+
+    fn entry_codec(&self) -> Option<EntryCodec> {
+        Some(EntryCodec::of::<K, C>(Layout::Table))
+    }
+
+    fn find_entries(&mut self, found: &mut FoundEntries<'_>) -> Result {
+        let life = &self.table.life;
+
+        self.table.entries.borrow_mut().find_for(found, &|found, key, entry| {
+            if !<C::Life as Lifetime>::EXPIRES {
+                return found.add(key, entry);
+            }
+
+            // A query sees what the operator would see, but changes only a copy.
+            let mut live: C = decode(&encode(entry)?)?;
+            live.remove_expired(life, 0..live.slots(life));
+            if live.is_spent(life) { Ok(()) } else { found.add(key, &live) }
+        })
     }
 
     fn value_type(&self) -> Cow<'static, str> {

@@ -3,7 +3,8 @@
 use super::table_snapshot::TableSnapshot;
 use crate::checkpoint::codec::{self, encode_fast};
 use crate::checkpoint::{
-    CheckpointedState, EncodedEntries, Entries, Key, KeyedSection, StateValue, stored_name,
+    CheckpointedState, EncodedEntries, Entries, EntryCodec, FoundEntries, Key, KeyedSection,
+    Layout, StateValue, Wanted, stored_name,
 };
 use crate::error::Result;
 use crate::hash::key_hash;
@@ -333,9 +334,40 @@ impl<K: Key, V: StateValue> KeyTable<K, V> {
     }
 }
 
+impl<K: Key, V: StateValue> KeyTable<K, V> {
+    /// Adds the entries that a query asks for.
+    pub(crate) fn find_for(&self, found: &mut FoundEntries<'_>, header: &[u8]) -> Result {
+        match found.wanted()? {
+            Wanted::Nothing => {}
+            Wanted::Key(hash, key) => {
+                if let Some(value) = self.get(hash, &key) {
+                    found.add_with_header(header, &key, value)?;
+                }
+            }
+            Wanted::Any => {
+                for (key, value) in self.iter() {
+                    if found.is_full() {
+                        break;
+                    }
+                    found.add_with_header(header, key, value)?;
+                }
+            }
+        }
+        Ok(())
+    }
+}
+
 impl<K: Key, V: StateValue> CheckpointedState for KeyTable<K, V> {
     fn types(&self) -> (&'static str, &'static str) {
         (stored_name::<K>(), stored_name::<V>())
+    }
+
+    fn entry_codec(&self) -> Option<EntryCodec> {
+        Some(EntryCodec::of::<K, V>(Layout::Table))
+    }
+
+    fn find_entries(&mut self, found: &mut FoundEntries<'_>) -> Result {
+        self.find_for(found, &[])
     }
 
     fn start_snapshot(&mut self) -> Result {

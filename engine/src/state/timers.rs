@@ -12,8 +12,11 @@ mod spilled;
 mod unsorted;
 
 pub(crate) use self::queue::TimerQueue;
+pub(crate) use self::spilled::TimerFormat;
 
-use crate::checkpoint::{CheckpointedState, Entries, Key, KeyedSection, stored_name};
+use crate::checkpoint::{
+    CheckpointedState, Entries, EntryCodec, Key, KeyedSection, Layout, stored_name,
+};
 use crate::error::Result;
 use crate::hash::key_hash;
 use crate::time::Timestamp;
@@ -242,6 +245,10 @@ impl<K: Hash + Eq> Timers<K> {
 impl<K: Key> CheckpointedState for Timers<K> {
     fn types(&self) -> (&'static str, &'static str) {
         (stored_name::<K>(), "timer")
+    }
+
+    fn entry_codec(&self) -> Option<EntryCodec> {
+        Some(EntryCodec::of::<K, ()>(Layout::Timers))
     }
 
     fn start_snapshot(&mut self) -> Result {

@@ -11,7 +11,7 @@ use crate::build::OpenContext;
 use crate::channel::Signal;
 use crate::checkpoint::codec::{decode, encode};
 use crate::checkpoint::visitor::CheckpointedList;
-use crate::checkpoint::{StateParameters, StateVisitor, stored_name};
+use crate::checkpoint::{EntryCodec, Layout, StateParameters, StateVisitor, stored_name};
 use crate::error::Result;
 use crate::exchange::Keyed;
 use crate::hash::key_hash;
@@ -220,6 +220,10 @@ impl<T: 'static, A: Aggregator<T>> Operator<T> for PartialAggregation<T, A> {
 impl<T: 'static, A: Aggregator<T>> CheckpointedList for PartialAggregation<T, A> {
     fn type_name(&self) -> &'static str {
         stored_name::<(i64, A::Acc)>()
+    }
+
+    fn element_codec(&self) -> Option<EntryCodec> {
+        Some(EntryCodec::of::<(), (i64, A::Acc)>(Layout::List))
     }
 
     fn write_snapshot(&self) -> Result<Vec<Vec<u8>>> {

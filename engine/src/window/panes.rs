@@ -9,8 +9,8 @@ use self::spilled::SpilledPanes;
 use super::{TimeKind, TimeWindow};
 use crate::checkpoint::stream::EntryStream;
 use crate::checkpoint::{
-    CheckpointedState, Entries, IncrementalSnapshot, Key, KeyedSection, OpenBacking, RestoredFiles,
-    StateValue, stored_name,
+    CheckpointedState, Entries, EntryCodec, FoundEntries, IncrementalSnapshot, Key, KeyedSection,
+    Layout, OpenBacking, RestoredFiles, StateValue, Wanted, stored_name,
 };
 use crate::error::Result;
 use crate::state::KeyTable;
@@ -55,6 +55,23 @@ struct SavedPane<C, S> {
     state: S,
     /// Time domain and time of each timer, and `true` if it drops the window.
     timers: Vec<(TimeKind, Timestamp, bool)>,
+}
+
+impl<K, C, S> Pane<K, C, S> {
+    fn as_saved(&self) -> SavedPane<&C, &S> {
+        SavedPane {
+            window: self.window,
+            contents: &self.contents,
+            filled: self.filled,
+            newest: self.newest,
+            state: &self.state,
+            timers: self
+                .timers
+                .iter()
+                .map(|(kind, timer)| (*kind, timer.at, timer.drops))
+                .collect(),
+        }
+    }
 }
 
 /// Open windows of all keys.
@@ -248,6 +265,32 @@ where
         (stored_name::<K>(), stored_name::<(C, S)>())
     }
 
+    fn entry_codec(&self) -> Option<EntryCodec> {
+        Some(EntryCodec::of::<K, SavedPane<C, S>>(Layout::Panes))
+    }
+
+    fn find_entries(&mut self, found: &mut FoundEntries<'_>) -> Result {
+        if let Some(spilled) = &mut self.spilled {
+            return spilled.find_entries(found);
+        }
+
+        let panes: Box<dyn Iterator<Item = &Option<Pane<K, C, S>>>> = match found.wanted()? {
+            Wanted::Nothing => return Ok(()),
+            Wanted::Key(hash, key) => Box::new(
+                self.by_key.get(hash, &key).into_iter().flatten().map(|(_, id)| &self.slots[*id]),
+            ),
+            Wanted::Any => Box::new(self.slots.iter()),
+        };
+
+        for pane in panes.flatten() {
+            found.add(&pane.key, &pane.as_saved())?;
+            if found.is_full() {
+                break;
+            }
+        }
+        Ok(())
+    }
+
     fn start_snapshot(&mut self) -> Result {
         match &mut self.spilled {
             Some(spilled) => spilled.start_snapshot(),
@@ -261,19 +304,7 @@ where
         }
 
         for pane in self.slots.iter().flatten() {
-            let saved = SavedPane {
-                window: pane.window,
-                contents: &pane.contents,
-                filled: pane.filled,
-                newest: pane.newest,
-                state: &pane.state,
-                timers: pane
-                    .timers
-                    .iter()
-                    .map(|(kind, timer)| (*kind, timer.at, timer.drops))
-                    .collect(),
-            };
-            into.put(pane.hash, &(&pane.key, saved))?;
+            into.put(pane.hash, &(&pane.key, pane.as_saved()))?;
         }
         Ok(true)
     }

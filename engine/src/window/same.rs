@@ -4,7 +4,7 @@ use super::{EmitBudget, NoEvictor, TimeKind, TimeTrigger, TimeWindow, WindowAssi
 use crate::aggregator::Aggregator;
 use crate::checkpoint::codec::{decode, encode};
 use crate::checkpoint::visitor::CheckpointedList;
-use crate::checkpoint::{StateParameters, StateVisitor, stored_name};
+use crate::checkpoint::{EntryCodec, Layout, StateParameters, StateVisitor, stored_name};
 use crate::error::Result;
 use crate::operator::{Operator, Progress};
 use crate::stage::Collector;
@@ -142,6 +142,10 @@ impl<K: 'static, V: 'static, A: Aggregator<Windowed<K, V>>> Operator<Windowed<K,
 impl<K, V, A: Aggregator<Windowed<K, V>>> CheckpointedList for SameWindowParts<K, V, A> {
     fn type_name(&self) -> &'static str {
         stored_name::<(TimeWindow, A::Acc)>()
+    }
+
+    fn element_codec(&self) -> Option<EntryCodec> {
+        Some(EntryCodec::of::<(), (TimeWindow, A::Acc)>(Layout::List))
     }
 
     fn write_snapshot(&self) -> Result<Vec<Vec<u8>>> {

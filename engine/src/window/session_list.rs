@@ -6,21 +6,29 @@
 
 use super::{TimeWindow, Windowed};
 use crate::time::Timestamp;
-use serde::{Deserialize, Serialize};
+use serde::{Deserialize, Deserializer, Serialize};
 use std::collections::VecDeque;
 use std::ops::Range;
 
 /// Session with its accumulator.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(super) struct LiveSession<A> {
+    #[serde(deserialize_with = "as_time")]
     pub start: i64,
     /// End of the session: the latest sum of a record's timestamp and its gap.
+    #[serde(deserialize_with = "as_time")]
     pub end: i64,
     /// Time of its entry in the deadline queue.
+    #[serde(deserialize_with = "as_time")]
     pub due: i64,
     /// `true` if the result was emitted. The session then only waits for late records.
     pub fired: bool,
     pub acc: A,
+}
+
+/// Reads milliseconds as a [`Timestamp`], so that tools show them as a time.
+fn as_time<'de, D: Deserializer<'de>>(deserializer: D) -> Result<i64, D::Error> {
+    Timestamp::deserialize(deserializer).map(Timestamp::millis)
 }
 
 /// Next step for a session that received a record.

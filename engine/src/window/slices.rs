@@ -7,7 +7,7 @@
 use super::TimeWindow;
 use super::slices_state::{FiredWindows, PendingSliceSnapshot};
 use super::spilled::{Firing, SpilledSlices};
-use crate::checkpoint::{Key, StateValue};
+use crate::checkpoint::{Key, Millis, SavedParameters, StateValue};
 use crate::error::Result;
 use crate::state::KeyTable;
 use crate::time::Timestamp;
@@ -63,6 +63,17 @@ impl SliceLayout {
             per_period: period / step,
             ..SliceLayout::new(step, step, 0)
         }
+    }
+
+    /// Returns the layout of the windows that have saved these parameters.
+    pub(crate) fn from_parameters(saved: &SavedParameters) -> Option<Self> {
+        let millis = |name: &str| Some(Millis::parse(saved.get(name)?)?.0);
+        let length = |name| millis(name).filter(|length| *length > 0);
+
+        Some(match length("period") {
+            Some(period) => SliceLayout::cumulative(period, length("step")?, millis("offset")?),
+            None => SliceLayout::new(length("size")?, length("slide")?, millis("offset")?),
+        })
     }
 
     /// Returns the number of earlier windows with the same start.

@@ -7,10 +7,11 @@
 
 use super::slices::{Slice, Slices};
 use super::spilled::{GroupsFired, SpilledSlices};
+use crate::checkpoint::codec::encode;
 use crate::checkpoint::stream::EntryStream;
 use crate::checkpoint::{
-    CheckpointedState, Entries, IncrementalSnapshot, Key, KeyedSection, Named, OpenBacking,
-    RestoredFiles, StateValue, StateVisitor, progress, stored_name,
+    CheckpointedState, Entries, EntryCodec, FoundEntries, IncrementalSnapshot, Key, KeyedSection,
+    Layout, Named, OpenBacking, RestoredFiles, StateValue, StateVisitor, progress, stored_name,
 };
 use crate::error::{Error, Result};
 use crate::hash::{key_group, key_hash};
@@ -168,7 +169,9 @@ impl<K: Key, V: StateValue> Slices<K, V> {
             fired: &mut self.fired_windows,
             unfired: least.unwrap_or(i64::MAX),
         };
-        state.keyed("settled", &mut fired_windows)?;
+        if !state.answers_query() {
+            state.keyed("settled", &mut fired_windows)?;
+        }
 
         let loads = state.loads();
         let mut checkpointed = CheckpointedSlices {
@@ -207,6 +210,21 @@ impl<K: Key, V: StateValue> Slices<K, V> {
 impl<K: Key, V: StateValue> CheckpointedState for CheckpointedSlices<'_, K, V> {
     fn types(&self) -> (&'static str, &'static str) {
         (stored_name::<K>(), stored_name::<V>())
+    }
+
+    fn entry_codec(&self) -> Option<EntryCodec> {
+        Some(EntryCodec::of::<K, V>(Layout::Slices))
+    }
+
+    fn find_entries(&mut self, found: &mut FoundEntries<'_>) -> Result {
+        self.slices.forget_current();
+        if let Some(spilled) = &mut self.slices.spilled {
+            return spilled.find_entries(found, self.unfired);
+        }
+
+        self.slices.ring.iter().try_for_each(|slice| {
+            slice.table.find_for(found, &encode(&(slice.number, self.unfired))?)
+        })
     }
 
     fn start_snapshot(&mut self) -> Result {
@@ -364,6 +382,10 @@ struct CheckpointedFiredWindows<'a, K> {
 impl<K: Key> CheckpointedState for CheckpointedFiredWindows<'_, K> {
     fn types(&self) -> (&'static str, &'static str) {
         self.fired.keys.types()
+    }
+
+    fn entry_codec(&self) -> Option<EntryCodec> {
+        Some(EntryCodec::of::<K, i64>(Layout::Table))
     }
 
     fn start_snapshot(&mut self) -> Result {

@@ -11,8 +11,10 @@ mod snapshot;
 pub(super) use self::firing::Firing;
 pub(super) use self::snapshot::GroupsFired;
 use self::snapshot::SliceSnapshot;
+pub(crate) use self::snapshot::slices_in_files;
 use crate::checkpoint::backing_store::{BackingStore, MemoryReservation};
-use crate::checkpoint::{Key, StateValue};
+use crate::checkpoint::codec::encode;
+use crate::checkpoint::{FoundEntries, Key, StateValue, Wanted};
 use crate::error::Result;
 use crate::hash::key_group;
 use crate::state::cache::{EvictionNeed, GroupSet, KeyLayout, STEP, Slots, WriteBackStore};
@@ -125,6 +127,42 @@ impl<K: Key, V: StateValue> SpilledSlices<K, V> {
             {
                 visit(&value);
             }
+        }
+        Ok(())
+    }
+
+    /// Adds the entries that a query asks for. Without a key, these are the entries in memory.
+    pub fn find_entries(&mut self, found: &mut FoundEntries<'_>, unfired: i64) -> Result {
+        let wanted = found.wanted()?;
+
+        for index in 0..self.ring.len() {
+            let number = self.ring[index].number;
+            let header = encode(&(number, unfired))?;
+
+            match &wanted {
+                Wanted::Nothing => {}
+                Wanted::Key(hash, key) => {
+                    let mut added = Ok(());
+                    self.each_of_key(number..number + 1, *hash, key, |value| {
+                        added = found.add_with_header(&header, key, value)
+                    })?;
+                    added?;
+                }
+                Wanted::Any => {
+                    for slot in &self.ring[index].slots.table {
+                        if found.is_full() {
+                            return Ok(());
+                        }
+                        slot.value.iter().try_for_each(|value| {
+                            found.add_with_header(&header, &slot.key, value)
+                        })?;
+                    }
+                }
+            }
+        }
+
+        if matches!(wanted, Wanted::Any) && self.ring.iter().any(|slice| slice.slots.evicted > 0) {
+            found.mark_incomplete();
         }
         Ok(())
     }

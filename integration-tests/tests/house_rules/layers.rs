@@ -56,6 +56,7 @@ const ENGINE: Layers = Layers {
         "job",
         "window",
         "operators",
+        "saved_state",
         "testing",
         "api",
         "pipeline",

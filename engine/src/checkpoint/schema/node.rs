@@ -9,9 +9,9 @@ pub(super) enum Node {
     Unseen,
     /// A type that needs a self-describing format, which bincode isn't.
     Unreadable,
-    /// A type that contains itself: it is not followed again. The node in it remembers which values
-    /// were rejected.
-    Itself(Box<Node>),
+    /// A type that contains itself, that many levels up: it is not followed again. The node in it remembers which
+    /// values were rejected.
+    Itself(usize, Box<Node>),
     /// A type without parts, and the made-up value that it gets.
     Plain(&'static str, Rc<Offer>),
     /// An option, a sequence, a map or a long tuple.
@@ -23,6 +23,8 @@ pub(super) enum Node {
 
 pub(super) struct Variant {
     pub name: &'static str,
+    /// The name under which it is written. It differs if the enum has aliases.
+    pub written: Option<&'static str>,
     pub tries: usize,
     pub good: bool,
     pub content: Node,
@@ -37,7 +39,7 @@ impl Node {
     pub fn is_open(&self) -> bool {
         match self {
             Node::Plain(_, offer) => offer.retries(),
-            Node::Itself(inner) => inner.retries(),
+            Node::Itself(_, inner) => inner.retries(),
             Node::Many(_, children) | Node::Tuple(children) | Node::Struct(_, children) => {
                 children.iter().any(Node::is_open)
             }
@@ -58,7 +60,7 @@ impl Node {
                     && variants.iter().all(|variant| variant.content.is_unreadable())
             }
             // An option may be empty, and a list, too.
-            Node::Unseen | Node::Itself(_) | Node::Plain(..) | Node::Many(..) => false,
+            Node::Unseen | Node::Itself(..) | Node::Plain(..) | Node::Many(..) => false,
         }
     }
 
@@ -73,7 +75,7 @@ impl Node {
         match self {
             Node::Unseen | Node::Unreadable => false,
             Node::Plain(_, offer) => offer.retries(),
-            Node::Itself(inner) => inner.retries(),
+            Node::Itself(_, inner) => inner.retries(),
             Node::Many(_, children) | Node::Tuple(children) | Node::Struct(_, children) => {
                 children.iter().any(Node::retries)
             }
@@ -94,7 +96,7 @@ impl fmt::Display for Node {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Node::Unseen | Node::Unreadable => f.write_str("?"),
-            Node::Itself(_) => f.write_str("^"),
+            Node::Itself(..) => f.write_str("^"),
             Node::Plain(name, _) => f.write_str(name),
             Node::Many(what, children) => {
                 f.write_str(what)?;
@@ -135,6 +137,6 @@ fn list<T>(
 }
 
 /// Replaces special characters, which serde allows in renamed fields.
-fn plain_word(name: &str) -> String {
+pub(super) fn plain_word(name: &str) -> String {
     name.chars().map(|c| if c.is_alphanumeric() { c } else { '_' }).collect()
 }

@@ -35,6 +35,11 @@ pub(super) enum Rules {
 
 /// Returns the schema of a type, as far as it is known.
 pub(super) fn trace<T: DeserializeOwned>(rules: Rules) -> Node {
+    trace_values::<T>(rules, &mut drop)
+}
+
+/// Traces a type, and calls `keep` with each value that was made.
+pub(super) fn trace_values<T: DeserializeOwned>(rules: Rules, keep: &mut dyn FnMut(T)) -> Node {
     let mut root = Node::Unseen;
     let mut budget = Budget { rules, ..Budget::default() };
     let present = rules == Rules::Present;
@@ -49,7 +54,8 @@ pub(super) fn trace<T: DeserializeOwned>(rules: Rules) -> Node {
 
         let from = Tracer { node: &mut root, budget: &mut budget };
         // User code may panic on made-up values.
-        let result = catch_unwind(AssertUnwindSafe(|| T::deserialize(from).is_ok()));
+        let result =
+            catch_unwind(AssertUnwindSafe(|| T::deserialize(from).map(&mut *keep).is_ok()));
         panicked += usize::from(result.is_err());
         if panicked == panics {
             if present {

@@ -47,11 +47,17 @@ impl Tracer<'_, '_> {
     }
 
     /// Returns the value that a field without parts gets in this pass.
-    fn offer<V: Copy>(&mut self, name: &'static str, values: &[V]) -> Result<V, Untraceable> {
+    fn offer<V: Copy>(
+        &mut self,
+        name: &'static str,
+        values: &[V],
+        receiver: &'static str,
+    ) -> Result<V, Untraceable> {
         self.set_if_unseen(|| Node::Plain(name, Rc::default()));
         let offered = match &*self.node {
             Node::Plain(_, offer) if self.budget.rules == Rules::Present => {
                 self.budget.last = Some(offer.clone());
+                offer.receiver.set(receiver);
                 offer.next(values)
             }
             _ => values.first().copied(),
@@ -91,20 +97,22 @@ impl Tracer<'_, '_> {
             .budget
             .within
             .iter()
-            .find(|(known, other, _)| *known == full_name && *other == names);
+            .position(|(known, other, _)| *known == full_name && *other == names);
         // Tuples and containers have no name, so one inside of another doesn't count as recursion.
-        let known = if name.is_empty() { None } else { outer.copied() };
+        let known =
+            if name.is_empty() { None } else { outer.map(|level| self.budget.within[level]) };
+        let levels = self.budget.within.len() - outer.unwrap_or_default();
         let entered = known.unwrap_or((full_name, names, None));
         self.budget.within.push(entered);
 
         let cut = known.is_some() || self.budget.cut > 0;
         let done = if cut {
-            self.set_if_unseen(|| Node::Itself(Box::new(Node::Unseen)));
+            self.set_if_unseen(|| Node::Itself(levels, Box::new(Node::Unseen)));
             // The value must still be made, but its schema is known already and is not shown.
             let mut fresh = Node::Unseen;
             let scratch = match self.node {
                 // The kept node knows which values the type has rejected.
-                Node::Itself(kept) if self.budget.rules == Rules::Present => &mut **kept,
+                Node::Itself(_, kept) if self.budget.rules == Rules::Present => &mut **kept,
                 _ => &mut fresh,
             };
             if matches!(scratch, Node::Unseen) {
@@ -183,7 +191,7 @@ impl Tracer<'_, '_> {
 macro_rules! plain {
     ($($method:ident $visit:ident $values:ident $convert:expr, $name:literal;)*) => {$(
         fn $method<V: Visitor<'de>>(mut self, visitor: V) -> Result<V::Value, Untraceable> {
-            visitor.$visit($convert(self.offer($name, &$values)?))
+            visitor.$visit($convert(self.offer($name, &$values, type_name::<V::Value>())?))
         }
     )*};
 }
@@ -299,8 +307,13 @@ impl<'de> Deserializer<'de> for Tracer<'_, '_> {
         variants: &'static [&'static str],
         visitor: V,
     ) -> Result<V::Value, Untraceable> {
-        let variant =
-            |name: &&'static str| Variant { name, tries: 0, good: false, content: Node::Unseen };
+        let variant = |name: &&'static str| Variant {
+            name,
+            written: None,
+            tries: 0,
+            good: false,
+            content: Node::Unseen,
+        };
         let new = || Node::Enum(variants.iter().map(variant).collect());
         self.enter(name, variants, new, |node, budget| hand_out(node, budget, visitor))
     }

@@ -79,6 +79,8 @@ pub(super) struct Offer {
     index: Cell<usize>,
     count: Cell<usize>,
     retries: Cell<bool>,
+    /// The name of the type that is made from the value.
+    pub receiver: Cell<&'static str>,
 }
 
 impl Offer {

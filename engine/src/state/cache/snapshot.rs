@@ -14,7 +14,7 @@ use crate::error::Result;
 const LOADED_AT_ONCE: usize = 1024;
 
 /// Copies entries into a checkpoint unchanged: the store has them in the same format.
-struct Unchanged;
+pub(crate) struct Unchanged;
 
 impl Transform for Unchanged {
     fn put(&mut self, into: &mut KeyedSection, key: &[u8], value: &[u8]) -> Result {

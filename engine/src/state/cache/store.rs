@@ -54,9 +54,9 @@ pub(crate) trait Transform: Send {
 }
 
 /// Streams all entries of a scan into a checkpoint.
-struct ScanStream {
-    scan: Box<dyn Scan>,
-    transform: Box<dyn Transform>,
+pub(crate) struct ScanStream {
+    pub scan: Box<dyn Scan>,
+    pub transform: Box<dyn Transform>,
 }
 
 impl EntryStream for ScanStream {

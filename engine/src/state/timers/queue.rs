@@ -6,8 +6,8 @@ use crate::checkpoint::backing_store::AccessPattern;
 use crate::checkpoint::codec::decode;
 use crate::checkpoint::stream::EntryStream;
 use crate::checkpoint::{
-    CheckpointedState, Entries, IncrementalSnapshot, Key, KeyedSection, OpenBacking, RestoredFiles,
-    stored_name,
+    CheckpointedState, Entries, EntryCodec, IncrementalSnapshot, Key, KeyedSection, Layout,
+    OpenBacking, RestoredFiles, stored_name,
 };
 use crate::error::Result;
 use crate::hash::key_hash;
@@ -89,6 +89,10 @@ impl<K: Key> TimerQueue<K> {
 impl<K: Key> CheckpointedState for TimerQueue<K> {
     fn types(&self) -> (&'static str, &'static str) {
         (stored_name::<K>(), "timer")
+    }
+
+    fn entry_codec(&self) -> Option<EntryCodec> {
+        Some(EntryCodec::of::<K, ()>(Layout::Timers))
     }
 
     fn start_snapshot(&mut self) -> Result {

@@ -10,6 +10,8 @@
 mod loading;
 mod snapshot;
 
+pub(crate) use self::snapshot::TimerFormat;
+
 use super::encoded::EncodedTimer;
 use super::unsorted::UnsortedTimers;
 use crate::checkpoint::Key;

@@ -7,8 +7,8 @@
 use super::{Pane, Panes, SavedPane, Timer};
 use crate::checkpoint::stream::EntryStream;
 use crate::checkpoint::{
-    CheckpointedState, Entries, IncrementalSnapshot, Key, KeyedSection, OpenBacking, RestoredFiles,
-    StateData, StateValue, StateVisitor, stored_name,
+    CheckpointedState, Entries, FoundEntries, IncrementalSnapshot, Key, KeyedSection, OpenBacking,
+    RestoredFiles, StateData, StateValue, StateVisitor, stored_name,
 };
 use crate::error::{Error, Result};
 use crate::hash::key_hash;
@@ -300,6 +300,12 @@ where
         (stored_name::<K>(), stored_name::<(C, S)>())
     }
 
+    fn find_entries(&mut self, found: &mut FoundEntries<'_>) -> Result {
+        self.table.find_for(found, &|found, key, panes| {
+            panes.iter().try_for_each(|pane| found.add(key, pane))
+        })
+    }
+
     fn start_snapshot(&mut self) -> Result {
         self.table.start_snapshot()
     }
@@ -356,7 +362,7 @@ where
         files: &RestoredFiles<'_>,
         image: &IncrementalSnapshot,
     ) -> Result<Box<dyn EntryStream>> {
-        let keys = self.table.read_files(files, image)?;
-        Ok(windows_of::<K, C, S>(keys))
+        // The restore splits the lists of windows, because only it knows the types that they were saved with.
+        self.table.read_files(files, image)
     }
 }

@@ -188,11 +188,14 @@ impl<K: Key, V: StateValue> SpilledSlices<K, V> {
         files: &RestoredFiles<'_>,
         image: &IncrementalSnapshot,
     ) -> Result<Box<dyn EntryStream>> {
-        // The markers in the files hold the first unfired window of each key group.
-        let sections =
-            SliceSections { unfired: i64::MIN, ahead: GroupsFired::new(), current: None };
-        self.behind.read_files(files, image, Box::new(sections))
+        self.behind.read_files(files, image, slices_in_files())
     }
+}
+
+/// Returns the transform from the entries of a store's files to those of slices in memory.
+pub(crate) fn slices_in_files() -> Box<dyn Transform> {
+    // The markers in the files hold the first unfired window of each key group.
+    Box::new(SliceSections { unfired: i64::MIN, ahead: GroupsFired::new(), current: None })
 }
 
 /// Groups entries by slice and writes each group as a section.

@@ -96,7 +96,7 @@ impl SpilledTimers {
 }
 
 /// Writes timers in the format that [`Timers`](crate::state::Timers) uses: time, registration, key.
-struct TimerFormat;
+pub(crate) struct TimerFormat;
 
 impl Transform for TimerFormat {
     fn put(&mut self, into: &mut KeyedSection, key: &[u8], number: &[u8]) -> Result {

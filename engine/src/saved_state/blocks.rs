@@ -1,0 +1,248 @@
+//! Reads one subtask's share of a saved state block by block, whatever form the checkpoint gives it.
+
+use super::OpenStore;
+use crate::checkpoint::backing_store::BackingStore;
+use crate::checkpoint::entry_type::RawEntry;
+use crate::checkpoint::handover::{change_names, earlier};
+use crate::checkpoint::snapshot::KeyGroupSnapshot;
+use crate::checkpoint::stream::{ENTRIES, EntryStream};
+use crate::checkpoint::{
+    CheckpointStorage, EntryType, FilesOrigin, IncrementalSnapshot, KeyedSection, Layout,
+    OperatorSnapshot, RestoredFiles, StateData, StateSnapshot,
+};
+use crate::error::{Error, Result};
+use crate::state::TimerFormat;
+use crate::state::cache::{ScanStream, Transform, Unchanged};
+use crate::window::slices_in_files;
+use std::collections::{HashSet, VecDeque};
+use std::sync::Arc;
+use xxhash_rust::xxh3::xxh3_128;
+
+/// The access to the files of a checkpoint.
+#[derive(Clone)]
+pub(super) struct Files {
+    pub storage: Arc<dyn CheckpointStorage>,
+    pub shared: FilesOrigin,
+    pub open_store: OpenStore,
+}
+
+/// Entries of one key group, or one element of a state without key groups.
+pub(super) struct Block {
+    pub group: u32,
+    pub entries: u64,
+    pub bytes: Vec<u8>,
+}
+
+impl Block {
+    pub fn count_entries(&self, entry_type: &EntryType) -> Result<u64> {
+        Ok(self.filter(entry_type, |_| Ok(true))?.entries)
+    }
+
+    /// Returns the entries for which `keeps` returns `true`.
+    pub fn filter(
+        &self,
+        entry_type: &EntryType,
+        mut keeps: impl FnMut(RawEntry<'_>) -> Result<bool>,
+    ) -> Result<Block> {
+        let mut kept = Block { group: self.group, entries: 0, bytes: Vec::new() };
+        entry_type.each(&self.bytes, &mut |entry| {
+            if keeps(entry)? {
+                kept.entries += 1;
+                entry_type.layout.write(entry, &mut kept.bytes)?;
+            }
+            Ok(())
+        })?;
+        Ok(kept)
+    }
+}
+
+/// The role of saved data in the checkpoints of a handover.
+#[derive(Clone, Copy)]
+enum Layer {
+    Changed,
+    Removed,
+    Whole,
+}
+
+/// Iterates over the blocks of a share. Newer changes come first, and hide the older entries of their keys.
+pub(super) struct Blocks {
+    files: Files,
+    /// Only changes and the files of a store need it.
+    entry_type: Option<EntryType>,
+    max_parallelism: u32,
+    layers: VecDeque<(Layer, StateData)>,
+    /// The number of blocks that were read from the first layer.
+    position: usize,
+    scan: Option<StoreScan>,
+    /// Hashes of the keys in newer layers.
+    hidden: HashSet<u128>,
+}
+
+impl Blocks {
+    pub fn new(
+        files: &Files,
+        operator: &OperatorSnapshot,
+        state: &StateSnapshot,
+        entry_type: Option<EntryType>,
+    ) -> Self {
+        let find = |name: String| operator.states.iter().find(|state| state.name == name);
+        let mut layers = VecDeque::new();
+        let mut name = state.name.clone();
+
+        while let [Some(changed), Some(removed)] = change_names(&name).map(find) {
+            layers.extend([
+                (Layer::Changed, changed.data.clone()),
+                (Layer::Removed, removed.data.clone()),
+            ]);
+            name = earlier(&name);
+        }
+        layers.push_back((Layer::Whole, state.data.clone()));
+
+        Blocks {
+            files: files.clone(),
+            entry_type,
+            max_parallelism: operator.max_parallelism,
+            layers,
+            position: 0,
+            scan: None,
+            hidden: HashSet::new(),
+        }
+    }
+
+    fn next_block(&mut self) -> Result<Option<Block>> {
+        while let Some(&(layer, _)) = self.layers.front() {
+            let Some(block) = self.read_layer()? else {
+                self.layers.pop_front();
+                self.position = 0;
+                continue;
+            };
+            self.position += 1;
+
+            let entry_type = || described(&self.entry_type);
+            let hidden = &mut self.hidden;
+            let mut hide = |entry: RawEntry<'_>| Ok(hidden.insert(xxh3_128(entry.key)));
+            match layer {
+                Layer::Changed => return block.filter(entry_type()?, hide).map(Some),
+                Layer::Removed => drop(block.filter(&entry_type()?.of_removed_keys(), &mut hide)?),
+                Layer::Whole if hidden.is_empty() => return Ok(Some(block)),
+                Layer::Whole => {
+                    return block
+                        .filter(entry_type()?, |entry| Ok(!hidden.contains(&xxh3_128(entry.key))))
+                        .map(Some);
+                }
+            }
+        }
+        Ok(None)
+    }
+
+    fn read_layer(&mut self) -> Result<Option<Block>> {
+        match &self.layers[0].1 {
+            StateData::Elements(elements) => Ok(elements.get(self.position).map(|bytes| Block {
+                group: 0,
+                entries: 1,
+                bytes: bytes.clone(),
+            })),
+            StateData::Stored(stored) => {
+                let Some(section) = stored.groups().nth(self.position) else {
+                    return Ok(None);
+                };
+                let bytes = section.read(&*self.files.storage).map_err(Error::user)?;
+                Ok(Some(Block {
+                    group: section.index.group,
+                    entries: section.index.entries,
+                    bytes,
+                }))
+            }
+            StateData::Files(image) if image.index.groups.is_some() => {
+                let entry_type = described(&self.entry_type)?;
+                let scan = match &mut self.scan {
+                    Some(scan) => scan,
+                    none => none.insert(StoreScan::open(
+                        &self.files,
+                        image,
+                        entry_type.layout,
+                        self.max_parallelism,
+                    )?),
+                };
+                scan.next_block(entry_type, self.max_parallelism)
+            }
+            StateData::Files(_) | StateData::Groups(_) | StateData::Streamed(_) => Ok(None),
+        }
+    }
+}
+
+fn described(entry_type: &Option<EntryType>) -> Result<&EntryType> {
+    entry_type.as_ref().ok_or_else(|| {
+        Error::user(
+            "the checkpoint doesn't describe all of its states; take a savepoint, and use that",
+        )
+    })
+}
+
+impl Iterator for Blocks {
+    type Item = Result<Block>;
+
+    fn next(&mut self) -> Option<Result<Block>> {
+        self.next_block().transpose()
+    }
+}
+
+/// A pass over the files of a backing store.
+struct StoreScan {
+    entries: ScanStream,
+    has_ended: bool,
+    groups: Vec<KeyGroupSnapshot>,
+    /// Owns the folder into which the files were copied.
+    _store: Box<dyn BackingStore>,
+}
+
+impl StoreScan {
+    fn open(
+        files: &Files,
+        image: &IncrementalSnapshot,
+        layout: Layout,
+        max_parallelism: u32,
+    ) -> Result<Self> {
+        let transform: Box<dyn Transform> = match layout {
+            Layout::Slices => slices_in_files(),
+            Layout::Timers => Box::new(TimerFormat),
+            Layout::Table | Layout::Panes | Layout::List => Box::new(Unchanged),
+        };
+
+        let mut store = (files.open_store)(max_parallelism)?;
+        let restored = RestoredFiles {
+            images: vec![image],
+            groups: 0..max_parallelism,
+            origin: Some(&files.shared),
+        };
+        let scan = store.scan_files(&restored, image)?;
+        Ok(StoreScan {
+            entries: ScanStream { scan, transform },
+            has_ended: false,
+            groups: Vec::new(),
+            _store: store,
+        })
+    }
+
+    fn next_block(
+        &mut self,
+        entry_type: &EntryType,
+        max_parallelism: u32,
+    ) -> Result<Option<Block>> {
+        while self.groups.is_empty() && !self.has_ended {
+            let mut section = KeyedSection::new(max_parallelism);
+            self.has_ended = self.entries.next(&mut section, ENTRIES)?;
+            self.groups = section.into_groups()?;
+        }
+        let Some(KeyGroupSnapshot { group, entries, bytes }) = self.groups.pop() else {
+            return Ok(None);
+        };
+
+        let mut block =
+            Block { group, entries, bytes: entry_type.split_stored(bytes.joined().into_owned())? };
+        if entry_type.layout == Layout::Panes {
+            block.entries = block.count_entries(entry_type)?;
+        }
+        Ok(Some(block))
+    }
+}
