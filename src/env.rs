@@ -17,6 +17,7 @@ use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::time::Duration;
 use submission::end_process;
 use tidegate_actors::cluster_client::MasterRole;
+use tidegate_actors::offline::create_savepoint;
 use tidegate_actors::remote::{Assignment, WorkerSettings, serve};
 use tidegate_actors::runner::{JobResult, LocalRunner, RunSettings, RunningJob};
 use tidegate_engine::api::{ActorGraph, DataStream, Upstream, from_source};
@@ -284,7 +285,7 @@ impl StreamEnv {
     /// # Ok::<(), Box<dyn std::error::Error>>(())
     /// ```
     pub fn once<E>(&self, action: impl FnOnce() -> Result<(), E>) -> Result<(), E> {
-        if has_assigned_role() || self.args.plan.is_some() {
+        if has_assigned_role() || self.args.plan.is_some() || self.new_savepoint().is_some() {
             return Ok(());
         }
         action()
@@ -306,6 +307,11 @@ impl StreamEnv {
     pub fn start(&self, name: &str) -> Result<RunningJob> {
         if self.args.is_command_line() {
             logging::install();
+        }
+        if self.new_savepoint().is_some() {
+            return Err(Error::user(
+                "could not write a new savepoint: this program calls `start`; call `execute` instead",
+            ));
         }
         let graph = self.graph(name)?;
 
@@ -354,14 +360,13 @@ impl StreamEnv {
                 PlanFormat::Json => stdout::print(format_args!("{}\n", plan.to_json())),
             };
             printed.map_err(stdout_error)?;
-            return Ok(JobResult {
-                job: name.to_owned(),
-                elapsed: Duration::ZERO,
-                subtasks: Vec::new(),
-                checkpoints: Default::default(),
-                savepoint: None,
-                metrics: Vec::new(),
-            });
+            return Ok(result_without_run(name, None));
+        }
+
+        if let Some(folder) = self.new_savepoint() {
+            let location = create_savepoint(&self.graph(name)?, folder.as_ref())?;
+            stdout::print(format_args!("savepoint: {location}\n")).map_err(stdout_error)?;
+            return Ok(result_without_run(name, Some(location)));
         }
 
         // Processes that the cluster starts don't have this argument.
@@ -381,6 +386,10 @@ impl StreamEnv {
         Ok(result)
     }
 
+    fn new_savepoint(&self) -> Option<String> {
+        if self.args.is_command_line() { later_options::new_savepoint() } else { None }
+    }
+
     /// Returns the runner for a job, whose checkpoints go into a folder named after it.
     fn runner(&self, name: &str) -> Result<LocalRunner> {
         let mut run = self.run.clone();
@@ -398,6 +407,17 @@ impl StreamEnv {
         }
 
         Ok(LocalRunner::new(run))
+    }
+}
+
+fn result_without_run(job: &str, savepoint: Option<String>) -> JobResult {
+    JobResult {
+        job: job.to_owned(),
+        elapsed: Duration::ZERO,
+        subtasks: Vec::new(),
+        checkpoints: Default::default(),
+        savepoint,
+        metrics: Vec::new(),
     }
 }
 

@@ -5,3 +5,4 @@ pub mod coordinator;
 pub(crate) mod fencing;
 pub mod handover;
 pub mod ledger;
+pub mod offline;

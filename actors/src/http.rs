@@ -15,6 +15,7 @@
 //! | `.../events` | the events after number `after` |
 //! | `.../checkpoints` | the latest checkpoints with the times of each subtask |
 //! | `.../edges/{edge}/records` | a sample of the records on the edge, and its most frequent keys |
+//! | `.../state`, `.../state/{uid}/{name}` | all states; the entries of a `key` in one of them, or any `limit` entries |
 //! | `.../observe` | the raw counters of all subtasks |
 //! | `/tidegate/v1/internal/masters/{job}/checkpoints/{id}` | on a cluster, a checkpoint for another region |
 //!
@@ -30,6 +31,7 @@ mod head;
 mod job;
 mod page;
 mod routes;
+mod state;
 mod subtasks;
 
 pub use crate::monitoring::job_report::{JobDescription, JobEdge, JobEntry};
@@ -37,6 +39,7 @@ pub use guard::{ForeignPage, has_token, header_text};
 pub use head::end_stream_of_head;
 pub use page::{is_page, routes as page_routes};
 pub use routes::{KeyShare, RecordSample};
+pub use state::{StateDescription, StateEntries};
 pub use subtasks::{ChosenSubtasks, SubtaskSpread};
 
 use crate::monitoring::telemetry::Telemetry;
@@ -169,6 +172,7 @@ impl HttpSocket {
             App::new()
                 .app_data(web::Data::new(telemetry.clone()))
                 .app_data(web::Data::new(guard.clone()))
+                .app_data(web::Data::new(state::KnownStates::default()))
                 .wrap_fn(move |request, service| {
                     let answer = match checked.reject(&request) {
                         Some(response) => {

@@ -11,6 +11,7 @@ pub mod pace;
 pub mod progress;
 pub(crate) mod ranges;
 pub mod recorder;
+pub(crate) mod state_queries;
 pub mod telemetry;
 #[cfg(feature = "otel")]
 pub(crate) mod traces;

@@ -7,6 +7,7 @@ mod hold;
 pub mod memory;
 mod outbox;
 mod preloaded;
+pub(crate) mod queries;
 mod rest;
 pub mod snapshots;
 

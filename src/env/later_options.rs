@@ -9,9 +9,10 @@ pub(super) const UPGRADE: &str = "--job-upgrade";
 /// Starts a job without the state of its predecessor.
 pub(super) const WITHOUT_STATE: &str = "--job-without-state";
 const REWIND: &str = "--job-rewind-event-time";
+const NEW_SAVEPOINT: &str = "--job-new-savepoint";
 
 /// Describes the options, so that clap accepts and checks them.
-pub(super) fn all() -> [Arg; 3] {
+pub(super) fn all() -> [Arg; 4] {
     let option = |id, name: &'static str| Arg::new(id).long(name.trim_start_matches('-'));
     [
         option("job_upgrade", UPGRADE)
@@ -28,6 +29,11 @@ pub(super) fn all() -> [Arg; 3] {
             .value_name("TIME")
             .value_parser(parse_time)
             .help("Set restored event time back to this time, once: 2026-03-01T12:00:00Z, or milliseconds since 1970"),
+        option("job_new_savepoint", NEW_SAVEPOINT)
+            .value_name("DIR")
+            .value_parser(NonEmptyStringValueParser::new())
+            .conflicts_with_all(["restore", "jobmanager", "plan"])
+            .help("Don't run, but write a savepoint with all states, still empty, for `tidegate state import` to fill"),
     ]
 }
 
@@ -42,6 +48,11 @@ pub(super) fn starts_without_state() -> bool {
 
 pub(super) fn rewound_event_time() -> Option<Timestamp> {
     parse_time(&value_of(REWIND)?).ok()
+}
+
+/// Returns the folder of the empty savepoint that the program writes instead of running.
+pub(super) fn new_savepoint() -> Option<String> {
+    value_of(NEW_SAVEPOINT)
 }
 
 fn options() -> impl Iterator<Item = String> {

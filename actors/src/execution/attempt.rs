@@ -123,6 +123,7 @@ impl Attempts<'_> {
         let mut attempt = self.create_actors(number, state.checkpoint(), checkpoints);
         self.control.set_actors(number, attempt.supervisor.clone(), attempt.coordinator.clone());
         self.build_subtasks(&attempt, state);
+        self.telemetry.live.state().direct_to(attempt.directory.clone());
         let controller = self.start_controller(&attempt.directory);
 
         if let Some(ownership) = ownership {

@@ -3,7 +3,7 @@
 use super::guard::Guard;
 use super::head::get;
 use super::job::{CURRENT, job_not_found, of_job};
-use super::subtasks;
+use super::{state, subtasks};
 use crate::monitoring::figures::JobFigures;
 use crate::monitoring::flink_metrics::flink_samples;
 use crate::monitoring::job_report::{JobDescription, JobEntry, JobReport};
@@ -107,6 +107,8 @@ pub(super) fn routes(config: &mut web::ServiceConfig) {
                 .route("/events", get().to(events))
                 .route("/checkpoints", get().to(checkpoints))
                 .route("/observe", get().to(observe))
+                .route("/state", get().to(state::list))
+                .route("/state/{uid}/{name}", get().to(state::entries))
                 .route("/edges/{edge}/records", get().to(sample)),
         );
 }

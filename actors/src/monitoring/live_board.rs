@@ -1,6 +1,7 @@
 //! Keeps the metrics of the last ten minutes, and publishes those of each second.
 
 use crate::monitoring::figures::{JobFigures, SubtaskFigures};
+use crate::monitoring::state_queries::StateQueries;
 use std::collections::VecDeque;
 use std::sync::Arc;
 use tidegate_engine::sync::Mutex;
@@ -16,6 +17,7 @@ const MAX_ROWS: usize = 150_000;
 pub struct LiveBoard {
     latest: Arc<watch::Sender<Arc<JobFigures>>>,
     kept: Arc<Mutex<Kept>>,
+    state: StateQueries,
 }
 
 #[derive(Debug, Default)]
@@ -27,7 +29,11 @@ struct Kept {
 
 impl Default for LiveBoard {
     fn default() -> Self {
-        LiveBoard { latest: Arc::new(watch::Sender::default()), kept: Arc::default() }
+        LiveBoard {
+            latest: Arc::new(watch::Sender::default()),
+            kept: Arc::default(),
+            state: StateQueries::default(),
+        }
     }
 }
 
@@ -45,6 +51,11 @@ impl LiveBoard {
     /// Returns the number of receivers.
     pub(crate) fn readers(&self) -> usize {
         self.latest.receiver_count()
+    }
+
+    /// Returns the way to the state of the running subtasks.
+    pub(crate) fn state(&self) -> &StateQueries {
+        &self.state
     }
 
     /// Returns the metrics of the last ten minutes, oldest first.

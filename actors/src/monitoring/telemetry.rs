@@ -41,6 +41,12 @@ impl CheckpointBoard {
         self.0.lock().history.clone()
     }
 
+    /// Returns the number of the checkpoint to which a failure would set the job back.
+    pub(crate) fn recovery_point(&self) -> Option<u64> {
+        let latest = &self.0.lock().history.latest;
+        latest.completed.as_ref().map(|completed| completed.id).max(latest.restored).map(|id| id.0)
+    }
+
     /// Returns the checkpoints that other regions may copy.
     pub(crate) fn export(&self) -> Option<CheckpointExport> {
         self.0.lock().export.clone()

@@ -9,9 +9,11 @@ use serde::{Deserialize, Serialize};
 use std::collections::HashMap;
 use std::net::SocketAddr;
 use std::path::Path;
+use std::sync::Arc;
 use tidegate_engine::build::Begun;
 use tidegate_engine::channel::WireBarrier;
 use tidegate_engine::checkpoint::codec::{decode, encode_into};
+use tidegate_engine::checkpoint::lookup::{StateAnswer, StateQuery};
 use tidegate_engine::checkpoint::{HandoverNotice, Notice, Rehearsal};
 use tidegate_engine::error::{Error, Result};
 use tidegate_engine::graph::{JobGraph, TaskId};
@@ -50,6 +52,8 @@ pub(crate) enum ToWorker {
     SampleRecords { edge: u32, producer: u32, records: u32 },
     /// Records a flame graph of one of the worker's threads.
     TakeFlameGraph(FlameGraphRequest),
+    /// Asks a subtask about its state.
+    ReadState { id: u64, task: TaskId, subtask: u32, query: Arc<StateQuery> },
     /// Sets the lowest watermark that each alignment group has in the other workers.
     AlignWatermarks(Vec<(String, Timestamp)>),
     /// Exits, because the job has ended.
@@ -189,6 +193,8 @@ pub(crate) enum ToMaster {
     Metrics(Vec<MetricSample>),
     /// The flame graph that the master has requested, or the reason for its failure.
     FlameGraph(Result<FlameGraph, String>),
+    /// The answer to [`ToWorker::ReadState`]; `None` if the subtask doesn't run.
+    State { id: u64, answer: Option<StateAnswer> },
 }
 
 /// The metrics of a worker.

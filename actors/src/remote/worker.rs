@@ -19,6 +19,8 @@ use crate::network::protocol::{
     Hello, Storages, ToMaster, ToWorker, VERSION, WireOrder, decode_control, encode_control,
 };
 use crate::state_backend::StateBoard;
+use crate::subtask::SubtaskActor;
+use crate::subtask::queries::ReadState;
 use crate::system::memory_use::MemoryUse;
 use crate::system::threads::SubtaskThreads;
 use crate::system::{ports, program};
@@ -38,6 +40,7 @@ use tidegate_engine::graph::{JobGraph, TaskId};
 use tidegate_engine::job::Job;
 use tidegate_engine::metrics::MetricRegistry;
 use tidegate_engine::observe::JobStats;
+use tokio::sync::oneshot;
 
 /// The time for which a worker tries to reach its master, whose machine may be unreachable for a while.
 const MASTER_RETRY_TIME: Duration = Duration::from_secs(60);
@@ -180,6 +183,17 @@ impl Worker {
                 }
             }
             ToWorker::TakeFlameGraph(request) => self.take_flame_graph(request, master.clone()),
+            ToWorker::ReadState { id, task, subtask, query } => {
+                let (reply, answer) = oneshot::channel();
+                if let Some(subtask) = self.subtask(task, subtask) {
+                    subtask.do_send(ReadState { query, reply });
+                }
+
+                let master = master.clone();
+                actix_rt::spawn(async move {
+                    send(&master, &ToMaster::State { id, answer: answer.await.ok() })
+                });
+            }
             ToWorker::AlignWatermarks(others) => {
                 for (group, lowest) in others {
                     self.stats.alignment.set_others(&group, lowest);
@@ -194,12 +208,14 @@ impl Worker {
     /// Sends an order to one of this worker's subtasks.
     fn forward_order(&self, task: TaskId, subtask: u32, order: WireOrder) -> Result {
         let order = self.storages.borrow_mut().decode_order(order)?;
-        let running = self.running.borrow();
-        let subtasks = running.as_ref().map(|running| &running.shared.directory);
-        if let Some(subtask) = subtasks.and_then(|subtasks| subtasks.local(task, subtask)) {
+        if let Some(subtask) = self.subtask(task, subtask) {
             subtask.do_send(order);
         }
         Ok(())
+    }
+
+    fn subtask(&self, task: TaskId, number: u32) -> Option<Addr<SubtaskActor>> {
+        self.running.borrow().as_ref()?.shared.directory.local(task, number)
     }
 
     fn take_flame_graph(&self, request: FlameGraphRequest, master: Link) {

@@ -222,7 +222,7 @@ async fn send(
 pub(super) fn relay(answer: reqwest::Response) -> HttpResponse {
     let status = StatusCode::from_u16(answer.status().as_u16());
     let mut response = HttpResponse::build(status.unwrap_or(StatusCode::BAD_GATEWAY));
-    for name in ["content-type", IGNORED_SETTINGS] {
+    for name in ["content-type", "retry-after", IGNORED_SETTINGS] {
         if let Some(value) = answer.headers().get(name) {
             response.insert_header((name, value.as_bytes()));
         }

@@ -16,9 +16,11 @@ const OPTIONS: [&str; 4] = [
     "/jobs/{id}/vertices/{vertex}/metrics?get=0.numRecordsIn",
 ];
 
-/// Routes that nobody can ask in passing: one ends the job, one takes long, one needs the job's permission, and the others need an
+/// Routes that nobody can ask in passing: one ends the job, one takes long, three need the job's permission, and the others need an
 /// order or a program.
-const LEFT_OUT: [&str; 9] = [
+const LEFT_OUT: [&str; 11] = [
+    "/tidegate/v1/jobs/{job}/state",
+    "/tidegate/v1/jobs/{job}/state/{uid}/{name}",
     "/tidegate/v1/jobs/{job}/subtasks/{subtask}/flame-graph",
     "/tidegate/v1/jobs/{job}/edges/{edge}/records",
     "/jobs/{id}/yarn-cancel",

@@ -80,7 +80,7 @@ impl Found {
 pub(crate) fn run(command: &CheckpointCommand) -> Result<Report, CheckpointError> {
     match command {
         CheckpointCommand::List(args) => list(&find(&args.folder)?, args.json),
-        CheckpointCommand::Inspect(args) => inspect(find(&args.folder)?, args),
+        CheckpointCommand::Inspect(args) => inspect(args),
         CheckpointCommand::Verify(args) => verify(&find(&args.folder)?, args.json),
         CheckpointCommand::Sweep(order) => sweep::run(order),
     }
@@ -111,6 +111,12 @@ fn find(folder: &Path) -> Result<Vec<Found>, CheckpointError> {
         return Err(CheckpointError::NoCheckpoint { location: folder.display().to_string() });
     }
     Ok(all)
+}
+
+/// Returns the checkpoint in a folder, or the newest complete one below it.
+pub(crate) fn newest(folder: &Path) -> Result<Found, CheckpointError> {
+    let complete = find(folder)?.into_iter().rfind(|found| found.listed.complete);
+    complete.ok_or_else(|| CheckpointError::NoCheckpoint { location: folder.display().to_string() })
 }
 
 fn of_storage(storage: &Storage) -> Result<Vec<Found>, CheckpointError> {
@@ -212,10 +218,8 @@ fn list(all: &[Found], as_json: bool) -> Result<Report, CheckpointError> {
     Ok(Report { text, good: true })
 }
 
-fn inspect(all: Vec<Found>, args: &LocationArgs) -> Result<Report, CheckpointError> {
-    let Some(found) = all.into_iter().rfind(|found| found.listed.complete) else {
-        return Err(CheckpointError::NoCheckpoint { location: args.folder.display().to_string() });
-    };
+fn inspect(args: &LocationArgs) -> Result<Report, CheckpointError> {
+    let found = newest(&args.folder)?;
 
     let metadata = found.metadata()?;
     let text = if args.json {

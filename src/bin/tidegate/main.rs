@@ -9,6 +9,7 @@ mod info;
 mod local_path;
 mod new;
 mod rocksdb;
+mod state;
 mod table;
 mod top;
 
@@ -34,6 +35,9 @@ enum Command {
     /// Take a checkpoint of a job on a cluster, or inspect stored checkpoints and savepoints
     #[command(args_conflicts_with_subcommands = true, arg_required_else_help = true)]
     Checkpoint(CheckpointArgs),
+    /// Read the state of a savepoint or a running job, and write a savepoint with other state
+    #[command(subcommand)]
+    State(state::StateCommand),
     /// List, show and retry the records that a job could not process
     #[command(subcommand)]
     DeadLetters(dead_letters::DeadLettersCommand),
@@ -134,6 +138,7 @@ fn main() -> ExitCode {
                 end::<String>(Err("no job given; `tidegate list` shows their ids".to_owned()))
             }
         },
+        Command::State(command) => end(state::run(&command)),
         Command::DeadLetters(command) => end(dead_letters::run(&command)),
         Command::Top(arguments) => end(top::run(&arguments).map(|()| String::new())),
         Command::Run(arguments) => match cluster::run(&arguments) {

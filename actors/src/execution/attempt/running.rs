@@ -245,6 +245,7 @@ impl Attempts<'_> {
             Outcome::failed(Error::internal("the supervisor ended without an outcome"))
         });
         controller.do_send(Kill);
+        self.telemetry.live.state().direct_to(SubtaskAddresses::default());
         self.control.reject_savepoints();
 
         // A pending publication may still succeed, and the next attempt must start from that checkpoint.

@@ -234,6 +234,7 @@ impl WorkerConnection {
             ToMaster::Metrics(samples) => {
                 current.telemetry.workers.set_metrics(self.worker, samples);
             }
+            ToMaster::State { id, answer } => current.telemetry.live.state().complete(id, answer),
             ToMaster::FlameGraph(answer) => {
                 current.telemetry.workers.set_flame_graph(self.worker, answer);
             }

@@ -23,7 +23,9 @@ use std::time::Duration;
 use tidegate_actors::cluster_client::{JobEnd, JobReport, JobSpec, OrderAction};
 use tidegate_actors::figures::JobFigures;
 use tidegate_actors::flame_graph::FlameGraph;
-use tidegate_actors::http::{ChosenSubtasks, JobDescription, RecordSample};
+use tidegate_actors::http::{
+    ChosenSubtasks, JobDescription, RecordSample, StateDescription, StateEntries,
+};
 use tidegate_actors::journal::{JobEvent, JobRestart, JobStatus};
 use tidegate_actors::telemetry::Observation;
 use tidegate_engine::checkpoint::CheckpointHistory;
@@ -148,6 +150,18 @@ pub(crate) const ROUTES: &[Entry] = &[
         |r| r.to(forward_to_master),
     )
     .answers::<RecordSample>(),
+    get(
+        "/tidegate/v1/jobs/{job}/state",
+        "Lists the states with their types, if the job allows it",
+        |r| r.to(forward_state_query),
+    )
+    .answers::<Vec<StateDescription>>(),
+    get(
+        "/tidegate/v1/jobs/{job}/state/{uid}/{name}",
+        "Returns the entries of a `key` in a state, or any `limit` entries, if the job allows it",
+        |r| r.to(forward_state_query),
+    )
+    .answers::<StateEntries>(),
 ];
 
 /// A job in the list of jobs.
@@ -375,6 +389,18 @@ async fn forward_to_master(request: HttpRequest, manager: Data<JobManager>) -> A
     let timeout =
         if path.ends_with("/flame-graph") { FLAME_GRAPH_TIMEOUT } else { RESPONSE_TIMEOUT };
     Ok(relay(start_response(request, &id, timeout).await?))
+}
+
+/// Programs ask for state while the job restarts or is handed over, and must be able to tell that from an unknown job.
+async fn forward_state_query(request: HttpRequest, manager: Data<JobManager>) -> Answer {
+    let (_, job) = find(&manager, request.match_info().get("job").unwrap_or_default())?;
+
+    match forward_to_master(request, manager).await {
+        Err(Failure::Missing(reason)) if job.end.is_none() => {
+            Ok(HttpResponse::ServiceUnavailable().insert_header(("retry-after", 1)).body(reason))
+        }
+        answer => answer,
+    }
 }
 
 /// Returns the answer to a request from the last report of a job; `None` if the report doesn't have it.

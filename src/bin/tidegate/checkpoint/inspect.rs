@@ -2,6 +2,7 @@
 
 use crate::table::{Table, bytes};
 use std::collections::BTreeMap;
+use tidegate::engine::checkpoint::entry_type::TYPES;
 use tidegate::engine::checkpoint::index::{DataIndex, OperatorIndex, StateIndex};
 use tidegate::engine::checkpoint::schema::paths_only;
 use tidegate::engine::checkpoint::{BarrierKind, CheckpointMetadata, SPLITS, StateKind};
@@ -96,7 +97,7 @@ fn states(metadata: &CheckpointMetadata) -> Table {
 
     let mut by_name: BTreeMap<(&str, &str), Vec<&StateIndex>> = BTreeMap::new();
     for operator in all_operators(metadata) {
-        for state in &operator.states {
+        for state in operator.states.iter().filter(|state| state.name != TYPES) {
             by_name.entry((&operator.uid, &state.name)).or_default().push(state);
         }
     }

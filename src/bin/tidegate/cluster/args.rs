@@ -43,7 +43,7 @@ impl ClusterArgs {
     }
 
     /// Returns a client for the cluster.
-    pub(super) fn managers(&self) -> Result<JobManagers, CallError> {
+    pub(crate) fn managers(&self) -> Result<JobManagers, CallError> {
         let config = Config::load().map_err(super::failed)?;
         config.jobmanagers(&self.url(&config)).map(JobManagers::for_command).map_err(super::failed)
     }

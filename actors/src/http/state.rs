@@ -1,0 +1,195 @@
+//! Answers requests about the state of a running job.
+
+use super::guard::Guard;
+use super::job::{CURRENT, job_not_found};
+use crate::monitoring::telemetry::Telemetry;
+use actix_web::http::header;
+use actix_web::web::{Data, Path, Query};
+use actix_web::{HttpResponse, HttpResponseBuilder};
+use serde::{Deserialize, Serialize};
+use serde_json::value::RawValue;
+use std::fmt::Display;
+use tidegate_engine::checkpoint::lookup::{StateAnswer, StateQuery};
+use tidegate_engine::checkpoint::schema::parse_key;
+use tidegate_engine::error::{Error, Result};
+use tidegate_engine::graph::TaskId;
+use tidegate_engine::saved_state::Rows;
+use tokio::sync::OnceCell;
+
+const DEFAULT_ENTRIES: usize = 100;
+const MAX_ENTRIES: usize = 1000;
+
+/// A state of a running job.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+pub struct StateDescription {
+    /// The uid of its operator.
+    pub operator: String,
+    /// Its name.
+    pub state: String,
+    /// The type of its keys; `null` for a list.
+    pub key: Option<String>,
+    /// The type of its values.
+    pub value: String,
+}
+
+/// Entries of a state, as they are now.
+#[derive(Debug, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+pub struct StateEntries {
+    /// The newest complete checkpoint. A failure may undo what came after it.
+    pub checkpoint: Option<u64>,
+    /// Objects with `key` and `value`, and with the times of a window.
+    #[cfg_attr(feature = "schema", schemars(with = "Vec<serde_json::Value>"))]
+    pub entries: Vec<Box<RawValue>>,
+    /// `true` if entries were left out.
+    pub more: bool,
+}
+
+#[derive(Deserialize)]
+pub(super) struct Selection {
+    key: Option<String>,
+    limit: Option<usize>,
+}
+
+/// The states of the job, once its subtasks have named them.
+#[derive(Default)]
+pub(super) struct KnownStates(OnceCell<Vec<KnownState>>);
+
+struct KnownState {
+    description: StateDescription,
+    task: TaskId,
+    rows: Rows,
+}
+
+impl KnownStates {
+    /// Returns the states, or the response that refuses a request for them.
+    async fn get(
+        &self,
+        job: &str,
+        telemetry: &Telemetry,
+        guard: &Guard,
+    ) -> Result<&[KnownState], HttpResponse> {
+        if job != CURRENT && job != telemetry.id {
+            return Err(job_not_found(job));
+        }
+        if !guard.show_records {
+            return Err(HttpResponse::Forbidden().body(
+                "state may contain confidential data; start the job with --show-records to show it to all readers of the \
+                 dashboard\n",
+            ));
+        }
+
+        let states = self
+            .0
+            .get_or_try_init(|| async { ask_for_states(telemetry).await.ok_or_else(unavailable) });
+        Ok(states.await?)
+    }
+}
+
+async fn ask_for_states(telemetry: &Telemetry) -> Option<Vec<KnownState>> {
+    let parameters = telemetry.job.saved_parameters();
+    let mut states = Vec::new();
+
+    for task in telemetry.job.task_ids() {
+        // The first subtask has all operators of its task.
+        let answer = telemetry.live.state().ask(task, 1, StateQuery::Types).await?.pop()?;
+
+        for (operator, state, entry_type) in answer.types {
+            let value = entry_type.value.to_string();
+            let rows = Rows::new(entry_type, parameters.get(&operator));
+            let key = rows.key_shape().ok().map(ToString::to_string);
+            states.push(KnownState {
+                description: StateDescription { operator, state, key, value },
+                task,
+                rows,
+            });
+        }
+    }
+    Some(states)
+}
+
+fn unavailable() -> HttpResponse {
+    HttpResponse::ServiceUnavailable()
+        .insert_header((header::RETRY_AFTER, 1))
+        .body("could not read the state: a subtask is starting, has ended, or waits for room for its output; try again\n")
+}
+
+pub(super) async fn list(
+    job: Path<String>,
+    known: Data<KnownStates>,
+    telemetry: Data<Telemetry>,
+    guard: Data<Guard>,
+) -> HttpResponse {
+    match known.get(&job, &telemetry, &guard).await {
+        Ok(states) => HttpResponse::Ok()
+            .json(states.iter().map(|state| &state.description).collect::<Vec<_>>()),
+        Err(refusal) => refusal,
+    }
+}
+
+pub(super) async fn entries(
+    path: Path<(String, String, String)>,
+    Query(Selection { key, limit }): Query<Selection>,
+    known: Data<KnownStates>,
+    telemetry: Data<Telemetry>,
+    guard: Data<Guard>,
+) -> HttpResponse {
+    let (job, uid, name) = path.into_inner();
+    let states = match known.get(&job, &telemetry, &guard).await {
+        Ok(states) => states,
+        Err(refusal) => return refusal,
+    };
+    let Some(state) = states
+        .iter()
+        .find(|known| known.description.operator == uid && known.description.state == name)
+    else {
+        return text(
+            HttpResponse::NotFound(),
+            format_args!("state '{uid}/{name}' not found; /tidegate/v1/jobs/{job}/state lists all"),
+        );
+    };
+
+    if let Some(key) = &key
+        && let Err(error) = state.rows.key_shape().and_then(|shape| Ok(parse_key(key, shape)?))
+    {
+        return text(HttpResponse::BadRequest(), error);
+    }
+
+    // Read first: the answer may be newer than this checkpoint, but never older.
+    let checkpoint = telemetry.checkpoints.recovery_point();
+    let limit =
+        limit.unwrap_or(if key.is_some() { MAX_ENTRIES } else { DEFAULT_ENTRIES }).min(MAX_ENTRIES);
+    let subtasks = telemetry.job.tasks[state.task.0 as usize].parallelism;
+    let query = StateQuery::Entries { uid, state: name, key, limit };
+    let Some(answers) = telemetry.live.state().ask(state.task, subtasks, query).await else {
+        return unavailable();
+    };
+
+    let more = answers.iter().any(|answer| answer.has_more)
+        || answers.iter().map(|answer| answer.entries.len()).sum::<usize>() > limit;
+    match rows_of(&answers, &state.rows, limit) {
+        Ok(entries) => HttpResponse::Ok().json(StateEntries { checkpoint, entries, more }),
+        Err(error) => text(HttpResponse::BadRequest(), error),
+    }
+}
+
+/// Such messages repeat parts of the request, which a browser must not treat as markup.
+fn text(mut response: HttpResponseBuilder, message: impl Display) -> HttpResponse {
+    response.content_type("text/plain; charset=utf-8").body(format!("{message}\n"))
+}
+
+fn rows_of(answers: &[StateAnswer], rows: &Rows, limit: usize) -> Result<Vec<Box<RawValue>>> {
+    if let Some(problem) = answers.iter().find_map(|answer| answer.problem.as_ref()) {
+        return Err(Error::user(problem));
+    }
+
+    let entries = answers.iter().flat_map(|answer| &answer.entries).take(limit);
+    entries
+        .map(|stored| {
+            let mut json = Vec::new();
+            rows.entry_type().each(stored, &mut |entry| rows.write_json(entry, &mut json))?;
+            serde_json::from_slice(&json).map_err(Error::internal)
+        })
+        .collect()
+}

@@ -1,0 +1,137 @@
+//! Rows as cells of CSV. Each field of a struct or tuple has a column, such as `value.count`; other nested values are JSON.
+//!
+//! Text that a spreadsheet would run as a formula gets an apostrophe, which an import removes again.
+
+use std::borrow::Cow;
+use std::path::Path;
+use tidegate::engine::checkpoint::schema::{
+    Input, Matched, Mismatch, Nested, Shape, from_json, to_json,
+};
+
+const FORMULA_STARTS: [char; 6] = ['=', '+', '-', '@', '\t', '\r'];
+
+pub(super) fn is_csv(file: &Path) -> bool {
+    file.extension().is_some_and(|extension| extension.eq_ignore_ascii_case("csv"))
+}
+
+/// Returns the name of each column, and `true` if an import needs it.
+pub(super) fn names(row: &Shape) -> Vec<(String, bool)> {
+    let parts: Vec<(String, &Shape)> = match row {
+        Shape::Struct(fields) => fields.iter().map(|(name, field)| (name.clone(), field)).collect(),
+        Shape::Tuple(parts) => {
+            parts.iter().enumerate().map(|(index, part)| (index.to_string(), part)).collect()
+        }
+        cell => return vec![(String::new(), !matches!(cell, Shape::Optional(_) | Shape::Unit))],
+    };
+
+    let mut all = Vec::new();
+    for (outer, part) in parts {
+        for (inner, is_needed) in names(part) {
+            all.push((
+                if inner.is_empty() { outer.clone() } else { format!("{outer}.{inner}") },
+                is_needed,
+            ));
+        }
+    }
+    all
+}
+
+/// Visits the shape of each column.
+fn each(at: Nested<'_>, visit: &mut dyn FnMut(Nested<'_>) -> Matched) -> Matched {
+    match at.shape {
+        Shape::Struct(fields) => fields.iter().try_for_each(|(name, field)| {
+            each(at.enter(field)?, visit).map_err(|error| error.within(name))
+        }),
+        Shape::Tuple(parts) => parts.iter().try_for_each(|part| each(at.enter(part)?, visit)),
+        _ => visit(at),
+    }
+}
+
+/// Calls `add` with each cell of a stored row.
+pub(super) fn to_cells(row: &[u8], shape: &Shape, add: &mut dyn FnMut(&[u8])) -> Matched {
+    let mut input = Input(row);
+    let mut json = Vec::new();
+
+    each(shape.into(), &mut |column| {
+        json.clear();
+        to_json(&mut input, column, &mut json)?;
+
+        match &json[..] {
+            b"null" => add(b""),
+            [b'"', ..] => {
+                let mut text: String = serde_json::from_slice(&json).map_err(Mismatch::new)?;
+                if needs_apostrophe(&text, column.shape) {
+                    text.insert(0, '\'');
+                }
+                add(text.as_bytes());
+            }
+            other => add(other),
+        }
+        Ok(())
+    })
+}
+
+/// Returns the stored row that has these cells.
+pub(super) fn from_cells<'a>(
+    mut cells: impl Iterator<Item = &'a str>,
+    shape: &Shape,
+) -> Matched<Vec<u8>> {
+    let mut row = Vec::new();
+    each(shape.into(), &mut |column| {
+        from_json(&json_of(cells.next().unwrap_or_default(), column.shape), column, &mut row)
+    })?;
+    Ok(row)
+}
+
+/// An apostrophe also tells empty text from `None`. Text that only looks protected gets one more, so nothing is ambiguous.
+fn needs_apostrophe(text: &str, column: &Shape) -> bool {
+    let bare = text.trim_start_matches('\'');
+    bare.starts_with(FORMULA_STARTS) || bare.is_empty() && matches!(column, Shape::Optional(_))
+}
+
+fn json_of<'a>(cell: &'a str, column: &Shape) -> Cow<'a, str> {
+    let content = match column {
+        Shape::Optional(_) | Shape::Unit if cell.is_empty() => return "null".into(),
+        Shape::Optional(inner) => inner,
+        other => other,
+    };
+    let text =
+        cell.strip_prefix('\'').filter(|text| needs_apostrophe(text, column)).unwrap_or(cell);
+
+    let quoted = |text: &str| serde_json::Value::from(text).to_string().into();
+    match content {
+        Shape::Text | Shape::Char | Shape::Bytes => quoted(text),
+        Shape::Enum(_) if !text.starts_with('{') => quoted(text),
+        Shape::Time if text.trim().parse::<i64>().is_err() => quoted(text.trim()),
+        // Spreadsheets write TRUE.
+        Shape::Bool => text.to_lowercase().into(),
+        _ => text.into(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use tidegate::engine::checkpoint::codec::encode;
+
+    #[test]
+    fn no_text_becomes_a_formula_and_each_comes_back() {
+        let shape = Shape::of::<(String, Option<String>, Option<String>, i64)>();
+
+        for text in [
+            "=1+1", "'=1", "''=", "'", "''", "", "'tis", "-", "@a", "+49 30", "\t=", "null", "7",
+            "a\"b\n",
+        ] {
+            let row = encode(&(text, Some(text), None::<&str>, -1_i64)).unwrap();
+            let mut cells = Vec::new();
+            to_cells(&row, shape, &mut |cell| {
+                cells.push(String::from_utf8(cell.to_vec()).unwrap())
+            })
+            .unwrap();
+
+            assert!(!cells[..2].iter().any(|cell| cell.starts_with(FORMULA_STARTS)), "{cells:?}");
+            assert_eq!(cells[2..], ["", "-1"]);
+            assert_eq!(from_cells(cells.iter().map(String::as_str), shape).unwrap(), row, "{text}");
+        }
+    }
+}
