@@ -4,6 +4,7 @@
 //! with a marker, which makes a repeated commit harmless.
 
 mod budget;
+mod changes;
 mod columns;
 mod connection;
 mod deadline;
@@ -23,6 +24,8 @@ mod transactions;
 mod trial;
 mod value;
 
+pub use changes::PostgresChangeSink;
+
 use crate::transactional::{Transactional, TransactionalWriter};
 use budget::RowBudget;
 use connection::Connection;
@@ -41,7 +44,7 @@ use tidegate_engine::checkpoint::{StateParameters, codec};
 use tidegate_engine::error::{Error, Result};
 use tidegate_engine::sink::{JobRun, LockContext, OutputLock, RecoveryContext, Sink};
 use tidegate_engine::sync::Mutex;
-use transactions::{Rows, Target};
+use transactions::{Encode, Rows, Target, encode_row};
 
 /// Silence after which the system probes if the server is still reachable.
 const KEEPALIVE_IDLE: Duration = Duration::from_secs(10);
@@ -208,6 +211,31 @@ impl<T: Serialize + DeserializeOwned> PostgresSink<T> {
         }
         Ok(Target { table: table.clone(), columns, key: self.key.clone() })
     }
+
+    fn open_writer<R: Serialize + Send + 'static>(
+        &self,
+        context: &mut OpenContext<'_>,
+        encode: Encode<R>,
+    ) -> Result<PostgresWriter<R>> {
+        let begun = context.begun().map(codec::decode).transpose()?;
+        let (open, closed) = bounded(0);
+        let mut connection = Connection::new(self.server()?, self.commit_timeout, closed);
+        connection.show_outages(context);
+
+        let mut rows = Rows::<R>::new(self.target()?, begun.unwrap_or_default(), connection);
+        rows.encode = encode;
+        rows.selected = self.columns.is_some();
+        rows.json = columns::json_fields_of::<T>();
+        rows.checkpointed = context.checkpointed();
+
+        let budget = RowBudget::new(context);
+        let is_full = budget.is_full.clone();
+        rows.budget = context.checkpointed().then_some(budget);
+
+        let writer = Transactional::new(rows).open(context)?.full_while(is_full);
+        // The thread must not keep waiting for a database that is down when the job ends.
+        Ok(writer.interrupt_with(open))
+    }
 }
 
 /// Sets the timeouts that the URL leaves open. By default, a host that has vanished could block the sink for hours.
@@ -299,23 +327,7 @@ impl<T: Serialize + DeserializeOwned + Send + 'static> Sink<T> for PostgresSink<
     }
 
     fn open(&self, context: &mut OpenContext<'_>) -> Result<PostgresWriter<T>> {
-        let begun = context.begun().map(codec::decode).transpose()?;
-        let (open, closed) = bounded(0);
-        let mut connection = Connection::new(self.server()?, self.commit_timeout, closed);
-        connection.show_outages(context);
-
-        let mut rows = Rows::<T>::new(self.target()?, begun.unwrap_or_default(), connection);
-        rows.selected = self.columns.is_some();
-        rows.json = columns::json_fields_of::<T>();
-        rows.checkpointed = context.checkpointed();
-
-        let budget = RowBudget::new(context);
-        let is_full = budget.is_full.clone();
-        rows.budget = context.checkpointed().then_some(budget);
-
-        let writer = Transactional::new(rows).open(context)?.full_while(is_full);
-        // The thread must not keep waiting for a database that is down when the job ends.
-        Ok(writer.interrupt_with(open))
+        self.open_writer(context, encode_row)
     }
 
     fn state_parameters(&self) -> StateParameters {

@@ -4,6 +4,7 @@
 
 mod distinct;
 mod filtered;
+mod retract;
 #[cfg(feature = "sketches")]
 mod sketch;
 mod top;
@@ -11,13 +12,16 @@ mod tuple;
 
 pub use distinct::{distinct, distinct_if};
 pub use filtered::{count_if, filtered};
+pub use retract::Retract;
 #[cfg(feature = "sketches")]
 pub use sketch::{approx_distinct, quantiles};
-pub use top::top;
+pub use top::{Top, top};
 
 use crate::checkpoint::{StateParameters, StateValue};
+use retract::{Extreme, Mean, Sum};
 use std::any::Any;
 use std::cmp::Ordering;
+use std::marker::PhantomData;
 use std::ops::Add;
 
 /// Computes the result of a window from its records, one by one. A tuple of up to 12 aggregators computes all their results.
@@ -61,6 +65,15 @@ pub trait Aggregator<T>: Clone + Send + 'static {
 
 /// The parameter that tells built-in aggregators apart whose accumulators have the same type.
 const AGGREGATE: &str = "aggregate";
+
+/// Names a user's own aggregator in a tuple or a filter, so that a built-in one can't take over its accumulators.
+fn named(parameters: StateParameters) -> StateParameters {
+    if parameters.to_saved().contains_key(AGGREGATE) {
+        parameters
+    } else {
+        parameters.fixed(AGGREGATE, "custom")
+    }
+}
 
 /// Counts the records.
 #[derive(Clone, Copy, Debug, Default)]
@@ -181,10 +194,30 @@ where
 }
 
 /// Aggregates the value that a function reads from each record.
-#[derive(Clone)]
-pub(crate) struct OfValue<F, A>(pub F, pub A);
+pub struct OfValue<F, A, R = ()> {
+    value: F,
+    inner: A,
+    /// The accumulator for rows that change, if the aggregate has one.
+    running: PhantomData<fn() -> R>,
+}
 
-impl<T, V, F, A> Aggregator<T> for OfValue<F, A>
+impl<F, A> OfValue<F, A> {
+    pub(crate) fn new(value: F, inner: A) -> Self {
+        OfValue { value, inner, running: PhantomData }
+    }
+
+    fn retracting<R>(self) -> OfValue<F, A, R> {
+        OfValue { value: self.value, inner: self.inner, running: PhantomData }
+    }
+}
+
+impl<F: Clone, A: Clone, R> Clone for OfValue<F, A, R> {
+    fn clone(&self) -> Self {
+        OfValue::new(self.value.clone(), self.inner.clone()).retracting()
+    }
+}
+
+impl<T, V, F, A, R: 'static> Aggregator<T> for OfValue<F, A, R>
 where
     F: Fn(&T) -> V + Clone + Send + 'static,
     A: Aggregator<V>,
@@ -194,35 +227,35 @@ where
 
     #[inline(always)]
     fn create(&self) -> A::Acc {
-        self.1.create()
+        self.inner.create()
     }
 
     #[inline(always)]
     fn add(&self, acc: &mut A::Acc, record: T) {
-        self.1.add(acc, (self.0)(&record));
+        self.inner.add(acc, (self.value)(&record));
     }
 
     #[inline(always)]
     fn add_ref(&self, acc: &mut A::Acc, record: &T) {
-        self.1.add(acc, (self.0)(record));
+        self.inner.add(acc, (self.value)(record));
     }
 
     #[inline(always)]
     fn merge(&self, into: &mut A::Acc, other: &A::Acc) {
-        self.1.merge(into, other);
+        self.inner.merge(into, other);
     }
 
     #[inline(always)]
     fn result(&self, acc: &A::Acc) -> A::Out {
-        self.1.result(acc)
+        self.inner.result(acc)
     }
 
     fn invalid_setting(&self) -> Option<String> {
-        self.1.invalid_setting()
+        self.inner.invalid_setting()
     }
 
     fn state_parameters(&self) -> StateParameters {
-        self.1.state_parameters()
+        self.inner.state_parameters()
     }
 }
 
@@ -272,7 +305,7 @@ where
 }
 
 /// Computes the sum of the values that `value` reads from the records.
-pub fn sum<T, V, F>(value: F) -> impl Aggregator<T, Acc = V, Out = V>
+pub fn sum<T, V, F>(value: F) -> OfValue<F, impl Aggregator<V, Acc = V, Out = V>, Sum<V>>
 where
     V: StateValue + Default + Copy + Add<Output = V> + Send,
     F: Fn(&T) -> V + Clone + Send + 'static,
@@ -284,18 +317,18 @@ where
         finish: |acc: &V| *acc,
         name: Some("sum"),
     };
-    OfValue(value, sum)
+    OfValue::new(value, sum).retracting()
 }
 
 /// Computes the least value that `value` reads from the records, in the order of [`max`]: NaN only if there is no
 /// number.
-pub fn min<T, V, F>(value: F) -> impl Aggregator<T, Acc = Option<V>, Out = V>
+pub fn min<T, V, F>(value: F) -> impl Retract<T, Acc = Option<V>, Out = V, Running: Send>
 where
     T: 'static,
     V: StateValue + PartialOrd + Clone + Send,
     F: Fn(&T) -> V + Clone + Send + 'static,
 {
-    best("min", value, |new, old| is_less(new, old))
+    best("min", value, |new, old| is_less(new, old)).retracting::<Extreme<V, false>>()
 }
 
 /// Computes the greatest value that `value` reads from the records. NaN is greater than all numbers, and 0 is greater
@@ -313,13 +346,13 @@ where
 /// assert_eq!(min.result(&coldest), -3.0);
 /// assert!(max.result(&warmest).is_nan());
 /// ```
-pub fn max<T, V, F>(value: F) -> impl Aggregator<T, Acc = Option<V>, Out = V>
+pub fn max<T, V, F>(value: F) -> impl Retract<T, Acc = Option<V>, Out = V, Running: Send>
 where
     T: 'static,
     V: StateValue + PartialOrd + Clone + Send,
     F: Fn(&T) -> V + Clone + Send + 'static,
 {
-    best("max", value, |new, old| is_less(old, new))
+    best("max", value, |new, old| is_less(old, new)).retracting::<Extreme<V, true>>()
 }
 
 /// Compares in a total order, even if some values are not ordered by themselves, as Java's `Double.compare` does.
@@ -347,7 +380,7 @@ fn best<T, V, F>(
     name: &'static str,
     value: F,
     better: impl Fn(&V, &V) -> bool + Copy + Send + 'static,
-) -> impl Aggregator<T, Acc = Option<V>, Out = V>
+) -> OfValue<F, impl Aggregator<V, Acc = Option<V>, Out = V>>
 where
     T: 'static,
     V: StateValue + Clone + Send,
@@ -372,11 +405,11 @@ where
             acc.clone().expect("a window is emitted for keys that have a record")
         },
     };
-    OfValue(value, best)
+    OfValue::new(value, best)
 }
 
 /// Computes the arithmetic mean of the values that `value` reads from the records.
-pub fn avg<T, F>(value: F) -> impl Aggregator<T, Acc = (f64, u64), Out = f64>
+pub fn avg<T, F>(value: F) -> impl Retract<T, Acc = (f64, u64), Out = f64, Running: Send>
 where
     F: Fn(&T) -> f64 + Clone + Send + 'static,
 {
@@ -389,7 +422,7 @@ where
         finish: |acc: &(f64, u64)| acc.0 / acc.1 as f64,
         name: Some("avg"),
     };
-    OfValue(value, mean)
+    OfValue::new(value, mean).retracting::<Mean>()
 }
 
 #[cfg(test)]

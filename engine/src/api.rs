@@ -11,6 +11,7 @@ mod broadcast;
 mod by_hand;
 mod by_time;
 mod chaining;
+mod changes;
 mod checked;
 mod connect;
 mod joins;
@@ -30,6 +31,7 @@ mod windowed_general;
 
 pub use broadcast::{BroadcastConnectedStreams, KeyedBroadcastConnectedStreams};
 pub use by_hand::{ActorGraph, KeyedVertexHandle, Nothing, Outlet, SideHandle, VertexHandle};
+pub use changes::GroupedRows;
 pub use connect::{ConnectedStreams, KeyedConnectedStreams};
 pub use joins::{
     AsOfJoined, ByWindow, CoGroup, InnerJoin, IntervalJoined, IntervalMatch, JoinedStreams,

@@ -26,6 +26,12 @@ pub const SINK_KIND: &str = "sink";
 /// The kind of operators that generate aligned watermarks.
 pub const ALIGNED_KIND: &str = "aligned watermarks";
 
+// The kinds of operators whose changes always have the previous version of their row.
+pub(crate) const OLD_ROWS_KIND: &str = "with_old_rows";
+pub(crate) const LATEST_KIND: &str = "latest";
+pub(crate) const TOP_KIND: &str = "top";
+pub(crate) const GROUPS_KIND: &str = "groups";
+
 /// The number of an operator in its job.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct OperatorId(pub u32);

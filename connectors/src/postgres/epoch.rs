@@ -3,7 +3,7 @@
 use super::connection::Session;
 use super::failure::Failure;
 use super::recovery::Attempt;
-use super::statements::{DELETE_MARKERS, MARK, insert};
+use super::statements::{DELETE_MARKERS, MARK, delete_and_upsert, insert};
 use super::table::Column;
 use super::transactions::Target;
 use super::value::Value;
@@ -94,25 +94,32 @@ impl Epoch {
         let mut rows = values.chunks_exact(width).peekable();
         while rows.peek().is_some() {
             let mut texts: Vec<Vec<Option<Cow<'_, str>>>> = vec![Vec::new(); columns.len()];
-            let mut count = 0;
+            let mut deleted = Vec::new();
             let mut bytes = 0;
-            while count < STATEMENT_ROWS && bytes < STATEMENT_BYTES {
+            while deleted.len() < STATEMENT_ROWS && bytes < STATEMENT_BYTES {
                 let Some(row) = rows.next() else { break };
                 for ((value, column), texts) in row.iter().zip(&columns).zip(&mut texts) {
                     let text = value.to_text(column.kind);
-                    if text.is_none() && column.required {
+                    if text.is_none() && column.required && !value.is_deleted() {
                         return Err(self.null(column));
                     }
                     bytes += value.size();
                     texts.push(text);
                 }
-                count += 1;
+                deleted.push(row[0].is_deleted());
             }
 
             // With its types, the statement needs no name in the server, and no separate round trip.
-            let parameters: Vec<(&(dyn ToSql + Sync), Type)> =
+            let mut parameters: Vec<(&(dyn ToSql + Sync), Type)> =
                 texts.iter().map(|texts| (texts as _, Type::TEXT_ARRAY)).collect();
-            session.client()?.execute_typed(&sql, &parameters)?;
+            if deleted.contains(&true) {
+                parameters.push((&deleted, Type::BOOL_ARRAY));
+                for sql in delete_and_upsert(&self.target, &columns) {
+                    session.client()?.execute_typed(&sql, &parameters)?;
+                }
+            } else {
+                session.client()?.execute_typed(&sql, &parameters)?;
+            }
         }
         Ok(())
     }

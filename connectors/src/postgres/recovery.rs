@@ -46,7 +46,7 @@ pub(super) fn decode(committables: &[Vec<u8>]) -> Result<Vec<Epoch>> {
 }
 
 /// Commits the restored epochs of several sinks. An epoch waits for that of another sink to which its rows refer.
-pub(super) fn commit_restored<T>(mut all: Vec<(Rows<T>, Vec<Epoch>)>) -> Result {
+pub(super) fn commit_restored<T: Serialize>(mut all: Vec<(Rows<T>, Vec<Epoch>)>) -> Result {
     loop {
         let count = |all: &[(Rows<T>, Vec<Epoch>)]| {
             all.iter().map(|(_, epochs)| epochs.len()).sum::<usize>()

@@ -50,29 +50,64 @@ fn join(texts: impl Iterator<Item = String>) -> String {
 
 /// Inserts rows. With a key, the last row of each key replaces the one in the table.
 pub(super) fn insert(target: &Target, columns: &[Column]) -> String {
-    let into =
-        format!("INSERT INTO {} ({})", quote_table(&target.table), quote_all(&target.columns));
+    let into = insert_into(target);
     let values = join(columns.iter().enumerate().map(value));
     if target.key.is_empty() {
         return format!("{into} SELECT {values} FROM {}", rows(columns, ""));
     }
 
     // One statement can't change a row twice. The order keeps subtasks from waiting for each other in a circle.
+    let keys = key_values(target, columns);
+    format!(
+        "{into} SELECT DISTINCT ON ({keys}) {values} FROM {} ORDER BY {keys}, number DESC {}",
+        rows(columns, " WITH ORDINALITY"),
+        on_conflict(target)
+    )
+}
+
+/// Applies the last change of each key. One more parameter is `true` for the rows that are deletions.
+pub(super) fn delete_and_upsert(target: &Target, columns: &[Column]) -> [String; 2] {
+    let keys = key_values(target, columns);
+    let last = format!(
+        "(SELECT DISTINCT ON ({keys}) *, (${}::bool[])[number] AS deleted FROM {} ORDER BY {keys}, number DESC) AS last",
+        columns.len() + 1,
+        rows(columns, " WITH ORDINALITY")
+    );
+
+    let names = join(
+        target.columns.iter().filter(|name| target.key.contains(name)).map(|name| quote(name)),
+    );
+    let values = join(columns.iter().enumerate().map(value));
+    [
+        format!(
+            "DELETE FROM {} WHERE ({names}) IN (SELECT {keys} FROM {last} WHERE deleted)",
+            quote_table(&target.table)
+        ),
+        format!(
+            "{} SELECT {values} FROM {last} WHERE NOT deleted {}",
+            insert_into(target),
+            on_conflict(target)
+        ),
+    ]
+}
+
+fn insert_into(target: &Target) -> String {
+    format!("INSERT INTO {} ({})", quote_table(&target.table), quote_all(&target.columns))
+}
+
+/// The full type rounds as the column does. Otherwise two keys could become one in the table.
+fn key_values(target: &Target, columns: &[Column]) -> String {
     let key_columns =
         columns.iter().enumerate().filter(|(_, column)| target.key.contains(&column.name));
-    // The full type rounds as the column does. Otherwise two keys could become one in the table.
-    let keys = join(key_columns.map(|(i, column)| format!("v{i}::{}", column.full_type)));
+    join(key_columns.map(|(i, column)| format!("v{i}::{}", column.full_type)))
+}
 
+fn on_conflict(target: &Target) -> String {
     let other_columns = target.columns.iter().filter(|name| !target.key.contains(name));
     let updated = join(other_columns.map(|name| format!("{0} = EXCLUDED.{0}", quote(name))));
     let action =
         if updated.is_empty() { "NOTHING".to_owned() } else { format!("UPDATE SET {updated}") };
-
-    format!(
-        "{into} SELECT DISTINCT ON ({keys}) {values} FROM {} ORDER BY {keys}, number DESC ON CONFLICT ({}) DO {action}",
-        rows(columns, " WITH ORDINALITY"),
-        quote_all(&target.key)
-    )
+    format!("ON CONFLICT ({}) DO {action}", quote_all(&target.key))
 }
 
 /// Tells if a column takes a text, or fails as it would. A cast cuts off what is too long, so the lengths must be equal.

@@ -13,7 +13,6 @@ use crate::failpoints::failpoint;
 use crate::transactional::{TransactionId, TransactionalSink};
 use postgres::error::SqlState;
 use serde::{Deserialize, Serialize};
-use std::marker::PhantomData;
 use std::sync::Arc;
 use tidegate_engine::error::{Error, Result};
 
@@ -31,6 +30,19 @@ pub(super) struct Target {
     pub(super) columns: Vec<String>,
     /// The columns to upsert on; empty for plain inserts.
     pub(super) key: Vec<String>,
+}
+
+/// Appends the values of a record. It gets the columns, and the names of those in the key.
+pub(super) type Encode<T> =
+    fn(&T, row::Columns<'_>, &[String], &mut Vec<Value>) -> Result<(), String>;
+
+pub(super) fn encode_row<T: Serialize>(
+    record: &T,
+    columns: row::Columns<'_>,
+    _: &[String],
+    rows: &mut Vec<Value>,
+) -> Result<(), String> {
+    row::encode(record, columns, rows)
 }
 
 /// Restored epochs that wait for rows to which their foreign keys refer.
@@ -60,12 +72,13 @@ pub(super) struct Rows<T> {
     streams: bool,
     /// `true` if the markers of earlier attempts were deleted.
     cleaned: bool,
-    records: PhantomData<fn(T)>,
+    pub(super) encode: Encode<T>,
 }
 
-impl<T> Clone for Rows<T> {
+impl<T: Serialize> Clone for Rows<T> {
     fn clone(&self) -> Self {
         Rows {
+            encode: self.encode,
             selected: self.selected,
             json: self.json.clone(),
             checkpointed: self.checkpointed,
@@ -75,7 +88,7 @@ impl<T> Clone for Rows<T> {
     }
 }
 
-impl<T> Rows<T> {
+impl<T: Serialize> Rows<T> {
     pub(super) fn new(target: Target, begun: Begun, connection: Connection) -> Self {
         Rows {
             target,
@@ -89,7 +102,7 @@ impl<T> Rows<T> {
             prepared: Vec::new(),
             streams: false,
             cleaned: false,
-            records: PhantomData,
+            encode: encode_row,
         }
     }
 
@@ -151,6 +164,11 @@ impl<T> Rows<T> {
 
     /// Upserts the rows of a restored epoch if this program does so. That resolves conflicts with rows in the table.
     fn adopt(&self, epoch: &mut Epoch) {
+        // A deletion has only the values of its own key.
+        if epoch.rows.iter().any(Value::is_deleted) {
+            return;
+        }
+
         let Target { table, columns, key } = &mut epoch.target;
         let is_known = self.target.key.iter().all(|key| columns.contains(key));
         if *table == self.target.table && is_known && !self.target.key.is_empty() {
@@ -238,12 +256,12 @@ impl<T: Serialize + Send + 'static> TransactionalSink<T> for Rows<T> {
     }
 
     fn write(&mut self, epoch: &mut Epoch, record: T) -> Result {
-        let Target { table, columns, .. } = &self.target;
+        let Target { table, columns, key } = &self.target;
         let fields = row::Columns { names: columns, json: &self.json, selected: self.selected };
         // The rows are shared only after the epoch has ended.
         let rows = Arc::make_mut(&mut epoch.rows);
         let begin = rows.len();
-        row::encode(&record, fields, rows).map_err(|cause| {
+        (self.encode)(&record, fields, key, rows).map_err(|cause| {
             Error::user(format_args!(
                 "could not turn a record into a row of table '{table}': {cause}"
             ))

@@ -18,6 +18,8 @@ pub(super) enum Value {
     Bytes(Vec<u8>),
     /// A list, struct, map or enum, as JSON. Also a JSON string that contains JSON again.
     Json(String),
+    /// A column of a row that is deleted, with its value if it belongs to the key.
+    Deleted(Option<Box<Value>>),
 }
 
 /// The types of columns that need a special text.
@@ -52,14 +54,20 @@ impl Value {
             Value::Null | Value::Integer(_) => 0,
             Value::Literal(text) | Value::Text(text) | Value::Json(text) => text.len(),
             Value::Bytes(bytes) => bytes.len(),
+            Value::Deleted(key) => key.as_deref().map_or(0, Value::size),
         };
         size_of::<Value>() + heap
+    }
+
+    pub(super) fn is_deleted(&self) -> bool {
+        matches!(self, Value::Deleted(_))
     }
 
     /// Returns the text for a column of this kind; `None` for `NULL`.
     pub(super) fn to_text(&self, kind: ColumnKind) -> Option<Cow<'_, str>> {
         Some(match (self, kind) {
             (Value::Null, _) => return None,
+            (Value::Deleted(key), _) => return key.as_ref()?.to_text(kind),
             (Value::Integer(millis), ColumnKind::Time) => time(*millis).into(),
             (Value::Integer(number), _) => number.to_string().into(),
             (Value::Text(text), ColumnKind::Json) if is_json(text) => text.into(),

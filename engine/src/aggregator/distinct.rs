@@ -1,5 +1,6 @@
 //! Counts different values exactly, by remembering each.
 
+use super::retract::{Retract, Tally, count_down};
 use super::{AGGREGATE, Aggregator, Folded, OfValue};
 use crate::checkpoint::{Key, StateParameters};
 use crate::hash::KeyHasher;
@@ -20,19 +21,19 @@ use std::hash::BuildHasherDefault;
 /// }
 /// assert_eq!(visitors.result(&acc), 2);
 /// ```
-pub fn distinct<T, V, F>(value: F) -> impl Aggregator<T, Acc: Send, Out = u64>
+pub fn distinct<T, V, F>(value: F) -> impl Retract<T, Acc: Send, Out = u64, Running: Send>
 where
     V: Key + Send,
     F: Fn(&T) -> V + Clone + Send + 'static,
 {
     let count = Folded {
-        initial: Seen::new(),
+        initial: Seen::default(),
         add: |seen: &mut Seen<V, ()>, value: V| *seen.mark_of(value) = (),
         merge: |into: &mut Seen<V, ()>, other: &Seen<V, ()>| into.merge(other, |(), ()| {}),
         finish: |seen: &Seen<V, ()>| seen.0.len() as u64,
         name: Some("distinct"),
     };
-    OfValue(value, count)
+    OfValue::new(value, count).retracting::<Seen<V, u64>>()
 }
 
 /// Counts the different values under each of up to 64 conditions. Unlike several filtered [`distinct`]s, it stores and
@@ -58,7 +59,7 @@ where
     F: Fn(&T) -> V + Clone + Send + 'static,
 {
     const { assert!(N <= 64, "distinct_if takes at most 64 conditions") };
-    OfValue(move |record: &T| (conditions(record), value(record)), DistinctIf)
+    OfValue::new(move |record: &T| (conditions(record), value(record)), DistinctIf)
 }
 
 #[derive(Clone)]
@@ -70,7 +71,7 @@ impl<V: Key, const N: usize> Aggregator<([bool; N], V)> for DistinctIf {
     type Out = [u64; N];
 
     fn create(&self) -> Self::Acc {
-        Seen::new()
+        Seen::default()
     }
 
     #[inline(always)]
@@ -102,10 +103,6 @@ impl<V: Key, const N: usize> Aggregator<([bool; N], V)> for DistinctIf {
 struct Seen<V, M>(HashMap<V, M, BuildHasherDefault<KeyHasher>, HugePages>);
 
 impl<V: Key, M: Copy + Default> Seen<V, M> {
-    fn new() -> Self {
-        Seen(HashMap::with_hasher_in(BuildHasherDefault::new(), HugePages))
-    }
-
     #[inline(always)]
     fn mark_of(&mut self, value: V) -> &mut M {
         self.0.entry(value).or_default()
@@ -120,6 +117,32 @@ impl<V: Key, M: Copy + Default> Seen<V, M> {
     }
 }
 
+impl<V, M> Default for Seen<V, M> {
+    fn default() -> Self {
+        Seen(HashMap::with_hasher_in(BuildHasherDefault::new(), HugePages))
+    }
+}
+
+/// The mark of a value is its number of rows.
+impl<V: Key> Tally<V> for Seen<V, u64> {
+    type Out = u64;
+
+    fn insert(&mut self, value: V) {
+        *self.mark_of(value) += 1;
+    }
+
+    fn retract(&mut self, value: V) -> bool {
+        match self.0.get_mut(&value) {
+            Some(1) => self.0.remove(&value).is_some(),
+            rows => rows.is_some_and(count_down),
+        }
+    }
+
+    fn current(&self) -> u64 {
+        self.0.len() as u64
+    }
+}
+
 impl<V: Key, M: Serialize> Serialize for Seen<V, M> {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         serializer.collect_seq(&self.0)
@@ -128,7 +151,7 @@ impl<V: Key, M: Serialize> Serialize for Seen<V, M> {
 
 impl<'de, V: Key, M: Copy + Default + Deserialize<'de>> Deserialize<'de> for Seen<V, M> {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        let mut seen = Seen::new();
+        let mut seen = Seen::default();
         seen.0.extend(Vec::<(V, M)>::deserialize(deserializer)?);
         Ok(seen)
     }

@@ -1,6 +1,7 @@
 //! Aggregates of only those records that meet a condition, like SQL's `FILTER`.
 
-use super::{AGGREGATE, Aggregator, Folded, OfValue};
+use super::retract::{Matches, Retract, count_down};
+use super::{AGGREGATE, Aggregator, Folded, OfValue, named};
 use crate::checkpoint::StateParameters;
 
 /// Counts the records that meet a condition.
@@ -14,7 +15,7 @@ use crate::checkpoint::StateParameters;
 /// errors_of_all.add(&mut acc, 503);
 /// assert_eq!(errors_of_all.result(&acc), (1, 2));
 /// ```
-pub fn count_if<T, F>(condition: F) -> impl Aggregator<T, Acc = u64, Out = u64>
+pub fn count_if<T, F>(condition: F) -> impl Retract<T, Acc = u64, Out = u64, Running: Send>
 where
     F: Fn(&T) -> bool + Clone + Send + 'static,
 {
@@ -25,7 +26,7 @@ where
         finish: |count: &u64| *count,
         name: Some("count_if"),
     };
-    OfValue(condition, count)
+    OfValue::new(condition, count).retracting::<Matches>()
 }
 
 /// Aggregates the records that meet a condition. The result is `None` if none does.
@@ -40,10 +41,7 @@ where
 /// least_delay.add(&mut acc, 12);
 /// assert_eq!(least_delay.result(&acc), Some(12));
 /// ```
-pub fn filtered<T, F, A>(
-    condition: F,
-    aggregator: A,
-) -> impl Aggregator<T, Acc = Option<A::Acc>, Out = Option<A::Out>>
+pub fn filtered<T, F, A>(condition: F, aggregator: A) -> Filtered<F, A>
 where
     F: Fn(&T) -> bool + Clone + Send + 'static,
     A: Aggregator<T>,
@@ -51,8 +49,9 @@ where
     Filtered { condition, inner: aggregator }
 }
 
+/// The aggregator of [`filtered`].
 #[derive(Clone)]
-struct Filtered<F, A> {
+pub struct Filtered<F, A> {
     condition: F,
     inner: A,
 }
@@ -107,6 +106,34 @@ where
     }
 
     fn state_parameters(&self) -> StateParameters {
-        self.inner.state_parameters().within("the filter").fixed(AGGREGATE, "filtered")
+        named(self.inner.state_parameters()).within("the filter").fixed(AGGREGATE, "filtered")
+    }
+}
+
+impl<T, F, A> Retract<T> for Filtered<F, A>
+where
+    F: Fn(&T) -> bool + Clone + Send + 'static,
+    A: Retract<T>,
+{
+    /// The number of rows that meet the condition, and their accumulator.
+    type Running = (u64, A::Running);
+
+    fn insert(&self, (rows, acc): &mut Self::Running, row: &T) {
+        if (self.condition)(row) {
+            *rows += 1;
+            self.inner.insert(acc, row);
+        }
+    }
+
+    fn retract(&self, (rows, acc): &mut Self::Running, row: &T) -> bool {
+        let was_added = !(self.condition)(row) || count_down(rows) && self.inner.retract(acc, row);
+        if *rows == 0 {
+            *acc = A::Running::default();
+        }
+        was_added
+    }
+
+    fn current(&self, (rows, acc): &Self::Running) -> Self::Out {
+        (*rows > 0).then(|| self.inner.current(acc))
     }
 }

@@ -47,7 +47,7 @@ where
         finish: |registers: &Registers| registers.0.composite_estimate().round() as u64,
         name: Some("approx_distinct"),
     };
-    OfValue(move |record: &T| key_hash(&value(record)), estimate)
+    OfValue::new(move |record: &T| key_hash(&value(record)), estimate)
 }
 
 #[derive(Clone)]
@@ -87,7 +87,7 @@ pub fn quantiles<T, F, const N: usize>(
 where
     F: Fn(&T) -> f64 + Clone + Send + 'static,
 {
-    OfValue(value, Quantiles { ranks })
+    OfValue::new(value, Quantiles { ranks })
 }
 
 #[derive(Clone)]

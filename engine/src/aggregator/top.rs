@@ -1,6 +1,6 @@
 //! The records of a window with the highest scores.
 
-use super::{AGGREGATE, Aggregator, is_less};
+use super::{AGGREGATE, Aggregator, Retract, is_less};
 use crate::checkpoint::{StateParameters, StateValue, codec};
 
 /// Keeps the `n` records with the highest scores, the highest first. For the lowest, wrap the score in
@@ -19,7 +19,10 @@ use crate::checkpoint::{StateParameters, StateValue, codec};
 /// }
 /// assert_eq!(podium.result(&acc), [('b', 30), ('c', 20)]);
 /// ```
-pub fn top<T, S, F>(n: usize, score: F) -> impl Aggregator<T, Acc = Vec<T>, Out = Vec<T>>
+pub fn top<T, S, F>(
+    n: usize,
+    score: F,
+) -> impl Retract<T, Acc = Vec<T>, Out = Vec<T>, Running = Vec<T>>
 where
     T: StateValue + Clone,
     S: PartialOrd + 'static,
@@ -28,16 +31,17 @@ where
     Top { n, score }
 }
 
+/// The rule of [`top`].
 #[derive(Clone)]
-struct Top<F> {
-    n: usize,
-    score: F,
+pub struct Top<F> {
+    pub(crate) n: usize,
+    pub(crate) score: F,
 }
 
 impl<F> Top<F> {
     /// Returns the place of a record among the best ones, if it has one.
     #[inline(always)]
-    fn place<T, S>(&self, best: &[T], record: &T) -> Option<usize>
+    pub(crate) fn place<T, S>(&self, best: &[T], record: &T) -> Option<usize>
     where
         T: StateValue,
         S: PartialOrd + 'static,
@@ -57,7 +61,7 @@ impl<F> Top<F> {
         Some(best.partition_point(stays_ahead))
     }
 
-    fn insert<T>(&self, best: &mut Vec<T>, place: usize, record: T) {
+    fn keep<T>(&self, best: &mut Vec<T>, place: usize, record: T) {
         best.insert(place, record);
         best.truncate(self.n);
     }
@@ -86,14 +90,14 @@ where
     #[inline(always)]
     fn add(&self, best: &mut Vec<T>, record: T) {
         if let Some(place) = self.place(best, &record) {
-            self.insert(best, place, record);
+            self.keep(best, place, record);
         }
     }
 
     #[inline(always)]
     fn add_ref(&self, best: &mut Vec<T>, record: &T) {
         if let Some(place) = self.place(best, record) {
-            self.insert(best, place, record.clone());
+            self.keep(best, place, record.clone());
         }
     }
 
@@ -113,5 +117,32 @@ where
 
     fn state_parameters(&self) -> StateParameters {
         StateParameters::default().fixed(AGGREGATE, format_args!("top {}", self.n))
+    }
+}
+
+impl<T, S, F> Retract<T> for Top<F>
+where
+    T: StateValue + Clone,
+    S: PartialOrd + 'static,
+    F: Fn(&T) -> S + Clone + Send + 'static,
+{
+    /// All rows, the best first: any of them may move up.
+    type Running = Vec<T>;
+
+    fn insert(&self, all: &mut Vec<T>, row: &T) {
+        all.insert(self.place(all, row).unwrap_or(all.len()), row.clone());
+    }
+
+    fn retract(&self, all: &mut Vec<T>, row: &T) -> bool {
+        // An equal row would be inserted right after it.
+        let index = self.place(all, row).unwrap_or(all.len()).checked_sub(1);
+        index
+            .filter(|index| codec::encode(&all[*index]).ok() == codec::encode(row).ok())
+            .map(|index| all.remove(index))
+            .is_some()
+    }
+
+    fn current(&self, all: &Vec<T>) -> Vec<T> {
+        all.iter().take(self.n).cloned().collect()
     }
 }

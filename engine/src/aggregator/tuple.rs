@@ -1,6 +1,6 @@
 //! A tuple of aggregators is an aggregator: it computes all their results from one entry of state.
 
-use super::{AGGREGATE, Aggregator};
+use super::{AGGREGATE, Aggregator, Retract, named};
 use crate::checkpoint::StateParameters;
 
 macro_rules! tuple {
@@ -42,6 +42,22 @@ macro_rules! tuple {
                 parameters_of(vec![$(self.$index.state_parameters()),*])
             }
         }
+
+        impl<T: Clone, $($part: Retract<T>),*> Retract<T> for ($($part,)*) {
+            type Running = ($($part::Running,)*);
+
+            fn insert(&self, acc: &mut Self::Running, row: &T) {
+                $(self.$index.insert(&mut acc.$index, row);)*
+            }
+
+            fn retract(&self, acc: &mut Self::Running, row: &T) -> bool {
+                $(self.$index.retract(&mut acc.$index, row))&&*
+            }
+
+            fn current(&self, acc: &Self::Running) -> Self::Out {
+                ($(self.$index.current(&acc.$index),)*)
+            }
+        }
     };
 }
 
@@ -49,7 +65,7 @@ fn parameters_of(parts: Vec<StateParameters>) -> StateParameters {
     let tuple = StateParameters::default().fixed(AGGREGATE, format!("a tuple of {}", parts.len()));
     (1..)
         .zip(parts)
-        .fold(tuple, |all, (place, part)| all.and(part.within(&format!("place {place}"))))
+        .fold(tuple, |all, (place, part)| all.and(named(part).within(&format!("place {place}"))))
 }
 
 tuple!(A 0 B 1);

@@ -36,7 +36,7 @@ impl<J: Record + Clone, V: Record + Clone> AggregatingWindows<Windowed<J, V>> fo
         A: Aggregator<Windowed<J, V>>,
         A::Acc: Send,
     {
-        let parts = SameWindowParts::new(aggregator.clone());
+        let parts = SameWindowParts::new(aggregator.clone(), windows.lateness);
         let parts = windows.stream.install("window_parts", parts).key_by(|_| ());
 
         let no_output =
@@ -48,7 +48,7 @@ impl<J: Record + Clone, V: Record + Clone> AggregatingWindows<Windowed<J, V>> fo
             .window(SameWindow)
             .allowed_lateness(windows.lateness)
             .with_default_trigger()
-            .emit(Aggregated(OfValue(accumulator, MergeAccumulators::new(aggregator))))
+            .emit(Aggregated(OfValue::new(accumulator, MergeAccumulators::new(aggregator))))
             .parallelism(1)
     }
 }

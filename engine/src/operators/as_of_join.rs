@@ -32,6 +32,21 @@ impl Validity {
     }
 }
 
+/// The rules by which versions end.
+struct Expiry<B> {
+    validity: Validity,
+    /// Returns `true` for a version that only ends the previous one.
+    is_deletion: fn(&B) -> bool,
+}
+
+impl<B> Clone for Expiry<B> {
+    fn clone(&self) -> Self {
+        *self
+    }
+}
+
+impl<B> Copy for Expiry<B> {}
+
 /// Versions in the order of their times, each time once.
 #[derive(Serialize, Deserialize)]
 struct Versions<B>(VecDeque<(Timestamp, B)>);
@@ -55,8 +70,13 @@ impl<B> Versions<B> {
 
     /// Returns the watermark from which the oldest version is no longer needed.
     #[inline]
-    fn expires(&self, validity: Validity) -> Option<Timestamp> {
-        let too_old = validity.end(self.0.front()?.0);
+    fn expires(&self, expiry: Expiry<B>) -> Option<Timestamp> {
+        let (since, oldest) = self.0.front()?;
+        if (expiry.is_deletion)(oldest) {
+            return Some(*since);
+        }
+
+        let too_old = expiry.validity.end(*since);
         let replaced = self.0.get(1).map(|(since, _)| *since);
         too_old.into_iter().chain(replaced).min()
     }
@@ -75,23 +95,23 @@ impl<A, B> Default for Sides<A, B> {
 }
 
 impl<A, B> Sides<A, B> {
-    fn remove_expired(&mut self, watermark: Timestamp, validity: Validity) {
+    fn remove_expired(&mut self, watermark: Timestamp, expiry: Expiry<B>) {
         // Records that wait for room still need their versions.
         if self.waiting.earliest().is_some_and(|at| at <= watermark) {
             return;
         }
-        while self.versions.expires(validity).is_some_and(|at| at <= watermark) {
+        while self.versions.expires(expiry).is_some_and(|at| at <= watermark) {
             self.versions.0.pop_front();
         }
     }
 }
 
 impl<A: StateValue, B: StateValue> Entry for Sides<A, B> {
-    type Setting = Validity;
+    type Setting = Expiry<B>;
 
     #[inline]
-    fn due(&self, validity: Validity) -> Option<Timestamp> {
-        self.waiting.earliest().into_iter().chain(self.versions.expires(validity)).min()
+    fn due(&self, expiry: Expiry<B>) -> Option<Timestamp> {
+        self.waiting.earliest().into_iter().chain(self.versions.expires(expiry)).min()
     }
 
     #[inline]
@@ -109,32 +129,46 @@ pub(crate) struct AsOfJoin<K, A: StateValue, B: StateValue, F> {
 
 impl<K: Key, A: StateValue, B: StateValue, F> AsOfJoin<K, A, B, F> {
     pub(crate) fn new(validity: Validity, function: F, late: LateRecords<A>) -> Self {
-        AsOfJoin { keys: Scheduled::new(validity), function, late }
+        AsOfJoin {
+            keys: Scheduled::new(Expiry { validity, is_deletion: |_| false }),
+            function,
+            late,
+        }
     }
 
-    fn add_version(&mut self, at: Timestamp, hash: u64, key: &K, version: B) -> Result {
-        let Scheduled { setting: validity, watermark, .. } = self.keys;
-        if validity.time == TimeKind::Processing {
+    /// Lets the join forget a key once its row is deleted.
+    pub(crate) fn with_deletions(mut self, is_deletion: fn(&B) -> bool) -> Self {
+        self.keys.setting.is_deletion = is_deletion;
+        self
+    }
+
+    fn add_version(&mut self, mut at: Timestamp, hash: u64, key: &K, version: B) -> Result {
+        let Scheduled { setting: expiry, watermark, .. } = self.keys;
+
+        if expiry.validity.time == TimeKind::Processing {
             // It replaces the version that came before, and is valid at all times.
-            return self
-                .keys
-                .change(hash, key, |sides| sides.versions.insert(Timestamp::MIN, version));
+            at = Timestamp::MIN;
+        } else {
+            require_event_time(at)?;
+            if at <= watermark {
+                self.late.count();
+            }
         }
 
-        require_event_time(at)?;
-        if at <= watermark {
-            self.late.count();
-        }
         self.keys.change(hash, key, |sides| {
             sides.versions.insert(at, version);
-            sides.remove_expired(watermark, validity);
+            sides.remove_expired(watermark, expiry);
         })
     }
 }
 
 impl<K: Key, A: StateValue, B: StateValue, F: Clone> Clone for AsOfJoin<K, A, B, F> {
     fn clone(&self) -> Self {
-        AsOfJoin::new(self.keys.setting, self.function.clone(), self.late.clone())
+        AsOfJoin {
+            keys: Scheduled::new(self.keys.setting),
+            function: self.function.clone(),
+            late: self.late.clone(),
+        }
     }
 }
 
@@ -166,7 +200,7 @@ where
             Either::Second(version) => return self.add_version(at, hash, &key, version),
         };
 
-        let validity = self.keys.setting;
+        let validity = self.keys.setting.validity;
         if validity.time == TimeKind::Event {
             require_event_time(at)?;
             if at > self.keys.watermark {
@@ -190,12 +224,13 @@ where
     }
 
     fn resume<C: Collector<O>>(&mut self, out: &mut C) -> Result<Progress> {
-        let Scheduled { setting: validity, watermark, .. } = self.keys;
+        let Scheduled { setting: expiry, watermark, .. } = self.keys;
 
-        self.keys.visit_due(out, |sides, budget, out| {
-            let join = |at, record| (self.function)(&record, sides.versions.valid_at(at, validity));
+        self.keys.visit_due(out, |_, sides, budget, out| {
+            let join =
+                |at, record| (self.function)(&record, sides.versions.valid_at(at, expiry.validity));
             sides.waiting.release(watermark, budget, out, join)?;
-            sides.remove_expired(watermark, validity);
+            sides.remove_expired(watermark, expiry);
             Ok(())
         })
     }
@@ -205,7 +240,7 @@ where
     }
 
     fn state_parameters(&self) -> StateParameters {
-        let Validity { time, max_age } = self.keys.setting;
+        let Validity { time, max_age } = self.keys.setting.validity;
         let max_age = max_age.map_or("unlimited".to_owned(), |age| Millis(age).to_string());
         StateParameters::of_kind("as-of join")
             .fixed("time", time.name())

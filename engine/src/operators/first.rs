@@ -125,7 +125,7 @@ impl<K: Key, T: 'static> Operator<Keyed<K, T>> for FirstWithin<K, T> {
     fn resume<C: Collector<T>>(&mut self, out: &mut C) -> Result<Progress> {
         let watermark = self.keys.watermark;
         let interval = self.interval();
-        self.keys.visit_due(out, |emitted, _, _| {
+        self.keys.visit_due(out, |_, emitted, _, _| {
             emitted.forget(watermark, interval);
             Ok(())
         })

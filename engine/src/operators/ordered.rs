@@ -72,7 +72,7 @@ impl<K: Key, T: StateValue> Operator<Keyed<K, T>> for InEventTimeOrder<K, T> {
 
     fn resume<C: Collector<T>>(&mut self, out: &mut C) -> Result<Progress> {
         let watermark = self.keys.watermark;
-        self.keys.visit_due(out, |waiting, budget, out| {
+        self.keys.visit_due(out, |_, waiting, budget, out| {
             waiting.release(watermark, budget, out, |_, record| Some(record))
         })
     }

@@ -49,13 +49,13 @@ impl<K: Key, V: Entry> Scheduled<K, V> {
 
     /// Changes the entry of a key, which is empty at first.
     #[inline]
-    pub fn change(&mut self, hash: u64, key: &K, change: impl FnOnce(&mut V)) -> Result {
+    pub fn change<R>(&mut self, hash: u64, key: &K, change: impl FnOnce(&mut V) -> R) -> Result<R> {
         let entry = match self.entries.get_mut(hash, key)? {
             Some(entry) => entry,
             None => self.entries.insert_new(hash, key.clone(), V::default())?,
         };
         let due_before = entry.due(self.setting);
-        change(entry);
+        let result = change(entry);
 
         if entry.is_empty() {
             self.entries.remove(hash, key)?;
@@ -64,14 +64,14 @@ impl<K: Key, V: Entry> Scheduled<K, V> {
         {
             self.timers.register(due, hash, key)?;
         }
-        Ok(())
+        Ok(result)
     }
 
     /// Visits the entries that are due. A visit must finish its entry's work, unless the budget stops it.
     pub fn visit_due<O, C: Collector<O>>(
         &mut self,
         out: &mut C,
-        mut visit: impl FnMut(&mut V, &mut EmitBudget, &mut C) -> Result,
+        mut visit: impl FnMut(&K, &mut V, &mut EmitBudget, &mut C) -> Result,
     ) -> Result<Progress> {
         let mut budget = EmitBudget::default();
         for _ in 0..MAX_VISITS_PER_TURN {
@@ -85,7 +85,7 @@ impl<K: Key, V: Entry> Scheduled<K, V> {
                 continue;
             };
 
-            visit(entry, &mut budget, out)?;
+            visit(&key, entry, &mut budget, out)?;
             if entry.is_empty() {
                 self.entries.remove(hash, &key)?;
             } else if let Some(due) = entry.due(self.setting) {

@@ -1,15 +1,19 @@
 //! Windows over the results of earlier windows, in which each result stays in its own window.
 
-use super::{EmitBudget, NoEvictor, TimeKind, TimeTrigger, TimeWindow, WindowAssigner, Windowed};
+use super::{
+    EmitBudget, LateRecords, NoEvictor, TimeKind, TimeTrigger, TimeWindow, WindowAssigner, Windowed,
+};
 use crate::aggregator::Aggregator;
+use crate::build::OpenContext;
 use crate::checkpoint::codec::{decode, encode};
 use crate::checkpoint::visitor::CheckpointedList;
 use crate::checkpoint::{EntryCodec, Layout, StateParameters, StateVisitor, stored_name};
 use crate::error::Result;
 use crate::operator::{Operator, Progress};
 use crate::stage::Collector;
-use crate::time::Timestamp;
+use crate::time::{Timestamp, millis};
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 const KIND: &str = "same windows";
 
@@ -71,11 +75,20 @@ pub(crate) struct SameWindowParts<K, V, A: Aggregator<Windowed<K, V>>> {
     aggregator: A,
     open: BTreeMap<TimeWindow, A::Acc>,
     watermark: Timestamp,
+    /// The allowed lateness in milliseconds.
+    lateness: i64,
+    late: LateRecords<()>,
 }
 
 impl<K, V, A: Aggregator<Windowed<K, V>>> SameWindowParts<K, V, A> {
-    pub(crate) fn new(aggregator: A) -> Self {
-        SameWindowParts { aggregator, open: BTreeMap::new(), watermark: Timestamp::MIN }
+    pub(crate) fn new(aggregator: A, lateness: Duration) -> Self {
+        SameWindowParts {
+            aggregator,
+            open: BTreeMap::new(),
+            watermark: Timestamp::MIN,
+            lateness: millis(lateness),
+            late: LateRecords::new(None),
+        }
     }
 }
 
@@ -83,6 +96,11 @@ impl<K: 'static, V: 'static, A: Aggregator<Windowed<K, V>>> Operator<Windowed<K,
     for SameWindowParts<K, V, A>
 {
     type Out = Windowed<(), A::Acc>;
+
+    fn open(&mut self, context: &mut OpenContext<'_>) -> Result {
+        self.late.open(context);
+        Ok(())
+    }
 
     #[inline(always)]
     fn process<C: Collector<Self::Out>>(
@@ -97,9 +115,15 @@ impl<K: 'static, V: 'static, A: Aggregator<Windowed<K, V>>> Operator<Windowed<K,
             return Ok(());
         }
 
+        // The watermark of the merging subtask may be behind, and it would add a correction to the first result.
+        if window.max_timestamp().0.saturating_add(self.lateness) <= self.watermark.0 {
+            self.late.count();
+            return Ok(());
+        }
+
         let mut acc = self.aggregator.create();
         self.aggregator.add(&mut acc, result);
-        // The merging subtask decides whether it is late.
+        // Within the allowed lateness, the merging subtask adds it to the window.
         if window.max_timestamp() <= self.watermark {
             return out.collect(at, Windowed { key: (), window, value: acc });
         }

@@ -30,6 +30,7 @@ const ENGINE: Layers = Layers {
         "hash",
         "memory",
         "checkpoint",
+        "change",
         "channel",
         "clock",
         "addresses",

@@ -1,5 +1,7 @@
 //! Builder of the Kafka sink. `build()` checks all settings.
 
+mod changes;
+
 use super::KafkaSink;
 use super::formats::FieldFormat;
 use super::record::KafkaRecord;
@@ -22,6 +24,8 @@ pub struct KafkaSinkBuilder<T> {
     pub(super) record: Option<Arc<dyn RecordSerializer<T>>>,
     pub(super) formats: Vec<Box<dyn FieldFormat<T>>>,
     dynamic_topic: bool,
+    /// `true` if functions of rows were set before `changes`, though a deletion may have no row.
+    needs_deleted_rows: bool,
     settings: SinkSettings,
 }
 
@@ -35,6 +39,7 @@ impl<T: 'static> KafkaSinkBuilder<T> {
             record: None,
             formats: Vec::new(),
             dynamic_topic: false,
+            needs_deleted_rows: false,
             settings: SinkSettings::default(),
         }
     }
@@ -417,6 +422,11 @@ impl<T: 'static> KafkaSinkBuilder<T> {
     /// assert!(matches!(alerts.build(), Err(KafkaError::Missing(_))), "the topic is missing");
     /// ```
     pub fn build(self) -> Result<KafkaSink<T>, KafkaError> {
+        if self.needs_deleted_rows {
+            return Err(KafkaError::Missing(
+                "a deletion may have no row: call .changes() first, and then take keys, headers and partitions from the change",
+            ));
+        }
         if self.settings.topic.is_empty() && !self.dynamic_topic && self.record.is_none() {
             return Err(KafkaError::Missing(
                 "no topic was named: add .topic(\"..\") or .topic_by(..)",

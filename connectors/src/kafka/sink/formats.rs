@@ -13,6 +13,11 @@ pub(super) type FieldEncoder<T> =
 pub(super) trait FieldFormat<T>: Send + Sync {
     fn begin(&self, topic: Option<&str>) -> Result<Vec<u8>>;
     fn open(&self, begun: &[u8]) -> Result<FieldEncoder<T>>;
+
+    /// Returns `true` if it takes the key from the record.
+    fn is_key(&self) -> bool {
+        false
+    }
 }
 
 struct ValueFormat<E>(E);
@@ -48,6 +53,10 @@ impl<T, K, E: Encoder<K>, F: Fn(&T) -> K + Clone + Send + Sync + 'static> FieldF
             record.key().clear();
             encoder.encode(&key(value), record.key())
         }))
+    }
+
+    fn is_key(&self) -> bool {
+        true
     }
 }
 

@@ -5,6 +5,7 @@ use crate::api::connect::KeyedConnectedStreams;
 use crate::api::keyed::{KeyedStream, KeyedUpstream};
 use crate::api::stream::DataStream;
 use crate::api::upstream::Upstream;
+use crate::change::Change;
 use crate::channel::Record;
 use crate::checkpoint::Key;
 use crate::operators::{AsOfJoin, Validity};
@@ -142,11 +143,12 @@ where
 {
     fn install<T: 'static>(
         self,
+        is_deletion: fn(&B) -> bool,
         function: impl FnMut(&A, Option<&B>) -> Option<T> + Clone + Send + 'static,
     ) -> DataStream<T, impl Upstream<Out = T>> {
         self.streams.first.report("as_of_join", self.problem().map(str::to_owned));
         let join = AsOfJoin::new(self.validity, function, LateRecords::new(self.late_output));
-        self.streams.install("as_of_join", join)
+        self.streams.install("as_of_join", join.with_deletions(is_deletion))
     }
 }
 
@@ -172,7 +174,7 @@ where
         T: 'static,
         F: FnMut(&A, &B) -> T + Clone + Send + 'static,
     {
-        self.install(move |record, version| Some(function(record, version?)))
+        self.install(|_| false, move |record, version| Some(function(record, version?)))
     }
 }
 
@@ -198,6 +200,81 @@ where
         T: 'static,
         F: FnMut(&A, Option<&B>) -> T + Clone + Send + 'static,
     {
-        self.install(move |record, version| Some(function(record, version)))
+        self.install(|_| false, move |record, version| Some(function(record, version)))
+    }
+}
+
+impl<K, A, J, B, U, V> AsOfJoined<InnerJoin, A, KeyedConnectedStreams<K, A, Change<J, B>, U, V>>
+where
+    K: Key + Send,
+    A: Record,
+    J: Record,
+    B: Record,
+    U: KeyedUpstream<K, A>,
+    V: KeyedUpstream<K, Change<J, B>>,
+{
+    /// Like `map`, for versions that are changes: `function` gets the row, and a deletion ends it.
+    ///
+    /// ```
+    /// use tidegate::{prelude::*, testing};
+    ///
+    /// let priced = testing::run(1, |env| {
+    ///     let prices = env.source("prices", Values::timestamped([(0, Change::upsert(7, 30)), (20, Change::delete(7))]));
+    ///     env.source("orders", Values::timestamped([(10, 7), (30, 7)]))
+    ///         .key_by(|product| *product)
+    ///         .as_of_join(prices.key_by(|change| change.key))
+    ///         .map_rows(|_, price| *price)
+    /// })?;
+    /// assert_eq!(priced.values(), [30]);
+    /// # Ok::<(), Error>(())
+    /// ```
+    pub fn map_rows<T, F>(self, mut function: F) -> DataStream<T, impl Upstream<Out = T>>
+    where
+        T: 'static,
+        F: FnMut(&A, &B) -> T + Clone + Send + 'static,
+    {
+        self.install(
+            |change| change.after.is_none(),
+            move |record, change| Some(function(record, change?.after.as_ref()?)),
+        )
+    }
+}
+
+impl<K, A, J, B, U, V> AsOfJoined<LeftOuterJoin, A, KeyedConnectedStreams<K, A, Change<J, B>, U, V>>
+where
+    K: Key + Send,
+    A: Record,
+    J: Record,
+    B: Record,
+    U: KeyedUpstream<K, A>,
+    V: KeyedUpstream<K, Change<J, B>>,
+{
+    /// Like `map`, for versions that are changes: `function` gets the row, or `None` after its deletion.
+    ///
+    /// ```
+    /// use tidegate::{prelude::*, testing};
+    ///
+    /// let priced = testing::run(1, |env| {
+    ///     let prices = env.source("prices", Values::timestamped([(0, Change::upsert(7, 30)), (20, Change::delete(7))]));
+    ///     env.source("orders", Values::timestamped([(10, 7), (30, 7)]))
+    ///         .key_by(|product| *product)
+    ///         .as_of_join(prices.key_by(|change| change.key))
+    ///         .left_outer()
+    ///         .map_rows(|_, price| price.copied())
+    /// })?;
+    /// assert_eq!(priced.values(), [Some(30), None]);
+    /// # Ok::<(), Error>(())
+    /// ```
+    pub fn map_rows<T, F>(self, mut function: F) -> DataStream<T, impl Upstream<Out = T>>
+    where
+        T: 'static,
+        F: FnMut(&A, Option<&B>) -> T + Clone + Send + 'static,
+    {
+        self.install(
+            |change| change.after.is_none(),
+            move |record, change| {
+                Some(function(record, change.and_then(|change| change.after.as_ref())))
+            },
+        )
     }
 }

@@ -3,7 +3,8 @@
 use super::{GraphBuilder, GraphError, Job};
 use crate::constants::MOST_KEY_GROUPS;
 use crate::graph::{
-    JobGraph, JobSettings, OperatorId, SOURCE_KIND, TaskId, TaskSpec, Vertex, VertexId,
+    GROUPS_KIND, JobGraph, JobSettings, LATEST_KIND, OLD_ROWS_KIND, OperatorId, SOURCE_KIND,
+    TOP_KIND, TaskId, TaskSpec, Vertex, VertexId,
 };
 use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
@@ -91,6 +92,22 @@ impl GraphBuilder {
 
     fn first_name(&self, vertex: &Vertex) -> &str {
         vertex.operators.first().map_or("?", |operator| self.name(*operator))
+    }
+
+    /// Returns `true` if each way to a vertex passes an operator that adds the previous versions of rows to changes.
+    pub(crate) fn has_old_rows(&self, vertex: VertexId) -> bool {
+        // These operators have keys, so each is the first of its vertex.
+        let first = self.vertices[vertex.0 as usize].operators.first();
+
+        match first.map(|operator| self.operators[operator.0 as usize].kind.as_str()) {
+            Some(OLD_ROWS_KIND | LATEST_KIND | TOP_KIND | GROUPS_KIND) => true,
+            Some(SOURCE_KIND) => false,
+            _ => self
+                .edges
+                .iter()
+                .filter(|edge| edge.to == Some(vertex))
+                .all(|edge| self.has_old_rows(edge.from)),
+        }
     }
 
     fn check_parallelism(&self, settings: &JobSettings, problems: &mut Vec<String>) {

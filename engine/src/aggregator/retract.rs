@@ -1,0 +1,205 @@
+//! Aggregates from which a row can be taken out again.
+
+use super::{Aggregator, Count, OfValue, is_less};
+use crate::checkpoint::StateValue;
+use serde::{Deserialize, Serialize};
+use std::cmp::Ordering;
+use std::collections::BTreeMap;
+use std::collections::btree_map::Entry;
+use std::ops::{Add, Sub};
+
+/// An aggregate of rows that may be updated and deleted, for `group_by`.
+#[diagnostic::on_unimplemented(
+    message = "`{Self}` can't take a changed row out of its result",
+    note = "use `Count`, `count_if`, `sum`, `avg`, `min`, `max`, `distinct`, `top`, `filtered` or a tuple of them, or implement `Retract`"
+)]
+pub trait Retract<T>: Aggregator<T> {
+    /// The accumulator of a group. It may need more than that of a window: a minimum needs all values.
+    type Running: StateValue + Default;
+
+    /// Adds a row.
+    fn insert(&self, acc: &mut Self::Running, row: &T);
+
+    /// Takes a row out. Returns `false` if the accumulator shows that the row was never added.
+    fn retract(&self, acc: &mut Self::Running, row: &T) -> bool;
+
+    /// Returns the result of a group that has at least one row.
+    fn current(&self, acc: &Self::Running) -> Self::Out;
+}
+
+/// Lowers a count. Returns `false` if it is 0.
+pub(super) fn count_down(count: &mut u64) -> bool {
+    count.checked_sub(1).map(|lower| *count = lower).is_some()
+}
+
+impl<T> Retract<T> for Count {
+    type Running = u64;
+
+    fn insert(&self, count: &mut u64, _: &T) {
+        *count += 1;
+    }
+
+    fn retract(&self, count: &mut u64, _: &T) -> bool {
+        count_down(count)
+    }
+
+    fn current(&self, count: &u64) -> u64 {
+        *count
+    }
+}
+
+/// The accumulator of a built-in aggregate of values that come and go.
+pub trait Tally<V>: StateValue + Default {
+    type Out;
+
+    fn insert(&mut self, value: V);
+
+    fn retract(&mut self, value: V) -> bool;
+
+    fn current(&self) -> Self::Out;
+}
+
+impl<T, V, F, A, R> Retract<T> for OfValue<F, A, R>
+where
+    F: Fn(&T) -> V + Clone + Send + 'static,
+    A: Aggregator<V>,
+    R: Tally<V, Out = A::Out>,
+{
+    type Running = R;
+
+    fn insert(&self, tally: &mut R, row: &T) {
+        tally.insert((self.value)(row));
+    }
+
+    fn retract(&self, tally: &mut R, row: &T) -> bool {
+        tally.retract((self.value)(row))
+    }
+
+    fn current(&self, tally: &R) -> R::Out {
+        tally.current()
+    }
+}
+
+#[derive(Default, Serialize, Deserialize)]
+pub struct Sum<V>(V);
+
+impl<V: StateValue + Default + Copy + Send + Add<Output = V> + Sub<Output = V>> Tally<V>
+    for Sum<V>
+{
+    type Out = V;
+
+    fn insert(&mut self, value: V) {
+        self.0 = self.0 + value;
+    }
+
+    fn retract(&mut self, value: V) -> bool {
+        self.0 = self.0 - value;
+        true
+    }
+
+    fn current(&self) -> V {
+        self.0
+    }
+}
+
+/// The number of rows that meet a condition.
+#[derive(Default, Serialize, Deserialize)]
+pub(super) struct Matches(u64);
+
+impl Tally<bool> for Matches {
+    type Out = u64;
+
+    fn insert(&mut self, is_met: bool) {
+        self.0 += u64::from(is_met);
+    }
+
+    fn retract(&mut self, is_met: bool) -> bool {
+        !is_met || count_down(&mut self.0)
+    }
+
+    fn current(&self) -> u64 {
+        self.0
+    }
+}
+
+#[derive(Default, Serialize, Deserialize)]
+pub(super) struct Mean {
+    sum: f64,
+    count: u64,
+}
+
+impl Tally<f64> for Mean {
+    type Out = f64;
+
+    fn insert(&mut self, value: f64) {
+        self.sum += value;
+        self.count += 1;
+    }
+
+    fn retract(&mut self, value: f64) -> bool {
+        self.sum -= value;
+        count_down(&mut self.count)
+    }
+
+    fn current(&self) -> f64 {
+        self.sum / self.count as f64
+    }
+}
+
+/// All values in order, each with its number of rows.
+#[derive(Serialize, Deserialize)]
+#[serde(bound = "V: StateValue + PartialOrd")]
+pub(super) struct Extreme<V, const IS_MAX: bool>(BTreeMap<Ordered<V>, u64>);
+
+impl<V, const IS_MAX: bool> Default for Extreme<V, IS_MAX> {
+    fn default() -> Self {
+        Extreme(BTreeMap::new())
+    }
+}
+
+impl<V: StateValue + PartialOrd + Clone + Send, const IS_MAX: bool> Tally<V>
+    for Extreme<V, IS_MAX>
+{
+    type Out = V;
+
+    fn insert(&mut self, value: V) {
+        *self.0.entry(Ordered(value)).or_default() += 1;
+    }
+
+    fn retract(&mut self, value: V) -> bool {
+        match self.0.entry(Ordered(value)) {
+            Entry::Vacant(_) => false,
+            Entry::Occupied(last) if *last.get() == 1 => last.remove() == 1,
+            Entry::Occupied(several) => count_down(several.into_mut()),
+        }
+    }
+
+    fn current(&self) -> V {
+        let extreme = if IS_MAX { self.0.keys().next_back() } else { self.0.keys().next() };
+        extreme.expect("a group has a row").0.clone()
+    }
+}
+
+/// A value in the total order of `min` and `max`.
+#[derive(Serialize, Deserialize)]
+struct Ordered<V>(V);
+
+impl<V: PartialOrd + 'static> Ord for Ordered<V> {
+    fn cmp(&self, other: &Self) -> Ordering {
+        is_less(&other.0, &self.0).cmp(&is_less(&self.0, &other.0))
+    }
+}
+
+impl<V: PartialOrd + 'static> PartialOrd for Ordered<V> {
+    fn partial_cmp(&self, other: &Self) -> Option<Ordering> {
+        Some(self.cmp(other))
+    }
+}
+
+impl<V: PartialOrd + 'static> PartialEq for Ordered<V> {
+    fn eq(&self, other: &Self) -> bool {
+        self.cmp(other).is_eq()
+    }
+}
+
+impl<V: PartialOrd + 'static> Eq for Ordered<V> {}
