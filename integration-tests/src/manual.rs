@@ -25,6 +25,7 @@ compile_pages! {
     postgres: "connectors/postgres.md",
     actor_graphs: "jobs/actor-graphs.md",
     aggregates: "jobs/aggregates.md",
+    changes: "jobs/changes.md",
     joins: "jobs/joins.md",
     order: "jobs/order.md",
     process_functions: "jobs/process-functions.md",

@@ -216,3 +216,44 @@ impl<K: Key, T: StateValue + Clone, R: Rule<K, T>> Operator<Keyed<K, T>> for Sel
         StateParameters::of_kind(&self.rule.name()).fixed("time to live", time_to_live)
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::testing::OperatorHarness;
+
+    #[test]
+    fn a_key_is_deleted_when_its_newest_record_expires_but_not_at_the_end() {
+        let mut latest = OperatorHarness::keyed(Selection::new(Latest, Some(10)), |_: &char| 7);
+        latest.push(0, 'a').unwrap();
+        latest.push(5, 'b').unwrap();
+        latest.watermark(14).unwrap();
+        assert_eq!(latest.values().len(), 2);
+
+        latest.watermark(15).unwrap();
+        latest.push(5, 'b').unwrap();
+        latest.push(6, 'c').unwrap();
+        latest.end().unwrap();
+        assert_eq!(
+            latest.values(),
+            [Change { key: 7, before: Some('b'), after: None }, Change::upsert(7, 'c')]
+        );
+    }
+
+    #[test]
+    fn another_rule_or_time_to_live_is_refused() {
+        let top = |n, time| {
+            Selection::<u8, u8, _>::new(Top { n, score: u8::clone }, time).state_parameters()
+        };
+        let saved = top(2, None).to_saved();
+
+        assert_eq!(
+            top(3, None).differences(&saved),
+            ["its kind was running top 2 and is running top 3 now"]
+        );
+        assert_eq!(
+            top(2, Some(5)).differences(&saved),
+            ["its time to live was unlimited and is 5 ms now"]
+        );
+    }
+}

@@ -188,3 +188,21 @@ impl<K, V, A: Aggregator<Windowed<K, V>>> CheckpointedList for SameWindowParts<K
         Ok(())
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::aggregator::Count;
+    use crate::testing::OperatorHarness;
+
+    #[test]
+    fn a_correction_is_not_passed_on_as_a_second_result() {
+        let result = Windowed { key: 7, window: TimeWindow::new(0, 10), value: 1 };
+        let mut parts = OperatorHarness::new(SameWindowParts::new(Count, Duration::ZERO));
+
+        parts.push(9, result.clone()).unwrap();
+        parts.watermark(9).unwrap();
+        parts.push(9, result).unwrap();
+        assert_eq!(parts.values().len(), 1);
+    }
+}

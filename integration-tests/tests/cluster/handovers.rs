@@ -3,6 +3,7 @@
 pub mod connectors;
 mod gap;
 mod kills;
+mod operators;
 mod upgrades;
 
 use integration_tests::cluster::Cluster;

@@ -2,6 +2,7 @@
 //!
 //! `TIDEGATE_POSTGRES` is the URL of the server. `.ci/postgres` starts one and prints it.
 
+mod changes;
 mod json;
 mod kills;
 mod moved;

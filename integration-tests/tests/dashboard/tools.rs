@@ -72,3 +72,33 @@ fn a_saved_page_shows_the_job_without_a_server() {
         page.shows("6 actors").await;
     });
 }
+
+#[test]
+fn a_key_is_looked_up_in_the_state_of_an_operator() {
+    let mut env = StreamEnv::with_parallelism(2);
+    served(&mut env, "0", None);
+    env.source("numbers", Generator::unbounded(|n| n % 20).per_second(3_000.0))
+        .key_by(|n| format!("<b>{n}"))
+        .fold(0, |last, _, n| *last = u64::MAX - n)
+        .uid("last/number#1")
+        .sink("out", BlackHole);
+    let (job, address) = start(&env, "numbers");
+
+    browser::run(|page| async move {
+        page.open(address, "#/current/state").await;
+        page.shows("18446744073709551614").await;
+        page.fits("state").await;
+        page.save_picture("state").await;
+
+        page.type_into("input[name=key]", "<b>").await;
+        page.click("section form button").await;
+        page.shows("No entry.").await;
+
+        page.open(address, "#/current/graph").await;
+        page.open(address, "#/current/state?key=%3Cb%3E7").await;
+        let text = page.shows("18446744073709551608").await;
+        assert!(text.contains("\"<b>7\"") && !text.contains("<b>1"), "{text}");
+    });
+    job.cancel();
+    job.wait().expect_err("it was cancelled");
+}

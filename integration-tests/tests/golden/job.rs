@@ -12,7 +12,7 @@ use tidegate::RunningJob;
 use tidegate::prelude::*;
 use tidegate::window::{
     CountEvictor, CountTrigger, CountWindow, GlobalWindows, PurgingTrigger, Windowed,
-    approx_distinct, count_if, distinct, distinct_if, filtered, min, quantiles, top,
+    approx_distinct, avg, count_if, distinct, distinct_if, filtered, min, quantiles, sum, top,
 };
 
 /// The number of the job's events.
@@ -49,6 +49,7 @@ pub fn define(run: &Run, folder: &Path, out: &Path, ledger: &Ledger) -> StreamEn
     functions(&env, ledger);
     files(&env, out);
     ready_operators(&env, ledger);
+    changes(&env, ledger);
     env
 }
 
@@ -201,6 +202,43 @@ fn ready_operators(env: &StreamEnv, ledger: &Ledger) {
         .map(|e, version| format!("{READY}as of {} {}", e.at, version.at))
         .uid("as of")
         .sink("as of out", ledger.page("as of"));
+}
+
+/// Begins each line of [`changes`]. The first savepoint with their state is 0.1.1-with-types.
+pub const CHANGES: &str = "changes ";
+
+fn changes(env: &StreamEnv, ledger: &Ledger) {
+    let sorted = timed(env, "for changes")
+        .filter(|e| class(e) == 0)
+        .key_by(class)
+        .in_event_time_order()
+        .uid("sorted changes");
+    let (newest, best) = sorted.map(|e| e.at).fork();
+    let at = i64::clone;
+
+    newest
+        .key_by(|_| ())
+        .latest()
+        .uid("latest")
+        .with_old_rows()
+        .uid("old rows")
+        .group_by(|_| ())
+        .aggregate((
+            sum(at),
+            min(at),
+            distinct(at),
+            top(1, at),
+            filtered(|_: &i64| true, avg(|_: &i64| 1.0)),
+            count_if(|_: &i64| true),
+        ))
+        .uid("groups")
+        .map(|change| format!("{CHANGES}groups {:?}", change.before))
+        .sink("groups out", ledger.page("groups"));
+    best.key_by(|_| ())
+        .top(1, at)
+        .uid("best")
+        .map(|change| format!("{CHANGES}best {:?}", change.before))
+        .sink("best out", ledger.page("best"));
 }
 
 /// A source of files, and sinks into parts and into one file.

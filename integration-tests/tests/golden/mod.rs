@@ -5,12 +5,13 @@
 
 mod functions;
 mod job;
+mod tools;
 
 use super::job as savepoint_job;
 use super::job::{Run, has_read};
 use super::ledger::Ledger;
 use super::pace::Pace;
-use job::{EVENTS, RATE, READY, output, start};
+use job::{CHANGES, EVENTS, RATE, READY, output, start};
 use std::ffi::OsString;
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -116,10 +117,16 @@ fn carry_on(golden: &Path, savepoint: &Path, parallelism: u32) -> Result<Vec<Str
 
 #[track_caller]
 fn assert_same(got: &[String], want: &[String], what: &str) {
-    // Older savepoints were recorded without the ready operators.
-    let has_ready = want.iter().any(|line| line.starts_with(READY));
-    let got: Vec<_> =
-        got.iter().filter(|line| has_ready || !line.starts_with(READY)).cloned().collect();
+    // Older savepoints were recorded without the later operators.
+    let later: Vec<_> = [READY, CHANGES]
+        .into_iter()
+        .filter(|start| !want.iter().any(|line| line.starts_with(start)))
+        .collect();
+    let got: Vec<_> = got
+        .iter()
+        .filter(|line| !later.iter().any(|start| line.starts_with(start)))
+        .cloned()
+        .collect();
     let got = &got[..];
 
     let lacking = |these: &[String], those: &[String]| {

@@ -1,7 +1,10 @@
 //! `testing::through_crashes` finds state that no checkpoint has, and the ready operators pass it.
 
+mod changes;
+
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
+use std::fmt::Debug;
 use std::panic::catch_unwind;
 use tidegate::prelude::*;
 use tidegate::state::{RocksDbSettings, StateBackend, key_hash};
@@ -120,6 +123,14 @@ fn check(
     expected: impl IntoIterator<Item = [u64; 3]>,
     job: fn(&StreamEnv) -> DataStream<[u64; 3]>,
 ) {
+    check_summary(&sorted(expected.into_iter().collect()), sorted, job);
+}
+
+fn check_summary<T: Send + 'static, S: PartialEq + Debug>(
+    expected: &S,
+    summary: fn(Vec<T>) -> S,
+    job: fn(&StreamEnv) -> DataStream<T>,
+) {
     let in_rocksdb = |env: &mut StreamEnv| {
         let state_dir = std::env::temp_dir().join(format!("crashes-{}", std::process::id()));
         env.settings_mut().state = StateBackend::RocksDb(RocksDbSettings {
@@ -128,13 +139,12 @@ fn check(
             ..RocksDbSettings::default()
         });
     };
-    let expected = sorted(expected.into_iter().collect());
 
     for seed in seeds() {
         let crashes = Crashes::default().seed(seed);
         let crashes = if seed % 2 == 0 { crashes } else { crashes.configure(in_rocksdb) };
         assert_eq!(
-            through_crashes_with(crashes, sorted, job).expect("it runs"),
+            &through_crashes_with(crashes, summary, job).expect("it runs"),
             expected,
             "seed {seed}"
         );

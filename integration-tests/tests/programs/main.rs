@@ -9,4 +9,5 @@ mod locations;
 mod manual;
 mod nexmark;
 mod rocksdb_command;
+mod state_command;
 mod tutorial;

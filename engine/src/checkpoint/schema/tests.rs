@@ -1,6 +1,8 @@
 //! Schemas distinguish types with the same path, and accept compatible changes.
 
+mod by_name;
 mod jiff_types;
+mod json;
 mod picky_types;
 
 use super::*;

@@ -48,6 +48,38 @@ fn values_of_each_kind_go_in_and_come_out() {
     through(KafkaSink::string(), KafkaSource::string(), &words);
 }
 
+#[test]
+fn changes_become_values_and_tombstones() {
+    let Some(broker) = broker() else {
+        return;
+    };
+    let topic = Topic::new(broker, "changes", 1);
+    let sink = || KafkaSink::json().bootstrap_servers(broker).topic(&topic.name);
+
+    for sink in
+        [sink().changes(), sink().changes().key(|change: &Change<char, u8>| change.key.to_string())]
+    {
+        let env = StreamEnv::with_parallelism(1);
+        env.source("changes", Values::new([Change::upsert('a', 7), Change::delete('a')]))
+            .sink("out", sink.build().unwrap());
+        env.execute("changes").unwrap();
+    }
+
+    let messages = read_all(&topic.name);
+    let pairs: Vec<_> = messages
+        .iter()
+        .map(|message| (message.key.as_deref().unwrap(), message.value.as_deref()))
+        .collect();
+    assert_eq!(pairs, [("\"a\"", Some("7")), ("\"a\"", None), ("a", Some("7")), ("a", None)]);
+    assert!(
+        sink()
+            .key(u8::to_string)
+            .changes::<char>()
+            .build()
+            .is_err_and(|error| error.to_string().contains("first"))
+    );
+}
+
 /// Kafka's own hash of keys (Austin Appleby's murmur2, 32 bits, as the Java client seeds it).
 fn murmur2(key: &[u8]) -> u32 {
     const M: u32 = 0x5bd1_e995;
