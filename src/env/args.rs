@@ -44,7 +44,7 @@ pub struct EnvArgs {
     /// address other than loopback needs a token in TIDEGATE_TOKEN
     #[arg(long, value_name = "ADDR")]
     pub metrics: Option<String>,
-    /// Show samples of the job's records on the dashboard
+    /// Show samples of the job's records, and its state, on the dashboard
     #[arg(long)]
     pub show_records: bool,
     /// Show progress on stderr: auto for jobs whose input ends, on for every job, or off

@@ -15,16 +15,18 @@
   import JobScaling from './JobScaling.svelte';
   import Restarts from './Restarts.svelte';
   import Settings from './Settings.svelte';
+  import State from './State.svelte';
   import Tabs from './Tabs.svelte';
   import Times from './Times.svelte';
 
-  const VIEWS = { graph: Graph, actors: Actors, checkpoints: Checkpoints, time: Times, events: Events, scaling: JobScaling, logs: JobLogs, settings: Settings };
+  const VIEWS = { graph: Graph, actors: Actors, checkpoints: Checkpoints, time: Times, events: Events, state: State, scaling: JobScaling, logs: JobLogs, settings: Settings };
   const OF_FIGURES = { graph: 'Graph', actors: 'Actors', checkpoints: 'Checkpoints', time: 'Event time', events: 'Events' };
   const OF_CLUSTER = { logs: 'Logs', settings: 'Settings' };
 
   const now = $derived(shown());
   const summary = $derived(live.info?.summary);
-  const names = $derived({ ...(now && OF_FIGURES), ...(live.info?.scaling && { scaling: 'Scaling' }), ...(live.info && OF_CLUSTER) });
+  const hasState = $derived(now && !live.file && summary?.ended == null);
+  const names = $derived({ ...(now && OF_FIGURES), ...(hasState && { state: 'State' }), ...(live.info?.scaling && { scaling: 'Scaling' }), ...(live.info && OF_CLUSTER) });
   const view = $derived(names[route.view] ? route.view : Object.keys(names).find((name) => name !== 'scaling'));
   const View = $derived(VIEWS[view]);
   const restarts = $derived(live.info?.restarts ?? []);

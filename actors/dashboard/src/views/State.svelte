@@ -1,0 +1,130 @@
+<script>
+  // The state of the running job: choose one, and type a key. The address has both, so that a lookup can be sent as a link.
+  import { getText } from '../lib/api.js';
+  import { about, live } from '../lib/live.svelte.js';
+  import { route, select } from '../lib/route.svelte.js';
+
+  const path = ({ operator, state }) => `${operator}/${state}`;
+  const allowed = $derived(live.job.show_records);
+
+  let states = $state.raw(null);
+  let found = $state.raw(null);
+  let problem = $state('');
+  let key = $state(route.query.key ?? '');
+  let requests = 0;
+
+  const chosen = $derived(states?.find((known) => path(known) === route.query.state) ?? states?.[0]);
+  const hasWindows = $derived(found?.entries.some((entry) => 'start' in entry));
+
+  /** Keeps the digits of integers that a JavaScript number would round. */
+  function exact(_, value, context) {
+    const isRounded = Number.isInteger(value) && !Number.isSafeInteger(value);
+    return isRounded && context ? JSON['rawJSON'](context.source) : value;
+  }
+
+  async function look() {
+    const request = ++requests;
+    try {
+      states ??= await about('state');
+      if (!chosen) return;
+
+      const names = [chosen.operator, chosen.state].map(encodeURIComponent).join('/');
+      const query = new URLSearchParams(key && chosen.key ? { key } : {});
+      const text = await getText(`jobs/${live.job.id}/state/${names}?${query}`);
+      if (request !== requests) return;
+
+      found = JSON.parse(text, exact);
+      problem = '';
+    } catch (error) {
+      found = null;
+      problem = error.message;
+    }
+  }
+
+  function submit(event) {
+    event.preventDefault();
+    select({ key });
+    look();
+  }
+
+  function choose(event) {
+    select({ state: event.target.value, key });
+    look();
+  }
+
+  if (live.job.show_records) look();
+</script>
+
+<section class="panel">
+  {#if !allowed}
+    <p class="soft">Start the job with <code>--show-records</code> to look at its state.</p>
+  {:else if states?.length === 0}
+    <p class="soft">No operator of this job has state.</p>
+  {:else}
+    <form onsubmit={submit}>
+      {#if chosen}
+        <label>
+          Operator and state
+          <select value={path(chosen)} onchange={choose}>
+            {#each states as known (known)}<option>{path(known)}</option>{/each}
+          </select>
+        </label>
+        <label>Key <input name="key" bind:value={key} placeholder={chosen.key} disabled={!chosen.key} autocomplete="off" /></label>
+      {/if}
+      <button>Look up</button>
+    </form>
+    {#if chosen}<p class="soft">Values are <code>{chosen.value}</code>.</p>{/if}
+    {#if problem}<p role="alert">{problem}</p>{/if}
+  {/if}
+
+  {#if found}
+    <div class="scroll">
+      <table>
+        <thead><tr><th>key</th>{#if hasWindows}<th>start</th><th>end</th>{/if}<th class="wide">value</th></tr></thead>
+        <tbody>
+          {#each found.entries as entry, index (index)}
+            <tr>
+              <td><code>{JSON.stringify(entry.key)}</code></td>
+              {#if hasWindows}<td>{entry.start}</td><td>{entry.end}</td>{/if}
+              <td class="wide"><code>{JSON.stringify(entry.value)}</code></td>
+            </tr>
+          {:else}
+            <tr><td colspan="2" class="soft">No entry.</td></tr>
+          {/each}
+        </tbody>
+      </table>
+    </div>
+    <p class="soft">
+      {#if found.more}There are more entries: <code>tidegate state export</code> reads all from a savepoint.{/if}
+      {#if found.checkpoint != null}A failure may undo changes since checkpoint {found.checkpoint}.{/if}
+    </p>
+  {/if}
+</section>
+
+<style>
+  form {
+    display: flex;
+    flex-wrap: wrap;
+    align-items: end;
+    gap: 0.7rem;
+  }
+  label {
+    display: grid;
+    gap: 0.2rem;
+    min-width: 0;
+  }
+  .scroll {
+    max-height: 60vh;
+  }
+  th,
+  td {
+    text-align: left;
+    vertical-align: top;
+    white-space: nowrap;
+  }
+  .wide {
+    width: 100%;
+    white-space: pre-wrap;
+    overflow-wrap: anywhere;
+  }
+</style>
