@@ -23,8 +23,9 @@ use blocks::{Block, Blocks, Files};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-/// Opens an empty backing store for a number of key groups. Only a store can read the files of an incremental checkpoint.
-pub type OpenStore = Arc<dyn Fn(u32) -> Result<Box<dyn BackingStore>> + Send + Sync>;
+/// Opens an empty backing store for an operator's uid, a state's name and a number of key groups. Only a store can read
+/// the files of an incremental checkpoint, and it finds the entries in them by these names.
+pub type OpenStore = Arc<dyn Fn(&str, &str, u32) -> Result<Box<dyn BackingStore>> + Send + Sync>;
 
 /// A checkpoint or savepoint whose entries are read on demand.
 pub struct SavedJob {
@@ -155,7 +156,7 @@ impl SavedState<'_> {
 
     /// Returns `true` if the first entries end at their last byte with this type.
     fn could_have(&self, entry_type: &EntryType) -> bool {
-        /// So many blocks don't fit a wrong type by chance.
+        /// Enough blocks that a wrong type doesn't fit them by chance.
         const TRIED_BLOCKS: usize = 16;
 
         let mut first = self.blocks(entry_type).take(TRIED_BLOCKS);

@@ -91,17 +91,22 @@ impl Job<'_> {
             .boxed()
     }
 
-    /// Defines the operator with this uid.
-    fn operator<N: Number>(&self, uid: &str, numbers: DataStream<N>) -> DataStream<u64> {
+    fn sorted<N: Number>(&self, numbers: DataStream<N>) -> KeyedStream<N, N> {
+        self.by_key(self.by_key(numbers).in_event_time_order().boxed())
+    }
+
+    fn others<N: Number>(&self, uid: &str) -> KeyedStream<N, N> {
+        self.by_key(self.numbers(&format!("others of {uid}")))
+    }
+
+    /// Defines the window operator with this uid.
+    fn window<N: Number>(&self, uid: &str, numbers: DataStream<N>) -> DataStream<u64> {
         let last = || top(1, N::get);
         let keyed = |numbers| self.by_key::<N>(numbers);
-        let sorted = |numbers| keyed(keyed(numbers).in_event_time_order().boxed());
-        let others = || keyed(self.numbers(&format!("others of {uid}")));
         let windows = Tumbling::event_time(self.rounds(7));
-        let before = |row: Option<N>| row.map_or(0, |row| row.get());
 
         match uid {
-            "slices" => keyed(numbers)
+            "cumulative" => keyed(numbers)
                 .window(Cumulative::event_time(self.rounds(5), self.rounds(20)))
                 .aggregate(last())
                 .uid(uid)
@@ -120,7 +125,8 @@ impl Job<'_> {
                 .uid(uid)
                 .map(|w| w.window.start.0 as u64)
                 .boxed(),
-            "counts" => sorted(numbers)
+            "counts" => self
+                .sorted(numbers)
                 .window(CountWindow::tumbling(7))
                 .aggregate(last())
                 .uid(uid)
@@ -132,43 +138,68 @@ impl Job<'_> {
                 .uid(uid)
                 .map(|w| w.value[0].get())
                 .boxed(),
-            "join" => keyed(numbers)
-                .co_group(others())
+            _ => keyed(numbers)
+                .co_group(self.others::<N>(uid))
                 .window(windows)
                 .process(|_, _, left, right, out| {
                     out.push(left.iter().chain(right).map(N::get).sum::<u64>())
                 })
                 .uid(uid)
                 .boxed(),
+        }
+    }
+
+    /// Defines the operator with this uid.
+    fn operator<N: Number>(&self, uid: &str, numbers: DataStream<N>) -> DataStream<u64> {
+        let keyed = |numbers| self.by_key::<N>(numbers);
+        let before = |row: Option<N>| row.map_or(0, |row| row.get());
+
+        match uid {
             "first" => keyed(numbers)
                 .first_within(self.rounds(self.arguments.records))
                 .uid(uid)
                 .map(|_| 1)
                 .boxed(),
-            "as-of" => {
-                keyed(numbers).as_of_join(others()).map(|_, version| version.get()).uid(uid).boxed()
-            }
-            "top" => sorted(numbers)
+            "as-of" => keyed(numbers)
+                .as_of_join(self.others::<N>(uid))
+                .map(|_, version| version.get())
+                .uid(uid)
+                .boxed(),
+            "top" => self
+                .sorted(numbers)
                 .top(2, N::get)
                 .uid(uid)
                 .map(move |change| before(change.before))
                 .boxed(),
-            "latest" => sorted(numbers)
+            "latest" => self
+                .sorted(numbers)
                 .latest()
                 .uid(uid)
                 .with_old_rows()
                 .group_by(N::clone)
-                .aggregate(last())
+                .aggregate(top(1, N::get))
                 .map(|change| change.key.get())
                 .boxed(),
-            _ => keyed(numbers).in_event_time_order().uid(uid).map(|number| number.get()).boxed(),
+            "order" => {
+                keyed(numbers).in_event_time_order().uid(uid).map(|number| number.get()).boxed()
+            }
+            _ => self.window(uid, numbers),
         }
     }
 
     fn define<N: Number>(&self) {
         let all = [
-            "slices", "panes", "sessions", "counts", "all", "join", "first", "as-of", "top",
-            "latest", "order",
+            "cumulative",
+            "panes",
+            "sessions",
+            "counts",
+            "all",
+            "join",
+            "first",
+            "as-of",
+            "top",
+            "latest",
+            "order",
         ];
 
         for uid in all

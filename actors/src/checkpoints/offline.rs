@@ -14,14 +14,14 @@ use tidegate_engine::state::{RocksDbSettings, StateBackend};
 pub fn open_saved(storage: Storage, folder: &str) -> Result<SavedJob> {
     let board = StateBoard::default();
 
-    let open_store = move |max_parallelism| {
+    let open_store = move |uid: &str, state: &str, max_parallelism| {
         if cfg!(feature = "rocksdb") {
             board.start(&StateBackend::RocksDb(RocksDbSettings::default()))?;
         }
         let coordinator = board.coordinator().ok_or_else(|| {
             Error::user("it is in files of RocksDB, and this command was built without that; take a savepoint, and read that")
         })?;
-        coordinator.spill("tidegate", "state").open("saved", "state", max_parallelism)
+        coordinator.spill("tidegate", "state").open(uid, state, max_parallelism)
     };
     SavedJob::open(storage, folder, Arc::new(open_store))
 }

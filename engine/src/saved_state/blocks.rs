@@ -67,6 +67,8 @@ enum Layer {
 /// Iterates over the blocks of a share. Newer changes come first, and hide the older entries of their keys.
 pub(super) struct Blocks {
     files: Files,
+    uid: String,
+    name: String,
     /// Only changes and the files of a store need it.
     entry_type: Option<EntryType>,
     max_parallelism: u32,
@@ -100,6 +102,8 @@ impl Blocks {
 
         Blocks {
             files: files.clone(),
+            uid: operator.uid.clone(),
+            name: state.name.clone(),
             entry_type,
             max_parallelism: operator.max_parallelism,
             layers,
@@ -157,12 +161,17 @@ impl Blocks {
                 let entry_type = described(&self.entry_type)?;
                 let scan = match &mut self.scan {
                     Some(scan) => scan,
-                    none => none.insert(StoreScan::open(
-                        &self.files,
-                        image,
-                        entry_type.layout,
-                        self.max_parallelism,
-                    )?),
+                    none => {
+                        let store =
+                            (self.files.open_store)(&self.uid, &self.name, self.max_parallelism)?;
+                        none.insert(StoreScan::open(
+                            store,
+                            &self.files,
+                            image,
+                            entry_type.layout,
+                            self.max_parallelism,
+                        )?)
+                    }
                 };
                 scan.next_block(entry_type, self.max_parallelism)
             }
@@ -198,6 +207,7 @@ struct StoreScan {
 
 impl StoreScan {
     fn open(
+        mut store: Box<dyn BackingStore>,
         files: &Files,
         image: &IncrementalSnapshot,
         layout: Layout,
@@ -209,7 +219,6 @@ impl StoreScan {
             Layout::Table | Layout::Panes | Layout::List => Box::new(Unchanged),
         };
 
-        let mut store = (files.open_store)(max_parallelism)?;
         let restored = RestoredFiles {
             images: vec![image],
             groups: 0..max_parallelism,

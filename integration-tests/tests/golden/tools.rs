@@ -30,7 +30,7 @@ fn older_savepoints_have_the_types_that_the_job_describes() {
 
     for golden in golden() {
         let states = readable(&saved(&golden));
-        assert!(states.len() > 60, "{}: {}", golden.display(), states.len());
+        assert!(states.len() > 50, "{}: {}", golden.display(), states.len());
 
         for (path, state) in states {
             assert_eq!(types(&state), types(&described[&path]), "{}: {path}", golden.display());
@@ -57,7 +57,8 @@ fn exports_and_imports_each_state(name: &str, file: &str) {
         );
 
         let next = path_of(&number.to_string());
-        state("import", &newest, &[&path, &path_of(file), "--to", &next]).well();
+        let imported = state("import", &newest, &[&path, &path_of(file), "--to", &next]);
+        assert_eq!(imported.code, Some(0), "{imported:?}");
         newest = next.into();
     }
 

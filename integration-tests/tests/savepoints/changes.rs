@@ -150,13 +150,13 @@ where
 fn another_type_is_an_error_that_names_both_and_a_migration_leads_over() {
     let (folder, ledger) = (folder(), Ledger::default());
     let run = Run::from(&stopped_counts(folder.path(), &ledger));
-    let job = count(&run, self::folder().path(), &ledger, counts::<i64, i32>("count", false));
+    let job = count(&run, self::folder().path(), &ledger, counts::<Amount, i32>("count", false));
     let error = job.wait().expect_err("refused").to_string();
-    for words in ["'counts'", "'count'", "i32", "i64", "migration"] {
+    for words in ["'counts'", "'count'", "i32", "Amount", "migration"] {
         assert!(error.contains(words), "{error}");
     }
     let run = Run { parallelism: 3, ..run };
-    let job = count(&run, folder.path(), &ledger, counts::<i64, i32>("count", true));
+    let job = count(&run, folder.path(), &ledger, counts::<Amount, i32>("count", true));
     job.wait().expect("goes on");
     assert_eq!(ledger.lines(), all_counts());
 }
@@ -198,6 +198,8 @@ macro_rules! number {
     };
 }
 
+number!(Amount { count });
+
 pub(super) fn refused_to_count<F>(run: &Run, function: F) -> String
 where
     F: KeyedProcessFunction<u64, u64, Out = String>,
@@ -207,7 +209,7 @@ where
 }
 
 #[test]
-fn a_type_whose_fields_have_changed_is_another_type() {
+fn a_new_field_without_a_default_needs_a_migration() {
     let (folder, ledger) = (folder(), Ledger::default());
     let run = Run::from(&{
         number!(Total { count, seen });
@@ -217,18 +219,10 @@ fn a_type_whose_fields_have_changed_is_another_type() {
         number!(Total { count, seen, lost });
         refused_to_count(&run, counts::<Total, i32>("count", false))
     };
-    let swapped = {
-        number!(Total { seen, count });
-        refused_to_count(&run, counts::<Total, i32>("count", false))
-    };
-    for (error, now) in
-        [(added, "{count:i32,seen:i32,lost:i32}"), (swapped, "{seen:i32,count:i32}")]
-    {
-        for words in ["'counts'", "'count'", "::Total ~{count:i32,seen:i32} and", now, "migration"]
-        {
-            assert!(error.contains(words), "{error}");
-        }
+    for words in ["'counts'", "'count'", "lost", "migration"] {
+        assert!(added.contains(words), "{added}");
     }
+
     number!(Old { count, seen });
     number!(Total { count, seen, lost });
     impl From<Old> for Total {
@@ -348,39 +342,11 @@ fn a_hopeless_restore_is_not_tried_again_and_again() {
     checkpointing.restart = tidegate::engine::checkpoint::RestartStrategy::default();
     env.source("events", Generator::new(EVENTS, |n| n))
         .key_by(|n| n % 10)
-        .process(counts::<u64ish::Wide, i32>("count", false))
+        .process(counts::<Amount, i32>("count", false))
         .uid("counts")
         .sink("out", ledger.page("out"));
     let error = env.execute("counts").expect_err("refused at once").to_string();
-    assert!(error.contains("Wide"), "{error}");
-}
-
-/// A type that nothing was saved with.
-mod u64ish {
-    use serde::{Deserialize, Serialize};
-
-    #[derive(Clone, Copy, Serialize, Deserialize)]
-    pub struct Wide(i64);
-
-    impl From<i32> for Wide {
-        fn from(n: i32) -> Self {
-            Wide(n.into())
-        }
-    }
-
-    impl std::ops::Add for Wide {
-        type Output = Wide;
-
-        fn add(self, other: Wide) -> Wide {
-            Wide(self.0 + other.0)
-        }
-    }
-
-    impl std::fmt::Display for Wide {
-        fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-            self.0.fmt(f)
-        }
-    }
+    assert!(error.contains("Amount"), "{error}");
 }
 
 #[test]

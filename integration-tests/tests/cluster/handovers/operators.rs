@@ -23,7 +23,7 @@ fn output(folder: &Path) -> BTreeMap<OsString, Vec<u64>> {
 
 fn answers_queries(cluster: &Cluster, id: &str, key: &Value) {
     for state in [
-        "slices/slices",
+        "cumulative/slices",
         "panes/panes",
         "sessions/sessions",
         "join/slices",

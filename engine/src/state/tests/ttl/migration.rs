@@ -85,9 +85,9 @@ fn a_migration_also_reads_incremental_snapshots() {
 #[test]
 fn without_a_migration_the_error_names_everything() {
     let mut states = KeyedStates::new("totals", Clock::manual(Timestamp(0)));
-    drop(typed::<u64>(&mut states));
+    drop(typed::<char>(&mut states));
     let error = load(&mut states, saved_as_bytes()).expect_err("another type");
-    for text in ["'totals'", "'value'", " u8 ", " u64 ", "migration"] {
+    for text in ["'totals'", "'value'", " u8 ", " char ", "migration"] {
         assert!(error.message().contains(text), "{error}");
     }
 }
