@@ -3,7 +3,7 @@
 # Builds with all features go to a cache outside the checkout, so that a fresh clone need not compile RocksDB again.
 # `make demo` and `cargo` by hand share ./target instead. A CARGO_TARGET_DIR of your own wins everywhere.
 CACHE := $(or $(XDG_CACHE_HOME),$(HOME)/.cache)
-ALL_FEATURES := install manual pictures check test test-slow doc-examples sim valgrind chaos chaos-kafka chaos-cluster chaos-life backlog failover region-failover region-faults flink-clients rest-latency state-speed s3 platforms golden bench bench-real bench-flink bench-workers worker-memory handover-gap autoscale lint docs format clippy page tests house-rules deny advisories package semver dist dist-check dist-test
+ALL_FEATURES := install manual pictures check test test-slow doc-examples sim valgrind chaos chaos-kafka chaos-cluster chaos-life chaos-lakes demo-lake parquet-files bench-parquet backlog failover region-failover region-faults flink-clients rest-latency state-speed s3 platforms golden bench bench-real bench-flink bench-workers worker-memory handover-gap autoscale lint docs format clippy page tests house-rules deny advisories package semver dist dist-check dist-test
 $(ALL_FEATURES): export CARGO_TARGET_DIR := $(or $(CARGO_TARGET_DIR),$(CACHE)/tidegate/target)
 
 # RocksDB is linked as its project has compiled it, where that can be had; otherwise cargo compiles it.
@@ -52,6 +52,10 @@ setup-test:
 demo: ## Run the flights job on a bundled month of real data and compare with its answer
 	@.ci/demo
 
+demo-lake: setup ## Take flights from Kafka to Iceberg through a kill and an upgrade; a month of them, or those in FILE=path
+	cargo build $(ALL) --example lake
+	@.ci/lake with .ci/demo-lake $(CARGO_TARGET_DIR)/ci/examples/lake $(FILE)
+
 install: setup-test ## Install the command `tidegate` for the tutorial and for development; `make dist` is for production
 	cargo install --locked --profile ci --features cluster --path .
 
@@ -67,7 +71,7 @@ check: setup ## After an edit: format, house rules, clippy, and the unit tests o
 test: $(if $(CHANGED)$(SUITE)$(TEST),setup,setup-test) ## Unit tests, whole jobs, kills, Kafka, PostgreSQL, S3, clusters; or only CHANGED=1, SUITE=name, TEST=name
 	@$(LOOP) test
 
-test-slow: setup ## The rest of CI: lints, docs, packages, regions, browser, registry, Docker and Kubernetes, limits of time
+test-slow: setup ## The rest of CI: lints, docs, packages, regions, browser, registry, lakes, Docker and Kubernetes, limits of time
 	@$(LOOP) test-slow
 
 ##@ Parts of the checks
@@ -143,6 +147,15 @@ chaos-life: setup ## Stop, resume, rescale, upgrade and kill a job in STEPS=n ra
 	@TIDEGATE_CHAOS_STEPS='$(or $(STEPS),100)' TIDEGATE_CHAOS_SEED='$(SEED)' \
 	  .ci/with-servers cargo test $(ALL) --test cluster -- --nocapture --quiet life::random_steps
 
+chaos-lakes: setup ## Kill and rescale jobs that write to a bucket, to Parquet and to Iceberg, KILLS=n times each
+	cargo build $(ALL) --example lake_rows
+	@TIDEGATE_KILLS='$(or $(KILLS),200)' TIDEGATE_CHAOS_SEED='$(SEED)' \
+	  .ci/lake with cargo test $(ALL) --test lakes -- --nocapture --quiet --test-threads 3 random_kills
+
+parquet-files: setup ## Compare the rows of the Parquet files in FOLDER=path with pyarrow's, such as those of apache/parquet-testing
+	cargo build $(ALL) --example lake_rows
+	@.ci/lake python integration-tests/lake/corpus.py $(CARGO_TARGET_DIR)/ci/examples/lake_rows '$(or $(FOLDER),$(error name it: FOLDER=path))'
+
 failover: setup ## Kill the leading JobManager KILLS=n times; a next one after more than 1 s, or a gap of 100 ms in the output, is an error
 	@TIDEGATE_KILLS='$(or $(KILLS),20)' TIDEGATE_LEADS_MS=1000 TIDEGATE_GAP_MS=100 .ci/cluster leads_within failover
 
@@ -163,6 +176,9 @@ bench-real: setup ## Compare jobs on Kafka topics and files with Flink, DuckDB a
 
 bench-flink: setup ## Compare with Apache Flink on this machine, and print the rows of the table in docs/benchmarks.md
 	@.ci/bench/flink
+
+bench-parquet: setup ## Compare a job that writes Parquet with Arrow's own writer
+	cargo run --release --package tidegate-connectors --features parquet --example parquet_bench
 
 bench-workers: setup ## Measure two workers against one process, and their connection against a bare TCP stream
 	"$$(.ci/example nexmark full)" --bench --bench-only workers

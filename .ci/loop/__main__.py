@@ -34,6 +34,7 @@ SLOW_STEPS = [
     "browser",
     "broker-faults",
     "registry",
+    "lakes",
     "azure",
     "platforms",
     "timing",
@@ -46,6 +47,7 @@ SERVERS_OF_SUITES = {
     "clusters": ["kafka", "postgres"],
     "broker-faults": ["kafka"],
     "registry": ["kafka", "registry"],
+    "lakes": ["kafka", "lake"],
     "azure": ["azure"],
     "timing": ["kafka", "postgres"],
 }
@@ -53,6 +55,7 @@ SERVERS_OF_PROGRAMS = {
     "tidegate_connectors": ["postgres"],
     "connectors": ["postgres", "s3", "azure"],
     "kafka": ["kafka", "registry"],
+    "lakes": ["kafka", "lake"],
     "cluster": ["kafka", "postgres"],
 }
 

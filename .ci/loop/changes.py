@@ -42,7 +42,8 @@ SLOW_STEPS = {
     "browser": r"^actors/src/http|/dashboard/",
     "registry": r"^connectors/src/(format|mapping)|/formats",
     "alerts": r"alerts",
-    "azure": r"/checkpoint_storage/(bucket|object)|/clouds",
+    "lakes": r"^connectors/(object-storage|src/(bucket|bundle|columns|files|iceberg))|lake",
+    "azure": r"object-storage|/checkpoint_storage/(bucket|object)|/clouds",
     "broker-faults": r"^connectors/src/kafka/sink|/kafka/(broker_faults|topics|worker)",
     "platforms": r"orchestrator/|jobmanager/pool|kubernetes|/docker\.rs|^\.ci/platforms",
     "timing": r"^actors/src/pressure|^engine/src/exchange"
@@ -56,7 +57,9 @@ class Changes:
     has_doc_comments: bool = False
 
     def folders(self) -> set[str]:
-        return {path.partition("/")[0] for path in self.paths}
+        folders = {path.partition("/")[0] for path in self.paths}
+        # The unit tests of the clients for buckets are among those of checkpoints.
+        return folders | {"actors" for path in self.paths if path.startswith("connectors/object-storage/")}
 
     def packages(self) -> list[str]:
         return [package for folder, package in PACKAGES.items() if folder in self.folders()]

@@ -17,6 +17,7 @@ BROKER_PORT = "9192"
 
 # Below the ports that the system gives to connections.
 REGISTRY_PORTS = range(30_100, 31_000)
+LAKE_PORTS = range(31_000, 31_100, 2)
 
 # Any number would do. A fixed one makes a failure repeatable.
 DEFAULT_SEED = "20130101"
@@ -76,6 +77,7 @@ class Machine:
             "kafka": ("TIDEGATE_KAFKA", self.start_kafka),
             "postgres": ("TIDEGATE_POSTGRES", self.start_postgres),
             "registry": ("TIDEGATE_TEST_REGISTRY", self.start_registry),
+            "lake": ("TIDEGATE_LAKE", self.start_lake),
             "s3": ("TIDEGATE_S3_SERVER", self.install_s3),
             "azure": ("TIDEGATE_AZURITE", self.install_azurite),
         }
@@ -106,6 +108,12 @@ class Machine:
         registry = subprocess.Popen(command, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL)
         self.cleanup.callback(registry.kill)
         return f"127.0.0.1:{port}"
+
+    def start_lake(self) -> str | None:
+        port = str(next(port for port in LAKE_PORTS if is_free(port) and is_free(port + 1)))
+        servers = self.cleanup.enter_context(subprocess.Popen([".ci/lake", "serve", port], stdout=subprocess.PIPE))
+        self.cleanup.callback(servers.terminate)
+        return port if servers.stdout and servers.stdout.readline() == b"ready\n" else None
 
     def install_s3(self) -> str | None:
         folder = last_line(".ci/tool", "python", "moto", "moto[s3]", "flask", "flask-cors")

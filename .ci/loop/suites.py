@@ -104,6 +104,7 @@ SUITES = {
     "regions": integration("cluster", "regions::"),
     "browser": integration("dashboard"),
     "registry": integration("kafka", "formats::"),
+    "lakes": integration("lakes"),
     "azure": integration("connectors", "clouds::azure"),
     "broker-faults": integration("kafka", "broker_faults::"),
     "clusters": integration("cluster"),

@@ -5,7 +5,7 @@ pub mod dns;
 pub(crate) mod exit;
 pub mod failpoints;
 pub mod hex;
-#[cfg(any(feature = "otel", feature = "s3"))]
+#[cfg(feature = "otel")]
 pub(crate) mod local_url;
 pub mod memory_use;
 pub mod open_files;

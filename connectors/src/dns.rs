@@ -21,15 +21,27 @@ pub(crate) fn resolve(host: &str, port: u16) -> io::Result<Vec<SocketAddr>> {
 }
 
 /// Calls [`resolve`] for HTTP clients.
-#[cfg(any(feature = "http", feature = "schema-registry"))]
+#[cfg(any(feature = "http", feature = "s3", feature = "schema-registry"))]
+#[derive(Debug)]
 pub(crate) struct CachingResolver;
 
-#[cfg(any(feature = "http", feature = "schema-registry"))]
+#[cfg(any(feature = "http", feature = "iceberg", feature = "schema-registry"))]
 impl reqwest::dns::Resolve for CachingResolver {
     fn resolve(&self, name: reqwest::dns::Name) -> reqwest::dns::Resolving {
         Box::pin(async {
             let found = tokio::task::spawn_blocking(move || resolve(name.as_str(), 0)).await??;
             Ok(Box::new(found.into_iter()) as _)
+        })
+    }
+}
+
+#[cfg(feature = "s3")]
+impl object_store::client::DnsResolver for CachingResolver {
+    fn resolve(&self, host: &str) -> object_store::client::DnsFuture {
+        let host = host.to_owned();
+        Box::pin(async {
+            let found = tokio::task::spawn_blocking(move || resolve(&host, 0)).await??;
+            Ok(found.iter().map(SocketAddr::ip).collect())
         })
     }
 }

@@ -5,9 +5,13 @@
 //! renames.
 
 pub(crate) mod blocks;
+#[cfg(feature = "s3")]
+pub(crate) mod bundled;
 pub mod format;
 mod identity;
 mod messages;
+#[cfg(feature = "parquet")]
+pub(crate) mod parquet;
 mod read_positions;
 mod sink;
 pub(crate) mod source;
@@ -18,8 +22,12 @@ pub use crate::format::avro::{AvroFile, AvroFileOut};
 #[cfg(feature = "msgpack")]
 pub use crate::format::message_pack::file::MessagePackFile;
 pub use blocks::{BlockFileSource, BlockReader};
+#[cfg(feature = "s3")]
+pub use bundled::{PartitionedFileSink, TextOut};
 pub use format::{Csv, CsvOut, Encode, Format, Framing, JsonLines, JsonLinesOut, Lines, LinesOut};
 pub use messages::Messages;
+#[cfg(feature = "parquet")]
+pub use parquet::{ParquetOut, ParquetSource};
 pub use sink::FileSink;
 pub use sink::writer::FileWriter;
 pub use source::reader::FileReader;

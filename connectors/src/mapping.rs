@@ -5,7 +5,7 @@
 //! that has no generated type.
 
 pub(crate) mod budget;
-#[cfg(feature = "schema-registry")]
+#[cfg(any(feature = "parquet", feature = "schema-registry"))]
 pub(crate) mod decimal;
 pub(crate) mod json;
 pub(crate) mod misfit;

@@ -4,7 +4,9 @@ use crate::alignment::{AlignmentMember, WatermarkAlignment};
 use crate::channel::{EdgeId, Record};
 use crate::checkpoint::codec::decode;
 use crate::checkpoint::visitor::Opaque;
-use crate::checkpoint::{CheckpointId, INPUT_IDS, Identity, Participant, SPLITS, StateVisitor};
+use crate::checkpoint::{
+    CheckpointId, INPUT_IDS, Identity, Participant, RestoredJob, SPLITS, StateVisitor,
+};
 use crate::clock::Clock;
 use crate::error::{Error, Result};
 use crate::exchange::{ChannelStateDescriptor, EdgeParallelism, StreamPartitioner};
@@ -331,6 +333,11 @@ impl OpenContext<'_> {
     /// number differ from those of earlier attempts that a checkpoint covers.
     pub fn restored_from(&self) -> CheckpointId {
         self.build.participant.restored().map_or(CheckpointId::default(), |job| job.id)
+    }
+
+    /// Returns the restored checkpoint, and the operator's uid in it.
+    pub(crate) fn restored_job(&self) -> Option<(Arc<RestoredJob>, String)> {
+        Some((self.build.participant.restored()?.clone(), self.build.job.uid(self.operator)))
     }
 
     /// Returns the clock for processing time.

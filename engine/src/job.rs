@@ -53,6 +53,7 @@ pub struct Job {
     wires: Arc<HashMap<EdgeId, &'static dyn Wire>>,
     local: Vec<(OperatorId, &'static str)>,
     bound: Vec<(OperatorId, RegionBound)>,
+    has_exclusive_source: bool,
     resumption: Resumption,
 }
 
@@ -151,13 +152,20 @@ impl Job {
             .ok_or_else(|| Error::internal(format_args!("edge {edge:?} has no encoding")))
     }
 
+    /// Returns `true` if a second run may read the sources while the present one does.
+    #[doc(hidden)]
+    pub fn allows_trial(&self) -> bool {
+        // A trial would take the records of a source without replay away from the present run.
+        self.forgetful.is_empty() && !self.has_exclusive_source
+    }
+
     /// Describes the first operator that keeps the job in its region, such as `sink 'totals' writes files`.
     #[doc(hidden)]
     pub fn region_bound(&self) -> Option<String> {
         let (operator, kind) = self.bound.iter().min_by_key(|(operator, _)| operator.0)?;
         let name = &self.operators[operator.0 as usize].name;
         Some(match kind {
-            RegionBound::Source => format!("source '{name}' reads files"),
+            RegionBound::Source => format!("source '{name}' reads local data"),
             RegionBound::Sink => format!("sink '{name}' writes files"),
         })
     }

@@ -46,7 +46,7 @@ pub fn local_path(location: impl Into<PathBuf>) -> Result<PathBuf, String> {
     let reason = match scheme.as_str() {
         "file" => "it names a host; write file:///PATH, with three slashes",
         _ if bucket_scheme(&scheme).is_some() => {
-            "only checkpoints can be in a bucket; name a local path"
+            "this file can't be in a bucket; name a local path"
         }
         _ => "this kind of URL is not supported; name a local path",
     };

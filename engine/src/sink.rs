@@ -9,7 +9,7 @@ mod stage;
 mod two_phase;
 
 pub use lock::{JobRun, LockContext, OutputLock};
-pub use recovery::RecoveryContext;
+pub use recovery::{Inherited, RecoveryContext};
 pub use stage::SinkStage;
 pub use two_phase::{TwoPhaseCommit, committables};
 

@@ -65,7 +65,13 @@ pub trait Source: Send + Sync + 'static {
         None
     }
 
-    /// Returns `true` if the source reads files that only its region has. Its job never moves to another region.
+    /// Returns `false` if the input allows only one reader at a time, like a replication slot. An upgrade then skips its trial
+    /// run, which would read beside the present run.
+    fn allows_trial(&self) -> bool {
+        true
+    }
+
+    /// Returns `true` if the source reads data that only its region has. Its job never moves to another region.
     fn is_region_bound(&self) -> bool {
         false
     }

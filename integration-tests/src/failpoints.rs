@@ -20,7 +20,8 @@ pub fn all() -> Vec<String> {
 }
 
 /// The first letters of points that only a job with a server of its own, or on a cluster, reaches.
-const ELSEWHERE: [&str; 5] = ["object_store::", "kafka_", "postgres_", "export::", "handover::"];
+const ELSEWHERE: [&str; 7] =
+    ["bundle::", "iceberg::", "object_store::", "kafka_", "postgres_", "export::", "handover::"];
 
 /// The first letters of points that only a job with spilled state reaches.
 const SPILLING: &str = "state_backend::";

@@ -26,6 +26,12 @@ pub fn schema_registry() -> Option<String> {
     find("TIDEGATE_TEST_REGISTRY", "a real schema registry", advice)
 }
 
+/// Returns the port of MinIO. Iceberg's catalog has the next one.
+pub fn lake() -> Option<u16> {
+    let advice = "install maven, python3-venv and micromamba, and run `make test SUITE=lakes`";
+    find("TIDEGATE_LAKE", "MinIO and a catalog of Iceberg", advice)?.parse().ok()
+}
+
 fn find(variable: &str, what: &str, advice: &str) -> Option<String> {
     let value = std::env::var(variable).unwrap_or_default();
     if value.is_empty() || value == "none" {

@@ -10,6 +10,7 @@ use tidegate_actors::cluster_client::{
     epoch_folder, find_running_job, follow, follow_handover, lead, storage_in, submit,
     submit_by_name, wait_for_start,
 };
+use tidegate_actors::http::HttpSettings;
 use tidegate_actors::runner::{JobResult, random_id};
 use tidegate_engine::checkpoint::CheckpointError;
 use tidegate_engine::error::{Error, Result};
@@ -204,6 +205,11 @@ impl StreamEnv {
         }
 
         let mut run = self.run.clone();
+        if self.args.show_records {
+            // A cluster has a dashboard even without `--dashboard`.
+            run.http.get_or_insert_with(|| HttpSettings::from_env(None)).show_records = true;
+        }
+
         run.checkpointing = checkpoints.checkpointing(&folder)?;
         if let Some(checkpointing) = &mut run.checkpointing {
             checkpointing.discard_after = super::discard_after(&self.config, true);

@@ -90,3 +90,41 @@ fn the_defaults_that_the_configuration_shows_are_those_of_a_job() {
     let settings = job_settings(&args, &Config::default());
     assert_eq!(job_settings(&completed, &shown), settings);
 }
+
+#[test]
+fn a_source_with_one_reader_forbids_the_trial_of_an_upgrade() {
+    use tidegate_connectors::{BlackHole, Values};
+    use tidegate_engine::build::OpenContext;
+    use tidegate_engine::source::Source;
+
+    struct Slot {
+        is_shared: bool,
+    }
+
+    impl Source for Slot {
+        type Item = u8;
+        type Reader = <Values<u8> as Source>::Reader;
+
+        fn open(&self, context: &mut OpenContext<'_>) -> Result<Self::Reader> {
+            Values::new([1]).open(context)
+        }
+
+        fn bounded(&self) -> bool {
+            true
+        }
+
+        fn replayable(&self) -> bool {
+            true
+        }
+
+        fn allows_trial(&self) -> bool {
+            self.is_shared
+        }
+    }
+
+    for is_shared in [true, false] {
+        let env = StreamEnv::with_parallelism(1);
+        env.source("slot", Slot { is_shared }).sink("nothing", BlackHole);
+        assert_eq!(env.graph("changes").expect("it is valid").allows_trial(), is_shared);
+    }
+}

@@ -19,7 +19,8 @@ use std::sync::Arc;
 use tidegate_engine::checkpoint::storage::{Make, Stored, has_content, join};
 use tidegate_engine::checkpoint::{CheckpointError, CheckpointStorage};
 use tidegate_engine::time::Timestamp;
-use tokio::runtime::{Builder, Runtime};
+use tidegate_object_storage::{Hints, block_on, start_runtime, status};
+use tokio::runtime::Runtime;
 use upload::Upload;
 
 /// A failpoint whose `return(text)` becomes an error of the store, as if a request failed or its answer was lost.
@@ -45,14 +46,6 @@ pub struct ObjectStorage {
     shared: Arc<Shared>,
     /// Path of the folder; empty for the whole store.
     prefix: String,
-}
-
-/// The additions to the errors of a store.
-pub(super) struct Hints {
-    /// The origin of the credentials.
-    pub credentials: String,
-    /// The advice unless the store has refused them.
-    pub advice: &'static str,
 }
 
 struct Shared {
@@ -94,17 +87,12 @@ impl ObjectStorage {
         name: String,
         hints: Hints,
     ) -> Result<Self, CheckpointError> {
-        let runtime = Builder::new_multi_thread()
-            .worker_threads(1)
-            .thread_name("tidegate-store")
-            .enable_all()
-            .build()
-            .map_err(|error| CheckpointError::Failed {
-                action: "start a thread for",
-                path: name.clone(),
-                reason: error.to_string(),
-                advice: "let this user have more threads",
-            })?;
+        let runtime = start_runtime().map_err(|error| CheckpointError::Failed {
+            action: "start a thread for",
+            path: name.clone(),
+            reason: error.to_string(),
+            advice: "let this user have more threads",
+        })?;
 
         let shared = Shared {
             store,
@@ -148,20 +136,11 @@ impl ObjectStorage {
         path: &str,
         answer: impl Future<Output = object_store::Result<T>> + Send,
     ) -> Result<T, CheckpointError> {
-        let wait = || self.runtime().block_on(answer);
-        // A subtask reads its restored state on the thread of its arbiter, where waiting for another runtime panics.
-        let answer = match tokio::runtime::Handle::try_current() {
-            Ok(_) => std::thread::scope(|scope| {
-                let thread =
-                    std::thread::Builder::new().spawn_scoped(scope, wait).map_err(|error| {
-                        StoreError::Generic { store: "thread", source: error.into() }
-                    })?;
-                thread.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic))
-            }),
-            Err(_) => wait(),
-        };
-
-        answer.map_err(|error| self.failed(action, path, &error))
+        block_on(self.runtime(), answer)
+            .unwrap_or_else(|error| {
+                Err(StoreError::Generic { store: "thread", source: error.into() })
+            })
+            .map_err(|error| self.failed(action, path, &error))
     }
 
     fn failed(&self, action: &'static str, path: &str, error: &StoreError) -> CheckpointError {
@@ -174,12 +153,8 @@ impl ObjectStorage {
             _ => CheckpointError::Failed {
                 action,
                 path,
-                reason: format!("{} (credentials: {})", chain(error), hints.credentials),
-                advice: if refuses_credentials(error) {
-                    "check that these credentials are valid, and may list, read, write and delete there"
-                } else {
-                    hints.advice
-                },
+                reason: hints.reason(error),
+                advice: hints.advice_for(error),
             },
         }
     }
@@ -353,33 +328,6 @@ impl CheckpointStorage for ObjectStorage {
             deleted => deleted,
         }
     }
-}
-
-/// Returns an error and its causes in one line.
-fn chain(error: &StoreError) -> String {
-    let mut text = error.to_string();
-    let mut cause = std::error::Error::source(error);
-    while let Some(error) = cause {
-        let more = error.to_string();
-        if !text.contains(&more) {
-            text = format!("{text}: {more}");
-        }
-        cause = error.source();
-    }
-
-    text.replace(char::is_control, " ")
-}
-
-/// Returns the HTTP status of an error. The client offers it only as text.
-fn status(error: &StoreError) -> Option<u16> {
-    chain(error).split("status code: ").nth(1)?.get(..3)?.parse().ok()
-}
-
-fn refuses_credentials(error: &StoreError) -> bool {
-    let text = chain(error);
-    matches!(status(error), Some(401 | 403))
-        || text.contains("ExpiredToken")
-        || text.contains("InvalidToken")
 }
 
 #[cfg(test)]

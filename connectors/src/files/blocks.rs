@@ -6,12 +6,13 @@ mod thread;
 pub use reader::BlockReader;
 
 use super::source::Paths;
-use super::source::plan::{Inputs, unreadable};
+use super::source::objects::Version;
+use super::source::plan::{self, Inputs};
+use super::source::source_file::SourceFile;
 use crate::dead_letters::OnError;
 use crate::format::Decoded;
 use serde::{Deserialize, Serialize};
 use std::ffi::OsStr;
-use std::fs::{self};
 use std::io::{self, BufReader, Read};
 use std::os::unix::ffi::OsStrExt;
 use std::path::Path;
@@ -70,6 +71,7 @@ pub trait BlockFormat: Clone + Send + Sync + 'static {
 /// A file, and the position of its next record. Checkpoints store it.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 struct Split {
+    /// The path. A zero byte and the ETag follow that of an object.
     path: Vec<u8>,
     /// The size of the file, which must not change.
     length: u64,
@@ -84,7 +86,17 @@ struct Split {
 
 impl Split {
     fn path(&self) -> &Path {
-        Path::new(OsStr::from_bytes(&self.path))
+        Path::new(OsStr::from_bytes(self.path.split(|byte| *byte == 0).next().unwrap_or_default()))
+    }
+
+    fn open(&self) -> io::Result<SourceFile> {
+        let etag = self
+            .path
+            .split(|byte| *byte == 0)
+            .nth(1)
+            .map(|etag| String::from_utf8_lossy(etag).into_owned());
+        let version = Some(Version { size: self.length, etag });
+        SourceFile::open(&plan::Split { version, ..plan::Split::new(self.path().into(), None) })
     }
 
     #[cold]
@@ -137,15 +149,14 @@ impl<F> BlockFileSource<F> {
 
     fn list(&self) -> Result<Vec<Split>> {
         let mut splits = Vec::new();
-        for path in self.inputs.list_some()? {
-            let file = fs::metadata(&path).map_err(|error| unreadable(&path, &error))?;
-            let split = Split {
-                path: path.as_os_str().as_bytes().to_vec(),
-                length: file.len(),
-                ..Split::default()
-            };
-            if !file.is_file() {
-                return Err(split.damaged(0, "it is not a regular file"));
+        for file in self.inputs.files(false)? {
+            let mut split =
+                Split { path: file.path.as_os_str().as_bytes().to_vec(), ..Split::default() };
+            split.length =
+                file.size().ok_or_else(|| split.damaged(0, "it is not a regular file"))?;
+            if let Some(etag) = file.version.and_then(|version| version.etag) {
+                split.path.push(0);
+                split.path.extend(etag.as_bytes());
             }
             splits.push(split);
         }
@@ -163,7 +174,7 @@ impl<F: BlockFormat> Source for BlockFileSource<F> {
     }
 
     fn is_region_bound(&self) -> bool {
-        !self.is_in_all_regions
+        !self.is_in_all_regions && !self.inputs.are_objects()
     }
 
     fn begin(&self) -> Result<Vec<u8>> {

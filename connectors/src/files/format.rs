@@ -176,7 +176,8 @@ pub trait Encode<T>: Clone + Send + Sync + 'static {
     /// Appends the records that the encoding has held back: at each checkpoint, and before [`Encode::end`].
     fn flush_records(&mut self, _out: &mut Vec<u8>) {}
 
-    /// Appends the last bytes of a file, such as a footer.
+    /// Appends the last bytes of a file, such as a footer. For partitions and buckets, it is called on a clone at each
+    /// checkpoint, because a recovery may end the file there.
     fn end(&mut self, _out: &mut Vec<u8>) {}
 }
 

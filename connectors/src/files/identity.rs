@@ -34,7 +34,7 @@ pub(crate) struct Identity {
 }
 
 /// The metadata of a file during one scan.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Stamp {
     device: u64,
     pub(crate) inode: u64,
@@ -135,7 +135,7 @@ impl Head {
 
     /// Returns how the lines of the file at `path` end, as far as it is written.
     pub(crate) fn line_end(&self, path: &Path, options: ReadOptions) -> LineEnd {
-        let form = Form::of(path, options).unwrap_or_default();
+        let form = Form::of(&Split::new(path.into(), None), options).unwrap_or_default();
         if !form.is_plain() {
             return File::open(path)
                 .and_then(Input::new)

@@ -2,6 +2,7 @@
 
 use super::identity::Identity;
 use super::source::fetch::FileMark;
+use super::source::listing::{Listing, name_hash};
 use super::source::plan::Split;
 use super::source::text::form::Form;
 use super::source::text::line_end::LineEnd;
@@ -11,6 +12,7 @@ use std::ffi::OsStr;
 use std::os::unix::ffi::OsStrExt;
 use std::path::Path;
 use std::sync::Arc;
+use tidegate_engine::build::OpenContext;
 use tidegate_engine::checkpoint::codec;
 use tidegate_engine::error::{Error, Result};
 
@@ -23,6 +25,10 @@ const WITHOUT_IDENTITY: u8 = 1;
 const CARRIAGE_RETURNS: u8 = 3;
 /// The present format with the end of lines, the encoding and `true` for a JSON array.
 const CONVERSION_VERSION: u8 = 4;
+/// A split in one of the formats above, with the size and the ETag of its file.
+const WITH_CONTENT: u8 = 5;
+/// Not a split: the hashes of the names that a [`Listing`] has found, in 8 bytes each.
+const NAMES: u8 = 6;
 
 /// The position after the last emitted record of a split.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -48,6 +54,11 @@ type Saved =
     (Vec<u8>, Option<(u64, u64)>, Option<(u64, u64, Option<Vec<u8>>)>, bool, Option<Identity>);
 
 pub(crate) fn encode(split: &Split) -> Result<Vec<u8>> {
+    if let Some(version) = &split.version {
+        let plain = encode(&Split { version: None, ..split.clone() })?;
+        return codec::encode(&(WITH_CONTENT, version, plain));
+    }
+
     let path = split.path.as_os_str().as_bytes().to_vec();
     let form = split.at.as_ref().map_or(Form::default(), |at| at.form);
     let at = split.at.clone().map(|at| (at.offset, at.line, at.header));
@@ -79,6 +90,10 @@ pub(crate) fn decode(bytes: &[u8]) -> Result<Split> {
             form = Form { encoding: Encoding::for_label(encoding.as_bytes()), is_array };
             saved
         }
+        Some(&WITH_CONTENT) => {
+            let (_, version, plain) = codec::decode::<(u8, _, Vec<u8>)>(bytes)?;
+            return Ok(Split { version: Some(version), ..decode(&plain)? });
+        }
         Some(&WITHOUT_IDENTITY) => {
             let (_, path, range, at, done) = codec::decode::<(u8, _, _, _, _)>(bytes)?;
             (path, range, at, done, None)
@@ -99,12 +114,46 @@ pub(crate) fn decode(bytes: &[u8]) -> Result<Split> {
         Some(&CONVERSION_VERSION) if has_returns => Some(LineEnd::CarriageReturn),
         _ => (at.is_some() || identity.is_some()).then_some(LineEnd::Newline),
     };
-    Ok(Split { path, range, at, done, identity, line_end })
+    Ok(Split { path, range, at, done, identity, line_end, version: None })
+}
+
+pub(crate) fn encode_names(names: &[u64]) -> Vec<u8> {
+    std::iter::once(NAMES).chain(names.iter().flat_map(|name| name.to_le_bytes())).collect()
+}
+
+/// Returns the hashes of names; `None` for a split.
+pub(crate) fn decode_names(bytes: &[u8]) -> Option<impl Iterator<Item = u64>> {
+    let (names, _) = bytes.strip_prefix(&[NAMES])?.as_chunks();
+    Some(names.iter().copied().map(u64::from_le_bytes))
+}
+
+/// Returns the splits of one subtask: those in the checkpoint, or its share of the encoded plan without one.
+pub(crate) fn share_of(
+    context: &OpenContext<'_>,
+    plan: impl FnOnce() -> Result<Vec<Vec<u8>>>,
+) -> Result<Vec<Split>> {
+    if let Some(restored) = context.restored_splits()? {
+        let splits = restored.iter().map(|split| decode(split)).collect::<Result<Vec<Split>>>()?;
+        // A checkpoint of a source that followed its files also lists finished ones.
+        return Ok(splits.into_iter().filter(|split| !split.done).collect());
+    }
+
+    // All subtasks share one list, in whichever process they are: a new file would shift the shares.
+    let list = context.begun().map_or_else(plan, codec::decode)?;
+    list.iter()
+        .skip(context.subtask() as usize)
+        .step_by(context.parallelism().max(1) as usize)
+        .map(|split| decode(split))
+        .collect()
 }
 
 /// The splits of one reader, by the numbers that the reading thread gave them.
 #[derive(Default)]
-pub(crate) struct ReadPositions(BTreeMap<usize, Entry>);
+pub(crate) struct ReadPositions {
+    entries: BTreeMap<usize, Entry>,
+    /// The hashes of all names, if a listing finds the files.
+    names: Option<Vec<u64>>,
+}
 
 struct Entry {
     split: Split,
@@ -121,14 +170,22 @@ impl ReadPositions {
         positions
     }
 
+    /// Also saves the names that a listing has found.
+    pub(crate) fn with_names_of(self, listing: Option<&Listing>) -> Self {
+        ReadPositions { names: listing.map(Listing::seen), ..self }
+    }
+
     /// Adds a split that was found later.
     pub(crate) fn add(&mut self, number: usize, split: Split) {
-        self.0.insert(number, Entry { split, newest: None });
+        if let Some(names) = &mut self.names {
+            names.push(name_hash(&split.path));
+        }
+        self.entries.insert(number, Entry { split, newest: None });
     }
 
     /// Returns the numbers of the splits that an earlier attempt has begun.
     pub(crate) fn resumed(&self) -> HashSet<usize> {
-        self.0
+        self.entries
             .iter()
             .filter(|(_, entry)| entry.split.at.is_some())
             .map(|(number, _)| *number)
@@ -137,19 +194,19 @@ impl ReadPositions {
 
     /// Returns the split of this number.
     pub(crate) fn split(&self, number: usize) -> Option<&Split> {
-        self.0.get(&number).map(|entry| &entry.split)
+        self.entries.get(&number).map(|entry| &entry.split)
     }
 
     /// Notes that all records before this position have been emitted.
     pub(crate) fn note(&mut self, mark: &Arc<FileMark>, line: u64, offset: u64) {
-        if let Some(entry) = self.0.get_mut(&mark.split) {
+        if let Some(entry) = self.entries.get_mut(&mark.split) {
             entry.newest = Some((mark.clone(), line, offset));
         }
     }
 
     /// Updates a file that was renamed, or that is identified by more of its bytes now.
     pub(crate) fn identify(&mut self, split: usize, path: Arc<Path>, identity: Identity) {
-        if let Some(entry) = self.0.get_mut(&split) {
+        if let Some(entry) = self.entries.get_mut(&split) {
             entry.split.path = path;
             entry.split.identity = Some(identity);
         }
@@ -157,12 +214,12 @@ impl ReadPositions {
 
     /// Removes a split that is read to its end.
     pub(crate) fn forget(&mut self, split: usize) {
-        self.0.remove(&split);
+        self.entries.remove(&split);
     }
 
     /// Notes that a split is read to its end. It stays known, so that its file doesn't count as a new one.
     pub(crate) fn finish(&mut self, split: usize) {
-        if let Some(entry) = self.0.get_mut(&split) {
+        if let Some(entry) = self.entries.get_mut(&split) {
             entry.split.done = true;
             entry.newest = None;
             entry.split.at = None;
@@ -172,7 +229,7 @@ impl ReadPositions {
     /// Describes the position in each open split.
     pub(crate) fn positions(&self) -> Vec<String> {
         // A followed folder may have thousands of finished files.
-        self.0
+        self.entries
             .values()
             .map(|entry| &entry.split)
             .filter(|split| !split.done)
@@ -182,7 +239,7 @@ impl ReadPositions {
 
     /// Encodes all splits for a checkpoint.
     pub(crate) fn save(&mut self) -> Result<Vec<Vec<u8>>> {
-        self.0
+        self.entries
             .values_mut()
             .map(|entry| {
                 if let Some((mark, line, offset)) = entry.newest.take() {
@@ -192,6 +249,7 @@ impl ReadPositions {
                 }
                 encode(&entry.split)
             })
+            .chain(self.names.as_deref().map(encode_names).map(Ok))
             .collect()
     }
 }
@@ -210,6 +268,7 @@ mod tests {
             form: Form::default(),
         };
         let split = Split {
+            version: None,
             path: path.into(),
             range: Some((3, 1 << 41)),
             at: Some(at),

@@ -1,6 +1,7 @@
 //! A sink that writes a folder of part files, or a single file.
 
 use super::format::Encode;
+use super::source::objects::{expect_local, is_object};
 use super::source::plan::path_parameter;
 use super::staged::{
     Committable, SingleFileState, StagedFile, StagedParts, commit_part_files, wrong_output_kind,
@@ -22,10 +23,12 @@ use tidegate_engine::build::OpenContext;
 use tidegate_engine::checkpoint::StateParameters;
 use tidegate_engine::checkpoint::codec::{decode, encode};
 use tidegate_engine::error::{Error, Result};
-use tidegate_engine::location::{local_path, without_file_scheme};
+use tidegate_engine::location::without_file_scheme;
 use tidegate_engine::sink::{LockContext, OutputLock, RecoveryContext, Sink};
 use writer::{FileWriter, Rolling, RollingEncoder};
 
+#[cfg(feature = "s3")]
+mod bundling;
 mod encodings;
 mod lock;
 pub(crate) mod part_files;
@@ -38,6 +41,8 @@ const FOLDER_LOCK: &str = ".tidegate.lock";
 ///
 /// The path is a folder of part files, `part-<subtask>-<n>`. With [`FileSink::single_file`], it is one file. While a
 /// file is being written, its name begins with a dot, so that readers see only whole files.
+///
+/// With the feature `s3`, the folder may be in a bucket. Parts then span checkpoints, like those of a `PartitionedFileSink`.
 ///
 /// # Exactly once
 ///
@@ -83,6 +88,8 @@ pub struct FileSink<E> {
     is_in_all_regions: bool,
     /// An older run of the job held the lock and may still write.
     taken_over: AtomicBool,
+    #[cfg(feature = "s3")]
+    commit_timeout: Duration,
 }
 
 impl<E> FileSink<E> {
@@ -110,6 +117,8 @@ impl<E> FileSink<E> {
             rolling: Rolling::default(),
             is_in_all_regions: false,
             taken_over: AtomicBool::default(),
+            #[cfg(feature = "s3")]
+            commit_timeout: crate::bundle::COMMIT_TIMEOUT,
         }
     }
 
@@ -379,15 +388,25 @@ impl<T: 'static, E: Encode<T>> Sink<T> for FileSink<E> {
     type Writer = FileWriter<E>;
 
     fn check(&self) -> Result {
-        local_path(&self.path).map_err(Error::user)?;
+        #[cfg(feature = "s3")]
+        if let Some(sink) = self.in_bucket() {
+            return sink.check();
+        }
+
+        expect_local(&self.path)?;
         if self.single { self.check_single() } else { self.earlier_part_files().map(drop) }
     }
 
     fn is_region_bound(&self) -> bool {
-        !self.is_in_all_regions
+        !self.is_in_all_regions && !is_object(&self.path)
     }
 
     fn lock(&self, context: &LockContext<'_>) -> Result<Option<OutputLock>> {
+        #[cfg(feature = "s3")]
+        if let Some(sink) = self.in_bucket() {
+            return sink.lock(context);
+        }
+
         let path = if self.single {
             let name = self.path.file_name().unwrap_or_default().to_string_lossy();
             self.path.with_file_name(format!(".{name}.lock"))
@@ -408,9 +427,14 @@ impl<T: 'static, E: Encode<T>> Sink<T> for FileSink<E> {
 
     fn recover_in(
         &self,
-        _: &RecoveryContext<'_>,
+        _context: &RecoveryContext<'_>,
         committables: Option<Vec<Vec<u8>>>,
     ) -> Result<Vec<u8>> {
+        #[cfg(feature = "s3")]
+        if let Some(sink) = self.in_bucket() {
+            return sink.recover_in(_context, committables);
+        }
+
         let format = self.encode.begin_attempt()?;
         if !self.single {
             self.recover_parts(committables)?;
@@ -426,6 +450,11 @@ impl<T: 'static, E: Encode<T>> Sink<T> for FileSink<E> {
     }
 
     fn open(&self, context: &mut OpenContext<'_>) -> Result<FileWriter<E>> {
+        #[cfg(feature = "s3")]
+        if let Some(sink) = self.in_bucket() {
+            return sink.open(context).map(|writer| FileWriter::Bucket(Box::new(writer)));
+        }
+
         let staged = context.checkpointed();
         let (begun, format): (SingleFileState, Vec<u8>) =
             context.begun().map(decode).transpose()?.unwrap_or_default();
@@ -441,10 +470,19 @@ impl<T: 'static, E: Encode<T>> Sink<T> for FileSink<E> {
         };
 
         let writer = BufferedWriter::new(encoder, thread);
-        Ok(if staged { writer.with_two_phase(RollingEncoder::at_barrier::<T>) } else { writer })
+        let writer =
+            if staged { writer.with_two_phase(RollingEncoder::at_barrier::<T>) } else { writer };
+        #[cfg(feature = "s3")]
+        let writer = FileWriter::Local(Box::new(writer));
+        Ok(writer)
     }
 
     fn state_parameters(&self) -> StateParameters {
+        #[cfg(feature = "s3")]
+        if let Some(sink) = self.in_bucket() {
+            return sink.state_parameters();
+        }
+
         let kind = if self.single { "single file" } else { "part files" };
 
         // Output may move together with its path, and the recovery fails for each file that is missing there.
@@ -466,7 +504,7 @@ fn has_output(path: &Path) -> bool {
 }
 
 /// Creates a folder and its missing ancestors. With `sync`, they survive a power failure.
-fn create_folder(path: &Path, sync: bool) -> Result {
+pub(super) fn create_folder(path: &Path, sync: bool) -> Result {
     // The last ancestor of a relative path is empty, and doesn't exist as a path.
     let missing: Vec<_> = path
         .ancestors()

@@ -7,6 +7,8 @@ mod follow;
 mod good_rows;
 pub(crate) mod input;
 mod line_numbers;
+pub(crate) mod listing;
+pub(crate) mod objects;
 mod open_file;
 mod opening;
 mod pattern;
@@ -14,6 +16,7 @@ pub(crate) mod plan;
 mod range;
 pub(crate) mod read_options;
 pub(crate) mod reader;
+pub(crate) mod source_file;
 pub(crate) mod text;
 
 use super::format::{Csv, Format, JsonLines, Lines};
@@ -49,6 +52,8 @@ impl<P: Into<PathBuf>> FromIterator<P> for Paths {
 /// A path is a file, a folder or a pattern such as `logs/*.log` or `2024-0[1-6]/**/*.{csv,gz}`. The files of a folder are read in the order of their paths, with those in nested
 /// folders. Names that begin with `.` or `_` are skipped: they mark temporary files and metadata. A file is read once,
 /// even if links name it too or if it is given twice.
+///
+/// With the feature `s3`, paths may be in a bucket, such as `s3://lake/events/`. Each object is read once, by its name.
 ///
 /// Lines end with `\n` or `\r\n`. In a file without any `\n`, such as those of Excel for Mac, each `\r` ends a line.
 /// Line breaks in quoted fields don't count.
@@ -267,11 +272,11 @@ impl<F: Format> FileSource<F> {
     /// assert!(!Source::bounded(&log));
     /// ```
     pub fn follow(mut self) -> Self {
-        self.follow = Some(Duration::from_millis(200));
+        self.follow = Some(self.inputs.poll_interval());
         self
     }
 
-    /// Follows the files and looks for changes at this interval. The default is 200 ms.
+    /// Follows the files and looks for changes at this interval. The default is 200 ms, and 10 s for buckets.
     ///
     /// ```
     /// use tidegate::{operator::Source, prelude::*};

@@ -28,7 +28,7 @@ pub(crate) enum Tree<'a> {
     Count(TimeType, i64),
     /// An integer with the attribute `unscaled`.
     Unscaled(i128, super::numbers::Scale),
-    #[cfg(feature = "protobuf")]
+    #[cfg(any(feature = "parquet", feature = "protobuf"))]
     Decimal(super::decimal::Decimal),
     /// A message that stands for a single value. Structs and maps get its fields, and other types the value.
     Wrapped {

@@ -155,6 +155,17 @@ fn quote_item(text: &str) -> String {
 mod tests {
     use super::*;
 
+    #[test]
+    fn values_in_released_checkpoints_keep_their_bytes() {
+        let saved = b"\x06\x00\x01\x0e\x02\x01t\x03\x01a\x04\x01\xff\x05\x02{}";
+        let values: Vec<Value> =
+            tidegate_engine::checkpoint::codec::decode(saved).expect("they are readable");
+        assert_eq!(
+            format!("{values:?}"),
+            r#"[Null, Integer(7), Literal("t"), Text("a"), Bytes([255]), Json("{}")]"#
+        );
+    }
+
     #[track_caller]
     fn check(value: Value, type_name: &str, text: &str) {
         assert_eq!(value.to_text(ColumnKind::of(type_name)).as_deref(), Some(text));

@@ -53,6 +53,7 @@ impl<S: Source> Upstream for FromSource<S> {
         let checked = source.clone();
 
         graph.edit(|g| {
+            g.has_exclusive_source |= !checked.allows_trial();
             if !checked.replayable() {
                 g.set_not_replayable(operator);
             }

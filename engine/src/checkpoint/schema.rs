@@ -10,6 +10,7 @@
 mod aliases;
 mod by_name;
 mod compare;
+mod field_type;
 mod from_json;
 mod input;
 mod mismatch;
@@ -25,6 +26,7 @@ mod values;
 pub(crate) use by_name::{ByName, LostFields};
 pub(crate) use compare::{compare, is_compatible, of_any_path};
 pub use compare::{has_same_schema, unknown_fields};
+pub use field_type::FieldType;
 pub use from_json::{from_json, parse_key};
 pub use input::{Input, Nested};
 pub use mismatch::{Matched, Mismatch};

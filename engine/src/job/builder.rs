@@ -39,6 +39,8 @@ pub struct GraphBuilder {
     local: Vec<(OperatorId, &'static str)>,
     /// Sources and sinks that need the files of their region.
     bound: Vec<(OperatorId, RegionBound)>,
+    /// `true` if a source allows only one reader at a time.
+    pub(crate) has_exclusive_source: bool,
     pub(crate) resumption: Resumption,
     pub(crate) gate: Option<SourceGate>,
 }

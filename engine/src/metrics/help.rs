@@ -2,6 +2,14 @@
 
 /// Metric names with their groups, and their descriptions. Metrics of user code are not listed.
 const HELP: &[(&str, &str)] = &[
+    ("bundles.file.bytes", "Bytes of the files that a sink for a lake has written."),
+    ("bundles.files", "Files that a sink for a lake has written."),
+    ("bundles.oldest.seconds", "Age of the oldest row that waits for its file."),
+    (
+        "bundles.silence.seconds",
+        "Seconds for which the bucket or the catalog has failed; 0 while it works.",
+    ),
+    ("bundles.waiting.bytes", "Bytes of the rows that wait on the local disk for their files."),
     (
         "checkpoint.barrier_turn_micros",
         "Microseconds that a subtask's turn took in which it passed a barrier on.",
@@ -25,6 +33,8 @@ const HELP: &[(&str, &str)] = &[
         "Number of times that the cluster was founded anew from a surviving JobManager.",
     ),
     ("http.silence.seconds", "Seconds since the service answered last; 0 while it does."),
+    ("iceberg.conflicts", "Commits that were repeated because another writer came first."),
+    ("iceberg.manifests", "Manifests of the last snapshot that the subtask has committed."),
     ("job.checkpoint.last.bytes", "Bytes of state in the newest complete checkpoint."),
     (
         "job.checkpoint.last.duration.seconds",
@@ -80,6 +90,10 @@ const HELP: &[(&str, &str)] = &[
     ),
     ("kafka.records.per.second", "Records read from Kafka per second, over the last minute."),
     ("kafka.transactions.committed", "Transactions that were committed."),
+    (
+        "listing.silence.seconds",
+        "Seconds for which a followed folder could not be listed; 0 while it can.",
+    ),
     ("postgres.silence.seconds", "Seconds since the database answered last; 0 while it does."),
     ("region.active", "1 for the region that runs new jobs, otherwise 0."),
     ("region.endpoint.up", "1 if the region's endpoint passed its last check."),

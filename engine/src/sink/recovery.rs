@@ -1,6 +1,9 @@
-//! The context in which a sink recovers, before any writer is opened.
+//! The restored output of a sink: for its recovery before any writer is opened, and for writers that commit it later.
+
+use std::sync::Arc;
 
 use super::two_phase::{FILES, committables};
+use crate::build::OpenContext;
 use crate::checkpoint::{CheckpointId, CheckpointSettings, RestoredJob};
 use crate::error::{Error, Result};
 use crate::graph::{JobGraph, OperatorId};
@@ -69,5 +72,30 @@ impl<'a> RecoveryContext<'a> {
     pub fn committables(&self) -> Result<Option<Vec<Vec<u8>>>> {
         let uid = self.uid();
         self.from.map(|job| committables(job, &uid)).transpose()
+    }
+}
+
+/// The uncommitted output of all subtasks in the restored checkpoint. Any thread of a writer can read it.
+///
+/// Later checkpoints don't hold this output, so a writer must commit its share before it returns its first committable.
+pub struct Inherited {
+    job: Arc<RestoredJob>,
+    uid: String,
+}
+
+impl Inherited {
+    /// Returns the output of the sink that is being opened; `None` if the attempt starts from scratch.
+    pub fn of(context: &OpenContext<'_>) -> Option<Self> {
+        context.restored_job().map(|(job, uid)| Inherited { job, uid })
+    }
+
+    /// Returns the committables, oldest first. Some may be committed already.
+    pub fn committables(&self) -> Result<Vec<Vec<u8>>> {
+        committables(&self.job, &self.uid)
+    }
+
+    /// Reads a file like [`RecoveryContext::read`]. It may block.
+    pub fn read(&self, file: &str) -> Result<Vec<u8>> {
+        self.job.read_file(&self.uid, FILES, file)
     }
 }

@@ -11,16 +11,19 @@ const HARMLESS: &[(&str, &str)] = &[
     ("actix-http", "__tls actix-tls rustls-0_23"),
     ("actix-web", "__tls actix-tls rustls-0_23"),
     ("base64", "simd-unsafe"),
+    ("crypto-common", "getrandom rand_core"),
     // A failpoint does nothing until a test sets it.
     ("fail", "failpoints"),
+    // Another implementation of the same formats, which Parquet asks for.
+    ("flate2", "any_zlib zlib-rs"),
     ("futures-task", "std"),
     (
         "futures-util",
-        "async-await async-await-macro futures-io futures-macro futures-sink io memchr sink std",
+        "async-await async-await-macro channel futures-channel futures-io futures-macro futures-sink io memchr sink std",
     ),
     ("hashbrown", "allocator-api2 default-hasher equivalent inline-more raw-entry"),
     ("libc", "extra_traits"),
-    ("num-traits", "i128"),
+    ("num-traits", "i128 libm"),
     ("rustix", "mount"),
     ("serde_json", "alloc"),
     ("slab", "std"),
@@ -29,7 +32,9 @@ const HARMLESS: &[(&str, &str)] = &[
     ("time", "macros parsing"),
     ("tokio", "fs process rt-multi-thread"),
     ("tracing-subscriber", "json serde serde_json tracing-serde"),
+    ("twox-hash", "xxhash32"),
     ("typenum", "const-generics"),
+    ("zerocopy", "derive zerocopy-derive"),
     ("zerofrom", "alloc"),
 ];
 

@@ -119,8 +119,9 @@ const MANY_LINES: &str = "…";
 /// The crates that each crate may use. The root package and the integration tests may use all.
 const ARROWS: &[(&str, &[&str])] = &[
     ("engine", &[]),
-    ("actors", &["tidegate-engine"]),
-    ("connectors", &["tidegate-engine"]),
+    ("connectors/object-storage", &[]),
+    ("actors", &["tidegate-engine", "tidegate-object-storage"]),
+    ("connectors", &["tidegate-engine", "tidegate-object-storage"]),
     ("cluster", &["tidegate-engine", "tidegate-actors"]),
 ];
 

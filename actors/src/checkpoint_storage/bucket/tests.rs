@@ -2,6 +2,8 @@
 
 mod credentials;
 
+use std::time::Duration;
+
 use super::super::s3_mock::{BUCKET, MockS3, Reaction};
 use super::*;
 use tidegate_engine::checkpoint::CheckpointStorage;

@@ -1,9 +1,8 @@
 //! The thread that reads and decompresses blocks for one subtask.
 
 use super::{Block, BlockFormat, Split};
-use crate::files::source::plan::unreadable;
+use crate::files::source::plan::{is_access_error, unreadable};
 use crossbeam_channel::{Receiver, bounded};
-use std::fs::File;
 use std::io::{self, BufRead, BufReader, Seek, SeekFrom};
 use std::sync::Arc;
 use tidegate_engine::error::{Error, Result};
@@ -42,8 +41,8 @@ pub(super) fn start<F: BlockFormat>(
 fn read<F: BlockFormat>(split: &Split, send: impl Fn(Event<F::Header>) -> bool) -> Result {
     let mut start = 0;
     let mut read_blocks = || {
-        let file = File::open(split.path())?;
-        if file.metadata()?.len() != split.length {
+        let file = split.open()?;
+        if file.size()? != Some(split.length) {
             return Err(io::Error::other(format!(
                 "it has changed since the job found it with {} bytes",
                 split.length
@@ -74,7 +73,7 @@ fn read<F: BlockFormat>(split: &Split, send: impl Fn(Event<F::Header>) -> bool) 
         io::ErrorKind::UnexpectedEof => {
             split.damaged(start, format_args!("it ends too early{}", F::HINT))
         }
-        _ if error.raw_os_error().is_some() => unreadable(split.path(), &error),
+        _ if is_access_error(&error) => unreadable(split.path(), &error),
         _ => split.damaged(start, format_args!("{error}{}", F::HINT)),
     })
 }

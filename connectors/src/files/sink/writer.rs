@@ -32,7 +32,13 @@ struct RollingFile {
 }
 
 /// Writes the records of one subtask.
-pub type FileWriter<E> = BufferedWriter<RollingEncoder<E>>;
+#[cfg(feature = "s3")]
+pub type FileWriter<E> = super::bundling::AnyWriter<E>;
+/// Writes the records of one subtask.
+#[cfg(not(feature = "s3"))]
+pub type FileWriter<E> = LocalWriter<E>;
+
+pub(super) type LocalWriter<E> = BufferedWriter<RollingEncoder<E>>;
 
 /// Encodes records, and begins a new part when the current one has reached a limit.
 pub struct RollingEncoder<E> {

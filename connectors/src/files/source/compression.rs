@@ -1,10 +1,10 @@
 //! Recognizes compressed files by their first bytes, and reads zstd.
 
 use super::read_options::ReadOptions;
+use super::source_file::SourceFile;
 use crate::mapping::names::warn_once;
 use ruzstd::decoding::errors::{FrameDecoderError, ReadFrameHeaderError};
 use ruzstd::decoding::{BlockDecodingStrategy, FrameDecoder};
-use std::fs::File;
 use std::io::{self, BufRead, Read, Seek};
 use std::path::Path;
 use tidegate_engine::error::{Error, Result};
@@ -41,8 +41,8 @@ impl Compression {
     }
 
     /// Returns the compression of an open file. Leaves the file at its beginning.
-    pub(crate) fn of_file(file: &mut File) -> io::Result<Option<Self>> {
-        if !file.metadata()?.is_file() {
+    pub(crate) fn of_file(file: &mut SourceFile) -> io::Result<Option<Self>> {
+        if file.size()?.is_none() {
             // Bytes that are read from a pipe can't be put back.
             return Ok(None);
         }
@@ -65,7 +65,7 @@ impl Compression {
 }
 
 /// Fails if a file of text has a compression that can't be read.
-pub(crate) fn check_readable(file: &mut File, path: &Path, options: ReadOptions) -> Result {
+pub(crate) fn check_readable(file: &mut SourceFile, path: &Path, options: ReadOptions) -> Result {
     let Ok(Some(other @ Compression::Other(_))) = Compression::of_file(file) else {
         return Ok(());
     };

@@ -2,6 +2,7 @@
 //! or follows all of them.
 
 use super::follow::{Follow, Follower};
+use super::listing::Listing;
 use super::open_file::{OpenFile, Piece};
 use super::pattern;
 use super::plan::Split;
@@ -120,8 +121,11 @@ pub(crate) struct Extent {
 
 impl Extent {
     fn new(work: &Work) -> Self {
-        let size =
-            if work.follow.is_none() { work.splits.iter().map(Split::size).sum() } else { None };
+        let size = if work.follow.is_none() && work.listing.is_none() {
+            work.splits.iter().map(Split::size).sum()
+        } else {
+            None
+        };
         Extent { read: Arc::default(), size }
     }
 
@@ -142,6 +146,8 @@ pub(crate) struct Work {
     pub(crate) splits: Vec<Split>,
     pub(crate) options: ReadOptions,
     pub(crate) follow: Option<Follow>,
+    /// Takes the place of `follow` for objects.
+    pub(crate) listing: Option<Listing>,
 }
 
 /// Returns `true` for a pipe or a device, whose bytes can be read only once.
@@ -164,7 +170,8 @@ impl Fetcher {
     /// Starts the thread.
     pub(crate) fn start(work: Work, waker: Waker) -> Result<Self> {
         let mut followed = work.follow.iter().flat_map(|follow| &follow.inputs.paths);
-        let joins = work.splits.iter().all(|split| split.path.is_file())
+        let joins = work.listing.is_none()
+            && work.splits.iter().all(|split| split.path.is_file())
             && followed.all(|path| !is_stream(path) && !pattern::is_pattern(path));
 
         let (events_in, events) = bounded(MAX_QUEUED_EVENTS);
@@ -253,10 +260,11 @@ pub(crate) struct Thread {
 pub(crate) struct Gone;
 
 impl Thread {
-    fn run(self, work: Work) {
-        let done = match &work.follow {
-            None => self.read_all(&work),
-            Some(follow) => Follower::new(&self, &work, follow).run(),
+    fn run(self, mut work: Work) {
+        let done = match (work.listing.take(), &work.follow) {
+            (Some(listing), _) => self.follow_objects(&work, listing),
+            (None, Some(follow)) => Follower::new(&self, &work, follow).run(),
+            (None, None) => self.read_all(&work.splits, 0, work.options),
         };
         let last = match done {
             Ok(Ok(())) => Event::End,
@@ -279,12 +287,41 @@ impl Thread {
         self.emptied.try_recv().unwrap_or_default()
     }
 
-    fn read_all(&self, work: &Work) -> Result<Result, Gone> {
+    fn follow_objects(&self, work: &Work, mut listing: Listing) -> Result<Result, Gone> {
+        // Objects don't grow.
+        let options = ReadOptions { is_followed: false, ..work.options };
+        let mut splits = work.splits.clone();
+        let mut number = 0;
+
+        loop {
+            let read = self.read_all(&splits, number, options)?;
+            number += splits.len();
+            splits = match read.and_then(|()| listing.find_new()) {
+                Ok(found) => found,
+                Err(error) => return Ok(Err(error)),
+            };
+
+            for (number, split) in (number..).zip(&splits) {
+                self.send(Event::Found(number, split.clone()))?;
+            }
+            if splits.is_empty() {
+                self.pause(listing.every)?;
+            }
+        }
+    }
+
+    /// Reads splits whose numbers begin at `first`.
+    fn read_all(
+        &self,
+        splits: &[Split],
+        first: usize,
+        options: ReadOptions,
+    ) -> Result<Result, Gone> {
         let mut finished_bytes = 0;
-        for (number, split) in work.splits.iter().enumerate() {
+        for (number, split) in (first..).zip(splits) {
             let begin = split.range.map_or(0, |range| range.0);
             let size = split.size().unwrap_or(0);
-            let mut file = match self.open(split, number, work.options)? {
+            let mut file = match self.open(split, number, options)? {
                 Ok(file) => file,
                 Err(error) => return Ok(Err(error)),
             };

@@ -80,9 +80,12 @@ impl<F: Format> Search<F> {
         options: ReadOptions,
         waker: Waker,
     ) -> Result<Self> {
-        let splits = vec![Split::new(ranged.path.clone(), None)];
+        let splits = vec![Split {
+            version: ranged.version.clone(),
+            ..Split::new(ranged.path.clone(), None)
+        }];
         let positions = ReadPositions::new(&splits);
-        let work = Work { splits, options, follow: None };
+        let work = Work { splits, options, follow: None, listing: None };
         let fetcher = Fetcher::start(work, waker.clone())?;
 
         // The readers of the ranges apply the source's policy.

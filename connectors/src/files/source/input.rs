@@ -1,6 +1,7 @@
 //! Reads plain, compressed and converted files alike.
 
 use super::compression::{Compression, ZstdFrames};
+use super::source_file::SourceFile;
 use super::text::decoded::Decoded;
 use super::text::elements::Elements;
 use flate2::bufread::GzDecoder;
@@ -9,9 +10,9 @@ use std::io::{self, BufRead, BufReader, Read, Seek};
 
 /// An open file or device.
 pub(crate) enum Input {
-    Plain(File),
+    Plain(SourceFile),
     Gzip(Box<GzipMembers>),
-    Zstd(Box<ZstdFrames<BufReader<File>>>),
+    Zstd(Box<ZstdFrames<BufReader<SourceFile>>>),
 
     Decoded(Box<Decoded>),
     Elements(Box<Elements>),
@@ -19,7 +20,8 @@ pub(crate) enum Input {
 
 impl Input {
     /// Opens a file with the compression that its first bytes show.
-    pub(crate) fn new(mut file: File) -> io::Result<Self> {
+    pub(crate) fn new(file: impl Into<SourceFile>) -> io::Result<Self> {
+        let mut file = file.into();
         Ok(match Compression::of_file(&mut file)? {
             None | Some(Compression::Other(_)) => Input::Plain(file),
             Some(Compression::Gzip) => Input::Gzip(Box::new(GzipMembers::new(file))),
@@ -37,10 +39,10 @@ impl Input {
         }
     }
 
-    /// Returns the file if it isn't compressed.
+    /// Returns a local file if it isn't compressed.
     pub(crate) fn plain_file(&self) -> Option<&File> {
         match self {
-            Input::Plain(file) => Some(file),
+            Input::Plain(file) => file.local(),
             Input::Gzip(_) | Input::Zstd(_) => None,
             Input::Decoded(decoded) => decoded.input.plain_file(),
             Input::Elements(elements) => elements.input.plain_file(),
@@ -80,11 +82,11 @@ impl Read for Input {
 /// some archives add them.
 pub(crate) struct GzipMembers {
     /// `None` only inside `next_member`.
-    member: Option<GzDecoder<BufReader<File>>>,
+    member: Option<GzDecoder<BufReader<SourceFile>>>,
 }
 
 impl GzipMembers {
-    fn new(file: File) -> Self {
+    fn new(file: SourceFile) -> Self {
         let file = BufReader::with_capacity(1 << 16, file);
         GzipMembers { member: Some(GzDecoder::new(file)) }
     }

@@ -3,9 +3,10 @@
 use super::compression::check_readable;
 use super::fetch::{Block, FileMark, Oversized};
 use super::input::Input;
-use super::plan::{Split, missing, shorter, unreadable};
+use super::plan::{Split, is_access_error, missing, shorter, unreadable};
 use super::range;
 use super::read_options::ReadOptions;
+use super::source_file::SourceFile;
 use super::text::cutter::{BOM, Cutter, trimmed};
 use super::text::form::Form;
 use super::text::header;
@@ -73,14 +74,14 @@ impl OpenFile {
     pub(crate) fn open(split: &Split, number: usize, mut options: ReadOptions) -> Result<Self> {
         let path = &split.path;
         let failed = |error: io::Error| unreadable(path, &error);
-        let mut file = File::open(path).map_err(|error| missing(split, &error))?;
-        let meta = file.metadata().map_err(failed)?;
+        let mut file = SourceFile::open(split).map_err(|error| missing(split, &error))?;
+        let meta = file.local().map(File::metadata).transpose().map_err(failed)?;
+        let size = file.size().map_err(failed)?;
         check_readable(&mut file, path, options)?;
-        let is_stream = !meta.is_file();
 
         let ranged = split.range.is_some();
         let known = match split.line_end {
-            None if ranged => Some(range::find_line_end(path, options).map_err(failed)?),
+            None if ranged => Some(range::find_line_end(split, options).map_err(failed)?),
             known => known,
         };
         let line_end = known.unwrap_or_default();
@@ -103,15 +104,17 @@ impl OpenFile {
         let mut line = 1;
         let mut to_skip = 0;
         // A pipe or a device can't be rewound: it continues with its next bytes.
-        if !is_stream && let Some(at) = &split.at {
+        if let Some(size) = size
+            && let Some(at) = &split.at
+        {
             offset = at.offset;
             line = at.line;
             if at.form != form && offset > 0 {
                 // The program names another encoding now, in which only the lines are the same.
-                offset = form.offset_of_line(path, line, line_end).map_err(failed)?;
+                offset = form.offset_of_line(split, line, line_end).map_err(failed)?;
             }
             match &mut input {
-                Input::Plain(file) => range::seek_position(file, split, offset, meta.len())?,
+                Input::Plain(file) => range::seek_position(file, split, offset, size)?,
                 _ => to_skip = offset,
             }
         }
@@ -122,7 +125,7 @@ impl OpenFile {
             to_skip,
             input,
             form,
-            is_stream,
+            is_stream: size.is_none(),
             options,
             mark,
             declaration: Vec::new(),
@@ -140,7 +143,7 @@ impl OpenFile {
             oversized: None,
             ended: false,
             broken: None,
-            stamp: Stamp::new(&meta),
+            stamp: meta.as_ref().map(Stamp::new).unwrap_or_default(),
             is_cut: false,
         })
     }
@@ -501,7 +504,7 @@ impl OpenFile {
 
     #[cold]
     fn damaged(&self, error: &io::Error) -> Error {
-        if !self.input.is_compressed() {
+        if !self.input.is_compressed() || is_access_error(error) {
             return unreadable(&self.path, error);
         }
         Error::external(format_args!(

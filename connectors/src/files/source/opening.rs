@@ -5,6 +5,7 @@ use super::super::read_positions::{self, ReadPositions};
 use super::FileSource;
 use super::fetch::{Fetcher, Work, is_stream};
 use super::follow::{self, Follow};
+use super::listing::Listing;
 use super::pattern;
 use super::plan::{self, Split, unreadable};
 use super::read_options::ReadOptions;
@@ -26,19 +27,16 @@ impl<F: Format> FileSource<F> {
     }
 
     fn make_plan(&self) -> Result<Arc<Vec<Split>>> {
-        let files = match self.follow {
-            Some(_) => self.inputs.list(true)?,
-            None => self.inputs.list_some()?,
-        };
+        let files = self.inputs.files(self.follow.is_some())?;
 
         // Opening a pipe would block until another process writes to it.
-        for path in files.iter().filter(|path| path.is_file()) {
+        for path in files.iter().map(|file| &file.path).filter(|path| path.is_file()) {
             File::open(path).map_err(|error| unreadable(path, &error))?;
         }
 
         let is_splittable = self.splittable.unwrap_or_else(|| self.format.splittable());
         let range_bytes = (is_splittable && self.follow.is_none()).then_some(self.range_bytes);
-        Ok(Arc::new(plan::split(&files, range_bytes, self.options()?)?))
+        Ok(Arc::new(plan::split(files, range_bytes, self.options()?)?))
     }
 
     fn plan(&self, anew: bool) -> Result<Arc<Vec<Split>>> {
@@ -54,31 +52,6 @@ impl<F: Format> FileSource<F> {
 
     fn encoded_plan(&self) -> Result<Vec<Vec<u8>>> {
         self.plan(false)?.iter().map(read_positions::encode).collect()
-    }
-
-    /// Returns the splits of one subtask: those in the checkpoint, or its share of the files without one.
-    fn splits(&self, context: &OpenContext<'_>, share: (u32, u32)) -> Result<Vec<Split>> {
-        if let Some(restored) = context.restored_splits()? {
-            let splits = restored
-                .iter()
-                .map(|split| read_positions::decode(split))
-                .collect::<Result<Vec<Split>>>()?;
-            // A checkpoint of a source that followed its files also lists finished ones.
-            return Ok(splits.into_iter().filter(|split| !split.done).collect());
-        }
-
-        // All subtasks share one list, in whichever process they are: a new file would shift the shares.
-        let list: Vec<Vec<u8>> = match context.begun() {
-            Some(begun) => codec::decode(begun)?,
-            None => self.encoded_plan()?,
-        };
-
-        let (subtask, parallelism) = share;
-        list.iter()
-            .skip(subtask as usize)
-            .step_by(parallelism.max(1) as usize)
-            .map(|split| read_positions::decode(split))
-            .collect()
     }
 
     fn options(&self) -> Result<ReadOptions> {
@@ -124,7 +97,7 @@ where
     }
 
     fn is_region_bound(&self) -> bool {
-        !self.is_in_all_regions
+        !self.is_in_all_regions && !self.inputs.are_objects()
     }
 
     fn begin(&self) -> Result<Vec<u8>> {
@@ -137,19 +110,23 @@ where
     fn open(&self, context: &mut OpenContext<'_>) -> Result<FileReader<F>> {
         let share = (context.subtask(), context.parallelism());
         let options = self.options()?;
-        let (splits, follow) = match self.follow {
-            None => (self.splits(context, share)?, None),
+        let (splits, follow, listing) = match self.follow {
+            None => (read_positions::share_of(context, || self.encoded_plan())?, None, None),
+            Some(every) if self.inputs.are_objects() => {
+                let (listing, splits) = Listing::restore(&self.inputs, every, context)?;
+                (splits, None, Some(listing))
+            }
             Some(every) => {
                 // Each subtask picks its files by their first records, so it needs all splits.
                 let restored = context.all_restored_splits().unwrap_or_default();
                 let (splits, restored) = follow::restore(&restored, share, options)?;
                 let follow = Follow { inputs: self.inputs.clone(), every, share, restored };
-                (splits, Some(follow))
+                (splits, Some(follow), None)
             }
         };
 
-        let progress = ReadPositions::new(&splits);
-        let fetcher = Fetcher::start(Work { splits, options, follow }, context.waker())?;
+        let progress = ReadPositions::new(&splits).with_names_of(listing.as_ref());
+        let fetcher = Fetcher::start(Work { splits, options, follow, listing }, context.waker())?;
         let bad = self.on_error.open_in(context)?;
         Ok(FileReader::new(
             self.format.clone(),
@@ -176,6 +153,13 @@ where
     }
 
     fn state_parameters(&self) -> StateParameters {
+        if self.inputs.are_objects() {
+            return self
+                .inputs
+                .parameters_by_name("objects", self.follow.is_some())
+                .and(self.format.state_parameters());
+        }
+
         let files = StateParameters::of_kind("files").and(self.format.state_parameters());
         match self.follow {
             // Followed files are known by their content, wherever they are. But those that were read once are forgotten.

@@ -7,7 +7,9 @@ use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
 use tidegate_engine::error::{Error, Result};
 
-const OPTIONS: MatchOptions = MatchOptions {
+pub(super) const WILDCARDS: [char; 4] = ['*', '?', '[', '{'];
+
+pub(super) const OPTIONS: MatchOptions = MatchOptions {
     case_sensitive: true,
     require_literal_separator: true,
     require_literal_leading_dot: true,
@@ -15,8 +17,7 @@ const OPTIONS: MatchOptions = MatchOptions {
 
 /// Returns `true` for a pattern. An existing path is never one, whichever characters it has.
 pub(super) fn is_pattern(path: &Path) -> bool {
-    path.as_os_str().as_encoded_bytes().iter().any(|byte| b"*?[{".contains(byte))
-        && fs::symlink_metadata(path).is_err()
+    path.to_string_lossy().contains(WILDCARDS) && fs::symlink_metadata(path).is_err()
 }
 
 /// Returns the existing files and folders that match a pattern, in the order of their paths.
@@ -130,7 +131,7 @@ fn is_metadata(path: &Path, pattern: &str) -> bool {
 }
 
 /// Returns the patterns that `{a,b}` stands for.
-fn expand_braces(pattern: &str) -> Vec<String> {
+pub(super) fn expand_braces(pattern: &str) -> Vec<String> {
     let Some(begin) = pattern.find('{') else {
         return vec![pattern.to_owned()];
     };

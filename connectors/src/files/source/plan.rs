@@ -1,23 +1,25 @@
 //! Lists files and divides them into splits.
 
 use super::compression::Compression;
+use super::objects::{Version, expect_local, is_object};
 use super::pattern;
 use super::read_options::ReadOptions;
+use super::source_file::SourceFile;
 use super::text::form::Form;
 use super::text::line_end::LineEnd;
 use crate::files::identity::Identity;
 use crate::files::read_positions::ReadPosition;
 use std::collections::{BTreeSet, HashMap, HashSet};
 use std::ffi::OsStr;
-use std::fs::File;
 use std::io::ErrorKind;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Component, Path, PathBuf};
 use std::sync::Arc;
+use std::time::Duration;
 use std::{fmt, fs, io};
 use tidegate_engine::checkpoint::StateParameters;
 use tidegate_engine::error::{Error, Result};
-use tidegate_engine::location::{local_path, without_file_scheme};
+use tidegate_engine::location::without_file_scheme;
 
 /// A file, or a range of one, that one subtask reads.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -33,12 +35,14 @@ pub(crate) struct Split {
     pub(crate) identity: Option<Identity>,
     /// The end of its lines; `None` if the file's first bytes decide that when it is opened.
     pub(crate) line_end: Option<LineEnd>,
+    /// The content of an object or of a Parquet file; `None` for files that may grow.
+    pub(crate) version: Option<Version>,
 }
 
 impl Split {
     /// Creates a split of a whole file, or of the records that begin in a range of it.
     pub(crate) fn new(path: Arc<Path>, range: Option<(u64, u64)>) -> Self {
-        Split { path, range, at: None, done: false, identity: None, line_end: None }
+        Split { path, range, at: None, done: false, identity: None, line_end: None, version: None }
     }
 
     /// Returns the size in bytes; `None` for a pipe or a device.
@@ -46,13 +50,26 @@ impl Split {
         if let Some((begin, end)) = self.range {
             return Some(end - begin);
         }
+        if let Some(version) = &self.version {
+            return Some(version.size);
+        }
+
         let meta = fs::metadata(&self.path).ok()?;
         meta.is_file().then_some(meta.len())
     }
 
+    /// Divides a whole file of `size` bytes into ranges.
+    pub(crate) fn into_ranges(self, size: u64, range_bytes: u64) -> impl Iterator<Item = Split> {
+        let begins = (0..size).step_by(range_bytes as usize);
+        begins.map(move |begin| Split {
+            range: Some((begin, size.min(begin + range_bytes))),
+            ..self.clone()
+        })
+    }
+
     /// Returns the conversion of the file. Fails if it needs one and an earlier attempt has divided it into ranges.
     pub(crate) fn form(&self, options: ReadOptions) -> Result<Form> {
-        let form = || Form::of(&self.path, options).map_err(|error| unreadable(&self.path, &error));
+        let form = || Form::of(self, options).map_err(|error| unreadable(&self.path, &error));
         if self.range.is_none() {
             let mut form = form()?;
             if let Some(at) = self.at.as_ref().filter(|at| at.offset > 0) {
@@ -100,10 +117,42 @@ impl Inputs {
         Inputs { paths: paths.into_iter().map(without_file_scheme).collect(), recursive: true }
     }
 
-    /// Returns the files of a bounded source. Fails if there are none.
-    pub(crate) fn list_some(&self) -> Result<Vec<Arc<Path>>> {
-        let files = self.list(false)?;
-        if !files.is_empty() {
+    /// Returns `true` if the files are in buckets.
+    pub(crate) fn are_objects(&self) -> bool {
+        self.paths.iter().any(|path| is_object(path))
+    }
+
+    /// Returns the default interval at which followed files are listed. Buckets charge for each request.
+    pub(crate) fn poll_interval(&self) -> Duration {
+        Duration::from_millis(if self.are_objects() { 10_000 } else { 200 })
+    }
+
+    /// Calls `visit` with a split for each present file.
+    pub(crate) fn each_file(
+        &self,
+        is_followed: bool,
+        visit: &mut (dyn FnMut(Split) + Send),
+    ) -> Result {
+        #[cfg(feature = "s3")]
+        if self.paths.iter().all(|path| is_object(path)) {
+            return self
+                .paths
+                .iter()
+                .try_for_each(|path| super::objects::find(path, self.recursive, visit));
+        }
+
+        self.list(is_followed)?.into_iter().for_each(|path| visit(Split::new(path, None)));
+        Ok(())
+    }
+
+    /// Returns a split for each present file. Fails if there is none, unless files are followed.
+    pub(crate) fn files(&self, is_followed: bool) -> Result<Vec<Split>> {
+        let mut files = Vec::new();
+        let mut paths = HashSet::new();
+        self.each_file(is_followed, &mut |file| {
+            files.extend(paths.insert(file.path.clone()).then_some(file))
+        })?;
+        if is_followed || !files.is_empty() {
             return Ok(files);
         }
 
@@ -114,12 +163,12 @@ impl Inputs {
         }))
     }
 
-    /// Returns the present files, each once; those of a folder are in the order of their paths. Fails if a pattern has no
+    /// Returns the local files, each once; those of a folder are in the order of their paths. Fails if a pattern has no
     /// match, unless files are followed.
     pub(crate) fn list(&self, is_followed: bool) -> Result<Vec<Arc<Path>>> {
         let mut paths = Vec::new();
         for path in &self.paths {
-            local_path(path).map_err(Error::user)?;
+            expect_local(path)?;
             if !pattern::is_pattern(path) {
                 paths.push(path.clone());
                 continue;
@@ -148,6 +197,16 @@ impl Inputs {
         Ok(remove_repetitions(files))
     }
 
+    /// Returns the parameters of a source that knows its files by name. If it follows them, it finds those of new inputs.
+    pub(crate) fn parameters_by_name(&self, kind: &str, is_followed: bool) -> StateParameters {
+        let files = StateParameters::of_kind(kind);
+        if is_followed {
+            files.fixed("mode", "following")
+        } else {
+            files.fixed("mode", "reading once").and(self.parameters())
+        }
+    }
+
     /// Returns the parameters of a source that reads these inputs once. Its checkpoints list only the files that are left, so
     /// it would never read other ones.
     pub(crate) fn parameters(&self) -> StateParameters {
@@ -162,6 +221,10 @@ impl Inputs {
 /// Returns a path as the value of a parameter, which is the same for `out`, `out/` and `./out`. It stays relative, as
 /// another machine may have another working folder.
 pub(crate) fn path_parameter(path: &Path) -> String {
+    if is_object(path) {
+        return path.to_string_lossy().trim_end_matches('/').to_owned();
+    }
+
     path.components()
         .filter(|part| *part != Component::CurDir)
         .collect::<PathBuf>()
@@ -270,50 +333,48 @@ fn list_entries(
 
 /// Returns `false` for names that begin with `.` or `_`. Hadoop, Spark and Flink use them for metadata, such as
 /// `_SUCCESS`, and for files that are still being written.
-fn is_data(name: &OsStr) -> bool {
+pub(super) fn is_data(name: &OsStr) -> bool {
     !matches!(name.as_encoded_bytes().first(), Some(b'.' | b'_'))
 }
 
 /// Returns a split for each file, or for each `range` bytes of a large plain file.
 pub(crate) fn split(
-    files: &[Arc<Path>],
+    files: Vec<Split>,
     range: Option<u64>,
     options: ReadOptions,
 ) -> Result<Vec<Split>> {
+    let Some(range) = range else {
+        return Ok(files);
+    };
+
     let mut splits = Vec::new();
-    for path in files {
-        let whole = Split::new(path.clone(), None);
-        let Some(range) = range else {
-            splits.push(whole);
-            continue;
-        };
-
-        let meta = fs::metadata(path).map_err(|error| unreadable(path, &error))?;
+    for file in files {
         // Pipes, compressed and converted data can only be read from their beginning.
-        if !meta.is_file() || meta.len() <= range || !is_splittable(path, options)? {
-            splits.push(whole);
-            continue;
+        match file.size() {
+            Some(size) if size > range && is_splittable(&file, options)? => {
+                splits.extend(file.into_ranges(size, range))
+            }
+            _ => splits.push(file),
         }
-
-        let begins = (0..meta.len()).step_by(range.max(1) as usize);
-        splits.extend(begins.map(|begin| {
-            let end = (begin + range).min(meta.len());
-            Split::new(path.clone(), Some((begin, end)))
-        }));
     }
     Ok(splits)
 }
 
-fn is_splittable(path: &Path, options: ReadOptions) -> Result<bool> {
-    File::open(path)
+fn is_splittable(file: &Split, options: ReadOptions) -> Result<bool> {
+    SourceFile::open(file)
         .and_then(|mut file| Compression::of_file(&mut file))
-        .and_then(|compression| Ok(compression.is_none() && Form::of(path, options)?.is_plain()))
-        .map_err(|error| unreadable(path, &error))
+        .and_then(|compression| Ok(compression.is_none() && Form::of(file, options)?.is_plain()))
+        .map_err(|error| unreadable(&file.path, &error))
 }
 
 #[cold]
 pub(crate) fn unreadable(path: &Path, error: &io::Error) -> Error {
     let hint = match (error.kind(), std::env::current_dir()) {
+        (ErrorKind::NotFound, _) if is_object(path) => {
+            "; put back the object that the job has found, or start without the checkpoint"
+                .to_owned()
+        }
+        _ if is_object(path) => String::new(),
         (ErrorKind::NotFound, Ok(folder)) if path.is_relative() => {
             format!("; check the path, which is relative to {}", folder.display())
         }
@@ -348,4 +409,13 @@ pub(crate) fn shorter(path: &Path, read: u64, length: u64) -> Error {
          it; put back the file that it was, or start without the checkpoint",
         path.display()
     ))
+}
+
+/// Returns `true` if an error comes from a file system or a bucket, and not from the content of a file.
+pub(crate) fn is_access_error(error: &io::Error) -> bool {
+    error.raw_os_error().is_some()
+        || matches!(
+            error.kind(),
+            ErrorKind::NotFound | ErrorKind::PermissionDenied | ErrorKind::HostUnreachable
+        )
 }

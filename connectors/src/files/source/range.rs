@@ -2,24 +2,23 @@
 
 use super::plan::{Split, shorter, unreadable};
 use super::read_options::ReadOptions;
+use super::source_file::SourceFile;
 use super::text::cutter::{BOM, trimmed};
 use super::text::header;
 use super::text::line_end::LineEnd;
-use std::fs::File;
 use std::io::{self, BufRead, BufReader, Read, Seek, SeekFrom};
-use std::path::Path;
 use tidegate_engine::error::Result;
 
 /// Returns how the lines of a plain file end.
-pub(super) fn find_line_end(path: &Path, options: ReadOptions) -> io::Result<LineEnd> {
-    LineEnd::read(File::open(path)?, options.rules, options.has_header)
+pub(super) fn find_line_end(split: &Split, options: ReadOptions) -> io::Result<LineEnd> {
+    LineEnd::read(SourceFile::open(split)?, options.rules, options.has_header)
 }
 
 /// Seeks the first record of a range that was not read yet, and returns its offset. Also returns the split's header;
 /// `None` if the first block has it.
 pub(super) fn seek_begin(
     split: &Split,
-    file: &mut File,
+    file: &mut SourceFile,
     options: ReadOptions,
 ) -> io::Result<(Option<Vec<u8>>, u64)> {
     let empty_header = (!options.has_header && !options.reads_separator_line).then(Vec::new);
@@ -32,7 +31,7 @@ pub(super) fn seek_begin(
 
     let (header, end) = match empty_header {
         Some(empty_header) => (empty_header, 0),
-        None => read_header(&split.path, options)?,
+        None => read_header(split, options)?,
     };
     // The first range begins with the header, which is not a record.
     let offset = seek_record(file, begin.max(end), limit, options.rules.line_end)?;
@@ -40,7 +39,12 @@ pub(super) fn seek_begin(
 }
 
 /// Moves a plain file of `length` bytes to a position.
-pub(super) fn seek_position(file: &mut File, split: &Split, offset: u64, length: u64) -> Result {
+pub(super) fn seek_position(
+    file: &mut SourceFile,
+    split: &Split,
+    offset: u64,
+    length: u64,
+) -> Result {
     // A file that was cut within its range has lost records, even if the position exists.
     let least = split.range.map_or(0, |(_, end)| end).max(offset);
     if length < least {
@@ -52,12 +56,12 @@ pub(super) fn seek_position(file: &mut File, split: &Split, offset: u64, length:
 }
 
 /// Returns the header of a file, and the header's end.
-fn read_header(path: &Path, options: ReadOptions) -> io::Result<(Vec<u8>, u64)> {
+fn read_header(split: &Split, options: ReadOptions) -> io::Result<(Vec<u8>, u64)> {
     let mut bytes = Vec::new();
     let mut above = 0;
     let mut line = 1;
     let mut header = Vec::new();
-    let mut file = BufReader::new(File::open(path)?);
+    let mut file = BufReader::new(SourceFile::open(split)?);
 
     while bytes.len() < options.rules.max_record_bytes {
         let piece = file.fill_buf()?;
@@ -91,7 +95,12 @@ fn read_header(path: &Path, options: ReadOptions) -> io::Result<(Vec<u8>, u64)> 
 
 /// Seeks the first record that begins at `begin` or later, and returns its offset. The search ends after `limit`: otherwise
 /// each range inside a long line would read the rest of it.
-fn seek_record(file: &mut File, begin: u64, limit: u64, line_end: LineEnd) -> io::Result<u64> {
+fn seek_record(
+    file: &mut SourceFile,
+    begin: u64,
+    limit: u64,
+    line_end: LineEnd,
+) -> io::Result<u64> {
     if begin == 0 {
         return Ok(0);
     }

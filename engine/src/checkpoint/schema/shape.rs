@@ -71,7 +71,7 @@ impl Shape {
         KNOWN.lock().entry(id).or_insert_with(|| Box::leak(Box::new(shape)))
     }
 
-    fn from_node(node: &Node) -> Shape {
+    pub(super) fn from_node(node: &Node) -> Shape {
         let all = |nodes: &[Node]| nodes.iter().map(Shape::from_node).collect::<Vec<_>>();
 
         match node {

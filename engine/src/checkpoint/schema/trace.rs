@@ -40,9 +40,13 @@ pub(super) fn trace<T: DeserializeOwned>(rules: Rules) -> Node {
 
 /// Traces a type, and calls `keep` with each value that was made.
 pub(super) fn trace_values<T: DeserializeOwned>(rules: Rules, keep: &mut dyn FnMut(T)) -> Node {
+    trace_with(Budget { rules, ..Budget::default() }, keep)
+}
+
+/// Traces a type like [`trace_values`], with the settings of a new budget.
+pub(super) fn trace_with<T: DeserializeOwned>(mut budget: Budget, keep: &mut dyn FnMut(T)) -> Node {
     let mut root = Node::Unseen;
-    let mut budget = Budget { rules, ..Budget::default() };
-    let present = rules == Rules::Present;
+    let present = budget.rules == Rules::Present;
     let (passes, panics) = if present { (PASSES, PANICS) } else { (EARLIER_PASSES, 1) };
 
     let mut panicked = 0;
@@ -78,6 +82,8 @@ pub(super) fn trace_values<T: DeserializeOwned>(rules: Rules, keep: &mut dyn FnM
 #[derive(Default)]
 pub(super) struct Budget {
     pub rules: Rules,
+    /// Some types have another form for people. Stored names need that of bincode, which is `false`.
+    pub is_human_readable: bool,
     pub nodes: usize,
     /// The types that are being deserialized: the name and the fields of each, and a variant that
     /// works.

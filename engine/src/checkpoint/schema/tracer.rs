@@ -322,7 +322,11 @@ impl<'de> Deserializer<'de> for Tracer<'_, '_> {
         self.unreadable()
     }
 
-    fn deserialize_any<V: Visitor<'de>>(mut self, _: V) -> Result<V::Value, Untraceable> {
+    fn deserialize_any<V: Visitor<'de>>(mut self, visitor: V) -> Result<V::Value, Untraceable> {
+        // Libraries for decimals read numbers and text, and write text.
+        if self.budget.is_human_readable && type_name::<V::Value>().ends_with("Decimal") {
+            return self.deserialize_str(visitor);
+        }
         self.unreadable()
     }
 
@@ -331,8 +335,7 @@ impl<'de> Deserializer<'de> for Tracer<'_, '_> {
     }
 
     fn is_human_readable(&self) -> bool {
-        // Some types are stored in another way for people, so the answer must be that of bincode.
-        false
+        self.budget.is_human_readable
     }
 }
 

@@ -33,6 +33,7 @@ impl GraphBuilder {
             wires: Arc::new(self.wires.clone()),
             local: self.local.clone(),
             bound: self.bound.clone(),
+            has_exclusive_source: self.has_exclusive_source,
             resumption: self.resumption.clone(),
         })
     }

@@ -24,6 +24,7 @@ const CRATES: &[&str] = &[
     "tidegate-cluster",
     "tidegate-connectors",
     "tidegate-engine",
+    "tidegate-object-storage",
 ];
 
 /// Folders in which cargo puts build output beside the program.

@@ -140,12 +140,10 @@ impl Attempts<'_> {
     fn first_rehearsal(&self, options: HandoverOptions) -> Rehearsal {
         let job = &self.telemetry.job;
         let calls = job.operators.iter().any(|o| CALLING_KINDS.contains(&o.kind.as_str()));
-        // A trial would take the records of such a source away from the present run.
-        let can_try = job.forgetful.is_empty();
 
         if options.check {
             Rehearsal::Check
-        } else if can_try && options.trial.unwrap_or(!calls) {
+        } else if job.allows_trial() && options.trial.unwrap_or(!calls) {
             Rehearsal::Trial
         } else {
             Rehearsal::Preload

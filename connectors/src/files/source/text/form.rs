@@ -8,11 +8,12 @@ use super::decoded::Decoded;
 use super::elements::{self, Elements};
 use super::line_end::LineEnd;
 use crate::files::source::input::Input;
+use crate::files::source::plan::Split;
 use crate::files::source::read_options::ReadOptions;
+use crate::files::source::source_file::SourceFile;
 use encoding_rs::{Encoding, UTF_8};
-use std::fs::{self, File};
+use std::fs::{self};
 use std::io::{self, Read};
-use std::path::Path;
 
 /// The conversion of a file.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -25,16 +26,16 @@ pub(crate) struct Form {
 
 impl Form {
     /// Recognizes a file by its first bytes. A byte order mark is more certain than the source's option.
-    pub(crate) fn of(path: &Path, options: ReadOptions) -> io::Result<Self> {
+    pub(crate) fn of(split: &Split, options: ReadOptions) -> io::Result<Self> {
         let mut form = Form {
             encoding: options.encoding.filter(|encoding| *encoding != UTF_8),
             is_array: false,
         };
-        if !fs::metadata(path)?.is_file() {
+        if split.version.is_none() && !fs::metadata(&split.path)?.is_file() {
             return Ok(form);
         }
 
-        let open = || File::open(path).and_then(Input::new);
+        let open = || SourceFile::open(split).and_then(Input::new);
         let mut first = Vec::new();
         // Damaged data are reported when the file is read.
         let _ = open()?.take(3).read_to_end(&mut first);
@@ -69,11 +70,11 @@ impl Form {
     /// Returns the offset at which a line of a file begins, in converted bytes.
     pub(crate) fn offset_of_line(
         self,
-        path: &Path,
+        split: &Split,
         line: u64,
         line_end: LineEnd,
     ) -> io::Result<u64> {
-        let mut text = self.convert(File::open(path).and_then(Input::new)?, false);
+        let mut text = self.convert(SourceFile::open(split).and_then(Input::new)?, false);
         let mut piece = vec![0; 64 << 10];
         let mut offset = 0;
         let mut left = line - 1;

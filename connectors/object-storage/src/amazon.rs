@@ -4,7 +4,7 @@
 use super::Cloud;
 use super::profile::Profile;
 use super::variables::Variables;
-use object_store::aws::{AmazonS3Builder, AmazonS3ConfigKey};
+use object_store::aws::{AmazonS3Builder, AmazonS3ConfigKey, AwsCredentialProvider};
 use object_store::{ClientOptions, ObjectStore, RetryConfig};
 use std::sync::Arc;
 
@@ -72,6 +72,13 @@ impl Cloud for Amazon {
     ) -> object_store::Result<Arc<dyn ObjectStore>> {
         Ok(Arc::new(self.builder.clone().with_client_options(options).with_retry(retry).build()?))
     }
+}
+
+/// Returns the credentials that a client of S3 would use, for requests to Amazon's other services.
+pub fn amazon_credentials(variables: &[(String, String)]) -> Result<AwsCredentialProvider, String> {
+    let amazon = Amazon::configure("s3://any", &Variables::new(variables))?;
+    let client = amazon.builder.build().map_err(|error| error.to_string())?;
+    Ok(client.credentials().clone())
 }
 
 /// Returns the origin of the credentials. If that is the profile, copies them into `variables`.

@@ -1,10 +1,10 @@
 //! The environment of a store's client. The library panics on values that fit no URL or header, so each is checked here.
 
+use http::Uri;
 use object_store::ClientConfigKey;
 use reqwest::Url;
 use std::collections::BTreeMap;
 use std::str::FromStr;
-use ureq::http::Uri;
 
 /// The size limit of a value that becomes part of a request.
 const MAX_BYTES: usize = 16 << 10;

@@ -1,0 +1,164 @@
+//! The folder of a sink, on this machine or in a bucket. Files appear in it as a whole.
+
+use super::parts::end_of_part;
+use crate::bucket::{Bucket, explained, failure};
+use crate::bundle::{Progress, random};
+use crate::files::sink::create_folder;
+use crate::files::sink::part_files::{folder_of, remove, sync_folder};
+use crate::files::source::objects::is_object;
+use crate::files::source::plan::list_folder;
+use std::fs::{self, File};
+use std::io::{self, ErrorKind};
+use std::ops::ControlFlow::{Break, Continue};
+use std::path::Path;
+use tidegate_engine::error::{Error, Result};
+use tidegate_engine::location::local_path;
+
+/// The start of the names of local files that are being written.
+const UNFINISHED: &str = ".unfinished-part-";
+
+pub(super) struct Folder {
+    /// The path or URL, with a slash at its end.
+    root: String,
+    bucket: Option<Bucket>,
+}
+
+impl Folder {
+    pub fn open(path: &Path) -> Result<Self> {
+        let text = path.to_str().filter(|text| !text.is_empty()).ok_or_else(|| {
+            Error::user(format_args!(
+                "could not write to '{}': name a folder, in UTF-8",
+                path.display()
+            ))
+        })?;
+
+        let bucket = if is_object(path) {
+            Some(Bucket::of(text).map_err(failure("open", text))?)
+        } else {
+            local_path(path).map_err(Error::user)?;
+            None
+        };
+        Ok(Folder { root: format!("{}/", text.trim_end_matches('/')), bucket })
+    }
+
+    /// Fails if the folder can't be listed.
+    pub fn check(&self) -> Result {
+        self.starting_with(UNFINISHED).map(drop)
+    }
+
+    /// Creates a local folder, and deletes the files that earlier attempts have not finished.
+    pub fn prepare(&self) -> Result {
+        if self.bucket.is_some() {
+            return Ok(());
+        }
+        create_folder(self.root.as_ref(), true)?;
+        self.starting_with(UNFINISHED)?.iter().try_for_each(|path| self.delete(path))
+    }
+
+    /// Returns the whole paths of the files whose path in this folder starts with `stem`.
+    pub fn starting_with(&self, stem: &str) -> Result<Vec<String>> {
+        let start = format!("{}{stem}", self.root);
+        let (folder, _) = start.rsplit_once('/').unwrap_or_default();
+
+        let mut found = Vec::new();
+        let listed = match &self.bucket {
+            Some(bucket) => bucket.list(folder, Some(&start), |url, _| {
+                let next = if url.starts_with(&start) { Continue(()) } else { Break(()) };
+                found.push(url);
+                next
+            }),
+            None => list_local(folder, &mut found),
+        };
+        listed.map_err(failure("list", folder))?;
+
+        found.retain(|path| path.starts_with(&start));
+        Ok(found)
+    }
+
+    /// Returns the parts in all partitions. A bucket is listed only until `enough` are found.
+    fn parts(&self, enough: usize) -> Result<Vec<String>> {
+        let mut parts = Vec::new();
+        let mut add = |path: String| {
+            parts.extend(end_of_part(&path).map(|_| path));
+            if parts.len() < enough { Continue(()) } else { Break(()) }
+        };
+
+        if let Some(bucket) = &self.bucket {
+            bucket
+                .list(&self.root, None, |url, _| add(url))
+                .map_err(failure("list", &self.root))?;
+        } else if Path::new(&self.root).exists() {
+            let _ = list_folder(self.root.as_ref(), true)?
+                .iter()
+                .try_for_each(|path| add(path.display().to_string()));
+        }
+        Ok(parts)
+    }
+
+    pub fn expect_no_parts(&self) -> Result {
+        let Some(part) = self.parts(1)?.pop() else {
+            return Ok(());
+        };
+        Err(Error::user(format_args!(
+            "{} has output of an earlier run, such as {part}: continue that run with --restore, name another folder, or set \
+             .overwrite(true) to replace it",
+            self.root
+        )))
+    }
+
+    pub fn delete_parts(&self) -> Result {
+        self.parts(usize::MAX)?.iter().try_for_each(|part| self.delete(part))
+    }
+
+    pub fn delete(&self, path: &str) -> Result {
+        match &self.bucket {
+            Some(bucket) => bucket.delete(path).map_err(failure("delete", path)),
+            None => remove(path.as_ref()),
+        }
+    }
+
+    /// Creates a file with the content that `write` gives it. Returns its size.
+    pub fn create(
+        &self,
+        name: &str,
+        progress: &Progress,
+        write: impl FnOnce(&File) -> Result,
+    ) -> Result<u64> {
+        let path = format!("{}{name}", self.root);
+        let failed = failure("write", &path);
+        let write_in = |folder: &Path, file: io::Result<File>| {
+            let written =
+                file.map_err(Error::external).and_then(|file| write(&file).map(|()| file));
+            written.map_err(|error| {
+                explained(format_args!("could not write a file in {}", folder.display()), &error)
+            })
+        };
+
+        let file;
+        if let Some(bucket) = &self.bucket {
+            file = write_in(&std::env::temp_dir(), tempfile::tempfile())?;
+            progress.retry(|| bucket.upload(&path, &file).map_err(&failed))?;
+        } else {
+            let hidden = format!("{}{UNFINISHED}{:016x}", self.root, random());
+            file = write_in(self.root.as_ref(), File::create_new(&hidden))?;
+            file.sync_all().map_err(&failed)?;
+
+            let partition = folder_of(path.as_ref());
+            create_folder(partition, true)?;
+            progress.retry(|| fs::rename(&hidden, &path).map_err(&failed))?;
+            sync_folder(partition)?;
+        }
+        Ok(file.metadata().map_err(&failed)?.len())
+    }
+}
+
+fn list_local(folder: &str, paths: &mut Vec<String>) -> io::Result<()> {
+    let entries = match fs::read_dir(folder) {
+        Err(error) if error.kind() == ErrorKind::NotFound => return Ok(()),
+        entries => entries?,
+    };
+    for entry in entries {
+        paths.push(entry?.path().display().to_string());
+    }
+    Ok(())
+}

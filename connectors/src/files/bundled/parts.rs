@@ -1,0 +1,81 @@
+//! Publishes a bundle as one part file for each partition.
+//!
+//! A part is named `part-<subtask>-<first segment>-<attempt>-<end>`. So its name tells a recovery which rows are visible.
+
+use super::folder::Folder;
+use crate::bundle::{Bundle, Cause, Contents, Piece, Progress, Target};
+use crate::failpoints::failpoint;
+use std::fs::File;
+use tidegate_engine::error::Result;
+
+/// Makes files from the pieces of segments.
+pub(crate) trait PartFormat: Send + 'static {
+    const EXTENSION: &str;
+    /// Work that the files of one bundle share.
+    type Cache: Default;
+
+    fn write(
+        &self,
+        contents: &Contents<'_>,
+        pieces: &[Piece],
+        cache: &mut Self::Cache,
+        file: &File,
+    ) -> Result;
+}
+
+/// Returns the end of a part's segments; `None` for other files.
+pub(super) fn end_of_part(path: &str) -> Option<u64> {
+    let name = path.rsplit('/').next()?;
+    match name.trim_end_matches(".parquet").split('-').collect::<Vec<_>>()[..] {
+        ["part", _, _, attempt, end] if attempt.len() == 16 => end.parse().ok(),
+        _ => None,
+    }
+}
+
+pub(super) struct Parts<F> {
+    pub folder: Folder,
+    pub format: F,
+}
+
+impl<F: PartFormat> Parts<F> {
+    /// Returns `true` if an earlier attempt has published the file of an inherited bundle.
+    fn exists(&self, stem: &str, bundle: &Bundle) -> Result<bool> {
+        for part in self.folder.starting_with(stem)? {
+            if end_of_part(&part) >= Some(bundle.end()) {
+                return Ok(true);
+            }
+            // A run from an older checkpoint has closed the same bundle earlier. The new file has these rows, too.
+            if end_of_part(&part).is_some() {
+                self.folder.delete(&part)?;
+            }
+        }
+        Ok(false)
+    }
+}
+
+impl<F: PartFormat> Target for Parts<F> {
+    fn publish(&mut self, bundle: &Bundle, progress: &Progress) -> Result {
+        let contents = Contents::of(&bundle.segments)?;
+        let mut cache = F::Cache::default();
+
+        for (partition, pieces) in &contents.partitions {
+            let stem = format!(
+                "{partition}part-{}-{}-{:016x}-",
+                bundle.subtask, bundle.first, bundle.run.attempt
+            );
+            if bundle.cause == Cause::Recovery && progress.retry(|| self.exists(&stem, bundle))? {
+                continue;
+            }
+
+            let name = format!("{stem}{}{}", bundle.end(), F::EXTENSION);
+            let bytes = self.folder.create(&name, progress, |file| {
+                self.format.write(&contents, pieces, &mut cache, file)?;
+                failpoint!("bundle::before_file");
+                Ok(())
+            })?;
+            failpoint!("bundle::after_file");
+            progress.count_file(bytes);
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,24 @@
+//! Parquet files, in local folders and in buckets.
+
+mod chunks;
+mod projection;
+mod reader;
+mod sink;
+mod source;
+mod thread;
+
+pub use sink::ParquetOut;
+pub use source::ParquetSource;
+
+use parquet::basic::{Compression, ZstdLevel};
+use parquet::file::properties::WriterProperties;
+
+/// The encoded size of a row group. A writer has one in memory.
+const ROW_GROUP_BYTES: usize = 32 << 20;
+
+pub(crate) fn writer_properties() -> WriterProperties {
+    WriterProperties::builder()
+        .set_compression(Compression::ZSTD(ZstdLevel::default()))
+        .set_max_row_group_bytes(Some(ROW_GROUP_BYTES))
+        .build()
+}

@@ -1,0 +1,219 @@
+//! Turns the rows of one subtask into records, and keeps its position.
+
+use super::projection::Projection;
+use super::thread::{Event, Fetched, Thread};
+use crate::columns::trees::{entries_at, is_tuple};
+use crate::dead_letters::BadRecords;
+use crate::files::read_positions::{self, ReadPosition};
+use crate::files::source::listing::{Listing, name_hash};
+use crate::files::source::plan::Split;
+use crate::files::source::text::form::Form;
+use crate::mapping::misfit::{Cause, Misfit};
+use crate::mapping::tree::Tree;
+use arrow_array::Array;
+use crossbeam_channel::{Receiver, Sender, TryRecvError, bounded};
+use serde::de::DeserializeOwned;
+use std::collections::VecDeque;
+use std::convert::Infallible;
+use std::marker::PhantomData;
+use std::time::Duration;
+use tidegate_engine::build::OpenContext;
+use tidegate_engine::error::{Error, Result};
+use tidegate_engine::origin::RecordOrigin;
+use tidegate_engine::source::SourceReader;
+use tidegate_engine::stage::{Collector, Poll};
+use tidegate_engine::time::Timestamp;
+
+const MAX_QUEUED_EVENTS: usize = 4;
+
+/// The longest wait of a reader. Usually its thread ends it earlier.
+const MAX_IDLE_WAIT: Duration = Duration::from_secs(60);
+
+/// Reads the files of one subtask of a [`ParquetSource`](super::ParquetSource).
+pub struct ParquetReader<T> {
+    /// The unfinished splits. The first one is being read, and the offset of its position counts rows.
+    splits: VecDeque<Split>,
+    /// The hashes of all names, if files are followed.
+    names: Option<Vec<u64>>,
+    events: Receiver<Result<Event>>,
+    _alive: Sender<Infallible>,
+    /// A batch, and its next row.
+    current: Option<(Fetched, usize)>,
+    bad: BadRecords,
+    origin: RecordOrigin,
+    finished_bytes: u64,
+    total_bytes: u64,
+    record: PhantomData<T>,
+}
+
+impl<T: DeserializeOwned> ParquetReader<T> {
+    pub(super) fn new(
+        splits: Vec<Split>,
+        listing: Option<Listing>,
+        bad: BadRecords,
+        context: &OpenContext<'_>,
+    ) -> Result<Self> {
+        let (sender, events) = bounded(MAX_QUEUED_EVENTS);
+        let (_alive, dropped) = bounded(0);
+        let names = listing.as_ref().map(Listing::seen);
+        Thread { project: Projection::of::<T>, events: sender, dropped, waker: context.waker() }
+            .start(splits.clone(), listing)?;
+
+        Ok(ParquetReader {
+            total_bytes: splits.iter().filter_map(Split::size).sum(),
+            finished_bytes: 0,
+            splits: splits.into(),
+            names,
+            events,
+            _alive,
+            current: None,
+            bad,
+            origin: context.origin(),
+            record: PhantomData,
+        })
+    }
+
+    fn handle(&mut self, event: Event) {
+        let file =
+            self.splits.front().map(|split| split.path.display().to_string()).unwrap_or_default();
+        match event {
+            Event::Found(files) => {
+                self.names
+                    .get_or_insert_default()
+                    .extend(files.iter().map(|file| name_hash(&file.path)));
+                self.splits.extend(files);
+            }
+            Event::Rows(fetched) => {
+                self.bad.enter(&file);
+                self.origin.enter(move |row, _| format!("{file}:{row}"));
+                self.current = Some((fetched, 0));
+            }
+            Event::EndOfSplit => {
+                self.bad.leave(&file);
+                self.finished_bytes +=
+                    self.splits.pop_front().and_then(|split| split.size()).unwrap_or(0);
+            }
+        }
+    }
+
+    /// Reads at most `budget` rows from `start` on. Returns the number of records.
+    fn emit(
+        &mut self,
+        fetched: Fetched,
+        start: usize,
+        budget: usize,
+        out: &mut impl Collector<T>,
+    ) -> Result<usize> {
+        let end = fetched.rows.len().min(start.saturating_add(budget));
+        let mut emitted = 0;
+        for row in start..end {
+            self.origin.set(fetched.first + row as u64 + 1, 0);
+            let tree = tree_of(&fetched, row);
+            match tree.read(true) {
+                Ok(record) => {
+                    out.collect(Timestamp::MIN, record)?;
+                    emitted += 1;
+                }
+                Err(misfit) => self.reject(&tree, misfit)?,
+            }
+        }
+
+        self.splits[0].at = Some(ReadPosition {
+            offset: fetched.first + end as u64,
+            line: 0,
+            header: None,
+            form: Form::default(),
+        });
+        self.current = (end < fetched.rows.len()).then_some((fetched, end));
+        Ok(emitted)
+    }
+
+    #[cold]
+    fn reject(&mut self, row: &Tree<'_>, misfit: Misfit) -> Result {
+        // No row of the file would fit, so a policy would skip all of it.
+        if misfit.cause() == Cause::MissingField {
+            return Err(Error::user(format_args!(
+                "the file {}; rename the field, or make it an Option",
+                misfit.explain::<T>()
+            )));
+        }
+
+        let raw = row
+            .read::<serde_json::Value>(true)
+            .map_or_else(|_| format!("{row:?}"), |json| json.to_string());
+        self.bad.add(&misfit.describe("column"), raw.as_bytes(), raw.len() as u64, || {
+            self.origin.describe().unwrap_or_default()
+        })
+    }
+}
+
+fn tree_of(fetched: &Fetched, row: usize) -> Tree<'_> {
+    let entries = entries_at(&fetched.rows, row);
+    if is_tuple(&fetched.rows) {
+        return Tree::List(entries.map(|(_, value)| value).collect());
+    }
+
+    let constants: &[(Tree<'_>, Tree<'_>)] = &fetched.projection.constants;
+    Tree::Map(entries.chain(constants.iter().cloned()).collect())
+}
+
+impl<T: DeserializeOwned + 'static> SourceReader for ParquetReader<T> {
+    type Item = T;
+
+    fn poll<C: Collector<T>>(&mut self, budget: usize, out: &mut C) -> Result<Poll> {
+        // The thread that writes dead letters doesn't wake the subtask.
+        if !self.bad.has_room()? {
+            return Ok(Poll::Wait(Duration::from_millis(1)));
+        }
+
+        loop {
+            if let Some((fetched, start)) = self.current.take() {
+                return self.emit(fetched, start, budget, out).map(Poll::Read);
+            }
+
+            self.origin.leave();
+            match self.events.try_recv() {
+                Ok(event) => self.handle(event?),
+                Err(_) if self.splits.is_empty() && self.names.is_none() => return Ok(Poll::End),
+                Err(TryRecvError::Empty) => return Ok(Poll::Wait(MAX_IDLE_WAIT)),
+                Err(TryRecvError::Disconnected) => {
+                    return Err(Error::internal("the reading thread is gone"));
+                }
+            }
+        }
+    }
+
+    fn position(&self) -> String {
+        self.origin.describe().unwrap_or_default()
+    }
+
+    fn positions(&self) -> Vec<String> {
+        let describe = |split: &Split| match &split.at {
+            Some(at) => format!("{}: row {}", split.path.display(), at.offset + 1),
+            None => split.to_string(),
+        };
+        self.splits.iter().map(describe).collect()
+    }
+
+    fn progress(&self) -> Option<(u64, u64)> {
+        self.names.is_none().then_some((self.finished_bytes, self.total_bytes))
+    }
+
+    fn dead_letters(&self) -> u64 {
+        self.bad.count()
+    }
+
+    fn splits(&mut self) -> Result<Vec<Vec<u8>>> {
+        self.bad.flush()?;
+        let names = self.names.as_deref().map(read_positions::encode_names);
+        self.splits.iter().map(read_positions::encode).chain(names.map(Ok)).collect()
+    }
+
+    fn close(&mut self) -> Result {
+        self.bad.flush()
+    }
+
+    fn flushed(&mut self) -> Result<bool> {
+        self.bad.flushed()
+    }
+}

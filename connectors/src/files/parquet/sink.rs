@@ -1,0 +1,112 @@
+//! Writes bundles as Parquet files.
+
+use super::writer_properties;
+use crate::bundle::{BundleWriter, Contents, Piece};
+use crate::columns::blocks::BlockCache;
+use crate::columns::rows::ArrowRows;
+use crate::columns::schema::columns_of;
+use crate::dead_letters::OnError;
+use crate::files::bundled::{Output, PartFormat, Partitioner};
+use crate::files::{FileSink, PartitionedFileSink};
+use parquet::arrow::ArrowWriter;
+use parquet::arrow::arrow_writer::ArrowWriterOptions;
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+use std::fs::File;
+use std::path::PathBuf;
+use tidegate_engine::build::OpenContext;
+use tidegate_engine::checkpoint::StateParameters;
+use tidegate_engine::error::{Error, Result};
+use tidegate_engine::sink::{LockContext, OutputLock, RecoveryContext, Sink};
+
+/// The format of [`FileSink::parquet`].
+pub struct ParquetOut {
+    on_error: OnError,
+}
+
+impl FileSink<ParquetOut> {
+    /// Creates a sink that writes Parquet files with zstd. Each field of the records is a column.
+    pub fn parquet(path: impl Into<PathBuf>) -> PartitionedFileSink<ParquetOut> {
+        PartitionedFileSink {
+            format: ParquetOut { on_error: OnError::Fail },
+            partitioner: (),
+            output: Output::new(path.into()),
+        }
+    }
+}
+
+impl<P> PartitionedFileSink<ParquetOut, P> {
+    /// Sets the policy for records that can't be written. By default, the first one fails the job.
+    pub fn on_error(mut self, policy: impl Into<OnError>) -> Self {
+        self.format.on_error = policy.into();
+        self
+    }
+}
+
+impl<T: Serialize + DeserializeOwned + 'static, P: Partitioner<T>> Sink<T>
+    for PartitionedFileSink<ParquetOut, P>
+{
+    type Writer = BundleWriter<ArrowRows<T, P>>;
+
+    fn check(&self) -> Result {
+        columns_of::<T>()?;
+        self.format.on_error.check()?;
+        self.output.check()
+    }
+
+    fn is_region_bound(&self) -> bool {
+        self.output.is_region_bound()
+    }
+
+    fn lock(&self, context: &LockContext<'_>) -> Result<Option<OutputLock>> {
+        self.output.lock(context)
+    }
+
+    fn recover_in(
+        &self,
+        _: &RecoveryContext<'_>,
+        committables: Option<Vec<Vec<u8>>>,
+    ) -> Result<Vec<u8>> {
+        self.output.recover(committables.is_none(), Vec::new())
+    }
+
+    fn open(&self, context: &mut OpenContext<'_>) -> Result<Self::Writer> {
+        let folder = self.output.path.display().to_string();
+        self.output.open(ParquetFormat, context, |_| {
+            ArrowRows::new(self.partitioner.clone(), &self.format.on_error, folder, context)
+        })
+    }
+
+    fn state_parameters(&self) -> StateParameters {
+        self.output.parameters("Parquet files")
+    }
+}
+
+struct ParquetFormat;
+
+impl PartFormat for ParquetFormat {
+    const EXTENSION: &str = ".parquet";
+    type Cache = BlockCache;
+
+    fn write(
+        &self,
+        contents: &Contents<'_>,
+        mut pieces: &[Piece],
+        cache: &mut BlockCache,
+        file: &File,
+    ) -> Result {
+        // The rows may be from an earlier program, so only they know their columns.
+        let first = cache.next_batch(contents, &mut pieces)?;
+        let options = ArrowWriterOptions::new()
+            .with_properties(writer_properties())
+            .with_skip_arrow_metadata(true);
+        let mut writer = ArrowWriter::try_new_with_options(file, first.schema(), options)
+            .map_err(Error::external)?;
+
+        writer.write(&first).map_err(Error::external)?;
+        while !pieces.is_empty() {
+            writer.write(&cache.next_batch(contents, &mut pieces)?).map_err(Error::external)?;
+        }
+        writer.close().map(drop).map_err(Error::external)
+    }
+}

@@ -1,0 +1,184 @@
+//! The thread that reads and decodes the row groups of one subtask.
+
+use super::chunks::Chunks;
+use super::projection::Projection;
+use super::source::pin_size;
+
+use crate::files::source::listing::Listing;
+use crate::files::source::plan::{Split, unreadable};
+use crate::files::source::source_file::SourceFile;
+use arrow_array::StructArray;
+use arrow_schema::{DataType, Schema, TimeUnit};
+use crossbeam_channel::{Receiver, RecvTimeoutError, Sender};
+use parquet::arrow::ProjectionMask;
+use parquet::arrow::arrow_reader::{
+    ArrowReaderMetadata, ArrowReaderOptions, ParquetRecordBatchReaderBuilder,
+};
+use parquet::basic::Type;
+use parquet::file::reader::Length;
+use std::convert::Infallible;
+use std::path::Path;
+use std::sync::Arc;
+use tidegate_engine::error::{Error, Result, catch};
+use tidegate_engine::waker::Waker;
+
+/// The limits of the rows that are decoded together.
+const BATCH_ROWS: i64 = 2048;
+const BATCH_BYTES: i64 = 4 << 20;
+
+/// Rows of the first unfinished split.
+pub(super) struct Fetched {
+    pub rows: StructArray,
+    pub projection: Arc<Projection>,
+    /// The number of earlier rows in the file.
+    pub first: u64,
+}
+
+pub(super) enum Event {
+    Found(Vec<Split>),
+    Rows(Fetched),
+    EndOfSplit,
+}
+
+pub(super) struct Thread {
+    pub project: fn(&[&str], &Path) -> Projection,
+    pub events: Sender<Result<Event>>,
+    /// Disconnects when the reader is dropped.
+    pub dropped: Receiver<Infallible>,
+    pub waker: Waker,
+}
+
+impl Thread {
+    pub fn start(self, splits: Vec<Split>, listing: Option<Listing>) -> Result {
+        let run = move || self.run(splits, listing).or_else(|error| self.send(Err(error)));
+        let spawned = std::thread::Builder::new().name("tidegate-parquet".into()).spawn(run);
+        spawned.map(drop).map_err(|error| {
+            Error::external(format_args!("could not start a thread to read files: {error}"))
+        })
+    }
+
+    fn send(&self, event: Result<Event>) -> Result {
+        self.events.send(event).map_err(|_| Error::cancelled("the subtask has ended"))?;
+        self.waker.wake();
+        Ok(())
+    }
+
+    fn run(&self, mut splits: Vec<Split>, mut listing: Option<Listing>) -> Result {
+        loop {
+            for split in &splits {
+                self.read(split)?;
+                self.send(Ok(Event::EndOfSplit))?;
+            }
+
+            let Some(listing) = &mut listing else {
+                return Ok(());
+            };
+            splits = listing.find_new()?;
+            splits.iter_mut().try_for_each(|file| pin_size(file).map(drop))?;
+
+            if !splits.is_empty() {
+                self.send(Ok(Event::Found(splits.clone())))?;
+            } else if self.dropped.recv_timeout(listing.every) != Err(RecvTimeoutError::Timeout) {
+                return Ok(());
+            }
+        }
+    }
+
+    fn read(&self, split: &Split) -> Result {
+        let path = split.path.display();
+        let failed = |error| unreadable(&split.path, &error);
+        let file = SourceFile::open(split).map_err(failed)?;
+        let size = split.version.as_ref().map_or(0, |version| version.size);
+        if file.size().map_err(failed)? != Some(size) {
+            return Err(Error::user(format_args!(
+                "{path} has changed since the job found it with {size} bytes; put it back, or start without the checkpoint"
+            )));
+        }
+
+        // The library panics on some damaged files.
+        let chunks = Chunks::new(file, size);
+        catch(|| self.read_row_groups(split, &chunks)).map_err(|error| match chunks.take_error() {
+            Some(error) => failed(error),
+            None => Error::user(format_args!(
+                "could not read {path} as Parquet: {}; check its format, or replace it",
+                error.message()
+            )),
+        })
+    }
+
+    fn read_row_groups(&self, split: &Split, chunks: &Chunks) -> Result {
+        let footer = read_footer(chunks).map_err(Error::user)?;
+        let names: Vec<_> =
+            footer.schema().fields().iter().map(|column| column.name().as_str()).collect();
+        let projection = Arc::new((self.project)(&names, &split.path));
+        let mask =
+            ProjectionMask::roots(footer.parquet_schema(), projection.columns.iter().copied());
+
+        let (begin, end) = split.range.unwrap_or((0, u64::MAX));
+        let resumed = split.at.as_ref().map_or(0, |at| at.offset);
+        let mut rows = 0..0_u64;
+        for (number, group) in footer.metadata().row_groups().iter().enumerate() {
+            rows = rows.end..rows.end.saturating_add(group.num_rows() as u64);
+            let columns: Vec<_> =
+                group.columns().iter().map(|column| column.byte_range()).collect();
+            // A damaged offset must not put a group beyond all splits.
+            let start = columns.first().map_or(0, |(start, _)| *start).min(chunks.len() - 1);
+            let mut next = resumed.max(rows.start);
+            if !(begin..end).contains(&start) || next >= rows.end {
+                continue;
+            }
+
+            chunks.enter(columns.iter().map(|(start, length)| start + length));
+            let row_bytes = (group.total_byte_size() / group.num_rows()).max(1);
+            let batches =
+                ParquetRecordBatchReaderBuilder::new_with_metadata(chunks.clone(), footer.clone())
+                    .with_row_groups(vec![number])
+                    .with_projection(mask.clone())
+                    .with_offset((next - rows.start) as usize)
+                    .with_batch_size((BATCH_BYTES / row_bytes).clamp(1, BATCH_ROWS) as usize)
+                    .build()
+                    .map_err(Error::user)?;
+
+            for batch in batches {
+                let batch = batch.map_err(Error::user)?;
+                let first = next;
+                next += batch.num_rows() as u64;
+                self.send(Ok(Event::Rows(Fetched {
+                    rows: batch.into(),
+                    projection: projection.clone(),
+                    first,
+                })))?;
+            }
+            if next != rows.end {
+                return Err(Error::user(format_args!(
+                    "row group {number} ends after row {next}, and should end after row {}",
+                    rows.end
+                )));
+            }
+        }
+        Ok(())
+    }
+}
+
+fn read_footer(chunks: &Chunks) -> parquet::errors::Result<ArrowReaderMetadata> {
+    // The schema that Arrow's writers add would only bring more kinds of arrays for the same values.
+    let options = ArrowReaderOptions::new().with_skip_arrow_metadata(true);
+    let footer = ArrowReaderMetadata::load(chunks, options.clone())?;
+
+    // Spark's old timestamps would become nanoseconds, which overflow silently after the year 2262.
+    let stored = footer.parquet_schema().root_schema().get_fields();
+    let columns = footer.schema().fields().iter().zip(stored).map(|(column, stored)| match column
+        .data_type()
+    {
+        DataType::Timestamp(..) if stored.get_physical_type() == Type::INT96 => Arc::new(
+            (**column).clone().with_data_type(DataType::Timestamp(TimeUnit::Microsecond, None)),
+        ),
+        _ => column.clone(),
+    });
+
+    let schema = Schema::new(Vec::from_iter(columns));
+    if schema.fields() == footer.schema().fields() {
+        return Ok(footer);
+    }
+    ArrowReaderMetadata::try_new(footer.metadata().clone(), options.with_schema(schema.into()))
+}

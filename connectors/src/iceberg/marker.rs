@@ -1,0 +1,100 @@
+//! The table property that says which rows of a job are in the table.
+//!
+//! It is set in the same request as their snapshot, and that request fails if another snapshot came first. A property, unlike
+//! the summary of a snapshot, survives the expiry of snapshots.
+
+use super::table::Table;
+use crate::bundle::{Committable, Run, random};
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
+use tidegate_engine::error::{Error, Result};
+
+/// The progress of the newest run that has committed. All rows of earlier generations are in the table: no checkpoint of a run
+/// completes before it has committed what it has inherited.
+#[derive(Serialize, Deserialize)]
+pub(super) struct Marker {
+    generation: u64,
+    attempt: u64,
+    /// The number of committed segments, by subtask.
+    segments: BTreeMap<u32, u64>,
+}
+
+impl Marker {
+    pub fn property(run: Run) -> String {
+        format!("tidegate.{:016x}", run.lineage)
+    }
+
+    /// Returns the progress of a run; `None` if another run has taken its place.
+    pub fn of(run: Run, table: &Table) -> Result<Option<Self>> {
+        let property = Marker::property(run);
+        let stored = table
+            .metadata
+            .properties()
+            .get(&property)
+            .map(|json| serde_json::from_str::<Marker>(json))
+            .transpose()
+            .map_err(|error| {
+                Error::user(format_args!(
+                    "invalid property {property} of the table {}: {error}; put back its value",
+                    table.name
+                ))
+            })?;
+
+        Ok(match stored {
+            Some(marker) if marker.generation >= run.generation => {
+                (marker.attempt == run.attempt).then_some(marker)
+            }
+            _ => Some(Marker {
+                generation: run.generation,
+                attempt: run.attempt,
+                segments: BTreeMap::new(),
+            }),
+        })
+    }
+
+    pub fn committed(&self, subtask: u32) -> u64 {
+        self.segments.get(&subtask).copied().unwrap_or(0)
+    }
+
+    pub fn advance(&mut self, subtask: u32, end: u64) {
+        self.segments.insert(subtask, end);
+    }
+}
+
+/// Returns the run of a new attempt. Fails if the table has rows from after the restored checkpoint.
+pub(super) fn next_run(
+    table: &Table,
+    restored: &[Committable],
+    may_reemit: bool,
+    is_checkpointed: bool,
+) -> Result<Run> {
+    let anew = Run {
+        attempt: random(),
+        lineage: random(),
+        generation: 0,
+        table: table.metadata.uuid().as_u128(),
+    };
+    let Some(previous) = restored.first().map(|committable| committable.run) else {
+        return Ok(anew);
+    };
+
+    // The newest committable of a subtask comes last.
+    let ends: BTreeMap<_, _> =
+        restored.iter().map(|committable| (committable.subtask, committable.end())).collect();
+    let is_newest = Marker::of(previous, table)?
+        .is_some_and(|marker| ends.iter().all(|(subtask, end)| marker.committed(*subtask) <= *end));
+    if !is_newest && !may_reemit {
+        return Err(Error::user(format_args!(
+            "the table {} has rows that the job wrote after this checkpoint, and would get them again; resume from the newest \
+             checkpoint, or set .allow_reemit(true)",
+            table.name
+        )));
+    }
+
+    // Without checkpoints, a subtask may commit while another one still has inherited rows.
+    Ok(if is_newest && is_checkpointed {
+        Run { attempt: anew.attempt, generation: previous.generation + 1, ..previous }
+    } else {
+        anew
+    })
+}

@@ -1,0 +1,14 @@
+<!-- The jars of Iceberg's reference catalog. Its servlet is among the classes of the project's tests. -->
+<project>
+  <modelVersion>4.0.0</modelVersion>
+  <groupId>tidegate</groupId>
+  <artifactId>catalog</artifactId>
+  <version>1</version>
+  <dependencies>
+    <dependency><groupId>org.apache.iceberg</groupId><artifactId>iceberg-core</artifactId><version>1.10.0</version></dependency>
+    <dependency>
+      <groupId>org.apache.iceberg</groupId><artifactId>iceberg-core</artifactId><version>1.10.0</version><classifier>tests</classifier>
+    </dependency>
+    <dependency><groupId>org.eclipse.jetty</groupId><artifactId>jetty-servlet</artifactId><version>11.0.26</version></dependency>
+  </dependencies>
+</project>

@@ -1,0 +1,8 @@
+//! Whole jobs with buckets, Parquet and Iceberg, against MinIO, Iceberg's reference catalog and other projects' readers.
+
+mod iceberg;
+mod kills;
+mod lake;
+mod objects;
+mod parquet;
+mod proxy;
