@@ -178,7 +178,7 @@ bench-flink: setup ## Compare with Apache Flink on this machine, and print the r
 	@.ci/bench/flink
 
 bench-parquet: setup ## Compare a job that writes Parquet with Arrow's own writer
-	cargo run --release --package tidegate-connectors --features parquet --example parquet_bench
+	"$$(.ci/example parquet_bench)"
 
 bench-workers: setup ## Measure two workers against one process, and their connection against a bare TCP stream
 	"$$(.ci/example nexmark full)" --bench --bench-only workers

@@ -14,6 +14,9 @@ from typing import Any
 import pyarrow as pa
 import pyarrow.parquet as pq
 
+# Its last time overflows in pyarrow. Ours is the one in the file's description.
+MISREAD_BY_PYARROW = "int96_from_spark.parquet"
+
 
 def is_same(ours: Any, theirs: Any) -> bool:
     """Compares a value of JSON with a scalar of Arrow. JSON has times as their stored numbers, and NaN as text."""
@@ -54,7 +57,7 @@ def compare(program: str, file: Path) -> tuple[str, str]:
         return "different", f"{len(ours)} rows for {len(theirs)}"
     for name in theirs.column_names:
         if not all(map(is_same, (row[name] for row in ours), theirs[name])):
-            return "different", f"column {name}"
+            return "misread by pyarrow" if file.name == MISREAD_BY_PYARROW else "different", f"column {name}"
     return "equal", ""
 
 

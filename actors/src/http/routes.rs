@@ -95,6 +95,7 @@ pub(super) fn routes(config: &mut web::ServiceConfig) {
         .route("/metrics", get().to(metrics))
         .route("/health", get().to(health))
         .route("/tidegate/v1/jobs", get().to(jobs))
+        .service(state::entries_route())
         .service(
             web::scope("/tidegate/v1/jobs/{job}")
                 .route("", get().to(job))
@@ -108,7 +109,6 @@ pub(super) fn routes(config: &mut web::ServiceConfig) {
                 .route("/checkpoints", get().to(checkpoints))
                 .route("/observe", get().to(observe))
                 .route("/state", get().to(state::list))
-                .route("/state/{uid}/{name}", get().to(state::entries))
                 .route("/edges/{edge}/records", get().to(sample)),
         );
 }

@@ -3,9 +3,11 @@
 use super::guard::Guard;
 use super::job::{CURRENT, job_not_found};
 use crate::monitoring::telemetry::Telemetry;
+use actix_web::guard::{Get, fn_guard};
 use actix_web::http::header;
-use actix_web::web::{Data, Path, Query};
-use actix_web::{HttpResponse, HttpResponseBuilder};
+use actix_web::web::{self, Data, Path, Query};
+use actix_web::{HttpRequest, HttpResponse, HttpResponseBuilder, Scope};
+use percent_encoding::percent_decode_str;
 use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
 use std::fmt::Display;
@@ -15,6 +17,8 @@ use tidegate_engine::error::{Error, Result};
 use tidegate_engine::graph::TaskId;
 use tidegate_engine::saved_state::Rows;
 use tokio::sync::OnceCell;
+
+const JOBS: &str = "/tidegate/v1/jobs";
 
 const DEFAULT_ENTRIES: usize = 100;
 const MAX_ENTRIES: usize = 1000;
@@ -128,14 +132,32 @@ pub(super) async fn list(
     }
 }
 
-pub(super) async fn entries(
-    path: Path<(String, String, String)>,
+/// Returns the route `/tidegate/v1/jobs/{job}/state/{uid}/{name}`. With that pattern, the router's regular expressions would
+/// cost more than all the rest of a query.
+pub(super) fn entries_route() -> Scope {
+    let has_names = fn_guard(|request| names_in(request.head().uri.path()).is_some());
+    web::scope(JOBS).guard(Get()).guard(has_names).default_service(web::to(entries))
+}
+
+/// Returns the job, the operator and the state that a path names, still escaped.
+fn names_in(path: &str) -> Option<[&str; 3]> {
+    let mut segments = path.strip_prefix(JOBS)?.split('/');
+    match std::array::from_fn(|_| segments.next()) {
+        [Some(""), Some(job), Some("state"), Some(uid), Some(name), None] => Some([job, uid, name]),
+        _ => None,
+    }
+}
+
+async fn entries(
+    request: HttpRequest,
     Query(Selection { key, limit }): Query<Selection>,
     known: Data<KnownStates>,
     telemetry: Data<Telemetry>,
     guard: Data<Guard>,
 ) -> HttpResponse {
-    let (job, uid, name) = path.into_inner();
+    let names = names_in(request.path()).unwrap_or_default();
+    let [job, uid, name] =
+        names.map(|name| percent_decode_str(name).decode_utf8_lossy().into_owned());
     let states = match known.get(&job, &telemetry, &guard).await {
         Ok(states) => states,
         Err(refusal) => return refusal,

@@ -20,7 +20,8 @@ pub enum OpenError {
 
 impl OpenError {
     /// The explanation of [`OpenError::NoBucket`].
-    pub const NO_BUCKET: &str = "it names no bucket: give s3://BUCKET/FOLDER, gs://BUCKET/FOLDER or abfss://CONTAINER@ACCOUNT.dfs.core.windows.net/FOLDER";
+    pub const NO_BUCKET: &str = "it names no bucket: give s3://BUCKET/FOLDER, gs://BUCKET/FOLDER or \
+                                 abfss://CONTAINER@ACCOUNT.dfs.core.windows.net/FOLDER";
 }
 
 /// The additions to the errors of a store.

@@ -27,7 +27,7 @@ pub(super) struct Ledger {
     pub is_checkpointed: bool,
     /// The segments since the last barrier.
     epoch: Committable,
-    /// Those of earlier barriers, until they are on the disk.
+    /// The committables of earlier barriers, until they are on the disk.
     preparing: VecDeque<Committable>,
     /// The ends of the committables that complete checkpoints cover, until they are published.
     held: VecDeque<u64>,
@@ -113,7 +113,9 @@ impl Ledger {
     }
 
     pub fn has_room(&self) -> bool {
-        self.spool.has_room() && self.sent < MAX_SENT_BUNDLES
+        // Behind inherited bundles, all others wait for the target. Without a limit, each recovery would inherit more.
+        let waiting = if self.is_published(0) { self.sent } else { self.closed.len() };
+        self.spool.has_room() && waiting < MAX_SENT_BUNDLES
     }
 
     pub fn waiting_bytes(&self) -> u64 {

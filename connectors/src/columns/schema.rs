@@ -19,7 +19,12 @@ pub(crate) fn columns_of<T: Serialize + DeserializeOwned>() -> Result<Fields> {
         _ => Err("it is not a struct with fields, or it has one with #[serde(flatten)]".to_owned()),
     };
 
-    columns.map_err(|reason| Error::user(format_args!("could not find the columns of {}: {reason}; map the records to a struct with fields of fixed types", short_name::<T>())))
+    columns.map_err(|reason| {
+        Error::user(format_args!(
+            "could not find the columns of {}: {reason}; map the records to a struct with fields of fixed types",
+            short_name::<T>()
+        ))
+    })
 }
 
 fn columns(fields: &[(String, FieldType)]) -> Result<Fields, String> {

@@ -2,7 +2,7 @@
 
 use super::identity::Identity;
 use super::source::fetch::FileMark;
-use super::source::listing::{Listing, name_hash};
+use super::source::listing::{Backlog, Listing, name_hash};
 use super::source::plan::Split;
 use super::source::text::form::Form;
 use super::source::text::line_end::LineEnd;
@@ -153,6 +153,7 @@ pub(crate) struct ReadPositions {
     entries: BTreeMap<usize, Entry>,
     /// The hashes of all names, if a listing finds the files.
     names: Option<Vec<u64>>,
+    pub(crate) backlog: Backlog,
 }
 
 struct Entry {
@@ -180,6 +181,7 @@ impl ReadPositions {
         if let Some(names) = &mut self.names {
             names.push(name_hash(&split.path));
         }
+        self.backlog.add(&split);
         self.entries.insert(number, Entry { split, newest: None });
     }
 
@@ -214,7 +216,9 @@ impl ReadPositions {
 
     /// Removes a split that is read to its end.
     pub(crate) fn forget(&mut self, split: usize) {
-        self.entries.remove(&split);
+        if let Some(entry) = self.entries.remove(&split) {
+            self.backlog.finish(&entry.split);
+        }
     }
 
     /// Notes that a split is read to its end. It stays known, so that its file doesn't count as a new one.
@@ -224,6 +228,11 @@ impl ReadPositions {
             entry.newest = None;
             entry.split.at = None;
         }
+    }
+
+    /// Returns the estimated number of unread records, if a listing finds the files.
+    pub(crate) fn pending(&self) -> Option<u64> {
+        self.names.as_ref().and_then(|_| self.backlog.estimate())
     }
 
     /// Describes the position in each open split.

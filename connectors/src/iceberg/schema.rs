@@ -13,6 +13,9 @@ use iceberg::spec::{
 use serde_json::{Value, json};
 use tidegate_engine::error::{Error, Result};
 
+const EXPECTED_PARTITION: &str =
+    "expected a column, year(..), month(..), day(..), hour(..), bucket(16, ..) or truncate(4, ..)";
+
 /// The table that a program asks for.
 pub(super) struct Wanted<'a> {
     pub columns: Fields,
@@ -102,17 +105,20 @@ impl Wanted<'_> {
             .build()
             .map_err(Error::user)?;
         let columns = schema_to_arrow_schema(&schema).map_err(Error::user)?.fields;
-        conform(&StructArray::new_null(self.columns.clone(), 0), &columns).map_err(|misfit| {
-Error::user(format_args!(
-"the records don't fit the table {name}: {}; change the type or the table (a new field of the record gets its \
-                 column if it is an Option)", misfit.describe("field")))
-})?;
+        if let Err(misfit) = conform(&StructArray::new_null(self.columns.clone(), 0), &columns) {
+            return Err(Error::user(format_args!(
+                "the records don't fit the table {name}: {}; change the type or the table (a new field of the record gets its \
+                 column if it is an Option)",
+                misfit.describe("field")
+            )));
+        }
 
         let actual = describe(metadata.default_partition_spec(), &schema);
         let wanted = describe(&self.partition_spec(&schema)?, &schema);
         if !wanted.is_empty() && wanted != actual {
             return Err(Error::user(format_args!(
-                "the table {name} is partitioned by [{actual}], and the sink by [{wanted}]; remove .partition_by(..), or change the table"
+                "the table {name} is partitioned by [{actual}], and the sink by [{wanted}]; remove .partition_by(..), \
+                 or change the table"
             )));
         }
         Ok(schema)
@@ -123,7 +129,8 @@ Error::user(format_args!(
         for text in self.partitioning {
             let invalid =
                 |reason: &str| Error::user(format_args!("invalid partition '{text}': {reason}"));
-            let (column, transform) = parse_partition(text).ok_or_else(|| invalid("expected a column, year(..), month(..), day(..), hour(..), bucket(16, ..) or truncate(4, ..)"))?;
+            let (column, transform) =
+                parse_partition(text).ok_or_else(|| invalid(EXPECTED_PARTITION))?;
 
             let name = match transform {
                 Transform::Identity => column.to_owned(),

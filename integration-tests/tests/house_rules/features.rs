@@ -10,6 +10,7 @@ use std::process::Command;
 const HARMLESS: &[(&str, &str)] = &[
     ("actix-http", "__tls actix-tls rustls-0_23"),
     ("actix-web", "__tls actix-tls rustls-0_23"),
+    ("ahash", "serde std"),
     ("base64", "simd-unsafe"),
     ("crypto-common", "getrandom rand_core"),
     // A failpoint does nothing until a test sets it.
@@ -24,6 +25,7 @@ const HARMLESS: &[(&str, &str)] = &[
     ("hashbrown", "allocator-api2 default-hasher equivalent inline-more raw-entry"),
     ("libc", "extra_traits"),
     ("num-traits", "i128 libm"),
+    ("regex-automata", "dfa-search nfa perf"),
     ("rustix", "mount"),
     ("serde_json", "alloc"),
     ("slab", "std"),

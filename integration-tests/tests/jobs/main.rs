@@ -15,6 +15,7 @@ mod metrics;
 mod pipeline;
 mod placement;
 mod process;
+mod ready_operators;
 mod sessions;
 mod traces;
 mod validation;

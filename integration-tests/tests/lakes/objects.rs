@@ -36,7 +36,7 @@ fn followed_objects_are_read_once_in_any_order_of_names() {
         for round in 0..2 {
             let _job = lake.start(&format!("{read} --parallelism={}", 2 + round));
             lake.python(&format!(
-"rows = lambda n: pa.table(dict(id=range(100 * n, 100 * n + 100), part=[0] * 100, text=['a'] * 100))
+                "rows = lambda n: pa.table(dict(id=range(100 * n, 100 * n + 100), part=[0] * 100, text=['a'] * 100))
                  create = lambda n: s3.open_output_stream(f'lake/@/{{9 - n}}.{extension}')
                  for n in range(4 * {round}, 4 * {round} + 4): {write}(rows(n), out := create(n)); out.close()"));
             until("some rows are copied", || lake.json("copy").len() > 400 * round + 150);
@@ -147,4 +147,16 @@ fn the_answer_to_the_end_of_an_upload_may_be_lost() {
     lake.finish("--to=csv=s3://lake/@ --words=30 --parallelism=1");
     assert_eq!(completions.load(SeqCst), 2, "the file is not sent again");
     lake.assert_whole("csv=s3://lake/@", RECORDS);
+}
+
+#[test]
+fn a_slow_recovery_holds_the_input_back() {
+    let Some(lake) = Lake::new() else { return };
+    let job = "--to=csv=out --parallelism=1 --records=10000000";
+    lake.leave_rows_waiting(job);
+
+    // The process would die at its hundredth segment, long before the recovery fails.
+    let points = "bundle::before_inherited=sleep(3000);bundle::after_inherited=return;bundle::after_segment=100*exit";
+    let mut slow = lake.job(&format!("{job} {RECOVERING} --roll-bytes=20000 --restart=none"));
+    assert_fails(run_command(slow.env("FAILPOINTS", points)), &["after_inherited"]);
 }

@@ -4,11 +4,17 @@
   import { about, live } from '../lib/live.svelte.js';
   import { route, select } from '../lib/route.svelte.js';
 
-  const path = ({ operator, state }) => `${operator}/${state}`;
-  const allowed = $derived(live.job.show_records);
+  /** @typedef {{ operator: string, state: string, key: string | null, value: string }} State */
+  /** @typedef {{ key: unknown, value: unknown, start?: string, end?: string }} Entry */
+  /** @typedef {{ entries: Entry[], more: boolean, checkpoint: number | null }} Found */
 
-  let states = $state.raw(null);
-  let found = $state.raw(null);
+  const job = () => /** @type {{ id: string, show_records: boolean } | null} */ (live.job);
+  /** @param {State} known */
+  const path = ({ operator, state }) => `${operator}/${state}`;
+  const allowed = $derived(job()?.show_records);
+
+  let states = $state.raw(/** @type {State[] | null} */ (null));
+  let found = $state.raw(/** @type {Found | null} */ (null));
   let problem = $state('');
   let key = $state(route.query.key ?? '');
   let requests = 0;
@@ -16,10 +22,15 @@
   const chosen = $derived(states?.find((known) => path(known) === route.query.state) ?? states?.[0]);
   const hasWindows = $derived(found?.entries.some((entry) => 'start' in entry));
 
-  /** Keeps the digits of integers that a JavaScript number would round. */
+  /**
+   * Keeps the digits of integers that a JavaScript number would round.
+   * @param {string} _
+   * @param {unknown} value
+   * @param {{ source: string }} [context]
+   */
   function exact(_, value, context) {
     const isRounded = Number.isInteger(value) && !Number.isSafeInteger(value);
-    return isRounded && context ? JSON['rawJSON'](context.source) : value;
+    return isRounded && context ? Reflect.get(JSON, 'rawJSON')(context.source) : value;
   }
 
   async function look() {
@@ -30,29 +41,31 @@
 
       const names = [chosen.operator, chosen.state].map(encodeURIComponent).join('/');
       const query = new URLSearchParams(key && chosen.key ? { key } : {});
-      const text = await getText(`jobs/${live.job.id}/state/${names}?${query}`);
+      const text = await getText(`jobs/${job()?.id}/state/${names}?${query}`);
       if (request !== requests) return;
 
       found = JSON.parse(text, exact);
       problem = '';
     } catch (error) {
       found = null;
-      problem = error.message;
+      problem = /** @type {Error} */ (error).message;
     }
   }
 
+  /** @param {SubmitEvent} event */
   function submit(event) {
     event.preventDefault();
     select({ key });
     look();
   }
 
+  /** @param {{ currentTarget: HTMLSelectElement }} event */
   function choose(event) {
-    select({ state: event.target.value, key });
+    select({ state: event.currentTarget.value, key });
     look();
   }
 
-  if (live.job.show_records) look();
+  if (job()?.show_records) look();
 </script>
 
 <section class="panel">

@@ -5,6 +5,7 @@ use super::*;
 use object_store::local::LocalFileSystem;
 use object_store::memory::InMemory;
 use tempfile::TempDir;
+use tokio::runtime::Builder;
 
 fn memory() -> ObjectStorage {
     let storage = ObjectStorage::new(InMemory::new(), "s3://bucket").expect("opens");

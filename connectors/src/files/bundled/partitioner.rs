@@ -48,7 +48,8 @@ fn append_folder(name: &str, path: &mut String) -> Result<(), String> {
 
     if path.len() - start > MAX_NAME_BYTES || path.len() > MAX_PATH_BYTES {
         return Err(format!(
-            "the name of its partition '{path:.40}..' is too long: a folder may have {MAX_NAME_BYTES} bytes, and all levels {MAX_PATH_BYTES}"
+            "the name of its partition '{path:.40}..' is too long: a folder may have {MAX_NAME_BYTES} bytes, \
+             and all levels {MAX_PATH_BYTES}"
         ));
     }
     path.push('/');

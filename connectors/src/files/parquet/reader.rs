@@ -5,7 +5,7 @@ use super::thread::{Event, Fetched, Thread};
 use crate::columns::trees::{entries_at, is_tuple};
 use crate::dead_letters::BadRecords;
 use crate::files::read_positions::{self, ReadPosition};
-use crate::files::source::listing::{Listing, name_hash};
+use crate::files::source::listing::{Backlog, Listing, name_hash};
 use crate::files::source::plan::Split;
 use crate::files::source::text::form::Form;
 use crate::mapping::misfit::{Cause, Misfit};
@@ -35,6 +35,7 @@ pub struct ParquetReader<T> {
     splits: VecDeque<Split>,
     /// The hashes of all names, if files are followed.
     names: Option<Vec<u64>>,
+    backlog: Backlog,
     events: Receiver<Result<Event>>,
     _alive: Sender<Infallible>,
     /// A batch, and its next row.
@@ -59,7 +60,11 @@ impl<T: DeserializeOwned> ParquetReader<T> {
         Thread { project: Projection::of::<T>, events: sender, dropped, waker: context.waker() }
             .start(splits.clone(), listing)?;
 
+        let mut backlog = Backlog::default();
+        splits.iter().for_each(|split| backlog.add(split));
+
         Ok(ParquetReader {
+            backlog,
             total_bytes: splits.iter().filter_map(Split::size).sum(),
             finished_bytes: 0,
             splits: splits.into(),
@@ -81,6 +86,7 @@ impl<T: DeserializeOwned> ParquetReader<T> {
                 self.names
                     .get_or_insert_default()
                     .extend(files.iter().map(|file| name_hash(&file.path)));
+                files.iter().for_each(|file| self.backlog.add(file));
                 self.splits.extend(files);
             }
             Event::Rows(fetched) => {
@@ -90,8 +96,10 @@ impl<T: DeserializeOwned> ParquetReader<T> {
             }
             Event::EndOfSplit => {
                 self.bad.leave(&file);
-                self.finished_bytes +=
-                    self.splits.pop_front().and_then(|split| split.size()).unwrap_or(0);
+                if let Some(split) = self.splits.pop_front() {
+                    self.finished_bytes += split.size().unwrap_or(0);
+                    self.backlog.finish(&split);
+                }
             }
         }
     }
@@ -125,6 +133,7 @@ impl<T: DeserializeOwned> ParquetReader<T> {
             form: Form::default(),
         });
         self.current = (end < fetched.rows.len()).then_some((fetched, end));
+        self.backlog.records += emitted as u64;
         Ok(emitted)
     }
 
@@ -197,6 +206,10 @@ impl<T: DeserializeOwned + 'static> SourceReader for ParquetReader<T> {
 
     fn progress(&self) -> Option<(u64, u64)> {
         self.names.is_none().then_some((self.finished_bytes, self.total_bytes))
+    }
+
+    fn pending(&self) -> Option<u64> {
+        self.names.as_ref().and_then(|_| self.backlog.estimate())
     }
 
     fn dead_letters(&self) -> u64 {

@@ -98,3 +98,58 @@ impl Listing {
         Ok(found)
     }
 }
+
+/// Estimates the unread records of listed files, from the sizes of those that are finished.
+#[derive(Default)]
+pub(crate) struct Backlog {
+    found_bytes: u64,
+    finished_bytes: u64,
+    finished_records: u64,
+    /// The records that the reader has emitted.
+    pub records: u64,
+}
+
+impl Backlog {
+    pub fn add(&mut self, file: &Split) {
+        self.found_bytes += file.version.as_ref().map_or(0, |version| version.size);
+    }
+
+    pub fn finish(&mut self, file: &Split) {
+        self.finished_bytes += file.version.as_ref().map_or(0, |version| version.size);
+        self.finished_records = self.records;
+    }
+
+    /// Returns `None` while the first file is being read.
+    pub fn estimate(&self) -> Option<u64> {
+        if self.found_bytes == self.finished_bytes {
+            return Some(0);
+        }
+        let all = (u128::from(self.found_bytes) * u128::from(self.finished_records))
+            .checked_div(self.finished_bytes.into())?;
+        Some((all as u64).saturating_sub(self.records))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::files::source::objects::Version;
+
+    #[test]
+    fn the_backlog_follows_from_the_first_file() {
+        let files = [100, 900].map(|size| Split {
+            version: Some(Version { size, etag: None }),
+            ..Split::new(Path::new("a").into(), None)
+        });
+        let mut backlog = Backlog { records: 10, ..Backlog::default() };
+        files.iter().for_each(|file| backlog.add(file));
+        assert_eq!(backlog.estimate(), None);
+
+        backlog.finish(&files[0]);
+        backlog.records += 5;
+        assert_eq!(backlog.estimate(), Some(85));
+
+        backlog.finish(&files[1]);
+        assert_eq!(backlog.estimate(), Some(0));
+    }
+}

@@ -129,8 +129,9 @@ mod tests {
 
     #[test]
     fn a_range_inside_a_long_line_is_not_read_far_beyond_its_end() {
-        let mut file = tempfile::tempfile().unwrap();
+        let file = tempfile::tempfile().unwrap();
         file.set_len(10 << 20).unwrap();
+        let mut file = SourceFile::from(file);
 
         let offset = seek_record(&mut file, 1000, 2000, LineEnd::Newline).unwrap();
         assert!(offset >= 2000);

@@ -302,6 +302,7 @@ impl<F: Format> FileReader<F> {
         }
 
         self.rows.has_good |= emitted > 0;
+        self.progress.backlog.records += emitted as u64;
         Ok((parsed, emitted))
     }
 }
@@ -384,6 +385,10 @@ impl<F: Format> SourceReader for FileReader<F> {
 
     fn position(&self) -> String {
         self.origin.describe().unwrap_or_default()
+    }
+
+    fn pending(&self) -> Option<u64> {
+        self.progress.pending()
     }
 
     fn dead_letters(&self) -> u64 {
