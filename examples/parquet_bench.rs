@@ -12,10 +12,9 @@ use std::fs::{self, File};
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Instant;
-use tidegate::actors::checkpoint_storage::LocalStorage;
-use tidegate::actors::checkpointing::Checkpointing;
-use tidegate::engine::checkpoint::CheckpointSettings;
+use tidegate::checkpoint::{CheckpointSettings, Checkpointing, LocalStorage};
 use tidegate::prelude::*;
+use tidegate::println;
 
 type Outcome<T = ()> = Result<T, Box<dyn std::error::Error>>;
 

@@ -112,7 +112,7 @@ fn each_file_gets_its_footer() {
         .unwrap();
     assert_eq!(read_all(&FileSource::lines(folder.path()), 1).values, ["ab.", "c."]);
     let object =
-        write_all(&FileSink::with_encoding(Sentence, "s3://bucket/key"), 1, []).unwrap_err();
+        write_all(&FileSink::with_encoding(Sentence, "hdfs://node/key"), 1, []).unwrap_err();
     assert!(object.message().contains("name a local path"));
 }
 

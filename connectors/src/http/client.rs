@@ -24,7 +24,7 @@ type KeyFunction<T> = Arc<dyn Fn(&T) -> String + Send + Sync>;
 ///
 /// ```
 /// # use std::{io::{Read, Write}, net::TcpListener, thread};
-/// use tidegate::connectors::http::{self, HttpClient, HttpError};
+/// use tidegate::connectors::http::{HttpClient, HttpError, retry};
 /// use tidegate::{prelude::*, stream::AsyncSettings, testing};
 ///
 /// # let server = TcpListener::bind("127.0.0.1:0")?;
@@ -35,7 +35,7 @@ type KeyFunction<T> = Arc<dyn Fn(&T) -> String + Send + Sync>;
 /// #     connection.write_all(b"HTTP/1.1 200 OK\r\nContent-Length: 3\r\n\r\n250")
 /// # });
 /// let prices = HttpClient::json(url).allow_local(true);
-/// let settings = AsyncSettings::ordered().capacity(50).retry(http::retry());
+/// let settings = AsyncSettings::ordered().capacity(50).retry(retry());
 /// let output = testing::run(1, |env| {
 ///     env.source("items", Values::new(["tea".to_owned()])).async_map_with(settings, move |item: String| {
 ///         let answer = prices.send(&item);
@@ -201,7 +201,7 @@ impl<T: Serialize> HttpClient<T> {
 ///
 /// ```
 /// use tidegate::{connectors::http, stream::AsyncSettings};
-/// let settings = AsyncSettings::<String>::unordered().retry(http::retry());
+/// let settings = AsyncSettings::<String>::unordered().retry(retry());
 /// ```
 pub fn retry() -> Retry {
     retry_with(DEFAULT_RETRIES, FIRST_RETRY_DELAY, MAX_RETRY_DELAY)
