@@ -200,7 +200,7 @@ impl<T: Serialize> HttpClient<T> {
 /// and 5xx, and 409 to a request whose [`key`](HttpClient::key) was sent before.
 ///
 /// ```
-/// use tidegate::{connectors::http, stream::AsyncSettings};
+/// use tidegate::{connectors::http::retry, stream::AsyncSettings};
 /// let settings = AsyncSettings::<String>::unordered().retry(retry());
 /// ```
 pub fn retry() -> Retry {
