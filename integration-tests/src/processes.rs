@@ -134,16 +134,19 @@ pub struct Ended {
 }
 
 impl Ended {
+    /// Returns the lines on stderr, except for the progress that a job shows when the machine is busy.
+    fn messages(&self) -> impl Iterator<Item = &str> {
+        let is_progress = |line: &str| line.contains("  read ") && line.contains("  written ");
+        self.stderr.trim_end().lines().filter(move |line| !is_progress(line))
+    }
+
     /// That it ended well; returns what it printed.
     ///
     /// # Panics
     ///
     /// Panics where it did not.
     pub fn well(self) -> String {
-        // Progress is shown there too.
-        let progress = |line: &str| line.contains("  read ") && line.contains("  written ");
-        let quiet = self.stderr.lines().all(progress);
-        assert!(self.code == Some(0) && quiet, "{self:#?}");
+        assert!(self.code == Some(0) && self.messages().next().is_none(), "{self:#?}");
         self.stdout
     }
 
@@ -159,7 +162,7 @@ impl Ended {
         for noise in ["panicked", "RUST_BACKTRACE", "stack backtrace", ".rs:"] {
             assert!(!self.stderr.contains(noise), "{noise}: {self:#?}");
         }
-        let line = self.stderr.lines().next().unwrap_or_default().to_owned();
+        let line = self.messages().next().unwrap_or_default().to_owned();
         assert!(line.starts_with("error: "), "{self:#?}");
         for word in words {
             assert!(self.stderr.contains(word), "no {word:?} in {self:#?}");
@@ -173,7 +176,7 @@ impl Ended {
     ///
     /// Panics where it says more.
     pub fn in_one_line(self, words: &[&str]) -> String {
-        assert_eq!(self.stderr.trim_end().lines().count(), 1, "{self:#?}");
+        assert_eq!(self.messages().count(), 1, "{self:#?}");
         self.badly(1, words)
     }
 }
