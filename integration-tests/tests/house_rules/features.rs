@@ -12,7 +12,9 @@ const HARMLESS: &[(&str, &str)] = &[
     ("actix-web", "__tls actix-tls rustls-0_23"),
     ("ahash", "serde std"),
     ("base64", "simd-unsafe"),
+    ("bytes", "serde"),
     ("crypto-common", "getrandom rand_core"),
+    ("digest", "mac subtle"),
     // A failpoint does nothing until a test sets it.
     ("fail", "failpoints"),
     // Another implementation of the same formats, which Parquet asks for.
@@ -29,7 +31,7 @@ const HARMLESS: &[(&str, &str)] = &[
     ("rustix", "mount"),
     ("serde_json", "alloc"),
     ("slab", "std"),
-    ("smallvec", "const_new"),
+    ("smallvec", "const_new serde"),
     ("stable_deref_trait", "alloc std"),
     ("time", "macros parsing"),
     ("tokio", "fs process rt-multi-thread"),
