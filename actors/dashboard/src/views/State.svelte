@@ -135,6 +135,13 @@
     vertical-align: top;
     white-space: nowrap;
   }
+  code {
+    white-space: inherit;
+  }
+  select,
+  input {
+    height: 2rem;
+  }
   .wide {
     width: 100%;
     white-space: pre-wrap;
