@@ -47,21 +47,29 @@ fn each(at: Nested<'_>, visit: &mut dyn FnMut(Nested<'_>) -> Matched) -> Matched
     }
 }
 
-/// Calls `add` with each cell of a stored row.
-pub(super) fn to_cells(row: &[u8], shape: &Shape, add: &mut dyn FnMut(&[u8])) -> Matched {
+/// Calls `add` with each cell of a stored row. `json` is a buffer.
+pub(super) fn to_cells(
+    row: &[u8],
+    shape: &Shape,
+    json: &mut Vec<u8>,
+    add: &mut dyn FnMut(&[u8]),
+) -> Matched {
     let mut input = Input(row);
-    let mut json = Vec::new();
 
     each(shape.into(), &mut |column| {
         json.clear();
-        to_json(&mut input, column, &mut json)?;
+        to_json(&mut input, column, json)?;
 
         match &json[..] {
             b"null" => add(b""),
-            [b'"', ..] => {
-                let mut text: String = serde_json::from_slice(&json).map_err(Mismatch::new)?;
+            [b'"', content @ .., _] => {
+                let mut text: Cow<'_, str> = if content.contains(&b'\\') {
+                    serde_json::from_slice(json).map_err(Mismatch::new)?
+                } else {
+                    str::from_utf8(content).map_err(Mismatch::new)?.into()
+                };
                 if needs_apostrophe(&text, column.shape) {
-                    text.insert(0, '\'');
+                    text.to_mut().insert(0, '\'');
                 }
                 add(text.as_bytes());
             }
@@ -124,7 +132,7 @@ mod tests {
         ] {
             let row = encode(&(text, Some(text), None::<&str>, -1_i64)).unwrap();
             let mut cells = Vec::new();
-            to_cells(&row, shape, &mut |cell| {
+            to_cells(&row, shape, &mut Vec::new(), &mut |cell| {
                 cells.push(String::from_utf8(cell.to_vec()).unwrap())
             })
             .unwrap();

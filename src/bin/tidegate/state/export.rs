@@ -114,9 +114,10 @@ fn write_csv(state: &SavedState<'_>, rows: &Rows, out: &mut dyn Write) -> Result
         .map_err(Error::external)?;
 
     let mut cells = csv::ByteRecord::new();
+    let mut json = Vec::new();
     let count = each_row(state, rows, |row| {
         cells.clear();
-        columns::to_cells(row, rows.shape(), &mut |cell| cells.push_field(cell))?;
+        columns::to_cells(row, rows.shape(), &mut json, &mut |cell| cells.push_field(cell))?;
         writer.write_byte_record(&cells).map_err(Error::external)
     })?;
 
