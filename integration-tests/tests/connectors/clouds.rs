@@ -1,4 +1,4 @@
-//! Checkpoints in the stores of Google and Azure: a mock of the first, and Microsoft's emulator of the second.
+//! Checkpoints and files in the stores of Google and Azure: a mock of the first, and Microsoft's emulator of the second.
 
 use super::s3::count_sessions;
 use integration_tests::processes::{Running, command, example, root, run_command};
@@ -62,10 +62,28 @@ fn fence_kill_and_resume(url: &str, variables: &[(String, String)]) {
     assert!(look("verify").well().contains("intact: "));
 }
 
+/// Writes partitions of Parquet into a store, and reads them back.
+fn write_and_read_files(url: &str, variables: &[(String, String)]) {
+    let folder = tempfile::tempdir().expect("a folder");
+    for arguments in [
+        format!("--to=parquet={url}"),
+        format!("--from=parquet={url}/ --to=csv=copy"),
+        "--to=csv=direct".to_owned(),
+    ] {
+        let mut job = Command::new(example("lake_rows"));
+        job.env_clear().envs(variables.iter().cloned()).current_dir(&folder);
+        run_command(job.args(["--records=1000", "--partitions=3"]).args(arguments.split(' ')))
+            .well();
+    }
+
+    assert_eq!(rows(&folder.path().join("copy")), rows(&folder.path().join("direct")));
+}
+
 #[test]
 fn google_has_the_checkpoints_of_a_job_with_the_account_of_its_machine() {
     let server = MockS3::start();
     fence_kill_and_resume(&format!("gs://{BUCKET}/jobs"), &server.environment());
+    write_and_read_files(&format!("gs://{BUCKET}/files"), &server.environment());
     assert_eq!(server.authorization(), "Bearer machine");
 }
 
@@ -96,4 +114,5 @@ fn azure_has_the_checkpoints_of_a_job_with_a_key() {
     variables.push(("AZURE_STORAGE_ENDPOINT".into(), format!("http://{address}/shop")));
     variables.push(("AZURE_STORAGE_ACCOUNT_KEY".into(), AZURE_KEY.into()));
     fence_kill_and_resume("abfss://state@shop.dfs.core.windows.net/jobs", &variables);
+    write_and_read_files("abfss://state@shop.dfs.core.windows.net/files", &variables);
 }

@@ -42,6 +42,8 @@ fn followed_objects_are_read_once_in_any_order_of_names() {
             until("some rows are copied", || lake.json("copy").len() > 400 * round + 150);
         }
 
+        lake.run(&format!("{} {RECOVERING}", read.replace("--follow", ""))).is_refused(&["follow"]);
+
         lake.release();
         let mut job = lake.start(&read);
         until("all rows are copied", || lake.json("copy").len() >= 800);
