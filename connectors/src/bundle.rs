@@ -15,7 +15,7 @@ mod segment;
 mod spool;
 mod writer;
 
-pub(crate) use committable::{Committable, Run, random};
+pub(crate) use committable::{Committable, Run};
 pub(crate) use committer::{Committer, Progress};
 pub(crate) use partitions::{Limits, Partitions};
 pub(crate) use segment::{Contents, Piece, Segment, SegmentBuilder};

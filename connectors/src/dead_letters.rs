@@ -361,7 +361,7 @@ impl BadRecords {
     }
 
     /// Starts to write the buffered dead letters. Without checkpoints, those of a quiet source would stay invisible.
-    #[cfg(any(feature = "kafka", feature = "socket"))]
+    #[cfg(any(feature = "kafka", feature = "postgres", feature = "socket"))]
     pub(crate) fn write_buffered(&self) -> Result {
         self.appender.iter().try_for_each(|appender| appender.write_buffered())
     }

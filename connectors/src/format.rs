@@ -4,6 +4,8 @@
 
 #[cfg(feature = "avro")]
 pub(crate) mod avro;
+#[cfg(feature = "kafka")]
+mod connect_json;
 #[cfg(feature = "files")]
 mod csv_row;
 #[cfg(any(feature = "files", feature = "socket"))]
@@ -20,7 +22,12 @@ mod registry;
 #[cfg(test)]
 #[cfg(all(feature = "avro", feature = "msgpack", feature = "protobuf", feature = "socket"))]
 mod tests;
-#[cfg(feature = "schema-registry")]
+#[cfg(any(
+    feature = "kafka",
+    feature = "parquet",
+    feature = "postgres",
+    feature = "schema-registry"
+))]
 pub mod unscaled;
 #[cfg(any(feature = "files", feature = "socket"))]
 #[cfg_attr(not(feature = "avro"), allow(dead_code, reason = "only Avro needs all of it"))]
@@ -28,6 +35,8 @@ mod varint;
 
 #[cfg(feature = "avro")]
 pub use avro::Avro;
+#[cfg(feature = "kafka")]
+pub use connect_json::ConnectJson;
 #[cfg(feature = "files")]
 pub use csv_row::CsvRow;
 #[cfg(feature = "schema-registry")]

@@ -1,13 +1,17 @@
-//! A sink that appends to tables of Apache Iceberg, through a REST catalog.
+//! Sinks that append and upsert into tables of Apache Iceberg, through a REST catalog.
 //!
 //! The library `iceberg` writes data files and manifests. The requests to the catalog are ours: the library repeats a commit
 //! without looking at what has changed, never renews a token, and can't merge manifests.
 
 mod catalog;
+mod changes;
 mod commit;
 mod data_files;
+mod deletes;
+mod keys;
 mod layout;
 mod marker;
+mod scan;
 mod schema;
 mod snapshot;
 mod table;
@@ -17,15 +21,21 @@ use crate::columns::rows::ArrowRows;
 use crate::columns::schema::columns_of;
 use crate::dead_letters::OnError;
 use catalog::{Access, Catalog, Login};
-use commit::Appender;
+use changes::ChangeLayout;
+use commit::TableTarget;
 use layout::Layout;
+use schema::Wanted;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use std::time::Duration;
 use tidegate_engine::build::OpenContext;
+use tidegate_engine::change::Change;
 use tidegate_engine::checkpoint::{StateParameters, codec};
-use tidegate_engine::error::Result;
+use tidegate_engine::error::{Error, Result};
 use tidegate_engine::sink::{RecoveryContext, Sink};
+
+const APPEND_INTERVAL: Duration = Duration::from_secs(60);
+const UPSERT_INTERVAL: Duration = Duration::from_secs(300);
 
 /// Appends records to a table exactly once. Each field of the records is a column.
 ///
@@ -34,7 +44,9 @@ use tidegate_engine::sink::{RecoveryContext, Sink};
 pub struct IcebergSink {
     access: Access,
     partitioning: Vec<String>,
-    limits: Limits,
+    key: Vec<String>,
+    roll_every: Option<Duration>,
+    roll_bytes: u64,
     commit_timeout: Duration,
     allow_reemit: bool,
     on_error: OnError,
@@ -46,7 +58,9 @@ impl IcebergSink {
         IcebergSink {
             access: Access { url: url.into(), table: table.into(), ..Access::default() },
             partitioning: Vec::new(),
-            limits: Limits { every: Duration::from_secs(60), ..Limits::default() },
+            key: Vec::new(),
+            roll_every: None,
+            roll_bytes: Limits::default().bytes,
             commit_timeout: COMMIT_TIMEOUT,
             allow_reemit: false,
             on_error: OnError::Fail,
@@ -96,15 +110,15 @@ impl IcebergSink {
         self
     }
 
-    /// Commits a snapshot at each multiple of this time on the clock. The default is 1 minute.
+    /// Commits a snapshot at each multiple of this time on the clock. The default is 1 minute, and 5 for upserts.
     pub fn roll_every(mut self, every: Duration) -> Self {
-        self.limits.every = every;
+        self.roll_every = Some(every);
         self
     }
 
     /// Commits earlier once a file would have about this size. The default is 128 MiB.
     pub fn roll_bytes(mut self, bytes: u64) -> Self {
-        self.limits.bytes = bytes.max(1);
+        self.roll_bytes = bytes.max(1);
         self
     }
 
@@ -125,26 +139,51 @@ impl IcebergSink {
         self.on_error = policy.into();
         self
     }
-}
 
-impl<T: Serialize + DeserializeOwned + 'static> Sink<T> for IcebergSink {
-    type Writer = BundleWriter<ArrowRows<T, ()>>;
+    /// Names the columns that identify a row, for [`IcebergSink::changes`].
+    pub fn upsert_on(mut self, columns: impl IntoIterator<Item: Into<String>>) -> Self {
+        self.key = columns.into_iter().map(Into::into).collect();
+        self
+    }
 
-    fn check(&self) -> Result {
-        let wanted =
-            schema::Wanted { columns: columns_of::<T>()?, partitioning: &self.partitioning };
+    /// Takes [`Change`]s, of which each replaces or deletes the row with its key. All changes of a key must reach the same subtask.
+    ///
+    /// A deletion finds its row by `before`, or else by the key: a struct with the columns of `upsert_on`, a tuple of them, or one value.
+    pub fn changes(self) -> IcebergChangeSink {
+        IcebergChangeSink(self)
+    }
+
+    fn wanted<T: Serialize + DeserializeOwned>(&self) -> Result<Wanted<'_>> {
+        Ok(Wanted { columns: columns_of::<T>()?, partitioning: &self.partitioning, key: &self.key })
+    }
+
+    fn check_table(&self, wanted: &Wanted<'_>, takes_changes: bool) -> Result {
+        if self.key.is_empty() == takes_changes {
+            return Err(Error::user(format_args!(
+                "could not upsert into the table {}: call both .upsert_on([..]) and .changes()",
+                self.access.table
+            )));
+        }
+
         wanted.check(&mut Catalog::new(&self.access)?)?;
         self.on_error.check()
     }
 
-    fn recover_in(
+    fn prepare_table(
         &self,
+        wanted: &Wanted<'_>,
         context: &RecoveryContext<'_>,
         committables: Option<Vec<Vec<u8>>>,
     ) -> Result<Vec<u8>> {
         let restored = Committable::decode_all(&committables.unwrap_or_default())?;
-        let wanted =
-            schema::Wanted { columns: columns_of::<T>()?, partitioning: &self.partitioning };
+        let is_checkpointed = context.checkpoints().is_some();
+        // Only the first checkpoint keeps new changes from overtaking those that another subtask has inherited.
+        if !self.key.is_empty() && !is_checkpointed && !restored.is_empty() {
+            return Err(Error::user(
+                "upserts resume only in a job with checkpoints; add --checkpoint-dir",
+            ));
+        }
+
         let mut catalog = Catalog::new(&self.access)?;
         let table = match restored.first() {
             Some(committable) => catalog.load_same(committable.run.table)?,
@@ -152,31 +191,106 @@ impl<T: Serialize + DeserializeOwned + 'static> Sink<T> for IcebergSink {
         };
 
         let may_reemit = self.allow_reemit || context.is_failover();
-        let run = marker::next_run(&table, &restored, may_reemit, context.checkpoints().is_some())?;
+        let run = marker::next_run(&table, &restored, may_reemit, is_checkpointed)?;
         let table = wanted.add_columns(table, &mut catalog)?;
         codec::encode(&(run, Layout::describe(&table.metadata)?))
     }
 
-    fn open(&self, context: &mut OpenContext<'_>) -> Result<Self::Writer> {
+    fn open_writer<R: Serialize + DeserializeOwned + 'static>(
+        &self,
+        wanted: &Wanted<'_>,
+        context: &OpenContext<'_>,
+    ) -> Result<BundleWriter<ArrowRows<R, ()>>> {
         let (run, description): (_, String) = codec::decode(context.begun().unwrap_or_default())?;
         let layout = Layout::parse(description.into())?;
+        let every = self.roll_every.unwrap_or(if self.key.is_empty() {
+            APPEND_INTERVAL
+        } else {
+            UPSERT_INTERVAL
+        });
 
-        let appender = Appender::new(
+        let target = TableTarget::new(
             Catalog::new(&self.access)?,
             run,
-            layout.columns_for(&columns_of::<T>()?),
-            self.limits.every,
+            layout.columns_for(&wanted.columns),
+            self.key.clone(),
+            every,
             context,
         );
-        let committer = Committer::start(appender, &self.access.url, self.commit_timeout, context)?;
+        let committer = Committer::start(target, &self.access.url, self.commit_timeout, context)?;
+
         let mut rows =
             ArrowRows::new((), &self.on_error, format!("table {}", self.access.table), context)?;
-        rows.table = Some(Box::new(layout));
-        BundleWriter::new(rows, run, self.limits, committer, context)
+        rows.table = Some(if self.key.is_empty() {
+            Box::new(layout)
+        } else {
+            Box::new(ChangeLayout::new(layout, &self.key)?)
+        });
+        BundleWriter::new(
+            rows,
+            run,
+            Limits { every, bytes: self.roll_bytes, ..Limits::default() },
+            committer,
+            context,
+        )
+    }
+}
+
+impl<T: Serialize + DeserializeOwned + 'static> Sink<T> for IcebergSink {
+    type Writer = BundleWriter<ArrowRows<T, ()>>;
+
+    fn check(&self) -> Result {
+        self.check_table(&self.wanted::<T>()?, false)
+    }
+
+    fn recover_in(
+        &self,
+        context: &RecoveryContext<'_>,
+        committables: Option<Vec<Vec<u8>>>,
+    ) -> Result<Vec<u8>> {
+        self.prepare_table(&self.wanted::<T>()?, context, committables)
+    }
+
+    fn open(&self, context: &mut OpenContext<'_>) -> Result<Self::Writer> {
+        self.open_writer(&self.wanted::<T>()?, context)
     }
 
     fn state_parameters(&self) -> StateParameters {
         // The catalog may move: the recovery recognizes the table by its UUID.
         StateParameters::of_kind("Iceberg table").fixed("table", &self.access.table)
+    }
+}
+
+/// Keeps a table of Iceberg equal to a stream of changes; see [`IcebergSink::changes`].
+pub struct IcebergChangeSink(IcebergSink);
+
+impl<K, T> Sink<Change<K, T>> for IcebergChangeSink
+where
+    K: Serialize + DeserializeOwned + 'static,
+    T: Serialize + DeserializeOwned + 'static,
+{
+    type Writer = BundleWriter<ArrowRows<Change<K, T>, ()>>;
+
+    fn check(&self) -> Result {
+        self.0.check_table(&self.0.wanted::<T>()?, true)?;
+        columns_of::<Change<K, T>>().map(drop)
+    }
+
+    fn recover_in(
+        &self,
+        context: &RecoveryContext<'_>,
+        committables: Option<Vec<Vec<u8>>>,
+    ) -> Result<Vec<u8>> {
+        self.0.prepare_table(&self.0.wanted::<T>()?, context, committables)
+    }
+
+    fn open(&self, context: &mut OpenContext<'_>) -> Result<Self::Writer> {
+        self.0.open_writer(&self.0.wanted::<T>()?, context)
+    }
+
+    fn state_parameters(&self) -> StateParameters {
+        StateParameters::of_kind("Iceberg table with upserts")
+            .fixed("table", &self.0.access.table)
+            .fixed("key", self.0.key.join(", "))
     }
 }

@@ -5,9 +5,15 @@
 //! that has no generated type.
 
 pub(crate) mod budget;
-#[cfg(any(feature = "parquet", feature = "schema-registry"))]
+#[cfg(any(
+    feature = "kafka",
+    feature = "parquet",
+    feature = "postgres",
+    feature = "schema-registry"
+))]
 pub(crate) mod decimal;
 pub(crate) mod json;
+pub(crate) mod key;
 pub(crate) mod misfit;
 pub(crate) mod names;
 pub(crate) mod numbers;

@@ -1,4 +1,4 @@
-//! Writes records into a table of PostgreSQL, exactly once.
+//! Writes records into a table of PostgreSQL, exactly once. [`PostgresSource`] follows the changes of tables.
 //!
 //! The rows of an epoch wait in the checkpoint. Once it is complete, one database transaction inserts them together
 //! with a marker, which makes a repeated commit harmless.
@@ -14,6 +14,7 @@ mod recovery;
 mod row;
 mod server;
 mod siblings;
+mod source;
 mod statements;
 mod table;
 #[cfg(test)]
@@ -25,12 +26,12 @@ mod trial;
 mod value;
 
 pub use changes::PostgresChangeSink;
+pub use source::{PostgresReader, PostgresSource, PostgresTables};
 
 use crate::transactional::{Transactional, TransactionalWriter};
 use budget::RowBudget;
 use connection::Connection;
 use crossbeam_channel::bounded;
-use postgres::Config;
 use recovery::{Attempt, Begun, commit_restored, decode};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
@@ -45,15 +46,6 @@ use tidegate_engine::error::{Error, Result};
 use tidegate_engine::sink::{JobRun, LockContext, OutputLock, RecoveryContext, Sink};
 use tidegate_engine::sync::Mutex;
 use transactions::{Encode, Rows, Target, encode_row};
-
-/// Silence after which the system probes if the server is still reachable.
-const KEEPALIVE_IDLE: Duration = Duration::from_secs(10);
-
-/// Interval of the probes after the first one.
-const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(1);
-
-/// The client's own default, which means that the URL sets none.
-const CLIENT_KEEPALIVE_IDLE: Duration = Duration::from_secs(2 * 60 * 60);
 
 /// Inserts each record as a row of a PostgreSQL table. The fields of the record are the columns.
 ///
@@ -172,22 +164,7 @@ impl<T: Serialize + DeserializeOwned> PostgresSink<T> {
     }
 
     fn server(&self) -> Result<Server> {
-        let wrong = |cause: &dyn std::fmt::Display| {
-            Error::user(format_args!(
-                "could not read the URL of the database: {cause}; call .url(\"postgres://user:password@host/database\")"
-            ))
-        };
-        if self.url.is_empty() {
-            return Err(wrong(&"none was set"));
-        }
-
-        let mut server = Server::parse(&self.url).map_err(|error| wrong(&error))?;
-        let config = &mut server.config;
-        if config.get_application_name().is_none() {
-            config.application_name("tidegate");
-        }
-        set_timeouts(config);
-        Ok(server)
+        Server::of_url(&self.url)
     }
 
     fn target(&self) -> Result<Target> {
@@ -235,23 +212,6 @@ impl<T: Serialize + DeserializeOwned> PostgresSink<T> {
         let writer = Transactional::new(rows).open(context)?.full_while(is_full);
         // The thread must not keep waiting for a database that is down when the job ends.
         Ok(writer.interrupt_with(open))
-    }
-}
-
-/// Sets the timeouts that the URL leaves open. By default, a host that has vanished could block the sink for hours.
-fn set_timeouts(config: &mut Config) {
-    if config.get_connect_timeout().is_none() {
-        config.connect_timeout(Duration::from_secs(10));
-    }
-    // Ends connections with unconfirmed data. While the sink waits for an answer, only the probes are unconfirmed.
-    if config.get_tcp_user_timeout().is_none() {
-        config.tcp_user_timeout(Duration::from_secs(30));
-    }
-    if config.get_keepalives_idle() == CLIENT_KEEPALIVE_IDLE {
-        config.keepalives_idle(KEEPALIVE_IDLE);
-    }
-    if config.get_keepalives_interval().is_none() {
-        config.keepalives_interval(KEEPALIVE_INTERVAL);
     }
 }
 

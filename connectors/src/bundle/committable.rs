@@ -2,18 +2,12 @@
 
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
-use std::hash::{BuildHasher, RandomState};
 use std::ops::Range;
 use tidegate_engine::checkpoint::codec;
 use tidegate_engine::error::{Error, Result};
 
 /// The format of committables and of their segments.
 const VERSION: u8 = 1;
-
-pub(crate) fn random() -> u64 {
-    // `RandomState` has new keys each time.
-    RandomState::new().hash_one(())
-}
 
 /// One attempt of a sink. All committables of a checkpoint have the same one.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

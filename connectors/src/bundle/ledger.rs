@@ -12,6 +12,7 @@ use tidegate_engine::error::Result;
 use tidegate_engine::time::Timestamp;
 
 /// Input stops while the committer has this many bundles. Others don't count: they need a barrier, which follows the input.
+/// During a recovery, all closed bundles count.
 const MAX_SENT_BUNDLES: usize = 2;
 
 struct Closed {

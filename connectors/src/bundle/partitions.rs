@@ -12,6 +12,9 @@ const MAX_PARTITIONS: usize = 10_000;
 const MAX_SEGMENTS: u64 = 10_000;
 /// The committer has the index of all pieces in memory.
 const MAX_PIECES: u64 = 2_000_000;
+/// For upserts, it also has all keys in memory. Each takes some bytes besides its own.
+const MAX_KEY_BYTES: usize = 64 << 20;
+const KEY_OVERHEAD: usize = 56;
 
 /// The limits of one file. The first file that reaches one closes its bundle.
 #[derive(Clone, Copy, Debug)]
@@ -44,6 +47,7 @@ pub struct Partitions {
     bytes: u64,
     segments: u64,
     pieces: u64,
+    key_bytes: usize,
     pub(super) is_full: bool,
 }
 
@@ -87,6 +91,12 @@ impl Partitions {
         self.is_full |= file.records >= self.limits.records
             || file.bytes >= self.limits.bytes
             || self.bytes >= MAX_BUNDLE_BYTES.max(self.limits.bytes);
+    }
+
+    /// Counts the keys of upserts, which have these bytes together.
+    pub(crate) fn add_keys(&mut self, keys: usize, bytes: usize) {
+        self.key_bytes += keys * KEY_OVERHEAD + bytes;
+        self.is_full |= self.key_bytes >= MAX_KEY_BYTES;
     }
 
     /// Counts a segment with rows of this many partitions.

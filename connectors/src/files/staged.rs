@@ -3,10 +3,10 @@
 
 use super::sink::part_files::{PartFile, file_error, folder_of, hidden, remove, sync_folder};
 use crate::failpoints::failpoint;
+use crate::random::random;
 use crate::writer_thread::BlockingWriter;
 use serde::{Deserialize, Serialize};
 use std::fs::{self, File};
-use std::hash::{BuildHasher, Hasher, RandomState};
 use std::io;
 use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
@@ -120,7 +120,7 @@ impl StagedParts {
         StagedParts {
             folder,
             prefix,
-            writer: RandomState::new().build_hasher().finish() as u32,
+            writer: random() as u32,
             next: 0,
             sync,
             open: None,

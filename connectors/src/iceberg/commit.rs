@@ -4,13 +4,17 @@
 //! deletes them. Lists are only messages: a subtask waits until the marker covers its bundle, and commits if nobody else does.
 
 use super::catalog::Catalog;
+use super::changes::LastChanges;
 use super::data_files;
+use super::deletes::Changed;
+use super::keys::key_columns;
 use super::layout::Layout;
 use super::marker::Marker;
 use super::snapshot::NewSnapshot;
 use super::table::Table;
-use crate::bundle::{Bundle, Cause, Contents, Progress, Run, Target, random};
+use crate::bundle::{Bundle, Cause, Contents, Progress, Run, Target};
 use crate::failpoints::failpoint;
+use crate::random::random;
 use iceberg::spec::{
     DataFile, FormatVersion, NestedFieldRef, read_data_files_from_avro, write_data_files_to_avro,
 };
@@ -27,6 +31,10 @@ use tidegate_engine::metrics::{Counter, Gauge};
 const MAX_GATHER_TIME: Duration = Duration::from_secs(10);
 /// The time that the first subtask gets for its commit, before the others try.
 const TAKEOVER_TIME: Duration = Duration::from_secs(10);
+/// The commit of upserts includes a scan of the table.
+const UPSERT_TAKEOVER_TIME: Duration = Duration::from_secs(60);
+/// Bounds the memory of a commit. Subtasks whose lists are left out commit them afterwards.
+const MAX_KEYS: usize = 1_000_000;
 const MIN_POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 /// The files of one bundle.
@@ -35,6 +43,8 @@ struct FileList {
     subtask: u32,
     segments: Range<u64>,
     avro: Vec<u8>,
+    /// For upserts: the changed keys, sorted.
+    keys: Vec<Vec<u8>>,
 }
 
 impl FileList {
@@ -42,12 +52,14 @@ impl FileList {
         subtask: u32,
         segments: Range<u64>,
         files: Vec<DataFile>,
+        changes: Option<LastChanges>,
         layout: &Layout,
     ) -> Result<Self> {
         let mut avro = Vec::new();
         write_data_files_to_avro(&mut avro, files, &layout.partition_type, FormatVersion::V2)
             .map_err(Error::internal)?;
-        Ok(FileList { subtask, segments, avro })
+        let keys = changes.map(LastChanges::into_sorted_keys).unwrap_or_default();
+        Ok(FileList { subtask, segments, avro, keys })
     }
 
     fn files(&self, layout: &Layout) -> Result<Vec<DataFile>> {
@@ -63,40 +75,50 @@ impl FileList {
 }
 
 /// The target of one subtask.
-pub(super) struct Appender {
+pub(super) struct TableTarget {
     catalog: Catalog,
     run: Run,
     /// The columns that this program fills.
     columns: Vec<NestedFieldRef>,
+    /// The columns that identify a row; none for appends.
+    key: Vec<String>,
     parallelism: usize,
     gather_time: Duration,
     conflicts: Counter,
     manifests: Gauge,
+    scan_seconds: Gauge,
 }
 
-impl Appender {
+impl TableTarget {
     pub fn new(
         catalog: Catalog,
         run: Run,
         columns: Vec<NestedFieldRef>,
+        key: Vec<String>,
         roll_every: Duration,
         context: &OpenContext<'_>,
     ) -> Self {
         let metrics = context.metrics().add_group("iceberg");
-        Appender {
+        TableTarget {
             catalog,
             run,
             columns,
+            key,
             parallelism: context.parallelism() as usize,
             gather_time: MAX_GATHER_TIME.min(roll_every / 2),
             conflicts: metrics.counter("conflicts"),
             manifests: metrics.gauge("manifests"),
+            scan_seconds: metrics.gauge("scan.seconds"),
         }
     }
 
     /// Returns the table, and the progress of a run in it; `None` if a later run has committed all its rows.
     fn load(&mut self, run: Run) -> Result<Option<(Table, Marker)>> {
         let table = self.catalog.load_same(run.table)?;
+        if !self.key.is_empty() {
+            table.check_upserts()?;
+        }
+
         let name = &table.name;
         if let Some(column) = self
             .columns
@@ -117,7 +139,7 @@ impl Appender {
         }
     }
 
-    /// Stores a list, and waits for this subtask's turn. Returns the URLs of the lists that it must commit.
+    /// Stores a list, and waits for this subtask's turn. Returns the URLs of the lists that it must commit, its own first.
     fn gather(
         &self,
         table: &Table,
@@ -144,15 +166,19 @@ impl Appender {
         let began = Instant::now();
         let gather_time =
             if bundle.cause == Cause::Clock { self.gather_time } else { Duration::ZERO };
+        let takeover_time = if self.key.is_empty() { TAKEOVER_TIME } else { UPSERT_TAKEOVER_TIME };
         loop {
-            let lists = progress.retry(|| table.list(&folder))?;
+            let mut lists = progress.retry(|| table.list(&folder))?;
             let waited = began.elapsed();
             match lists.iter().position(|url| *url == own) {
                 None => return Ok(Vec::new()),
                 Some(0) if lists.len() >= self.parallelism || waited >= gather_time => {
                     return Ok(lists);
                 }
-                Some(_) if waited >= gather_time + TAKEOVER_TIME => return Ok(lists),
+                Some(position) if waited >= gather_time + takeover_time => {
+                    lists.swap(0, position);
+                    return Ok(lists);
+                }
                 Some(_) => progress.pause(MIN_POLL_INTERVAL.max(waited / 4))?,
             }
         }
@@ -165,18 +191,24 @@ impl Appender {
         };
 
         let mut files = Vec::new();
+        let mut changed = Changed::default();
         for list in lists {
-            if marker.committed(list.subtask) <= list.segments.start {
+            if marker.committed(list.subtask) <= list.segments.start && changed.add(&list.keys) {
                 marker.advance(list.subtask, list.segments.end);
                 files.extend(list.files(layout)?);
             }
         }
-        if files.is_empty() {
+        if !changed.has_bundles() {
             return Ok(());
         }
 
+        // Positions hold for one version of the table, so each try looks for them again.
+        let began = Instant::now();
+        let deletes = changed.delete_old_rows(&table, &key_columns(&layout.schema, &self.key)?)?;
+        self.scan_seconds.set(began.elapsed().as_secs_f64());
+
         let mut snapshot = NewSnapshot::new(&table, layout);
-        let description = snapshot.append(files)?;
+        let description = snapshot.add(files, deletes)?;
         let parent = json!({ "type": "assert-ref-snapshot-id", "ref": "main", "snapshot-id": table.metadata.current_snapshot_id() });
         let updates = json!([
             { "action": "add-snapshot", "snapshot": description },
@@ -199,7 +231,7 @@ impl Appender {
     }
 }
 
-impl Target for Appender {
+impl Target for TableTarget {
     fn publish(&mut self, bundle: &Bundle, progress: &Progress) -> Result {
         let mut written_from = None;
 
@@ -218,16 +250,31 @@ impl Target for Appender {
 
             let contents = Contents::of(&bundle.segments[(first - bundle.first) as usize..])?;
             let layout = Layout::parse(contents.description.clone())?;
-            let files = data_files::write(&table, &layout, &contents, progress)?;
-            let own = FileList::new(bundle.subtask, first..bundle.end(), files, &layout)?;
+            let changes = (!self.key.is_empty()).then(|| LastChanges::of(&contents)).transpose()?;
+            let files = data_files::write(&table, &layout, &contents, changes.as_ref(), progress)?;
+            let own = FileList::new(bundle.subtask, first..bundle.end(), files, changes, &layout)?;
 
-            // A list that can't be read is left to its subtask.
-            let urls = self.gather(&table, bundle, &own, progress)?;
-            let others = urls.iter().filter_map(|url| codec::decode(&table.read(url).ok()?).ok());
-            let lists: Vec<_> = std::iter::once(own).chain(others).collect();
+            let mut urls = self.gather(&table, bundle, &own, progress)?;
+            let lists = read_lists(&table, own, &mut urls);
             progress.retry(|| self.commit(bundle.run, &lists, &layout))?;
             urls.iter().for_each(|url| table.discard(url));
         }
         Ok(())
     }
+}
+
+/// Returns the lists of a commit, and removes the URLs of those that have to wait for the next one.
+fn read_lists(table: &Table, own: FileList, urls: &mut Vec<String>) -> Vec<FileList> {
+    let mut lists = vec![own];
+    let mut taken = 1;
+    while let Some(url) = urls.get(taken)
+        && lists.iter().map(|list| list.keys.len()).sum::<usize>() < MAX_KEYS
+    {
+        // A list that can't be read is left to its subtask.
+        lists.extend(table.read(url).ok().and_then(|bytes| codec::decode(&bytes).ok()));
+        taken += 1;
+    }
+
+    urls.truncate(taken);
+    lists
 }

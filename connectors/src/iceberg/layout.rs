@@ -18,7 +18,7 @@ pub(super) struct Layout {
     pub schema: Arc<Schema>,
     pub spec: Arc<PartitionSpec>,
     pub partition_type: StructType,
-    columns: Fields,
+    pub columns: Fields,
     /// `None` without partitions.
     calculator: Option<PartitionValueCalculator>,
     description: Arc<str>,
@@ -62,6 +62,25 @@ impl Layout {
         }
     }
 
+    /// Sets the partition of each row in `places`, unless the table has none.
+    pub fn place(
+        &self,
+        rows: &RecordBatch,
+        partitions: &mut Partitions,
+        places: &mut [usize],
+    ) -> Result<(), String> {
+        // The names only tell the partitions of one bundle apart. Iceberg's paths are the same for null and "null".
+        let mut numbers = HashMap::new();
+        for (place, values) in
+            places.iter_mut().zip(self.partitions_of(rows).map_err(|error| error.to_string())?)
+        {
+            *place = *numbers
+                .entry(values)
+                .or_insert_with_key(|values| partitions.find(&format!("{values:?}")));
+        }
+        Ok(())
+    }
+
     /// Returns the partition of the first row.
     pub fn partition_of(&self, rows: &RecordBatch) -> Result<Struct> {
         Ok(match self.partitions_of(&rows.slice(0, 1)).map_err(Error::internal)?.pop() {
@@ -83,15 +102,7 @@ impl TableLayout for Layout {
             .map_err(|misfit| misfit.describe("field"))?
             .into();
 
-        // The names only tell the partitions of one bundle apart. Iceberg's paths are the same for null and "null".
-        let mut numbers = HashMap::new();
-        for (place, values) in
-            places.iter_mut().zip(self.partitions_of(&batch).map_err(|error| error.to_string())?)
-        {
-            *place = *numbers
-                .entry(values)
-                .or_insert_with_key(|values| partitions.find(&format!("{values:?}")));
-        }
+        self.place(&batch, partitions, places)?;
         Ok(batch)
     }
 

@@ -4,7 +4,8 @@
 //! the summary of a snapshot, survives the expiry of snapshots.
 
 use super::table::Table;
-use crate::bundle::{Committable, Run, random};
+use crate::bundle::{Committable, Run};
+use crate::random::random;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use tidegate_engine::error::{Error, Result};

@@ -1,6 +1,7 @@
 //! Compares a type with its table. Creates the table, or adds the columns that it lacks.
 
 use super::catalog::Catalog;
+use super::keys::key_columns;
 use super::table::Table;
 use crate::columns::conform::{conform, find_column};
 use arrow_array::StructArray;
@@ -20,11 +21,20 @@ const EXPECTED_PARTITION: &str =
 pub(super) struct Wanted<'a> {
     pub columns: Fields,
     pub partitioning: &'a [String],
+    /// The columns of upserts.
+    pub key: &'a [String],
 }
 
 impl Wanted<'_> {
     /// Fails if the table can't take the records. Changes nothing.
     pub fn check(&self, catalog: &mut Catalog) -> Result {
+        if let Some(name) = self.key.iter().find(|name| find_column(&self.columns, name).is_none())
+        {
+            return Err(Error::user(format_args!(
+                "could not upsert on '{name}': the rows have no such field"
+            )));
+        }
+
         let Some(table) = catalog.load()? else {
             return self.new_table().map(drop);
         };
@@ -77,7 +87,18 @@ impl Wanted<'_> {
     fn new_table(&self) -> Result<Value> {
         let mut last_id = 0;
         let columns = self.columns.iter().map(|field| new_column(field, &mut last_id));
-        let schema = Schema::builder().with_fields(columns).build().map_err(Error::user)?;
+        let mut schema = Schema::builder().with_fields(columns).build().map_err(Error::user)?;
+
+        // This tells other engines the key. Iceberg allows it only for required columns.
+        let key = key_columns(&schema, self.key)?;
+        if key.iter().all(|column| column.required) {
+            schema = schema
+                .into_builder()
+                .with_identifier_field_ids(key.iter().map(|column| column.id))
+                .build()
+                .map_err(Error::user)?;
+        }
+
         let spec = self.partition_spec(&schema)?;
         Ok(
             json!({ "schema": schema, "partition-spec": spec, "properties": { "format-version": "2" } }),
@@ -111,6 +132,10 @@ impl Wanted<'_> {
                  column if it is an Option)",
                 misfit.describe("field")
             )));
+        }
+
+        if !key_columns(&schema, self.key)?.is_empty() {
+            table.check_upserts()?;
         }
 
         let actual = describe(metadata.default_partition_spec(), &schema);

@@ -1,12 +1,13 @@
-//! Writes the manifests of a snapshot that appends files.
+//! Writes the manifests of a snapshot that adds data files and delete files.
 
+use super::deletes::Deletes;
 use super::layout::Layout;
 use super::table::{Table, complete};
-use crate::bundle::random;
+use crate::random::random;
 use iceberg::io::FileIO;
 use iceberg::spec::{
-    DataFile, FormatVersion, Manifest, ManifestContentType, ManifestFile, ManifestList,
-    ManifestListWriter, ManifestWriter, ManifestWriterBuilder, SnapshotSummaryCollector,
+    DataFile, FormatVersion, ManifestContentType, ManifestFile, ManifestListWriter, ManifestWriter,
+    ManifestWriterBuilder, PartitionSpecRef, SchemaRef, SnapshotSummaryCollector,
 };
 use serde_json::{Value, json};
 use std::collections::HashMap;
@@ -49,7 +50,7 @@ impl<'a> NewSnapshot<'a> {
     }
 
     /// Stores the manifests for the table's files and these. Returns the snapshot for the catalog.
-    pub fn append(&mut self, files: Vec<DataFile>) -> Result<Value> {
+    pub fn add(&mut self, files: Vec<DataFile>, deletes: Deletes) -> Result<Value> {
         let metadata = &self.table.metadata;
         let mut snapshot = json!({
             "snapshot-id": self.id,
@@ -57,38 +58,88 @@ impl<'a> NewSnapshot<'a> {
             // Catalogs refuse a snapshot from a clock that is behind.
             "timestamp-ms": Clock::System.now().0.max(metadata.last_updated_ms()),
             "schema-id": metadata.current_schema_id(),
-            "summary": self.summary(&files),
+            "summary": self.summary(&files, &deletes)?,
         });
 
-        let mut writer = self.manifest_writer("m0")?;
-        files
-            .into_iter()
-            .try_for_each(|file| writer.add_file(file, INHERITED))
-            .map_err(Error::internal)?;
-        let mut manifests = vec![self.store_manifest(writer)?];
-
-        if let Some(parent) = metadata.current_snapshot() {
-            let url = parent.manifest_list();
-            let list =
-                ManifestList::parse_with_version(&self.table.read(url)?, metadata.format_version())
-                    .map_err(|error| Error::user(format_args!("could not read {url}: {error}")))?;
-            manifests
-                .extend(self.with_small_ones_merged(list.consume_entries().into_iter().collect()));
-            snapshot["parent-snapshot-id"] = parent.snapshot_id().into();
+        if let Some(parent) = metadata.current_snapshot_id() {
+            snapshot["parent-snapshot-id"] = parent.into();
         }
+
+        let mut manifests = Vec::new();
+        if !files.is_empty() {
+            manifests.push(self.new_manifest(
+                ManifestContentType::Data,
+                &self.layout.spec,
+                files,
+            )?);
+        }
+        for (spec_id, files) in deletes {
+            manifests.push(self.new_manifest(
+                ManifestContentType::Deletes,
+                self.spec(spec_id)?,
+                files,
+            )?);
+        }
+
+        let mut earlier = self.table.manifests()?;
+        if self.is_merge_due(&earlier, manifests.len()) {
+            self.merge_small_ones(&mut earlier, ManifestContentType::Data);
+            self.merge_small_ones(&mut earlier, ManifestContentType::Deletes);
+        }
+        manifests.extend(earlier);
 
         self.manifests = manifests.len();
         self.store_list(manifests, &mut snapshot)?;
         Ok(snapshot)
     }
 
-    fn summary(&self, files: &[DataFile]) -> HashMap<String, String> {
+    fn spec(&self, id: i32) -> Result<&PartitionSpecRef> {
+        self.table.metadata.partition_spec_by_id(id).ok_or_else(|| {
+            Error::user(format_args!(
+                "the table {} has files of the unknown partitioning {id}",
+                self.table.name
+            ))
+        })
+    }
+
+    fn new_manifest(
+        &self,
+        content: ManifestContentType,
+        spec: &PartitionSpecRef,
+        files: Vec<DataFile>,
+    ) -> Result<ManifestFile> {
+        let mut writer = self.manifest_writer(content, spec)?;
+        for file in files {
+            writer.add_file(file, INHERITED).map_err(Error::internal)?;
+        }
+        self.store_manifest(writer)
+    }
+
+    /// Returns a schema that has the columns of a partitioning. They may have been dropped or added since the attempt began.
+    fn schema_for(&self, spec: &PartitionSpecRef) -> SchemaRef {
+        let mut schemas =
+            [&self.layout.schema].into_iter().chain(self.table.metadata.schemas_iter());
+        let has_columns = |schema: &&SchemaRef| {
+            spec.fields().iter().all(|field| schema.field_by_id(field.source_id).is_some())
+        };
+        schemas.find(has_columns).unwrap_or(&self.layout.schema).clone()
+    }
+
+    fn summary(&self, files: &[DataFile], deletes: &Deletes) -> Result<HashMap<String, String>> {
         let mut collector = SnapshotSummaryCollector::default();
         for file in files {
             collector.add_file(file, self.layout.schema.clone(), self.layout.spec.clone());
         }
+        for (spec_id, files) in deletes {
+            let spec = self.spec(*spec_id)?;
+            files
+                .iter()
+                .for_each(|file| collector.add_file(file, self.schema_for(spec), spec.clone()));
+        }
+
         let mut summary = collector.build();
-        summary.insert("operation".to_owned(), "append".to_owned());
+        let operation = if deletes.is_empty() { "append" } else { "overwrite" };
+        summary.insert("operation".to_owned(), operation.to_owned());
 
         let parent = self
             .table
@@ -104,52 +155,57 @@ impl<'a> NewSnapshot<'a> {
                 summary.insert(total, before.saturating_add(added).to_string());
             }
         }
-        summary
+        Ok(summary)
     }
 
-    fn with_small_ones_merged(&self, manifests: Vec<ManifestFile>) -> Vec<ManifestFile> {
-        let is_small = |manifest: &ManifestFile| {
-            manifest.content == ManifestContentType::Data
-                && manifest.partition_spec_id == self.layout.spec.spec_id()
-                && manifest.manifest_length < SMALL_MANIFEST_BYTES
-        };
+    fn is_small(&self, manifest: &ManifestFile) -> bool {
+        manifest.partition_spec_id == self.layout.spec.spec_id()
+            && manifest.manifest_length < SMALL_MANIFEST_BYTES
+    }
 
+    fn is_merge_due(&self, earlier: &[ManifestFile], added: usize) -> bool {
         // In version 3, the ids of rows depend on their manifest. An older schema would lose the statistics of newer columns.
         let metadata = &self.table.metadata;
         let can_merge = metadata.format_version() < FormatVersion::V3
             && metadata.current_schema_id() == self.layout.schema.schema_id();
-        let count = metadata
+
+        let limit = metadata
             .properties()
             .get(MERGE_COUNT)
             .and_then(|count| count.parse().ok())
             .unwrap_or(DEFAULT_MERGE_COUNT);
-        if !can_merge
-            || manifests.iter().filter(|manifest| is_small(manifest)).count() < count.max(2)
-        {
-            return manifests;
-        }
-
-        let mut bytes = 0;
-        let (small, mut others): (Vec<_>, Vec<_>) = manifests.into_iter().partition(|manifest| {
-            bytes += if is_small(manifest) { manifest.manifest_length } else { 0 };
-            is_small(manifest) && bytes <= MERGED_BYTES
-        });
-        match self.merge(&small) {
-            Ok(merged) => others.push(merged),
-            Err(error) => {
-                tracing::warn!(%error, "could not merge the manifests of {}", self.table.name);
-                others.extend(small);
-            }
-        }
-        others
+        can_merge
+            && earlier.iter().filter(|manifest| self.is_small(manifest)).count() + added > limit
     }
 
-    fn merge(&self, manifests: &[ManifestFile]) -> Result<ManifestFile> {
-        let mut writer = self.manifest_writer("m1")?;
+    fn merge_small_ones(&self, manifests: &mut Vec<ManifestFile>, content: ManifestContentType) {
+        let mut bytes = 0;
+        let mut small = Vec::from_iter(manifests.extract_if(.., |manifest| {
+            let is_wanted =
+                manifest.content == content && self.is_small(manifest) && bytes < MERGED_BYTES;
+            bytes += if is_wanted { manifest.manifest_length } else { 0 };
+            is_wanted
+        }));
+
+        if small.len() > 1 {
+            match self.merge(&small, content) {
+                Ok(merged) => small = vec![merged],
+                Err(error) => {
+                    tracing::warn!(%error, "could not merge the manifests of {}", self.table.name)
+                }
+            }
+        }
+        manifests.extend(small);
+    }
+
+    fn merge(
+        &self,
+        manifests: &[ManifestFile],
+        content: ManifestContentType,
+    ) -> Result<ManifestFile> {
+        let mut writer = self.manifest_writer(content, &self.layout.spec)?;
         for listed in manifests {
-            let manifest = Manifest::parse_avro(&self.table.read(&listed.manifest_path)?)
-                .map_err(Error::user)?;
-            for entry in manifest.entries().iter().filter(|entry| entry.is_alive()) {
+            for entry in self.table.live_entries(listed)? {
                 // An entry without these numbers has those of its manifest.
                 let snapshot = entry.snapshot_id.unwrap_or(listed.added_snapshot_id);
                 let sequence = entry.sequence_number.unwrap_or(listed.sequence_number);
@@ -167,20 +223,32 @@ impl<'a> NewSnapshot<'a> {
         self.store_manifest(writer)
     }
 
-    fn manifest_writer(&self, name: &str) -> Result<ManifestWriter> {
+    fn manifest_writer(
+        &self,
+        content: ManifestContentType,
+        spec: &PartitionSpecRef,
+    ) -> Result<ManifestWriter> {
         let output = self
             .memory
-            .new_output(format!("{}/{}-{name}.avro", self.table.metadata_folder(), self.id))
+            .new_output(format!(
+                "{}/{}-{:016x}.avro",
+                self.table.metadata_folder(),
+                self.id,
+                random()
+            ))
             .map_err(Error::internal)?;
         let builder = ManifestWriterBuilder::new(
             output,
             Some(self.id),
-            self.layout.schema.clone(),
-            (*self.layout.spec).clone(),
+            self.schema_for(spec),
+            (**spec).clone(),
         );
 
         Ok(match self.table.metadata.format_version() {
             FormatVersion::V1 => builder.build_v1(),
+            FormatVersion::V2 if content == ManifestContentType::Deletes => {
+                builder.build_v2_deletes()
+            }
             FormatVersion::V2 => builder.build_v2_data(),
             FormatVersion::V3 => builder.build_v3_data(),
         })

@@ -3,11 +3,13 @@
 use crate::bucket::{Bucket, failure, wait};
 use crate::files::source::objects::is_object;
 use bytes::Bytes;
-use iceberg::spec::TableMetadata;
+use iceberg::spec::{
+    FormatVersion, Manifest, ManifestEntryRef, ManifestFile, ManifestList, TableMetadata,
+};
 use serde::Deserialize;
 use serde_json::{Map, Value};
-use std::cell::OnceCell;
 use std::ops::ControlFlow::Continue;
+use std::sync::OnceLock;
 use tidegate_engine::error::{Error, Result};
 use tidegate_object_storage::environment;
 
@@ -44,7 +46,7 @@ pub(super) struct Table {
     /// The variables that replace those of the environment.
     variables: Vec<(String, String)>,
     /// The client for the table's location, if it has its own variables.
-    bucket: OnceCell<Bucket>,
+    bucket: OnceLock<Bucket>,
 }
 
 impl Table {
@@ -83,7 +85,7 @@ impl Table {
             metadata,
             main_branch,
             variables,
-            bucket: OnceCell::new(),
+            bucket: OnceLock::new(),
         })
     }
 
@@ -94,6 +96,38 @@ impl Table {
         update.extend(changes.map(|(name, value)| (name.to_owned(), value.into())));
         update.insert("snapshot-id".to_owned(), snapshot.into());
         update.into()
+    }
+
+    /// Fails unless the table takes files of deleted positions.
+    pub fn check_upserts(&self) -> Result {
+        match self.metadata.format_version() {
+            FormatVersion::V2 => Ok(()),
+            version => Err(Error::user(format_args!(
+                "could not upsert into the table {}: it has format {version}; use a table with format-version 2",
+                self.name
+            ))),
+        }
+    }
+
+    /// Returns the manifests of the current snapshot.
+    pub fn manifests(&self) -> Result<Vec<ManifestFile>> {
+        let Some(snapshot) = self.metadata.current_snapshot() else { return Ok(Vec::new()) };
+
+        let url = snapshot.manifest_list();
+        let list =
+            ManifestList::parse_with_version(&self.read(url)?, self.metadata.format_version())
+                .map_err(damaged(url))?;
+        Ok(list.consume_entries().into_iter().collect())
+    }
+
+    pub fn live_entries(
+        &self,
+        manifest: &ManifestFile,
+    ) -> Result<impl Iterator<Item = ManifestEntryRef>> {
+        let url = &manifest.manifest_path;
+        let (entries, _) =
+            Manifest::parse_avro(&self.read(url)?).map_err(damaged(url))?.into_parts();
+        Ok(entries.into_iter().filter(|entry| entry.is_alive()))
     }
 
     pub fn data_folder(&self) -> String {
@@ -151,6 +185,10 @@ impl Table {
         self.access("list", folder, |bucket| bucket.list(folder, None, add))?;
         Ok(urls)
     }
+}
+
+fn damaged(url: &str) -> impl Fn(iceberg::Error) -> Error {
+    move |error| Error::user(format_args!("could not read {url}: {error}"))
 }
 
 fn variables_of(config: &Value) -> Vec<(String, String)> {

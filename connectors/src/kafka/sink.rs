@@ -37,6 +37,7 @@ pub use writer::KafkaWriter;
 
 use crate::kafka::admin::KafkaAdmin;
 use crate::kafka::outage::Outage;
+use crate::random::random;
 use crate::writer_thread::WriterThread;
 use broker::KafkaBroker;
 use committable::{Committable, Owner, Segments};
@@ -51,8 +52,6 @@ use serde::{Deserialize, Serialize};
 use serializer::{Choose, Encoder};
 use settings::SinkSettings;
 use staged::Staged;
-use std::collections::hash_map::RandomState;
-use std::hash::BuildHasher;
 use std::sync::Arc;
 use takeover::Takeover;
 use tidegate_engine::build::OpenContext;
@@ -189,8 +188,7 @@ impl<T: 'static> KafkaSink<T> {
         topic::progress_topic(&admin, &progress)?;
         partitions(&progress)?;
 
-        // `RandomState` has new keys each time, so each attempt gets another number.
-        let owner = Owner(RandomState::new().hash_one(context.job()));
+        let owner = Owner(random());
         let broker = self.broker(self.settings_for(&session), &id, owner)?;
         let restored = context.restored_from().map(|checkpoint| checkpoint.0);
 

@@ -9,6 +9,7 @@
 
 mod batch;
 mod builder;
+mod changes;
 mod decode;
 mod deserialize;
 mod enumerate;

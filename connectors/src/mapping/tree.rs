@@ -28,7 +28,12 @@ pub(crate) enum Tree<'a> {
     Count(TimeType, i64),
     /// An integer with the attribute `unscaled`.
     Unscaled(i128, super::numbers::Scale),
-    #[cfg(any(feature = "parquet", feature = "protobuf"))]
+    #[cfg(any(
+        feature = "kafka",
+        feature = "parquet",
+        feature = "postgres",
+        feature = "schema-registry"
+    ))]
     Decimal(super::decimal::Decimal),
     /// A message that stands for a single value. Structs and maps get its fields, and other types the value.
     Wrapped {
@@ -44,6 +49,42 @@ pub(crate) enum Tree<'a> {
 impl Tree<'_> {
     /// The memory of a node, with the spare room of its list.
     pub const BYTES: usize = 2 * size_of::<Self>();
+
+    pub fn into_owned(self) -> Tree<'static> {
+        let boxed = |tree: Box<Self>| Box::new(tree.into_owned());
+        match self {
+            Tree::Null => Tree::Null,
+            Tree::Bool(value) => Tree::Bool(value),
+            Tree::Integer(number) => Tree::Integer(number),
+            Tree::Float(number) => Tree::Float(number),
+            Tree::Double(number) => Tree::Double(number),
+            Tree::Literal(text) => Tree::Literal(text.into_owned().into()),
+            Tree::Text(text) => Tree::Text(text.into_owned().into()),
+            Tree::Bytes(bytes) => Tree::Bytes(bytes.into_owned().into()),
+            Tree::List(items) => Tree::List(items.into_iter().map(Tree::into_owned).collect()),
+            Tree::Map(entries) => Tree::Map(
+                entries
+                    .into_iter()
+                    .map(|(key, value)| (key.into_owned(), value.into_owned()))
+                    .collect(),
+            ),
+            Tree::Time(time) => Tree::Time(time),
+            Tree::Count(time, number) => Tree::Count(time, number),
+            Tree::Unscaled(number, scale) => Tree::Unscaled(number, scale),
+            #[cfg(any(
+                feature = "kafka",
+                feature = "parquet",
+                feature = "postgres",
+                feature = "schema-registry"
+            ))]
+            Tree::Decimal(decimal) => Tree::Decimal(decimal),
+            Tree::Wrapped { value, fields } => {
+                Tree::Wrapped { value: boxed(value), fields: boxed(fields) }
+            }
+            Tree::Unset(default) => Tree::Unset(boxed(default)),
+            Tree::Invalid(reason) => Tree::Invalid(reason),
+        }
+    }
 
     /// Returns a key as text; `None` for values that can't be keys.
     pub fn as_key(&self) -> Option<Cow<'_, str>> {

@@ -21,7 +21,7 @@ use tidegate_engine::build::OpenContext;
 use tidegate_engine::error::{Error, Result};
 use tidegate_engine::metrics::Gauge;
 
-const POSTGRES: ExternalSystem = ExternalSystem {
+pub(super) const POSTGRES: ExternalSystem = ExternalSystem {
     name: "PostgreSQL",
     no_server: "no server at",
     timeout_option: ".commit_timeout(..)",
@@ -116,6 +116,10 @@ impl Connection {
             closed,
             session: None,
         }
+    }
+
+    pub(super) fn with_outage(self, outage: Outage) -> Self {
+        Connection { outage, ..self }
     }
 
     /// Shows outages in the metrics and statistics of a subtask.

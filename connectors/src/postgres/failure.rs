@@ -17,6 +17,8 @@ pub(super) enum Failure {
     Waiting(Rejection),
     /// The server has not answered a statement for this long.
     NoAnswer(Duration),
+    /// The server is a standby, which may soon take over.
+    Standby,
     /// Another try would fail again.
     Final(Error),
 }
@@ -46,6 +48,12 @@ impl From<postgres::Error> for Failure {
     }
 }
 
+impl From<Error> for Failure {
+    fn from(error: Error) -> Self {
+        Failure::Final(error)
+    }
+}
+
 impl Failure {
     /// Notes that a complete checkpoint holds the row.
     pub(super) fn held(mut self) -> Self {
@@ -59,7 +67,7 @@ impl Failure {
     pub(super) fn is_outage(&self) -> bool {
         match self {
             Failure::Database(error) => is_transient(error) && !is_conflict(error),
-            Failure::NoAnswer(_) => true,
+            Failure::NoAnswer(_) | Failure::Standby => true,
             _ => false,
         }
     }
@@ -79,6 +87,7 @@ impl Failure {
             Failure::Database(error) => cause(error),
             Failure::Rejected(rejection) | Failure::Waiting(rejection) => cause(&rejection.error),
             Failure::NoAnswer(waited) => format!("no answer within {} s", waited.as_secs()),
+            Failure::Standby => "the server is a standby".to_owned(),
             Failure::Final(error) => error.message().to_owned(),
         }
     }
@@ -116,7 +125,7 @@ pub(super) fn explain(config: &Config, action: impl Display, failure: Failure) -
     let cause = failure.cause();
     let error = match failure {
         Failure::Final(error) => return error,
-        Failure::NoAnswer(_) => {
+        Failure::NoAnswer(_) | Failure::Standby => {
             return Error::external(format_args!(
                 "could not {action}: {cause}; check the database at {address}"
             ));

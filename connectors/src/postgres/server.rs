@@ -1,16 +1,28 @@
 //! The URL of a database, with libpq's options for TLS. The client library knows only some of them.
 
+use std::time::Duration;
+
 use crate::dns;
 use percent_encoding::percent_decode_str;
 use postgres::config::{Host, SslMode};
 use postgres::{Client, Config, NoTls};
+use tidegate_engine::error::{Error, Result};
+
+/// Silence after which the system probes if the server is still reachable.
+const KEEPALIVE_IDLE: Duration = Duration::from_secs(10);
+
+/// Interval of the probes after the first one.
+const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(1);
+
+/// The client's own default, which means that the URL sets none.
+const CLIENT_KEEPALIVE_IDLE: Duration = Duration::from_secs(2 * 60 * 60);
 
 /// The settings of all connections to a database.
 #[derive(Clone)]
 pub(super) struct Server {
     pub config: Config,
     #[cfg(feature = "tls")]
-    tls: tokio_postgres_rustls::MakeRustlsConnect,
+    pub tls: tokio_postgres_rustls::MakeRustlsConnect,
 }
 
 /// Removes an option from a URL, or from pairs such as `host=db sslmode=require`. Returns its value.
@@ -28,7 +40,44 @@ fn take_option(url: &mut String, name: &str) -> Option<String> {
     Some(value)
 }
 
+/// Sets the timeouts that the URL leaves open. By default, a host that has vanished could block the sink for hours.
+fn set_timeouts(config: &mut Config) {
+    if config.get_connect_timeout().is_none() {
+        config.connect_timeout(Duration::from_secs(10));
+    }
+    // Ends connections with unconfirmed data. While the sink waits for an answer, only the probes are unconfirmed.
+    if config.get_tcp_user_timeout().is_none() {
+        config.tcp_user_timeout(Duration::from_secs(30));
+    }
+    if config.get_keepalives_idle() == CLIENT_KEEPALIVE_IDLE {
+        config.keepalives_idle(KEEPALIVE_IDLE);
+    }
+    if config.get_keepalives_interval().is_none() {
+        config.keepalives_interval(KEEPALIVE_INTERVAL);
+    }
+}
+
 impl Server {
+    /// Reads the URL of a connector, and adds the defaults.
+    pub fn of_url(url: &str) -> Result<Self> {
+        let wrong = |cause: &dyn std::fmt::Display| {
+            Error::user(format_args!(
+                "could not read the URL of the database: {cause}; call .url(\"postgres://user:password@host/database\")"
+            ))
+        };
+        if url.is_empty() {
+            return Err(wrong(&"none was set"));
+        }
+
+        let mut server = Server::parse(url).map_err(|error| wrong(&error))?;
+        let config = &mut server.config;
+        if config.get_application_name().is_none() {
+            config.application_name("tidegate");
+        }
+        set_timeouts(config);
+        Ok(server)
+    }
+
     /// Reads a URL and the certificates that it names.
     pub fn parse(url: &str) -> Result<Self, String> {
         let mut url = url.to_owned();

@@ -31,6 +31,11 @@ pub(super) fn quote(name: &str) -> String {
     format!("\"{}\"", name.replace('"', "\"\""))
 }
 
+/// Quotes a value, for statements that can't have parameters. This form means the same with all settings.
+pub(super) fn literal(text: &str) -> String {
+    format!("E'{}'", text.replace('\\', r"\\").replace('\'', "''"))
+}
+
 /// Quotes the name of a table and of its schema, if it has one.
 pub(super) fn quote_table(name: &str) -> String {
     match name.split_once('.') {

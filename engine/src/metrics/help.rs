@@ -35,6 +35,7 @@ const HELP: &[(&str, &str)] = &[
     ("http.silence.seconds", "Seconds since the service answered last; 0 while it does."),
     ("iceberg.conflicts", "Commits that were repeated because another writer came first."),
     ("iceberg.manifests", "Manifests of the last snapshot that the subtask has committed."),
+    ("iceberg.scan.seconds", "Time that the last commit of upserts took to find the old rows."),
     ("job.checkpoint.last.bytes", "Bytes of state in the newest complete checkpoint."),
     (
         "job.checkpoint.last.duration.seconds",
@@ -94,7 +95,16 @@ const HELP: &[(&str, &str)] = &[
         "listing.silence.seconds",
         "Seconds for which a followed folder could not be listed; 0 while it can.",
     ),
+    ("postgres.lag.bytes", "Bytes of the database's log that the source has not read."),
+    (
+        "postgres.retained.bytes",
+        "Bytes of log that the source's slot keeps on the database's disk.",
+    ),
     ("postgres.silence.seconds", "Seconds since the database answered last; 0 while it does."),
+    (
+        "postgres.snapshot.share",
+        "Estimated share of the tables' rows that the source has read; 1 once it has all.",
+    ),
     ("region.active", "1 for the region that runs new jobs, otherwise 0."),
     ("region.endpoint.up", "1 if the region's endpoint passed its last check."),
     ("region.free.slots", "Slots of the region that no job uses."),

@@ -2,11 +2,12 @@
 
 use super::parts::end_of_part;
 use crate::bucket::{Bucket, explained, failure};
-use crate::bundle::{Progress, random};
+use crate::bundle::Progress;
 use crate::files::sink::create_folder;
 use crate::files::sink::part_files::{folder_of, remove, sync_folder};
 use crate::files::source::objects::is_object;
 use crate::files::source::plan::list_folder;
+use crate::random::random;
 use std::fs::{self, File};
 use std::io::{self, ErrorKind};
 use std::ops::ControlFlow::{Break, Continue};

@@ -113,10 +113,11 @@ impl<T: DeserializeOwned> ParquetReader<T> {
         out: &mut impl Collector<T>,
     ) -> Result<usize> {
         let end = fetched.rows.len().min(start.saturating_add(budget));
+        let is_tuple = is_tuple(&fetched.rows);
         let mut emitted = 0;
         for row in start..end {
             self.origin.set(fetched.first + row as u64 + 1, 0);
-            let tree = tree_of(&fetched, row);
+            let tree = tree_of(&fetched, row, is_tuple);
             match tree.read(true) {
                 Ok(record) => {
                     out.collect(Timestamp::MIN, record)?;
@@ -156,9 +157,9 @@ impl<T: DeserializeOwned> ParquetReader<T> {
     }
 }
 
-fn tree_of(fetched: &Fetched, row: usize) -> Tree<'_> {
+fn tree_of(fetched: &Fetched, row: usize, is_tuple: bool) -> Tree<'_> {
     let entries = entries_at(&fetched.rows, row);
-    if is_tuple(&fetched.rows) {
+    if is_tuple {
         return Tree::List(entries.map(|(_, value)| value).collect());
     }
 

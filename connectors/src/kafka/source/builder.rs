@@ -231,8 +231,12 @@ impl<D: Deserializer> KafkaSourceBuilder<D> {
     /// # Ok(()) }
     /// ```
     pub fn nullable(self) -> KafkaSourceBuilder<Nullable<D>> {
+        self.wrap(Nullable)
+    }
+
+    pub(super) fn wrap<W>(self, wrapper: impl FnOnce(D) -> W) -> KafkaSourceBuilder<W> {
         KafkaSourceBuilder {
-            deserializer: Nullable(self.deserializer),
+            deserializer: wrapper(self.deserializer),
             client: self.client,
             topics: self.topics,
             pattern: self.pattern,

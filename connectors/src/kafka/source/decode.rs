@@ -95,7 +95,14 @@ impl<D: Deserializer> Decoding<D> {
         let decoded =
             at.and_then(|at| self.deserializer.decode_record(&record).map(|item| (at, item)));
         let outcome = match decoded {
-            Decoded::Record((at, item)) => out.collect(at, item).map(|()| Outcome::Emitted)?,
+            Decoded::Record((at, item)) => {
+                let own = self
+                    .deserializer
+                    .time_in_last_record()
+                    .filter(|_| matches!(self.event_time, EventTime::Record));
+                out.collect(own.unwrap_or(at), item)?;
+                Outcome::Emitted
+            }
             Decoded::Skip => Outcome::Skipped,
             Decoded::Invalid(reason) => {
                 self.reject(&reason, split, &record).map(|()| Outcome::Skipped)?

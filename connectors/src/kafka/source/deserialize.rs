@@ -7,6 +7,7 @@ use std::fmt::Display;
 use std::marker::PhantomData;
 use tidegate_engine::build::OpenContext;
 use tidegate_engine::error::Result;
+use tidegate_engine::time::Timestamp;
 
 /// Turns a Kafka record into a record of the stream. An error makes it a bad record, which the source's
 /// [`OnError`](crate::OnError) policy handles.
@@ -31,6 +32,12 @@ pub trait Deserializer: Clone + Send + Sync + 'static {
     #[inline(always)]
     fn decode_record(&mut self, record: &ConsumerRecord<'_>) -> Decoded<Self::Item> {
         self.deserialize(record).into()
+    }
+
+    /// Returns a time in the record that was just decoded, which takes the place of Kafka's timestamp as its event time.
+    #[inline(always)]
+    fn time_in_last_record(&self) -> Option<Timestamp> {
+        None
     }
 }
 

@@ -29,7 +29,7 @@ impl KafkaSource {
         key: K,
         value: V,
     ) -> KafkaSourceBuilder<KeyValue<K, V>> {
-        KafkaSourceBuilder::new(KeyValue(key, Nullable(ValueOnly(value))))
+        KafkaSourceBuilder::new(KeyValue::new(key, value))
     }
 
     /// Reads values as Avro with the id of their schema.
@@ -76,7 +76,7 @@ impl KafkaSource {
 }
 
 /// Decodes a record outside of a source, where it can't wait.
-fn decode_now<D: Deserializer>(
+pub(super) fn decode_now<D: Deserializer>(
     deserializer: &D,
     record: &ConsumerRecord<'_>,
 ) -> Result<D::Item, String> {
@@ -120,6 +120,24 @@ impl<D: Decoder> Deserializer for ValueOnly<D> {
 #[derive(Clone, Debug)]
 pub struct KeyValue<K, V>(K, Nullable<ValueOnly<V>>);
 
+impl<K: Decoder, V: Decoder> KeyValue<K, V> {
+    pub(super) fn new(key: K, value: V) -> Self {
+        KeyValue(key, Nullable(ValueOnly(value)))
+    }
+
+    pub(super) fn decode_key(&mut self, record: &ConsumerRecord<'_>) -> Decoded<K::Item> {
+        match record.key().map(|key| self.0.decode(&record.message(key))) {
+            None => Decoded::Invalid("the key is null".to_owned()),
+            Some(Decoded::Invalid(reason)) => Decoded::Invalid(format!("invalid key: {reason}")),
+            Some(key) => key,
+        }
+    }
+
+    pub(super) fn decode_value(&mut self, record: &ConsumerRecord<'_>) -> Decoded<Option<V::Item>> {
+        self.1.decode_record(record)
+    }
+}
+
 impl<K: Decoder, V: Decoder> Deserializer for KeyValue<K, V> {
     type Item = (K::Item, Option<V::Item>);
 
@@ -139,10 +157,6 @@ impl<K: Decoder, V: Decoder> Deserializer for KeyValue<K, V> {
 
     #[inline(always)]
     fn decode_record(&mut self, record: &ConsumerRecord<'_>) -> Decoded<Self::Item> {
-        match record.key().map(|key| self.0.decode(&record.message(key))) {
-            None => Decoded::Invalid("the key is null".to_owned()),
-            Some(Decoded::Invalid(reason)) => Decoded::Invalid(format!("invalid key: {reason}")),
-            Some(key) => key.and_then(|key| self.1.decode_record(record).map(|value| (key, value))),
-        }
+        self.decode_key(record).and_then(|key| self.decode_value(record).map(|value| (key, value)))
     }
 }

@@ -25,7 +25,7 @@ pub enum StartingOffsets {
 /// Origin of a record's event time. A watermark strategy after the source can read it from the payload instead.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub enum EventTime {
-    /// The record's timestamp in Kafka.
+    /// The record's timestamp in Kafka. For Debezium, the time of the change in the database.
     #[default]
     Record,
     /// The header with this name: milliseconds since the epoch, as decimal digits or as eight big-endian bytes. A

@@ -70,7 +70,12 @@ impl<'t> Reader<'t> {
             Tree::Literal(text) => return self.parse_integer(text, visitor),
             Tree::Float(number) => self.whole((*number).into())?,
             Tree::Double(number) => self.whole(*number)?,
-            #[cfg(any(feature = "parquet", feature = "protobuf"))]
+            #[cfg(any(
+                feature = "kafka",
+                feature = "parquet",
+                feature = "postgres",
+                feature = "schema-registry"
+            ))]
             Tree::Decimal(decimal) => decimal.clone().into_integer(self.scale, None)?,
             _ => return self.single().deserialize_any(visitor),
         };
@@ -120,7 +125,12 @@ impl<'t> Reader<'t> {
     fn float<V: Visitor<'t>>(self, visitor: V) -> Result<V::Value> {
         let number = match self.single().tree {
             Tree::Literal(text) => numbers::parse_finite(text)?,
-            #[cfg(any(feature = "parquet", feature = "protobuf"))]
+            #[cfg(any(
+                feature = "kafka",
+                feature = "parquet",
+                feature = "postgres",
+                feature = "schema-registry"
+            ))]
             Tree::Decimal(decimal) => decimal.to_float()?,
             _ => return self.single().deserialize_any(visitor),
         };
@@ -234,7 +244,12 @@ impl<'t> Deserializer<'t> for Reader<'t> {
                     .note::<V>(*number, || time.millis_of(*number).ok());
                 visitor.visit_i64(*number)
             }
-            #[cfg(any(feature = "parquet", feature = "protobuf"))]
+            #[cfg(any(
+                feature = "kafka",
+                feature = "parquet",
+                feature = "postgres",
+                feature = "schema-registry"
+            ))]
             Tree::Decimal(decimal) => {
                 let text = decimal.to_string();
                 self.context.budget.spend::<Misfit>(text.len())?;

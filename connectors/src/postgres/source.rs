@@ -1,0 +1,230 @@
+//! Follows tables of PostgreSQL: their present rows, and each change in the log.
+//!
+//! Subtask 0 decodes and emits. Three threads do all that waits: `feed` receives the log, `chunks` reads the present rows, and
+//! `watch` looks after the slot.
+
+mod catalog;
+mod chunks;
+mod database;
+mod feed;
+mod follower;
+mod link;
+mod position;
+mod publication;
+mod reader;
+mod rows;
+mod slot;
+mod snapshot;
+mod values;
+mod watch;
+
+pub use reader::PostgresReader;
+
+use crate::dead_letters::OnError;
+use catalog::Catalog;
+use crossbeam_channel::bounded;
+use database::Database;
+use position::Position;
+use rows::{Decode, RowType};
+use serde::de::DeserializeOwned;
+use std::marker::PhantomData;
+use std::time::Duration;
+use tidegate_engine::build::OpenContext;
+use tidegate_engine::change::Change;
+use tidegate_engine::checkpoint::StateParameters;
+use tidegate_engine::error::{Error, Result};
+use tidegate_engine::source::Source;
+
+const MAX_SLOT_BYTES: usize = 63;
+
+/// Emits the rows of a table as [`Change`]s, and then each insertion, update and deletion.
+///
+/// `K` has the columns of the primary key: a struct, a tuple, or the only value. `T` has the columns that the job needs.
+pub struct PostgresSource<K = (), T = ()>(PhantomData<(K, T)>);
+
+impl<K: DeserializeOwned + 'static, T: DeserializeOwned + 'static> PostgresSource<K, T> {
+    /// Creates a source for a table such as `orders` or `shop.orders`.
+    pub fn table(name: impl Into<String>) -> PostgresTables<Change<K, T>> {
+        PostgresSource::tables().table(name, |change| change)
+    }
+}
+
+impl PostgresSource {
+    /// Creates a source for several tables, which share a slot. Their changes keep the order of the commits.
+    pub fn tables<R>() -> PostgresTables<R> {
+        let settings = Settings { timeout: Duration::from_secs(120), ..Settings::default() };
+        PostgresTables { settings, decoders: Vec::new(), on_error: OnError::Fail }
+    }
+}
+
+/// The tables and the options of a [`PostgresSource`] with records of type `R`.
+pub struct PostgresTables<R> {
+    settings: Settings,
+    /// In the order of the tables.
+    decoders: Vec<Decode<R>>,
+    on_error: OnError,
+}
+
+#[derive(Clone, Default)]
+struct Settings {
+    url: String,
+    slot: String,
+    publication: Option<String>,
+    tables: Vec<(String, RowType)>,
+    timeout: Duration,
+    may_restart_snapshot: bool,
+    is_in_all_regions: bool,
+}
+
+impl Settings {
+    fn publication(&self) -> &str {
+        self.publication.as_ref().unwrap_or(&self.slot)
+    }
+
+    /// Completes the sentence "could not ..".
+    fn action(&self) -> String {
+        let names = Vec::from_iter(self.tables.iter().map(|(name, _)| name.as_str()));
+        format!("follow '{}' with slot '{}'", names.join("', '"), self.slot)
+    }
+
+    fn refuse(&self, reason: impl std::fmt::Display) -> Error {
+        Error::user(format_args!("could not {}: {reason}", self.action()))
+    }
+
+    fn check(&self) -> Result {
+        if self.tables.is_empty() {
+            return Err(Error::user("the source has no tables; add one with .table(..)"));
+        }
+
+        // Statements contain this name without quotes.
+        let is_plain =
+            self.slot.bytes().all(|byte| matches!(byte, b'a'..=b'z' | b'0'..=b'9' | b'_'));
+        if !is_plain || !(1..=MAX_SLOT_BYTES).contains(&self.slot.len()) {
+            return Err(self.refuse(
+                "set .slot(..) to a name of 1 to 63 lowercase letters, digits and underscores",
+            ));
+        }
+        Ok(())
+    }
+}
+
+impl<R: 'static> PostgresTables<R> {
+    /// Adds a table. `wrap` turns its changes into records, and is usually the variant of an enum.
+    pub fn table<K, T>(
+        mut self,
+        name: impl Into<String>,
+        wrap: impl Fn(Change<K, T>) -> R + Send + Sync + 'static,
+    ) -> Self
+    where
+        K: DeserializeOwned,
+        T: DeserializeOwned,
+    {
+        self.settings.tables.push((name.into(), RowType::of::<K, T>()));
+        self.decoders.push(rows::decoder(wrap));
+        self
+    }
+
+    /// Sets the URL, such as `postgres://user:password@host/database`. It must lead to the primary server, and not to a pooler.
+    pub fn url(mut self, url: impl Into<String>) -> Self {
+        self.settings.url = url.into();
+        self
+    }
+
+    /// Names the replication slot, which keeps the log for this job alone. The source creates it, and never drops it.
+    pub fn slot(mut self, name: impl Into<String>) -> Self {
+        self.settings.slot = name.into();
+        self
+    }
+
+    /// Names the publication with the tables. By default, it has the name of the slot.
+    pub fn publication(mut self, name: impl Into<String>) -> Self {
+        self.settings.publication = Some(name.into());
+        self
+    }
+
+    /// Sets how long the job waits for a database that is down. The default is 2 minutes.
+    pub fn database_timeout(mut self, timeout: Duration) -> Self {
+        self.settings.timeout = timeout;
+        self
+    }
+
+    /// Reads the tables again if the log has a gap, instead of failing. Rows that were deleted in the gap stay in the job.
+    pub fn restart_snapshot(mut self) -> Self {
+        self.settings.may_restart_snapshot = true;
+        self
+    }
+
+    /// Lets the job move to regions that reach the same database. The slot then keeps the log 2 minutes longer, for their older
+    /// copies of checkpoints.
+    pub fn in_all_regions(mut self) -> Self {
+        self.settings.is_in_all_regions = true;
+        self
+    }
+
+    /// Sets the policy for rows that don't fit their type, and for `TRUNCATE`. By default, the first one fails the job.
+    pub fn on_error(mut self, policy: impl Into<OnError>) -> Self {
+        self.on_error = policy.into();
+        self
+    }
+}
+
+impl<R: 'static> Source for PostgresTables<R> {
+    type Item = R;
+    type Reader = PostgresReader<R>;
+
+    fn check(&self) -> Result {
+        let (_open, closed) = bounded(0);
+        let mut database = Database::new(&self.settings, closed)?;
+
+        // The client must not be dropped in the caller's runtime.
+        super::on_thread(move || {
+            database.run_once(Catalog::load).map_err(|failure| database.explain(failure))
+        })?;
+        self.on_error.check()
+    }
+
+    fn state_parameters(&self) -> StateParameters {
+        // The URL may change: the position has the identifier of the server.
+        StateParameters::of_kind("PostgreSQL log")
+            .fixed("slot", &self.settings.slot)
+            .fixed("publication", self.settings.publication())
+    }
+
+    fn check_splits(&self, splits: &[Vec<u8>], may_drop: bool) -> Result {
+        let is_followed =
+            |name: &String| self.settings.tables.iter().any(|(table, _)| table == name);
+        for split in splits {
+            if let Some(removed) = Position::decode(split)?
+                .tables
+                .iter()
+                .find(|table| !may_drop && !is_followed(&table.name))
+            {
+                return Err(Error::user(format_args!(
+                    "the source no longer follows the table '{}'; add it again, or leave it behind with --allow-non-restored-state",
+                    removed.name
+                )));
+            }
+        }
+        Ok(())
+    }
+
+    fn allows_trial(&self) -> bool {
+        false
+    }
+
+    fn is_region_bound(&self) -> bool {
+        !self.settings.is_in_all_regions
+    }
+
+    fn open(&self, context: &mut OpenContext<'_>) -> Result<Self::Reader> {
+        PostgresReader::open(self, context)
+    }
+
+    fn replayable(&self) -> bool {
+        true
+    }
+
+    fn bounded(&self) -> bool {
+        false
+    }
+}

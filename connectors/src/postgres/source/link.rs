@@ -1,0 +1,100 @@
+//! Opens replication connections. The library's own TLS would need a second implementation of cryptography, so it talks to a
+//! socket in a private folder, from which its bytes are relayed.
+
+use crate::dns;
+use crate::postgres::server::Server;
+use pgwire_replication::{ReplicationClient, ReplicationConfig};
+use postgres::config::Host;
+use socket2::SockRef;
+use std::fs::Permissions;
+use std::io;
+use std::net::SocketAddr;
+use std::os::unix::fs::PermissionsExt;
+use tokio::io::{AsyncRead, AsyncWrite, copy_bidirectional_with_sizes};
+use tokio::net::{TcpStream, UnixListener, UnixStream};
+
+const DEFAULT_PORT: u16 = 5432;
+const RELAY_BYTES: usize = 128 << 10;
+
+trait Stream: AsyncRead + AsyncWrite + Send + Unpin {}
+
+impl<S: AsyncRead + AsyncWrite + Send + Unpin> Stream for S {}
+
+/// Returns a client that waits for queries. Successive `tries` go to the different hosts and addresses of the URL.
+pub(super) async fn connect(
+    server: &Server,
+    mut config: ReplicationConfig,
+    tries: usize,
+) -> io::Result<ReplicationClient> {
+    let mut remote = open(server, tries).await?;
+
+    let folder = tempfile::Builder::new().permissions(Permissions::from_mode(0o700)).tempdir()?;
+    config.host = std::path::absolute(folder.path())?.display().to_string();
+    let listener = UnixListener::bind(config.unix_socket_path())?;
+    let client = ReplicationClient::connect_gated(config).await.map_err(io::Error::other)?;
+    let (mut local, _) = listener.accept().await?;
+
+    tokio::spawn(async move {
+        copy_bidirectional_with_sizes(&mut local, &mut remote, RELAY_BYTES, RELAY_BYTES).await
+    });
+    Ok(client)
+}
+
+async fn open(server: &Server, tries: usize) -> io::Result<Box<dyn Stream>> {
+    let config = &server.config;
+    let count = config.get_hosts().len().max(config.get_hostaddrs().len()).max(1);
+    let nth = tries % count;
+    let port = *config.get_ports().get(nth).or(config.get_ports().first()).unwrap_or(&DEFAULT_PORT);
+
+    let given = config.get_hostaddrs().get(nth);
+    let name = match config.get_hosts().get(nth) {
+        Some(Host::Unix(folder)) => {
+            return Ok(Box::new(
+                UnixStream::connect(folder.join(format!(".s.PGSQL.{port}"))).await?,
+            ));
+        }
+        Some(Host::Tcp(name)) => name.clone(),
+        None => given.map(ToString::to_string).unwrap_or_default(),
+    };
+    let addresses = match given {
+        Some(address) => vec![SocketAddr::new(*address, port)],
+        None => dns::resolve(&name, port)?,
+    };
+
+    let stream = TcpStream::connect(addresses[tries / count % addresses.len()]).await?;
+    stream.set_nodelay(true)?;
+    // The client reports its position every few seconds, so this notices a server that has vanished.
+    SockRef::from(&stream).set_tcp_user_timeout(config.get_tcp_user_timeout().copied())?;
+
+    #[cfg(feature = "tls")]
+    if config.get_ssl_mode() != postgres::config::SslMode::Disable {
+        return encrypt(server, &name, stream).await;
+    }
+    Ok(Box::new(stream))
+}
+
+#[cfg(feature = "tls")]
+async fn encrypt(
+    server: &Server,
+    name: &str,
+    mut stream: TcpStream,
+) -> io::Result<Box<dyn Stream>> {
+    use postgres::config::SslMode;
+    use postgres::tls::{MakeTlsConnect, TlsConnect};
+    use tokio::io::{AsyncReadExt, AsyncWriteExt};
+
+    /// The length of the message, and its code.
+    const SSL_REQUEST: u64 = 8 << 32 | 80_877_103;
+
+    stream.write_u64(SSL_REQUEST).await?;
+    match stream.read_u8().await? {
+        b'S' => {
+            let connector =
+                MakeTlsConnect::<TcpStream>::make_tls_connect(&mut server.tls.clone(), name)
+                    .map_err(io::Error::other)?;
+            Ok(Box::new(connector.connect(stream).await?))
+        }
+        b'N' if server.config.get_ssl_mode() == SslMode::Prefer => Ok(Box::new(stream)),
+        _ => Err(io::Error::other("the server refuses TLS")),
+    }
+}
