@@ -3,7 +3,7 @@
 # Builds with all features go to a cache outside the checkout, so that a fresh clone need not compile RocksDB again.
 # `make demo` and `cargo` by hand share ./target instead. A CARGO_TARGET_DIR of your own wins everywhere.
 CACHE := $(or $(XDG_CACHE_HOME),$(HOME)/.cache)
-ALL_FEATURES := install manual pictures check test test-slow doc-examples sim valgrind chaos chaos-kafka chaos-cluster chaos-life chaos-lakes demo-lake parquet-files bench-parquet backlog failover region-failover region-faults flink-clients rest-latency state-speed s3 platforms golden bench bench-real bench-flink bench-workers worker-memory handover-gap autoscale lint docs format clippy page tests house-rules deny advisories package semver dist dist-check dist-test
+ALL_FEATURES := install manual pictures check test test-slow doc-examples sim valgrind chaos chaos-kafka chaos-cluster chaos-life chaos-lakes chaos-changes demo-changes bench-changes demo-lake parquet-files bench-parquet backlog failover region-failover region-faults flink-clients rest-latency state-speed s3 platforms golden bench bench-real bench-flink bench-workers worker-memory handover-gap autoscale lint docs format clippy page tests house-rules deny advisories package semver dist dist-check dist-test
 $(ALL_FEATURES): export CARGO_TARGET_DIR := $(or $(CARGO_TARGET_DIR),$(CACHE)/tidegate/target)
 
 # RocksDB is linked as its project has compiled it, where that can be had; otherwise cargo compiles it.
@@ -56,6 +56,10 @@ demo-lake: setup ## Take flights from Kafka to Iceberg through a kill and an upg
 	cargo build $(ALL) --example lake
 	@.ci/lake with .ci/demo-lake $(CARGO_TARGET_DIR)/ci/examples/lake $(FILE)
 
+demo-changes: setup ## Keep a table of PostgreSQL in Iceberg through a kill
+	cargo build $(ALL) --example mirror
+	@.ci/lake with .ci/postgres with .ci/demo-changes $(CARGO_TARGET_DIR)/ci/examples/mirror
+
 install: setup-test ## Install the command `tidegate` for the tutorial and for development; `make dist` is for production
 	cargo install --locked --profile ci --features cluster --path .
 
@@ -71,7 +75,7 @@ check: setup ## After an edit: format, house rules, clippy, and the unit tests o
 test: $(if $(CHANGED)$(SUITE)$(TEST),setup,setup-test) ## Unit tests, whole jobs, kills, Kafka, PostgreSQL, S3, clusters; or only CHANGED=1, SUITE=name, TEST=name
 	@$(LOOP) test
 
-test-slow: setup ## The rest of CI: lints, docs, packages, regions, browser, registry, lakes, Docker and Kubernetes, limits of time
+test-slow: setup ## The rest of CI: lints, docs, packages, regions, browser, registry, lakes, changes, Docker and Kubernetes, limits of time
 	@$(LOOP) test-slow
 
 ##@ Parts of the checks
@@ -152,6 +156,11 @@ chaos-lakes: setup ## Kill and rescale jobs that write to a bucket, to Parquet a
 	@TIDEGATE_KILLS='$(or $(KILLS),200)' TIDEGATE_CHAOS_SEED='$(SEED)' \
 	  .ci/lake with cargo test $(ALL) --test lakes -- --nocapture --quiet --test-threads 3 random_kills
 
+chaos-changes: setup ## Kill jobs that follow a changing table KILLS=n times, restart the database, upgrade a job, and compare the copies
+	cargo build $(ALL) --bins --example shop_changes
+	@TIDEGATE_KILLS='$(or $(KILLS),200)' TIDEGATE_CHAOS_SEED='$(SEED)' .ci/lake with .ci/postgres with \
+	  cargo test $(ALL) --test changes --test lakes -- --nocapture --quiet random_kills_and random_changes
+
 parquet-files: setup ## Compare the rows of the Parquet files in FOLDER=path with pyarrow's, such as those of apache/parquet-testing
 	cargo build $(ALL) --example lake_rows
 	@.ci/lake python integration-tests/lake/corpus.py $(CARGO_TARGET_DIR)/ci/examples/lake_rows '$(or $(FOLDER),$(error name it: FOLDER=path))'
@@ -179,6 +188,9 @@ bench-flink: setup ## Compare with Apache Flink on this machine, and print the r
 
 bench-parquet: setup ## Compare a job that writes Parquet with Arrow's own writer
 	"$$(.ci/example parquet_bench)"
+
+bench-changes: setup ## Read PostgreSQL's log beside Debezium, and a transaction of GIGABYTES=n; time commits of upserts to Iceberg
+	.ci/lake with .ci/postgres with .ci/bench/changes "$$(.ci/example changes_bench)" $(or $(GIGABYTES),1)
 
 bench-workers: setup ## Measure two workers against one process, and their connection against a bare TCP stream
 	"$$(.ci/example nexmark full)" --bench --bench-only workers

@@ -35,6 +35,7 @@ SLOW_STEPS = [
     "broker-faults",
     "registry",
     "lakes",
+    "changes",
     "azure",
     "platforms",
     "timing",
@@ -47,7 +48,8 @@ SERVERS_OF_SUITES = {
     "clusters": ["kafka", "postgres"],
     "broker-faults": ["kafka"],
     "registry": ["kafka", "registry"],
-    "lakes": ["kafka", "lake"],
+    "lakes": ["kafka", "lake", "postgres"],
+    "changes": ["kafka", "registry", "postgres", "debezium"],
     "azure": ["azure"],
     "timing": ["kafka", "postgres"],
 }
@@ -55,7 +57,8 @@ SERVERS_OF_PROGRAMS = {
     "tidegate_connectors": ["postgres"],
     "connectors": ["postgres", "s3", "azure"],
     "kafka": ["kafka", "registry"],
-    "lakes": ["kafka", "lake"],
+    "lakes": ["kafka", "lake", "postgres"],
+    "changes": ["kafka", "registry", "postgres", "debezium"],
     "cluster": ["kafka", "postgres"],
 }
 

@@ -16,7 +16,16 @@ from suites import Selection
 WORKSPACE = ["--workspace", "--exclude", "engine-docs"]
 
 # No test starts these, so only `make test-slow` compiles them.
-UNUSED_EXAMPLES = {"format_bench", "kafka_bench", "real_jobs", "recovery", "self_join", "state_figures"}
+UNUSED_EXAMPLES = {
+    "changes_bench",
+    "format_bench",
+    "kafka_bench",
+    "parquet_bench",
+    "real_jobs",
+    "recovery",
+    "self_join",
+    "state_figures",
+}
 
 JUNIT = Path("target/nextest/default/junit.xml")
 

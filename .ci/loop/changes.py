@@ -43,6 +43,7 @@ SLOW_STEPS = {
     "registry": r"^connectors/src/(format|mapping)|/formats",
     "alerts": r"alerts",
     "lakes": r"^connectors/(object-storage|src/(bucket|bundle|columns|files|iceberg))|lake",
+    "changes": r"^connectors/src/(postgres|mapping|format|kafka/source)|/changes/|debezium|shop",
     "azure": r"object-storage|/checkpoint_storage/(bucket|object)|/clouds",
     "broker-faults": r"^connectors/src/kafka/sink|/kafka/(broker_faults|topics|worker)",
     "platforms": r"orchestrator/|jobmanager/pool|kubernetes|/docker\.rs|^\.ci/platforms",

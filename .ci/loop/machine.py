@@ -78,6 +78,7 @@ class Machine:
             "postgres": ("TIDEGATE_POSTGRES", self.start_postgres),
             "registry": ("TIDEGATE_TEST_REGISTRY", self.start_registry),
             "lake": ("TIDEGATE_LAKE", self.start_lake),
+            "debezium": ("TIDEGATE_DEBEZIUM", self.install_debezium),
             "s3": ("TIDEGATE_S3_SERVER", self.install_s3),
             "azure": ("TIDEGATE_AZURITE", self.install_azurite),
         }
@@ -114,6 +115,9 @@ class Machine:
         servers = self.cleanup.enter_context(subprocess.Popen([".ci/lake", "serve", port], stdout=subprocess.PIPE))
         self.cleanup.callback(servers.terminate)
         return port if servers.stdout and servers.stdout.readline() == b"ready\n" else None
+
+    def install_debezium(self) -> str | None:
+        return None if last_line(".ci/debezium", "install") is None else ".ci/debezium"
 
     def install_s3(self) -> str | None:
         folder = last_line(".ci/tool", "python", "moto", "moto[s3]", "flask", "flask-cors")

@@ -105,6 +105,7 @@ SUITES = {
     "browser": integration("dashboard"),
     "registry": integration("kafka", "formats::"),
     "lakes": integration("lakes"),
+    "changes": integration("changes"),
     "azure": integration("connectors", "clouds::azure"),
     "broker-faults": integration("kafka", "broker_faults::"),
     "clusters": integration("cluster"),

@@ -22,6 +22,7 @@ compile_pages! {
     formats: "connectors/formats.md",
     http: "connectors/http.md",
     iceberg: "connectors/iceberg.md",
+    following: "connectors/changes.md",
     kafka: "connectors/kafka.md",
     lakes: "connectors/lakes.md",
     postgres: "connectors/postgres.md",

@@ -26,6 +26,11 @@ pub fn schema_registry() -> Option<String> {
     find("TIDEGATE_TEST_REGISTRY", "a real schema registry", advice)
 }
 
+/// Returns the script that runs Debezium.
+pub fn debezium() -> Option<String> {
+    find("TIDEGATE_DEBEZIUM", "Debezium", "install maven, and run `make test SUITE=changes`")
+}
+
 /// Returns the port of MinIO. Iceberg's catalog has the next one.
 pub fn lake() -> Option<u16> {
     let advice = "install maven, python3-venv and micromamba, and run `make test SUITE=lakes`";

@@ -18,7 +18,7 @@ fn is_commit(request: &str) -> bool {
 }
 
 /// Lets `decide` choose the fate of each commit, by its number. Returns the count of commits.
-fn watch_commits(
+pub fn watch_commits(
     lake: &mut Lake,
     decide: impl Fn(u32) -> Fate + Send + Sync + 'static,
 ) -> Arc<AtomicU32> {

@@ -6,3 +6,4 @@ mod lake;
 mod objects;
 mod parquet;
 mod proxy;
+mod upserts;

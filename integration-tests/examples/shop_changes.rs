@@ -1,0 +1,203 @@
+//! Follows the tables of `integration_tests::shop`, directly or through Debezium's topics.
+
+use clap::{Parser, ValueEnum};
+use serde::{Deserialize, Serialize};
+use serde_json::{Value, json};
+use std::collections::BTreeMap;
+use tidegate::connectors::format::{self, ConnectJson, SchemaRegistry};
+use tidegate::connectors::kafka::source::KafkaSourceBuilder;
+use tidegate::connectors::kafka::{Deserializer, StartingOffsets};
+use tidegate::connectors::postgres::PostgresTables;
+use tidegate::prelude::*;
+use tidegate::stream::Record;
+use tidegate::window::sum;
+
+#[derive(Clone, Copy, ValueEnum)]
+enum Job {
+    /// Keeps the tables `copy` and `totals`.
+    Copy,
+    /// Appends each version of an order to the table `journal`.
+    Journal,
+    /// Keeps the table of Iceberg that `--into` names.
+    Lake,
+    /// Prints the changes of a table with many types.
+    Types,
+    /// Prints the changes of any tables.
+    Any,
+}
+
+#[derive(Parser)]
+#[command(args_override_self = true)]
+struct Arguments {
+    job: Job,
+    #[arg(long, default_value = "")]
+    url: String,
+    #[arg(long, default_value = "shop")]
+    slot: String,
+    #[arg(long, default_value = "orders")]
+    table: Vec<String>,
+    /// Read this topic, as Avro if there is a registry
+    #[arg(long)]
+    topic: Option<String>,
+    #[arg(long)]
+    registry: Option<String>,
+    #[arg(long)]
+    compacted: bool,
+    /// Read this file of changes
+    #[arg(long)]
+    file: Option<String>,
+    #[arg(long, default_value = "")]
+    into: String,
+    #[arg(long)]
+    by: Vec<String>,
+    #[arg(long, default_value = "id")]
+    key: Vec<String>,
+    #[arg(long, default_value_t = 500)]
+    roll_ms: u64,
+    #[arg(long, default_value_t = 120)]
+    timeout: u64,
+    #[arg(long)]
+    again: bool,
+    #[arg(long)]
+    letters: bool,
+    #[command(flatten)]
+    env: EnvArgs,
+}
+
+#[derive(Clone, Serialize, Deserialize)]
+struct Order {
+    id: i64,
+    customer: i64,
+    cents: i64,
+}
+
+#[derive(Serialize, Deserialize)]
+struct Total {
+    customer: i64,
+    cents: i64,
+}
+
+#[derive(Serialize, Deserialize)]
+struct Types {
+    #[serde(with = "format::unscaled::Places::<2>")]
+    cents: i64,
+    price: String,
+    amount: f64,
+    day: jiff::civil::Date,
+    time: jiff::civil::Time,
+    local: jiff::civil::DateTime,
+    at: Timestamp,
+    raw: Vec<u8>,
+    tags: Vec<Option<String>>,
+    document: String,
+    note: Option<String>,
+}
+
+fn variable(name: &str) -> String {
+    std::env::var(name).expect(name)
+}
+
+impl Arguments {
+    fn on_error(&self) -> OnError {
+        if self.letters { DeadLetters::file("letters").into() } else { OnError::Fail }
+    }
+
+    fn log<R: 'static>(&self, tables: PostgresTables<R>) -> PostgresTables<R> {
+        let tables = tables
+            .url(&self.url)
+            .slot(&self.slot)
+            .database_timeout(Duration::from_secs(self.timeout))
+            .on_error(self.on_error());
+        if self.again { tables.restart_snapshot() } else { tables }
+    }
+
+    fn topic<D: Deserializer<Item: Record>>(
+        &self,
+        env: &StreamEnv,
+        source: KafkaSourceBuilder<D>,
+    ) -> Result<DataStream<D::Item>> {
+        let source = source
+            .bootstrap_servers(variable("TIDEGATE_KAFKA"))
+            .topics(&self.topic)
+            .starting_offsets(StartingOffsets::Earliest)
+            .bounded(true)
+            .on_error(self.on_error());
+        Ok(env.source("in", source.build()?).boxed())
+    }
+
+    fn read<K: Record, T: Record>(&self, env: &StreamEnv) -> Result<DataStream<Change<K, T>>> {
+        match &self.registry {
+            Some(url) => self.topic(env, KafkaSource::debezium_avro(&SchemaRegistry::new(url))),
+            None if self.topic.is_some() => self.topic(env, KafkaSource::debezium()),
+            None => Ok(env.source("in", self.log(PostgresSource::table(&self.table[0]))).boxed()),
+        }
+    }
+
+    fn orders(&self, env: &StreamEnv) -> Result<DataStream<Change<i64, Order>>> {
+        match &self.file {
+            Some(file) => Ok(env.source("in", FileSource::json_lines(file)).boxed()),
+            None if self.compacted => self.topic(
+                env,
+                KafkaSource::key_value(ConnectJson::default(), ConnectJson::default()).changes(),
+            ),
+            None => self.read(env),
+        }
+    }
+
+    fn table<T: Record>(&self, name: &str) -> PostgresSink<T> {
+        PostgresSink::table(name).url(&self.url)
+    }
+}
+
+fn main() -> Result<()> {
+    let arguments = Arguments::parse();
+    let env = StreamEnv::new(arguments.env.clone());
+
+    match arguments.job {
+        Job::Copy => {
+            let (orders, again) = arguments.orders(&env)?.with_old_rows().fork();
+            orders
+                .group_by(|order| order.customer)
+                .aggregate(sum(|order: &Order| order.cents))
+                .map_rows(|customer, cents| Total { customer: *customer, cents })
+                .sink("totals", arguments.table("totals").upsert_on(["customer"]).changes());
+            again.sink("copy", arguments.table("copy").upsert_on(["id"]).changes());
+        }
+        Job::Journal => {
+            arguments
+                .orders(&env)?
+                .flat_map(|change| change.after)
+                .sink("journal", arguments.table("journal"));
+        }
+        Job::Lake => {
+            let table = IcebergSink::rest(variable("CATALOG"), &arguments.into)
+                .partition_by(&arguments.by)
+                .roll_every(Duration::from_millis(arguments.roll_ms))
+                .on_error(arguments.on_error());
+            arguments
+                .orders(&env)?
+                .partition_custom(|change, _| change.key as u32)
+                .sink("table", table.upsert_on(&arguments.key).changes());
+        }
+        Job::Types => {
+            arguments
+                .read::<(String, i32), Types>(&env)?
+                .map(|change| json!([change.key, change.after]))
+                .sink("out", Print::new());
+        }
+        Job::Any => {
+            let tables =
+                arguments.table.iter().cloned().fold(PostgresSource::tables(), |tables, name| {
+                    tables.table(
+                        name.clone(),
+                        move |change: Change<BTreeMap<String, Value>, Value>| {
+                            json!([name, change.key, change.after])
+                        },
+                    )
+                });
+            env.source("in", arguments.log(tables)).sink("out", Print::new());
+        }
+    }
+    env.execute("shop")?;
+    Ok(())
+}
