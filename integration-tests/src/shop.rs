@@ -229,7 +229,7 @@ impl Shop {
     /// Changes orders in small transactions while `work` runs, also across restarts of the server. Returns the number of changes.
     pub fn while_changing(&self, keys: u64, work: impl FnOnce()) -> u64 {
         const CHANGES: u64 = 20;
-        let statement = format!("SELECT change({CHANGES}, {keys}), pg_sleep(0.01)");
+        let statement = format!("SELECT change({CHANGES}, {keys}), pg_sleep(0.03)");
 
         thread::scope(|scope| {
             let working = Arc::new(());

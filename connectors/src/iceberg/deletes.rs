@@ -17,6 +17,7 @@ use iceberg::spec::{
 };
 use std::collections::{BTreeMap, HashMap, HashSet};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicI64, Ordering::Relaxed};
 use std::thread;
 use tidegate_engine::error::{Error, Result};
 use tidegate_engine::sync::Mutex;
@@ -34,6 +35,13 @@ type Partition = (i32, Struct);
 
 /// A bit for each row, by the URL of its file. Keys that often change have many old rows, so lists would need more memory.
 type Positions = BTreeMap<String, Vec<u64>>;
+
+/// A file of the table.
+struct Listed {
+    partition: Partition,
+    sequence_number: i64,
+    entry: ManifestEntryRef,
+}
 
 /// The keys that a snapshot changes.
 #[derive(Default)]
@@ -64,12 +72,14 @@ impl<'a> Changed<'a> {
         let (data, mut earlier): (Vec<_>, Vec<_>) = self
             .relevant_files(table, first_column.id)?
             .into_iter()
-            .partition(|(_, entry)| entry.content_type() == DataContentType::Data);
+            .partition(|file| file.entry.content_type() == DataContentType::Data);
 
         let found = Mutex::new(HashMap::<Partition, Positions>::new());
-        in_parallel(&data, |(partition, entry)| {
+        let oldest = AtomicI64::new(i64::MAX);
+        in_parallel(&data, |Listed { partition, sequence_number, entry }| {
             let rows = self.find_rows(&Scan::open(table, entry.data_file())?, key)?;
             if !rows.is_empty() {
+                oldest.fetch_min(*sequence_number, Relaxed);
                 found
                     .lock()
                     .entry(partition.clone())
@@ -79,9 +89,12 @@ impl<'a> Changed<'a> {
             Ok(())
         })?;
 
-        // Otherwise each commit would delete all earlier versions of its rows again.
-        earlier.retain(|(partition, _)| found.lock().contains_key(partition));
-        in_parallel(&earlier, |(partition, entry)| {
+        // Otherwise each commit would delete all earlier versions of its rows again. Deletes apply to no newer files.
+        let oldest = oldest.into_inner();
+        earlier.retain(|file| {
+            file.sequence_number >= oldest && found.lock().contains_key(&file.partition)
+        });
+        in_parallel(&earlier, |Listed { partition, entry, .. }| {
             Scan::open(table, entry.data_file())?.read(&position_columns(), |columns| {
                 found
                     .lock()
@@ -103,11 +116,7 @@ impl<'a> Changed<'a> {
     }
 
     /// Returns the data files that may have a key, and the position deletes.
-    fn relevant_files(
-        &self,
-        table: &Table,
-        first_column: i32,
-    ) -> Result<Vec<(Partition, ManifestEntryRef)>> {
+    fn relevant_files(&self, table: &Table, first_column: i32) -> Result<Vec<Listed>> {
         let is_relevant = |file: &DataFile| match file.content_type() {
             DataContentType::Data => {
                 self.sorted.iter().any(|keys| may_have_any(file, first_column, keys))
@@ -125,7 +134,8 @@ impl<'a> Changed<'a> {
                 table.live_entries(manifest)?.filter(|entry| is_relevant(entry.data_file()))
             {
                 let partition = (manifest.partition_spec_id, entry.data_file().partition().clone());
-                files.lock().push((partition, entry));
+                let sequence_number = entry.sequence_number.unwrap_or(manifest.sequence_number);
+                files.lock().push(Listed { partition, sequence_number, entry });
             }
             Ok(())
         })?;

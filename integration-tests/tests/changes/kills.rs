@@ -14,7 +14,7 @@ const VERSIONS: &str = "SELECT count(*), count(DISTINCT (id, cents)) FROM journa
 #[test]
 fn random_kills_and_restarts_of_the_database() {
     let kills = number("TIDEGATE_KILLS").unwrap_or(12);
-    let orders = 15_000 + 500 * kills;
+    let orders = 15_000 + 100 * kills;
     let Some(shop) = Shop::new(orders) else { return };
     let mut dice = Dice::new("changes");
     let mut in_snapshot = 0;
@@ -24,11 +24,12 @@ fn random_kills_and_restarts_of_the_database() {
             shop.kill_once(shop.job("copy --source-rate=30000"), &mut dice);
             in_snapshot += u64::from(shop.is_in_snapshot());
 
-            if let Some(end) = [(1, "kill"), (kills / 2, "stop")].iter().find(|(at, _)| *at == kill)
-            {
+            // The database crashes in the snapshot, and shuts down after it.
+            if kill == 1 || kill == kills / 2 {
                 let mut job = shop.start("copy --source-rate=30000");
                 shop.await_checkpoints(&mut job, 2);
-                shop.control(end.1);
+                shop.until(&mut job, "the snapshot ends", || kill == 1 || !shop.is_in_snapshot());
+                shop.control(if kill == 1 { "kill" } else { "stop" });
                 shop.control("start");
                 shop.await_checkpoints(&mut job, 2);
             }
@@ -93,7 +94,13 @@ fn a_commit_that_waits_for_a_standby_is_not_undone_by_the_snapshot() {
             drop(job);
             job = start();
             shop.until_true(&mut job, "cents = -1 FROM copy WHERE id = 44999");
-            shop.await_checkpoints(&mut job, 5);
+
+            // The next run doesn't see the change in the log either.
+            drop(job);
+            job = start();
+            shop.until(&mut job, "the snapshot waits", || {
+                shop.read("stderr").contains("waits for the transactions") || !shop.is_in_snapshot()
+            });
         } else {
             shop.catch_up(&mut job);
         }

@@ -180,7 +180,10 @@ impl<R: 'static> SourceReader for PostgresReader<R> {
 
     fn poll<C: Collector<R>>(&mut self, budget: usize, out: &mut C) -> Result<Poll> {
         match self.phase {
-            Phase::Unused => return Ok(Poll::End),
+            Phase::Unused => {
+                self.snapshot_share.set(1.0);
+                return Ok(Poll::End);
+            }
             Phase::Opened => feed::start(
                 &self.follower.database,
                 self.follower.position.clone(),
