@@ -188,6 +188,8 @@ impl HttpSocket {
                         }
                     }
                 })
+                // It comes first, because each route with a pattern before it would cost a regular expression.
+                .service(state::entries_route())
                 .configure(page::routes)
                 .configure(export::routes)
                 .configure(routes::routes)

@@ -95,7 +95,6 @@ pub(super) fn routes(config: &mut web::ServiceConfig) {
         .route("/metrics", get().to(metrics))
         .route("/health", get().to(health))
         .route("/tidegate/v1/jobs", get().to(jobs))
-        .service(state::entries_route())
         .service(
             web::scope("/tidegate/v1/jobs/{job}")
                 .route("", get().to(job))
