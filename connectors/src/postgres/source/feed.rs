@@ -17,6 +17,7 @@ use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::time::{Duration, Instant};
 use tidegate_engine::error::{Error, Result, catch};
 use tidegate_engine::waker::Waker;
+use tokio::runtime::{Builder, Runtime};
 use tokio::sync::Notify;
 use tokio::sync::mpsc::Sender;
 use tokio::time::timeout;
@@ -191,15 +192,20 @@ impl Feed {
         }
     }
 
-    /// Passes on the log until the connection fails. It has its own runtime, so that none of its tasks outlives it.
+    /// Passes on the log until the connection fails. It has its own runtimes, so that none of its tasks outlives it.
     fn run_connection(&mut self) -> Result<Trouble> {
-        let runtime = tokio::runtime::Builder::new_current_thread()
-            .enable_all()
+        let runtime =
+            Builder::new_current_thread().enable_all().build().map_err(Error::external)?;
+        let relays = Builder::new_multi_thread()
+            .worker_threads(1)
+            .thread_name("tidegate-relay")
+            .enable_io()
             .build()
             .map_err(Error::external)?;
+
         let Outlet { events, shutdown, .. } = self.outlet.clone();
         let work = async {
-            let client = self.connect().await?;
+            let client = self.connect(&relays).await?;
             self.forward(client).await
         };
 
@@ -215,8 +221,8 @@ impl Feed {
         })
     }
 
-    async fn connect(&mut self) -> Result<ReplicationClient, Trouble> {
-        let found = timeout(CONNECT_TIMEOUT, self.find_slot()).await;
+    async fn connect(&mut self, relays: &Runtime) -> Result<ReplicationClient, Trouble> {
+        let found = timeout(CONNECT_TIMEOUT, self.find_slot(relays)).await;
         let (mut client, history, confirmed) =
             found.map_err(|_| Trouble::Outage("it doesn't answer".to_owned()))??;
 
@@ -253,12 +259,16 @@ impl Feed {
     }
 
     /// Logs in. Returns the client, the server's history, and the position of the slot.
-    async fn find_slot(&self) -> Result<(ReplicationClient, History, Option<Lsn>), Trouble> {
+    async fn find_slot(
+        &self,
+        relays: &Runtime,
+    ) -> Result<(ReplicationClient, History, Option<Lsn>), Trouble> {
         let lsn = Lsn(self.position.place.lsn);
         let connected = link::connect(
             &self.database.server,
             self.config.clone().with_start_lsn(lsn),
             self.tries as usize,
+            relays,
         )
         .await;
         let mut client = connected.map_err(|error| Trouble::Outage(error.to_string()))?;

@@ -10,34 +10,77 @@ use std::fs::Permissions;
 use std::io;
 use std::net::SocketAddr;
 use std::os::unix::fs::PermissionsExt;
-use tokio::io::{AsyncRead, AsyncWrite, copy_bidirectional_with_sizes};
+use std::time::Duration;
+use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::net::{TcpStream, UnixListener, UnixStream};
+use tokio::runtime::Runtime;
 
 const DEFAULT_PORT: u16 = 5432;
 const RELAY_BYTES: usize = 128 << 10;
+/// The server sends each change by itself. Waking up for each would halve the rate, so the relay lets some pile up.
+const GATHER_TIME: Duration = Duration::from_millis(1);
 
 trait Stream: AsyncRead + AsyncWrite + Send + Unpin {}
 
 impl<S: AsyncRead + AsyncWrite + Send + Unpin> Stream for S {}
 
 /// Returns a client that waits for queries. Successive `tries` go to the different hosts and addresses of the URL.
+///
+/// The relay runs in a runtime of its own, whose thread it blocks.
 pub(super) async fn connect(
     server: &Server,
     mut config: ReplicationConfig,
     tries: usize,
+    relays: &Runtime,
 ) -> io::Result<ReplicationClient> {
-    let mut remote = open(server, tries).await?;
+    let server = server.clone();
+    let remote = relays.spawn(async move { open(&server, tries).await }).await??;
 
     let folder = tempfile::Builder::new().permissions(Permissions::from_mode(0o700)).tempdir()?;
     config.host = std::path::absolute(folder.path())?.display().to_string();
     let listener = UnixListener::bind(config.unix_socket_path())?;
     let client = ReplicationClient::connect_gated(config).await.map_err(io::Error::other)?;
-    let (mut local, _) = listener.accept().await?;
+    let (local, _) = listener.accept().await?;
 
-    tokio::spawn(async move {
-        copy_bidirectional_with_sizes(&mut local, &mut remote, RELAY_BYTES, RELAY_BYTES).await
-    });
+    relays.spawn(relay(local, remote));
     Ok(client)
+}
+
+/// Copies in both directions, until one side ends.
+async fn relay(mut local: UnixStream, remote: Box<dyn Stream>) -> io::Result<()> {
+    let (mut from_client, mut to_client) = local.split();
+    let (mut from_server, mut to_server) = tokio::io::split(remote);
+
+    let receive = async {
+        let mut bytes = Vec::with_capacity(RELAY_BYTES);
+        while from_server.read_buf(&mut bytes).await? > 0 {
+            // With TLS, each read returns one message.
+            while bytes.len() < RELAY_BYTES && if_ready(from_server.read_buf(&mut bytes)).await > 0
+            {
+            }
+            to_client.write_all(&bytes).await?;
+
+            if bytes.len() < RELAY_BYTES {
+                // While a task sleeps, its thread would still wake up for each packet.
+                std::thread::park_timeout(GATHER_TIME);
+            }
+            bytes.clear();
+        }
+        Ok(())
+    };
+    tokio::select! {
+        ended = receive => ended,
+        ended = tokio::io::copy(&mut from_client, &mut to_server) => ended.map(drop),
+    }
+}
+
+/// Reads without waiting. An error counts as no bytes, so that the server's last message still arrives.
+async fn if_ready(read: impl Future<Output = io::Result<usize>>) -> usize {
+    tokio::select! {
+        biased;
+        count = read => count.unwrap_or(0),
+        () = std::future::ready(()) => 0,
+    }
 }
 
 async fn open(server: &Server, tries: usize) -> io::Result<Box<dyn Stream>> {
@@ -81,7 +124,6 @@ async fn encrypt(
 ) -> io::Result<Box<dyn Stream>> {
     use postgres::config::SslMode;
     use postgres::tls::{MakeTlsConnect, TlsConnect};
-    use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
     /// The length of the message, and its code.
     const SSL_REQUEST: u64 = 8 << 32 | 80_877_103;
