@@ -17,7 +17,8 @@ pub use retract::Retract;
 pub use sketch::{approx_distinct, quantiles};
 pub use top::{Top, top};
 
-use crate::checkpoint::{StateParameters, StateValue};
+use crate::checkpoint::{StateParameters, StateValue, StateVisitor};
+use crate::error::Result;
 use retract::{Extreme, Mean, Sum};
 use std::any::Any;
 use std::cmp::Ordering;
@@ -60,6 +61,12 @@ pub trait Aggregator<T>: Clone + Send + 'static {
     /// Returns the parameters on which accumulators depend. A job refuses to resume from windows with other ones.
     fn state_parameters(&self) -> StateParameters {
         StateParameters::default()
+    }
+
+    /// Saves or loads what all accumulators share, such as their columns. Only keyed time windows and sessions call it.
+    #[doc(hidden)]
+    fn shared_state(&mut self, _state: &mut StateVisitor<'_>) -> Result {
+        Ok(())
     }
 }
 

@@ -101,6 +101,8 @@ where
     }
 
     fn handle(&mut self, signal: Signal) -> Result {
+        self.emit_gathered()?;
+
         match signal {
             // The operator's output for this watermark would overtake the barrier.
             Signal::Watermark(_) if self.down.holds_barrier() => {
@@ -148,6 +150,10 @@ where
                 Stage::signal(&mut self.down, signal)
             }
         }
+    }
+
+    fn emit_gathered(&mut self) -> Result {
+        self.guarded(|op, down| op.emit_gathered(down))
     }
 
     fn process_watermark(&mut self, at: Timestamp) -> Result<Progress> {
@@ -294,6 +300,7 @@ where
         if !self.present {
             return self.down.turn(turn);
         }
+        self.emit_gathered()?;
 
         if self.snapshot_progress().is_some() {
             self.save_some()?;

@@ -86,6 +86,13 @@ pub trait Operator<In>: Sized + 'static {
         Ok(Progress::Forward)
     }
 
+    /// Emits the records that it has gathered to work on them together. Called before each signal and turn, even without room,
+    /// so they need not be part of its state.
+    #[inline(always)]
+    fn emit_gathered<C: Collector<Self::Out>>(&mut self, _out: &mut C) -> Result {
+        Ok(())
+    }
+
     /// Ends a turn. A watermark generator returns its new watermark here.
     fn turn(&mut self, _now: Timestamp) -> Option<Signal> {
         None

@@ -54,6 +54,8 @@ pub use ordered::InEventTimeOrder;
 pub use process::{Process, ProcessFactory};
 pub use quarantine::Quarantine;
 pub use reduce::Reduce;
+#[doc(hidden)]
+pub use scheduled::{Entry, Scheduled};
 pub use selection::{Latest, Rule, Selection};
 pub(crate) use stage_member::StageMember;
 pub use try_flat_map::TryFlatMap;

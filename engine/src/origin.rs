@@ -58,6 +58,8 @@ impl From<Option<String>> for KeptOrigin {
 #[derive(Default)]
 struct Current {
     describe: Mutex<Option<Describe>>,
+    /// The number of inputs that have begun.
+    inputs: AtomicU64,
     /// `true` while a record is being processed.
     is_known: AtomicBool,
     first: AtomicU64,
@@ -70,6 +72,17 @@ impl RecordOrigin {
     /// Begins an input, such as a file. `describe` turns the positions that follow into text.
     pub fn enter(&self, describe: impl Fn(u64, u64) -> String + Send + Sync + 'static) {
         *self.0.describe.lock() = Some(Arc::new(describe));
+        self.0.inputs.fetch_add(1, Relaxed);
+    }
+
+    /// Returns a number for the current input, and the position in it. Unlike [`RecordOrigin::keep`], it takes no lock.
+    #[doc(hidden)]
+    #[inline(always)]
+    pub fn position(&self) -> Option<(u64, [u64; 2])> {
+        let Current { inputs, is_known, first, second, .. } = &*self.0;
+        is_known
+            .load(Relaxed)
+            .then(|| (inputs.load(Relaxed), [first.load(Relaxed), second.load(Relaxed)]))
     }
 
     /// Sets the position of the next record. The meaning of the numbers is the source's: a line and an offset, for

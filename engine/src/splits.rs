@@ -149,8 +149,9 @@ impl SplitTracker {
         self.0.declared.load(Relaxed)
     }
 
+    /// Returns the split that the current records belong to.
     #[inline(always)]
-    pub(crate) fn current(&self) -> usize {
+    pub fn current(&self) -> usize {
         self.0.current.get()
     }
 

@@ -104,6 +104,12 @@ pub fn from_source<S: Source>(
 }
 
 impl<T: 'static, U: Upstream<Out = T>> DataStream<T, U> {
+    /// Returns `true` if all sources that the job has so far end.
+    #[doc(hidden)]
+    pub fn is_job_bounded(&self) -> bool {
+        self.graph.edit(|g| !g.endless)
+    }
+
     /// Adds an [`Operator`] of your own. [`process`](Self::process) needs less code, if a function of each record is
     /// enough.
     ///

@@ -74,6 +74,7 @@ impl StateParameters {
     /// Adds the parameters of a part of the operator, such as its trigger.
     pub fn and(mut self, part: StateParameters) -> Self {
         self.parameters.extend(part.parameters);
+        self.is_auxiliary |= part.is_auxiliary;
         self
     }
 
@@ -102,9 +103,10 @@ impl StateParameters {
         self.changeable("allowed lateness", Millis(lateness), was_longer)
     }
 
-    /// Marks an operator that only prepares the input of the next one, which has the same parameters. Users can't give it
-    /// another uid, so it drops state that doesn't fit whenever non-restored state is allowed.
-    pub(crate) fn auxiliary(mut self) -> Self {
+    /// Marks an operator to which users can't give another uid: a step of a query, or one that only prepares the input of the
+    /// next. It drops state that doesn't fit whenever non-restored state is allowed.
+    #[doc(hidden)]
+    pub fn auxiliary(mut self) -> Self {
         self.is_auxiliary = true;
         self
     }

@@ -7,6 +7,11 @@ use crate::error::Error;
 use crate::exchange::Repartition;
 
 impl JobGraph {
+    /// The kind of an operator whose uid lists the columns of its records, because their Rust type doesn't. Records in flight
+    /// are restored only under the same uid.
+    #[doc(hidden)]
+    pub const ROWS_KIND: &str = "sql rows";
+
     /// Returns the name of an edge in checkpoints: the stable ids of the operators at its ends. A number is added if
     /// earlier edges have the same name.
     pub fn edge_uid(&self, edge: EdgeId) -> String {
@@ -24,9 +29,19 @@ impl JobGraph {
         let uid = |operator: Option<_>| operator.map_or_else(String::new, |id| self.uid(id));
 
         // Only the operators next to the edge count, so that a chain may change in its middle.
-        let from = uid(operators(from).last().copied());
+        let from = self.row_layouts(from).unwrap_or_else(|| uid(operators(from).last().copied()));
         let to = uid(operators(to).first().copied());
         format!("{IN_FLIGHT}: {from} -> {to}")
+    }
+
+    /// Returns the uids of all operators of a vertex that choose the columns of rows. Any of them may feed an edge.
+    fn row_layouts(&self, vertex: VertexId) -> Option<String> {
+        let operators = self.vertices[vertex.0 as usize].operators.iter();
+        let uids: Vec<_> = operators
+            .filter(|id| self.operators[id.0 as usize].kind == JobGraph::ROWS_KIND)
+            .map(|id| self.uid(*id))
+            .collect();
+        (!uids.is_empty()).then(|| uids.join(", "))
     }
 
     /// Returns the rule by which restored in-flight records of an edge find their subtask.

@@ -28,7 +28,7 @@ pub struct GraphBuilder {
     problems: Vec<String>,
     /// Checks for streams that may turn out to lead nowhere.
     graph_checks: Vec<(OperatorId, GraphCheck)>,
-    endless: bool,
+    pub(crate) endless: bool,
     /// Sources that can't be replayed from a checkpointed position.
     forgetful: Vec<OperatorId>,
     /// The rule by which restored in-flight records find their subtask, for edges that have one.

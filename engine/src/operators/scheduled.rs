@@ -14,7 +14,7 @@ use crate::time::Timestamp;
 const MAX_VISITS_PER_TURN: usize = 4096;
 
 /// The state of one key.
-pub(super) trait Entry: StateValue + Default {
+pub trait Entry: StateValue + Default {
     /// The operator's setting on which [`Entry::due`] depends.
     type Setting: Copy;
 
@@ -25,14 +25,18 @@ pub(super) trait Entry: StateValue + Default {
     fn is_empty(&self) -> bool;
 }
 
-pub(super) struct Scheduled<K, V: Entry> {
+/// The entries of one operator, with their timers.
+pub struct Scheduled<K, V: Entry> {
     entries: BackedTable<K, V>,
     timers: TimerQueue<K>,
+    /// The argument of [`Entry::due`].
     pub setting: V::Setting,
+    /// The time up to which entries are due.
     pub watermark: Timestamp,
 }
 
 impl<K: Key, V: Entry> Scheduled<K, V> {
+    /// Creates the state without entries.
     pub fn new(setting: V::Setting) -> Self {
         Scheduled {
             entries: BackedTable::default(),
@@ -42,6 +46,7 @@ impl<K: Key, V: Entry> Scheduled<K, V> {
         }
     }
 
+    /// Returns the entry of a key.
     #[inline]
     pub fn get(&mut self, hash: u64, key: &K) -> Result<Option<&V>> {
         self.entries.get(hash, key)
@@ -95,6 +100,7 @@ impl<K: Key, V: Entry> Scheduled<K, V> {
         Ok(Progress::Suspended)
     }
 
+    /// Saves or loads the entries under `name`, and their timers.
     pub fn state(&mut self, name: &str, state: &mut StateVisitor<'_>) -> Result {
         state.keyed(name, &mut self.entries)?;
         state.keyed("timers", &mut self.timers)

@@ -412,6 +412,8 @@ where
     }
 
     fn state(&mut self, state: &mut StateVisitor<'_>) -> Result {
+        self.aggregator.shared_state(state)?;
+
         let types = (stored_name::<K>(), stored_name::<A::Acc>());
         state.keyed("sessions", &mut Named(&mut self.sessions, types))?;
 

@@ -288,6 +288,8 @@ where
     }
 
     fn state(&mut self, state: &mut StateVisitor<'_>) -> Result {
+        self.aggregator.shared_state(state)?;
+
         if self.in_processing_time {
             // Fired windows must stay closed, even if the clock of this machine is behind.
             state.value("clock", &mut self.schedule.watermark, Timestamp::max)?;
