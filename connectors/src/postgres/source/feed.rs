@@ -281,20 +281,24 @@ impl Feed {
     }
 
     async fn forward(&mut self, mut client: ReplicationClient) -> Result<Infallible, Trouble> {
-        self.outlet.outage.answered();
         loop {
             client.update_applied_lsn(Lsn(self.outlet.confirmed.load(Relaxed)));
             let Ok(room) = timeout(CONFIRM_INTERVAL, self.outlet.events.reserve()).await else {
                 continue;
             };
             let room = room.map_err(|_| Trouble::Refused("the subtask has ended".to_owned()))?;
-            let Ok(first) = timeout(CONFIRM_INTERVAL, next(&mut client)).await else { continue };
+            let Ok(first) = timeout(CONFIRM_INTERVAL, next(&mut client)).await else {
+                self.outlet.outage.answered();
+                continue;
+            };
 
             let mut batch = vec![first?];
             timeout(BATCH_TIME, fill(&mut batch, &mut client)).await.unwrap_or(Ok(()))?;
             if let Some(place) =
                 batch.iter().filter_map(place_of).max().filter(|place| *place > self.position.place)
             {
+                // A server that accepts each connection, and then fails at the same place, is still down.
+                self.outlet.outage.answered();
                 self.position.place = place;
                 self.tries = 0;
             }
