@@ -1,7 +1,11 @@
 //! Policies for records that can't be read or delivered: fail the job, skip the record, or append it to a file of dead
 //! letters.
 
+mod rejected;
 mod skipped;
+
+#[doc(hidden)]
+pub use rejected::{RejectedRow, RejectedRows};
 
 use crate::failpoints::failpoint;
 use crate::letter_line::{LetterLine, RawRecord};

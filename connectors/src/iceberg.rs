@@ -219,8 +219,13 @@ impl IcebergSink {
         );
         let committer = Committer::start(target, &self.access.url, self.commit_timeout, context)?;
 
-        let mut rows =
-            ArrowRows::new((), &self.on_error, format!("table {}", self.access.table), context)?;
+        let mut rows = ArrowRows::new(
+            columns_of::<R>()?,
+            (),
+            &self.on_error,
+            format!("table {}", self.access.table),
+            context,
+        )?;
         rows.table = Some(if self.key.is_empty() {
             Box::new(layout)
         } else {

@@ -10,6 +10,7 @@ mod connection;
 mod deadline;
 mod epoch;
 mod failure;
+mod queries;
 mod recovery;
 mod row;
 mod server;
@@ -26,6 +27,8 @@ mod trial;
 mod value;
 
 pub use changes::PostgresChangeSink;
+#[doc(hidden)]
+pub use queries::Queries;
 pub use source::{PostgresReader, PostgresSource, PostgresTables};
 
 use crate::transactional::{Transactional, TransactionalWriter};

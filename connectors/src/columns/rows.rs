@@ -1,7 +1,7 @@
 //! Collects the records of one subtask as batches of Arrow. A record that doesn't fit never joins a segment.
 
 use super::blocks::Batches;
-use super::schema::columns_of;
+
 use crate::bundle::{Gather, Pack, Partitions, Rows, SEGMENT_BYTES};
 use crate::dead_letters::{BadRecords, OnError};
 use crate::files::bundled::Partitioner;
@@ -57,13 +57,14 @@ pub struct ArrowRows<T, P> {
 impl<T: Serialize + DeserializeOwned, P> ArrowRows<T, P> {
     /// Creates the rows of a subtask. `target` is the position in its dead letters.
     pub(crate) fn new(
+        columns: Fields,
         partitioner: P,
         on_error: &OnError,
         target: String,
         context: &OpenContext<'_>,
     ) -> Result<Self> {
         Ok(ArrowRows {
-            columns: columns_of::<T>()?,
+            columns,
             partitioner,
             table: None,
             records: Vec::new(),

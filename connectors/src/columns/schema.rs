@@ -12,7 +12,7 @@ use tidegate_engine::error::{Error, Result};
 pub(crate) const UTC: &str = "+00:00";
 
 /// Returns a column for each field of a struct.
-pub(crate) fn columns_of<T: Serialize + DeserializeOwned>() -> Result<Fields> {
+pub fn columns_of<T: Serialize + DeserializeOwned>() -> Result<Fields> {
     let columns = match FieldType::of::<T>() {
         FieldType::Struct(fields) if !fields.is_empty() => columns(&fields),
         FieldType::Varying(reason) => Err(reason.to_owned()),

@@ -1,6 +1,7 @@
 //! Asks a type for its fields, without a value to read: their names with all aliases, and their types.
 
 use super::times::is_timestamp;
+use crate::late_type;
 use serde::de::value::{Error, StrDeserializer};
 use serde::de::{
     DeserializeOwned, DeserializeSeed, Deserializer, Error as _, MapAccess, SeqAccess, Visitor,
@@ -61,12 +62,16 @@ pub(crate) fn kind_at<T: DeserializeOwned>(path: &[&'static str]) -> FieldKind {
 /// Returns the fields of a part of the record.
 pub(crate) fn fields_at<T: DeserializeOwned>(path: &[&'static str]) -> Option<TypeFields> {
     let record = probe::<T>(path);
-    let FieldKind::Struct(_, names) = record.kind else {
+    let FieldKind::Struct(type_name, names) = record.kind else {
         return None;
     };
 
     // One pass for each name, because a type stops after the first error.
-    let names = names.iter().map(|name| {
+    let names = (0..).zip(names).map(|(position, name)| {
+        if type_name == late_type::STRUCT_NAME {
+            return FieldName { name, field: Some(position) };
+        }
+
         let answer = probe::<T>(&[path, &[*name, KEY_ONLY]].concat());
         FieldName { name, field: answer.field }
     });

@@ -8,6 +8,7 @@ use crate::columns::schema::columns_of;
 use crate::dead_letters::OnError;
 use crate::files::bundled::{Output, PartFormat, Partitioner};
 use crate::files::{FileSink, PartitionedFileSink};
+use arrow_schema::Fields;
 use parquet::arrow::ArrowWriter;
 use parquet::arrow::arrow_writer::ArrowWriterOptions;
 use serde::Serialize;
@@ -22,13 +23,20 @@ use tidegate_engine::sink::{LockContext, OutputLock, RecoveryContext, Sink};
 /// The format of [`FileSink::parquet`].
 pub struct ParquetOut {
     on_error: OnError,
+    columns: Option<Fields>,
+}
+
+impl ParquetOut {
+    fn columns<T: Serialize + DeserializeOwned>(&self) -> Result<Fields> {
+        self.columns.clone().map_or_else(columns_of::<T>, Ok)
+    }
 }
 
 impl FileSink<ParquetOut> {
     /// Creates a sink that writes Parquet files with zstd. Each field of the records is a column.
     pub fn parquet(path: impl Into<PathBuf>) -> PartitionedFileSink<ParquetOut> {
         PartitionedFileSink {
-            format: ParquetOut { on_error: OnError::Fail },
+            format: ParquetOut { on_error: OnError::Fail, columns: None },
             partitioner: (),
             output: Output::new(path.into()),
         }
@@ -41,6 +49,13 @@ impl<P> PartitionedFileSink<ParquetOut, P> {
         self.format.on_error = policy.into();
         self
     }
+
+    /// Names the columns of records whose type doesn't tell them, for SQL.
+    #[doc(hidden)]
+    pub fn with_columns(mut self, columns: Fields) -> Self {
+        self.format.columns = Some(columns);
+        self
+    }
 }
 
 impl<T: Serialize + DeserializeOwned + 'static, P: Partitioner<T>> Sink<T>
@@ -49,7 +64,7 @@ impl<T: Serialize + DeserializeOwned + 'static, P: Partitioner<T>> Sink<T>
     type Writer = BundleWriter<ArrowRows<T, P>>;
 
     fn check(&self) -> Result {
-        columns_of::<T>()?;
+        self.format.columns::<T>()?;
         self.format.on_error.check()?;
         self.output.check()
     }
@@ -73,7 +88,13 @@ impl<T: Serialize + DeserializeOwned + 'static, P: Partitioner<T>> Sink<T>
     fn open(&self, context: &mut OpenContext<'_>) -> Result<Self::Writer> {
         let folder = self.output.path.display().to_string();
         self.output.open(ParquetFormat, context, |_| {
-            ArrowRows::new(self.partitioner.clone(), &self.format.on_error, folder, context)
+            ArrowRows::new(
+                self.format.columns::<T>()?,
+                self.partitioner.clone(),
+                &self.format.on_error,
+                folder,
+                context,
+            )
         })
     }
 

@@ -1,17 +1,22 @@
 //! The source for Parquet files, and its options.
 
+use super::chunks::Chunks;
 use super::reader::ParquetReader;
+use super::thread::{not_parquet, read_footer};
 use crate::dead_letters::OnError;
 use crate::files::source::listing::Listing;
 use crate::files::source::objects::Version;
-use crate::files::source::plan::{Inputs, Split};
+use crate::files::source::plan::{Inputs, Split, unreadable};
+use crate::files::source::source_file::SourceFile;
 use crate::files::{FileSource, Paths, read_positions};
+use arrow_schema::Fields;
 use serde::de::DeserializeOwned;
 use std::marker::PhantomData;
+use std::path::PathBuf;
 use std::time::Duration;
 use tidegate_engine::build::OpenContext;
 use tidegate_engine::checkpoint::{StateParameters, codec};
-use tidegate_engine::error::{Error, Result};
+use tidegate_engine::error::{Error, Result, catch};
 use tidegate_engine::source::Source;
 
 /// The size of a split. It has the row groups that begin in it, so a plan needs no footers.
@@ -65,6 +70,18 @@ impl<T> ParquetSource<T> {
     pub fn in_all_regions(mut self) -> Self {
         self.is_in_all_regions = true;
         self
+    }
+
+    /// Returns the path and the columns of the first file, for SQL.
+    #[doc(hidden)]
+    pub fn first_columns(&self) -> Result<Option<(PathBuf, Fields)>> {
+        let Some(mut split) = self.inputs.files(false)?.into_iter().next() else { return Ok(None) };
+        let size = pin_size(&mut split)?;
+        let file = SourceFile::open(&split).map_err(|error| unreadable(&split.path, &error))?;
+
+        let footer = catch(|| read_footer(&Chunks::new(file, size)).map_err(Error::user))
+            .map_err(|error| not_parquet(&split.path, &error))?;
+        Ok(Some((split.path.to_path_buf(), footer.schema().fields().clone())))
     }
 
     fn encoded_plan(&self) -> Result<Vec<Vec<u8>>> {

@@ -3,6 +3,7 @@
 use super::chunks::Chunks;
 use super::projection::Projection;
 use super::source::pin_size;
+use crate::late_type::LateType;
 
 use crate::files::source::listing::Listing;
 use crate::files::source::plan::{Split, unreadable};
@@ -50,7 +51,10 @@ pub(super) struct Thread {
 
 impl Thread {
     pub fn start(self, splits: Vec<Split>, listing: Option<Listing>) -> Result {
-        let run = move || self.run(splits, listing).or_else(|error| self.send(Err(error)));
+        let late_type = LateType::current();
+        let run = move || {
+            late_type.during(|| self.run(splits, listing)).or_else(|error| self.send(Err(error)))
+        };
         let spawned = std::thread::Builder::new().name("tidegate-parquet".into()).spawn(run);
         spawned.map(drop).map_err(|error| {
             Error::external(format_args!("could not start a thread to read files: {error}"))
@@ -99,10 +103,7 @@ impl Thread {
         let chunks = Chunks::new(file, size);
         catch(|| self.read_row_groups(split, &chunks)).map_err(|error| match chunks.take_error() {
             Some(error) => failed(error),
-            None => Error::user(format_args!(
-                "could not read {path} as Parquet: {}; check its format, or replace it",
-                error.message()
-            )),
+            None => not_parquet(&split.path, &error),
         })
     }
 
@@ -160,7 +161,7 @@ impl Thread {
     }
 }
 
-fn read_footer(chunks: &Chunks) -> parquet::errors::Result<ArrowReaderMetadata> {
+pub(super) fn read_footer(chunks: &Chunks) -> parquet::errors::Result<ArrowReaderMetadata> {
     // The schema that Arrow's writers add would only bring more kinds of arrays for the same values.
     let options = ArrowReaderOptions::new().with_skip_arrow_metadata(true);
     let footer = ArrowReaderMetadata::load(chunks, options.clone())?;
@@ -181,4 +182,12 @@ fn read_footer(chunks: &Chunks) -> parquet::errors::Result<ArrowReaderMetadata> 
         return Ok(footer);
     }
     ArrowReaderMetadata::try_new(footer.metadata().clone(), options.with_schema(schema.into()))
+}
+
+pub(super) fn not_parquet(path: &Path, error: &Error) -> Error {
+    Error::user(format_args!(
+        "could not read {} as Parquet: {}; check its format, or replace it",
+        path.display(),
+        error.message()
+    ))
 }

@@ -207,7 +207,7 @@ impl Table {
 
         let names = Vec::from_iter(self.columns.iter().map(|column| &*column.name));
         for (column, _) in
-            self.columns.iter().zip((row_type.fields)(&names)).filter(|(_, field)| field.is_some())
+            self.columns.iter().zip(row_type.fields(&names)).filter(|(_, field)| field.is_some())
         {
             let place = format!("the column '{}' of '{name}'", column.name);
             if column.is_generated {
@@ -221,7 +221,8 @@ impl Table {
                 ));
             }
         }
-        (row_type.check)(&self.shape(row_type, kinds)?)
+        row_type
+            .check(&self.shape(row_type, kinds)?)
             .map_err(|reason| format!("the table '{name}' {reason}"))
     }
 }

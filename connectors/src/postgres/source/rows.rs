@@ -1,6 +1,7 @@
 //! Turns rows of the log and of snapshots into records. Fields are found by name.
 
 use super::values::{Kind, Kinds};
+use crate::late_type::LateType;
 use crate::mapping::key::Key;
 use crate::mapping::misfit::{Cause, Misfit};
 use crate::mapping::names::FieldNames;
@@ -30,14 +31,23 @@ pub(super) fn decoder<K: DeserializeOwned, T: DeserializeOwned, R>(
 #[derive(Clone)]
 pub(super) struct RowType {
     /// Returns the field for each of these columns; `None` if the type omits it.
-    pub fields: fn(&[&str]) -> Vec<Option<FieldKind>>,
+    fields: fn(&[&str]) -> Vec<Option<FieldKind>>,
     /// Fails if no row of this shape would fit. The error follows the name of the table.
-    pub check: fn(&Shape) -> Result<(), String>,
+    check: fn(&Shape) -> Result<(), String>,
+    late_type: LateType,
 }
 
 impl RowType {
     pub fn of<K: DeserializeOwned, T: DeserializeOwned>() -> Self {
-        RowType { fields: fields::<T>, check: check::<K, T> }
+        RowType { fields: fields::<T>, check: check::<K, T>, late_type: LateType::current() }
+    }
+
+    pub fn fields(&self, columns: &[&str]) -> Vec<Option<FieldKind>> {
+        self.late_type.during(|| (self.fields)(columns))
+    }
+
+    pub fn check(&self, shape: &Shape) -> Result<(), String> {
+        self.late_type.during(|| (self.check)(shape))
     }
 }
 
@@ -139,7 +149,7 @@ impl Shape {
         kinds: &Kinds,
     ) -> Result<Self, String> {
         let (names, types): (Vec<_>, Vec<_>) = columns.unzip();
-        let fields = (row_type.fields)(&names);
+        let fields = row_type.fields(&names);
         let kinds =
             types.iter().zip(&fields).map(|(type_oid, field)| match (kinds.of(*type_oid), field) {
                 (Kind::Json | Kind::Array(_), Some(FieldKind::Text)) => Kind::Text,
