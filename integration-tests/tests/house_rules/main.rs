@@ -140,6 +140,7 @@ const TOP_LEVEL: &[&str] = &[
     "engine",
     "examples",
     "integration-tests",
+    "sql",
     "src",
 ];
 

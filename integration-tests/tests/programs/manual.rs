@@ -57,7 +57,8 @@ fn describe_command(words: &[&str]) -> String {
 
     let listed = help.lines().skip_while(|line| *line != "Commands:").skip(1);
     for name in listed.map_while(|line| line.split_whitespace().next()) {
-        if name != "help" {
+        // Another program has the help of `sql`, and its own page.
+        if !["help", "sql"].contains(&name) {
             sections += &describe_command(&[words, &[name]].concat());
         }
     }

@@ -9,6 +9,7 @@ mod info;
 mod local_path;
 mod new;
 mod rocksdb;
+mod sql;
 mod state;
 mod table;
 mod top;
@@ -30,6 +31,8 @@ struct Arguments {
 enum Command {
     /// Create a crate with a first job, its data and its test
     New(new::NewArgs),
+    /// Run SQL: print the answer of a query, or run a script as a job
+    Sql(sql::SqlArgs),
     /// Show this build and machine, and the defaults of jobs; or the plan of a program, or a job on a cluster
     Info(cluster::InfoArgs),
     /// Take a checkpoint of a job on a cluster, or inspect stored checkpoints and savepoints
@@ -127,6 +130,7 @@ fn main() -> ExitCode {
 
     match command {
         Command::New(arguments) => end(new::run(&arguments)),
+        Command::Sql(arguments) => end(Err(sql::run(&arguments))),
         Command::Info(arguments) => match cluster::info(&arguments) {
             Some(shown) => end(shown),
             None => end::<String>(Ok(info::text())),

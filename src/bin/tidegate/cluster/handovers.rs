@@ -4,9 +4,9 @@ use super::args::{RescaleArgs, UpgradeArgs};
 use super::job_summary::JobSummary;
 use super::program::start_error;
 use super::{Outcome, failed};
+use crate::sql;
 use std::io::{self, IsTerminal};
 use std::path::Path;
-use std::process::Command;
 use std::time::Duration;
 use tidegate::actors::cluster_client::{
     HandoverOptions, JobManagers, Rescaled, Upgrade, follow_handover,
@@ -69,7 +69,7 @@ pub(crate) fn upgrade(arguments: &UpgradeArgs) -> Outcome {
         None => upgrade.request(&managers, &job.id, None).map_err(failed)?,
         Some((program, words)) => {
             let url = arguments.job.cluster.url(&Config::load().map_err(failed)?);
-            let status = Command::new(program)
+            let status = sql::command_for(Path::new(program))
                 .args(words)
                 .args(["--jobmanager", &url, "--job-upgrade", &job.id])
                 .envs([upgrade.environment()])

@@ -3,13 +3,13 @@
 use super::Outcome;
 use super::args::InfoArgs;
 use super::job_summary::JobSummary;
+use crate::sql;
 use crate::table::{Table, duration_text, lines};
 use serde::Deserialize;
 use std::collections::BTreeMap;
 use std::io::ErrorKind;
 use std::os::unix::process::CommandExt;
 use std::path::Path;
-use std::process::Command;
 use tidegate::actors::cluster_client::CallError;
 use tidegate::actors::journal::JobRestart;
 use tidegate::engine::clock::Clock;
@@ -45,7 +45,7 @@ pub(crate) fn info(arguments: &InfoArgs) -> Option<Outcome> {
         }
     }
 
-    let error = Command::new(program).args(&arguments.arguments).arg("--plan").exec();
+    let error = sql::command_for(program).args(&arguments.arguments).arg("--plan").exec();
     Some(Err(super::failed(start_error(program, &error))))
 }
 
@@ -106,6 +106,10 @@ fn render(info: JobInfo) -> String {
 
 /// Returns the error for a program that can't be started.
 pub(super) fn start_error(program: &Path, error: &std::io::Error) -> String {
+    if sql::is_script(program) {
+        return sql::start_error(error);
+    }
+
     let advice = match error.kind() {
         ErrorKind::NotFound => "; `cargo build` prints the paths of programs",
         ErrorKind::PermissionDenied => "; give an executable file that this user may run",

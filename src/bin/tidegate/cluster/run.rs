@@ -3,11 +3,12 @@
 use super::args::RunArgs;
 use super::program::start_error;
 use super::{POLL_INTERVAL, failed};
+use crate::sql;
 use rustix::process::{Pid, Signal, kill_process};
 use std::collections::BTreeSet;
 use std::io;
 use std::os::unix::process::ExitStatusExt;
-use std::process::{Child, Command, ExitCode, ExitStatus};
+use std::process::{Child, ExitCode, ExitStatus};
 use std::thread;
 use std::time::{Duration, Instant};
 use tidegate::actors::cluster_client::{CallError, JOB_REGION_VARIABLE, JobManagers};
@@ -25,7 +26,7 @@ pub(crate) fn run(arguments: &RunArgs) -> Result<ExitCode, CallError> {
     let url = arguments.cluster.url(&config);
     let submission = Submission::new(config.jobmanagers(&url).map_err(failed)?.for_command());
 
-    let mut command = Command::new(&arguments.program);
+    let mut command = sql::command_for(&arguments.program);
     command
         .args(&arguments.arguments)
         .args(["--jobmanager", &url])

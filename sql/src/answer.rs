@@ -1,0 +1,185 @@
+//! Prints the answer of a `SELECT`: as a table for people, or as CSV or JSON for scripts.
+
+use crate::plan::Answer;
+use crate::row::layout::{Layout, Notation, Rules};
+use crate::row::text::{self, Style};
+use crate::row::{Row, RowChange, Value};
+use crate::tables::source::Stop;
+use arrow::datatypes::Fields;
+use serde::Serialize;
+use tidegate::operator::{Operator, StateVisitor};
+use tidegate::prelude::*;
+use unicode_width::UnicodeWidthStr;
+
+/// The rows of an answer that ends are printed in pages, the first of which sets the widths of the columns.
+const PAGE_ROWS: usize = 10_000;
+/// A longer value doesn't widen its whole column.
+const MAX_WIDTH: usize = 80;
+
+#[derive(Clone, Copy, PartialEq, clap::ValueEnum)]
+pub enum Format {
+    /// Aligned columns
+    Table,
+    /// With a header, and NULL as an empty field
+    Csv,
+    /// One object per line
+    Json,
+}
+
+/// Turns rows into lines.
+#[derive(Clone)]
+pub struct Printer {
+    format: Format,
+    columns: Fields,
+    json: &'static Layout,
+    changes: bool,
+    is_bounded: bool,
+    /// The rows that are still missing for a `LIMIT`, and the means to end the job then.
+    limit: Option<(usize, Stop)>,
+    /// The cells of the lines that haven't been printed.
+    page: Vec<Vec<String>>,
+    header: Option<Vec<String>>,
+    widths: Vec<usize>,
+}
+
+impl Printer {
+    pub fn new(answer: &Answer, format: Format, stop: Option<Stop>) -> Self {
+        let Answer { columns, changes, is_bounded, limit, .. } = answer;
+        let names = changes
+            .then_some("op")
+            .into_iter()
+            .chain(columns.iter().map(|column| column.name().as_str()));
+        let header = Vec::from_iter(names.map(|name| format.cell(name)));
+
+        Printer {
+            format,
+            columns: columns.clone(),
+            json: Layout::whole(columns, &Rules { notation: Notation::Json, ..Rules::default() }),
+            changes: *changes,
+            is_bounded: *is_bounded,
+            limit: limit.zip(stop),
+            page: Vec::new(),
+            widths: vec![0; header.len()],
+            header: (format != Format::Json).then_some(header),
+        }
+    }
+
+    fn cells(&self, kind: &str, row: &[Value]) -> Vec<String> {
+        let values = row.iter().zip(&self.columns).map(|(value, column)| match value {
+            Value::Null if self.format == Format::Csv => String::new(),
+            _ => self.format.cell(&text::show(value, column.data_type(), Style::Output)),
+        });
+        self.changes.then(|| kind.to_owned()).into_iter().chain(values).collect()
+    }
+
+    fn json_of(&self, change: RowChange) -> serde_json::Result<String> {
+        #[derive(Serialize)]
+        struct Versions<T> {
+            before: T,
+            after: T,
+        }
+
+        let [before, after] =
+            [change.before, change.after].map(|row: Option<Row>| Some(self.json.row(row?)));
+        if self.changes {
+            serde_json::to_string(&Versions { before, after })
+        } else {
+            serde_json::to_string(&after)
+        }
+    }
+
+    fn line(&self, cells: &[String]) -> String {
+        if self.format != Format::Table {
+            return cells.join(",");
+        }
+
+        let is_number = self
+            .changes
+            .then_some(false)
+            .into_iter()
+            .chain(self.columns.iter().map(|column| column.data_type().is_numeric()));
+        let padded =
+            cells.iter().zip(&self.widths).zip(is_number).map(|((cell, width), is_number)| {
+                let padding = " ".repeat(width.saturating_sub(cell.width()));
+                if is_number { padding + cell } else { cell.clone() + &padding }
+            });
+        Vec::from_iter(padded).join("  ").trim_end().to_owned()
+    }
+
+    fn print_page(&mut self, out: &mut impl Collector<String>) -> Result {
+        let mut page = std::mem::take(&mut self.page);
+        if self.format == Format::Table {
+            for cells in self.header.iter().chain(&page) {
+                self.widths
+                    .iter_mut()
+                    .zip(cells)
+                    .for_each(|(width, cell)| *width = cell.width().clamp(*width, MAX_WIDTH));
+            }
+        }
+
+        if let Some(header) = self.header.take() {
+            let rule = (self.format == Format::Table)
+                .then(|| self.widths.iter().map(|width| "-".repeat(*width)).collect());
+            page.splice(..0, std::iter::once(header).chain(rule));
+        }
+        page.iter().try_for_each(|cells| out.collect(Timestamp::MIN, self.line(cells)))
+    }
+}
+
+impl Format {
+    fn cell(self, text: &str) -> String {
+        match self {
+            Format::Csv if text.is_empty() || text.contains([',', '"', '\n', '\r']) => {
+                format!("\"{}\"", text.replace('"', "\"\""))
+            }
+            Format::Csv | Format::Json => text.to_owned(),
+            Format::Table => text::printable(text),
+        }
+    }
+}
+
+impl Operator<RowChange> for Printer {
+    type Out = String;
+
+    fn process<C: Collector<String>>(
+        &mut self,
+        _: Timestamp,
+        change: RowChange,
+        out: &mut C,
+    ) -> Result {
+        match (self.format, &change.before, &change.after) {
+            (Format::Json, ..) => {
+                self.page.push(vec![self.json_of(change).map_err(Error::internal)?])
+            }
+            (Format::Table, Some(before), Some(after)) => {
+                let pairs = self.cells("+U", before).into_iter().zip(self.cells("+U", after));
+                self.page.push(
+                    pairs
+                        .map(|(old, new)| if old == new { new } else { format!("{old} -> {new}") })
+                        .collect(),
+                );
+            }
+            _ => change.versions().for_each(|(kind, row)| self.page.push(self.cells(kind, row))),
+        }
+
+        if let Some((missing, _)) = &mut self.limit {
+            *missing = missing.saturating_sub(1);
+        }
+        if self.page.len() >= PAGE_ROWS { self.print_page(out) } else { Ok(()) }
+    }
+
+    fn emit_gathered<C: Collector<String>>(&mut self, out: &mut C) -> Result {
+        if let Some((0, stop)) = &self.limit {
+            stop.request();
+        }
+        if self.is_bounded || self.page.is_empty() { Ok(()) } else { self.print_page(out) }
+    }
+
+    fn finish<C: Collector<String>>(&mut self, out: &mut C) -> Result {
+        self.print_page(out)
+    }
+
+    fn state(&mut self, _: &mut StateVisitor<'_>) -> Result {
+        Ok(())
+    }
+}

@@ -1,0 +1,216 @@
+//! Computes filters and expressions for a batch of rows. A bad row fails alone.
+
+pub mod compile;
+
+use crate::row::arrays::{from_array, to_array};
+use crate::row::text::{self, Style};
+use crate::row::{Outcome, Row, Value, decimal};
+use arrow::array::{RecordBatch, RecordBatchOptions};
+use arrow::datatypes::{DataType, SchemaRef};
+use arrow::error::ArrowError;
+use datafusion_common::DataFusionError;
+use datafusion_physical_expr::PhysicalExpr;
+use std::sync::Arc;
+use tidegate::Error;
+use tidegate_engine::error::catch;
+
+/// The most rows that are computed together.
+pub const BATCH_ROWS: usize = 1024;
+
+/// All filters and expressions between two steps.
+#[derive(Default)]
+pub struct Program {
+    pub input_types: Vec<DataType>,
+    /// Columns with sums, and their names. A sum has 128 bits until here, where an overflow can be an error of its row.
+    pub sums: Vec<(usize, String)>,
+    /// Each sees only the rows that have passed those before it, so `n <> 0` guards `1 / n > 2`.
+    pub filters: Vec<Formula>,
+    pub outputs: Vec<Output>,
+}
+
+pub enum Output {
+    /// A column that no later output reads.
+    Move(usize),
+    Copy(Path),
+    Constant(Value),
+    Compute(Formula),
+}
+
+/// A column, and the fields that lead to a value inside it.
+#[derive(Clone, PartialEq)]
+pub struct Path {
+    pub column: usize,
+    pub fields: Vec<usize>,
+}
+
+pub struct Formula {
+    physical: Arc<dyn PhysicalExpr>,
+    inputs: Vec<Path>,
+    schema: SchemaRef,
+    /// The expression as a user would write it.
+    text: String,
+}
+
+/// A row, with a number by which the caller finds its place again.
+pub type Numbered = (usize, Row);
+
+pub struct Failure {
+    pub number: usize,
+    pub row: String,
+    pub reason: String,
+}
+
+impl Program {
+    /// Returns `true` if it leaves all rows as they are.
+    pub fn is_identity(&self) -> bool {
+        self.sums.is_empty() && self.filters.is_empty() && self.keeps_columns()
+    }
+
+    fn keeps_columns(&self) -> bool {
+        self.outputs.len() == self.input_types.len()
+            && self
+                .outputs
+                .iter()
+                .enumerate()
+                .all(|(index, output)| matches!(output, Output::Move(column) if *column == index))
+    }
+
+    /// Replaces the rows with their results. Those that fail are removed and returned, each once.
+    pub fn run(&self, rows: &mut Vec<Numbered>) -> Vec<Failure> {
+        let mut failures = Vec::new();
+        if !self.sums.is_empty() {
+            rows.retain(|row| {
+                self.check_sums(&row.1)
+                    .map_err(|reason| failures.push(self.failure(row, reason)))
+                    .is_ok()
+            });
+        }
+
+        for filter in &self.filters {
+            let mut verdicts = self.evaluate(filter, rows, &mut failures).into_iter();
+            rows.retain(|_| verdicts.next().is_some_and(|verdict| verdict.is_true()));
+        }
+        if !self.keeps_columns() {
+            self.project(rows, &mut failures);
+        }
+
+        if !failures.is_empty() {
+            failures.sort_by_key(|failure| failure.number);
+            failures.dedup_by_key(|failure| failure.number);
+            rows.retain(|(number, _)| {
+                failures.binary_search_by_key(number, |failure| failure.number).is_err()
+            });
+        }
+        failures
+    }
+
+    /// Returns the results of rows of which none may fail.
+    pub fn run_all(&self, rows: Vec<Row>) -> Outcome<Vec<Row>> {
+        let mut rows = Vec::from_iter(rows.into_iter().enumerate());
+        match self.run(&mut rows).into_iter().next() {
+            Some(failure) => Err(failure.reason),
+            None => Ok(rows.into_iter().map(|(_, row)| row).collect()),
+        }
+    }
+
+    fn check_sums(&self, row: &[Value]) -> Outcome<()> {
+        for (column, name) in &self.sums {
+            if let Value::Decimal(digits) = &row[*column] {
+                decimal::fit(Some(**digits), &self.input_types[*column])
+                    .map_err(|reason| format!("could not compute {name}: {reason}"))?;
+            }
+        }
+        Ok(())
+    }
+
+    fn project(&self, rows: &mut [Numbered], failures: &mut Vec<Failure>) {
+        let mut computed = Vec::from_iter(self.outputs.iter().map(|output| match output {
+            Output::Compute(formula) => self.evaluate(formula, rows, failures).into_iter(),
+            _ => Default::default(),
+        }));
+
+        for (_, row) in rows {
+            let values =
+                self.outputs.iter().zip(&mut computed).map(|(output, computed)| match output {
+                    Output::Move(column) => std::mem::take(&mut row[*column]),
+                    Output::Copy(path) => path.read(row).clone(),
+                    Output::Constant(value) => value.clone(),
+                    Output::Compute(_) => computed.next().unwrap_or_default(),
+                });
+            *row = values.collect();
+        }
+    }
+
+    /// Returns a value for each row; `NULL` if it fails. An error doesn't tell its row, so a batch is halved until one is left.
+    fn evaluate(
+        &self,
+        formula: &Formula,
+        rows: &[Numbered],
+        failures: &mut Vec<Failure>,
+    ) -> Vec<Value> {
+        if rows.is_empty() {
+            return Vec::new();
+        }
+
+        match (catch(|| formula.evaluate(rows).map_err(|error| Error::user(reason(&error)))), rows)
+        {
+            (Ok(values), _) => values,
+            (Err(error), [row]) => {
+                failures.push(self.failure(
+                    row,
+                    format!("could not compute {:.200}: {}", formula.text, error.message()),
+                ));
+                vec![Value::Null]
+            }
+            (Err(_), _) => {
+                let (first, second) = rows.split_at(rows.len() / 2);
+                [first, second]
+                    .into_iter()
+                    .flat_map(|half| self.evaluate(formula, half, failures))
+                    .collect()
+            }
+        }
+    }
+
+    pub fn failure(&self, (number, row): &Numbered, reason: String) -> Failure {
+        Failure {
+            number: *number,
+            row: text::show_all(row, self.input_types.iter(), Style::Output),
+            reason,
+        }
+    }
+}
+
+impl Path {
+    fn read<'a>(&self, row: &'a [Value]) -> &'a Value {
+        self.fields.iter().fold(&row[self.column], |value, field| {
+            value.items().get(*field).unwrap_or(Value::NULL)
+        })
+    }
+}
+
+impl Formula {
+    fn evaluate(&self, rows: &[Numbered]) -> Result<Vec<Value>, DataFusionError> {
+        let columns = self.inputs.iter().zip(self.schema.fields()).map(|(path, field)| {
+            to_array(&Vec::from_iter(rows.iter().map(|(_, row)| path.read(row))), field.data_type())
+        });
+        let options = RecordBatchOptions::new().with_row_count(Some(rows.len()));
+        let batch =
+            RecordBatch::try_new_with_options(self.schema.clone(), columns.collect(), &options)?;
+
+        Ok(from_array(&self.physical.evaluate(&batch)?.into_array_of_size(rows.len())?))
+    }
+}
+
+fn reason(error: &DataFusionError) -> String {
+    match error.find_root() {
+        DataFusionError::ArrowError(error, _) => match &**error {
+            ArrowError::DivideByZero => "division by zero".to_owned(),
+            ArrowError::ArithmeticOverflow(_) => {
+                "overflow: the result is too large for its type".to_owned()
+            }
+            other => other.to_string(),
+        },
+        other => other.message().into_owned(),
+    }
+}

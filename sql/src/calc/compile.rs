@@ -1,0 +1,196 @@
+//! Gives types to the planner's expressions, and turns them into formulas.
+
+use super::{Formula, Output, Path};
+use crate::functions::markers::END_OF_KEYS;
+use crate::functions::typed::Typed;
+use crate::functions::{Functions, operators};
+use crate::problem::{Planned, Position, refuse};
+use crate::row::types;
+use arrow::datatypes::{DataType, Field, Schema};
+use datafusion_common::{Column, ScalarValue};
+use datafusion_expr::{Between, Case, Expr, Operator};
+use std::sync::Arc;
+
+/// Returns the place of a column in the rows, and its type.
+pub type FindColumn<'a> = dyn Fn(&Column) -> (usize, DataType) + 'a;
+
+/// Compiles one expression.
+pub struct Compiler<'a> {
+    functions: &'a Functions,
+    find_column: &'a FindColumn<'a>,
+    inputs: Vec<Path>,
+    fields: Vec<Field>,
+}
+
+impl<'a> Compiler<'a> {
+    pub fn new(functions: &'a Functions, find_column: &'a FindColumn<'a>) -> Self {
+        Compiler { functions, find_column, inputs: Vec::new(), fields: Vec::new() }
+    }
+
+    pub fn filter(mut self, expr: &Expr, text: String) -> Planned<Formula> {
+        let condition = operators::condition(self.compile(expr)?)
+            .map_err(|problem| problem.at(position_of(expr)))?;
+        Ok(self.into_formula(condition, text))
+    }
+
+    pub fn output(mut self, expr: &Expr, text: String) -> Planned<Output> {
+        if let Some((path, _)) = self.path(expr) {
+            return Ok(Output::Copy(path));
+        }
+
+        let typed = self.compile(expr)?;
+        if types::nearest(&typed.data_type).is_none() {
+            refuse!(near: "INTERVAL", "an INTERVAL can't be a column; add it to a time");
+        }
+        Ok(typed
+            .value()
+            .map_or_else(|| Output::Compute(self.into_formula(typed, text)), Output::Constant))
+    }
+
+    fn into_formula(self, typed: Typed, text: String) -> Formula {
+        Formula {
+            physical: typed.physical,
+            inputs: self.inputs,
+            schema: Arc::new(Schema::new(self.fields)),
+            text,
+        }
+    }
+
+    pub fn compile(&mut self, expr: &Expr) -> Planned<Typed> {
+        let Some((path, data_type)) = self.path(expr) else {
+            return self.operation(expr).map_err(|problem| problem.at(position_of(expr)));
+        };
+
+        let index =
+            self.inputs.iter().position(|known| *known == path).unwrap_or(self.inputs.len());
+        if index == self.inputs.len() {
+            self.inputs.push(path);
+            self.fields.push(types::column(&index.to_string(), data_type.clone()));
+        }
+        Ok(Typed::column(index, data_type))
+    }
+
+    /// Recognises a column or a field of one, which is read from the row without building an array of the whole.
+    fn path(&self, expr: &Expr) -> Option<(Path, DataType)> {
+        match expr {
+            Expr::Column(column) => {
+                let (column, data_type) = (self.find_column)(column);
+                Some((Path { column, fields: Vec::new() }, data_type))
+            }
+            Expr::ScalarFunction(call) if call.name() == "field" => {
+                let (mut path, DataType::Struct(fields)) = self.path(&call.args[0])? else {
+                    return None;
+                };
+                let (index, field) = fields.find(call.args[1].as_literal()?.try_as_str()??)?;
+                path.fields.push(index);
+                Some((path, field.data_type().clone()))
+            }
+            _ => None,
+        }
+    }
+
+    fn all<'e>(&mut self, exprs: impl IntoIterator<Item = &'e Expr>) -> Planned<Vec<Typed>> {
+        exprs.into_iter().map(|expr| self.compile(expr)).collect()
+    }
+
+    fn operation(&mut self, expr: &Expr) -> Planned<Typed> {
+        use operators::{binary, is, is_in, is_null, negate, not};
+
+        match expr {
+            Expr::Literal(value, _) => Ok(Typed::literal(value)),
+            Expr::BinaryExpr(operation) => binary(
+                self.compile(&operation.left)?,
+                operation.op,
+                self.compile(&operation.right)?,
+            ),
+            Expr::Negative(value) => negate(self.compile(value)?),
+            Expr::Not(value) => not(self.compile(value)?),
+            Expr::IsNull(value) => is_null(self.compile(value)?),
+            Expr::IsNotNull(value) => not(is_null(self.compile(value)?)?),
+            Expr::IsTrue(value) => is(self.compile(value)?, true),
+            Expr::IsFalse(value) => is(self.compile(value)?, false),
+            Expr::IsNotTrue(value) => not(is(self.compile(value)?, true)?),
+            Expr::IsNotFalse(value) => not(is(self.compile(value)?, false)?),
+            Expr::Cast(cast) if let Some(target) = types::nearest(cast.field.data_type()) => {
+                self.compile(&cast.expr)?.cast(&target)
+            }
+            Expr::Between(range) => self.between(range),
+            Expr::Case(case) => self.case(case),
+            Expr::InList(list) => {
+                let values = self.all(std::iter::once(&*list.expr).chain(&list.list))?;
+                let is_found = is_in(values, &Schema::new(self.fields.clone()))?;
+                if list.negated { not(is_found) } else { Ok(is_found) }
+            }
+            Expr::ScalarFunction(call) if call.name() == END_OF_KEYS => {
+                refuse!(near: "GROUP", "a selected column is not in GROUP BY; add it there, or use an aggregate")
+            }
+            Expr::ScalarFunction(call) if call.name().starts_with('$') => {
+                refuse!(
+                    "the start or end of a window needs a GROUP BY with that window, and the same arguments"
+                )
+            }
+            Expr::ScalarFunction(call) if let Some(bind) = self.functions.get(call.name()) => {
+                bind(self.all(&call.args)?)
+            }
+            Expr::AggregateFunction(call) => {
+                refuse!(near: call.func.name(), "an aggregate belongs into SELECT or HAVING, and not into another one; use a subquery")
+            }
+            Expr::WindowFunction(_) => {
+                refuse!(near: "OVER", "ROW_NUMBER belongs into SELECT; filter its result in an outer query")
+            }
+            _ => refuse!("this expression is not supported"),
+        }
+    }
+
+    fn between(&mut self, range: &Between) -> Planned<Typed> {
+        let value = self.compile(&range.expr)?;
+        let is_above = operators::binary(value.clone(), Operator::GtEq, self.compile(&range.low)?)?;
+        let is_below = operators::binary(value, Operator::LtEq, self.compile(&range.high)?)?;
+
+        let is_within = operators::binary(is_above, Operator::And, is_below)?;
+        if range.negated { operators::not(is_within) } else { Ok(is_within) }
+    }
+
+    fn case(&mut self, case: &Case) -> Planned<Typed> {
+        let mut conditions =
+            self.all(case.when_then_expr.iter().map(|(condition, _)| &**condition))?;
+        if let Some(subject) = &case.expr {
+            let subject = self.compile(subject)?;
+            conditions = conditions
+                .into_iter()
+                .map(|value| operators::binary(subject.clone(), Operator::Eq, value))
+                .collect::<Planned<_>>()?;
+        }
+
+        let null = Expr::Literal(ScalarValue::Null, None);
+        let results = case
+            .when_then_expr
+            .iter()
+            .map(|(_, result)| &**result)
+            .chain([case.else_expr.as_deref().unwrap_or(&null)]);
+        operators::case(conditions, self.all(results)?)
+    }
+}
+
+/// Returns the position of an expression's first column. Other nodes have lost theirs.
+pub fn position_of(expr: &Expr) -> Option<Position> {
+    let starts = expr
+        .column_refs()
+        .into_iter()
+        .filter_map(|column| column.spans.first())
+        .map(|span| span.start);
+    starts.min().map(|start| Position { line: start.line, column: start.column })
+}
+
+/// Lets the last output that reads a column take its value instead of a copy.
+pub fn move_last_uses(outputs: &mut [Output]) {
+    let mut read_later = Vec::new();
+    for output in outputs.iter_mut().rev() {
+        let Output::Copy(Path { column, fields }) = output else { continue };
+        let column = *column;
+        if fields.is_empty() && !read_later.contains(&column) {
+            *output = Output::Move(column);
+        }
+        read_later.push(column);
+    }
+}

@@ -1,0 +1,167 @@
+//! The program `tidegate-sql`. It is a job's program like any other, with the text of a script as its argument.
+
+use crate::answer::{Format, Printer};
+use crate::functions::Functions;
+use crate::job::Builder;
+use crate::parse::MAX_SCRIPT_BYTES;
+use crate::problem::Problem;
+use crate::script::{Reader, Script};
+use clap::Parser;
+use std::ffi::OsString;
+use std::io::{self, Read};
+use std::os::unix::process::CommandExt;
+use std::path::Path;
+use std::process::{Command, ExitCode};
+use tidegate::eprintln;
+use tidegate::prelude::*;
+
+/// The connectors' advice for programs in Rust, and that for a script.
+const ADVICE: [(&str, &str); 3] = [
+    ("set .on_error(DeadLetters::file(..))", "SET 'table.exec.on-error' = 'dead-letters'"),
+    (".header(false)", "'csv.header' = 'false'"),
+    (".overwrite(true)", "another 'path'"),
+];
+
+/// Runs Flink's SQL: prints the answer of a SELECT, or runs the INSERT statements of a script as one job
+#[derive(Parser)]
+#[command(name = "tidegate sql", bin_name = "tidegate sql", version, arg_required_else_help = true)]
+#[command(
+    after_help = "Example: tidegate sql \"SELECT carrier, count(*) FROM 'flights.csv' GROUP BY carrier\""
+)]
+struct Arguments {
+    /// Statements, a file that has them, or - for standard input
+    #[arg(value_name = "SQL")]
+    script: String,
+
+    /// The form in which the answer is printed
+    #[arg(long, value_enum, default_value = "table")]
+    format: Format,
+
+    /// Only check the script, and run nothing
+    #[arg(long, conflicts_with = "jobmanager")]
+    check: bool,
+
+    #[command(flatten, next_help_heading = "Options of the job")]
+    job: EnvArgs,
+}
+
+/// Runs the program with the arguments of this process.
+pub fn main() -> ExitCode {
+    // A script that starts with a comment is no option.
+    let is_script = |word: &str| word.starts_with("--") && word.contains('\n');
+    let words = Vec::from_iter(std::env::args_os().map(|word| match word.to_str() {
+        Some(text) if is_script(text) => format!(" {text}").into(),
+        _ => word,
+    }));
+
+    match run(Arguments::parse_from(&words), words) {
+        Ok(()) => ExitCode::SUCCESS,
+        Err(error) => {
+            eprintln!(
+                "error: {}",
+                ADVICE.iter().fold(error.to_string(), |text, (in_rust, in_sql)| text
+                    .replace(in_rust, in_sql))
+            );
+            ExitCode::FAILURE
+        }
+    }
+}
+
+fn run(arguments: Arguments, words: Vec<OsString>) -> Result {
+    let Arguments { script: argument, format, check, mut job } = arguments;
+    let text = read_script(&argument)?;
+    let script = Script::read(&text, Functions::built_in(), Vec::new())?;
+
+    let is_submitted = job.jobmanager.is_some();
+    let has_other_processes = is_submitted || job.workers.is_some();
+    if has_other_processes && let Some(option) = &script.literal_secret {
+        let message = format!(
+            "others could read '{}' in the job's arguments; write '${{VARIABLE}}' for the password, and export that",
+            option.name
+        );
+        return Err(Problem::new(message).at(option.position).into());
+    }
+    if has_other_processes && text != argument {
+        return Err(start_again(words, &argument, &text));
+    }
+
+    script.settings.complete(&mut job)?;
+    job.env.extend(script.variables.iter().cloned());
+    let env = StreamEnv::new(job);
+    let plan = script.plan(&if is_submitted {
+        Reader::Nobody("on a cluster, nobody would see the answer of a SELECT; write it to a table with INSERT INTO")
+    } else {
+        Reader::Terminal { has_checkpoints: env.settings().checkpoints.is_some() }
+    })?;
+    plan.warnings.iter().for_each(|warning| eprintln!("warning: {warning}"));
+
+    let first_target = plan.inserts.first().map(|(table, _)| table.name.clone());
+    let mut builder = Builder::new(&env, &script.settings, String::new());
+    if let Some(answer) = builder.add(plan, Default::default())? {
+        // A LIMIT must not end the input of other statements.
+        let printer =
+            Printer::new(&answer, format, first_target.is_none().then(|| builder.stop.clone()));
+        builder
+            .flow(answer.flow)
+            .global()
+            .operate("answer", printer)
+            .parallelism(1)
+            .sink("print", Print::new());
+    }
+
+    let name = script
+        .settings
+        .options
+        .text("pipeline.name")
+        .or(first_target)
+        .unwrap_or("query".to_owned());
+    if check {
+        env.graph(&name)?;
+        return Ok(tidegate::stdout::print(format_args!("the script is valid\n"))?);
+    }
+    env.execute(&name).map(drop)
+}
+
+fn read_script(argument: &str) -> Result<String> {
+    let is_one_word = !argument.is_empty()
+        && !argument
+            .contains(|character: char| character.is_whitespace() || "(;".contains(character));
+    if !is_one_word && !Path::new(argument).is_file() {
+        return Ok(argument.to_owned());
+    }
+
+    let failed = |reason: &dyn std::fmt::Display| {
+        Error::user(format_args!(
+            "could not read the script {argument}: {reason}; give a file with SQL, or a whole query in quotes"
+        ))
+    };
+    let input: Box<dyn Read> = match argument {
+        "-" => Box::new(io::stdin()),
+        path => Box::new(std::fs::File::open(path).map_err(|error| failed(&error))?),
+    };
+
+    let mut bytes = Vec::new();
+    input
+        .take(MAX_SCRIPT_BYTES as u64 + 1)
+        .read_to_end(&mut bytes)
+        .map_err(|error| failed(&error))?;
+    if bytes.len() > MAX_SCRIPT_BYTES {
+        return Err(failed(&"it is longer than 1 MB"));
+    }
+    String::from_utf8(bytes).map_err(|_| failed(&"it is not UTF-8 text"))
+}
+
+/// Replaces this process with one that has the text as its argument. Workers get the same, and the file may change meanwhile.
+fn start_again(mut words: Vec<OsString>, file: &str, text: &str) -> Error {
+    let index = (1..words.len()).find(|index| words[*index] == file).unwrap_or(1);
+    words[index] = format!("{text}\n").into();
+
+    match std::env::current_exe()
+        .map_or_else(|error| error, |program| Command::new(program).args(&words[1..]).exec())
+    {
+        error if error.kind() == io::ErrorKind::ArgumentListTooLong => Error::user(format_args!(
+            "could not pass {file} to other processes: Linux limits an argument to 128 KB; shorten the script"
+        )),
+        error => Error::user(format_args!("could not pass {file} to other processes: {error}")),
+    }
+}

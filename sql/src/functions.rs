@@ -1,0 +1,156 @@
+//! The functions that queries may call. Each has a case whose result was compared with Flink's.
+
+pub mod aggregates;
+mod choice;
+mod conversion;
+mod json;
+pub mod markers;
+mod nested;
+mod numbers;
+pub mod operators;
+mod patterns;
+mod text;
+pub mod time;
+mod time_patterns;
+pub mod typed;
+
+use crate::problem::{Planned, Problem, refuse};
+use crate::row::{Outcome, Value, types};
+use arrow::datatypes::DataType;
+use datafusion_expr::ScalarUDF;
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use typed::Typed;
+
+/// Checks the arguments of a call, and returns its expression.
+pub type Binder = Arc<dyn Fn(Vec<Typed>) -> Planned<Typed> + Send + Sync>;
+
+/// The forms `row.name`, `array[1]` and `LIKE` become calls of these.
+const UNLISTED: [&str; 3] = ["field", "item", "like"];
+
+#[derive(Clone, Default)]
+pub struct Functions(BTreeMap<String, Binder>);
+
+impl Functions {
+    pub fn built_in() -> Self {
+        let mut functions = Functions::default();
+        for register in [
+            choice::register,
+            conversion::register,
+            json::register,
+            markers::register,
+            nested::register,
+            numbers::register,
+            patterns::register,
+            text::register,
+            time::register,
+            time_patterns::register,
+        ] {
+            register(&mut functions);
+        }
+        functions
+    }
+
+    pub fn get(&self, name: &str) -> Option<&Binder> {
+        self.0.get(name)
+    }
+
+    /// Returns the names that a query may call, in lower case.
+    pub fn names(&self) -> Vec<String> {
+        let scalars = self
+            .0
+            .keys()
+            .map(String::as_str)
+            .filter(|name| !name.starts_with('$') && !UNLISTED.contains(name));
+        scalars
+            .chain(aggregates::ALL.map(|(name, _)| name))
+            .chain([markers::ROW_NUMBER])
+            .map(str::to_owned)
+            .collect()
+    }
+
+    /// Adds a function. A signature such as `substring|substr(text, integer, integer?)` has its names, and the kinds to which
+    /// its arguments are converted. `?` marks an optional one, and `..` one that may repeat.
+    pub fn add(
+        &mut self,
+        signature: &str,
+        bind: impl Fn(Vec<Typed>) -> Planned<Typed> + Clone + Send + Sync + 'static,
+    ) {
+        let (names, parameters) =
+            signature.trim_end_matches(')').split_once('(').expect("a signature has parentheses");
+
+        for name in names.split('|') {
+            let shown = name.to_uppercase();
+            let parameters = parameters.to_owned();
+            let bind = bind.clone();
+            let checked = move |arguments: Vec<Typed>| {
+                convert_arguments(&shown, &parameters, &arguments)
+                    .and_then(&bind)
+                    .map_err(|problem| problem.near(&shown))
+            };
+            self.0.insert(name.to_owned(), Arc::new(checked));
+        }
+    }
+
+    /// Adds a function of single values, whose result is `NULL` if an argument is.
+    fn add_strict(&mut self, signature: &str, result: DataType, compute: fn(&[Value]) -> Outcome) {
+        self.add(signature, move |arguments| Typed::strict(arguments, result.clone(), compute));
+    }
+
+    /// Adds a function of DataFusion that has Flink's meaning.
+    fn add_library(&mut self, signature: &str, result: DataType, function: fn() -> Arc<ScalarUDF>) {
+        self.add(signature, move |arguments| Typed::call(function(), arguments, result.clone()));
+    }
+}
+
+fn convert_arguments(function: &str, parameters: &str, arguments: &[Typed]) -> Planned<Vec<Typed>> {
+    let kinds: Vec<&str> = parameters.split_terminator(", ").collect();
+    let required = kinds.iter().filter(|kind| !kind.ends_with('?')).count();
+    let repeated = kinds.last().filter(|kind| kind.ends_with(".."));
+
+    let targets = arguments.iter().enumerate().map(|(index, argument)| {
+        let kind = kinds.get(index).or(repeated)?;
+        target_type(kind.trim_end_matches(['?', '.']), &argument.data_type)
+    });
+    let Some(targets) =
+        targets.collect::<Option<Vec<_>>>().filter(|targets| targets.len() >= required)
+    else {
+        let found =
+            Vec::from_iter(arguments.iter().map(|argument| types::name(&argument.data_type)))
+                .join(", ");
+        refuse!(
+            "{function} takes ({parameters}), not ({found}); change the arguments, or convert one with CAST"
+        );
+    };
+
+    arguments.iter().zip(&targets).map(|(argument, target)| argument.clone().cast(target)).collect()
+}
+
+fn target_type(kind: &str, found: &DataType) -> Option<DataType> {
+    let (fits, target) = match kind {
+        "text" => (*found == DataType::Utf8, DataType::Utf8),
+        "condition" => (*found == DataType::Boolean, DataType::Boolean),
+        "integer" => (found.is_integer(), DataType::Int64),
+        "double" => (found.is_numeric(), DataType::Float64),
+        "number" if found.is_null() => (true, DataType::Int64),
+        "number" => (found.is_numeric(), found.clone()),
+        "timestamp" => (
+            matches!(found, DataType::Timestamp(..) | DataType::Date32 | DataType::Utf8),
+            types::TIMESTAMP,
+        ),
+        "time" => (
+            matches!(found, DataType::Timestamp(..) | DataType::Date32 | DataType::Time32(_)),
+            found.clone(),
+        ),
+        "array" => (matches!(found, DataType::List(_)), found.clone()),
+        "value" => (!matches!(found, DataType::Interval(_)), found.clone()),
+        _ => (true, found.clone()),
+    };
+    (fits || found.is_null()).then_some(target)
+}
+
+/// Returns the value of an argument that is the same for all rows.
+fn constant(argument: &Typed, role: &str) -> Planned<Value> {
+    let value = argument.value().filter(|value| !value.is_null());
+    value.ok_or_else(|| Problem::new(format_args!("{role} must be a literal")))
+}

@@ -1,0 +1,78 @@
+//! The names and result types of aggregates. `operators::accumulator` computes them.
+
+use crate::problem::{Planned, refuse};
+use crate::row::decimal::{MAX_DIGITS, MIN_SCALE};
+use crate::row::types;
+use arrow::datatypes::DataType;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub enum Aggregate {
+    Count,
+    Sum,
+    Average,
+    Min,
+    Max,
+    First,
+    Last,
+    List,
+    Spread { is_sample: bool, is_root: bool },
+}
+
+pub const ALL: [(&str, Aggregate); 12] = [
+    ("count", Aggregate::Count),
+    ("sum", Aggregate::Sum),
+    ("avg", Aggregate::Average),
+    ("min", Aggregate::Min),
+    ("max", Aggregate::Max),
+    ("first_value", Aggregate::First),
+    ("last_value", Aggregate::Last),
+    ("listagg", Aggregate::List),
+    ("var_pop", Aggregate::Spread { is_sample: false, is_root: false }),
+    ("var_samp", Aggregate::Spread { is_sample: true, is_root: false }),
+    ("stddev_pop", Aggregate::Spread { is_sample: false, is_root: true }),
+    ("stddev_samp", Aggregate::Spread { is_sample: true, is_root: true }),
+];
+
+impl Aggregate {
+    pub fn named(name: &str) -> Option<Self> {
+        ALL.into_iter().find(|(known, _)| *known == name).map(|(_, aggregate)| aggregate)
+    }
+
+    pub fn name(self) -> &'static str {
+        ALL.into_iter().find(|(_, known)| *known == self).map_or("", |(name, _)| name)
+    }
+
+    /// Returns `true` if its result depends on the order of the rows, so that it can't take one back.
+    pub fn depends_on_order(self) -> bool {
+        matches!(self, Aggregate::First | Aggregate::Last | Aggregate::List)
+    }
+
+    pub fn result_type(self, arguments: &[DataType]) -> Planned<DataType> {
+        use Aggregate::*;
+        use DataType::{Decimal128, Float64, Int64, Null, Utf8};
+
+        Ok(match (self, arguments) {
+            (Count, [_]) | (Sum | Average, [Null]) => Int64,
+            (Min | Max | First | Last, [any]) => any.clone(),
+            (List, [Utf8] | [Utf8, Utf8]) => Utf8,
+            (Sum, [whole]) if whole.is_integer() => Int64,
+            (Sum, [Decimal128(_, scale)]) => Decimal128(MAX_DIGITS as u8, *scale),
+            (Average, [Decimal128(_, scale)]) => {
+                Decimal128(MAX_DIGITS as u8, (*scale).max(MIN_SCALE as i8))
+            }
+            (Sum | Average, [number]) if number.is_numeric() => number.clone(),
+            (Spread { .. }, [float]) if float.is_floating() => Float64,
+            _ => {
+                let expected = match self {
+                    Sum | Average => "a number",
+                    Spread { .. } => "a DOUBLE",
+                    List => "a text and a separator",
+                    _ => "one value",
+                };
+                let found = Vec::from_iter(arguments.iter().map(types::name)).join(", ");
+                let name = self.name().to_uppercase();
+                refuse!(near: &name, "{name} takes {expected}, not ({found}); change the arguments, or convert one with CAST")
+            }
+        })
+    }
+}

@@ -1,0 +1,218 @@
+//! Arithmetic, comparisons, logic and `CASE`. Operands are converted by Flink's rules, and an overflow is an error.
+
+use super::typed::Typed;
+use crate::problem::{Planned, Problem, refuse};
+use crate::row::decimal::{self, Digits, MIN_SCALE};
+use crate::row::{Float, Outcome, Value, types};
+use arrow::datatypes::{DataType, Schema, i256};
+use datafusion_common::ScalarValue;
+use datafusion_expr::Operator::{self, *};
+use datafusion_physical_expr::expressions::{self as physical, BinaryExpr, CaseExpr};
+use std::sync::Arc;
+
+pub fn binary(left: Typed, operator: Operator, right: Typed) -> Planned<Typed> {
+    match operator {
+        And | Or => native(&[condition(left)?, condition(right)?], operator, DataType::Boolean),
+        Plus | Minus | Multiply | Divide | Modulo => arithmetic(left, operator, right),
+        _ => native(&comparable(vec![left, right])?, operator, DataType::Boolean),
+    }
+}
+
+fn native(operands: &[Typed], operator: Operator, result: DataType) -> Planned<Typed> {
+    let operation =
+        BinaryExpr::new(operands[0].physical.clone(), operator, operands[1].physical.clone());
+    Typed::node(Arc::new(operation.with_fail_on_overflow(true)), operands, result)
+}
+
+pub fn condition(value: Typed) -> Planned<Typed> {
+    match &value.data_type {
+        DataType::Boolean | DataType::Null => value.cast(&DataType::Boolean),
+        other => {
+            refuse!("expected a condition, found {}; compare it with something", types::name(other))
+        }
+    }
+}
+
+/// Returns the type in which values meet. A literal text takes the type of a time beside it.
+pub fn common_type(values: &[Typed]) -> Planned<DataType> {
+    let has_time = values.iter().any(|value| value.data_type.is_temporal());
+    let has_decimal =
+        values.iter().any(|value| matches!(value.data_type, DataType::Decimal128(..)));
+
+    values.iter().try_fold(DataType::Null, |so_far, value| {
+        let next = match value.constant {
+            Some(ScalarValue::Utf8(_)) if has_time => DataType::Null,
+            _ if has_decimal => type_beside_decimal(value),
+            _ => value.data_type.clone(),
+        };
+        types::common(&so_far, &next).ok_or_else(|| {
+            Problem::new(format_args!(
+                "{} and {} can't be compared or mixed; convert one with CAST",
+                types::name(&so_far),
+                types::name(&next)
+            ))
+        })
+    })
+}
+
+/// Flink's small literals are `INT`s, and the scale of a result depends on their 10 digits.
+fn type_beside_decimal(value: &Typed) -> DataType {
+    match value.constant {
+        Some(ScalarValue::Int64(Some(number))) if i32::try_from(number).is_ok() => DataType::Int32,
+        _ => value.data_type.clone(),
+    }
+}
+
+pub fn unify(values: Vec<Typed>) -> Planned<Vec<Typed>> {
+    let common = common_type(&values)?;
+    values.into_iter().map(|value| value.cast(&common)).collect()
+}
+
+fn comparable(values: Vec<Typed>) -> Planned<Vec<Typed>> {
+    let prepare = |value: Typed| match value.data_type.clone() {
+        DataType::Null => value.cast(&DataType::Boolean),
+        // Arrow tells -0 from 0, and one NaN from another.
+        float if float.is_floating() => Typed::strict(vec![value], float, |values| {
+            Ok(Float(values[0].float()).canonical().into())
+        }),
+        _ => Ok(value),
+    };
+    unify(values)?.into_iter().map(prepare).collect()
+}
+
+fn arithmetic(left: Typed, operator: Operator, right: Typed) -> Planned<Typed> {
+    match (&left.data_type, operator, &right.data_type) {
+        (DataType::Interval(_), Plus, DataType::Timestamp(..) | DataType::Date32) => {
+            return arithmetic(right, Plus, left);
+        }
+        (DataType::Timestamp(..) | DataType::Date32, Plus | Minus, DataType::Interval(_)) => {
+            let has_hours = !matches!(right.constant, Some(ScalarValue::IntervalMonthDayNano(Some(span))) if span.nanoseconds == 0);
+            let result = if has_hours { types::TIMESTAMP } else { left.data_type.clone() };
+            return native(&[left.cast(&result)?, right], operator, result);
+        }
+        (one, _, other)
+            if [one, other].iter().all(|operand| operand.is_numeric() || operand.is_null()) => {}
+        (one, _, other) => {
+            let advice = if one.is_temporal() || other.is_temporal() {
+                "add an INTERVAL, or use TIMESTAMPADD or TIMESTAMPDIFF"
+            } else {
+                "convert text with CAST, or join texts with ||"
+            };
+            refuse!(
+                "{} {operator} {} is not defined; {advice}",
+                types::name(one),
+                types::name(other)
+            )
+        }
+    }
+
+    let operands = vec![left, right];
+    match common_type(&operands)? {
+        DataType::Null => Typed::of_value(Value::NULL, &DataType::Int64),
+        DataType::Decimal128(..) => exact(operands, operator),
+        result => native(&unify(operands)?, operator, result),
+    }
+}
+
+fn exact(operands: Vec<Typed>, operator: Operator) -> Planned<Typed> {
+    let [left, right] = [0, 1].map(|side| Digits::of(&type_beside_decimal(&operands[side])));
+    let scale = left.scale.max(right.scale);
+    let digits = match operator {
+        Multiply => Digits { whole: left.whole + right.whole + 1, scale: left.scale + right.scale },
+        Divide => Digits {
+            whole: left.whole + right.scale,
+            scale: MIN_SCALE.max(left.scale + right.whole + right.scale + 1),
+        },
+        Modulo => Digits { whole: left.whole.min(right.whole), scale },
+        _ => Digits { whole: left.whole.max(right.whole) + 1, scale },
+    };
+
+    let result = digits.to_type();
+    let scales = [left.scale, right.scale, Digits::of(&result).scale];
+    Typed::strict(operands, result.clone(), move |values| -> Outcome {
+        if matches!(operator, Divide | Modulo) && values[1].digits() == 0 {
+            return Err("division by zero".to_owned());
+        }
+        let digits =
+            compute_exactly(decimal::wide(&values[0]), operator, decimal::wide(&values[1]), scales);
+        decimal::fit(digits.and_then(i256::to_i128), &result)
+    })
+}
+
+fn compute_exactly(left: i256, operator: Operator, right: i256, scales: [i32; 3]) -> Option<i256> {
+    let [left_scale, right_scale, result_scale] = scales;
+    let scale = left_scale.max(right_scale);
+    let aligned = |combine: fn(i256, i256) -> Option<i256>| {
+        let result = combine(
+            decimal::shift(left, scale - left_scale)?,
+            decimal::shift(right, scale - right_scale)?,
+        )?;
+        decimal::shift(result, result_scale - scale)
+    };
+
+    match operator {
+        Multiply => {
+            decimal::shift(left.checked_mul(right)?, result_scale - left_scale - right_scale)
+        }
+        Divide => {
+            decimal::divide(decimal::shift(left, result_scale + right_scale - left_scale)?, right)
+        }
+        Modulo => aligned(i256::checked_rem),
+        Minus => aligned(i256::checked_sub),
+        _ => aligned(i256::checked_add),
+    }
+}
+
+pub fn negate(value: Typed) -> Planned<Typed> {
+    let data_type = value.data_type.clone();
+    if !data_type.is_numeric() && !data_type.is_null() {
+        refuse!("expected a number after the minus, found {}", types::name(&data_type));
+    }
+
+    Typed::strict(vec![value], data_type.clone(), move |values| match &values[0] {
+        Value::Float(number) => Ok((-number.0).into()),
+        exact => decimal::fit(Some(-exact.digits()), &data_type),
+    })
+}
+
+pub fn not(value: Typed) -> Planned<Typed> {
+    let value = condition(value)?;
+    Typed::node(physical::not(value.physical.clone())?, &[value], DataType::Boolean)
+}
+
+pub fn is_null(value: Typed) -> Planned<Typed> {
+    Typed::node(physical::is_null(value.physical.clone())?, &[value], DataType::Boolean)
+}
+
+/// Returns `value IS TRUE` or `value IS FALSE`.
+pub fn is(value: Typed, truth: bool) -> Planned<Typed> {
+    binary(condition(value)?, IsNotDistinctFrom, Typed::literal(&truth.into()))
+}
+
+/// Looks for the first value among the others. `inputs` has the columns that they read.
+pub fn is_in(values: Vec<Typed>, inputs: &Schema) -> Planned<Typed> {
+    let values = comparable(values)?;
+    let list = values[1..].iter().map(|item| item.physical.clone()).collect();
+    Typed::node(
+        physical::in_list(values[0].physical.clone(), list, &false, inputs)?,
+        &values,
+        DataType::Boolean,
+    )
+}
+
+/// Returns the result of the first condition that holds. There is one more result, for `ELSE`.
+pub fn case(conditions: Vec<Typed>, results: Vec<Typed>) -> Planned<Typed> {
+    let conditions: Vec<_> = conditions.into_iter().map(condition).collect::<Planned<_>>()?;
+    let results = unify(results)?;
+    let otherwise = results[conditions.len()].clone();
+    if conditions.is_empty() || otherwise.data_type.is_null() {
+        return Ok(otherwise);
+    }
+
+    let branches = conditions
+        .iter()
+        .zip(&results)
+        .map(|(condition, result)| (condition.physical.clone(), result.physical.clone()));
+    let case = CaseExpr::try_new(None, branches.collect(), Some(otherwise.physical))?;
+    Typed::node(Arc::new(case), &[conditions, results].concat(), otherwise.data_type)
+}

@@ -1,0 +1,165 @@
+//! Functions of text. Positions count characters, from 1.
+
+use super::Functions;
+use super::typed::Typed;
+use crate::row::{Outcome, Value, text, types};
+use arrow::datatypes::DataType::{Binary, Boolean, Int32, Utf8};
+use base64::prelude::{BASE64_STANDARD, Engine};
+use datafusion_functions::{string, unicode};
+
+const MAX_TEXT_BYTES: usize = 16_000_000;
+
+pub fn register(functions: &mut Functions) {
+    functions.add_library("upper(text)", Utf8, string::upper);
+    functions.add_library("lower(text)", Utf8, string::lower);
+    functions.add_library("trim|btrim(text, text?)", Utf8, string::btrim);
+    functions.add_library("ltrim(text, text?)", Utf8, string::ltrim);
+    functions.add_library("rtrim(text, text?)", Utf8, string::rtrim);
+    functions.add_library("startswith(text, text)", Boolean, string::starts_with);
+    functions.add_library("endswith(text, text)", Boolean, string::ends_with);
+    functions.add_library("char_length|character_length(text)", Int32, unicode::character_length);
+    functions.add_library("reverse(text)", Utf8, unicode::reverse);
+
+    functions.add_strict("concat(text..)", Utf8, |values| join("", values));
+    functions.add("concat_ws(text, text..)", |arguments| {
+        Typed::by_row(arguments, Utf8, |values| {
+            if values[0].is_null() { Ok(Value::Null) } else { join(values[0].text(), &values[1..]) }
+        })
+    });
+    functions.add_strict("repeat(text, integer)", Utf8, repeat);
+    functions.add_strict("replace(text, text, text)", Utf8, replace);
+    functions.add_strict("lpad(text, integer, text)", Utf8, |values| {
+        pad(values, |text, padding| padding + text)
+    });
+    functions.add_strict("rpad(text, integer, text)", Utf8, |values| {
+        pad(values, |text, padding| text.to_owned() + &padding)
+    });
+
+    functions.add_strict("substring|substr(text, integer, integer?)", Utf8, substring);
+    functions.add_strict("left(text, integer)", Utf8, |values| {
+        Ok(split_at(values[0].text(), values[1].int()).0.into())
+    });
+    functions.add_strict("right(text, integer)", Utf8, |values| {
+        let text = values[0].text();
+        Ok(split_at(text, length(text).saturating_sub(values[1].int())).1.into())
+    });
+    functions.add_strict("position|locate(text, text)", Int32, |values| {
+        Ok(position(&values[1], &values[0]))
+    });
+    functions.add_strict("instr(text, text)", Int32, |values| Ok(position(&values[0], &values[1])));
+    functions.add_strict("split_index(text, text, integer)", Utf8, split_index);
+    functions.add_strict("split(text, text)", types::array_of(Utf8), |values| {
+        let separator = values[1].text();
+        let parts = values[0]
+            .text()
+            .split(separator)
+            .filter(|part| !separator.is_empty() || !part.is_empty());
+        Ok(Value::list(parts.map(Value::from)))
+    });
+
+    functions.add_strict("md5(text)", Utf8, |values| {
+        Ok(hex(&<md5::Md5 as md5::Digest>::digest(values[0].bytes())))
+    });
+    functions.add_strict("sha256(text)", Utf8, |values| {
+        Ok(hex(&<sha2::Sha256 as sha2::Digest>::digest(values[0].bytes())))
+    });
+    functions.add_strict("to_base64(text)", Utf8, |values| {
+        check_length(values[0].bytes().len() / 3 * 4)?;
+        Ok(BASE64_STANDARD.encode(values[0].bytes()).into())
+    });
+    functions.add_strict("from_base64(text)", Utf8, |values| {
+        Ok(String::from_utf8_lossy(text::parse(values[0].text(), &Binary)?.bytes()).as_ref().into())
+    });
+}
+
+/// Refuses a result before its memory is taken.
+pub fn check_length(bytes: usize) -> Outcome<()> {
+    if bytes > MAX_TEXT_BYTES {
+        Err("the text would be longer than 16 MB".to_owned())
+    } else {
+        Ok(())
+    }
+}
+
+fn length(text: &str) -> i64 {
+    text.chars().count() as i64
+}
+
+fn split_at(text: &str, characters: i64) -> (&str, &str) {
+    let found = text.char_indices().nth(characters.max(0) as usize);
+    text.split_at(found.map_or(text.len(), |(offset, _)| offset))
+}
+
+fn hex(bytes: &[u8]) -> Value {
+    let digits = bytes
+        .iter()
+        .flat_map(|byte| [byte >> 4, byte & 15])
+        .filter_map(|digit| char::from_digit(digit.into(), 16));
+    String::from_iter(digits).into()
+}
+
+fn join(separator: &str, values: &[Value]) -> Outcome {
+    let parts = Vec::from_iter(values.iter().filter(|value| !value.is_null()).map(Value::text));
+    check_length(parts.iter().map(|part| part.len() + separator.len()).sum())?;
+    Ok(parts.join(separator).into())
+}
+
+fn repeat(values: &[Value]) -> Outcome {
+    let text = values[0].text();
+    let times = if text.is_empty() { 0 } else { values[1].int().max(0) as usize };
+    check_length(text.len().saturating_mul(times))?;
+    Ok(text.repeat(times).into())
+}
+
+fn replace(values: &[Value]) -> Outcome {
+    let [text, old, new] = [0, 1, 2].map(|index| values[index].text());
+    if new.len() > old.len() {
+        check_length(text.len() + text.matches(old).count() * (new.len() - old.len()))?;
+    }
+    Ok(text.replace(old, new).into())
+}
+
+fn pad(values: &[Value], combine: fn(&str, String) -> String) -> Outcome {
+    let wanted = values[1].int();
+    let filler = values[2].text();
+    if wanted < 0 || filler.is_empty() {
+        return Ok(Value::Null);
+    }
+
+    let (text, _) = split_at(values[0].text(), wanted);
+    let missing = (wanted - length(text)) as usize;
+    check_length((missing / length(filler) as usize).saturating_mul(filler.len()))?;
+    Ok(combine(text, filler.chars().cycle().take(missing).collect()).into())
+}
+
+/// The start 0 counts as 1, and a negative one from the end.
+fn substring(values: &[Value]) -> Outcome {
+    let text = values[0].text();
+    let count = values.get(2).map_or(i64::MAX, Value::int);
+    let skipped = match values[1].int() {
+        start @ ..0 => length(text) + start,
+        start => (start - 1).max(0),
+    };
+
+    Ok(match (skipped, count) {
+        (_, ..0) => Value::Null,
+        (..0, _) => "".into(),
+        _ => split_at(split_at(text, skipped).1, count).0.into(),
+    })
+}
+
+fn position(text: &Value, wanted: &Value) -> Value {
+    let text = text.text();
+    Value::Int(text.find(wanted.text()).map_or(0, |offset| length(&text[..offset]) + 1))
+}
+
+fn split_index(values: &[Value]) -> Outcome {
+    let [text, separator] = [0, 1].map(|index| values[index].text());
+    Ok(match usize::try_from(values[2].int()) {
+        Ok(index) if !text.is_empty() && separator.is_empty() => {
+            text.split(char::is_whitespace).nth(index).into()
+        }
+        Ok(index) if !text.is_empty() => text.split(separator).nth(index).into(),
+        _ => Value::Null,
+    })
+}

@@ -1,0 +1,175 @@
+//! Functions of the calendar and the clock.
+
+use super::typed::Typed;
+use super::{Functions, constant};
+use crate::problem::{Planned, Problem, refuse};
+use crate::row::time::{DAY_MILLIS, checked, floor, to_civil, to_millis};
+use crate::row::types::TIMESTAMP;
+use crate::row::{Outcome, Value};
+use arrow::datatypes::DataType;
+use jiff::Span;
+use jiff::civil::DateTime;
+use tidegate::operator::Clock;
+
+/// The functions whose result is another one each time.
+pub const CLOCKS: [&str; 5] =
+    ["proctime", "now", "current_timestamp", "localtimestamp", "current_date"];
+
+/// A name for `EXTRACT`, the function that is short for it, and its value.
+type Part = (&'static str, &'static str, fn(DateTime) -> i64);
+
+const PARTS: [Part; 12] = [
+    ("YEAR", "year", |time| time.year().into()),
+    ("QUARTER", "quarter", |time| (i64::from(time.month()) + 2) / 3),
+    ("MONTH", "month", |time| time.month().into()),
+    ("WEEK", "week", |time| time.date().iso_week_date().week().into()),
+    ("DAY", "dayofmonth", |time| time.day().into()),
+    ("DOY", "dayofyear", |time| time.day_of_year().into()),
+    ("DOW", "dayofweek", |time| time.weekday().to_sunday_one_offset().into()),
+    ("HOUR", "hour", |time| time.hour().into()),
+    ("MINUTE", "minute", |time| time.minute().into()),
+    ("SECOND", "second", |time| time.second().into()),
+    ("ISODOW", "", |time| time.weekday().to_monday_one_offset().into()),
+    ("EPOCH", "", |time| to_millis(time) / 1000),
+];
+
+#[derive(Clone, Copy)]
+enum Unit {
+    Millis(i64),
+    Months(i64),
+}
+
+const UNITS: [(&str, Unit); 8] = [
+    ("YEAR", Unit::Months(12)),
+    ("QUARTER", Unit::Months(3)),
+    ("MONTH", Unit::Months(1)),
+    ("WEEK", Unit::Millis(7 * DAY_MILLIS)),
+    ("DAY", Unit::Millis(DAY_MILLIS)),
+    ("HOUR", Unit::Millis(3_600_000)),
+    ("MINUTE", Unit::Millis(60_000)),
+    ("SECOND", Unit::Millis(1000)),
+];
+
+pub fn register(functions: &mut Functions) {
+    for clock in CLOCKS {
+        let result = if clock == "current_date" { DataType::Date32 } else { TIMESTAMP };
+        functions
+            .add_strict(&format!("{clock}()"), result, |_| Ok(Value::Time(Clock::System.now().0)));
+    }
+
+    functions.add("extract(text, time)", |arguments| {
+        extract(constant(&arguments[0], "the unit")?.text(), &arguments[1])
+    });
+    for (part, function, _) in PARTS.iter().filter(|(_, function, _)| !function.is_empty()) {
+        functions.add(&format!("{function}(time)"), move |arguments| extract(part, &arguments[0]));
+    }
+
+    functions.add("timestampadd(text, integer, time)", add);
+    functions.add("timestampdiff(text, timestamp, timestamp)", |arguments| {
+        let unit = Unit::of(&arguments[0])?;
+        Typed::strict(arguments, DataType::Int64, move |values| {
+            unit.between(values[1].int(), values[2].int()).map(Value::Int)
+        })
+    });
+    functions.add("to_timestamp_ltz(double, integer?)", from_number);
+}
+
+fn extract(name: &str, time: &Typed) -> Planned<Typed> {
+    let Some((.., part)) = PARTS.into_iter().find(|(known, ..)| known.eq_ignore_ascii_case(name))
+    else {
+        return Err(Problem::unknown("unit", name, PARTS.map(|(name, ..)| name)));
+    };
+    Typed::strict(vec![time.clone()], DataType::Int64, move |values| {
+        Ok(Value::Int(part(to_civil(values[0].int())?)))
+    })
+}
+
+fn add(arguments: Vec<Typed>) -> Planned<Typed> {
+    let unit = Unit::of(&arguments[0])?;
+    let result = match (&arguments[2].data_type, unit) {
+        (DataType::Time32(_), _) => refuse!("TIMESTAMPADD takes a DATE or a TIMESTAMP, not a TIME"),
+        (DataType::Date32, Unit::Months(_) | Unit::Millis(DAY_MILLIS..)) => DataType::Date32,
+        _ => TIMESTAMP,
+    };
+    Typed::strict(arguments, result, move |values| {
+        unit.add(values[2].int(), values[1].int()).map(Value::Time)
+    })
+}
+
+/// Returns `FLOOR(time TO unit)` or `CEIL(time TO unit)`.
+pub fn round(arguments: Vec<Typed>, is_upward: bool) -> Planned<Typed> {
+    let unit = Unit::of(&arguments[1])?;
+    let result = arguments[0].data_type.clone();
+    if is_upward && !matches!(unit, Unit::Millis(..=DAY_MILLIS)) {
+        refuse!("CEIL takes units up to DAY; use FLOOR, and add an INTERVAL");
+    }
+
+    Typed::strict(arguments, result, move |values| {
+        let time = values[0].int();
+        let start = unit.floor(time)?;
+        unit.add(start, (is_upward && start < time).into()).map(Value::Time)
+    })
+}
+
+fn from_number(arguments: Vec<Typed>) -> Planned<Typed> {
+    let factor = match arguments.get(1).map(Typed::value) {
+        None | Some(Some(Value::Int(3))) => 1.0,
+        Some(Some(Value::Int(0))) => 1000.0,
+        _ => refuse!("the precision of TO_TIMESTAMP_LTZ is 0 for seconds, or 3 for milliseconds"),
+    };
+    Typed::strict(arguments, TIMESTAMP, move |values| {
+        Ok(checked((values[0].float() * factor) as i64).ok().map(Value::Time).into())
+    })
+}
+
+impl Unit {
+    fn of(argument: &Typed) -> Planned<Self> {
+        let name = constant(argument, "the unit")?;
+        let found = UNITS.into_iter().find(|(known, _)| known.eq_ignore_ascii_case(name.text()));
+        found
+            .map(|(_, unit)| unit)
+            .ok_or_else(|| Problem::unknown("unit", name.text(), UNITS.map(|(name, _)| name)))
+    }
+
+    fn add(self, time: i64, count: i64) -> Outcome<i64> {
+        match self {
+            Unit::Millis(millis) => checked(time.saturating_add(count.saturating_mul(millis))),
+            Unit::Months(months) => {
+                let start = to_civil(time)?;
+                let sum = Span::new()
+                    .try_months(count.saturating_mul(months))
+                    .and_then(|span| start.checked_add(span));
+                checked(sum.map_or(i64::MAX, to_millis))
+            }
+        }
+    }
+
+    fn floor(self, time: i64) -> Outcome<i64> {
+        /// Flink's weeks begin on Sundays.
+        const FIRST_SUNDAY: i64 = 3 * DAY_MILLIS;
+
+        match self {
+            Unit::Millis(millis) => Ok(floor(time - FIRST_SUNDAY, millis) + FIRST_SUNDAY),
+            Unit::Months(months) => {
+                let time = to_civil(time)?;
+                let month = floor(i64::from(time.month()) - 1, months) + 1;
+                Ok(to_millis(jiff::civil::date(time.year(), month as i8, 1).into()))
+            }
+        }
+    }
+
+    /// Counts the whole units.
+    fn between(self, from: i64, to: i64) -> Outcome<i64> {
+        match self {
+            Unit::Millis(millis) => Ok((to - from) / millis),
+            Unit::Months(_) if to < from => Ok(-self.between(to, from)?),
+            Unit::Months(months) => {
+                let month_of = |time| {
+                    to_civil(time).map(|time| i64::from(time.year()) * 12 + i64::from(time.month()))
+                };
+                let begun = month_of(to)? - month_of(from)?;
+                Ok((begun - i64::from(Unit::Months(1).add(from, begun)? > to)) / months)
+            }
+        }
+    }
+}

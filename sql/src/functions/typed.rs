@@ -1,0 +1,267 @@
+//! An expression that DataFusion can evaluate, with the type that Flink would give it.
+
+use crate::problem::{Planned, refuse};
+use crate::row::arrays::{from_array, to_array};
+use crate::row::{Outcome, Value, cast, types};
+use arrow::array::{ArrayRef, RecordBatch, RecordBatchOptions};
+use arrow::datatypes::{DataType, Schema};
+use datafusion_common::config::ConfigOptions;
+use datafusion_common::{DataFusionError, ScalarValue};
+use datafusion_expr::{
+    ColumnarValue, ScalarFunctionArgs, ScalarUDF, ScalarUDFImpl, Signature, Volatility,
+};
+use datafusion_physical_expr::expressions::{CastExpr, Column, Literal};
+use datafusion_physical_expr::{PhysicalExpr, ScalarFunctionExpr};
+use std::hash::{Hash, Hasher};
+use std::sync::{Arc, LazyLock};
+
+/// Views, `COALESCE` and `BETWEEN` repeat their parts, so an expression can be far larger than its text.
+pub const MAX_OPERATIONS: usize = 5000;
+
+#[derive(Clone)]
+pub struct Typed {
+    pub physical: Arc<dyn PhysicalExpr>,
+    pub data_type: DataType,
+    pub constant: Option<ScalarValue>,
+    operations: usize,
+}
+
+impl Typed {
+    pub fn column(index: usize, data_type: DataType) -> Self {
+        Typed {
+            physical: Arc::new(Column::new(&index.to_string(), index)),
+            data_type,
+            constant: None,
+            operations: 0,
+        }
+    }
+
+    fn scalar(value: ScalarValue) -> Self {
+        Typed {
+            physical: Arc::new(Literal::new(value.clone())),
+            data_type: value.data_type(),
+            constant: Some(value),
+            operations: 0,
+        }
+    }
+
+    pub fn literal(value: &ScalarValue) -> Self {
+        Typed::scalar(match *value {
+            ScalarValue::UInt64(number) => ScalarValue::Decimal128(number.map(i128::from), 20, 0),
+            // Flink counts the zero of 0.908 as a digit.
+            ScalarValue::Decimal128(digits, precision, scale @ 0..38) => {
+                ScalarValue::Decimal128(digits, precision.max(scale as u8 + 1), scale)
+            }
+            _ => value.clone(),
+        })
+    }
+
+    pub fn of_value(value: &Value, data_type: &DataType) -> Planned<Self> {
+        Ok(Typed::scalar(ScalarValue::try_from_array(&to_array(&[value], data_type), 0)?))
+    }
+
+    /// Wraps an operation on `parts`. If they are constant, so is its result; one that fails is left to the rows that need it.
+    pub fn node(
+        physical: Arc<dyn PhysicalExpr>,
+        parts: &[Typed],
+        data_type: DataType,
+    ) -> Planned<Self> {
+        let operations = 1 + parts.iter().map(|part| part.operations).sum::<usize>();
+        if operations > MAX_OPERATIONS {
+            refuse!("the expression needs more than {MAX_OPERATIONS} operations; simplify it");
+        }
+
+        let is_constant = !parts.is_empty() && parts.iter().all(|part| part.constant.is_some());
+        if is_constant && let Ok(value) = evaluate_once(&*physical) {
+            return Ok(Typed::scalar(value));
+        }
+        Ok(Typed { physical, data_type, constant: None, operations })
+    }
+
+    pub fn call(
+        function: Arc<ScalarUDF>,
+        arguments: Vec<Typed>,
+        result: DataType,
+    ) -> Planned<Self> {
+        static OPTIONS: LazyLock<Arc<ConfigOptions>> = LazyLock::new(Arc::default);
+
+        let parts = arguments.iter().map(|argument| argument.physical.clone()).collect();
+        let field = types::column("result", result.clone()).into();
+        let call = ScalarFunctionExpr::new("call", function, parts, field, OPTIONS.clone());
+        Typed::node(Arc::new(call), &arguments, result)
+    }
+
+    /// Calls a function with the arrays of its arguments, and the number of rows.
+    pub fn by_batch(
+        arguments: Vec<Typed>,
+        result: DataType,
+        compute: impl Fn(&[ColumnarValue], usize) -> Outcome<ArrayRef> + Send + Sync + 'static,
+    ) -> Planned<Self> {
+        let kernel = Kernel {
+            signature: Signature::variadic_any(Volatility::Volatile),
+            result: result.clone(),
+            compute: Box::new(compute),
+        };
+        Typed::call(Arc::new(kernel.into()), arguments, result)
+    }
+
+    /// Calls a function for each row.
+    pub fn by_row(
+        arguments: Vec<Typed>,
+        result: DataType,
+        compute: impl Fn(&[Value]) -> Outcome + Send + Sync + 'static,
+    ) -> Planned<Self> {
+        let data_type = result.clone();
+        Typed::by_batch(arguments, result, move |columns, rows| {
+            each_row(columns, rows, &data_type, &compute)
+        })
+    }
+
+    /// Calls a function for each row in which no argument is `NULL`.
+    pub fn strict(
+        arguments: Vec<Typed>,
+        result: DataType,
+        compute: impl Fn(&[Value]) -> Outcome + Send + Sync + 'static,
+    ) -> Planned<Self> {
+        Typed::by_row(arguments, result, move |values| {
+            if values.iter().any(Value::is_null) { Ok(Value::Null) } else { compute(values) }
+        })
+    }
+
+    /// Returns the value of a constant.
+    pub fn value(&self) -> Option<Value> {
+        let constant = self
+            .constant
+            .as_ref()
+            .filter(|_| types::nearest(&self.data_type).as_ref() == Some(&self.data_type))?;
+        from_array(&constant.to_array().ok()?).pop()
+    }
+
+    pub fn cast(self, to: &DataType) -> Planned<Self> {
+        let from = self.data_type.clone();
+        if from == *to {
+            return Ok(self);
+        }
+        check_cast(&from, to)?;
+
+        if from.is_null() {
+            return Typed::of_value(Value::NULL, to);
+        }
+        // A wrong literal is a mistake in the query, not in a row.
+        if let Some(text @ Value::Text(_)) = self.value() {
+            return Typed::of_value(&cast::cast(&text, &from, to)?, to);
+        }
+        if from.is_integer() && matches!(to, DataType::Int64 | DataType::Float64) {
+            return Typed::node(
+                Arc::new(CastExpr::new(self.physical.clone(), to.clone(), None)),
+                &[self],
+                to.clone(),
+            );
+        }
+
+        let target = to.clone();
+        Typed::by_row(vec![self], to.clone(), move |values| cast::cast(&values[0], &from, &target))
+    }
+}
+
+pub fn check_cast(from: &DataType, to: &DataType) -> Planned {
+    if cast::is_possible(from, to) {
+        return Ok(());
+    }
+
+    let advice = match (from, to) {
+        (number, DataType::Timestamp(..)) if number.is_numeric() => {
+            "; use TO_TIMESTAMP_LTZ(milliseconds, 3)"
+        }
+        (DataType::Timestamp(..), number) if number.is_numeric() => {
+            "; use EXTRACT(EPOCH FROM time)"
+        }
+        _ => "",
+    };
+    refuse!("{} can't be cast to {}{advice}", types::name(from), types::name(to))
+}
+
+fn evaluate_once(constant: &dyn PhysicalExpr) -> Result<ScalarValue, DataFusionError> {
+    let one_row = RecordBatchOptions::new().with_row_count(Some(1));
+    let batch = RecordBatch::try_new_with_options(Arc::new(Schema::empty()), Vec::new(), &one_row)?;
+    ScalarValue::try_from_array(&constant.evaluate(&batch)?.into_array(1)?, 0)
+}
+
+pub fn to_arrays(columns: &[ColumnarValue], rows: usize) -> Outcome<Vec<ArrayRef>> {
+    columns
+        .iter()
+        .map(|column| column.to_array(rows).map_err(|error| error.message().into_owned()))
+        .collect()
+}
+
+fn each_row(
+    columns: &[ColumnarValue],
+    rows: usize,
+    result: &DataType,
+    compute: &dyn Fn(&[Value]) -> Outcome,
+) -> Outcome<ArrayRef> {
+    // A constant has a single value, which stays in `arguments`.
+    let mut columns =
+        Vec::from_iter(to_arrays(columns, 1)?.iter().map(|array| from_array(array).into_iter()));
+    let mut arguments = vec![Value::Null; columns.len()];
+    let mut results = Vec::with_capacity(rows);
+
+    for _ in 0..rows {
+        for (argument, column) in arguments.iter_mut().zip(&mut columns) {
+            if let Some(value) = column.next() {
+                *argument = value;
+            }
+        }
+        results.push(compute(&arguments)?);
+    }
+    Ok(to_array(&Vec::from_iter(&results), result))
+}
+
+type Compute = dyn Fn(&[ColumnarValue], usize) -> Outcome<ArrayRef> + Send + Sync;
+
+/// One call of a function of ours. It equals only itself.
+struct Kernel {
+    signature: Signature,
+    result: DataType,
+    compute: Box<Compute>,
+}
+
+impl ScalarUDFImpl for Kernel {
+    fn name(&self) -> &str {
+        "kernel"
+    }
+
+    fn signature(&self) -> &Signature {
+        &self.signature
+    }
+
+    fn return_type(&self, _: &[DataType]) -> Result<DataType, DataFusionError> {
+        Ok(self.result.clone())
+    }
+
+    fn invoke_with_args(&self, call: ScalarFunctionArgs) -> Result<ColumnarValue, DataFusionError> {
+        (self.compute)(&call.args, call.number_rows)
+            .map(ColumnarValue::Array)
+            .map_err(DataFusionError::Execution)
+    }
+}
+
+impl std::fmt::Debug for Kernel {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str("Kernel")
+    }
+}
+
+impl PartialEq for Kernel {
+    fn eq(&self, other: &Self) -> bool {
+        std::ptr::eq(self, other)
+    }
+}
+
+impl Eq for Kernel {}
+
+impl Hash for Kernel {
+    fn hash<H: Hasher>(&self, state: &mut H) {
+        self.result.hash(state);
+    }
+}

@@ -1,0 +1,242 @@
+//! Adds the operators of a plan to a job.
+
+use crate::operators::aggregate::Aggregates;
+use crate::operators::calc::Calc;
+use crate::operators::rejects::Rejects;
+use crate::operators::stateful::{Logic, Stateful};
+use crate::operators::windows::{self, Shape, Window};
+use crate::plan::{Answer, Flow, Node, Plan, Scan};
+use crate::row::{RowChange, Value, types};
+use crate::settings::Settings;
+use crate::tables::source::{Reading, Stop};
+use crate::tables::{Rows, Table, watermarks};
+use std::collections::BTreeMap;
+use tidegate::graph::Identity;
+use tidegate::operator::Either;
+use tidegate::prelude::*;
+use tidegate::window::Windowed;
+use tidegate_connectors::dead_letters::{RejectedRow, RejectedRows};
+use tidegate_engine::graph::JobGraph;
+
+/// Returns some columns of a stream that a program has made a table.
+pub type ProgramTable = Box<dyn FnOnce(&[usize]) -> Rows>;
+
+pub struct Builder<'a> {
+    env: &'a StreamEnv,
+    settings: &'a Settings,
+    /// Keeps the uids of several scripts in one program apart.
+    prefix: String,
+    /// For each scan, one stream for each of its readers.
+    scans: Vec<Vec<Rows>>,
+    /// Ends the sources early.
+    pub stop: Stop,
+}
+
+impl<'a> Builder<'a> {
+    pub fn new(env: &'a StreamEnv, settings: &'a Settings, prefix: String) -> Self {
+        Builder { env, settings, prefix, scans: Vec::new(), stop: Stop::default() }
+    }
+
+    /// Adds the sources and all that is written to tables. Returns the `SELECT`, which the caller adds with [`Builder::flow`].
+    pub fn add(
+        &mut self,
+        plan: Plan,
+        mut streams: BTreeMap<String, ProgramTable>,
+    ) -> Result<Option<Answer>> {
+        for scan in plan.scans {
+            let stream = streams.remove(&scan.table.name);
+            let readers = self.scan(scan, stream)?;
+            self.scans.push(readers);
+        }
+        for (name, unused) in streams {
+            unused(&[]).sink(&format!("unused {name}"), BlackHole);
+        }
+
+        for (table, answer) in plan.inserts {
+            self.insert(&table, answer)?;
+        }
+        Ok(plan.select)
+    }
+
+    fn scan(&self, scan: Scan, stream: Option<ProgramTable>) -> Result<Vec<Rows>> {
+        let Scan { table, columns, calc, readers } = scan;
+        let uid = format!("from {}", table.name);
+        let reading = Reading {
+            env: self.env,
+            table: &table,
+            columns: &columns,
+            on_error: self.settings.on_error(),
+            stop: self.stop.clone(),
+        };
+        let mut rows = match stream {
+            Some(stream) => stream(&columns),
+            None => self.named(reading.start()?, &uid),
+        };
+
+        if let Some(mut calc) = calc {
+            calc.keeps_origins = true;
+            rows = self.calc(rows, calc, &uid);
+        }
+        if let Some(delay) = table.watermark_delay {
+            rows =
+                watermarks::assign(rows, delay, table.idle_timeout.or(self.settings.idle_timeout));
+            rows = self.named(rows, &format!("watermarks of {}", table.name));
+        }
+
+        let mut forks = Vec::new();
+        for _ in 1..readers {
+            let (fork, rest) = rows.fork();
+            forks.push(fork);
+            rows = rest;
+        }
+        forks.push(rows);
+        Ok(forks)
+    }
+
+    fn insert(&mut self, table: &Table, answer: Answer) -> Result {
+        let keys = answer.flow.calc.keys;
+        let mut rows = self.flow(answer.flow);
+        if keys > 0 && !answer.changes {
+            // Two subtasks must not write one key. The changes of a key come from one already.
+            rows = rows
+                .key_by(key_of(keys))
+                .operate("keys", Identity)
+                .map(|keyed| keyed.value)
+                .boxed();
+        }
+
+        let name = format!("into {}", table.name);
+        table.write(rows, keys, self.env)?.name(&name).uid(&format!("{}{name}", self.prefix));
+        Ok(())
+    }
+
+    pub fn flow(&mut self, Flow { uid, node, calc }: Flow) -> Rows {
+        let rows = match *node {
+            Node::Scan(index) => {
+                let rows = self.scans[index].pop().expect("the plan has counted the readers");
+                return self.calc(rows, calc, &format!("{uid}#{}", self.scans[index].len() + 1));
+            }
+            Node::WindowAggregate(input, window, aggregates) => {
+                let rows = self.window_aggregate(input, window, aggregates, &uid);
+                return self.calc(rows, calc, &uid);
+            }
+            Node::Values(rows) => self
+                .env
+                .source("values", Values::new(rows.into_iter().map(RowChange::insert)))
+                .boxed(),
+            Node::Union(flows) => flows
+                .into_iter()
+                .map(|flow| self.flow(flow))
+                .reduce(|one, other| one.union(other).boxed())
+                .expect("it has branches"),
+            Node::Windows(mut input, window) => {
+                input.calc.keeps_origins = true;
+                self.flow(input).operate("windows", window).boxed()
+            }
+            Node::Groups(input, step) => self.keyed(input, step),
+            Node::Top(input, step) => self.keyed(input, step),
+            Node::Latest(input, step) => self.keyed(input, step),
+            Node::Join(inputs, step) => self.joined(inputs, step),
+            Node::AsOf(inputs, step) => self.joined(inputs, step),
+            Node::Lookup(input, mut lookup) => {
+                let letters = self.letters_of(&mut lookup.rejects);
+                let rows = self.flow(input).operate("lookup", lookup).boxed();
+                self.write_letters(rows, letters)
+            }
+        };
+        self.calc(self.named(rows, &uid), calc, &uid)
+    }
+
+    fn named<T>(&self, stream: DataStream<T>, uid: &str) -> DataStream<T> {
+        stream.name(uid).uid(&format!("{}{uid}", self.prefix))
+    }
+
+    /// Its uid lists the columns, so that an edited query can't misread the rows that a checkpoint has caught in flight.
+    fn calc(&self, rows: Rows, mut calc: Calc, step: &str) -> Rows {
+        let columns = types::name(&arrow::datatypes::DataType::Struct(calc.columns.clone()));
+        let letters = self.letters_of(&mut calc.rejects);
+        let rows = rows
+            .operate(JobGraph::ROWS_KIND, calc)
+            .name("select")
+            .uid(&format!("{}{step} as {columns}", self.prefix));
+        self.write_letters(rows.boxed(), letters)
+    }
+
+    fn letters_of(&self, rejects: &mut Rejects) -> Option<SideOutput<RejectedRow>> {
+        rejects.output =
+            self.settings.dead_letters.is_some().then(|| SideOutput::new("dead letters"));
+        rejects.output.clone()
+    }
+
+    fn write_letters(&self, rows: Rows, letters: Option<SideOutput<RejectedRow>>) -> Rows {
+        let Some(letters) = letters else { return rows };
+        let (rows, rejected) = rows.side_output(&letters);
+        rejected.sink("bad rows", RejectedRows(self.settings.on_error()));
+        rows.boxed()
+    }
+
+    fn keyed<L: Logic<Input = RowChange>>(&mut self, input: Flow, step: Stateful<L>) -> Rows {
+        let key = key_of(input.calc.keys);
+        self.flow(input).key_by(key).operate("sql", step).boxed()
+    }
+
+    fn joined<L: Logic<Input = Either<RowChange, RowChange>>>(
+        &mut self,
+        inputs: [Flow; 2],
+        mut step: Stateful<L>,
+    ) -> Rows {
+        let key = key_of(inputs[0].calc.keys);
+        let [left, right] = inputs.map(|input| self.flow(input).key_by(key));
+        let letters = self.letters_of(&mut step.context.rejects);
+        self.write_letters(left.connect(right).operate("sql", step).boxed(), letters)
+    }
+
+    fn window_aggregate(
+        &mut self,
+        input: Flow,
+        window: Window,
+        aggregates: Aggregates,
+        uid: &str,
+    ) -> Rows {
+        let keys = input.calc.keys;
+        let rows = self.flow(input).key_by(key_of(keys));
+        let span = |millis: i64| Duration::from_millis(millis as u64);
+
+        let results = match window.shape {
+            Shape::Session { gap } => {
+                let sessions =
+                    if window.is_by_clock { Session::processing_time } else { Session::event_time };
+                rows.window(sessions(span(gap))).aggregate(aggregates).boxed()
+            }
+            Shape::Hop { step, size, offset } => {
+                let sliding =
+                    if window.is_by_clock { Sliding::processing_time } else { Sliding::event_time };
+                rows.window(sliding(span(size), span(step)).offset_ms(offset))
+                    .aggregate(aggregates)
+                    .boxed()
+            }
+            Shape::Cumulate { step, size, offset } => {
+                let cumulative = if window.is_by_clock {
+                    Cumulative::processing_time
+                } else {
+                    Cumulative::event_time
+                };
+                rows.window(cumulative(span(step), span(size)).offset_ms(offset))
+                    .aggregate(aggregates)
+                    .boxed()
+            }
+        };
+
+        let to_row = move |Windowed { key, window, value }: Windowed<Value, Vec<Value>>| {
+            let bounds = windows::bounds(window.start.0, window.end.0);
+            RowChange::insert(
+                key.key_columns(keys).iter().cloned().chain(value).chain(bounds).collect(),
+            )
+        };
+        self.named(results, uid).map(to_row).boxed()
+    }
+}
+
+fn key_of(columns: usize) -> impl Fn(&RowChange) -> Value + Copy + Send + Sync {
+    move |change| change.key(columns)
+}

@@ -1,0 +1,15 @@
+//! The operators of queries. A row may have more columns than an operator needs, after those that it does.
+
+pub mod accumulator;
+pub mod aggregate;
+pub mod as_of;
+pub mod calc;
+pub mod join;
+pub mod latest;
+pub mod lookup;
+pub mod pairing;
+pub mod rejects;
+pub mod slots;
+pub mod stateful;
+pub mod top;
+pub mod windows;

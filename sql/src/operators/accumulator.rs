@@ -1,0 +1,227 @@
+//! Computes one aggregate. Checkpoints contain its accumulator: add variants only at the end.
+
+use crate::functions::aggregates::Aggregate;
+use crate::row::decimal::{self, Digits};
+use crate::row::{Value, cast};
+use arrow::datatypes::{DataType, i256};
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
+use std::collections::btree_map::Entry;
+
+#[derive(Clone, Serialize, Deserialize)]
+pub enum Accumulator {
+    /// The query didn't have this aggregate for some of the rows. It stays so, and its result is `NULL`.
+    Absent,
+    Count(i64),
+    /// The sum has 128 bits, so that an overflow of its type doesn't depend on the order of rows.
+    Exact {
+        count: i64,
+        sum: i128,
+    },
+    /// Not even 128 bits were enough.
+    Overflow,
+    /// `squares` sums the squared distances from the mean.
+    Floats {
+        count: i64,
+        sum: f64,
+        squares: f64,
+    },
+    Single(Value),
+    Texts(Vec<Value>),
+    /// Each value with the number of its rows, so that the next one is known when the least or greatest leaves.
+    Sorted(BTreeMap<Value, i64>),
+    /// The same, with the aggregate of the values.
+    Distinct(Box<(BTreeMap<Value, i64>, Accumulator)>),
+}
+
+#[derive(Clone)]
+pub struct Call {
+    pub function: Aggregate,
+    /// The place of its argument; `None` for the 1 that stands for `*`.
+    pub column: Option<usize>,
+    pub argument_type: DataType,
+    pub result_type: DataType,
+    pub is_distinct: bool,
+    /// Rows may be taken back.
+    pub retracts: bool,
+    pub separator: Value,
+}
+
+impl Call {
+    pub fn create(&self) -> Accumulator {
+        let plain = match self.function {
+            Aggregate::Count => Accumulator::Count(0),
+            Aggregate::Min | Aggregate::Max if self.retracts => {
+                Accumulator::Sorted(BTreeMap::new())
+            }
+            Aggregate::Min | Aggregate::Max | Aggregate::First | Aggregate::Last => {
+                Accumulator::Single(Value::Null)
+            }
+            Aggregate::List => Accumulator::Texts(Vec::new()),
+            _ if self.argument_type.is_floating() => {
+                Accumulator::Floats { count: 0, sum: 0.0, squares: 0.0 }
+            }
+            _ => Accumulator::Exact { count: 0, sum: 0 },
+        };
+        if self.is_distinct {
+            Accumulator::Distinct(Box::new((BTreeMap::new(), plain)))
+        } else {
+            plain
+        }
+    }
+
+    /// Adds a value with the `weight` 1, or takes it back with -1.
+    #[inline]
+    pub fn add(&self, accumulator: &mut Accumulator, value: &Value, weight: i64) {
+        match accumulator {
+            _ if value.is_null() => {}
+            Accumulator::Absent | Accumulator::Overflow => {}
+            Accumulator::Count(count) => *count += weight,
+            Accumulator::Exact { .. } => {
+                add_exact(accumulator, weight, value.digits() * i128::from(weight))
+            }
+            Accumulator::Floats { .. } => {
+                add_floats(accumulator, weight, value.float() * weight as f64, 0.0)
+            }
+            Accumulator::Single(known) => {
+                let replaces = match self.function {
+                    Aggregate::Min => value < known,
+                    Aggregate::Max => value > known,
+                    other => other == Aggregate::Last,
+                };
+                if replaces || known.is_null() {
+                    *known = value.clone();
+                }
+            }
+            Accumulator::Texts(texts) => texts.push(value.clone()),
+            Accumulator::Sorted(counts) => _ = tally(counts, value, weight),
+            Accumulator::Distinct(distinct) => {
+                let (counts, inner) = &mut **distinct;
+                if tally(counts, value, weight) {
+                    self.add(inner, value, weight.signum());
+                }
+            }
+        }
+    }
+
+    /// Adds the accumulator of later rows.
+    pub fn merge(&self, into: &mut Accumulator, other: &Accumulator) {
+        match (&mut *into, other) {
+            (Accumulator::Absent, _) => {}
+            (_, Accumulator::Absent | Accumulator::Overflow) => *into = other.clone(),
+            (_, Accumulator::Count(count)) => self.add(into, &Value::Int(1), *count),
+            (_, Accumulator::Exact { count, sum }) => add_exact(into, *count, *sum),
+            (_, Accumulator::Floats { count, sum, squares }) => {
+                add_floats(into, *count, *sum, *squares)
+            }
+            (_, Accumulator::Single(value)) => self.add(into, value, 1),
+            (_, Accumulator::Texts(texts)) => texts.iter().for_each(|text| self.add(into, text, 1)),
+            (_, Accumulator::Sorted(counts)) => {
+                counts.iter().for_each(|(value, count)| self.add(into, value, *count))
+            }
+            (_, Accumulator::Distinct(distinct)) => {
+                distinct.0.iter().for_each(|(value, count)| self.add(into, value, *count))
+            }
+        }
+    }
+
+    /// Returns the result. One that doesn't fit its type is a decimal, which the next `Calc` refuses.
+    #[inline]
+    pub fn result(&self, accumulator: &Accumulator) -> Value {
+        match accumulator {
+            Accumulator::Absent
+            | Accumulator::Exact { count: 0, .. }
+            | Accumulator::Floats { count: 0, .. } => Value::Null,
+            Accumulator::Count(count) => Value::Int(*count),
+            Accumulator::Exact { count, sum } => self.exact_result(*count, *sum),
+            Accumulator::Overflow => Value::decimal(i128::MAX),
+            Accumulator::Floats { count, sum, squares } => {
+                self.float_result(*count as f64, *sum, *squares)
+            }
+            Accumulator::Single(value) => value.clone(),
+            Accumulator::Texts(texts) => (!texts.is_empty())
+                .then(|| Vec::from_iter(texts.iter().map(Value::text)).join(self.separator.text()))
+                .into(),
+            Accumulator::Sorted(counts) if self.function == Aggregate::Min => {
+                counts.keys().next().cloned().into()
+            }
+            Accumulator::Sorted(counts) => counts.keys().next_back().cloned().into(),
+            Accumulator::Distinct(distinct) => self.result(&distinct.1),
+        }
+    }
+
+    fn exact_result(&self, count: i64, sum: i128) -> Value {
+        match (self.function, &self.result_type) {
+            (Aggregate::Sum, DataType::Decimal128(..)) => Value::decimal(sum),
+            (Aggregate::Sum, _) => {
+                i64::try_from(sum).map_or_else(|_| Value::decimal(sum), Value::Int)
+            }
+            (_, DataType::Decimal128(_, scale)) => {
+                let sum = decimal::shift(
+                    i256::from_i128(sum),
+                    i32::from(*scale) - Digits::of(&self.argument_type).scale,
+                );
+                Value::decimal(
+                    sum.and_then(|sum| decimal::divide(sum, count.into())?.to_i128())
+                        .unwrap_or(i128::MAX),
+                )
+            }
+            // As in Flink, the average of integers is one.
+            _ => Value::Int((sum / i128::from(count)) as i64),
+        }
+    }
+
+    fn float_result(&self, count: f64, sum: f64, squares: f64) -> Value {
+        let result = match self.function {
+            Aggregate::Spread { is_sample: true, .. } if count == 1.0 => return Value::Null,
+            Aggregate::Spread { is_sample, is_root } => {
+                let variance = squares.abs() / (count - f64::from(is_sample));
+                if is_root { variance.sqrt() } else { variance }
+            }
+            Aggregate::Average => sum / count,
+            _ => sum,
+        };
+        cast::cast(&result.into(), &DataType::Float64, &self.result_type).unwrap_or_default()
+    }
+}
+
+fn add_exact(accumulator: &mut Accumulator, more: i64, added: i128) {
+    let Accumulator::Exact { count, sum } = accumulator else { return };
+    *count += more;
+    match sum.checked_add(added) {
+        Some(total) => *sum = total,
+        None => *accumulator = Accumulator::Overflow,
+    }
+}
+
+/// Combines the squares by Chan's formula, which stays exact for numbers with a large mean, and also takes rows back.
+fn add_floats(accumulator: &mut Accumulator, more: i64, added: f64, more_squares: f64) {
+    let Accumulator::Floats { count, sum, squares } = accumulator else { return };
+    if *count + more == 0 {
+        // Rounding errors leave with the last row.
+        *accumulator = Accumulator::Floats { count: 0, sum: 0.0, squares: 0.0 };
+        return;
+    }
+
+    if *count != 0 && more != 0 {
+        let [old, new] = [*count as f64, more as f64];
+        *squares += (added / new - *sum / old).powi(2) * old * new / (old + new);
+    }
+    *count += more;
+    *sum += added;
+    *squares += more_squares;
+}
+
+/// Changes the count of a value. Returns `true` if the value has come or gone.
+fn tally(counts: &mut BTreeMap<Value, i64>, value: &Value, weight: i64) -> bool {
+    match counts.entry(value.clone()) {
+        Entry::Vacant(_) if weight < 0 => return false,
+        Entry::Vacant(entry) => _ = entry.insert(weight),
+        Entry::Occupied(entry) if entry.get() + weight <= 0 => _ = entry.remove(),
+        Entry::Occupied(entry) => {
+            *entry.into_mut() += weight;
+            return false;
+        }
+    }
+    true
+}

@@ -1,0 +1,355 @@
+//! The frame of all steps with keyed state: entries, their timers, late rows, the time to live and back pressure.
+
+use super::rejects::Rejects;
+use crate::row::{Row, RowChange, Value};
+use serde::{Deserialize, Serialize};
+use std::collections::VecDeque;
+use std::fmt;
+use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
+use tidegate::job::SubtaskStats;
+use tidegate::operator::{Clock, Keyed, Operator, Progress, Signal, StateParameters, StateVisitor};
+use tidegate::prelude::*;
+use tidegate_engine::hash::{KeyShare, key_hash};
+use tidegate_engine::operators::{Entry, Scheduled};
+use tidegate_engine::stage::EmitBudget;
+
+/// The interval at which entries are removed whose time to live is over.
+const SWEEP_INTERVAL: Duration = Duration::from_millis(250);
+
+/// The time at which a step emits. Times to live are in milliseconds.
+#[derive(Clone, Copy, PartialEq)]
+pub enum Timing {
+    /// With each row. Entries are due by the clock, when they expire.
+    AtOnce { time_to_live: Option<i64> },
+    /// At the time of its rows, which is the last of their window. Late rows are dropped.
+    PerWindow,
+    /// As the step decides from the times of its rows.
+    InEventTime { time_to_live: Option<i64> },
+    /// At the end of the input, as if that were one window.
+    AtEnd,
+}
+
+impl fmt::Display for Timing {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            Timing::AtOnce { .. } => "without a window",
+            Timing::PerWindow => "per window",
+            Timing::InEventTime { .. } => "in event time",
+            Timing::AtEnd => "of the whole input",
+        })
+    }
+}
+
+/// The work of one kind of step, on the entry of one key.
+pub trait Logic: Clone + Send + 'static {
+    type Input: Send + 'static;
+    type Content: StateValue + Send;
+
+    fn add(
+        &self,
+        key: &Value,
+        entry: &mut Timed<Self::Content>,
+        input: Self::Input,
+        context: &mut Context,
+    ) -> Result;
+
+    /// Handles an entry that is due, and removes it or sets a later time.
+    fn fire(&self, key: &Value, entry: &mut Timed<Self::Content>, context: &mut Context) -> Result;
+
+    /// Returns the result for an input without rows.
+    fn result_of_nothing(&self) -> Option<Row> {
+        None
+    }
+
+    fn state(&mut self, state: &mut StateVisitor<'_>) -> Result;
+}
+
+#[derive(Serialize, Deserialize)]
+pub struct Timed<T> {
+    pub due: Option<Timestamp>,
+    pub content: Option<T>,
+}
+
+impl<T> Default for Timed<T> {
+    fn default() -> Self {
+        Timed { due: None, content: None }
+    }
+}
+
+impl<T: StateValue> Entry for Timed<T> {
+    type Setting = ();
+
+    fn due(&self, (): ()) -> Option<Timestamp> {
+        self.due
+    }
+
+    fn is_empty(&self) -> bool {
+        self.content.is_none()
+    }
+}
+
+pub struct Context {
+    pub timing: Timing,
+    /// The time of the present row, by the step's clock.
+    pub time: Timestamp,
+    /// The time up to which entries are due.
+    pub reached: Timestamp,
+    /// The event time that results get.
+    pub stamp: Timestamp,
+    pub results: VecDeque<(Timestamp, RowChange)>,
+    pub rejects: Rejects,
+}
+
+impl Context {
+    pub fn emit(&mut self, change: RowChange) {
+        if change.before.is_some() || change.after.is_some() {
+            self.results.push_back((self.stamp, change));
+        }
+    }
+
+    pub fn emits_at_once(&self) -> bool {
+        matches!(self.timing, Timing::AtOnce { .. })
+    }
+
+    /// Returns the time until which a row of `time` is kept.
+    pub fn due(&self, time: Timestamp) -> Option<Timestamp> {
+        match self.timing {
+            Timing::AtOnce { time_to_live } | Timing::InEventTime { time_to_live } => {
+                time_to_live.map(|millis| Timestamp(time.0.saturating_add(millis)))
+            }
+            Timing::PerWindow | Timing::AtEnd => Some(time),
+        }
+    }
+
+    fn drain(&mut self, budget: &mut EmitBudget, out: &mut impl Collector<RowChange>) -> Result {
+        while !self.results.is_empty()
+            && budget.allows(out)
+            && let Some((at, change)) = self.results.pop_front()
+        {
+            out.collect(at, change)?;
+        }
+        Ok(())
+    }
+}
+
+pub struct Stateful<L: Logic> {
+    logic: L,
+    parameters: StateParameters,
+    entries: Scheduled<Value, Timed<L::Content>>,
+    pub context: Context,
+    /// Rows that wait until earlier results have left. One row of a join can have millions.
+    waiting: VecDeque<(Timestamp, Keyed<Value, L::Input>)>,
+    budget: EmitBudget,
+    /// The newest watermark. It applies once no row waits.
+    watermark: Timestamp,
+    /// This subtask would have the group of an aggregate without keys, and the input has not ended yet.
+    owes_result: bool,
+    clock: Clock,
+    now: Option<Timestamp>,
+    next_sweep: Timestamp,
+    stats: Arc<SubtaskStats>,
+}
+
+impl<L: Logic> Stateful<L> {
+    pub fn new(logic: L, timing: Timing, parameters: StateParameters) -> Self {
+        let never = Timestamp::MIN;
+        Stateful {
+            logic,
+            parameters,
+            entries: Scheduled::new(()),
+            context: Context {
+                timing,
+                time: never,
+                reached: never,
+                stamp: never,
+                results: VecDeque::new(),
+                rejects: Rejects::default(),
+            },
+            waiting: VecDeque::new(),
+            budget: EmitBudget::default(),
+            watermark: never,
+            owes_result: false,
+            clock: Clock::System,
+            now: None,
+            next_sweep: never,
+            stats: Arc::default(),
+        }
+    }
+
+    fn add(&mut self, at: Timestamp, Keyed { hash, key, value }: Keyed<Value, L::Input>) -> Result {
+        let context = &mut self.context;
+        context.stamp = at;
+        context.time = match context.timing {
+            Timing::AtOnce { .. } => *self.now.get_or_insert_with(|| self.clock.now()),
+            Timing::PerWindow | Timing::InEventTime { .. } => at,
+            Timing::AtEnd => Timestamp::MAX,
+        };
+
+        if !context.emits_at_once() && context.time <= context.reached {
+            self.stats.late.fetch_add(1, Relaxed);
+            if context.timing == Timing::PerWindow {
+                return Ok(());
+            }
+        }
+        self.entries.change(hash, &key, |entry| self.logic.add(&key, entry, value, context))?
+    }
+
+    /// Emits results and takes the waiting rows, as far as there is room.
+    fn catch_up(&mut self, out: &mut impl Collector<RowChange>) -> Result {
+        self.context.drain(&mut self.budget, out)?;
+        while self.context.results.is_empty()
+            && let Some((at, row)) = self.waiting.pop_front()
+        {
+            self.add(at, row)?;
+            self.context.drain(&mut self.budget, out)?;
+        }
+        Ok(())
+    }
+
+    fn fire_until(
+        &mut self,
+        time: Timestamp,
+        out: &mut impl Collector<RowChange>,
+    ) -> Result<Progress> {
+        self.entries.watermark = time;
+        self.context.reached = time;
+
+        self.entries.visit_due(out, |key, entry, budget, out| {
+            // Later rows may have postponed the entry since its timer was set.
+            if let Some(due) = entry.due.filter(|due| *due <= time) {
+                self.context.stamp = if due == Timestamp::MAX { Timestamp::MIN } else { due };
+                self.logic.fire(key, entry, &mut self.context)?;
+            }
+            self.context.drain(budget, out)
+        })
+    }
+
+    fn is_behind(&self) -> bool {
+        !self.context.results.is_empty() || !self.waiting.is_empty()
+    }
+
+    fn expires(&self) -> bool {
+        matches!(self.context.timing, Timing::AtOnce { time_to_live: Some(_) })
+    }
+}
+
+impl<L: Logic> Clone for Stateful<L> {
+    fn clone(&self) -> Self {
+        let mut fresh =
+            Stateful::new(self.logic.clone(), self.context.timing, self.parameters.clone());
+        fresh.context.rejects = self.context.rejects.clone();
+        fresh
+    }
+}
+
+impl<L: Logic> Operator<Keyed<Value, L::Input>> for Stateful<L> {
+    type Out = RowChange;
+
+    fn open(&mut self, context: &mut OpenContext<'_>) -> Result {
+        let share = KeyShare {
+            me: context.subtask(),
+            parallelism: context.parallelism(),
+            max_parallelism: context.max_parallelism(),
+        };
+        self.owes_result = share.owns(key_hash(Value::NULL));
+        self.clock = context.clock();
+        self.stats = context.stats();
+        self.context.rejects.open(context);
+        Ok(())
+    }
+
+    fn process<C: Collector<RowChange>>(
+        &mut self,
+        at: Timestamp,
+        row: Keyed<Value, L::Input>,
+        out: &mut C,
+    ) -> Result {
+        if self.is_behind() {
+            self.waiting.push_back((at, row));
+            return Ok(());
+        }
+        self.add(at, row)?;
+        self.context.drain(&mut self.budget, out)
+    }
+
+    fn watermark<C: Collector<RowChange>>(
+        &mut self,
+        at: Timestamp,
+        out: &mut C,
+    ) -> Result<Progress> {
+        self.watermark = at;
+        self.resume(out)
+    }
+
+    fn resume<C: Collector<RowChange>>(&mut self, out: &mut C) -> Result<Progress> {
+        self.catch_up(out)?;
+        if self.is_behind() {
+            return Ok(Progress::Suspended);
+        }
+
+        if self.watermark == Timestamp::MAX
+            && std::mem::take(&mut self.owes_result)
+            && let Some(row) = self.logic.result_of_nothing()
+            && self.entries.get(key_hash(Value::NULL), Value::NULL)?.is_none()
+        {
+            out.collect(Timestamp::MIN, RowChange::insert(row))?;
+        }
+        if self.context.emits_at_once() {
+            return Ok(Progress::Forward);
+        }
+
+        let progress = self.fire_until(self.watermark, out)?;
+        Ok(if self.is_behind() { Progress::Suspended } else { progress })
+    }
+
+    /// No row may follow this signal, so all leave now, even without room.
+    fn idle<C: Collector<RowChange>>(&mut self, out: &mut C) -> Result {
+        while self.is_behind() {
+            self.budget = EmitBudget::default();
+            self.catch_up(out)?;
+        }
+        Ok(())
+    }
+
+    fn turn(&mut self, _: Timestamp) -> Option<Signal> {
+        self.now = None;
+        None
+    }
+
+    fn room(&self) -> bool {
+        !self.is_behind()
+    }
+
+    fn emitting(&self) -> bool {
+        self.is_behind()
+    }
+
+    fn next_timer(&self) -> Option<Timestamp> {
+        if self.is_behind() {
+            Some(Timestamp::MIN)
+        } else {
+            self.expires().then_some(self.next_sweep)
+        }
+    }
+
+    fn timer<C: Collector<RowChange>>(&mut self, now: Timestamp, out: &mut C) -> Result {
+        if self.is_behind() {
+            return self.catch_up(out);
+        }
+
+        let is_done = self.fire_until(now, out)? == Progress::Forward;
+        self.next_sweep = now + if is_done { SWEEP_INTERVAL } else { Duration::from_millis(1) };
+        Ok(())
+    }
+
+    fn state(&mut self, state: &mut StateVisitor<'_>) -> Result {
+        self.owes_result &= state.restored_watermark() != Some(Timestamp::MAX);
+        self.logic.state(state)?;
+        self.entries.state("entries", state)
+    }
+
+    fn state_parameters(&self) -> StateParameters {
+        self.parameters.clone()
+    }
+}

@@ -1,0 +1,142 @@
+//! Flink's tokens, its forms that `sqlparser` lacks, and the limits that keep parsing short.
+
+use super::nodes::{call, number, text};
+use super::{MAX_PARTS, expect, is_word, position, take, too_deep, types};
+use crate::problem::{Planned, Problem};
+use crate::row::types::name;
+use datafusion_sql::sqlparser::ast::{Expr, Value, visit_expressions};
+use datafusion_sql::sqlparser::dialect::Dialect;
+use datafusion_sql::sqlparser::parser::{IsOptional, Parser, ParserError};
+use datafusion_sql::sqlparser::tokenizer::Token;
+use std::cell::{Cell, OnceCell};
+use std::ops::ControlFlow;
+
+type Parsed = Result<Expr, ParserError>;
+
+#[derive(Debug)]
+pub struct Flink {
+    /// The parser tries alternatives at each level, which can take exponential time.
+    attempts_left: Cell<usize>,
+    problem: OnceCell<Problem>,
+}
+
+impl Flink {
+    pub fn new(tokens: usize) -> Self {
+        Flink { attempts_left: Cell::new(10_000 + 4 * tokens), problem: OnceCell::new() }
+    }
+
+    pub fn into_problem(self) -> Option<Problem> {
+        self.problem.into_inner()
+    }
+
+    /// Notes the problem, and returns the one error after which the parser tries nothing else.
+    fn stop(&self, problem: Problem) -> ParserError {
+        self.problem.get_or_init(|| problem);
+        self.attempts_left.set(0);
+        ParserError::RecursionLimitExceeded
+    }
+}
+
+impl Dialect for Flink {
+    fn is_delimited_identifier_start(&self, character: char) -> bool {
+        character == '`'
+    }
+
+    fn is_identifier_start(&self, character: char) -> bool {
+        character.is_alphabetic() || character == '_'
+    }
+
+    fn is_identifier_part(&self, character: char) -> bool {
+        character.is_alphanumeric() || matches!(character, '_' | '$')
+    }
+
+    fn supports_filter_during_aggregation(&self) -> bool {
+        true
+    }
+
+    fn supports_table_versioning(&self) -> bool {
+        true
+    }
+
+    fn supports_group_by_expr(&self) -> bool {
+        true
+    }
+
+    fn require_interval_qualifier(&self) -> bool {
+        true
+    }
+
+    fn parse_prefix(&self, parser: &mut Parser<'_>) -> Option<Parsed> {
+        let [first, second] = parser.peek_tokens_with_location();
+        let Some(attempts_left) = self.attempts_left.get().checked_sub(1) else {
+            return Some(Err(self.stop(too_deep().at(position(first.span)))));
+        };
+        self.attempts_left.set(attempts_left);
+
+        if second.token == Token::LParen
+            && let Some(function) = ["cast", "try_cast"].into_iter().find(|word| take(parser, word))
+        {
+            return Some(cast(parser, function).map_err(|problem| self.stop(problem)));
+        }
+        if is_word(&first.token, "MAP") && second.token == Token::LBracket {
+            return Some(Err(self.stop(types::no_maps().at(position(first.span)))));
+        }
+        if is_word(&first.token, "FROM") {
+            // The parser would take it for the name of a column.
+            return Some(parser.expected("an expression", first));
+        }
+        take(parser, "TABLE").then(|| table_argument(parser))
+    }
+
+    /// Counts the operators so far. The parser builds `a + a + ..` in a loop, so its limit on depth doesn't apply.
+    fn parse_infix(&self, parser: &mut Parser<'_>, left: &Expr, _precedence: u8) -> Option<Parsed> {
+        let mut operators = 1;
+        let _ = visit_expressions(left, |part| {
+            let is_operand = match part {
+                Expr::UnaryOp { expr, .. } => matches!(**expr, Expr::Value(_)),
+                _ => matches!(
+                    part,
+                    Expr::Identifier(_)
+                        | Expr::CompoundIdentifier(_)
+                        | Expr::Value(_)
+                        | Expr::Nested(_)
+                ),
+            };
+            operators += usize::from(!is_operand);
+            ControlFlow::<()>::Continue(())
+        });
+
+        (operators >= MAX_PARTS).then(|| {
+            let problem = Problem::new(format_args!("the expression has {MAX_PARTS} operators or more; shorten it, for example with IN (..)"));
+            Err(self.stop(problem.at(position(parser.peek_token().span))))
+        })
+    }
+}
+
+/// Reads `(value AS type)` as a call with the type's name and its length, so that types have one parser and one meaning.
+fn cast(parser: &mut Parser<'_>, function: &str) -> Planned<Expr> {
+    parser.expect_token(&Token::LParen)?;
+    let value = parser.parse_expr()?;
+    expect(parser, "AS")?;
+    let declared = types::parse(parser)?;
+    parser.expect_token(&Token::RParen)?;
+
+    let mut arguments = vec![value, text(&name(&declared.data_type))];
+    arguments.extend(declared.length.map(number));
+    arguments.extend(declared.is_padded.then(|| Expr::value(Value::Boolean(true))));
+    Ok(call(function, arguments))
+}
+
+/// Reads `bid PARTITION BY (a, b)`, the first argument of a window, as a tuple of all these names.
+fn table_argument(parser: &mut Parser<'_>) -> Parsed {
+    let mut names = vec![parser.parse_identifier()?];
+    if take(parser, "PARTITION BY") {
+        match parser.peek_token().token {
+            Token::LParen => {
+                names.extend(parser.parse_parenthesized_column_list(IsOptional::Mandatory, false)?)
+            }
+            _ => names.push(parser.parse_identifier()?),
+        }
+    }
+    Ok(Expr::Tuple(names.into_iter().map(Expr::Identifier).collect()))
+}

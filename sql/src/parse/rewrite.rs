@@ -1,0 +1,282 @@
+//! Prepares a query for DataFusion's planner, which lacks some of Flink's forms and silently ignores others.
+
+use super::nodes::{alias, arguments_of, call, name_of, values_of};
+use super::{MAX_PARTS, expressions, position, too_many_tables, windows};
+use crate::functions::markers::{AS_OF, END_OF_KEYS};
+use crate::problem::{Planned, Problem, refuse};
+use datafusion_sql::sqlparser::ast::{
+    BinaryOperator, Distinct, Expr, GroupByExpr, Ident, Join, JoinConstraint, JoinOperator,
+    LimitClause, ObjectName, Query, Select, SelectItem, SetExpr, SetOperator, Spanned, TableFactor,
+    TableVersion, VisitMut, VisitorMut,
+};
+use std::collections::{HashMap, HashSet};
+use std::ops::ControlFlow;
+
+/// Planning takes quadratic time in the number of columns.
+const MAX_COLUMNS: usize = 2000;
+
+#[derive(Default)]
+pub struct Rewrite {
+    functions: Vec<String>,
+    /// The number of tables and subqueries that each view stands for. It can double with each view.
+    sizes: HashMap<String, usize>,
+    /// The queries that are being visited, the innermost last.
+    levels: Vec<Level>,
+    unnamed_subqueries: usize,
+    /// The files that queries name instead of a table.
+    pub files: Vec<Ident>,
+}
+
+#[derive(Default)]
+struct Level {
+    size: usize,
+    /// The names of the next queries inside it, which are those of `WITH`. The first comes last.
+    names: Vec<String>,
+}
+
+impl Rewrite {
+    pub fn new(functions: Vec<String>) -> Self {
+        Rewrite { functions, ..Rewrite::default() }
+    }
+
+    /// Rewrites a query or an expression. Later queries may refer to it as `view`.
+    pub fn apply(&mut self, node: &mut impl VisitMut, view: Option<&str>) -> Planned {
+        self.levels = vec![Level { size: 0, names: view.into_iter().map(str::to_owned).collect() }];
+        node.visit(self).break_value().map_or(Ok(()), Err)
+    }
+
+    fn level(&mut self) -> &mut Level {
+        self.levels.last_mut().expect("the outermost level stays")
+    }
+
+    fn enter_query(&mut self, query: &mut Query) -> Planned {
+        if query.with.as_ref().is_some_and(|with| with.recursive) {
+            refuse!(near: "RECURSIVE", "RECURSIVE is not supported; write one JOIN for each level");
+        }
+        check_body(&query.body)?;
+
+        if let Some(fetch) = query
+            .fetch
+            .take_if(|fetch| fetch.quantity.is_some() && !fetch.percent && !fetch.with_ties)
+        {
+            let offset = match query.limit_clause.take() {
+                Some(LimitClause::LimitOffset { offset, .. }) => offset,
+                _ => None,
+            };
+            query.limit_clause = Some(LimitClause::LimitOffset {
+                limit: fetch.quantity,
+                offset,
+                limit_by: Vec::new(),
+            });
+        }
+        if query.fetch.is_some() {
+            refuse!(near: "FETCH", "this form of FETCH is not supported; write LIMIT and a number");
+        }
+
+        let named = query.with.iter().flat_map(|with| with.cte_tables.iter().rev());
+        self.levels.push(Level {
+            size: 1,
+            names: named.map(|table| table.alias.name.value.clone()).collect(),
+        });
+        Ok(())
+    }
+
+    fn leave_query(&mut self) -> Planned {
+        let size = self.levels.pop().map_or(0, |level| level.size);
+        if size > MAX_PARTS {
+            return Err(too_many_tables());
+        }
+
+        match self.level().names.pop() {
+            Some(name) => {
+                _ = self
+                    .sizes
+                    .entry(name)
+                    .and_modify(|known| *known = size.max(*known))
+                    .or_insert(size)
+            }
+            None => self.level().size += size,
+        }
+        Ok(())
+    }
+
+    fn relation(&mut self, relation: &mut TableFactor) -> Planned {
+        match relation {
+            TableFactor::TableFunction { expr: Expr::Function(function), alias } => {
+                *relation = windows::table(&function.name, arguments_of(function), alias.take())?;
+            }
+            TableFactor::Table { name, args: Some(list), alias, .. } => {
+                *relation = windows::table(name, &list.args, alias.take())?
+            }
+            TableFactor::Table { name, version: Some(_), .. } => {
+                refuse!(at: position(name.span()), "FOR SYSTEM_TIME AS OF belongs to the right table of a JOIN or LEFT JOIN with ON")
+            }
+            TableFactor::Table { name, sample: None, .. } => self.table(name)?,
+            TableFactor::Derived { lateral: false, sample: None, .. }
+            | TableFactor::NestedJoin { .. } => {}
+            other => {
+                refuse!(at: position(other.span()), "FROM takes tables, files, subqueries and windows; for UNNEST and the like, use .flat_map(..) in Rust")
+            }
+        }
+
+        // Without a qualifier, the planner takes a column in HAVING for the result that has the same name.
+        if let TableFactor::Derived { alias: missing @ None, .. } = relation {
+            self.unnamed_subqueries += 1;
+            *missing = Some(alias(Ident::new(format!("${}", self.unnamed_subqueries))));
+        }
+        Ok(())
+    }
+
+    fn table(&mut self, name: &ObjectName) -> Planned {
+        let (Some(table), 1) = (name.0[0].as_ident(), name.0.len()) else {
+            refuse!(at: position(name.span()), "unknown table {name}: there are no catalogs, and the name of a file needs quotes, as in FROM '{name}'");
+        };
+
+        if table.quote_style == Some('\'') {
+            self.files.push(table.clone());
+        }
+        let size = self.sizes.get(&table.value).copied().unwrap_or(1);
+        self.level().size += size;
+        Ok(())
+    }
+}
+
+fn flow(result: Planned) -> ControlFlow<Problem> {
+    result.map_or_else(ControlFlow::Break, ControlFlow::Continue)
+}
+
+impl VisitorMut for Rewrite {
+    type Break = Problem;
+
+    fn pre_visit_query(&mut self, query: &mut Query) -> ControlFlow<Problem> {
+        flow(self.enter_query(query))
+    }
+
+    fn post_visit_query(&mut self, _: &mut Query) -> ControlFlow<Problem> {
+        flow(self.leave_query())
+    }
+
+    fn pre_visit_select(&mut self, select: &mut Select) -> ControlFlow<Problem> {
+        flow(rewrite_select(select))
+    }
+
+    fn pre_visit_table_factor(&mut self, relation: &mut TableFactor) -> ControlFlow<Problem> {
+        flow(self.relation(relation))
+    }
+
+    fn post_visit_expr(&mut self, node: &mut Expr) -> ControlFlow<Problem> {
+        flow(expressions::rewrite(node, &self.functions))
+    }
+}
+
+fn check_body(body: &SetExpr) -> Planned {
+    match body {
+        SetExpr::SetOperation { op: SetOperator::Union, left, right, .. } => {
+            check_body(left).and_then(|()| check_body(right))
+        }
+        SetExpr::SetOperation { op, .. } => {
+            refuse!(near: &op.to_string(), "{op} is not supported; use a JOIN, or a LEFT JOIN with IS NULL")
+        }
+        SetExpr::Select(_) | SetExpr::Query(_) | SetExpr::Values(_) => Ok(()),
+        _ => refuse!("expected SELECT or VALUES"),
+    }
+}
+
+fn rewrite_select(select: &mut Select) -> Planned {
+    let place = position(select.select_token.0.span);
+    if matches!(select.distinct, Some(Distinct::On(_)))
+        || select.into.is_some()
+        || select.prewhere.is_some()
+    {
+        refuse!(at: place, "this form of SELECT is not supported; use ROW_NUMBER() for one row per key, and INSERT INTO to write");
+    }
+    if select.projection.len() > MAX_COLUMNS {
+        refuse!(at: place, "a SELECT has at most {MAX_COLUMNS} columns");
+    }
+
+    name_columns(select);
+    select.from.iter_mut().flat_map(|from| &mut from.joins).for_each(mark_version);
+
+    if let GroupByExpr::Expressions(keys, _) = &mut select.group_by
+        && !keys.is_empty()
+    {
+        *keys = std::mem::take(keys).into_iter().flat_map(windows::group_keys).collect();
+        keys.push(call(END_OF_KEYS, Vec::new()));
+    }
+    Ok(())
+}
+
+/// Names each result after the user's text. A name that is taken gets a number, as in Flink.
+fn name_columns(select: &mut Select) {
+    let relations = select.from.iter().flat_map(|from| {
+        std::iter::once(&from.relation).chain(from.joins.iter().map(|join| &join.relation))
+    });
+    let tables: Vec<&Ident> = relations.filter_map(name_of_relation).collect();
+    let mut taken = HashSet::new();
+
+    for item in &mut select.projection {
+        let (expr, name, is_column) = match &*item {
+            SelectItem::ExprWithAlias { expr, alias } => (expr, alias.value.clone(), false),
+            SelectItem::UnnamedExpr(expr @ Expr::Identifier(name)) => {
+                (expr, name.value.clone(), true)
+            }
+            SelectItem::UnnamedExpr(expr @ Expr::CompoundIdentifier(path)) => {
+                let is_column =
+                    path.len() == 2 && tables.iter().any(|table| table.value == path[0].value);
+                (expr, path[path.len() - 1].value.clone(), is_column)
+            }
+            SelectItem::UnnamedExpr(expr) => (expr, title(expr), false),
+            _ => continue,
+        };
+
+        let mut candidates = std::iter::once(name.clone())
+            .chain((0_usize..).map(|number| format!("{name}{number}")));
+        let unique =
+            candidates.find(|candidate| taken.insert(candidate.clone())).unwrap_or_default();
+        if !is_column || unique != name {
+            *item = SelectItem::ExprWithAlias { expr: expr.clone(), alias: Ident::new(unique) };
+        }
+    }
+}
+
+fn title(expr: &Expr) -> String {
+    match expr {
+        Expr::Function(function)
+            if name_of(function) == "cast"
+                && let [value, data_type, ..] = &values_of(arguments_of(function))[..] =>
+        {
+            format!("CAST({} AS {})", title(value), data_type.to_string().trim_matches('\''))
+        }
+        other => other.to_string(),
+    }
+}
+
+fn name_of_relation(relation: &TableFactor) -> Option<&Ident> {
+    match relation {
+        TableFactor::Table { alias: Some(alias), .. }
+        | TableFactor::Derived { alias: Some(alias), .. }
+        | TableFactor::TableFunction { alias: Some(alias), .. } => Some(&alias.name),
+        TableFactor::Table { name, .. } => name.0[0].as_ident(),
+        _ => None,
+    }
+}
+
+/// Moves `FOR SYSTEM_TIME AS OF` into the condition of its join, because the planner would drop it.
+fn mark_version(join: &mut Join) {
+    use JoinOperator::{Inner, Join, Left, LeftOuter};
+
+    if let Join(constraint) | Inner(constraint) | Left(constraint) | LeftOuter(constraint) =
+        &mut join.join_operator
+        && let JoinConstraint::On(condition) = constraint
+        && let TableFactor::Table { version, .. } = &mut join.relation
+        && let Some(TableVersion::ForSystemTimeAsOf(time)) = version
+    {
+        let marker = call(AS_OF, vec![time.clone()]);
+        *condition = Expr::BinaryOp {
+            left: condition.clone().into(),
+            op: BinaryOperator::And,
+            right: marker.into(),
+        };
+        *version = None;
+    }
+}

@@ -1,0 +1,147 @@
+//! Reads the name of a type.
+
+use super::dialect::Flink;
+use super::{MAX_DEPTH, position, take, too_deep};
+use crate::problem::{Planned, Problem, refuse};
+use crate::row::types::{TIME, TIMESTAMP, array_of, column};
+use arrow::datatypes::{DataType, Field};
+use datafusion_sql::sqlparser::parser::Parser;
+use datafusion_sql::sqlparser::tokenizer::Token;
+
+const NAMES: &str = "BOOLEAN TINYINT SMALLINT INT BIGINT FLOAT DOUBLE DECIMAL STRING VARCHAR BYTES DATE TIME TIMESTAMP ARRAY ROW";
+
+pub struct DeclaredType {
+    pub data_type: DataType,
+    /// The characters of a text, or the digits of a time's fraction. Only `CAST` applies it.
+    pub length: Option<u64>,
+    pub is_padded: bool,
+}
+
+pub fn type_named(name: &str) -> Planned<DataType> {
+    Ok(parse(&mut Parser::new(&Flink::new(0)).try_with_sql(name)?)?.data_type)
+}
+
+pub fn parse(parser: &mut Parser<'_>) -> Planned<DeclaredType> {
+    TypeParser { parser, has_closed_outer: false }.declared(0)
+}
+
+pub fn no_maps() -> Problem {
+    Problem::new("MAP is not supported; use ROW<..> for fixed keys, or STRING with JSON_VALUE")
+}
+
+struct TypeParser<'p, 'a> {
+    parser: &'p mut Parser<'a>,
+    /// `>>` is one token, and ends two types.
+    has_closed_outer: bool,
+}
+
+impl TypeParser<'_, '_> {
+    fn declared(&mut self, depth: usize) -> Planned<DeclaredType> {
+        let word = self.parser.parse_identifier()?;
+        let name = word.value.to_uppercase();
+        let declared = match &*name {
+            _ if depth > MAX_DEPTH => Err(too_deep()),
+            "ARRAY" | "ROW" => self.nested(&name, depth).map(|data_type| DeclaredType {
+                data_type,
+                length: None,
+                is_padded: false,
+            }),
+            _ => self.simple(&name),
+        };
+        declared.map_err(|problem| problem.at(position(word.span)))
+    }
+
+    fn simple(&mut self, name: &str) -> Planned<DeclaredType> {
+        let mut numbers = Vec::new();
+        if self.parser.consume_token(&Token::LParen) {
+            numbers = self.parser.parse_comma_separated(Parser::parse_literal_uint)?;
+            self.parser.expect_token(&Token::RParen)?;
+        }
+        for words in ["PRECISION", "WITHOUT TIME ZONE", "WITH LOCAL TIME ZONE"] {
+            take(self.parser, words);
+        }
+
+        let data_type = match name {
+            "BOOLEAN" => DataType::Boolean,
+            "TINYINT" => DataType::Int8,
+            "SMALLINT" => DataType::Int16,
+            "INT" | "INTEGER" => DataType::Int32,
+            "BIGINT" => DataType::Int64,
+            "FLOAT" | "REAL" => DataType::Float32,
+            "DOUBLE" => DataType::Float64,
+            "DECIMAL" | "DEC" | "NUMERIC" => decimal(&std::mem::take(&mut numbers))?,
+            "STRING" | "VARCHAR" | "CHAR" => DataType::Utf8,
+            "BYTES" | "VARBINARY" | "BINARY" => DataType::Binary,
+            "DATE" => DataType::Date32,
+            "TIME" => TIME,
+            "TIMESTAMP" | "TIMESTAMP_LTZ" => TIMESTAMP,
+            "MAP" | "MULTISET" => return Err(no_maps()),
+            _ => return Err(Problem::unknown("type", name, NAMES.split(' '))),
+        };
+
+        let default_length = match name {
+            "CHAR" => Some(1),
+            "TIME" => Some(0),
+            _ => None,
+        };
+        Ok(DeclaredType {
+            data_type,
+            length: numbers.first().copied().or(default_length),
+            is_padded: name == "CHAR",
+        })
+    }
+
+    fn nested(&mut self, name: &str, depth: usize) -> Planned<DataType> {
+        let has_parentheses = self.parser.consume_token(&Token::LParen);
+        if !has_parentheses {
+            self.parser.expect_token(&Token::Lt)?;
+        }
+
+        let data_type = if name == "ARRAY" {
+            array_of(self.part(depth)?)
+        } else {
+            DataType::Struct(self.fields(depth)?.into())
+        };
+
+        if has_parentheses {
+            self.parser.expect_token(&Token::RParen)?;
+        } else if self.has_closed_outer {
+            self.has_closed_outer = false;
+        } else if depth > 0 && self.parser.consume_token(&Token::ShiftRight) {
+            self.has_closed_outer = true;
+        } else {
+            self.parser.expect_token(&Token::Gt)?;
+        }
+        Ok(data_type)
+    }
+
+    fn fields(&mut self, depth: usize) -> Planned<Vec<Field>> {
+        let mut fields = Vec::new();
+        loop {
+            let name = self.parser.parse_identifier()?;
+            fields.push(column(&name.value, self.part(depth)?));
+            if self.has_closed_outer || !self.parser.consume_token(&Token::Comma) {
+                return Ok(fields);
+            }
+        }
+    }
+
+    fn part(&mut self, depth: usize) -> Planned<DataType> {
+        let part = self.declared(depth + 1)?;
+        if !self.has_closed_outer {
+            take(self.parser, "NOT NULL");
+        }
+        Ok(part.data_type)
+    }
+}
+
+fn decimal(numbers: &[u64]) -> Planned<DataType> {
+    let precision = numbers.first().copied().unwrap_or(10);
+    let scale = numbers.get(1).copied().unwrap_or(0);
+    if !(1..=38).contains(&precision) || scale > precision {
+        refuse!(
+            "invalid DECIMAL({precision}, {scale}): expected 1 to 38 digits, and at most as many after the point"
+        );
+    }
+    Ok(DataType::Decimal128(precision as u8, scale as i8))
+}

@@ -1,0 +1,88 @@
+//! The records of a query: rows of values, and their changes.
+//!
+//! Checkpoints contain these types. Values don't know their SQL type, which the plan has as one of Arrow's.
+
+pub mod arrays;
+pub mod cast;
+pub mod decimal;
+pub mod layout;
+mod read;
+pub mod text;
+pub mod time;
+pub mod types;
+mod value;
+mod write;
+
+pub use value::{Float, Value};
+
+use serde::{Deserialize, Serialize};
+use std::sync::Arc;
+use tidegate_engine::origin::KeptOrigin;
+
+/// The values of the columns that the rest of the query needs.
+pub type Row = Box<[Value]>;
+
+/// The result of work on one row, or the reason why that row is bad.
+pub type Outcome<T = Value> = Result<T, String>;
+
+/// An insertion, update or deletion. All streams of a query have this type, so that each operator is compiled once.
+#[derive(Clone, Default, Serialize, Deserialize)]
+pub struct RowChange {
+    pub before: Option<Row>,
+    pub after: Option<Row>,
+    /// Rows are gathered and forked, so each carries its origin, up to the first step with state.
+    #[serde(skip)]
+    pub origin: Option<Origin>,
+}
+
+impl RowChange {
+    pub fn new(before: Option<Row>, after: Option<Row>) -> Self {
+        RowChange { before, after, origin: None }
+    }
+
+    pub fn insert(row: Row) -> Self {
+        RowChange::new(None, Some(row))
+    }
+
+    pub fn delete(row: Row) -> Self {
+        RowChange::new(Some(row), None)
+    }
+
+    /// Returns the newest version of the row.
+    pub fn row(&self) -> &[Value] {
+        self.after.as_deref().or(self.before.as_deref()).unwrap_or_default()
+    }
+
+    /// Returns the versions of the row, each with Flink's sign for it.
+    pub fn versions(&self) -> impl Iterator<Item = (&'static str, &[Value])> {
+        let signs =
+            if self.before.is_some() && self.after.is_some() { ["-U", "+U"] } else { ["-D", "+I"] };
+        signs
+            .into_iter()
+            .zip([&self.before, &self.after])
+            .filter_map(|(sign, row)| Some((sign, row.as_deref()?)))
+    }
+
+    /// Returns the key of a row whose first `count` columns form it.
+    pub fn key(&self, count: usize) -> Value {
+        Value::key(&self.row()[..count])
+    }
+}
+
+/// The place at which a source has read a row.
+#[derive(Clone)]
+pub struct Origin {
+    pub input: Arc<KeptOrigin>,
+    pub position: [u64; 2],
+}
+
+impl Origin {
+    pub fn describe(&self) -> Option<String> {
+        match &*self.input {
+            KeptOrigin::Position(describe, ..) => {
+                Some(describe(self.position[0], self.position[1]))
+            }
+            other => other.describe(),
+        }
+    }
+}

@@ -1,0 +1,139 @@
+//! Values as Arrow's arrays, and back. Arrays exist only while an expression is computed.
+
+use super::Value;
+use super::time::DAY_MILLIS;
+use arrow::array::{
+    Array, ArrayRef, AsArray, BinaryArray, BooleanArray, ListArray, PrimitiveArray, StringArray,
+    StructArray, new_null_array,
+};
+use arrow::buffer::{NullBuffer, OffsetBuffer};
+use arrow::datatypes::*;
+use std::sync::Arc;
+
+pub fn to_array(values: &[&Value], data_type: &DataType) -> ArrayRef {
+    let present = || values.iter().map(|value| (!value.is_null()).then_some(*value));
+    match data_type {
+        DataType::Boolean => {
+            Arc::new(BooleanArray::from_iter(present().map(|value| value.map(Value::is_true))))
+        }
+        DataType::Utf8 => {
+            Arc::new(StringArray::from_iter(present().map(|value| value.map(Value::text))))
+        }
+        DataType::Binary => {
+            Arc::new(BinaryArray::from_iter(present().map(|value| value.map(Value::bytes))))
+        }
+        DataType::Int8 => numbers::<Int8Type>(values, data_type, |value| value.int() as i8),
+        DataType::Int16 => numbers::<Int16Type>(values, data_type, |value| value.int() as i16),
+        DataType::Int32 => numbers::<Int32Type>(values, data_type, |value| value.int() as i32),
+        DataType::Int64 => numbers::<Int64Type>(values, data_type, Value::int),
+        DataType::Float32 => {
+            numbers::<Float32Type>(values, data_type, |value| value.float() as f32)
+        }
+        DataType::Float64 => numbers::<Float64Type>(values, data_type, Value::float),
+        DataType::Decimal128(..) => numbers::<Decimal128Type>(values, data_type, Value::digits),
+        DataType::Date32 => numbers::<Date32Type>(values, data_type, |value| {
+            value.int().div_euclid(DAY_MILLIS) as i32
+        }),
+        DataType::Time32(_) => {
+            numbers::<Time32MillisecondType>(values, data_type, |value| value.int() as i32)
+        }
+        DataType::Timestamp(..) => {
+            numbers::<TimestampMillisecondType>(values, data_type, Value::int)
+        }
+        DataType::List(item) => {
+            let offsets =
+                OffsetBuffer::from_lengths(values.iter().map(|value| value.items().len()));
+            let items = Vec::from_iter(values.iter().flat_map(|value| value.items()));
+            Arc::new(ListArray::new(
+                item.clone(),
+                offsets,
+                to_array(&items, item.data_type()),
+                nulls(values),
+            ))
+        }
+        DataType::Struct(fields) => {
+            let columns = fields.iter().enumerate().map(|(index, field)| {
+                let parts =
+                    values.iter().map(|value| value.items().get(index).unwrap_or(Value::NULL));
+                to_array(&Vec::from_iter(parts), field.data_type())
+            });
+            Arc::new(StructArray::new(fields.clone(), columns.collect(), nulls(values)))
+        }
+        _ => new_null_array(data_type, values.len()),
+    }
+}
+
+fn nulls(values: &[&Value]) -> Option<NullBuffer> {
+    values
+        .iter()
+        .any(|value| value.is_null())
+        .then(|| values.iter().map(|value| !value.is_null()).collect())
+}
+
+fn numbers<T: ArrowPrimitiveType>(
+    values: &[&Value],
+    data_type: &DataType,
+    get: impl Fn(&Value) -> T::Native,
+) -> ArrayRef {
+    let numbers = Vec::from_iter(values.iter().map(|value| get(value)));
+    Arc::new(
+        PrimitiveArray::<T>::new(numbers.into(), nulls(values)).with_data_type(data_type.clone()),
+    )
+}
+
+pub fn from_array(array: &dyn Array) -> Vec<Value> {
+    match array.data_type() {
+        DataType::Boolean => {
+            array.as_boolean().iter().map(|value| value.map(Value::Bool).into()).collect()
+        }
+        DataType::Utf8 => texts(array.as_string()),
+        DataType::Binary => array.as_binary::<i32>().iter().map(Value::from).collect(),
+        DataType::Int8 => values::<Int8Type>(array, |number| Value::Int(number.into())),
+        DataType::Int16 => values::<Int16Type>(array, |number| Value::Int(number.into())),
+        DataType::Int32 => values::<Int32Type>(array, |number| Value::Int(number.into())),
+        DataType::Int64 => values::<Int64Type>(array, Value::Int),
+        DataType::Float32 => values::<Float32Type>(array, |number| f64::from(number).into()),
+        DataType::Float64 => values::<Float64Type>(array, Value::from),
+        DataType::Decimal128(..) => values::<Decimal128Type>(array, Value::decimal),
+        DataType::Date32 => {
+            values::<Date32Type>(array, |days| Value::Time(i64::from(days) * DAY_MILLIS))
+        }
+        DataType::Time32(_) => {
+            values::<Time32MillisecondType>(array, |millis| Value::Time(millis.into()))
+        }
+        DataType::Timestamp(..) => values::<TimestampMillisecondType>(array, Value::Time),
+        DataType::List(_) => array
+            .as_list::<i32>()
+            .iter()
+            .map(|items| items.map(|items| Value::list(from_array(&items))).into())
+            .collect(),
+        DataType::Struct(_) => {
+            let columns =
+                Vec::from_iter(array.as_struct().columns().iter().map(|column| from_array(column)));
+            let row =
+                |index: usize| Value::list(columns.iter().map(|column| column[index].clone()));
+            (0..array.len()).map(|index| array.is_valid(index).then(|| row(index)).into()).collect()
+        }
+        DataType::Null => vec![Value::Null; array.len()],
+        other => unreachable!("no expression has the type {other}"),
+    }
+}
+
+fn values<T: ArrowPrimitiveType>(
+    array: &dyn Array,
+    make: impl Fn(T::Native) -> Value,
+) -> Vec<Value> {
+    array.as_primitive::<T>().iter().map(|number| number.map_or(Value::Null, &make)).collect()
+}
+
+/// Neighbours often have the same text, such as their day, and then share it.
+fn texts(array: &StringArray) -> Vec<Value> {
+    let mut values: Vec<Value> = Vec::with_capacity(array.len());
+    for text in array {
+        values.push(match values.last() {
+            Some(Value::Text(last)) if text == Some(last) => Value::Text(last.clone()),
+            _ => text.into(),
+        });
+    }
+    values
+}

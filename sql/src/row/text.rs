@@ -1,0 +1,125 @@
+//! Values as text, and back.
+
+use super::decimal::{self, Digits};
+use super::time::{self, DAY_MILLIS};
+use super::{Outcome, Value, types};
+use arrow::datatypes::DataType;
+use base64::prelude::{BASE64_STANDARD, Engine};
+use std::fmt::{Debug, UpperExp};
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Style {
+    /// For answers and files: `true`, `70000000.0`, `2024-01-31 10:00:00`.
+    Output,
+    /// As Flink's `CAST` writes: `TRUE`, `7.0E7`, `2024-01-31 10:00:00.000`.
+    Cast,
+}
+
+pub fn show(value: &Value, data_type: &DataType, style: Style) -> String {
+    match (value, data_type) {
+        (Value::Null, _) => "NULL".to_owned(),
+        (Value::Bool(value), _) if style == Style::Cast => value.to_string().to_uppercase(),
+        (Value::Bool(value), _) => value.to_string(),
+        (Value::Int(number), _) => number.to_string(),
+        (Value::Float(number), DataType::Float32) => show_float(number.0 as f32, style),
+        (Value::Float(number), _) => show_float(number.0, style),
+        (Value::Decimal(digits), _) => decimal::show(**digits, Digits::of(data_type).scale),
+        (Value::Time(millis), _) => show_time(*millis, data_type, style),
+        (Value::Text(text), _) => text.to_string(),
+        (Value::Bytes(bytes), _) if style == Style::Cast => {
+            String::from_utf8_lossy(bytes).into_owned()
+        }
+        (Value::Bytes(bytes), _) => BASE64_STANDARD.encode(&**bytes),
+        (Value::List(items), DataType::Struct(fields)) => {
+            format!("({})", show_all(items, fields.iter().map(|field| field.data_type()), style))
+        }
+        (Value::List(items), DataType::List(item)) => {
+            format!("[{}]", show_all(items, std::iter::repeat(item.data_type()), style))
+        }
+        (Value::List(_), _) => unreachable!("only rows and arrays have items"),
+    }
+}
+
+pub fn show_all<'a>(
+    values: &[Value],
+    types: impl Iterator<Item = &'a DataType>,
+    style: Style,
+) -> String {
+    Vec::from_iter(values.iter().zip(types).map(|(value, data_type)| show(value, data_type, style)))
+        .join(", ")
+}
+
+/// Escapes the characters that would break a line, or command a terminal.
+pub fn printable(text: &str) -> String {
+    let mut shown = String::with_capacity(text.len());
+    for character in text.chars() {
+        if character.is_control() {
+            shown.extend(character.escape_debug())
+        } else {
+            shown.push(character)
+        }
+    }
+    shown
+}
+
+fn show_float<F: Copy + Debug + UpperExp + Into<f64>>(number: F, style: Style) -> String {
+    let size = number.into().abs();
+    if style == Style::Output || size == 0.0 || !size.is_finite() || (1e-3..1e7).contains(&size) {
+        return format!("{number:?}").replace("inf", "Infinity");
+    }
+
+    let text = format!("{number:E}");
+    if text.contains('.') { text } else { text.replace('E', ".0E") }
+}
+
+fn show_time(millis: i64, data_type: &DataType, style: Style) -> String {
+    let Ok(time) = time::to_civil(millis) else { return format!("{millis} ms") };
+    let places = if millis % 1000 == 0 { 0 } else { 3 };
+
+    match data_type {
+        DataType::Date32 => time.date().to_string(),
+        DataType::Time32(_) => format!("{:.places$}", time.time()),
+        _ if style == Style::Cast => format!("{} {:.3}", time.date(), time.time()),
+        _ => format!("{} {:.places$}", time.date(), time.time()),
+    }
+}
+
+pub fn parse(text: &str, data_type: &DataType) -> Outcome {
+    let word = text.trim_ascii();
+    let value = match data_type {
+        DataType::Utf8 => Some(text.into()),
+        DataType::Int64 if let Ok(number) = word.parse() => Some(Value::Int(number)),
+        DataType::Boolean => parse_bool(word).map(Value::Bool),
+        DataType::Float32 => word.parse::<f32>().ok().map(|number| f64::from(number).into()),
+        DataType::Float64 => word.parse::<f64>().ok().map(Value::from),
+        DataType::Timestamp(..) => time::parse(word).map(Value::Time),
+        DataType::Date32 => {
+            time::parse(word).map(|millis| Value::Time(time::floor(millis, DAY_MILLIS)))
+        }
+        DataType::Time32(_) => time::parse_time_of_day(word).map(Value::Time),
+        DataType::Binary => BASE64_STANDARD.decode(word).ok().map(|bytes| bytes[..].into()),
+        DataType::Decimal128(_, scale) => {
+            decimal::fit(decimal::parse(word, (*scale).into()), data_type).ok()
+        }
+        // Programs that know only floats write 7 as 7.0.
+        whole if whole.is_integer() => {
+            decimal::fit(word.strip_suffix(".0").unwrap_or(word).parse().ok(), whole).ok()
+        }
+        _ => None,
+    };
+    value.ok_or_else(|| {
+        format!(
+            "'{}' is not a valid {}",
+            format!("{text:.60}").escape_debug(),
+            types::name(data_type)
+        )
+    })
+}
+
+fn parse_bool(word: &str) -> Option<bool> {
+    match &*word.to_ascii_lowercase() {
+        "true" | "t" | "yes" | "y" | "1" => Some(true),
+        "false" | "f" | "no" | "n" | "0" => Some(false),
+        _ => None,
+    }
+}

@@ -1,0 +1,111 @@
+//! SQL's types as Arrow's: their names, and the type in which two of them meet.
+
+use super::decimal;
+use arrow::datatypes::DataType::{self, *};
+use arrow::datatypes::{Field, Fields, TimeUnit};
+
+pub const TIMESTAMP: DataType = Timestamp(TimeUnit::Millisecond, None);
+pub const TIME: DataType = Time32(TimeUnit::Millisecond);
+
+pub fn column(name: &str, data_type: DataType) -> Field {
+    Field::new(name, data_type, true)
+}
+
+pub fn array_of(item: DataType) -> DataType {
+    List(column("element", item).into())
+}
+
+/// Returns the name in SQL. Checkpoints contain it.
+pub fn name(data_type: &DataType) -> String {
+    let word = match data_type {
+        Null => "NULL",
+        Boolean => "BOOLEAN",
+        Int8 => "TINYINT",
+        Int16 => "SMALLINT",
+        Int32 => "INT",
+        Int64 => "BIGINT",
+        Float32 => "FLOAT",
+        Float64 => "DOUBLE",
+        Utf8 => "STRING",
+        Binary => "BYTES",
+        Date32 => "DATE",
+        Time32(_) => "TIME",
+        Timestamp(..) => "TIMESTAMP",
+        Interval(_) | Duration(_) => "INTERVAL",
+        Decimal128(precision, scale) => return format!("DECIMAL({precision}, {scale})"),
+        List(item) => return format!("ARRAY<{}>", name(item.data_type())),
+        Struct(fields) => {
+            let describe = |field: &Field| {
+                format!("`{}` {}", field.name().replace('`', "``"), name(field.data_type()))
+            };
+            return format!(
+                "ROW<{}>",
+                Vec::from_iter(fields.iter().map(|field| describe(field))).join(", ")
+            );
+        }
+        Map(..) => "MAP",
+        _ => "an unsupported type",
+    };
+    word.to_owned()
+}
+
+/// Returns the type in which SQL holds a column of a Parquet file or a field of a Rust type.
+pub fn nearest(foreign: &DataType) -> Option<DataType> {
+    Some(match foreign {
+        Null | Boolean | Int8 | Int16 | Int32 | Int64 | Float32 | Float64 | Decimal128(_, 0..) => {
+            foreign.clone()
+        }
+        UInt8 | UInt16 => Int32,
+        UInt32 | UInt64 => Int64,
+        Float16 => Float32,
+        Decimal32(precision, scale @ 0..) | Decimal64(precision, scale @ 0..) => {
+            Decimal128(*precision, *scale)
+        }
+        Utf8 | LargeUtf8 | Utf8View => Utf8,
+        Binary | LargeBinary | BinaryView | FixedSizeBinary(_) => Binary,
+        Date32 | Date64 => Date32,
+        Time32(_) | Time64(_) => TIME,
+        Timestamp(..) => TIMESTAMP,
+        List(item) | LargeList(item) => array_of(nearest(item.data_type())?),
+        Struct(fields) => {
+            Struct(fields.iter().map(|field| nearest_column(field)).collect::<Option<Fields>>()?)
+        }
+        _ => return None,
+    })
+}
+
+pub fn nearest_column(foreign: &Field) -> Option<Field> {
+    Some(column(foreign.name(), nearest(foreign.data_type())?))
+}
+
+/// Returns the type that holds the values of both, as Flink chooses it.
+pub fn common(one: &DataType, other: &DataType) -> Option<DataType> {
+    Some(match (one, other) {
+        _ if one == other => one.clone(),
+        (Null, known) | (known, Null) => known.clone(),
+        (Date32, Timestamp(..)) | (Timestamp(..), Date32) => TIMESTAMP,
+        (List(one), List(other)) => array_of(common(one.data_type(), other.data_type())?),
+        _ if !one.is_numeric() || !other.is_numeric() => return None,
+        (Float32, whole) | (whole, Float32) if whole.is_integer() => Float32,
+        _ if one.is_floating() || other.is_floating() => Float64,
+        _ if one.is_integer() && other.is_integer() => one.max(other).clone(),
+        _ => decimal::common(one, other),
+    })
+}
+
+/// Returns `true` if a value may be written to a column without `CAST`. A number that is too large is an error of its row.
+pub fn is_assignable(from: &DataType, to: &DataType) -> bool {
+    match (from, to) {
+        (Null, _) | (Date32, Timestamp(..)) => true,
+        (List(from), List(to)) => is_assignable(from.data_type(), to.data_type()),
+        (Struct(from), Struct(to)) => {
+            from.len() == to.len()
+                && from
+                    .iter()
+                    .zip(to)
+                    .all(|(from, to)| is_assignable(from.data_type(), to.data_type()))
+        }
+        _ if to.is_integer() => from.is_integer() || matches!(from, Decimal128(_, 0)),
+        _ => from == to || from.is_numeric() && to.is_numeric(),
+    }
+}

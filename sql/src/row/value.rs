@@ -1,0 +1,187 @@
+//! The value of one column. Its stored form and its hash must never change: add variants only at the end.
+
+use arcstr::ArcStr;
+use serde::{Deserialize, Serialize};
+use std::cmp::Ordering;
+use std::hash::{Hash, Hasher};
+use std::sync::Arc;
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub enum Value {
+    #[default]
+    Null,
+    Bool(bool),
+    Int(i64),
+    Float(Float),
+    /// The digits, without the point. The type has the scale.
+    Decimal(Box<i128>),
+    /// Milliseconds since 1970 in UTC. A `DATE` is at midnight, and a `TIME` on the first day.
+    Time(i64),
+    Text(ArcStr),
+    Bytes(Arc<Vec<u8>>),
+    /// An `ARRAY`, a `ROW`, or a key of several columns.
+    List(Arc<Vec<Value>>),
+}
+
+const _: () = assert!(size_of::<Value>() == 16);
+
+impl Value {
+    pub const NULL: &Value = &Value::Null;
+
+    pub fn decimal(digits: i128) -> Self {
+        Value::Decimal(Box::new(digits))
+    }
+
+    pub fn list(items: impl IntoIterator<Item = Value>) -> Self {
+        Value::List(Arc::new(items.into_iter().collect()))
+    }
+
+    /// Returns the key for some columns. A single column needs no allocation.
+    pub fn key(columns: &[Value]) -> Self {
+        match columns {
+            [] => Value::Null,
+            [single] => single.clone(),
+            several => Value::List(Arc::new(several.to_vec())),
+        }
+    }
+
+    /// Returns the `count` columns of which [`Value::key`] has made this value.
+    pub fn key_columns(&self, count: usize) -> &[Value] {
+        if count == 1 { std::slice::from_ref(self) } else { self.items() }
+    }
+
+    pub fn is_null(&self) -> bool {
+        matches!(self, Value::Null)
+    }
+}
+
+/// The plan has checked the types. So these return the content, and something empty for `NULL`.
+impl Value {
+    pub fn is_true(&self) -> bool {
+        matches!(self, Value::Bool(true))
+    }
+
+    pub fn int(&self) -> i64 {
+        match self {
+            Value::Int(number) | Value::Time(number) => *number,
+            _ => 0,
+        }
+    }
+
+    pub fn float(&self) -> f64 {
+        match self {
+            Value::Float(Float(number)) => *number,
+            _ => 0.0,
+        }
+    }
+
+    pub fn digits(&self) -> i128 {
+        match self {
+            Value::Decimal(digits) => **digits,
+            other => other.int().into(),
+        }
+    }
+
+    pub fn text(&self) -> &str {
+        match self {
+            Value::Text(text) => text,
+            _ => "",
+        }
+    }
+
+    pub fn bytes(&self) -> &[u8] {
+        match self {
+            Value::Bytes(bytes) => bytes,
+            other => other.text().as_bytes(),
+        }
+    }
+
+    pub fn items(&self) -> &[Value] {
+        match self {
+            Value::List(items) => items,
+            _ => &[],
+        }
+    }
+}
+
+impl Hash for Value {
+    fn hash<H: Hasher>(&self, state: &mut H) {
+        match self {
+            Value::Null => state.write_u64(u64::MAX),
+            Value::Bool(value) => state.write_u64(u64::from(*value)),
+            Value::Int(number) | Value::Time(number) => state.write_i64(*number),
+            Value::Float(number) => state.write_u64(number.canonical().to_bits()),
+            Value::Decimal(digits) => state.write_i128(**digits),
+            Value::Text(_) | Value::Bytes(_) => state.write(self.bytes()),
+            Value::List(items) => items.iter().for_each(|item| item.hash(state)),
+        }
+    }
+}
+
+impl From<f64> for Value {
+    fn from(number: f64) -> Self {
+        Value::Float(Float(number))
+    }
+}
+
+impl From<&str> for Value {
+    fn from(text: &str) -> Self {
+        Value::Text(text.into())
+    }
+}
+
+impl From<String> for Value {
+    fn from(text: String) -> Self {
+        Value::Text(text.into())
+    }
+}
+
+impl From<&[u8]> for Value {
+    fn from(bytes: &[u8]) -> Self {
+        Value::Bytes(Arc::new(bytes.to_vec()))
+    }
+}
+
+impl<T: Into<Value>> From<Option<T>> for Value {
+    fn from(value: Option<T>) -> Self {
+        value.map_or(Value::Null, Into::into)
+    }
+}
+
+/// A float with one zero and one NaN, which is the greatest number.
+#[derive(Clone, Copy, Debug, Deserialize)]
+#[serde(transparent)]
+pub struct Float(pub f64);
+
+impl Float {
+    pub fn canonical(self) -> f64 {
+        if self.0.is_nan() { f64::from_bits(0x7ff8 << 48) } else { self.0 + 0.0 }
+    }
+}
+
+impl Serialize for Float {
+    /// Equal keys must have equal bytes, because RocksDB finds them by those.
+    fn serialize<S: serde::Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        serializer.serialize_f64(self.canonical())
+    }
+}
+
+impl Ord for Float {
+    fn cmp(&self, other: &Self) -> Ordering {
+        self.canonical().total_cmp(&other.canonical())
+    }
+}
+
+impl PartialOrd for Float {
+    fn partial_cmp(&self, other: &Self) -> Option<Ordering> {
+        Some(self.cmp(other))
+    }
+}
+
+impl PartialEq for Float {
+    fn eq(&self, other: &Self) -> bool {
+        self.cmp(other).is_eq()
+    }
+}
+
+impl Eq for Float {}

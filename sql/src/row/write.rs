@@ -1,0 +1,78 @@
+//! Writes a row in any format, as a struct with the columns of its [`Layout`].
+
+use super::Value;
+use super::layout::{Column, Layout, Notation, Rules, TableRow};
+use super::text::{self, Style};
+use arrow::datatypes::DataType;
+use serde::ser::{Error, Serialize, SerializeStruct, Serializer};
+use serde_json::value::RawValue;
+use tidegate::prelude::Timestamp;
+
+impl Serialize for TableRow {
+    fn serialize<S: Serializer>(&self, output: S) -> Result<S::Ok, S::Error> {
+        write_fields(self.layout, &self.values, output)
+    }
+}
+
+fn write_fields<S: Serializer>(
+    layout: &Layout,
+    values: &[Value],
+    output: S,
+) -> Result<S::Ok, S::Error> {
+    let Layout { names, columns, rules, .. } = layout;
+    let mut fields = output.serialize_struct("Row", names.len())?;
+
+    for (name, column) in names.iter().zip(columns) {
+        let value = column.index.map_or(Value::NULL, |index| &values[index]);
+        fields.serialize_field(name, &Cell { value, column, rules })?;
+    }
+    fields.end()
+}
+
+struct Cell<'a> {
+    value: &'a Value,
+    column: &'a Column,
+    rules: &'a Rules,
+}
+
+impl Serialize for Cell<'_> {
+    fn serialize<S: Serializer>(&self, output: S) -> Result<S::Ok, S::Error> {
+        let Cell { value, column, rules } = *self;
+        let as_text = || text::show(value, &column.data_type, Style::Output);
+
+        match (value, &column.data_type, rules.notation) {
+            (Value::Null, ..) => rules.null_text.serialize(output),
+            (Value::Bool(value), ..) => output.serialize_bool(*value),
+            (Value::Int(number), ..) => output.serialize_i64(*number),
+            (Value::Text(text), ..) => output.serialize_str(text),
+            (Value::Time(_), _, Notation::Json) if rules.has_iso_times => {
+                output.serialize_str(&as_text().replace(' ', "T"))
+            }
+            (_, _, Notation::Csv) => output.serialize_str(&as_text()),
+            (Value::Float(number), _, Notation::Json) if !number.0.is_finite() => {
+                output.serialize_str(&as_text())
+            }
+            (Value::Float(number), DataType::Float32, _) => output.serialize_f32(number.0 as f32),
+            (Value::Float(number), ..) => output.serialize_f64(number.0),
+            (Value::Decimal(_), _, Notation::Json) => {
+                RawValue::from_string(as_text()).map_err(S::Error::custom)?.serialize(output)
+            }
+            // Formats with a schema recognise the type, and convert it to their unit.
+            (Value::Time(millis), DataType::Timestamp(..), Notation::Typed) => {
+                output.serialize_some(&Timestamp(*millis))
+            }
+            (Value::Bytes(bytes), _, Notation::Typed) => output.serialize_bytes(bytes),
+            (Value::List(values), DataType::Struct(_), _) if let Some(parts) = column.parts => {
+                write_fields(parts, values, output)
+            }
+            (Value::List(items), ..) if let Some(parts) = column.parts => {
+                output.collect_seq(items.iter().map(|value| Cell {
+                    value,
+                    column: &parts.columns[0],
+                    rules,
+                }))
+            }
+            _ => output.serialize_str(&as_text()),
+        }
+    }
+}

@@ -1,0 +1,202 @@
+//! Takes the statements of a script in turn, and plans its queries as one job.
+
+use crate::catalog::{Catalog, CatalogTable};
+use crate::functions::Functions;
+use crate::options::{Options, Setting};
+use crate::parse::{self, Command, Statement};
+use crate::plan::Plan;
+use crate::problem::{Planned, refuse};
+use crate::settings::Settings;
+use crate::steps::{Planner, Query};
+use crate::tables::Table;
+use arrow::datatypes::Fields;
+use tidegate_engine::error::catch;
+
+/// Parser and planner recurse, with large frames. Only the part that is used takes memory.
+const STACK_BYTES: usize = 256 << 20;
+
+/// The receiver of the script's `SELECT`.
+pub enum Reader<'a> {
+    Terminal {
+        has_checkpoints: bool,
+    },
+    Program {
+        fields: &'a Fields,
+        wants_changes: bool,
+    },
+    /// There must be no `SELECT`, for this reason.
+    Nobody(&'static str),
+}
+
+pub struct Script {
+    catalog: Catalog,
+    queries: Vec<(Statement, Target, Query)>,
+    pub settings: Settings,
+    /// The variables of the environment that its options use.
+    pub variables: Vec<String>,
+    /// The first option that has a password in the text.
+    pub literal_secret: Option<Setting>,
+    warnings: Vec<String>,
+}
+
+enum Target {
+    Table { name: String, columns: Vec<String> },
+    Reader,
+}
+
+impl Script {
+    pub fn read(text: &str, functions: Functions, tables: Vec<CatalogTable>) -> Planned<Self> {
+        on_large_stack(|| {
+            let mut script = Script {
+                catalog: Catalog::new(functions),
+                queries: Vec::new(),
+                settings: Settings::new(Options::default())?,
+                variables: Vec::new(),
+                literal_secret: None,
+                warnings: Vec::new(),
+            };
+            tables.into_iter().try_for_each(|table| script.catalog.add(table))?;
+
+            for statement in parse::split(text)? {
+                let query = script
+                    .apply(statement.parse()?)
+                    .map_err(|problem| statement.locate(problem))?;
+                script.queries.extend(query.map(|(target, query)| (statement, target, query)));
+            }
+            if script.queries.is_empty() {
+                refuse!("the script has nothing to run; add a SELECT or an INSERT INTO");
+            }
+
+            script.settings = Settings::new(script.settings.options)?;
+            Ok(script)
+        })
+    }
+
+    fn apply(&mut self, command: Command) -> Planned<Option<(Target, Query)>> {
+        match command {
+            Command::Nothing => {}
+            Command::Set(mut setting) => {
+                self.expand(&mut setting)?;
+                self.settings.options.0.push(setting);
+            }
+            Command::Function(name)
+                if self.catalog.functions.get(&name.to_lowercase()).is_some() => {}
+            Command::Function(name) => {
+                refuse!(near: &name, "the function '{name}' can't be loaded from Java; write it in Rust, and add it with Sql::function(..)")
+            }
+            Command::Table { definition, may_exist: true }
+                if self.catalog.has(&definition.name) => {}
+            Command::Table { mut definition, .. } => {
+                definition.options.iter_mut().try_for_each(|option| self.expand(option))?;
+                self.catalog.define(Table::new(&definition, &mut self.warnings)?, *definition)?;
+            }
+            Command::View { name, may_exist: true, .. } if self.catalog.has(&name) => {}
+            Command::View { name, columns, query, .. } => {
+                self.catalog.add_view(&name, &columns, query)?
+            }
+            Command::Insert { table, columns, query } => {
+                return Ok(Some((
+                    Target::Table { name: table, columns },
+                    self.catalog.plan(query, None)?,
+                )));
+            }
+            Command::Select(query) => {
+                return Ok(Some((Target::Reader, self.catalog.plan(query, None)?)));
+            }
+        }
+        Ok(None)
+    }
+
+    fn expand(&mut self, option: &mut Setting) -> Planned {
+        if option.has_literal_secret() {
+            self.literal_secret.get_or_insert_with(|| option.clone());
+        }
+        self.variables.extend(option.expand()?);
+        Ok(())
+    }
+
+    pub fn plan(&self, reader: &Reader<'_>) -> Planned<Plan> {
+        on_large_stack(|| {
+            let mut plan = Plan { warnings: self.warnings.clone(), ..Plan::default() };
+            let mut planner = Planner::new(&self.catalog, &self.settings);
+
+            for (statement, target, query) in &self.queries {
+                let planned = match target {
+                    Target::Table { name, columns } => {
+                        self.add_insert(&mut planner, &mut plan, name, columns, query)
+                    }
+                    Target::Reader => add_select(&mut planner, &mut plan, reader, query),
+                };
+                planned
+                    .and_then(|()| check_files(&planner, &plan))
+                    .map_err(|problem| statement.locate(problem))?;
+            }
+
+            planner.finish(&mut plan)?;
+            Ok(plan)
+        })
+    }
+
+    fn add_insert(
+        &self,
+        planner: &mut Planner<'_>,
+        plan: &mut Plan,
+        name: &str,
+        columns: &[String],
+        query: &Query,
+    ) -> Planned {
+        let table = &self.catalog.table(name)?.table;
+        if plan.inserts.iter().any(|(other, _)| other.name == name) {
+            refuse!(near: name, "two statements write to '{name}'; make them one, with UNION ALL");
+        }
+        plan.inserts.push((table.clone(), planner.insert(table, columns, query)?));
+        Ok(())
+    }
+}
+
+fn add_select(
+    planner: &mut Planner<'_>,
+    plan: &mut Plan,
+    reader: &Reader<'_>,
+    query: &Query,
+) -> Planned {
+    plan.select = Some(match reader {
+        _ if plan.select.is_some() => refuse!(
+            "a script has only one SELECT; write the others with INSERT INTO, or run them one by one"
+        ),
+        Reader::Terminal { has_checkpoints } => planner.print(query, *has_checkpoints)?,
+        Reader::Program { fields, wants_changes } => {
+            planner.for_program(query, fields, *wants_changes)?
+        }
+        Reader::Nobody(reason) => refuse!("{reason}"),
+    });
+    Ok(())
+}
+
+fn check_files(planner: &Planner<'_>, plan: &Plan) -> Planned {
+    for (written, _) in &plan.inserts {
+        if let Some(read) = planner.tables.iter().find(|read| read.reads_output_of(written)) {
+            refuse!(near: &written.name, "'{}' would read what '{}' writes in the same job; write somewhere else, or use a view", read.name, written.name);
+        }
+    }
+    Ok(())
+}
+
+fn on_large_stack<T: Send>(work: impl FnOnce() -> Planned<T> + Send) -> Planned<T> {
+    std::thread::scope(|scope| {
+        let thread = std::thread::Builder::new()
+            .stack_size(STACK_BYTES)
+            .spawn_scoped(scope, || catch(|| Ok(work())));
+        let ended = thread
+            .map_err(|error| format!("could not start a thread to plan the query: {error}"))?
+            .join();
+
+        match ended.unwrap_or_else(|panic| Err(tidegate::Error::from_panic(&*panic))) {
+            Ok(planned) => planned,
+            Err(fault) => refuse!(
+                "could not plan the query, which is a fault of Tidegate; please report it: {}",
+                fault.message()
+            ),
+        }
+    })
+}

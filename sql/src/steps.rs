@@ -1,0 +1,205 @@
+//! Turns the planner's tree into steps for which we have operators.
+//!
+//! It takes two passes. The first moves conditions towards the tables, and finds out for each step which of its columns are
+//! times, and whether its rows change. The second starts at the result, and compiles only the columns that are needed.
+
+mod aggregate;
+mod columns;
+mod flow;
+mod join;
+mod names;
+mod output;
+mod scan;
+mod temporal;
+mod top;
+mod union;
+mod window;
+
+pub use columns::with_offset;
+
+use crate::catalog::{Catalog, CatalogTable};
+use crate::operators::stateful::Timing;
+use crate::problem::{Planned, refuse};
+use crate::row::Row;
+use crate::settings::Settings;
+use crate::tables::Table;
+use columns::{ColumnInfo, Id, conjuncts, resolve};
+use datafusion_expr::{Distinct, Expr, LogicalPlan};
+use std::collections::HashMap;
+use std::sync::Arc;
+
+/// A query whose names are resolved.
+pub type Query = LogicalPlan;
+
+#[expect(clippy::large_enum_variant, reason = "a step is always boxed as a whole")]
+enum Step {
+    /// A table, with an id for each stored column and one for a computed event time.
+    Scan(Arc<CatalogTable>, Vec<Id>),
+    Values(Vec<Row>, Vec<Id>),
+    Union(Vec<Relation>, Vec<Id>),
+    Windows(window::WindowsStep),
+    Aggregate(aggregate::AggregateStep),
+    Top(top::TopStep),
+    Join(join::JoinStep),
+}
+
+/// A step, with the filters and expressions over its columns that no later step has taken yet.
+struct Relation {
+    uid: String,
+    step: Box<Step>,
+    filters: Vec<Expr>,
+    outputs: Vec<Expr>,
+    traits: Traits,
+}
+
+#[derive(Clone, Default)]
+struct Traits {
+    /// Rows are also updated or deleted.
+    changes: bool,
+    is_bounded: bool,
+    /// The names of the tables below it.
+    tables: String,
+    /// Columns that identify a changing row. All changes of that row come from one subtask, and so in order.
+    key: Option<Vec<Id>>,
+}
+
+impl Traits {
+    fn with_changes(&self, changes: bool) -> Self {
+        Traits { changes, key: None, ..self.clone() }
+    }
+
+    fn and(&self, other: &Traits) -> Self {
+        Traits {
+            changes: self.changes || other.changes,
+            is_bounded: self.is_bounded && other.is_bounded,
+            tables: format!("{} and {}", self.tables, other.tables),
+            key: None,
+        }
+    }
+}
+
+impl Relation {
+    fn new(uid: String, step: Step, outputs: &[Id], traits: Traits) -> Self {
+        Relation {
+            uid,
+            step: Box::new(step),
+            filters: Vec::new(),
+            outputs: columns::references(outputs),
+            traits,
+        }
+    }
+
+    /// Rewrites an expression over the results of `plan` into one over the columns of the step.
+    fn bind(&self, expr: &Expr, plan: &LogicalPlan) -> Planned<Expr> {
+        resolve(expr, plan.schema(), &self.outputs)
+    }
+
+    fn bind_all(&self, exprs: &[Expr], plan: &LogicalPlan) -> Planned<Vec<Expr>> {
+        exprs.iter().map(|expr| self.bind(expr, plan)).collect()
+    }
+}
+
+/// Plans all queries of one job.
+pub struct Planner<'a> {
+    catalog: &'a Catalog,
+    settings: &'a Settings,
+    columns: Vec<ColumnInfo>,
+    readings: Vec<scan::Reading>,
+    /// All tables that are read or looked up.
+    pub tables: Vec<Arc<Table>>,
+    /// The target of the query, and the aliases around the present step.
+    scope: Vec<String>,
+    /// The number of steps that have asked for each uid.
+    uids: HashMap<String, usize>,
+    /// The input ends, and nobody wants the answers before that. So steps emit only then, and no row changes.
+    is_final: bool,
+    warnings: Vec<String>,
+}
+
+impl<'a> Planner<'a> {
+    pub fn new(catalog: &'a Catalog, settings: &'a Settings) -> Self {
+        Planner {
+            catalog,
+            settings,
+            columns: Vec::new(),
+            readings: Vec::new(),
+            tables: Vec::new(),
+            scope: Vec::new(),
+            uids: HashMap::new(),
+            is_final: false,
+            warnings: Vec::new(),
+        }
+    }
+
+    /// Returns the rows of `plan` that meet some conditions over its results.
+    fn lower(&mut self, plan: &LogicalPlan, mut conditions: Vec<Expr>) -> Planned<Relation> {
+        let below = |values: &[Expr]| {
+            conditions
+                .iter()
+                .map(|condition| resolve(condition, plan.schema(), values))
+                .collect::<Planned<Vec<_>>>()
+        };
+
+        let mut relation = match plan {
+            LogicalPlan::Filter(node) => {
+                return self.lower(&node.input, [conjuncts(&node.predicate), conditions].concat());
+            }
+            LogicalPlan::Join(node) => return self.join(node, conditions),
+            LogicalPlan::SubqueryAlias(node) => {
+                let columns =
+                    Vec::from_iter(node.input.schema().columns().into_iter().map(Expr::from));
+                self.scope.push(node.alias.table().to_owned());
+                let relation = self.lower(&node.input, below(&columns)?);
+                self.scope.pop();
+                return relation;
+            }
+            LogicalPlan::Projection(node) if window::is_window_table(node) => {
+                return self.window_table(node, &conditions);
+            }
+            LogicalPlan::Projection(node) => {
+                let input = self.lower(&node.input, below(&node.expr)?)?;
+                return Ok(Relation { outputs: input.bind_all(&node.expr, &node.input)?, ..input });
+            }
+            LogicalPlan::TableScan(node) => self.scan(node.table_name.table())?,
+            LogicalPlan::Values(node) => self.values(&node.values)?,
+            LogicalPlan::EmptyRelation(_) => self.values(&[Vec::new()])?,
+            LogicalPlan::Union(node) => self.union(node)?,
+            LogicalPlan::Aggregate(node) => self.group_by(node)?,
+            LogicalPlan::Distinct(Distinct::All(input)) => self.distinct(input)?,
+            LogicalPlan::Window(node) => self.row_number(node, &mut conditions)?,
+            LogicalPlan::Limit(node) => self.limit(node)?,
+            LogicalPlan::Sort(_) => self.first_rows(plan, 0, None)?,
+            _ => refuse!(
+                "this form of query is not supported; the manual's page on queries has those that are"
+            ),
+        };
+
+        relation.filters.extend(relation.bind_all(&conditions, plan)?);
+        Ok(relation)
+    }
+
+    /// Returns the uid of a new step. It has only names from the user's text, so that an edited query finds its state.
+    fn uid(&mut self, kind: &str) -> String {
+        let names = self
+            .scope
+            .iter()
+            .map(String::as_str)
+            .chain([kind])
+            .filter(|name| !name.is_empty() && !name.starts_with('$'));
+        let uid = Vec::from_iter(names).join("/");
+
+        match *self.uids.entry(uid.clone()).and_modify(|count| *count += 1).or_insert(1) {
+            1 => uid,
+            number => format!("{uid}#{number}"),
+        }
+    }
+
+    /// Returns the timing of a step that has no window.
+    fn without_window(&self) -> Timing {
+        if self.is_final { Timing::AtEnd } else { self.at_once() }
+    }
+
+    fn at_once(&self) -> Timing {
+        Timing::AtOnce { time_to_live: self.settings.time_to_live }
+    }
+}

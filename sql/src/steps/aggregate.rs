@@ -1,0 +1,265 @@
+//! `GROUP BY` and `DISTINCT`.
+
+use super::columns::{Id, among, arguments_of, ids_in, reference, references};
+use super::flow::{Compiled, Demand, Time, Wanted, of_kind, position_or_push};
+use super::window::WindowsStep;
+use super::{Planner, Relation, Step, columns::Role};
+use crate::functions::aggregates::Aggregate;
+use crate::functions::markers::{END_OF_KEYS, WINDOW_BOUNDS};
+use crate::operators::accumulator::Call;
+use crate::operators::aggregate::{Aggregates, Groups};
+use crate::operators::slots::Slots;
+use crate::operators::stateful::{Stateful, Timing};
+use crate::operators::windows::{Shape, Window};
+use crate::plan::Node;
+use crate::problem::{Planned, refuse};
+use crate::row::types;
+use datafusion_expr::expr::AggregateFunction;
+use datafusion_expr::{Case, Expr, LogicalPlan, lit, logical_plan};
+
+pub struct AggregateStep {
+    input: Relation,
+    keys: Vec<Id>,
+    calls: Vec<BoundCall>,
+    grouping: Grouping,
+    time: Option<Time>,
+}
+
+enum Grouping {
+    /// The engine's windows, in which a row is added once, however many of them it is in. They append their bounds.
+    Windows(Window, [Id; 3]),
+    Keys(Timing),
+}
+
+struct BoundCall {
+    result: Id,
+    /// It is `NULL` for the rows that a `FILTER` leaves out.
+    argument: Expr,
+    call: Call,
+}
+
+impl Planner<'_> {
+    pub(super) fn distinct(&mut self, input: &LogicalPlan) -> Planned<Relation> {
+        let input = self.lower(input, Vec::new())?;
+        let keys = input.outputs.clone();
+        self.aggregate(input, keys, Vec::new(), "distinct")
+    }
+
+    pub(super) fn group_by(&mut self, node: &logical_plan::Aggregate) -> Planned<Relation> {
+        let mut input = self.lower(&node.input, Vec::new())?;
+        let end = node.group_expr.iter().position(|key| arguments_of(key, END_OF_KEYS).is_some());
+        let (written, implied) = node.group_expr.split_at(end.unwrap_or(node.group_expr.len()));
+
+        match Vec::from_iter(
+            written.iter().filter(|key| arguments_of(key, WINDOW_BOUNDS[0]).is_some()),
+        )[..]
+        {
+            [] => {}
+            [marker] => {
+                let marker = input.bind(marker, &node.input)?;
+                input = self.windows(input, &marker, false)?;
+            }
+            _ => {
+                refuse!(near: "GROUP", "a GROUP BY has only one window; put the other into a subquery")
+            }
+        }
+
+        let bind_key = |key: &Expr| match WINDOW_BOUNDS
+            .iter()
+            .position(|bound| arguments_of(key, bound).is_some())
+        {
+            Some(index) if let Step::Windows(step) = &*input.step => {
+                Ok(reference(step.bounds[index]))
+            }
+            _ => input.bind(key, &node.input),
+        };
+        let keys = written.iter().map(bind_key).collect::<Planned<_>>()?;
+
+        let mut calls = Vec::new();
+        for value in input.bind_all(&node.aggr_expr, &node.input)? {
+            let Expr::AggregateFunction(call) = value else {
+                unreachable!("the planner lists only calls")
+            };
+            calls.push(self.call(&call, input.traits.changes)?);
+        }
+
+        // The planner lets a query select columns that follow from its keys. Flink doesn't, and neither do we.
+        let mut relation = self.aggregate(input, keys, calls, "")?;
+        relation
+            .outputs
+            .splice(written.len()..written.len(), implied.iter().map(|_| implied[0].clone()));
+        Ok(relation)
+    }
+
+    fn call(&mut self, call: &AggregateFunction, retracts: bool) -> Planned<BoundCall> {
+        let name = call.func.name();
+        let function = Aggregate::named(name).expect("only these are declared");
+        let arguments = &call.params.args;
+        let types =
+            arguments.iter().map(|argument| self.type_of(argument)).collect::<Planned<Vec<_>>>()?;
+        let result_type = function.result_type(&types)?;
+
+        if retracts && function.depends_on_order() {
+            refuse!(near: name, "{} can't take back a row that changes; use MIN, MAX or ROW_NUMBER", name.to_uppercase());
+        }
+        let Some(separator) = self.typed(arguments.get(1).unwrap_or(&lit(",")))?.value() else {
+            refuse!(near: name, "the separator of LISTAGG must be a literal");
+        };
+
+        let is_distinct = call.params.distinct;
+        let mut argument = arguments[0].clone();
+        let mut label = match function {
+            _ if is_distinct => format!("{name}(DISTINCT {})", self.names_of(arguments)),
+            Aggregate::Count if argument == lit(1_i64) => "count(*)".to_owned(),
+            _ => format!("{name}({})", self.names_of(arguments)),
+        };
+        if let Some(filter) = &call.params.filter {
+            label += &format!(" FILTER (WHERE {})", self.name_of(filter));
+            argument = Expr::Case(Case::new(None, vec![(filter.clone(), argument.into())], None));
+        }
+
+        let result = self.add_column(label, result_type.clone(), Role::Plain);
+        self.columns[result].is_sum = matches!(function, Aggregate::Sum | Aggregate::Average);
+        let call = Call {
+            function,
+            column: None,
+            argument_type: types[0].clone(),
+            result_type,
+            is_distinct,
+            retracts,
+            separator,
+        };
+        Ok(BoundCall { result, argument, call })
+    }
+
+    /// Returns the step whose outputs are `keys`, and then the results of the calls.
+    fn aggregate(
+        &mut self,
+        mut input: Relation,
+        mut keys: Vec<Expr>,
+        mut calls: Vec<BoundCall>,
+        kind: &str,
+    ) -> Planned<Relation> {
+        let (window, end) = self.window_in(&input, &keys).unzip();
+        let mut time = end.map(Time::before);
+        let mut grouping = Grouping::Keys(if window.is_some() {
+            Timing::PerWindow
+        } else {
+            self.without_window()
+        });
+        let mut bounds = Vec::new();
+
+        if self.can_replace_windows(&input, &keys, &calls)? {
+            let Step::Windows(step) = *input.step else { unreachable!("it has just been checked") };
+            keys = self.below_step(&keys)?;
+            for call in &mut calls {
+                call.argument = self.below_step(std::slice::from_ref(&call.argument))?.remove(0);
+            }
+
+            let filters = self.below_step(&input.filters)?;
+            input = step.input;
+            input.filters.extend(filters);
+            time = (!step.window.is_by_clock).then_some(step.time);
+            grouping = Grouping::Windows(step.window, step.bounds);
+            bounds = references(&step.bounds);
+        }
+
+        let mut stored_keys = self.in_stored_order(&keys);
+        stored_keys.retain(|key| !bounds.contains(key));
+        let kept_window = if bounds.is_empty() { window } else { None };
+        let key_ids = self.pass_on(&stored_keys, |role| role.within(kept_window))?;
+        let output_of = |key: Expr| {
+            stored_keys
+                .iter()
+                .position(|stored| *stored == key)
+                .map_or(key, |index| reference(key_ids[index]))
+        };
+        let outputs = keys
+            .into_iter()
+            .map(output_of)
+            .chain(calls.iter().map(|call| reference(call.result)))
+            .collect();
+
+        let is_running = matches!(grouping, Grouping::Keys(Timing::AtOnce { .. }));
+        let mut traits =
+            input.traits.with_changes(is_running && (input.traits.changes || !calls.is_empty()));
+        traits.key = Some(key_ids.clone());
+
+        let step = Step::Aggregate(AggregateStep { input, keys: key_ids, calls, grouping, time });
+        Ok(Relation { outputs, ..Relation::new(self.uid(kind), step, &[], traits) })
+    }
+
+    /// Returns `true` if the input has just got its windows, and their bounds serve only as keys.
+    fn can_replace_windows(
+        &self,
+        input: &Relation,
+        keys: &[Expr],
+        calls: &[BoundCall],
+    ) -> Planned<bool> {
+        let Step::Windows(WindowsStep { window, partition, bounds: ids, .. }) = &*input.step else {
+            return Ok(false);
+        };
+        let bounds = references(ids);
+        let others = Vec::from_iter(keys.iter().filter(|key| !bounds.contains(key)).cloned());
+
+        if let (Shape::Session { .. }, Some(partition)) = (window.shape, partition)
+            && self.in_stored_order(partition) != self.in_stored_order(&self.below_step(&others)?)
+        {
+            return Ok(false);
+        }
+        let used = ids_in(
+            others.iter().chain(&input.filters).chain(calls.iter().map(|call| &call.argument)),
+        );
+        Ok(bounds[..2].iter().all(|bound| keys.contains(bound)) && among(ids, &used).is_empty())
+    }
+
+    pub(super) fn compile_aggregate(
+        &mut self,
+        step: AggregateStep,
+        demand: &Demand,
+    ) -> Planned<Compiled> {
+        let AggregateStep { input, keys, mut calls, grouping, time } = step;
+        calls.retain(|call| demand.needed.contains(&call.result));
+
+        let mut wanted = Wanted { keys: self.sources(&keys), time, ..Wanted::default() };
+        let mut parameters = self.input_parameters(demand, "", &input, &mut wanted)?;
+        let mut layout = keys.clone();
+        let mut names = Vec::new();
+
+        for BoundCall { result, argument, call } in &mut calls {
+            let name = &self.columns[*result].name;
+            if *argument != lit(1_i64) {
+                call.column =
+                    Some(keys.len() + position_or_push(&mut wanted.values, argument.clone()));
+            }
+            parameters =
+                parameters.fixed(&format!("type in {name}"), types::name(&call.argument_type));
+            names.push(name.clone());
+            layout.push(*result);
+        }
+
+        let calls = calls.into_iter().map(|bound| bound.call).collect();
+        let aggregates = Aggregates {
+            calls,
+            slots: Slots::new(&demand.uid, names),
+            parameters: parameters.clone(),
+        };
+        let input = self.flow(input, wanted)?;
+
+        Ok(match grouping {
+            Grouping::Windows(window, bounds) => {
+                (Node::WindowAggregate(input, window, aggregates), [&layout[..], &bounds].concat())
+            }
+            Grouping::Keys(timing) => {
+                let groups = Groups { aggregates, keys: keys.len() };
+                (
+                    Node::Groups(
+                        input,
+                        Stateful::new(groups, timing, of_kind("GROUP BY", timing).and(parameters)),
+                    ),
+                    layout,
+                )
+            }
+        })
+    }
+}

@@ -1,0 +1,288 @@
+//! The columns of all steps. Each has a number of its own, by which expressions name it, so that dropping one moves no other.
+
+use super::{Planner, Relation};
+use crate::calc::compile::{Compiler, position_of};
+use crate::functions::operators::common_type;
+use crate::functions::typed::{MAX_OPERATIONS, Typed};
+use crate::operators::windows::Window;
+use crate::problem::{Planned, refuse};
+use crate::row::time::DAY_MILLIS;
+use arrow::datatypes::DataType;
+use datafusion_common::tree_node::{Transformed, TreeNode, TreeNodeRecursion};
+use datafusion_common::{Column, DFSchema, ScalarValue};
+use datafusion_expr::{BinaryExpr, Expr, Operator, cast};
+use std::collections::BTreeSet;
+
+/// Expressions are computed recursively, on the stacks of actors.
+const MAX_LEVELS: usize = 250;
+
+pub type Id = usize;
+
+pub struct ColumnInfo {
+    /// Its value in terms of the tables' columns, without aliases. Checkpoints contain it.
+    pub name: String,
+    pub data_type: DataType,
+    pub role: Role,
+    /// Its value from the step before, if its own step only passes it on.
+    pub source: Option<Expr>,
+    pub is_sum: bool,
+}
+
+/// The meaning of a column for time.
+#[derive(Clone, Copy, PartialEq)]
+pub enum Role {
+    Plain,
+    /// Rows that aren't late are less than `lag` milliseconds behind the watermark.
+    EventTime {
+        lag: i64,
+    },
+    ProcessingTime,
+    WindowStart(Window),
+    WindowEnd(Window),
+    /// The last millisecond of a window.
+    WindowTime,
+}
+
+impl Role {
+    /// Returns the lag behind the watermark, if the column follows it.
+    pub fn lag(self) -> Option<i64> {
+        match self {
+            Role::EventTime { lag } => Some(lag),
+            Role::WindowEnd(_) | Role::WindowTime => Some(0),
+            _ => None,
+        }
+    }
+
+    /// Returns the role after a step that holds rows until their window ends.
+    pub fn within(self, window: Option<Window>) -> Role {
+        match self {
+            Role::WindowStart(own) | Role::WindowEnd(own) if Some(own) == window => self,
+            Role::WindowTime if window.is_some() => self,
+            _ => Role::Plain,
+        }
+    }
+}
+
+impl Planner<'_> {
+    pub(super) fn add_column(
+        &mut self,
+        name: impl Into<String>,
+        data_type: DataType,
+        role: Role,
+    ) -> Id {
+        self.columns.push(ColumnInfo {
+            name: name.into(),
+            data_type,
+            role,
+            source: None,
+            is_sum: false,
+        });
+        self.columns.len() - 1
+    }
+
+    /// Adds the columns in which a step passes on some values of its input.
+    pub(super) fn pass_on(
+        &mut self,
+        values: &[Expr],
+        role_after: impl Fn(Role) -> Role,
+    ) -> Planned<Vec<Id>> {
+        let add = |value: &Expr| {
+            let id = self.add_column(
+                self.name_of(value),
+                self.type_of(value)?,
+                role_after(self.role_of(value)),
+            );
+            self.columns[id].source = Some(value.clone());
+            Ok(id)
+        };
+        values.iter().map(add).collect()
+    }
+
+    pub(super) fn sources(&self, ids: &[Id]) -> Vec<Expr> {
+        ids.iter().filter_map(|id| self.columns[*id].source.clone()).collect()
+    }
+
+    /// Rewrites expressions over the columns that a step passes on into ones over its input, to leave the step out.
+    pub(super) fn below_step(&self, exprs: &[Expr]) -> Planned<Vec<Expr>> {
+        let source = |column: &Column| {
+            Ok(self.columns[id_of(column)].source.clone().unwrap_or(column.clone().into()))
+        };
+        exprs.iter().map(|expr| substitute(expr, &source)).collect()
+    }
+
+    pub(super) fn role_of(&self, expr: &Expr) -> Role {
+        match expr {
+            Expr::Column(column) => self.columns[id_of(column)].role,
+            _ if arguments_of(expr, "proctime").is_some() => Role::ProcessingTime,
+            _ => Role::Plain,
+        }
+    }
+
+    pub(super) fn typed(&self, expr: &Expr) -> Planned<Typed> {
+        let find = |column: &Column| (id_of(column), self.columns[id_of(column)].data_type.clone());
+        Compiler::new(&self.catalog.functions, &find).compile(expr)
+    }
+
+    pub(super) fn type_of(&self, expr: &Expr) -> Planned<DataType> {
+        Ok(self.typed(expr)?.data_type)
+    }
+
+    pub(super) fn converted(&self, expr: &Expr, target: &DataType) -> Planned<Expr> {
+        Ok(if self.type_of(expr)? == *target {
+            expr.clone()
+        } else {
+            cast(expr.clone(), target.clone())
+        })
+    }
+
+    /// Converts values to the type in which they meet, and returns that.
+    pub(super) fn unify(&self, mut values: Vec<&mut Expr>) -> Planned<DataType> {
+        let typed = values.iter().map(|value| self.typed(value)).collect::<Planned<Vec<_>>>()?;
+        let common = common_type(&typed).map_err(|problem| {
+            problem.at(values.iter().rev().find_map(|value| position_of(value)))
+        })?;
+
+        for value in &mut values {
+            **value = self.converted(value, &common)?;
+        }
+        Ok(common)
+    }
+
+    /// Puts keys into the order of their names, so that their order in the text doesn't matter to stored state.
+    pub(super) fn in_stored_order(&self, keys: &[Expr]) -> Vec<Expr> {
+        let mut keys = keys.to_vec();
+        keys.sort_by_cached_key(|key| self.name_of(key));
+        keys.dedup();
+        keys
+    }
+
+    /// Returns the window whose start and end are both among some keys of `input`, and the key with its end.
+    pub(super) fn window_in(&self, input: &Relation, keys: &[Expr]) -> Option<(Window, Expr)> {
+        let has_start =
+            |window| keys.iter().any(|key| self.role_of(key) == Role::WindowStart(window));
+        keys.iter().find_map(|key| match self.role_of(key) {
+            Role::WindowEnd(window) if has_start(window) && !input.traits.changes => {
+                Some((window, key.clone()))
+            }
+            _ => None,
+        })
+    }
+}
+
+pub fn reference(id: Id) -> Expr {
+    Column::from_name(id.to_string()).into()
+}
+
+pub fn references(ids: &[Id]) -> Vec<Expr> {
+    ids.iter().copied().map(reference).collect()
+}
+
+pub fn id_of(column: &Column) -> Id {
+    column.name.parse().expect("the expression is bound")
+}
+
+pub fn ids_in<'a>(exprs: impl IntoIterator<Item = &'a Expr>) -> BTreeSet<Id> {
+    exprs.into_iter().flat_map(Expr::column_refs).map(id_of).collect()
+}
+
+pub fn among(ids: &[Id], needed: &BTreeSet<Id>) -> Vec<Id> {
+    ids.iter().copied().filter(|id| needed.contains(id)).collect()
+}
+
+/// Replaces the columns of `schema` with their values.
+pub fn resolve(expr: &Expr, schema: &DFSchema, values: &[Expr]) -> Planned<Expr> {
+    substitute(expr, &|column| Ok(values[schema.index_of_column(column)?].clone()))
+}
+
+pub fn substitute(expr: &Expr, value_of: &dyn Fn(&Column) -> Planned<Expr>) -> Planned<Expr> {
+    let mut size = 0;
+    let mut replace = |column: Column| -> Planned<Expr> {
+        let value = value_of(&column)?.unalias();
+        size += measure(&value).operations;
+        if size > MAX_OPERATIONS {
+            refuse!(
+                "with its views, an expression has more than {MAX_OPERATIONS} operations; simplify it"
+            );
+        }
+
+        Ok(match value {
+            Expr::Column(inner) if column.spans.first().is_some() => {
+                inner.with_spans(column.spans).into()
+            }
+            other => other,
+        })
+    };
+
+    let result = expr.clone().transform_up(|part| match part {
+        Expr::Column(column) => Ok(Transformed::yes(replace(column)?)),
+        other => Ok(Transformed::yes(other.unalias())),
+    })?;
+    if measure(&result.data).levels > MAX_LEVELS {
+        refuse!("with its views, an expression is more than {MAX_LEVELS} levels deep; simplify it");
+    }
+    Ok(result.data)
+}
+
+#[derive(Default)]
+struct Size {
+    operations: usize,
+    levels: usize,
+}
+
+fn measure(expr: &Expr) -> Size {
+    let mut size = Size::default();
+    let _ = expr.apply_children(|child| {
+        let part = measure(child);
+        size.operations += part.operations;
+        size.levels = size.levels.max(part.levels + 1);
+        Ok(TreeNodeRecursion::Continue)
+    });
+    size.operations += usize::from(size.levels > 0);
+    size
+}
+
+/// Splits a condition into the parts that must all hold, in their order.
+pub fn conjuncts(condition: &Expr) -> Vec<Expr> {
+    match condition {
+        Expr::BinaryExpr(BinaryExpr { left, op: Operator::And, right }) => {
+            [conjuncts(left), conjuncts(right)].concat()
+        }
+        Expr::Between(range) if !range.negated => {
+            vec![
+                range.expr.clone().gt_eq(*range.low.clone()),
+                range.expr.clone().lt_eq(*range.high.clone()),
+            ]
+        }
+        other => vec![other.clone()],
+    }
+}
+
+/// Returns the arguments if the expression calls this function.
+pub fn arguments_of<'a>(expr: &'a Expr, function: &str) -> Option<&'a [Expr]> {
+    match expr {
+        Expr::Alias(alias) => arguments_of(&alias.expr, function),
+        Expr::ScalarFunction(call) if call.name() == function => Some(&call.args),
+        _ => None,
+    }
+}
+
+/// Returns the length of a literal interval. One with months has none.
+pub fn millis_of(expr: &Expr) -> Option<i64> {
+    let ScalarValue::IntervalMonthDayNano(Some(span)) = expr.as_literal()? else { return None };
+    (span.months == 0).then(|| i64::from(span.days) * DAY_MILLIS + span.nanoseconds / 1_000_000)
+}
+
+/// Splits `time - INTERVAL '5' SECOND` into the time and the milliseconds that are added to it.
+pub fn with_offset(expr: &Expr) -> (&Expr, i64) {
+    match expr {
+        Expr::BinaryExpr(BinaryExpr {
+            left,
+            op: op @ (Operator::Plus | Operator::Minus),
+            right,
+        }) if let Some(span) = millis_of(right) => {
+            let (time, offset) = with_offset(left);
+            (time, offset.saturating_add(if *op == Operator::Plus { span } else { -span }))
+        }
+        _ => (expr, 0),
+    }
+}

@@ -1,0 +1,137 @@
+//! Tables as the first steps. All queries of a job share one source for each, which reads the columns that any of them needs.
+
+use super::columns::{Id, Role, id_of, ids_in, reference, references, substitute};
+use super::flow::{Compiled, Demand, position_or_push};
+use super::{Planner, Relation, Step, Traits};
+use crate::catalog::CatalogTable;
+use crate::operators::calc::EventTime;
+use crate::plan::{Node, Plan, Scan};
+use crate::problem::Planned;
+use crate::row::types::TIMESTAMP;
+use datafusion_common::Column;
+use datafusion_expr::Expr;
+use std::sync::Arc;
+
+pub struct Reading {
+    table: Arc<CatalogTable>,
+    /// The columns of its first reader.
+    ids: Vec<Id>,
+    /// The positions in `ids` of what its rows contain. Later readers only append to them.
+    columns: Vec<usize>,
+    readers: usize,
+}
+
+impl Planner<'_> {
+    pub(super) fn scan(&mut self, name: &str) -> Planned<Relation> {
+        let source = self.catalog.table(name)?.clone();
+        let table = &source.table;
+        table.check_readable().map_err(|problem| problem.near(name))?;
+        self.tables.push(table.clone());
+
+        let mut ids =
+            Vec::from_iter(table.columns.iter().map(|field| {
+                self.add_column(field.name(), field.data_type().clone(), Role::Plain)
+            }));
+        let mut outputs = source
+            .values
+            .iter()
+            .map(|value| bind(value, &source, &ids))
+            .collect::<Planned<Vec<_>>>()?;
+        if let Some((time, stored)) = source.time.zip(time_position(&source)) {
+            if stored == ids.len() {
+                ids.push(self.add_column(source.schema.field(time).name(), TIMESTAMP, Role::Plain));
+            }
+            self.columns[ids[stored]].role = Role::EventTime { lag: 0 };
+            outputs[time] = reference(ids[stored]);
+        }
+
+        let traits = Traits {
+            is_bounded: table.is_bounded(),
+            tables: format!("'{name}'"),
+            ..Traits::default()
+        };
+        let mut relation =
+            Relation::new(name.to_owned(), Step::Scan(source.clone(), ids.clone()), &ids, traits);
+        if table.reads_changes() {
+            let key = Vec::from_iter(table.key.iter().map(|column| ids[*column]));
+            relation = self.latest(relation, &references(&key))?;
+            let above = |column: &Column| Ok(relation.outputs[id_of(column) - ids[0]].clone());
+            outputs =
+                outputs.iter().map(|output| substitute(output, &above)).collect::<Planned<_>>()?;
+        }
+        Ok(Relation { outputs, ..relation })
+    }
+
+    pub(super) fn compile_scan(
+        &mut self,
+        table: &Arc<CatalogTable>,
+        ids: &[Id],
+        demand: &Demand,
+    ) -> Compiled {
+        let known = self.readings.iter().position(|reading| Arc::ptr_eq(&reading.table, table));
+        let index = known.unwrap_or_else(|| {
+            let columns = time_position(table).into_iter().collect();
+            self.readings.push(Reading {
+                table: table.clone(),
+                ids: ids.to_vec(),
+                columns,
+                readers: 0,
+            });
+            self.readings.len() - 1
+        });
+
+        let reading = &mut self.readings[index];
+        reading.readers += 1;
+        for position in (0..ids.len()).filter(|position| demand.needed.contains(&ids[*position])) {
+            position_or_push(&mut reading.columns, position);
+        }
+        (Node::Scan(index), reading.columns.iter().map(|position| ids[*position]).collect())
+    }
+
+    /// Completes a plan once all of its queries are compiled.
+    pub fn finish(self, plan: &mut Plan) -> Planned {
+        plan.scans =
+            self.readings.iter().map(|reading| self.source_of(reading)).collect::<Planned<_>>()?;
+        plan.warnings.extend(self.warnings);
+        Ok(())
+    }
+
+    fn source_of(&self, reading: &Reading) -> Planned<Scan> {
+        let Reading { table: source, ids, columns, readers } = reading;
+        let mut scan = Scan {
+            table: source.table.clone(),
+            columns: columns.clone(),
+            calc: None,
+            readers: *readers,
+        };
+        let Some(time) = source.time else { return Ok(scan) };
+
+        let mut outputs = Vec::from_iter(columns.iter().map(|position| reference(ids[*position])));
+        outputs[0] = bind(&source.values[time], source, ids)?;
+        scan.columns.retain(|position| *position < source.table.columns.len());
+        for id in ids_in(&outputs[..1]) {
+            position_or_push(&mut scan.columns, id - ids[0]);
+        }
+
+        let layout = Vec::from_iter(scan.columns.iter().map(|position| ids[*position]));
+        let time = EventTime {
+            column: 0,
+            offset: 0,
+            lag: 0,
+            name: source.schema.field(time).name().clone(),
+        };
+        scan.calc = Some(self.calc(&layout, &[], &outputs, 0, Some(time))?);
+        Ok(scan)
+    }
+}
+
+/// Rewrites an expression over the names of stored columns into one over their ids, which are consecutive.
+pub fn bind(value: &Expr, source: &CatalogTable, ids: &[Id]) -> Planned<Expr> {
+    substitute(value, &|column| Ok(reference(ids[source.table.column(&column.name)?])))
+}
+
+/// Returns the position of the event time among the stored columns. A computed one follows them.
+pub fn time_position(source: &CatalogTable) -> Option<usize> {
+    let name = source.schema.field(source.time?).name();
+    Some(source.table.column(name).unwrap_or(source.table.columns.len()))
+}

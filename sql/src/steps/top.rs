@@ -1,0 +1,290 @@
+//! Steps that keep some rows of each key: top N, deduplication, `ORDER BY`, `LIMIT`, and the present rows of a changing table.
+
+use super::columns::{Id, Role, among, reference};
+use super::flow::{Compiled, Demand, Time, Wanted, of_kind, position_or_push};
+use super::{Planner, Relation, Step};
+use crate::operators::latest::Latest;
+use crate::operators::stateful::{Stateful, Timing};
+use crate::operators::top::{Order, Top};
+use crate::plan::Node;
+use crate::problem::{Planned, refuse};
+use arrow::datatypes::DataType;
+use datafusion_common::ScalarValue;
+use datafusion_expr::{
+    BinaryExpr, Expr, Limit, LogicalPlan, Operator, SortExpr, lit, logical_plan,
+};
+use std::collections::BTreeSet;
+
+#[derive(Default)]
+pub struct Selection {
+    pub keys: Vec<Expr>,
+    pub order: Vec<SortExpr>,
+    pub limit: Option<usize>,
+    /// Of rows that the order doesn't tell apart, the last one comes first.
+    pub prefers_newer: bool,
+    /// The input consists of upserts, and each replaces the row before it.
+    pub replaces: bool,
+    /// The number of rows is a `LIMIT`, which must not start again after a time to live.
+    pub is_permanent: bool,
+}
+
+pub struct TopStep {
+    pub input: Relation,
+    pub selection: Selection,
+    pub rank: Id,
+    pub timing: Timing,
+    columns: Vec<Id>,
+    time: Option<Time>,
+}
+
+impl Planner<'_> {
+    pub(super) fn latest(&mut self, table: Relation, keys: &[Expr]) -> Planned<Relation> {
+        let kind = format!("rows of {}", table.uid);
+        self.top(
+            table,
+            Selection {
+                keys: keys.to_vec(),
+                limit: Some(1),
+                replaces: true,
+                prefers_newer: true,
+                ..Selection::default()
+            },
+            &kind,
+        )
+    }
+
+    /// Plans `ROW_NUMBER()`, and takes the conditions that its limit makes true.
+    pub(super) fn row_number(
+        &mut self,
+        node: &logical_plan::Window,
+        conditions: &mut Vec<Expr>,
+    ) -> Planned<Relation> {
+        let input = self.lower(&node.input, Vec::new())?;
+        let [Expr::WindowFunction(call)] = &input.bind_all(&node.window_expr, &node.input)?[..]
+        else {
+            refuse!(near: "OVER", "a SELECT has only one ROW_NUMBER; put the other into a subquery");
+        };
+
+        let rank = Expr::from(node.schema.qualified_field(input.outputs.len()));
+        let limit = conditions
+            .iter()
+            .filter_map(|condition| limit_of(condition, &rank))
+            .map(|(limit, _)| limit)
+            .min();
+        conditions.retain(|condition| {
+            !limit_of(condition, &rank).is_some_and(|(_, says_no_more)| says_no_more)
+        });
+
+        let keys = call.params.partition_by.clone();
+        if limit.is_none() && !self.is_final && self.window_in(&input, &keys).is_none() {
+            refuse!(near: "ROW_NUMBER", "ROW_NUMBER over a stream needs a limit; name it, and add a condition such as WHERE place <= 10 in an outer query");
+        }
+        self.top(
+            input,
+            Selection { keys, order: call.params.order_by.clone(), limit, ..Selection::default() },
+            "top",
+        )
+    }
+
+    pub(super) fn limit(&mut self, node: &Limit) -> Planned<Relation> {
+        let count = |value: &Expr| match value.as_literal() {
+            Some(ScalarValue::Int64(Some(count @ 0..))) => Ok(*count as usize),
+            _ => {
+                refuse!(near: "LIMIT", "LIMIT and OFFSET take a literal number that isn't negative")
+            }
+        };
+
+        let skipped = node.skip.as_deref().map_or(Ok(0), count)?;
+        let limit = node.fetch.as_deref().map(count).transpose()?;
+        self.first_rows(&node.input, skipped, limit.map(|limit| limit + skipped))
+    }
+
+    /// Returns the rows of `plan` up to the place `limit`, in the order that it has.
+    pub(super) fn first_rows(
+        &mut self,
+        plan: &LogicalPlan,
+        skipped: usize,
+        limit: Option<usize>,
+    ) -> Planned<Relation> {
+        let (input, order) = match plan {
+            // It removes the columns that only the order needs.
+            LogicalPlan::Projection(node) if matches!(*node.input, LogicalPlan::Sort(_)) => {
+                let sorted = self.first_rows(&node.input, skipped, limit)?;
+                return Ok(Relation {
+                    outputs: sorted.bind_all(&node.expr, &node.input)?,
+                    ..sorted
+                });
+            }
+            LogicalPlan::Sort(node) => (&*node.input, &node.expr[..]),
+            other => (other, &[][..]),
+        };
+        if limit.is_none() && !self.is_final {
+            refuse!(near: "ORDER", "ORDER BY of a stream needs a LIMIT, because its rows don't end; add one, or leave the order out");
+        }
+
+        let rows = self.lower(input, Vec::new())?;
+        let order = order
+            .iter()
+            .map(|sort| Ok(sort.with_expr(rows.bind(&sort.expr, input)?)))
+            .collect::<Planned<_>>()?;
+        let mut relation = self.top(
+            rows,
+            Selection { order, limit, is_permanent: true, ..Selection::default() },
+            "order",
+        )?;
+
+        if let Some(rank) = relation.outputs.pop()
+            && skipped > 0
+        {
+            relation.filters.push(rank.gt(lit(skipped as i64)));
+        }
+        Ok(relation)
+    }
+
+    /// Returns the step whose outputs are those of its input, and then the rank.
+    pub(super) fn top(
+        &mut self,
+        input: Relation,
+        mut selection: Selection,
+        kind: &str,
+    ) -> Planned<Relation> {
+        let (window, end) = self.window_in(&input, &selection.keys).unzip();
+        selection.keys = self.in_stored_order(&selection.keys);
+        let first_in_time = self.order_by_time(&input, &mut selection);
+        let keeps_first = selection.order.is_empty()
+            && !selection.prefers_newer
+            && !input.traits.changes
+            && selection.limit.is_some();
+
+        let time_to_live = if selection.is_permanent { None } else { self.settings.time_to_live };
+        let (timing, time) = match (end, first_in_time) {
+            (Some(end), _) => (Timing::PerWindow, Some(Time::before(end))),
+            _ if self.is_final && !keeps_first => (Timing::AtEnd, None),
+            (_, Some(time)) => (Timing::InEventTime { time_to_live }, Some(time)),
+            _ => (Timing::AtOnce { time_to_live }, None),
+        };
+
+        let mut values = input.outputs.clone();
+        let order = Vec::from_iter(
+            selection.order.iter().map(|sort| position_or_push(&mut values, sort.expr.clone())),
+        );
+        let keys = Vec::from_iter(
+            selection.keys.iter().map(|key| position_or_push(&mut values, key.clone())),
+        );
+        let columns = self.pass_on(&values, |role| {
+            if keeps_first && window.is_none() { role } else { role.within(window) }
+        })?;
+        if let Timing::InEventTime { .. } = timing {
+            self.columns[columns[order[0]]].role = Role::EventTime { lag: 0 };
+        }
+
+        let rank = self.add_column("row_number()", DataType::Int64, Role::Plain);
+        let outputs = [&columns[..input.outputs.len()], &[rank]].concat();
+        let mut traits =
+            input.traits.with_changes(matches!(timing, Timing::AtOnce { .. }) && !keeps_first);
+        traits.key = Some(
+            keys.iter()
+                .map(|index| columns[*index])
+                .chain((selection.limit != Some(1)).then_some(rank))
+                .collect(),
+        );
+
+        let step = TopStep { input, selection, rank, timing, columns, time };
+        Ok(Relation::new(self.uid(kind), Step::Top(step), &outputs, traits))
+    }
+
+    /// Adapts an order by time alone. Returns the event time if the first row by it is wanted, which the watermark makes final.
+    fn order_by_time(&self, input: &Relation, selection: &mut Selection) -> Option<Time> {
+        let [SortExpr { expr: time, asc: ascends, .. }] = &selection.order[..] else { return None };
+
+        match self.role_of(time) {
+            Role::ProcessingTime => {
+                selection.prefers_newer = !ascends;
+                selection.order.clear();
+                None
+            }
+            Role::EventTime { lag } if selection.limit == Some(1) && !input.traits.changes => {
+                selection.prefers_newer = !ascends;
+                ascends.then(|| Time::of(time, lag))
+            }
+            _ => None,
+        }
+    }
+
+    pub(super) fn compile_top(&mut self, step: TopStep, demand: &Demand) -> Planned<Compiled> {
+        let TopStep { input, selection, rank, timing, columns, time } = step;
+        let column_of = |sort: &SortExpr| {
+            columns.iter().copied().find(|id| self.columns[*id].source.as_ref() == Some(&sort.expr))
+        };
+        let sorted_by = Vec::from_iter(selection.order.iter().filter_map(column_of));
+        let mut layout = among(&columns, &demand.needed);
+
+        let mut order = Vec::new();
+        let mut described = Vec::new();
+        for (sort, id) in selection.order.iter().zip(&sorted_by) {
+            let part = Order {
+                column: position_or_push(&mut layout, *id),
+                ascends: sort.asc,
+                has_nulls_first: sort.nulls_first,
+            };
+            described.push(format!("{} {part}", self.name_of(&reference(*id))));
+            order.push(part);
+        }
+        described.extend(selection.prefers_newer.then(|| "newest first".to_owned()));
+
+        let keys = selection.keys.len();
+        let retracts = input.traits.changes;
+        let limit = selection.limit.unwrap_or(usize::MAX);
+        let mut wanted =
+            Wanted { keys: selection.keys, values: self.sources(&layout), time, reader: None };
+        let (slots, stored) = self.stored(demand, &layout, &BTreeSet::new(), "");
+        let parameters = of_kind("top N", timing)
+            .and(self.input_parameters(demand, "", &input, &mut wanted)?)
+            .and(stored)
+            .fixed("order", format_args!("({})", described.join(", ")))
+            .fixed("limit", selection.limit.map_or("none".to_owned(), |limit| limit.to_string()));
+
+        let input = self.flow(input, wanted)?;
+        if selection.replaces {
+            return Ok((
+                Node::Latest(input, Stateful::new(Latest { keys, slots }, timing, parameters)),
+                layout,
+            ));
+        }
+
+        let has_rank = demand.needed.contains(&rank);
+        layout.extend(has_rank.then_some(rank));
+        let top = Top {
+            keys,
+            slots,
+            order,
+            limit,
+            prefers_newer: selection.prefers_newer,
+            retracts,
+            has_rank,
+        };
+        Ok((Node::Top(input, Stateful::new(top, timing, parameters)), layout))
+    }
+}
+
+/// Returns the highest rank that a condition accepts, and `true` if it accepts all up to that.
+fn limit_of(condition: &Expr, rank: &Expr) -> Option<(usize, bool)> {
+    let Expr::BinaryExpr(BinaryExpr { left, op, right }) = condition else { return None };
+    let (operator, bound) = match (&**left, &**right) {
+        (column, Expr::Literal(ScalarValue::Int64(Some(bound)), _)) if column == rank => {
+            (*op, *bound)
+        }
+        (Expr::Literal(ScalarValue::Int64(Some(bound)), _), column) if column == rank => {
+            (op.swap()?, *bound)
+        }
+        _ => return None,
+    };
+
+    let bound = bound.max(0) as usize;
+    match operator {
+        Operator::LtEq => Some((bound, true)),
+        Operator::Lt => Some((bound.saturating_sub(1), true)),
+        Operator::Eq => Some((bound, bound <= 1)),
+        _ => None,
+    }
+}

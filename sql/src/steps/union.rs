@@ -1,0 +1,93 @@
+//! `UNION ALL` and `VALUES`, whose columns get the types in which all their rows meet.
+
+use super::columns::{Id, Role, among};
+use super::flow::{Compiled, Demand, Wanted};
+use super::{Planner, Relation, Step, Traits};
+use crate::plan::Node;
+use crate::problem::Planned;
+use crate::row::Row;
+use datafusion_expr::{Expr, Union};
+
+impl Planner<'_> {
+    pub(super) fn values(&mut self, rows: &[Vec<Expr>]) -> Planned<Relation> {
+        // The planner has added casts by its own rules.
+        let as_written = |value: &Expr| {
+            if let Expr::Cast(cast) = value { *cast.expr.clone() } else { value.clone() }
+        };
+        let mut rows =
+            Vec::from_iter(rows.iter().map(|row| Vec::from_iter(row.iter().map(as_written))));
+
+        let mut ids = Vec::new();
+        for index in 0..rows[0].len() {
+            let data_type = self.unify(rows.iter_mut().map(|row| &mut row[index]).collect())?;
+            ids.push(self.add_column(format!("column{}", index + 1), data_type, Role::Plain));
+        }
+
+        let mut computed = Vec::new();
+        for row in &rows {
+            computed.extend(self.program(&[], &[], row)?.run_all(vec![Row::default()])?);
+        }
+        let traits = Traits { is_bounded: true, tables: "VALUES".to_owned(), ..Traits::default() };
+        Ok(Relation::new(self.uid("values"), Step::Values(computed, ids.clone()), &ids, traits))
+    }
+
+    pub(super) fn union(&mut self, node: &Union) -> Planned<Relation> {
+        let mut branches = node
+            .inputs
+            .iter()
+            .map(|input| self.lower(input, Vec::new()))
+            .collect::<Planned<Vec<_>>>()?;
+
+        let mut ids = Vec::new();
+        for index in 0..node.schema.fields().len() {
+            let values = branches.iter_mut().map(|branch| &mut branch.outputs[index]).collect();
+            let data_type = self.unify(values).map_err(|problem| problem.near("UNION"))?;
+
+            let values = branches.iter().map(|branch| &branch.outputs[index]);
+            let role = values
+                .clone()
+                .map(|value| self.role_of(value))
+                .reduce(common_role)
+                .unwrap_or(Role::Plain);
+            let mut names = Vec::from_iter(values.map(|value| self.name_of(value)));
+            names.dedup();
+            ids.push(self.add_column(names.join(" or "), data_type, role));
+        }
+
+        let traits = branches[1..]
+            .iter()
+            .fold(branches[0].traits.clone(), |all, branch| all.and(&branch.traits));
+        Ok(Relation::new(self.uid("union"), Step::Union(branches, ids.clone()), &ids, traits))
+    }
+
+    pub(super) fn compile_union(
+        &mut self,
+        branches: Vec<Relation>,
+        ids: &[Id],
+        demand: &Demand,
+    ) -> Planned<Compiled> {
+        let mut flows = Vec::new();
+        for branch in branches {
+            let values = ids
+                .iter()
+                .zip(&branch.outputs)
+                .filter(|(id, _)| demand.needed.contains(id))
+                .map(|(_, value)| value.clone())
+                .collect();
+            let reader = demand
+                .reader
+                .as_ref()
+                .map(|reader| format!("{reader} after ({})", self.names_of(&branch.filters)));
+            flows.push(self.flow(branch, Wanted { values, reader, ..Wanted::default() })?);
+        }
+        Ok((Node::Union(flows), among(ids, &demand.needed)))
+    }
+}
+
+fn common_role(one: Role, other: Role) -> Role {
+    match one.lag().zip(other.lag()) {
+        _ if one == other => one,
+        Some((one, other)) => Role::EventTime { lag: one.max(other) },
+        None => Role::Plain,
+    }
+}

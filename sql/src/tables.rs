@@ -1,0 +1,315 @@
+//! Tables on our connectors, with the names that Flink has for their options.
+
+mod avro_schema;
+mod files;
+mod format;
+pub mod inference;
+mod kafka;
+pub mod lookup;
+mod messages;
+mod postgres;
+mod postgres_scan;
+mod sink;
+pub mod source;
+pub mod watermarks;
+
+use crate::options::{Options, Setting, is_listed};
+use crate::parse::{ColumnSource, TableDefinition};
+use crate::problem::{Planned, Problem, refuse};
+use crate::row::{RowChange, types};
+use arrow::datatypes::{DataType, Fields};
+use format::Kind;
+use tidegate::prelude::*;
+
+pub type Rows = DataStream<RowChange>;
+
+const COMMON_OPTIONS: &str = "connector scan.watermark.idle-timeout";
+/// Options of Flink that change no row, and have no counterpart here.
+const IGNORED_OPTIONS: &str = "sink.parallelism scan.parallelism sink.buffer-flush.* sink.max-retries lookup.* scan.fetch-size driver \
+    sink.partition-commit.* partition.time-extractor.* sink.rolling-policy.check-interval decoding.plugin.name";
+
+pub struct Table {
+    pub name: String,
+    /// All but the computed columns.
+    pub columns: Fields,
+    pub key: Vec<usize>,
+    pub watermark_delay: Option<i64>,
+    pub idle_timeout: Option<Duration>,
+    metadata: Vec<MetadataColumn>,
+    connector: Connector,
+}
+
+enum Connector {
+    Files(files::Files),
+    Kafka(Box<kafka::Kafka>),
+    Postgres(postgres::Postgres),
+    Print {
+        prefix: String,
+    },
+    BlackHole,
+    /// A stream of a program in Rust.
+    Program {
+        is_bounded: bool,
+    },
+}
+
+#[derive(Clone, Copy)]
+struct MetadataColumn {
+    column: usize,
+    content: Metadata,
+    is_virtual: bool,
+}
+
+#[derive(Clone, Copy, PartialEq)]
+enum Metadata {
+    Time,
+    Topic,
+    Partition,
+    Offset,
+}
+
+#[derive(Clone, Copy, PartialEq)]
+pub enum Accepts {
+    NewRows,
+    Upserts,
+    Changes,
+}
+
+impl Table {
+    fn of(name: &str, columns: Fields, connector: Connector) -> Self {
+        Table {
+            name: name.to_owned(),
+            columns,
+            key: Vec::new(),
+            watermark_delay: None,
+            idle_timeout: None,
+            metadata: Vec::new(),
+            connector,
+        }
+    }
+
+    pub fn of_program(name: &str, columns: Fields, is_bounded: bool) -> Self {
+        Table::of(name, columns, Connector::Program { is_bounded })
+    }
+
+    pub fn new(definition: &TableDefinition, warnings: &mut Vec<String>) -> Planned<Self> {
+        let mut options =
+            Options(definition.options.iter().cloned().map(with_present_name).collect());
+        let ignored = Vec::from_iter(
+            options
+                .0
+                .extract_if(.., |option| is_listed(&option.name, IGNORED_OPTIONS))
+                .map(|option| option.name),
+        );
+        if !ignored.is_empty() {
+            warnings.push(format!(
+                "these options of '{}' have no effect: {}",
+                definition.name,
+                ignored.join(", ")
+            ));
+        }
+
+        let mut table = Table::with_columns(definition)?;
+        table.idle_timeout = options
+            .read("scan.watermark.idle-timeout", Setting::duration)?
+            .filter(|timeout| !timeout.is_zero());
+
+        let names =
+            ["filesystem", "kafka", "upsert-kafka", "jdbc", "postgres-cdc", "print", "blackhole"];
+        table.connector = match options
+            .required("connector")?
+            .choice(&names.map(|name| (name, name)))?
+        {
+            "filesystem" => Connector::Files(files::Files::new(&options, definition, warnings)?),
+            name @ ("kafka" | "upsert-kafka") => {
+                Connector::Kafka(Box::new(kafka::Kafka::new(&options, &table, name != "kafka")?))
+            }
+            "jdbc" => Connector::Postgres(postgres::Postgres::of_jdbc(&options)?),
+            "postgres-cdc" => Connector::Postgres(postgres::Postgres::of_log(&options)?),
+            name => {
+                options.allow_only(&[COMMON_OPTIONS, "print-identifier"])?;
+                let prefix = options
+                    .text("print-identifier")
+                    .map_or(String::new(), |identifier| identifier + "> ");
+                if name == "print" { Connector::Print { prefix } } else { Connector::BlackHole }
+            }
+        };
+
+        table.check_metadata()?;
+        Ok(table)
+    }
+
+    fn with_columns(definition: &TableDefinition) -> Planned<Self> {
+        let mut columns = Vec::new();
+        let mut metadata = Vec::new();
+
+        for (name, source) in &definition.columns {
+            match source {
+                ColumnSource::Computed(_) => {}
+                ColumnSource::Stored { data_type, is_nullable } => {
+                    columns.push(
+                        types::column(name, data_type.clone())
+                            .with_nullable(*is_nullable && !definition.key.contains(name)),
+                    );
+                }
+                ColumnSource::Metadata { data_type, key, is_virtual } => {
+                    metadata.push(MetadataColumn {
+                        column: columns.len(),
+                        content: Metadata::named(key, data_type)?,
+                        is_virtual: *is_virtual,
+                    });
+                    columns.push(types::column(name, data_type.clone()));
+                }
+            }
+        }
+
+        let mut table =
+            Table { metadata, ..Table::of(&definition.name, columns.into(), Connector::BlackHole) };
+        table.key = definition.key.iter().map(|name| table.column(name)).collect::<Planned<_>>()?;
+        if table.physical().is_empty() {
+            refuse!("a table needs a column that is neither computed nor METADATA");
+        }
+        Ok(table)
+    }
+
+    fn check_metadata(&self) -> Planned {
+        for MetadataColumn { column, content, .. } in &self.metadata {
+            let is_known = match &self.connector {
+                Connector::Kafka(kafka) if !kafka.value.kind.is_debezium() => true,
+                _ => self.reads_changes() && *content == Metadata::Time,
+            };
+            if !is_known || self.key.contains(column) {
+                let name = self.columns[*column].name();
+                refuse!(near: name, "'{name}' can't be METADATA of this table, or of its PRIMARY KEY; remove it");
+            }
+        }
+        Ok(())
+    }
+
+    pub fn column(&self, name: &str) -> Planned<usize> {
+        let found = self.columns.find(name).map(|(index, _)| index);
+        found.ok_or_else(|| {
+            Problem::unknown("column", name, self.columns.iter().map(|column| column.name()))
+        })
+    }
+
+    /// Returns the columns that its records contain.
+    fn physical(&self) -> Vec<usize> {
+        (0..self.columns.len())
+            .filter(|column| self.metadata.iter().all(|metadata| metadata.column != *column))
+            .collect()
+    }
+
+    pub fn is_bounded(&self) -> bool {
+        match &self.connector {
+            Connector::Files(files) => files.monitor_interval.is_none(),
+            Connector::Kafka(kafka) => kafka.is_bounded,
+            Connector::Postgres(postgres) => postgres.slot.is_none(),
+            Connector::Program { is_bounded } => *is_bounded,
+            Connector::Print { .. } | Connector::BlackHole => true,
+        }
+    }
+
+    /// Returns `true` if its source emits upserts, and deletions that have only the key.
+    pub fn reads_changes(&self) -> bool {
+        match &self.connector {
+            Connector::Kafka(kafka) => kafka.is_upsert || kafka.value.kind.is_debezium(),
+            Connector::Postgres(postgres) => postgres.slot.is_some(),
+            _ => false,
+        }
+    }
+
+    pub fn allows_lookups(&self) -> bool {
+        matches!(self.connector, Connector::Files(_) | Connector::Postgres(_)) && self.is_bounded()
+    }
+
+    pub fn check_readable(&self) -> Planned {
+        let name = &self.name;
+        match &self.connector {
+            Connector::Print { .. } | Connector::BlackHole => {
+                refuse!("'{name}' can only be written; read the query that fills it instead")
+            }
+            Connector::Files(files) => files.check_readable(),
+            _ if self.reads_changes() && self.key.is_empty() => {
+                refuse!(
+                    "'{name}' is read as changes, which need a key; add PRIMARY KEY (..) NOT ENFORCED"
+                )
+            }
+            _ => Ok(()),
+        }
+    }
+
+    pub fn accepts(&self) -> Planned<Accepts> {
+        if let Some(metadata) = self
+            .metadata
+            .iter()
+            .find(|metadata| !metadata.is_virtual && metadata.content != Metadata::Time)
+        {
+            refuse!(
+                "the column '{}' can't be written; declare it as VIRTUAL",
+                self.columns[metadata.column].name()
+            );
+        }
+
+        let of_format =
+            |kind| if kind == Kind::DebeziumJson { Accepts::Changes } else { Accepts::NewRows };
+        Ok(match &self.connector {
+            Connector::Files(files) => of_format(files.format.kind),
+            Connector::Kafka(kafka) if kafka.is_upsert => Accepts::Upserts,
+            Connector::Kafka(kafka) if kafka.value.kind != Kind::DebeziumAvro => {
+                of_format(kafka.value.kind)
+            }
+            Connector::Postgres(postgres) if postgres.slot.is_none() && self.key.is_empty() => {
+                Accepts::NewRows
+            }
+            Connector::Postgres(postgres) if postgres.slot.is_none() => Accepts::Upserts,
+            Connector::Print { .. } | Connector::BlackHole => Accepts::Changes,
+            _ => refuse!(
+                "'{}' can only be read; write to a table of 'jdbc', 'upsert-kafka' or 'filesystem'",
+                self.name
+            ),
+        })
+    }
+
+    /// Returns `true` if it ends, and would race with the writer of its rows. A topic may well feed itself.
+    pub fn reads_output_of(&self, written: &Table) -> bool {
+        match (&self.connector, &written.connector) {
+            (Connector::Files(read), Connector::Files(written)) => read.overlaps(written),
+            _ => self.name == written.name && self.is_bounded(),
+        }
+    }
+}
+
+impl Metadata {
+    fn named(key: &str, data_type: &DataType) -> Planned<Self> {
+        let (content, expected) = match key {
+            "timestamp" | "op_ts" | "value.source.timestamp" => (Metadata::Time, types::TIMESTAMP),
+            "topic" => (Metadata::Topic, DataType::Utf8),
+            "partition" if *data_type == DataType::Int32 => (Metadata::Partition, DataType::Int32),
+            "partition" => (Metadata::Partition, DataType::Int64),
+            "offset" => (Metadata::Offset, DataType::Int64),
+            _ => {
+                return Err(Problem::unknown(
+                    "metadata",
+                    key,
+                    ["timestamp", "topic", "partition", "offset"],
+                ));
+            }
+        };
+
+        if *data_type != expected {
+            refuse!(near: key, "the metadata '{key}' is {}; declare its column so", types::name(&expected));
+        }
+        Ok(content)
+    }
+}
+
+/// Translates the names that options had before Flink 1.11.
+fn with_present_name(mut option: Setting) -> Setting {
+    let renamed =
+        [("connector.type", "connector"), ("connector.path", "path"), ("format.type", "format")];
+    if let Some((_, present)) = renamed.iter().find(|(former, _)| *former == option.name) {
+        option.name = (*present).to_owned();
+    }
+    option
+}

@@ -1,0 +1,242 @@
+//! The connector `filesystem`: files, folders and patterns, here or in an object store.
+
+use super::format::{Format, Kind};
+use super::source::Reading;
+use super::{COMMON_OPTIONS, Rows, Table, avro_schema, inference};
+use crate::options::{Options, Setting};
+use crate::parse::TableDefinition;
+use crate::problem::{Planned, refuse};
+use crate::row::RowChange;
+use crate::row::layout::TableRow;
+use arrow::datatypes::DataType;
+use std::path::{Path, PathBuf};
+use tidegate::prelude::*;
+use tidegate::stream::SinkHandle;
+use tidegate_connectors::files;
+
+const OPTIONS: &str = "path format source.monitor-interval sink.rolling-policy.rollover-interval sink.rolling-policy.file-size";
+const FORMATS: [(&str, Kind); 6] = [
+    ("csv", Kind::Csv),
+    ("json", Kind::Json),
+    ("parquet", Kind::Parquet),
+    ("avro", Kind::Avro),
+    ("raw", Kind::Raw),
+    ("debezium-json", Kind::DebeziumJson),
+];
+
+pub struct Files {
+    path: String,
+    pub format: Format,
+    pub monitor_interval: Option<Duration>,
+    roll_interval: Option<Duration>,
+    roll_bytes: Option<u64>,
+    is_partitioned: bool,
+}
+
+/// Applies the options that both kinds of file sink have.
+macro_rules! rolling {
+    ($files:expr, $sink:expr) => {{
+        let sink = $files
+            .roll_interval
+            .into_iter()
+            .fold($sink, |sink, interval| sink.roll_every(interval));
+        $files.roll_bytes.into_iter().fold(sink, |sink, bytes| sink.roll_bytes(bytes))
+    }};
+}
+
+impl Files {
+    pub fn at(path: &str, format: Format) -> Self {
+        Files {
+            path: path.to_owned(),
+            format,
+            monitor_interval: None,
+            roll_interval: None,
+            roll_bytes: None,
+            is_partitioned: false,
+        }
+    }
+
+    pub fn new(
+        options: &Options,
+        table: &TableDefinition,
+        warnings: &mut Vec<String>,
+    ) -> Planned<Self> {
+        let format = Format::new(options, "", &FORMATS)?;
+        options.allow_only(&[COMMON_OPTIONS, OPTIONS, &format.option_names()])?;
+
+        let is_partitioned = !table.partitions.is_empty();
+        if is_partitioned {
+            warnings.push(format!(
+                "'{}' gets no folders for PARTITIONED BY; files that are written have all columns",
+                table.name
+            ));
+        }
+
+        Ok(Files {
+            monitor_interval: options.read("source.monitor-interval", Setting::duration)?,
+            roll_interval: options
+                .read("sink.rolling-policy.rollover-interval", Setting::duration)?,
+            roll_bytes: options.read("sink.rolling-policy.file-size", Setting::bytes)?,
+            is_partitioned,
+            ..Files::at(&options.required("path")?.value, format)
+        })
+    }
+
+    pub fn check_readable(&self) -> Planned {
+        match self.format.kind {
+            Kind::DebeziumJson => refuse!(
+                "files of changes can only be written; read them as 'json', with the columns `before`, `after` and op"
+            ),
+            Kind::Avro if self.monitor_interval.is_some() => {
+                refuse!("Avro files can't be followed; remove 'source.monitor-interval'")
+            }
+            kind if self.is_partitioned && kind != Kind::Parquet => refuse!(
+                "only Parquet takes columns from the names of folders; remove PARTITIONED BY"
+            ),
+            _ => Ok(()),
+        }
+    }
+
+    /// Returns `true` if some of its files may be those that another table writes.
+    pub fn overlaps(&self, written: &Files) -> bool {
+        let [read, written] = [self, written]
+            .map(|files| resolved(Path::new(files.path.trim_start_matches("file://"))));
+        let mut pairs = read
+            .iter()
+            .zip(&written)
+            .map(|(read, written)| (read.to_string_lossy(), written.to_string_lossy()));
+
+        pairs.all(|(read, written)| {
+            let fixed = Vec::from_iter(read.split(['*', '?', '[', ']']));
+            matches!(fixed[..], [start, .., end] if written.starts_with(start) && written.ends_with(end)) || read == written
+        })
+    }
+
+    pub fn read(&self, reading: &Reading<'_>) -> Planned<Rows> {
+        let Files { path, format, .. } = self;
+        let table = reading.table;
+        let on_error = format.on_error(&reading.on_error);
+        let layout =
+            |is_by_position| reading.layout(&table.physical(), &format.rules, is_by_position);
+
+        Ok(match format.kind {
+            Kind::Csv => {
+                let has_header = format
+                    .has_header
+                    .map_or_else(|| inference::has_header(path, format, table), Ok)?;
+                let source = FileSource::csv::<TableRow>(path).header(has_header);
+                let source = format.delimiter.into_iter().fold(source, FileSource::delimiter);
+                reading.with(layout(!has_header), self.followed(source, on_error))
+            }
+            Kind::Raw => {
+                check_one_text(table)?;
+                reading.with(layout(true), self.followed(FileSource::lines(path), on_error))
+            }
+            Kind::Avro => {
+                reading.with(layout(false), FileSource::avro::<TableRow>(path).on_error(on_error))
+            }
+            Kind::Parquet => {
+                let source = FileSource::parquet::<TableRow>(path).on_error(on_error);
+                reading.with(
+                    layout(false),
+                    self.monitor_interval
+                        .into_iter()
+                        .fold(source, files::ParquetSource::poll_interval),
+                )
+            }
+            _ => reading.with(
+                layout(false),
+                self.followed(FileSource::json_lines::<TableRow>(path), on_error),
+            ),
+        })
+    }
+
+    fn followed<F: files::Format>(
+        &self,
+        source: FileSource<F>,
+        on_error: OnError,
+    ) -> FileSource<F> {
+        self.monitor_interval.into_iter().fold(source.on_error(on_error), FileSource::poll_interval)
+    }
+
+    pub fn write(&self, table: &Table, rows: Rows, env: &StreamEnv) -> Planned<SinkHandle> {
+        let Files { path, format, .. } = self;
+        if env.settings().checkpoints.is_none() {
+            env.once(|| self.check_unused())?;
+        }
+
+        let (layout, rows) = match format.kind {
+            Kind::DebeziumJson => table.envelopes(rows, format),
+            _ => (table.written_layout(&table.physical(), 0, &format.rules), rows),
+        };
+        let records =
+            rows.filter_map(move |change: RowChange| Some(layout.row(change.after?))).boxed();
+
+        Ok(match format.kind {
+            Kind::Csv => {
+                let sink = FileSink::csv(path)
+                    .header(format.has_header.unwrap_or(false))
+                    .delimiter(format.delimiter.unwrap_or(b','));
+                records.sink("sink", rolling!(self, sink))
+            }
+            Kind::Avro => {
+                let schema = format.text("schema").unwrap_or(avro_schema::of(&table.columns));
+                records.sink("sink", rolling!(self, FileSink::avro(path, &schema)))
+            }
+            Kind::Parquet => records.sink(
+                "sink",
+                rolling!(self, FileSink::parquet(path).with_columns(table.columns.clone())),
+            ),
+            Kind::Raw => {
+                check_one_text(table)?;
+                records.sink(
+                    "sink",
+                    rolling!(
+                        self,
+                        FileSink::lines_with(path, |row: &TableRow, out| out
+                            .write_all(row.values[0].bytes()))
+                    ),
+                )
+            }
+            _ => records.sink("sink", rolling!(self, FileSink::json_lines(path))),
+        })
+    }
+
+    /// Without checkpoints, the sink replaces the files of an earlier run, which nobody expects of `INSERT INTO`.
+    fn check_unused(&self) -> Planned {
+        let mut entries = std::fs::read_dir(self.path.trim_start_matches("file://"))
+            .into_iter()
+            .flatten()
+            .flatten();
+        if entries.any(|entry| entry.file_name().to_string_lossy().starts_with("part-")) {
+            refuse!(
+                "{} has the output of an earlier run, to which INSERT INTO can't add; remove it, or choose another 'path'",
+                self.path
+            );
+        }
+        Ok(())
+    }
+}
+
+fn check_one_text(table: &Table) -> Planned {
+    match &table.columns[..] {
+        [only] if *only.data_type() == DataType::Utf8 => Ok(()),
+        _ => refuse!(
+            "'{}' has the format 'raw', which needs a single column of the type STRING",
+            table.name
+        ),
+    }
+}
+
+/// Follows the links in the part of a path that exists.
+fn resolved(path: &Path) -> PathBuf {
+    if path.to_string_lossy().contains("://") {
+        return path.into();
+    }
+
+    let path = Path::new(".").join(path);
+    let found = path
+        .ancestors()
+        .find_map(|start| Some(start.canonicalize().ok()?.join(path.strip_prefix(start).ok()?)));
+    found.unwrap_or(path)
+}

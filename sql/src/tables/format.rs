@@ -1,0 +1,143 @@
+//! The format of a table's records, and its options.
+
+use crate::options::{Options, Setting};
+use crate::problem::Planned;
+use crate::row::layout::{Notation, Rules};
+use tidegate::prelude::OnError;
+use tidegate_connectors::format::SchemaRegistry;
+
+#[derive(Clone, Copy, PartialEq)]
+pub enum Kind {
+    Csv,
+    Json,
+    Parquet,
+    Avro,
+    RegistryAvro,
+    RegistryJson,
+    Protobuf,
+    MessagePack,
+    Raw,
+    DebeziumJson,
+    DebeziumAvro,
+}
+
+impl Kind {
+    pub fn is_debezium(self) -> bool {
+        matches!(self, Kind::DebeziumJson | Kind::DebeziumAvro)
+    }
+
+    fn options(self) -> &'static str {
+        match self {
+            Kind::Csv => "field-delimiter null-literal header",
+            Kind::Json | Kind::DebeziumJson => {
+                "timestamp-format.standard fail-on-missing-field schema-include"
+            }
+            Kind::RegistryAvro | Kind::RegistryJson | Kind::DebeziumAvro => {
+                "url schema basic-auth.user-info basic-auth.credentials-source bearer-auth.token"
+            }
+            Kind::Protobuf => "descriptor-set message url basic-auth.user-info bearer-auth.token",
+            Kind::Avro => "schema",
+            Kind::Parquet | Kind::MessagePack | Kind::Raw => "",
+        }
+    }
+}
+
+#[derive(Clone)]
+pub struct Format {
+    pub kind: Kind,
+    pub rules: Rules,
+    pub delimiter: Option<u8>,
+    pub has_header: Option<bool>,
+    /// The start of its options' names, such as `value.json.`.
+    prefix: String,
+    options: Options,
+}
+
+impl Format {
+    pub fn plain(kind: Kind) -> Self {
+        let notation = match kind {
+            Kind::Csv => Notation::Csv,
+            Kind::Json | Kind::DebeziumJson => Notation::Json,
+            _ => Notation::Typed,
+        };
+        Format {
+            kind,
+            rules: Rules { notation, ..Rules::default() },
+            delimiter: None,
+            has_header: None,
+            prefix: String::new(),
+            options: Options::default(),
+        }
+    }
+
+    /// Reads the format that the option `{part}format` chooses.
+    pub fn new(options: &Options, part: &str, choices: &[(&str, Kind)]) -> Planned<Self> {
+        let chosen = options.required(&format!("{part}format"))?;
+        let prefix = format!("{part}{}.", chosen.value.to_lowercase());
+        let own = |name: &str| format!("{prefix}{name}");
+
+        let mut format = Format::plain(chosen.choice(choices)?);
+        format.has_header = options.read(&own("header"), Setting::flag)?;
+        format.delimiter = options.read(&own("field-delimiter"), delimiter)?;
+        format.rules.null_text = options.text(&own("null-literal"));
+        format.rules.ignores_errors =
+            options.read(&own("ignore-parse-errors"), Setting::flag)?.unwrap_or(false);
+
+        let standard = options.read(&own("timestamp-format.standard"), |option| {
+            option.choice(&[("SQL", false), ("ISO-8601", true)])
+        })?;
+        format.rules.has_iso_times = standard.unwrap_or(false);
+        if let Some(option) = options.get(&own("fail-on-missing-field"))
+            && option.flag()?
+        {
+            return Err(option.invalid("'false', because a missing field is always NULL"));
+        }
+        Ok(Format { prefix, options: options.clone(), ..format })
+    }
+
+    /// Returns the names of its options, with spaces between them.
+    pub fn option_names(&self) -> String {
+        self.kind
+            .options()
+            .split_whitespace()
+            .chain(["ignore-parse-errors"])
+            .flat_map(|name| [&self.prefix, name, " "])
+            .collect()
+    }
+
+    pub fn text(&self, option: &str) -> Option<String> {
+        self.options.text(&format!("{}{option}", self.prefix))
+    }
+
+    pub fn required(&self, option: &str) -> Planned<&str> {
+        Ok(&self.options.required(&format!("{}{option}", self.prefix))?.value)
+    }
+
+    pub fn on_error(&self, of_script: &OnError) -> OnError {
+        if self.rules.ignores_errors && matches!(of_script, OnError::Fail) {
+            OnError::Skip
+        } else {
+            of_script.clone()
+        }
+    }
+
+    pub fn registry(&self) -> Planned<SchemaRegistry> {
+        let mut registry = SchemaRegistry::new(self.required("url")?);
+        if let Some(login) = self.text("basic-auth.user-info") {
+            let (user, password) = login.split_once(':').unwrap_or((&login, ""));
+            registry = registry.basic_auth(user, password);
+        }
+        if let Some(token) = self.text("bearer-auth.token") {
+            registry = registry.bearer_token(token);
+        }
+        Ok(registry)
+    }
+}
+
+fn delimiter(option: &Setting) -> Planned<u8> {
+    match option.value.as_bytes() {
+        br"\t" => Ok(b'\t'),
+        [single] if !b"\"\r\n".contains(single) => Ok(*single),
+        _ => Err(option.invalid(r"one character such as ';', or '\t'")),
+    }
+}

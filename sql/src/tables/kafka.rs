@@ -1,0 +1,342 @@
+//! The connectors `kafka` and `upsert-kafka`.
+
+use super::format::{Format, Kind};
+use super::messages::Codec;
+use super::source::Reading;
+use super::{COMMON_OPTIONS, Metadata, Rows, Table};
+use crate::options::{Options, Setting};
+use crate::problem::{Planned, refuse};
+use crate::row::layout::{Layout, Notation, Rules, TableRow};
+use crate::row::{Row, RowChange, Value};
+use tidegate::operator::Clock;
+use tidegate::prelude::*;
+use tidegate::stream::SinkHandle;
+use tidegate_connectors::format::{Decoded, Decoder, FormatContext, Message};
+use tidegate_connectors::kafka::source::{KafkaSourceBuilder, ValueOnly};
+use tidegate_connectors::kafka::{
+    ConsumerRecord, DeliveryGuarantee, Deserializer, StartingOffsets,
+};
+
+const OPTIONS: &str = "topic topic-pattern properties.* format value.format key.format key.fields value.fields-include scan.startup.mode \
+    scan.startup.timestamp-millis scan.bounded.mode scan.topic-partition-discovery.interval sink.delivery-guarantee sink.transactional-id-prefix";
+/// The last two are changes already, so they are neither keys nor upserts.
+const FORMATS: [(&str, Kind); 10] = [
+    ("json", Kind::Json),
+    ("csv", Kind::Csv),
+    ("avro", Kind::Avro),
+    ("avro-confluent", Kind::RegistryAvro),
+    ("json-confluent", Kind::RegistryJson),
+    ("protobuf", Kind::Protobuf),
+    ("msgpack", Kind::MessagePack),
+    ("raw", Kind::Raw),
+    ("debezium-json", Kind::DebeziumJson),
+    ("debezium-avro-confluent", Kind::DebeziumAvro),
+];
+
+pub struct Kafka {
+    pub is_upsert: bool,
+    pub is_bounded: bool,
+    pub value: Format,
+    value_columns: Vec<usize>,
+    key: Option<(Format, Vec<usize>)>,
+    start: StartingOffsets,
+    options: Options,
+}
+
+impl Kafka {
+    pub fn new(options: &Options, table: &Table, is_upsert: bool) -> Planned<Self> {
+        let of_rows = &FORMATS[..FORMATS.len() - 2];
+        let part = if options.get("value.format").is_some() { "value." } else { "" };
+        let value = Format::new(options, part, if is_upsert { of_rows } else { &FORMATS })?;
+
+        let key_columns = match options.get("key.fields").or(options.get("key.format")) {
+            _ if is_upsert && table.key.is_empty() => {
+                refuse!("'upsert-kafka' needs a key; add PRIMARY KEY (..) NOT ENFORCED")
+            }
+            _ if is_upsert => table.key.clone(),
+            Some(_) => options
+                .required("key.fields")?
+                .value
+                .split(';')
+                .map(|name| table.column(name.trim()))
+                .collect::<Planned<_>>()?,
+            None => Vec::new(),
+        };
+        let key =
+            (!key_columns.is_empty()).then(|| Format::new(options, "key.", of_rows)).transpose()?;
+
+        options.allow_only(&[
+            COMMON_OPTIONS,
+            OPTIONS,
+            &value.option_names(),
+            &key.as_ref().map(Format::option_names).unwrap_or_default(),
+        ])?;
+        options.required("properties.bootstrap.servers")?;
+        options.get("topic-pattern").map_or_else(|| options.required("topic"), Ok)?;
+
+        let mut value_columns = table.physical();
+        if options.read("value.fields-include", |option| {
+            option.choice(&[("ALL", false), ("EXCEPT_KEY", true)])
+        })? == Some(true)
+        {
+            value_columns.retain(|column| !key_columns.contains(column));
+        }
+        let is_bounded = options.read("scan.bounded.mode", |option| {
+            option.choice(&[("unbounded", false), ("latest-offset", true)])
+        })?;
+
+        Ok(Kafka {
+            is_upsert,
+            is_bounded: is_bounded.unwrap_or(false),
+            value,
+            value_columns,
+            key: key.map(|format| (format, key_columns)),
+            start: if is_upsert { StartingOffsets::Earliest } else { start(options)? },
+            options: options.clone(),
+        })
+    }
+
+    fn properties(&self) -> impl Iterator<Item = (&str, &Setting)> {
+        self.options
+            .0
+            .iter()
+            .filter_map(|option| Some((option.name.strip_prefix("properties.")?, option)))
+    }
+
+    pub fn read(&self, reading: &Reading<'_>) -> Planned<Rows> {
+        if self.value.kind.is_debezium() {
+            let has_schema = self
+                .value
+                .text("schema-include")
+                .is_some_and(|flag| flag.eq_ignore_ascii_case("true"));
+            let notation = if has_schema { Notation::Typed } else { self.value.rules.notation };
+            let layout = reading.layout(
+                &self.value_columns,
+                &Rules { notation, ..self.value.rules.clone() },
+                false,
+            );
+
+            return match self.value.kind {
+                Kind::DebeziumJson => {
+                    self.source(KafkaSource::debezium::<TableRow, TableRow>(), layout, reading)
+                }
+                _ => self.source(
+                    KafkaSource::debezium_avro::<TableRow, TableRow>(&self.value.registry()?),
+                    layout,
+                    reading,
+                ),
+            };
+        }
+
+        let codec = |format: &Format, columns: &[usize]| {
+            Codec::new(
+                format,
+                &reading.table.fields(columns),
+                reading.layout(columns, &format.rules, false),
+            )
+        };
+        let value = codec(&self.value, &self.value_columns)?;
+        let layout = value.layout;
+        let messages = Messages {
+            value: ValueOnly(value),
+            key: self.key.as_ref().map(|(format, columns)| codec(format, columns)).transpose()?,
+            metadata: reading
+                .table
+                .metadata
+                .iter()
+                .filter_map(|column| Some((reading.index_of(column.column)?, column.content)))
+                .collect(),
+            is_upsert: self.is_upsert,
+        };
+        self.source(KafkaSource::deserializer(messages), layout, reading)
+    }
+
+    fn source<D: Deserializer<Item: Into<RowChange>>>(
+        &self,
+        mut source: KafkaSourceBuilder<D>,
+        layout: &'static Layout,
+        reading: &Reading<'_>,
+    ) -> Planned<Rows> {
+        source = source
+            .starting_offsets(self.start.clone())
+            .bounded(self.is_bounded)
+            .on_error(self.value.on_error(&reading.on_error));
+        source = match self.options.get("topic-pattern") {
+            Some(pattern) => source.topic_pattern(&pattern.value),
+            None => source.topics(self.options.required("topic")?.value.split(';')),
+        };
+        if let Some(interval) =
+            self.options.read("scan.topic-partition-discovery.interval", Setting::duration)?
+        {
+            source = source.discovery_interval((!interval.is_zero()).then_some(interval));
+        }
+
+        for (name, option) in self.properties() {
+            source = match name {
+                "bootstrap.servers" => source.bootstrap_servers(&option.value),
+                "group.id" => source.group_id(&option.value),
+                "transaction.timeout.ms" => source,
+                _ => source.property(name, &option.value),
+            };
+        }
+        Ok(reading.with(layout, source.build().map_err(Error::from)?))
+    }
+
+    pub fn write(&self, table: &Table, rows: Rows, skipped: usize) -> Planned<SinkHandle> {
+        let (layout, rows) = match self.value.kind {
+            Kind::DebeziumJson => table.envelopes(rows, &self.value),
+            _ => (table.written_layout(&self.value_columns, skipped, &self.value.rules), rows),
+        };
+        let mut sink = KafkaSink::encoder(Codec::new(
+            &self.value,
+            &table.fields(&self.value_columns),
+            layout,
+        )?)
+        .topic(&self.options.required("topic")?.value)
+        .tombstone_if(|message: &Outgoing| message.is_deletion);
+        if let Some((format, columns)) = &self.key {
+            sink = sink.encoded_key(
+                Codec::new(
+                    format,
+                    &table.fields(columns),
+                    table.written_layout(columns, skipped, &format.rules),
+                )?,
+                Outgoing::clone,
+            );
+        }
+
+        // With the event time of old data, the topic's retention would remove a message at once.
+        let time = table.metadata.iter().find_map(|metadata| table.written_index(metadata.column));
+        sink =
+            sink.timestamp(move |message| match time.map(|index| &message.row[skipped + index]) {
+                Some(Value::Time(millis)) => *millis,
+                _ => Clock::System.now().0,
+            });
+
+        for (name, option) in self.properties() {
+            sink = match name {
+                "bootstrap.servers" => sink.bootstrap_servers(&option.value),
+                "transaction.timeout.ms" => sink.transaction_timeout(option.duration()?),
+                "group.id" | "auto.offset.reset" | "isolation.level" => sink,
+                _ => sink.property(name, &option.value),
+            };
+        }
+
+        let guarantees = [
+            ("at-least-once", DeliveryGuarantee::AtLeastOnce),
+            ("exactly-once", DeliveryGuarantee::ExactlyOnce),
+            ("none", DeliveryGuarantee::None),
+        ];
+        sink = match self
+            .options
+            .read("sink.delivery-guarantee", |option| option.choice(&guarantees))?
+            .unwrap_or_default()
+        {
+            DeliveryGuarantee::ExactlyOnce => {
+                sink.exactly_once(&self.options.required("sink.transactional-id-prefix")?.value)
+            }
+            other => sink.delivery_guarantee(other),
+        };
+
+        let messages = rows.map(|change| Outgoing {
+            is_deletion: change.after.is_none(),
+            row: change.after.or(change.before).unwrap_or_default(),
+        });
+        Ok(messages.sink("sink", sink.build().map_err(Error::from)?))
+    }
+}
+
+fn start(options: &Options) -> Planned<StartingOffsets> {
+    use StartingOffsets::{Earliest, Group, Latest};
+
+    let modes = [
+        ("earliest-offset", Some(Earliest)),
+        ("latest-offset", Some(Latest)),
+        ("group-offsets", Some(Group)),
+        ("timestamp", None),
+    ];
+    let Some(mode) = options.get("scan.startup.mode") else {
+        return Ok(if options.get("properties.group.id").is_some() { Group } else { Earliest });
+    };
+    if let Some(start) = mode.choice(&modes)? {
+        return Ok(start);
+    }
+
+    let option = options.required("scan.startup.timestamp-millis")?;
+    let millis = option.value.parse().map_err(|_| option.invalid("milliseconds since 1970"))?;
+    Ok(StartingOffsets::Timestamp(Timestamp(millis)))
+}
+
+#[derive(Clone)]
+struct Outgoing {
+    row: Row,
+    is_deletion: bool,
+}
+
+impl AsRef<Row> for Outgoing {
+    fn as_ref(&self) -> &Row {
+        &self.row
+    }
+}
+
+/// Reads a row from the key, the value and the place of a message.
+#[derive(Clone)]
+struct Messages {
+    value: ValueOnly<Codec>,
+    key: Option<Codec>,
+    metadata: Vec<(usize, Metadata)>,
+    is_upsert: bool,
+}
+
+impl Messages {
+    fn complete(&self, mut row: Row, key: Row, record: &ConsumerRecord<'_>) -> RowChange {
+        row.iter_mut()
+            .zip(key)
+            .filter(|(value, _)| value.is_null())
+            .for_each(|(value, of_key)| *value = of_key);
+
+        for (index, content) in &self.metadata {
+            row[*index] = match content {
+                Metadata::Topic => record.topic().into(),
+                Metadata::Partition => Value::Int(record.partition().into()),
+                Metadata::Offset => Value::Int(record.offset()),
+                Metadata::Time => continue,
+            };
+        }
+        RowChange::insert(row)
+    }
+}
+
+impl Deserializer for Messages {
+    type Item = RowChange;
+
+    fn deserialize(&self, _: &ConsumerRecord<'_>) -> Result<RowChange, String> {
+        Err("the source calls decode_record instead".to_owned())
+    }
+
+    fn check_format(&self) -> Result {
+        self.key.iter().try_for_each(Codec::check)?;
+        self.value.check_format()
+    }
+
+    fn open_reader(&mut self, subtask: &OpenContext<'_>) -> Result {
+        let mut place = FormatContext::default();
+        place.is_key = true;
+        self.key.iter_mut().try_for_each(|key| key.open(&place, subtask))?;
+        self.value.open_reader(subtask)
+    }
+
+    fn decode_record(&mut self, record: &ConsumerRecord<'_>) -> Decoded<RowChange> {
+        let key = match (&mut self.key, record.key()) {
+            (Some(codec), Some(bytes)) => codec.decode(&Message::new(bytes)),
+            _ if self.is_upsert => Decoded::Invalid("the key is null".to_owned()),
+            _ => Decoded::Record(Row::default()),
+        };
+
+        key.and_then(|key| match record.value() {
+            None if self.is_upsert => Decoded::Record(RowChange::delete(key)),
+            None => Decoded::Skip,
+            Some(_) => self.value.decode_record(record).map(|row| self.complete(row, key, record)),
+        })
+    }
+}

@@ -1,0 +1,141 @@
+//! The formats of Kafka's keys and values, as one type.
+
+use super::avro_schema;
+use super::format::{Format, Kind};
+use crate::problem::{Planned, refuse};
+use crate::row::Row;
+use crate::row::layout::{Layout, TableRow};
+use arrow::datatypes::{DataType, Fields};
+use serde::Deserialize;
+use serde::de::value::{self, MapDeserializer};
+use tidegate::prelude::*;
+use tidegate_connectors::format::{
+    Avro, ConnectJson, CsvRow, Decoded, Decoder, Described, Encoder, FormatContext, JsonSchema,
+    Message, MessagePack, Protobuf,
+};
+
+#[derive(Clone)]
+pub struct Codec {
+    pub layout: &'static Layout,
+    inner: Inner,
+}
+
+#[derive(Clone)]
+enum Inner {
+    Raw,
+    Json(ConnectJson<TableRow>),
+    Csv(Box<CsvRow<TableRow>>),
+    Avro(Box<Avro<TableRow>>),
+    JsonSchema(Box<JsonSchema<TableRow>>),
+    Protobuf(Box<Protobuf<TableRow, Described>>),
+    MessagePack(Box<MessagePack<TableRow>>),
+}
+
+/// Evaluates `call` for the formats that both read and write. Arms for the others follow it.
+macro_rules! dispatch {
+    ($inner:expr, $format:ident => $call:expr, $($others:tt)*) => {
+        match $inner {
+            Inner::Csv($format) => $call,
+            Inner::Avro($format) => $call,
+            Inner::JsonSchema($format) => $call,
+            Inner::Protobuf($format) => $call,
+            Inner::MessagePack($format) => $call,
+            $($others)*
+        }
+    };
+}
+
+impl Codec {
+    /// Prepares a format for messages with `columns`, of which `layout` may have only some.
+    pub fn new(format: &Format, columns: &Fields, layout: &'static Layout) -> Planned<Self> {
+        let avro_schema = || format.text("schema").unwrap_or(avro_schema::of(columns));
+        let inner = match format.kind {
+            Kind::Raw if matches!(&columns[..], [only] if matches!(only.data_type(), DataType::Utf8 | DataType::Binary)) => {
+                Inner::Raw
+            }
+            Kind::Raw => {
+                refuse!("the format 'raw' needs a single column of the type STRING or BYTES")
+            }
+            Kind::Csv => Inner::Csv(
+                CsvRow::new(columns.iter().map(|column| column.name()))
+                    .delimiter(format.delimiter.unwrap_or(b','))
+                    .into(),
+            ),
+            Kind::Avro => Inner::Avro(Avro::plain(&avro_schema()).skip_type_check().into()),
+            Kind::RegistryAvro => Inner::Avro(
+                Avro::new(&format.registry()?).register(avro_schema()).skip_type_check().into(),
+            ),
+            Kind::RegistryJson => {
+                let json = JsonSchema::new(&format.registry()?).skip_type_check();
+                Inner::JsonSchema(
+                    format.text("schema").into_iter().fold(json, JsonSchema::register).into(),
+                )
+            }
+            Kind::Protobuf => Inner::Protobuf(protobuf(format)?.into()),
+            Kind::MessagePack => Inner::MessagePack(Box::default()),
+            _ => Inner::Json(ConnectJson::default()),
+        };
+        Ok(Codec { layout, inner })
+    }
+}
+
+fn protobuf(format: &Format) -> Planned<Protobuf<TableRow, Described>> {
+    let path = format.required("descriptor-set")?;
+    let set = std::fs::read(path).map_err(|error| {
+        format!("could not read {path}: {error}; make it with protoc --descriptor_set_out")
+    })?;
+
+    let protobuf = Protobuf::from_descriptors(set, format.required("message")?).skip_type_check();
+    Ok(if format.text("url").is_some() { protobuf.registry(&format.registry()?) } else { protobuf })
+}
+
+impl Decoder for Codec {
+    type Item = Row;
+
+    fn check(&self) -> Result {
+        self.layout.during(|| dispatch!(&self.inner, format => format.check(), _ => Ok(())))
+    }
+
+    fn open(&mut self, place: &FormatContext<'_>, subtask: &OpenContext<'_>) -> Result {
+        self.layout.during(|| dispatch!(&mut self.inner, format => Decoder::open(&mut **format, place, subtask), _ => Ok(())))
+    }
+
+    fn decode(&mut self, message: &Message<'_>) -> Decoded<Row> {
+        let layout = self.layout;
+        let decoded = layout.during(|| {
+            dispatch! { &mut self.inner, format => format.decode(message),
+                Inner::Json(json) => json.decode(message),
+                Inner::Raw => read_raw(layout, message.bytes()).into(),
+            }
+        });
+        decoded.map(|row| row.values)
+    }
+}
+
+fn read_raw(layout: &Layout, bytes: &[u8]) -> Result<TableRow, String> {
+    TableRow::deserialize(MapDeserializer::<_, value::Error>::new(
+        [(layout.names[0], bytes)].into_iter(),
+    ))
+    .map_err(|error| error.to_string())
+}
+
+impl<T: AsRef<Row>> Encoder<T> for Codec {
+    fn begin(&self, place: &FormatContext<'_>) -> Result<Vec<u8>> {
+        dispatch!(&self.inner, format => format.begin(place), _ => Ok(Vec::new()))
+    }
+
+    fn open(&mut self, begun: &[u8]) -> Result {
+        dispatch!(&mut self.inner, format => Encoder::open(&mut **format, begun), _ => Ok(()))
+    }
+
+    fn encode(&mut self, values: &T, out: &mut Vec<u8>) -> Result<(), String> {
+        let row = self.layout.row(values.as_ref().clone());
+        dispatch! { &mut self.inner, format => format.encode(&row, out),
+            Inner::Json(_) => serde_json::to_writer(out, &row).map_err(|error| error.to_string()),
+            Inner::Raw => {
+                out.extend_from_slice(row.first().bytes());
+                Ok(())
+            }
+        }
+    }
+}

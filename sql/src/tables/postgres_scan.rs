@@ -1,0 +1,84 @@
+//! Reads a table of PostgreSQL once. A query has no position to go back to, so this source can't be replayed.
+
+use crate::row::layout::TableRow;
+use crossbeam_channel::{Receiver, TryRecvError, bounded};
+use tidegate::operator::{Poll, Source, SourceReader};
+use tidegate::prelude::*;
+use tidegate_connectors::postgres::Queries;
+
+const BUFFERED_ROWS: usize = 4096;
+const POLL_INTERVAL: Duration = Duration::from_millis(2);
+
+#[derive(Clone)]
+pub struct Scan {
+    pub url: String,
+    pub table: String,
+    pub query: String,
+}
+
+impl Source for Scan {
+    type Item = TableRow;
+    type Reader = Reader;
+
+    fn open(&self, context: &mut OpenContext<'_>) -> Result<Reader> {
+        let Scan { url, table, query } = self.clone();
+        if context.checkpointed() {
+            return Err(Error::user(format_args!(
+                "could not read '{table}' with checkpoints: a restart would repeat its rows; use 'postgres-cdc', or a lookup with FOR SYSTEM_TIME AS OF"
+            )));
+        }
+
+        let (sender, rows) = bounded(BUFFERED_ROWS);
+        if context.subtask() == 0 {
+            let mut queries = Queries::new(&url)?;
+            std::thread::Builder::new().name("tidegate-scan".into()).spawn(move || {
+                let ended = queries.run(&format!("read '{table}'"), &query, &[], &mut |row| {
+                    sender.send(Ok(row.to_owned())).is_ok()
+                });
+                ended.or_else(|error| sender.send(Err(error)))
+            })?;
+        }
+        Ok(Reader { rows, table: self.table.clone(), count: 0 })
+    }
+}
+
+pub struct Reader {
+    rows: Receiver<Result<String>>,
+    table: String,
+    count: u64,
+}
+
+impl SourceReader for Reader {
+    type Item = TableRow;
+
+    fn poll<C: Collector<TableRow>>(&mut self, budget: usize, out: &mut C) -> Result<Poll> {
+        for read in 0..budget {
+            let json = match self.rows.try_recv() {
+                Ok(json) => json.map_err(Error::without_record)?,
+                Err(_) if read > 0 => return Ok(Poll::Read(read)),
+                Err(TryRecvError::Empty) => return Ok(Poll::Wait(POLL_INTERVAL)),
+                Err(TryRecvError::Disconnected) => return Ok(Poll::End),
+            };
+            self.count += 1;
+            out.collect(Timestamp::MIN, parse(&json, &self.table)?)?;
+        }
+        Ok(Poll::Read(budget))
+    }
+
+    fn position(&self) -> String {
+        format!("row {} of {}", self.count, self.table)
+    }
+}
+
+/// Reads a row of a query with the layout that is in force.
+pub fn parse(json: &str, table: &str) -> Result<TableRow> {
+    use tidegate_connectors::format::{ConnectJson, Decoded, Decoder, Message};
+
+    match ConnectJson::default().decode(&Message::new(json.as_bytes())) {
+        Decoded::Record(row) => Ok(row),
+        Decoded::Invalid(reason) => Err(Error::user(format_args!(
+            "could not read a row of '{table}': {reason}; check the types in CREATE TABLE"
+        ))),
+        _ => Err(Error::internal("JSON is read at once")),
+    }
+}

@@ -1,0 +1,112 @@
+//! Turns the rows of a query into the records of a table.
+
+use super::format::Format;
+use super::{Connector, Rows, Table};
+use crate::problem::Planned;
+use crate::row::layout::{Layout, Rules};
+use crate::row::text::{self, Style};
+use crate::row::{Row, RowChange, Value, types};
+use arrow::datatypes::{DataType, Fields};
+use tidegate::prelude::*;
+use tidegate::stream::SinkHandle;
+
+impl Table {
+    fn written(&self) -> Vec<usize> {
+        let is_virtual = |column| {
+            self.metadata.iter().any(|metadata| metadata.column == column && metadata.is_virtual)
+        };
+        (0..self.columns.len()).filter(|column| !is_virtual(*column)).collect()
+    }
+
+    pub(super) fn fields(&self, columns: &[usize]) -> Fields {
+        columns.iter().map(|column| self.columns[*column].clone()).collect()
+    }
+
+    /// Returns the columns for which an `INSERT` has values.
+    pub fn written_columns(&self) -> Fields {
+        self.fields(&self.written())
+    }
+
+    /// Returns the places of the primary key among those.
+    pub fn written_key(&self) -> Vec<usize> {
+        self.key.iter().filter_map(|column| self.written_index(*column)).collect()
+    }
+
+    pub(super) fn written_index(&self, column: usize) -> Option<usize> {
+        self.written().iter().position(|written| *written == column)
+    }
+
+    /// Describes records with some of the columns, from rows that start with `skipped` other values.
+    pub(super) fn written_layout(
+        &self,
+        columns: &[usize],
+        skipped: usize,
+        rules: &Rules,
+    ) -> &'static Layout {
+        let place = |column: &usize| {
+            (
+                self.columns[*column].clone(),
+                self.written_index(*column).map(|index| skipped + index),
+            )
+        };
+        Layout::new(&Vec::from_iter(columns.iter().map(place)), 0, rules)
+    }
+
+    /// Writes rows that start with `keys` extra values.
+    pub fn write(&self, rows: Rows, keys: usize, env: &StreamEnv) -> Planned<SinkHandle> {
+        match &self.connector {
+            Connector::Files(files) => files.write(self, rows, env),
+            Connector::Kafka(kafka) => kafka.write(self, rows, keys),
+            Connector::Postgres(postgres) => Ok(postgres.write(self, rows, keys)),
+            Connector::Print { prefix } => Ok(print(rows, self.columns.clone(), prefix.clone())),
+            Connector::BlackHole | Connector::Program { .. } => Ok(rows.sink("sink", BlackHole)),
+        }
+    }
+
+    /// Returns the layout of Debezium's envelopes, and the rows for it. As in Flink, an update is a deletion and an insertion.
+    pub(super) fn envelopes(&self, rows: Rows, format: &Format) -> (&'static Layout, Rows) {
+        let physical = self.physical();
+        let row_type = DataType::Struct(self.fields(&physical));
+        let parts = [("before", row_type.clone()), ("after", row_type), ("op", DataType::Utf8)];
+        let fields = parts
+            .into_iter()
+            .zip(self.written().len()..)
+            .map(|((name, part), index)| (types::column(name, part).into(), Some(index)));
+
+        // The envelope follows the row, from which a message still takes its key.
+        let places =
+            Vec::from_iter(physical.iter().filter_map(|column| self.written_index(*column)));
+        let wrap = move |row: Row, is_new: bool| {
+            let content = Value::list(places.iter().map(|index| row[*index].clone()));
+            let envelope = if is_new {
+                [Value::Null, content, "c".into()]
+            } else {
+                [content, Value::Null, "d".into()]
+            };
+            RowChange::insert(row.into_iter().chain(envelope).collect())
+        };
+
+        let rows = rows.flat_map(move |change| {
+            change
+                .before
+                .map(|row| wrap(row, false))
+                .into_iter()
+                .chain(change.after.map(|row| wrap(row, true)))
+        });
+        (Layout::new(&Vec::from_iter(fields), 0, &format.rules), rows.boxed())
+    }
+}
+
+fn print(rows: Rows, columns: Fields, prefix: String) -> SinkHandle {
+    let lines = rows.flat_map(move |change| {
+        let show = |row| {
+            text::show_all(row, columns.iter().map(|column| column.data_type()), Style::Output)
+        };
+        Vec::from_iter(
+            change
+                .versions()
+                .map(|(kind, row)| format!("{prefix}{kind}[{}]", text::printable(&show(row)))),
+        )
+    });
+    lines.sink("sink", Print::new())
+}

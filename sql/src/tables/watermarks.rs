@@ -1,0 +1,35 @@
+//! The watermarks of a table with `WATERMARK FOR`.
+
+use super::Rows;
+use crate::row::RowChange;
+use tidegate::prelude::*;
+use tidegate::stream::WatermarkGenerator;
+
+pub fn assign(rows: Rows, delay: i64, idle_timeout: Option<Duration>) -> Rows {
+    let mut strategy = WatermarkStrategy::custom(Delayed { delay, highest: None });
+    if let Some(timeout) = idle_timeout {
+        strategy = strategy.idle_after(timeout);
+    }
+    rows.watermarks(strategy).boxed()
+}
+
+#[derive(Clone)]
+struct Delayed {
+    delay: i64,
+    highest: Option<Timestamp>,
+}
+
+impl WatermarkGenerator<RowChange> for Delayed {
+    fn on_record(&mut self, change: &RowChange, at: Timestamp) -> Option<Timestamp> {
+        // A deletion has only its key, and the time of its message may be far ahead of the rows' times.
+        if change.after.is_some() {
+            self.highest = self.highest.max(Some(at));
+        }
+        None
+    }
+
+    /// A row that is exactly the delay behind is still in time.
+    fn periodic(&mut self) -> Option<Timestamp> {
+        Some(Timestamp(self.highest?.0.saturating_sub(self.delay).saturating_sub(1)))
+    }
+}
