@@ -3,7 +3,7 @@
 # Builds with all features go to a cache outside the checkout, so that a fresh clone need not compile RocksDB again.
 # `make demo` and `cargo` by hand share ./target instead. A CARGO_TARGET_DIR of your own wins everywhere.
 CACHE := $(or $(XDG_CACHE_HOME),$(HOME)/.cache)
-ALL_FEATURES := install manual pictures check test test-slow doc-examples sim valgrind chaos chaos-kafka chaos-cluster chaos-life chaos-lakes chaos-changes demo-changes bench-changes demo-lake parquet-files bench-parquet backlog failover region-failover region-faults flink-clients rest-latency state-speed s3 platforms golden bench bench-real bench-flink bench-workers worker-memory handover-gap autoscale lint docs format clippy page tests house-rules deny advisories package semver dist dist-check dist-test
+ALL_FEATURES := install install-sql sql-programs test-sql sql-suites bench-sql manual pictures check test test-slow doc-examples sim valgrind chaos chaos-kafka chaos-cluster chaos-life chaos-lakes chaos-changes demo-changes bench-changes demo-lake parquet-files bench-parquet backlog failover region-failover region-faults flink-clients rest-latency state-speed s3 platforms golden bench bench-real bench-flink bench-workers worker-memory handover-gap autoscale lint docs format clippy page tests house-rules deny advisories package semver dist dist-check dist-test
 $(ALL_FEATURES): export CARGO_TARGET_DIR := $(or $(CARGO_TARGET_DIR),$(CACHE)/tidegate/target)
 
 # RocksDB is linked as its project has compiled it, where that can be had; otherwise cargo compiles it.
@@ -63,6 +63,9 @@ demo-changes: setup ## Keep a table of PostgreSQL in Iceberg through a kill
 install: setup-test ## Install the command `tidegate` for the tutorial and for development; `make dist` is for production
 	cargo install --locked --profile ci --features cluster --path .
 
+install-sql: setup-test ## Install `tidegate-sql`, which `tidegate sql` runs
+	cargo install --locked --features tidegate/rocksdb --path sql
+
 kafka: setup ## Start an Apache Kafka broker on localhost:9092 (.ci/kafka stop ends it)
 	@.ci/kafka
 
@@ -75,7 +78,7 @@ check: setup ## After an edit: format, house rules, clippy, and the unit tests o
 test: $(if $(CHANGED)$(SUITE)$(TEST),setup,setup-test) ## Unit tests, whole jobs, kills, Kafka, PostgreSQL, S3, clusters; or only CHANGED=1, SUITE=name, TEST=name
 	@$(LOOP) test
 
-test-slow: setup ## The rest of CI: lints, docs, packages, regions, browser, registry, lakes, changes, Docker and Kubernetes, limits of time
+test-slow: setup ## The rest of CI: lints, docs, packages, regions, browser, registry, lakes, changes, SQL, Docker and Kubernetes, limits of time
 	@$(LOOP) test-slow
 
 ##@ Parts of the checks
@@ -115,6 +118,20 @@ doc-examples: setup ## Run the examples in the API documentation
 
 tests: setup ## Run all suites of tests, quick and slow, and the examples in the docs
 	@$(LOOP) tests
+
+SQL_TESTS = TIDEGATE_PROGRAMS=$(CARGO_TARGET_DIR)/ci PYTHONDONTWRITEBYTECODE=1
+OUTSIDE = '$(or $($1),$(error name a copy of $2 outside this checkout: $1=path))'
+
+sql-programs: setup
+	cargo build $(ALL) --exclude engine-docs --bins --example long_haul --example own_functions --example nexmark
+
+test-sql: sql-programs ## Test SQL against DuckDB and Flink's recorded answers, with kills, edits, Kafka, PostgreSQL and a cluster
+	@$(SQL_TESTS) .ci/with-servers "$$(.ci/tool python duckdb duckdb)/python" -m unittest discover -v -s integration-tests/sql
+
+sql-suites: sql-programs ## Renew Flink's answers, and run the queries in NEXMARK=path and SQLLOGICTEST=path
+	$(SQL_TESTS) python3 integration-tests/sql/test_functions.py
+	$(SQL_TESTS) python3 integration-tests/sql/nexmark.py $(call OUTSIDE,NEXMARK,nexmark/nexmark)
+	$(SQL_TESTS) python3 integration-tests/sql/sqllogictest.py $(call OUTSIDE,SQLLOGICTEST,gregrahn/sqllogictest)
 
 s3: setup ## Test checkpoints in S3 against a server of this machine (moto, installed into the cache)
 	@TEST=s3:: $(LOOP) test
@@ -185,6 +202,10 @@ bench-real: setup ## Compare jobs on Kafka topics and files with Flink, DuckDB a
 
 bench-flink: setup ## Compare with Apache Flink on this machine, and print the rows of the table in docs/benchmarks.md
 	@.ci/bench/flink
+
+bench-sql: sql-programs ## Compare the CPU time of five queries in NEXMARK=path with Flink's SQL
+	cargo build --release --package tidegate-sql --features tidegate/jemalloc
+	$(SQL_TESTS) python3 integration-tests/sql/nexmark.py $(call OUTSIDE,NEXMARK,nexmark/nexmark) --speed $(CARGO_TARGET_DIR)/release/tidegate-sql
 
 bench-parquet: setup ## Compare a job that writes Parquet with Arrow's own writer
 	"$$(.ci/example parquet_bench)"

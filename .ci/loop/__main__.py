@@ -26,6 +26,7 @@ SLOW_STEPS = [
     "clippy",
     "package",
     "docs",
+    "test-sql",
     "doc-examples",
     "dist-check",
     "new-crates",
@@ -51,6 +52,7 @@ SERVERS_OF_SUITES = {
     "lakes": ["kafka", "lake", "postgres"],
     "changes": ["kafka", "registry", "postgres", "debezium"],
     "azure": ["azure"],
+    "test-sql": ["kafka", "postgres"],
     "timing": ["kafka", "postgres"],
 }
 SERVERS_OF_PROGRAMS = {
@@ -65,8 +67,8 @@ SERVERS_OF_PROGRAMS = {
 ALL_TESTS = [*cargo.WORKSPACE, "--tests"]
 
 
-def make(target: str) -> Action:
-    return lambda step: step.run(["make", "--no-print-directory", "--assume-old=setup", target])
+def make(target: str, environment: dict[str, str] | None = None) -> Action:
+    return lambda step: step.run(["make", "--no-print-directory", "--assume-old=setup", target], env=environment)
 
 
 def suite(machine: Machine, name: str, left_out: Sequence[Tests]) -> Action:
@@ -90,7 +92,12 @@ def plan(machine: Machine, names: list[str], programs: list[str], left_out: Sequ
             cargo.build([*ALL_TESTS, *programs])
             provided.result()
 
-    steps = {name: suite(machine, name, left_out) if name in SUITES else make(name) for name in names}
+    def action(name: str) -> Action:
+        if name in SUITES:
+            return suite(machine, name, left_out)
+        return make(name, machine.environment if name in SERVERS_OF_SUITES else None)
+
+    steps = {name: action(name) for name in names}
     return {"build": build, **steps}
 
 

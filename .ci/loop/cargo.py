@@ -13,7 +13,9 @@ from report import SKIP, Step, StepFailed
 from suites import Selection
 
 # The package engine-docs is a second copy of the engine, for the examples in its documentation.
-WORKSPACE = ["--workspace", "--exclude", "engine-docs"]
+# Only `make test-slow` compiles DataFusion.
+LEFT_OUT = ["engine-docs", "tidegate-sql"]
+WORKSPACE = ["--workspace", *(f"--exclude={name}" for name in LEFT_OUT)]
 
 # No test starts these, so only `make test-slow` compiles them.
 UNUSED_EXAMPLES = {
@@ -40,7 +42,7 @@ def output(*command: str) -> str:
 @cache
 def packages() -> list[dict[str, Any]]:
     metadata = json.loads(output("cargo", "metadata", "--format-version", "1", "--no-deps"))
-    return [package for package in metadata["packages"] if package["name"] != "engine-docs"]
+    return [package for package in metadata["packages"] if package["name"] not in LEFT_OUT]
 
 
 def started_programs() -> list[str]:

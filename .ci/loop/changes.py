@@ -41,6 +41,7 @@ SLOW_STEPS = {
     "regions": r"^cluster/src/(regions|copier|raft|jobmanager/(.*region|relay))|^integration-tests/.*/(regions|wan)",
     "browser": r"^actors/src/http|/dashboard/",
     "registry": r"^connectors/src/(format|mapping)|/formats",
+    "test-sql": r"(^|/)sql[/.]",
     "alerts": r"alerts",
     "lakes": r"^connectors/(object-storage|src/(bucket|bundle|columns|files|iceberg))|lake",
     "changes": r"^connectors/src/(postgres|mapping|format|kafka/source)|/changes/|debezium|shop",

@@ -1,0 +1,119 @@
+"""Compares NEXMark's queries with Flink: their rows, or with --speed their CPU time. Only their sinks are replaced."""
+
+import argparse
+import csv
+import re
+import resource
+import subprocess
+from collections import Counter
+from collections.abc import Callable
+from datetime import datetime, timedelta
+from functools import partial
+from pathlib import Path
+
+from engines import PROGRAMS, SQL, Flink, Rows, applied, files, folder, run, run_through_kill, saved
+
+TIME = "`dateTime` TIMESTAMP(3)"
+TABLES = {
+    "person": f"id BIGINT, name STRING, emailAddress STRING, creditCard STRING, city STRING, state STRING, {TIME}",
+    "auction": f"id BIGINT, itemName STRING, description STRING, initialBid BIGINT, reserve BIGINT, {TIME}, "
+    "expires TIMESTAMP(3), seller BIGINT, category BIGINT",
+    "bid": f"auction BIGINT, bidder BIGINT, price BIGINT, channel STRING, url STRING, {TIME}",
+}
+
+
+def tables(events: int, stretch: int) -> str:
+    """Generates the events, and stretches their times so that they fill several windows."""
+    data = folder()
+    generate = [PROGRAMS / "examples/nexmark", "--query=q2", f"--events={events}", f"--csv={data}"]
+    subprocess.run(list(map(str, generate)), capture_output=True, check=True)
+
+    script = ""
+    for name, columns in TABLES.items():
+        with (data / f"{name}s.csv").open() as generated, (data / name).open("w") as converted:
+            rows = csv.reader(generated)
+            times = [index for index, column in enumerate(next(rows)) if column in ("date_time", "expires")]
+            for row in rows:
+                for index in times:
+                    row[index] = str(datetime(2024, 1, 1) + timedelta(milliseconds=int(row[index]) * stretch))[:23]
+                converted.write(",".join(row) + "\n")
+        watermark = "WATERMARK FOR `dateTime` AS `dateTime` - INTERVAL '4' SECOND"
+        script += f"CREATE TABLE {name} ({columns}, extra STRING, {watermark}) {files(data / name, 'csv')}\n"
+    return script
+
+
+def query(queries: Path, number: int) -> str:
+    side_input = saved("".join(f"{key},{key}\n" for key in range(10_000)), "side.csv")
+    text = re.sub(r"--.*", "", (queries / f"q{number}.sql").read_text())
+    return text.replace("${FLINK_HOME}/data/side_input.txt", side_input)
+
+
+def rows_of(engine: Callable[[str], object], script: str) -> Rows:
+    output = folder()
+    sink = r"(?s)(TABLE nexmark_q.*?)(PARTITIONED BY|WITH) \(.*?;"
+    engine(re.sub(sink, rf"\1 {files(output, 'debezium-json')}", script))
+    rows = applied(output)
+    if "nexmark_q12" not in script:
+        return rows
+    return Counter((bidder,) for bidder, count, *_ in rows.elements() for _ in range(int(count)))
+
+
+def for_flink(script: str) -> str:
+    """Flink drops the last window in processing time, has no lookups in files, and reserves the word dateTime."""
+    script = script.replace("DESCRIPTOR(p_time)", "DESCRIPTOR(`dateTime`)").replace("A.dateTime", "A.`dateTime`")
+    return script.replace("FOR SYSTEM_TIME AS OF B.p_time", "").replace("connector.path", "path").replace(".type'", "'")
+
+
+def compare_rows(queries: Path, flink: Flink) -> bool:
+    declared = tables(5000, stretch=7000)
+    are_equal = True
+    for number in sorted({*range(24)} - {6}):
+        # In q23, a few persons have most bids and auctions, and so millions of pairs.
+        script = (tables(300, stretch=1) if number == 23 else declared) + query(queries, number)
+        program = str(PROGRAMS / "examples/own_functions") if number == 14 else SQL
+
+        def at(parallelism: int, script: str, program: str = program) -> None:
+            run(script, f"--parallelism={parallelism}", program=program)
+
+        kill = partial(run_through_kill, rate=100, program=program)
+        try:
+            expected = rows_of(flink.run, for_flink(script))
+            verdicts = [rows_of(partial(at, count), script) == expected for count in (1, 2, 7)]
+            verdicts.append(rows_of(kill, script) == expected)
+            print(f"q{number}: {expected.total()} rows; equal at 1, 2, 7, through a kill: {verdicts}", flush=True)
+        except AssertionError as error:
+            verdicts = [False]
+            print(f"q{number}: {error}", flush=True)
+        are_equal &= all(verdicts)
+    return are_equal
+
+
+def compare_speed(queries: Path, flink: Flink, program: str, events: int) -> None:
+    """Takes the better of two runs of each engine, in turns. Flink's time to plan and start a job is subtracted."""
+    declared = tables(events, stretch=100)
+    nearly_empty = tables(100, stretch=100)
+
+    def ours(script: str) -> float:
+        before = sum(resource.getrusage(resource.RUSAGE_CHILDREN)[:2])
+        run(script, "--parallelism=1", program=program)
+        return float(sum(resource.getrusage(resource.RUSAGE_CHILDREN)[:2]) - before)
+
+    for number in (5, 7, 8, 12, 17):
+        text = query(queries, number)
+        runs = [(ours(declared + text), flink.run(declared + text), flink.run(nearly_empty + text)) for _ in range(2)]
+        own, whole, start = map(min, zip(*runs, strict=True))
+        print(f"q{number}: {own:.2f} CPU-s, Flink {whole - start:.2f}: {(whole - start) / own:.1f} times", flush=True)
+
+
+if __name__ == "__main__":
+    parser = argparse.ArgumentParser(description=__doc__)
+    parser.add_argument("checkout", type=Path, help="a copy of nexmark/nexmark")
+    parser.add_argument("--speed", metavar="PROGRAM", help="an optimised tidegate-sql")
+    parser.add_argument("--events", type=int, default=2_000_000)
+    arguments = parser.parse_args()
+
+    found = arguments.checkout / "nexmark-flink/src/main/resources/queries"
+    if arguments.speed:
+        compare_speed(found, Flink(), arguments.speed, arguments.events)
+    elif not compare_rows(found, Flink()):
+        raise SystemExit(1)

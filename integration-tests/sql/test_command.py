@@ -1,0 +1,81 @@
+"""The command's answers, and its words for mistakes and bad rows."""
+
+import subprocess
+import unittest
+
+from engines import PROGRAMS, ROOT, answer, attempt, counted, files, folder, run, run_through_kill, saved
+
+FLIGHTS = f"'{ROOT}/examples/data/flights-2013-01.csv'"
+FOLLOWED = files("events", "csv", ", 'source.monitor-interval' = '1 s'")
+TABLES = f"""CREATE TABLE e (k STRING, n INT, t TIMESTAMP(3)) {FOLLOWED} CREATE TABLE o (n BIGINT) {files("o", "csv")}
+"""
+ROWS = "'" + saved("n,s,t\n2,7,2024-01-01\n0,x,\n", "rows.csv") + "'"
+
+MISTAKES = {
+    "SELECT kk FROM e": "line 2, column 8: unknown column 'kk'",
+    f"SELECT carier FROM {FLIGHTS}": "did you mean 'carrier'?",
+    "SELECT * FROM events": "column 15: unknown table 'events'",
+    "SELECT uper(k) FROM e": "unknown function 'uper'; did you mean 'UPPER'?",
+    "SET 'table.exec.state.tll' = '1 h'; SELECT 1": "did you mean 'table.exec.state.ttl'?",
+    "SELECT * FROM flights.csv": "the name of a file needs quotes",
+    'SELECT * FROM e WHERE k = "a"': "write a text as 'a'",
+    "SELECT k, FROM e": "invalid syntax",
+    "SELECT k, count(*) FROM e": "'k' is not in GROUP BY",
+    "SELECT k + 1 FROM e": "STRING + BIGINT is not defined",
+    "SELECT sum(k) FROM e": "SUM takes a number, not (STRING)",
+    "SELECT k FROM e WHERE count(*) > 1": "HAVING",
+    "SELECT k FROM e ORDER BY k": "needs a LIMIT",
+    "SELECT (SELECT 1)": "put it into FROM",
+    "SELECT avg(n) OVER (ORDER BY t) FROM e": "OVER is supported only as ROW_NUMBER()",
+    "SELECT k FROM e GROUP BY ROLLUP (k)": "UNION ALL",
+    "SELECT count(*) FROM e GROUP BY TUMBLE(t, INTERVAL '1' HOUR)": "add WATERMARK FOR t",
+    "SELECT count(*) FROM e GROUP BY TUMBLE(t, INTERVAL '0' HOUR)": "size 0",
+    "SELECT count(*) FROM e GROUP BY TUMBLE(t, INTERVAL '1' MONTH)": "FLOOR(time TO MONTH)",
+    "INSERT INTO o SELECT count(*) FROM e": "'o' only appends",
+    "INSERT INTO o SELECT n FROM o": "would read what 'o' writes",
+    "SELECT 1" + " " * 1_000_000: "longer than 1 MB",
+    "SELECT " + "(" * 51 + "1" + ")" * 51: "50 levels",
+    "SELECT " + "n + " * 1000 + "n FROM e": "200 operators",
+    "SELECT " + "coalesce(" * 30 + "n" + ", 1)" * 30 + " FROM e": "operations",
+    f"SELECT 1 / n FROM {ROWS}": "rows.csv:3",
+    f"SELECT n * 9223372036854775807 FROM {ROWS}": "overflow",
+    f"SELECT sum(9223372036854775807) FROM {ROWS}": "overflow",
+    f"SELECT CAST(s AS INT) FROM {ROWS}": "'x' is not a valid INT",
+    f"SELECT count(*) FROM {ROWS} GROUP BY TUMBLE(t, INTERVAL '1' DAY)": "the event time t is NULL",
+    f"SELECT REPEAT(s, 99999999999) FROM {ROWS}": "16 MB",
+}
+
+
+class Command(unittest.TestCase):
+    def test_each_mistake_gets_one_line(self) -> None:
+        for mistake, words in MISTAKES.items():
+            with self.subTest(mistake[:80]):
+                ended = attempt(TABLES + mistake)
+                self.assertIn(words, ended.stderr)
+                self.assertEqual((ended.returncode, ended.stdout, ended.stderr.count("\n")), (1, "", 1))
+
+    def test_formats_of_an_answer(self) -> None:
+        query = f"SELECT n * 5 AS n, t FROM {ROWS} ORDER BY s DESC"
+        self.assertEqual(run(query), " n  t\n--  ----------\n 0  NULL\n10  2024-01-01\n")
+        self.assertEqual(run(query, "--format=csv"), "n,t\n0,\n10,2024-01-01\n")
+        self.assertEqual(run(query, "--format=json"), '{"n":0,"t":null}\n{"n":10,"t":"2024-01-01"}\n')
+
+    def test_the_longest_expression_runs(self) -> None:
+        self.assertEqual(answer(f"SELECT {'n + ' * 199} n FROM {ROWS}"), counted([[400], [0]]))
+
+    def test_a_bad_row_becomes_one_dead_letter(self) -> None:
+        letters = folder() / "letters"
+        settings = f"SET 'table.exec.on-error' = 'dead-letters'; SET 'table.exec.dead-letters.path' = '{letters}';"
+        self.assertEqual(answer(f"{settings} SELECT 4 / n, 8 / n FROM {ROWS}"), counted([[2, 4]]))
+        [letter] = letters.read_text().splitlines()
+        self.assertIn("rows.csv:3", letter)
+
+    def test_an_answer_is_whole_after_a_kill(self) -> None:
+        query = f"SELECT carrier, count(*) FROM {FLIGHTS} GROUP BY carrier ORDER BY 1"
+        self.assertEqual(run_through_kill(query, rate=500), run(query))
+
+    def test_a_program_uses_sql_for_a_part(self) -> None:
+        lines = subprocess.check_output([PROGRAMS / "examples/long_haul"], cwd=ROOT, stderr=subprocess.DEVNULL)
+        expected = answer(f"""SELECT carrier, ROUND(sum(distance_miles) * 1.609344) FROM {FLIGHTS}
+            WHERE distance_miles > 2000 AND departed_at IS NOT NULL GROUP BY carrier, FLOOR(departed_at TO DAY)""")
+        self.assertEqual(counted(line.split()[-3:-1] for line in lines.decode().splitlines()), expected)

@@ -1,0 +1,97 @@
+"""All types come back from each format and server, and a query between topics is edited on a cluster."""
+
+import os
+import subprocess
+import unittest
+import uuid
+
+from engines import PROGRAMS, answer, attempt, counted, files, folder, run, saved, wait_until
+
+COLUMNS = "i INT, b BOOLEAN, f FLOAT, m DECIMAL(22, 2), s VARCHAR, d DATE, c TIME(3), t TIMESTAMP(3)"
+VALUES = """1, true, 0.5, 12345678901234567890.12, 'a,"b', DATE '2024-02-29', TIME '10:20:30',
+    TIMESTAMP '2024-02-29 10:20:30.450'"""
+NESTED = (", y BYTES, r ROW<n BIGINT, l ARRAY<STRING>>", ", CAST('x' AS BYTES), ROW(1, ARRAY['a', NULL])")
+TOTALS = "k BIGINT PRIMARY KEY, n BIGINT, s BIGINT"
+BOUNDED = ", 'scan.bounded.mode' = 'latest-offset'"
+
+
+def unique() -> str:
+    return f"sql_{uuid.uuid4().hex}"
+
+
+def topic(connector: str, more: str) -> str:
+    servers = "'properties.bootstrap.servers' = '${TIDEGATE_KAFKA}'"
+    return f"WITH ('connector' = '{connector}', 'topic' = '{unique()}', {servers}, {more}{BOUNDED});"
+
+
+def sql(statement: str) -> None:
+    subprocess.run(["psql", "-qX", "-c", statement, os.environ["TIDEGATE_POSTGRES"]], check=True)
+
+
+def tidegate(*words: str) -> str:
+    ended = subprocess.run([str(PROGRAMS / "tidegate"), *words], capture_output=True, text=True, check=False)
+    assert ended.returncode == 0, ended.stderr
+    return ended.stdout.strip()
+
+
+class Connectors(unittest.TestCase):
+    def database(self, columns: str) -> str:
+        name = unique()
+        sql(f"CREATE TABLE {name} ({columns})")
+        self.addCleanup(sql, f"DROP TABLE {name}")
+        return f"WITH ('connector' = 'jdbc', 'url' = '${{TIDEGATE_POSTGRES}}', 'table-name' = '{name}');"
+
+    def test_types_come_back(self) -> None:
+        places = [files(folder(), name) for name in ("csv", "json", "parquet", "avro")]
+        places += [topic("kafka", f"'format' = '{name}'") for name in ("csv", "json", "avro", "msgpack")]
+
+        for place in [*places, self.database(COLUMNS)]:
+            with self.subTest(place):
+                columns, values = ("", "") if "'csv'" in place or "'jdbc'" in place else NESTED
+                nulls = ", ".join(["NULL"] * (10 if columns else 8))
+                table = f"CREATE TABLE x ({COLUMNS}{columns}) {place}"
+                rows = f"SELECT {VALUES}{values} UNION ALL SELECT {nulls}"
+
+                run(f"{table} INSERT INTO x {rows}")
+                read, written = (run(text, "--format=csv").splitlines() for text in (f"{table} SELECT * FROM x", rows))
+                self.assertCountEqual(read[1:], written[1:])
+
+    def test_upserts_and_lookups(self) -> None:
+        table = f"CREATE TABLE x ({TOTALS}) {self.database(TOTALS)}"
+        numbers = "(VALUES (1), (1), (2), (2), (2)) AS v (n)"
+        run(f"{table} INSERT INTO x SELECT count(*), n, sum(n) FROM {numbers} GROUP BY n", "--parallelism=3")
+        self.assertEqual(answer(f"{table} SELECT * FROM x"), counted([[2, 1, 2], [3, 2, 6]]))
+
+        lookup = f"SELECT DISTINCT v.n, s FROM {numbers} LEFT JOIN x FOR SYSTEM_TIME AS OF PROCTIME() ON k = v.n"
+        self.assertEqual(answer(table + lookup), counted([[1, None], [2, 2]]))
+
+    def test_a_cluster_takes_no_literal_password(self) -> None:
+        options = "'connector' = 'jdbc', 'url' = 'postgres://127.0.0.1/d', 'table-name' = 't', 'password' = 'ebb'"
+        script = f"CREATE TABLE x (n INT) WITH ({options}); INSERT INTO x VALUES (1)"
+        ended = attempt(script, "--jobmanager=http://127.0.0.1:18181")
+        self.assertIn("write '${VARIABLE}'", ended.stderr)
+        self.assertNotIn("ebb", ended.stderr)
+
+    def test_an_upgrade_edits_a_running_query(self) -> None:
+        os.environ.update(XDG_STATE_HOME=str(folder()), TIDEGATE_JOBMANAGER="http://127.0.0.1:18181")
+        self.addCleanup(tidegate, "cluster", "stop")
+        tidegate("cluster", "start", "--port=18181")
+
+        once = f"'sink.delivery-guarantee' = 'exactly-once', 'sink.transactional-id-prefix' = '{unique()}'"
+        events = topic("kafka", "'format' = 'json'")
+        totals = topic("upsert-kafka", f"'key.format' = 'json', 'value.format' = 'avro', {once}")
+        tables = f"CREATE TABLE e (k BIGINT, v BIGINT) {events} CREATE TABLE totals ({TOTALS}) {totals}"
+        query = tables.replace(BOUNDED, "") + "INSERT INTO totals SELECT k, count(*), 0 FROM e GROUP BY k"
+        options = [f"--checkpoint-dir={folder()}", "--checkpoint-interval=200"]
+
+        def wait_for(rows: str) -> None:
+            read = tables + "SELECT * FROM totals ORDER BY k"
+            wait_until(lambda: attempt(read, "--format=csv").stdout == "k,n,s\n" + rows)
+
+        run(tables + "INSERT INTO e VALUES (1, 10), (1, 20)")
+        job = tidegate("run", "--detach", saved(query), *options)
+        wait_for("1,2,0\n")
+
+        tidegate("upgrade", "--allow-slower", job, saved(query.replace("(*), 0", "(*), sum(v)")), *options)
+        run(tables + "INSERT INTO e VALUES (1, 30), (2, 40)")
+        wait_for("1,3,\n2,1,40\n")

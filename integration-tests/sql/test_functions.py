@@ -1,0 +1,42 @@
+"""Each function gives Flink's result. Run as a program, this asks Flink again."""
+
+import json
+import unittest
+from collections.abc import Callable
+
+from engines import HERE, Flink, applied, files, folder, run, saved
+
+ANSWERS = HERE / "answers-of-flink.json"
+COLUMNS = "k INT, i INT, z INT, n INT, d DOUBLE, m DECIMAL(10, 2), s STRING, e STRING, j STRING, t TIMESTAMP(3)"
+ROW = {"i": 7, "z": 0, "d": 2.675, "m": 12.55, "s": "Tide/gäte", "j": '{"a": [1, 2.5], "b": "x"}'}
+
+
+def evaluate(engine: Callable[[str], object]) -> dict[str, str]:
+    data = saved("\n".join(json.dumps({"k": k, "t": "2024-01-31 10:20:30.450", **ROW}) for k in (1, 4)), "rows.json")
+    results: dict[str, str] = {}
+
+    for line in (HERE / "expressions.txt").read_text().splitlines():
+        expressions = line.split(" ; ")
+        output = folder()
+        columns = ", ".join(f"c{number} STRING" for number in range(len(expressions)))
+        values = ", ".join(f"CAST({expression} AS STRING)" for expression in expressions)
+        try:
+            engine(f"""CREATE TABLE given ({COLUMNS}) {files(data, "json")}
+                CREATE TABLE results ({columns}) {files(output, "debezium-json")}
+                INSERT INTO results SELECT {values} FROM given""")
+        except AssertionError as error:
+            results[expressions[0]] = str(error)
+            continue
+
+        [row] = applied(output)
+        results.update(zip(expressions, row, strict=True))
+    return results
+
+
+class Functions(unittest.TestCase):
+    def test_results_are_those_of_flink(self) -> None:
+        self.assertEqual(set(evaluate(run).items()), set(json.loads(ANSWERS.read_text()).items()))
+
+
+if __name__ == "__main__":
+    ANSWERS.write_text(json.dumps(evaluate(Flink().run), indent=1) + "\n")
