@@ -130,7 +130,7 @@ test-sql: sql-programs ## Test SQL against DuckDB and Flink's recorded answers, 
 
 sql-suites: sql-programs ## Renew Flink's answers, and run the queries in NEXMARK=path and SQLLOGICTEST=path
 	$(SQL_TESTS) python3 integration-tests/sql/test_functions.py
-	$(SQL_TESTS) python3 integration-tests/sql/nexmark.py $(call OUTSIDE,NEXMARK,nexmark/nexmark)
+	$(SQL_TESTS) "$$(.ci/tool python duckdb duckdb)/python" integration-tests/sql/nexmark.py $(call OUTSIDE,NEXMARK,nexmark/nexmark)
 	$(SQL_TESTS) python3 integration-tests/sql/sqllogictest.py $(call OUTSIDE,SQLLOGICTEST,gregrahn/sqllogictest)
 
 s3: setup ## Test checkpoints in S3 against a server of this machine (moto, installed into the cache)

@@ -1,4 +1,4 @@
-"""Compares NEXMark's queries with Flink: their rows, or with --speed their CPU time. Only their sinks are replaced."""
+"""Compares NEXMark's rows with DuckDB's and Flink's, or with --speed the CPU time. We replace only the sinks."""
 
 import argparse
 import csv
@@ -12,6 +12,7 @@ from functools import partial
 from pathlib import Path
 
 from engines import PROGRAMS, SQL, Flink, Rows, applied, files, folder, run, run_through_kill, saved
+from nexmark_duckdb import rows_in_duckdb
 
 TIME = "`dateTime` TIMESTAMP(3)"
 TABLES = {
@@ -52,7 +53,10 @@ def rows_of(engine: Callable[[str], object], script: str) -> Rows:
     output = folder()
     sink = r"(?s)(TABLE nexmark_q.*?)(PARTITIONED BY|WITH) \(.*?;"
     engine(re.sub(sink, rf"\1 {files(output, 'debezium-json')}", script))
-    rows = applied(output)
+    return comparable(applied(output), script)
+
+
+def comparable(rows: Rows, script: str) -> Rows:
     if "nexmark_q12" not in script:
         return rows
     return Counter((bidder,) for bidder, count, *_ in rows.elements() for _ in range(int(count)))
@@ -62,6 +66,12 @@ def for_flink(script: str) -> str:
     """Flink drops the last window in processing time, has no lookups in files, and reserves the word dateTime."""
     script = script.replace("DESCRIPTOR(p_time)", "DESCRIPTOR(`dateTime`)").replace("A.dateTime", "A.`dateTime`")
     return script.replace("FOR SYSTEM_TIME AS OF B.p_time", "").replace("connector.path", "path").replace(".type'", "'")
+
+
+def rows_in_flink(flink: Flink, script: str) -> Rows:
+    rows = rows_of(flink.run, for_flink(script))
+    # In q9, Flink 2.3 writes no deletions, so an auction's last row counts.
+    return Counter({row[0]: row for row in rows}.values()) if "nexmark_q9" in script else rows
 
 
 def compare_rows(queries: Path, flink: Flink) -> bool:
@@ -77,10 +87,10 @@ def compare_rows(queries: Path, flink: Flink) -> bool:
 
         kill = partial(run_through_kill, rate=100, program=program)
         try:
-            expected = rows_of(flink.run, for_flink(script))
+            expected = comparable(rows_in_duckdb(script), script)
             verdicts = [rows_of(partial(at, count), script) == expected for count in (1, 2, 7)]
-            verdicts.append(rows_of(kill, script) == expected)
-            print(f"q{number}: {expected.total()} rows; equal at 1, 2, 7, through a kill: {verdicts}", flush=True)
+            verdicts += [rows_of(kill, script) == expected, rows_in_flink(flink, script) == expected]
+            print(f"q{number}: {expected.total()} rows in DuckDB; equal at 1, 2, 7, killed, Flink: {verdicts}")
         except AssertionError as error:
             verdicts = [False]
             print(f"q{number}: {error}", flush=True)

@@ -6,6 +6,7 @@ import unittest
 import uuid
 
 from engines import PROGRAMS, answer, attempt, counted, files, folder, run, saved, wait_until
+from test_edits import run_until
 
 COLUMNS = "i INT, b BOOLEAN, f FLOAT, m DECIMAL(22, 2), s VARCHAR, d DATE, c TIME(3), t TIMESTAMP(3)"
 VALUES = """1, true, 0.5, 12345678901234567890.12, 'a,"b', DATE '2024-02-29', TIME '10:20:30',
@@ -26,6 +27,13 @@ def topic(connector: str, more: str) -> str:
 
 def sql(statement: str) -> None:
     subprocess.run(["psql", "-qX", "-c", statement, os.environ["TIDEGATE_POSTGRES"]], check=True)
+
+
+def drop_slot(name: str) -> None:
+    """Waits until the server has noticed that the slot's reader is gone."""
+    drop = f"SELECT pg_drop_replication_slot(slot_name) FROM pg_replication_slots WHERE slot_name = '{name}'"
+    command = ["psql", "-qX", "-c", drop, os.environ["TIDEGATE_POSTGRES"]]
+    wait_until(lambda: subprocess.run(command, capture_output=True, check=False).returncode == 0)
 
 
 def tidegate(*words: str) -> str:
@@ -64,6 +72,32 @@ class Connectors(unittest.TestCase):
 
         lookup = f"SELECT DISTINCT v.n, s FROM {numbers} LEFT JOIN x FOR SYSTEM_TIME AS OF PROCTIME() ON k = v.n"
         self.assertEqual(answer(table + lookup), counted([[1, None], [2, 2]]))
+
+    def test_changes_of_a_database_are_summed(self) -> None:
+        name = unique()
+        sql(f"CREATE TABLE {name} ({TOTALS}); INSERT INTO {name} VALUES (1, 2, 3), (2, 5, 6)")
+        self.addCleanup(sql, f"DROP TABLE {name}; DROP PUBLICATION IF EXISTS {name}")
+        self.addCleanup(drop_slot, name)
+        script = f"""CREATE TABLE x ({TOTALS}) WITH ('connector' = 'postgres-cdc', 'url' = '${{TIDEGATE_POSTGRES}}',
+            'table-name' = '{name}', 'slot.name' = '{name}'); SELECT sum(n) AS total FROM x"""
+        options = ["--format=json", "--checkpoint-interval=100"]
+
+        stopped = run_until(script, ['"after":{"total":7}'], *options)
+        sql(f"DELETE FROM {name} WHERE k = 1; UPDATE {name} SET n = 50")
+        run_until(script, ['"after":{"total":50}'], f"--restore={stopped}", *options)
+
+    def test_keys_metadata_and_envelopes(self) -> None:
+        plain = "'format' = 'json', 'key.format' = 'json', 'key.fields' = 'k', 'value.fields-include' = 'EXCEPT_KEY'"
+        place = topic("kafka", plain)
+        table = f"""CREATE TABLE x (k INT, op STRING, after ROW<k INT, n INT>, source ROW<ts_ms BIGINT>,
+            o BIGINT METADATA FROM 'offset' VIRTUAL, t AS TO_TIMESTAMP_LTZ(source.ts_ms, 3), WATERMARK FOR t AS t)
+            {place}"""
+        run(table + "INSERT INTO x VALUES (1, 'c', ROW(1, 5), ROW(1000)), (1, 'u', ROW(1, 6), ROW(2000))")
+
+        query = "SELECT k, max(o), sum(after.n) FROM x GROUP BY k, TUMBLE(t, INTERVAL '1' DAY)"
+        self.assertEqual(answer(table + query), counted([[1, 1, 11]]))
+        changes = place.replace(plain, "'format' = 'debezium-json'")
+        self.assertEqual(answer(f"CREATE TABLE x (k INT PRIMARY KEY, n INT) {changes} SELECT n FROM x"), counted([[6]]))
 
     def test_a_cluster_takes_no_literal_password(self) -> None:
         options = "'connector' = 'jdbc', 'url' = 'postgres://127.0.0.1/d', 'table-name' = 't', 'password' = 'ebb'"

@@ -33,7 +33,8 @@ STEPS = {
 
 def script(rows: str, *queries: str) -> str:
     followed = files(saved(rows, "rows.csv"), "csv", ", 'source.monitor-interval' = '50 ms'")
-    text = f"""CREATE TABLE e (k STRING PRIMARY KEY, v BIGINT, w BIGINT, t TIMESTAMP(3),
+    text = f"""SET 'table.exec.source.idle-timeout' = '200 ms';
+        CREATE TABLE e (k STRING PRIMARY KEY, v BIGINT, w BIGINT, t TIMESTAMP(3),
         WATERMARK FOR t AS t - INTERVAL '5' SECOND) {followed}"""
     for number, query in enumerate(("SELECT k, v, w FROM e", *queries)):
         options = f"'connector' = 'print', 'print-identifier' = 'q{number}'"
@@ -74,7 +75,7 @@ class Edits(unittest.TestCase):
         ]
         stopped = savepoint(*(old for old, _, _ in edits))
         lines = [f"q{number}> {line}" for number, (_, _, some) in enumerate(edits, 1) for line in some]
-        edited = script(BEFORE + AFTER, *(new for _, new, _ in edits))
+        edited = script(AFTER, *(new for _, new, _ in edits))
         run_until(edited, [*lines, "'q1' didn't store max(v)"], f"--restore={stopped}", "--parallelism=2")
 
     def test_edits_that_are_refused(self) -> None:
@@ -87,7 +88,7 @@ class Edits(unittest.TestCase):
             ("l.k = r.k", "l.k = r.k AND l.w < r.w", "its stored left row was"),
             ("BY v DESC", "BY w DESC", "its order was (v DESC) and is (w DESC) now"),
         ]:
-            edited = script(BEFORE + AFTER, TOTALS, JOIN, TOP).replace(old, new)
+            edited = script(AFTER, TOTALS, JOIN, TOP).replace(old, new)
             ended = attempt(edited, f"--restore={stopped}", f"--checkpoint-dir={folder()}")
             self.assertIn(words, ended.stderr)
             run_until(edited, ["q0> +I[z"], f"--restore={stopped}", "--allow-non-restored-state")
@@ -96,7 +97,7 @@ class Edits(unittest.TestCase):
         lines = [f"q{number}> {line}" for number, line in enumerate(STEPS.values(), 1)]
         for golden in (HERE / "golden").iterdir():
             copy = shutil.copytree(golden, folder() / "savepoint")
-            run_until(script(BEFORE + AFTER, *STEPS), lines, f"--restore={copy}", "--parallelism=3")
+            run_until(script(AFTER, *STEPS), lines, f"--restore={copy}", "--parallelism=3")
 
 
 if __name__ == "__main__":

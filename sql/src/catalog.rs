@@ -10,7 +10,7 @@ mod messages;
 pub use definition::time_column;
 
 use crate::functions::Functions;
-use crate::parse::position;
+
 use crate::parse::rewrite::Rewrite;
 use crate::problem::{Planned, Problem, refuse};
 use crate::tables::{Table, inference};
@@ -152,7 +152,7 @@ impl Catalog {
         for file in std::mem::take(&mut self.rewrite.files) {
             if !self.has(&file.value) {
                 let table = inference::table_of(&file.value)
-                    .map_err(|problem| problem.at(position(file.span)))?;
+                    .map_err(|problem| problem.near(&file.value))?;
                 self.add(CatalogTable::plain(table, None))?;
             }
         }

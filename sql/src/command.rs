@@ -16,10 +16,11 @@ use tidegate::eprintln;
 use tidegate::prelude::*;
 
 /// The connectors' advice for programs in Rust, and that for a script.
-const ADVICE: [(&str, &str); 3] = [
+const ADVICE: [(&str, &str); 4] = [
+    ("set another policy with .on_error(OnError::Skip) or", "set"),
     ("set .on_error(DeadLetters::file(..))", "SET 'table.exec.on-error' = 'dead-letters'"),
     (".header(false)", "'csv.header' = 'false'"),
-    (".overwrite(true)", "another 'path'"),
+    ("set .overwrite(true)", "empty it"),
 ];
 
 /// Runs Flink's SQL: prints the answer of a SELECT, or runs the INSERT statements of a script as one job

@@ -96,3 +96,17 @@ fn tests_enable_no_feature_that_changes_behaviour() {
     }
     assert!(complaints.is_empty(), "{}", complaints.join("\n"));
 }
+
+/// No stored byte may depend on DataFusion, and an upgrade of it should touch few files.
+#[test]
+fn only_the_planner_of_sql_names_datafusion() {
+    let search = ["-rl", "datafusion_", "sql/src"];
+    let found = Command::new("grep").args(search).current_dir(root()).output().expect("grep runs");
+    let files = String::from_utf8_lossy(&found.stdout);
+    assert!(files.contains("catalog.rs"), "{found:?}");
+
+    for file in files.lines() {
+        let module = file.split(['/', '.']).nth(2).unwrap_or_default();
+        assert!(["calc", "catalog", "functions", "parse", "steps"].contains(&module), "{file}");
+    }
+}

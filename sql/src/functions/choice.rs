@@ -23,7 +23,7 @@ pub fn register(functions: &mut Functions) {
     functions.add("least(value..)", |values| extreme(values, |values| values.iter().min()));
 }
 
-/// As a `CASE`, it computes a value only for the rows that need it.
+/// Builds a `CASE`, which computes a value only for the rows that need it.
 fn coalesce(values: Vec<Typed>) -> Planned<Typed> {
     let conditions = values[..values.len() - 1].iter().map(|value| not(is_null(value.clone())?));
     case(conditions.collect::<Planned<_>>()?, values)

@@ -30,7 +30,7 @@ pub enum Accumulator {
     Texts(Vec<Value>),
     /// Each value with the number of its rows, so that the next one is known when the least or greatest leaves.
     Sorted(BTreeMap<Value, i64>),
-    /// The same, with the aggregate of the values.
+    /// Such counts, and the aggregate of the values.
     Distinct(Box<(BTreeMap<Value, i64>, Accumulator)>),
 }
 

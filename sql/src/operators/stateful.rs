@@ -24,7 +24,7 @@ pub enum Timing {
     AtOnce { time_to_live: Option<i64> },
     /// At the time of its rows, which is the last of their window. Late rows are dropped.
     PerWindow,
-    /// As the step decides from the times of its rows.
+    /// The step decides from the times of its rows.
     InEventTime { time_to_live: Option<i64> },
     /// At the end of the input, as if that were one window.
     AtEnd,

@@ -89,7 +89,7 @@ impl Dialect for Flink {
     }
 
     /// Counts the operators so far. The parser builds `a + a + ..` in a loop, so its limit on depth doesn't apply.
-    fn parse_infix(&self, parser: &mut Parser<'_>, left: &Expr, _precedence: u8) -> Option<Parsed> {
+    fn parse_infix(&self, parser: &mut Parser<'_>, left: &Expr, precedence: u8) -> Option<Parsed> {
         let mut operators = 1;
         let _ = visit_expressions(left, |part| {
             let is_operand = match part {
@@ -106,10 +106,26 @@ impl Dialect for Flink {
             ControlFlow::<()>::Continue(())
         });
 
-        (operators >= MAX_PARTS).then(|| {
-            let problem = Problem::new(format_args!("the expression has {MAX_PARTS} operators or more; shorten it, for example with IN (..)"));
-            Err(self.stop(problem.at(position(parser.peek_token().span))))
-        })
+        if operators >= MAX_PARTS {
+            let problem = Problem::new(format_args!(
+                "the expression has {MAX_PARTS} operators or more; shorten it, for example with IN (..)"
+            ));
+            return Some(Err(self.stop(problem.at(position(parser.peek_token().span)))));
+        }
+
+        // The parser would take a following AND as a part of the right side.
+        let compare = if take(parser, "IS DISTINCT FROM") {
+            Expr::IsDistinctFrom
+        } else if take(parser, "IS NOT DISTINCT FROM") {
+            Expr::IsNotDistinctFrom
+        } else {
+            return None;
+        };
+        Some(
+            parser
+                .parse_subexpr(precedence)
+                .map(|right| compare(left.clone().into(), right.into())),
+        )
     }
 }
 

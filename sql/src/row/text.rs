@@ -11,7 +11,7 @@ use std::fmt::{Debug, UpperExp};
 pub enum Style {
     /// For answers and files: `true`, `70000000.0`, `2024-01-31 10:00:00`.
     Output,
-    /// As Flink's `CAST` writes: `TRUE`, `7.0E7`, `2024-01-31 10:00:00.000`.
+    /// The text of Flink's `CAST`: `TRUE`, `7.0E7`, `2024-01-31 10:00:00.000`.
     Cast,
 }
 

@@ -20,7 +20,7 @@ pub struct Selection {
     pub keys: Vec<Expr>,
     pub order: Vec<SortExpr>,
     pub limit: Option<usize>,
-    /// Of rows that the order doesn't tell apart, the last one comes first.
+    /// A newer row comes first among those that the order doesn't tell apart.
     pub prefers_newer: bool,
     /// The input consists of upserts, and each replaces the row before it.
     pub replaces: bool,

@@ -15,7 +15,7 @@ use datafusion_expr::{Expr, Projection};
 
 /// The most windows that a row may be in.
 const MAX_OVERLAP: i64 = 100_000;
-/// The same, if the row is copied for each.
+/// The most windows for which a row may be copied.
 const MAX_COPIES: i64 = 2000;
 
 pub struct WindowsStep {
