@@ -154,7 +154,7 @@ def plan_command(command: str, machine: Machine, report: Report) -> dict[str, Ac
     if command == "check":
         return plan_check(machine)
     if command == "test-slow":
-        return plan(machine, SLOW_STEPS, ["--bins", "--examples"])
+        return plan(machine, SLOW_STEPS, cargo.started_programs())
     if command == "tests":
         suites = [name for name in QUICK_STEPS + SLOW_STEPS if name in SUITES]
         return plan(machine, [*suites, "doc-examples"], cargo.started_programs())

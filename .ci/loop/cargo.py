@@ -17,7 +17,7 @@ from suites import Selection
 LEFT_OUT = ["engine-docs", "tidegate-sql"]
 WORKSPACE = ["--workspace", *(f"--exclude={name}" for name in LEFT_OUT)]
 
-# No test starts these, so only `make test-slow` compiles them.
+# No test starts these, so only clippy checks them.
 UNUSED_EXAMPLES = {
     "changes_bench",
     "format_bench",
