@@ -25,6 +25,7 @@ QUERIES = [
     f"SELECT k, {TOTALS} FROM a GROUP BY k HAVING sum(v) % 2 = 0",
     f"SELECT s % 3, count(*), max(s), count(DISTINCT s) FROM {SUMS} GROUP BY s % 3",
     "SELECT count(*), sum(v) FROM a WHERE v > 99",
+    "SELECT v, count(*) FROM a GROUP BY k, k, v",
     *(f"SELECT k, {BOUNDS}, {TOTALS} FROM {rows} GROUP BY k, {BOUNDS}" for rows in ("ta", "hops", "steps", "visits")),
     "SELECT id, window_end FROM hops UNION ALL SELECT id, window_end FROM steps",
     f"SELECT {BOUNDS}, max(c) FROM (SELECT {BOUNDS}, count(*) c FROM hops GROUP BY k, {BOUNDS}) GROUP BY {BOUNDS}",

@@ -174,6 +174,8 @@ impl<'a> Planner<'a> {
             ),
         };
 
+        // Columns are bound by position, so one too many would shift the others.
+        assert_eq!(relation.outputs.len(), plan.schema().fields().len(), "the number of columns");
         relation.filters.extend(relation.bind_all(&conditions, plan)?);
         Ok(relation)
     }

@@ -15,6 +15,7 @@ use crate::plan::Node;
 use crate::problem::{Planned, refuse};
 use crate::row::types;
 use datafusion_expr::expr::AggregateFunction;
+use datafusion_expr::utils::grouping_set_to_exprlist;
 use datafusion_expr::{Case, Expr, LogicalPlan, lit, logical_plan};
 
 pub struct AggregateStep {
@@ -47,8 +48,12 @@ impl Planner<'_> {
 
     pub(super) fn group_by(&mut self, node: &logical_plan::Aggregate) -> Planned<Relation> {
         let mut input = self.lower(&node.input, Vec::new())?;
-        let end = node.group_expr.iter().position(|key| arguments_of(key, END_OF_KEYS).is_some());
-        let (written, implied) = node.group_expr.split_at(end.unwrap_or(node.group_expr.len()));
+
+        // A key that is written twice has only one column.
+        let columns =
+            Vec::from_iter(grouping_set_to_exprlist(&node.group_expr)?.into_iter().cloned());
+        let end = columns.iter().position(|key| arguments_of(key, END_OF_KEYS).is_some());
+        let (written, implied) = columns.split_at(end.unwrap_or(columns.len()));
 
         match Vec::from_iter(
             written.iter().filter(|key| arguments_of(key, WINDOW_BOUNDS[0]).is_some()),
