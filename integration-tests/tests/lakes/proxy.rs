@@ -41,7 +41,7 @@ fn serve(mut client: TcpStream, server: u16, decide: &dyn Fn(&str) -> Fate) -> i
 
     let (status, body) = match decide(&String::from_utf8_lossy(&request[..request.len().min(4096)]))
     {
-        Fate::Pass => return client.write_all(&forward()?),
+        Fate::Pass => return client.write_all(&announce_close(forward()?)),
         Fate::Answer(status, body) => (status, body),
         Fate::LoseAnswer => forward().map(|_| (504, String::new()))?,
         Fate::Extend(members) => {
@@ -50,7 +50,19 @@ fn serve(mut client: TcpStream, server: u16, decide: &dyn Fn(&str) -> Fate) -> i
             (head[9..12].parse().expect("a status"), format!("{{{members},{rest}"))
         }
     };
-    write!(client, "HTTP/1.0 {status} Made up\r\nContent-Length: {}\r\n\r\n{body}", body.len())
+    write!(
+        client,
+        "HTTP/1.0 {status} Made up\r\nConnection: close\r\nContent-Length: {}\r\n\r\n{body}",
+        body.len()
+    )
+}
+
+/// Without this header, a client may send its next request on the connection before it sees that close.
+fn announce_close(mut answer: Vec<u8>) -> Vec<u8> {
+    if let Some(end) = answer.iter().position(|byte| *byte == b'\n') {
+        answer.splice(end + 1..end + 1, *b"Connection: close\r\n");
+    }
+    answer
 }
 
 /// Returns a request in HTTP 1.0, whose answer ends with its connection.
