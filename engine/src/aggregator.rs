@@ -5,7 +5,7 @@
 mod checked;
 mod distinct;
 mod filtered;
-mod number;
+mod integer;
 mod retract;
 #[cfg(feature = "sketches")]
 mod sketch;
@@ -14,7 +14,7 @@ mod tuple;
 
 pub use distinct::{distinct, distinct_if};
 pub use filtered::{count_if, filtered};
-pub use number::{Number, NumberOf};
+pub use integer::Integer;
 pub use retract::Retract;
 #[cfg(feature = "sketches")]
 pub use sketch::{approx_distinct, quantiles};
@@ -436,12 +436,12 @@ where
     OfValue::new(value, best)
 }
 
-/// Computes the arithmetic mean of the integers or floats that `value` reads from the records.
+/// Computes the arithmetic mean of the floats that `value` reads from the records. [`avg_int`] takes integers.
 pub fn avg<T, F>(value: F) -> impl Retract<T, Acc = (f64, u64), Out = f64, Running: Send>
 where
-    F: NumberOf<T> + Clone + Send + 'static,
+    // Closures rely on this type to infer their own, as in `fold(0.0, |a, b| a.max(*b))`, so it can't become generic.
+    F: Fn(&T) -> f64 + Clone + Send + 'static,
 {
-    let value = move |record: &T| value(record).to_f64();
     let mean = Folded {
         initial: (0.0, 0),
         add: |acc: &mut (f64, u64), value: f64| *acc = (acc.0 + value, acc.1 + 1),
@@ -452,6 +452,17 @@ where
         name: Some("avg"),
     };
     OfValue::new(value, mean).retracting::<Mean>()
+}
+
+/// Computes the arithmetic mean of the integers that `value` reads from the records, with its fraction.
+///
+/// Its state is that of [`avg`], so a savepoint of one resumes with the other.
+pub fn avg_int<T, N, F>(value: F) -> impl Retract<T, Acc = (f64, u64), Out = f64, Running: Send>
+where
+    N: Integer,
+    F: Fn(&T) -> N + Clone + Send + 'static,
+{
+    avg(move |record: &T| value(record).to_f64())
 }
 
 #[cfg(test)]

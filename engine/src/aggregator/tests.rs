@@ -30,14 +30,20 @@ fn merged_accumulators_equal_one_of_all_records() {
 }
 
 #[test]
-fn a_mean_takes_any_number_and_floats_unless_told() {
-    assert_eq!(halves(&avg(|v: &i64| *v), &[1, 2], 1), 1.5);
-    assert_eq!(halves(&avg(|v: &i64| *v as f32), &[1, 2], 1), 1.5);
+fn a_mean_of_integers_has_its_fraction() {
+    assert_eq!(halves(&avg_int(|v: &i64| *v), &[1, 2], 1), 1.5);
+    assert_eq!(halves(&avg_int(|v: &i64| v.to_string().len()), &[1, 22], 1), 1.5);
 
-    // Released programs leave the type to `avg`.
+    let largest = halves(&avg_int(|v: &i64| *v), &[i64::MAX, i64::MAX], 1);
+    assert_eq!(largest, i64::MAX as f64);
+}
+
+#[test]
+fn closures_of_released_programs_leave_their_type_to_avg() {
     assert_eq!(halves(&avg(|v: &i64| (*v as i32).into()), &[1, 2], 1), 1.5);
-    assert_eq!(halves(&avg(|v: &i64| format!("{v}.25").parse().unwrap()), &[1, 2], 1), 1.75);
-    assert_eq!(halves(&avg(|v: &i64| [*v as f64, 1.0].iter().sum()), &[1, 2], 1), 2.5);
+
+    let greatest = avg(|v: &i64| [*v as f64, 2.0].iter().fold(0.0, |a, b| a.max(*b)));
+    assert_eq!(halves(&greatest, &[1, 3], 1), 2.5);
 }
 
 #[test]

@@ -7,7 +7,7 @@ use tidegate::connectors::{FunctionSource, SourceContext, SourceStatus};
 use tidegate::graph::{Forward, Global};
 use tidegate::prelude::*;
 use tidegate::testing;
-use tidegate::window::{ContinuousEventTimeTrigger, Windowed, avg, sum};
+use tidegate::window::{ContinuousEventTimeTrigger, Windowed, avg_int, sum};
 
 const SECOND: Duration = Duration::from_secs(1);
 
@@ -191,7 +191,7 @@ fn means_of_integers_and_sums_of_floats_survive_crashes() {
             )
             .key_by(|n| n % 2)
             .window(Tumbling::event_time(SECOND * 3))
-            .aggregate((avg(|n: &u64| *n), sum(|n: &u64| *n as f64 / 7.0)))
+            .aggregate((avg_int(|n: &u64| *n), sum(|n: &u64| *n as f64 / 7.0)))
     });
     assert_eq!(
         Vec::from_iter(results.unwrap().iter().map(|result| result.value.0)),
