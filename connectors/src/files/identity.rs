@@ -90,7 +90,21 @@ impl Head {
             Err(_) if is_compressed => true,
             Err(error) => return Err(error),
         };
-        Ok(Head { bytes, is_compressed, is_whole })
+
+        let head = Head { bytes, is_compressed, is_whole };
+        match input.plain_file() {
+            Some(file) => head.confirmed_by(file),
+            None => Ok(head),
+        }
+    }
+
+    /// Returns these bytes if the file still begins with them, or else its present ones.
+    ///
+    /// A log that is truncated and written anew between two calls of `read` yields its old bytes followed by new ones.
+    /// No file begins like that, so the log's copy would not be recognized, and would be read as a new file.
+    fn confirmed_by(self, file: &File) -> io::Result<Self> {
+        let again = Head::read_again(file)?;
+        Ok(if again.bytes.starts_with(&self.bytes) { self } else { again })
     }
 
     /// Reads the first bytes of an open, plain file, and leaves its position as it is.
