@@ -164,7 +164,7 @@ chaos-kafka: setup ## Kill a job between two Kafka topics, KILLS=n times, with W
 	@KILLS='$(KILLS)' SEED='$(SEED)' WORKERS='$(WORKERS)' BROKER_KILLS='$(BROKER_KILLS)' .ci/chaos-kafka
 
 chaos-cluster: setup ## Kill and stop random processes of a cluster and cut its links for MINUTES=n, and compare the answers of its jobs
-	@TIDEGATE_CHAOS_MINUTES='$(or $(MINUTES),1)' TIDEGATE_CHAOS_SEED='$(SEED)' .ci/cluster random_processes chaos-cluster
+	@TIDEGATE_CHAOS_MINUTES='$(or $(MINUTES),1)' TIDEGATE_CHAOS_SEED='$(SEED)' .ci/cluster random_processes chaos-cluster flights
 
 chaos-life: setup ## Stop, resume, rescale, upgrade and kill a job in STEPS=n random steps from SEED=s, and compare its output with a model
 	cargo build $(ALL) --bins --example life
@@ -186,7 +186,7 @@ parquet-files: setup ## Compare the rows of the Parquet files in FOLDER=path wit
 	@.ci/lake python integration-tests/lake/corpus.py $(CARGO_TARGET_DIR)/ci/examples/lake_rows '$(or $(FOLDER),$(error name it: FOLDER=path))'
 
 failover: setup ## Kill the leading JobManager KILLS=n times; a next one after more than 1 s, or a gap of 100 ms in the output, is an error
-	@TIDEGATE_KILLS='$(or $(KILLS),20)' TIDEGATE_LEADS_MS=1000 TIDEGATE_GAP_MS=100 .ci/cluster leads_within failover
+	@TIDEGATE_KILLS='$(or $(KILLS),20)' TIDEGATE_LEADS_MS=1000 TIDEGATE_GAP_MS=100 .ci/cluster leads_within failover ticks
 
 region-failover: setup ## Lose a region LOSSES=n times, move jobs and copy checkpoints; records elsewhere after more than 10 s are an error
 	@LOSSES='$(LOSSES)' CLUSTERS='$(CLUSTERS)' .ci/regions failover
@@ -220,10 +220,10 @@ bench-workers: setup ## Measure two workers against one process, and their conne
 	"$$(.ci/example nexmark full)" --bench --bench-only workers
 
 rest-latency: setup ## Measure the REST API with 1,000 jobs and 10,000 checkpoints; more than 20 ms is an error
-	@TIDEGATE_REST_P99_MS=20 .ci/cluster rest_answers rest-latency
+	@TIDEGATE_REST_P99_MS=20 .ci/cluster rest_answers rest-latency flights
 
 state-speed: setup ## Measure the state of jobs on a cluster: less than 1,000,000 operations per second or acknowledgements after 10 ms are an error
-	@TIDEGATE_STATE_OPERATIONS=1000000 TIDEGATE_ACKNOWLEDGED_MS=10 .ci/cluster state_keeps_up state-speed
+	@TIDEGATE_STATE_OPERATIONS=1000000 TIDEGATE_ACKNOWLEDGED_MS=10 .ci/cluster state_keeps_up state-speed counts
 
 worker-memory: setup ## Run ten workers behind a slow receiver for MINUTES=n, and print their memory; more than their budget is an error
 	cargo build $(FAST) --example floods
