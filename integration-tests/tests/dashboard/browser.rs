@@ -103,10 +103,15 @@ impl Page {
 
     /// Waits until the page shows a text.
     pub async fn shows(&self, wanted: &str) -> String {
+        self.shows_times(wanted, 1).await
+    }
+
+    /// Waits until the page has a text at least this often, and returns all of its text.
+    pub async fn shows_times(&self, wanted: &str, times: usize) -> String {
         let began = Instant::now();
         loop {
             let text = self.text().await;
-            if text.contains(wanted) {
+            if text.matches(wanted).count() >= times {
                 return text;
             }
             assert!(began.elapsed() < PATIENCE, "no '{wanted}' in:\n{text}");

@@ -54,8 +54,8 @@ fn the_raft_group_is_drawn_while_its_leader_is_killed_and_without_a_majority() {
         page.open(address, "#/jobs/group").await;
         page.shows("sends each change to the others; 3 of 3 answer").await;
         page.shows("has all changes").await;
-        let text = page.shows("longest turn").await;
-        assert_eq!(text.matches("RaftMember").count(), 3, "{text}");
+        page.shows("longest turn").await;
+        page.shows_times("RaftMember", 3).await;
 
         kill(others[0]);
         page.shows("sends each change to the others; 2 of 3 answer").await;

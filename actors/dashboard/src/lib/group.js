@@ -30,7 +30,7 @@ const ROLES = { leader: 'leads', follower: 'follows', learner: 'learns', silent:
 
 /**
  * Returns the role of a member, with its term.
- * @param {Member} member
+ * @param {Pick<Member, 'role' | 'term'>} member
  * @returns {string}
  */
 export function standing({ role, term }) {

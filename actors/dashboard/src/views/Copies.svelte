@@ -55,8 +55,6 @@
     vertical-align: top;
   }
   .note {
-    white-space: normal;
-    overflow-wrap: anywhere;
     min-width: 9rem;
   }
   .note span {

@@ -27,8 +27,6 @@
     vertical-align: top;
   }
   .note {
-    white-space: normal;
-    overflow-wrap: anywhere;
     width: 100%;
   }
 </style>

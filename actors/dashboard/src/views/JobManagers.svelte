@@ -1,6 +1,7 @@
 <script>
   import { cluster } from '../lib/cluster.svelte.js';
   import { moment } from '../lib/format.js';
+  import { standing } from '../lib/group.js';
   import { to } from '../lib/route.svelte.js';
   import Status from './Status.svelte';
 
@@ -8,10 +9,10 @@
   const MAX_CHANGES = 10;
   const changes = $derived(cluster.leaders.slice(-MAX_CHANGES).toReversed());
 
-  function standing(member) {
-    if (!member.alive) return 'does not answer';
-    if (member.leader) return `leads, term ${member.term}`;
-    return member.votes ? 'follows' : 'learns';
+  function role({ alive, leader, votes }) {
+    if (!alive) return 'silent';
+    if (leader) return 'leader';
+    return votes ? 'follower' : 'learner';
   }
 
   /** Returns the time at which another JobManager took over from a lost leader. */
@@ -28,10 +29,11 @@
     <tbody>
       {#each cluster.members as member (member.id)}
         {@const replaced = replacedAt(member)}
+        {@const status = standing({ role: role(member), term: member.leader ? member.term : null })}
         {@const notes = [replaced && `It led until ${moment(replaced)}.`, member.obstacle]}
         <tr>
           <td data-label="number">{member.id}</td>
-          <td class="double" data-label="status"><Status status={standing(member)} kind={member.alive ? 'good' : 'bad'} /></td>
+          <td class="double" data-label="status"><Status {status} kind={member.alive ? 'good' : 'bad'} /></td>
           <td class="double" data-label="address">{member.url}</td>
           <td data-label="region">{member.region}</td>
           <td class="wide note">{notes.filter(Boolean).join(' ')}</td>
@@ -58,9 +60,6 @@
     margin: 0.3rem 0 0;
     padding: 0;
     list-style: none;
-  }
-  .note {
-    white-space: normal;
   }
   @media (max-width: 700px) {
     .double {

@@ -134,8 +134,6 @@
     width: 20%;
   }
   .note {
-    white-space: normal;
-    overflow-wrap: anywhere;
     min-width: 14rem;
   }
   .ended {

@@ -44,8 +44,6 @@
     vertical-align: top;
   }
   .note {
-    white-space: normal;
-    overflow-wrap: anywhere;
     min-width: 9rem;
   }
 </style>

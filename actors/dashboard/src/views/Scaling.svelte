@@ -46,8 +46,6 @@
     vertical-align: top;
   }
   .note {
-    white-space: normal;
-    overflow-wrap: anywhere;
     min-width: 7rem;
   }
 </style>
