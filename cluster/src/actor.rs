@@ -127,9 +127,10 @@ impl Drop for Place {
     }
 }
 
-/// Declares the messages of an actor: each with the method that handles it, and with its answer if it has one.
+/// Declares the messages of an actor: each with the method that handles it, and with its answer if it has one. A method that
+/// starts work gets the actor's context too, if it is written as `method(context)`.
 macro_rules! messages {
-    ($actor:ty { $($message:ty => $method:ident $(-> $answer:ty)?,)* }) => {$(
+    ($actor:ty { $($message:ty => $method:ident $(($context:ident))? $(-> $answer:ty)?,)* }) => {$(
         impl actix::Message for $message {
             #[allow(unused_parens, reason = "without an answer, they are the unit type")]
             type Result = ($($answer)?);
@@ -141,9 +142,10 @@ macro_rules! messages {
             fn handle(
                 &mut self,
                 letter: $crate::actor::Letter<$message>,
-                context: &mut Self::Context,
+                _context: &mut Self::Context,
             ) -> Self::Result {
-                actix::MessageResult(self.$method(letter.message, context))
+                $(let $context = _context;)?
+                actix::MessageResult(self.$method(letter.message $(, $context)?))
             }
         }
     )*};

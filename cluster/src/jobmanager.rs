@@ -50,7 +50,7 @@ use futures_util::future::LocalBoxFuture;
 use http::certificates::Clients;
 use members::outside::Signals;
 use members::peers::Peers;
-use state::cluster::Cluster;
+use state::Cluster;
 use std::collections::BTreeMap;
 use std::io;
 use std::net::TcpListener;

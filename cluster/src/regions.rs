@@ -195,8 +195,7 @@ impl<'a> RegionView<'a> {
 
     /// Returns the jobs that have not ended, those that were submitted first at the start.
     fn jobs(&self) -> Vec<(&'a String, &'a JobRecord)> {
-        let mut jobs: Vec<_> =
-            self.cluster_state.jobs.iter().filter(|(_, job)| job.end.is_none()).collect();
+        let mut jobs: Vec<_> = self.cluster_state.open_jobs().collect();
         jobs.sort_by_key(|(_, job)| job.submitted);
         jobs
     }

@@ -37,15 +37,15 @@ messages!(Worker {
 });
 
 impl Worker {
-    fn wake(&mut self, _: Wake, _: &mut Context<Self>) {
+    fn wake(&mut self, _: Wake) {
         self.news.notify_one();
     }
 
-    fn rounds(&mut self, _: GetRounds, _: &mut Context<Self>) -> Vec<Instant> {
+    fn rounds(&mut self, _: GetRounds) -> Vec<Instant> {
         self.rounds.clone()
     }
 
-    fn panic(&mut self, _: Panic, _: &mut Context<Self>) {
+    fn panic(&mut self, _: Panic) {
         panic!("a test wants this");
     }
 }

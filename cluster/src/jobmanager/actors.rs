@@ -1,9 +1,9 @@
 //! Starts the actors of a JobManager, and gives each the addresses that it needs.
 
 use super::flink::{Disposals, FlameGraphs};
-use super::http::audit::Audit;
-use super::http::guard::Guard;
+use super::http::{Audit, Guard};
 use super::jobs::logs::Logs;
+use super::jobs::orders::Orders;
 use super::jobs::rescale::Rescaler;
 use super::members::availability::Availability;
 use super::members::membership::Membership;
@@ -15,10 +15,7 @@ use super::relay::Masters;
 use super::scaling::Autoscaler;
 use super::scheduler::Scheduler;
 use super::settings::JobManagerError;
-use super::state::cluster::Cluster;
-use super::state::log_store::LogStore;
-use super::state::program_store::ProgramStore;
-use super::state::report_cache::Reports;
+use super::state::{Cluster, LogStore, ProgramStore, Reports};
 use crate::actor::{Ended, Inbox, Mailbox, Meters, mailbox, name_of};
 use crate::orchestrator::{Orchestrator, OrchestratorSettings};
 use actix::{Actor, Context};
@@ -146,7 +143,7 @@ fn rescaler(
     let reports = Reports::default();
     Rescaler {
         cluster: cluster.clone(),
-        scheduler: scheduler.clone(),
+        orders: Orders { cluster: cluster.clone(), scheduler: scheduler.clone() },
         masters: Arc::new(Masters { cluster: cluster.clone(), monitor: monitor.clone(), reports }),
         logs: Arc::new(Logs { cluster: cluster.clone(), scheduler: scheduler.clone(), store }),
     }
@@ -155,7 +152,9 @@ fn rescaler(
 impl Parts {
     /// Offers each part to the handlers of a server.
     pub fn configure(self, config: &mut ServiceConfig) {
+        let orders = Orders { cluster: self.cluster.clone(), scheduler: self.scheduler.clone() };
         config
+            .app_data(Data::new(orders))
             .app_data(Data::from(self.cluster))
             .app_data(Data::new(self.scheduler))
             .app_data(Data::new(self.monitor))

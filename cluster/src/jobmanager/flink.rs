@@ -21,8 +21,7 @@ pub(super) use flame_graphs::FlameGraphs;
 pub(super) use operations::Disposals;
 pub(super) use shapes::shape_of;
 
-use super::http::failure::Failure;
-use super::http::route::Entry;
+use super::http::{Entry, Failure};
 use actix_web::http::StatusCode;
 use actix_web::web::Bytes;
 use actix_web::{HttpResponse, ResponseError};

@@ -1,9 +1,9 @@
 //! Forwards requests to the leader.
 
-use super::http::failure::Failure;
-use super::http::permission::{Caller, Permission, Refusal};
-use super::http::route::{CALLER_ROLE, Entry, FORWARDED, IGNORED_SETTINGS};
-use super::state::cluster::Cluster;
+use super::http::{
+    CALLER_ROLE, Caller, Entry, FORWARDED, Failure, IGNORED_SETTINGS, Permission, Refusal,
+};
+use super::state::Cluster;
 use actix_web::dev::{Payload, ServiceRequest};
 use actix_web::http::{StatusCode, header};
 use actix_web::web::Bytes;
@@ -61,12 +61,6 @@ pub(super) async fn read_body(
     tokio::time::timeout(BODY_TIMEOUT, read).await.unwrap_or_else(|_| {
         Err(Refusal::new(StatusCode::REQUEST_TIMEOUT, "the body of the request arrived too slowly"))
     })
-}
-
-/// Returns a body that was read before as the payload of a request.
-pub(super) fn payload_of(content: Bytes) -> Payload {
-    let stream = stream::once(async move { Ok(content) });
-    Payload::Stream { payload: Box::pin(stream) }
 }
 
 /// Returns the permission of a request's first sender, for handlers whose rule depends on the content.

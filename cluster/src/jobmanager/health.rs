@@ -1,8 +1,7 @@
 //! Health checks for load balancers and probes: `/health` for the cluster, `/ready` for this JobManager.
 
-use super::http::permission::Permission::Nothing;
-use super::http::route::{Entry, get_as};
-use super::state::cluster::Cluster;
+use super::http::{Entry, routes};
+use super::state::Cluster;
 use actix_web::http::StatusCode;
 use actix_web::web::Data;
 use actix_web::{HttpRequest, HttpResponse};
@@ -37,24 +36,13 @@ struct Readiness {
     reason: Option<String>,
 }
 
-pub(super) const ROUTES: &[Entry] = &[
-    get_as(
-        Nothing,
-        HEALTH,
-        "Tells whether a JobManager leads; without one, the status is 503. With the option active, it is also 503 outside of the active region",
-        |r| r.to(health),
-    )
-    .answers::<Health>()
-    .local(),
-    get_as(
-        Nothing,
-        READY,
-        "Tells whether this JobManager can take requests; otherwise the status is 503, with the reason",
-        |r| r.to(ready),
-    )
-    .answers::<Readiness>()
-    .local(),
-];
+pub(super) const ROUTES: &[Entry] = routes! {
+    /// Tells whether a JobManager leads; without one, the status is 503. With the option active, it is also 503 outside of the
+    /// active region.
+    GET(Nothing) HEALTH => health, answers::<Health>(), local();
+    /// Tells whether this JobManager can take requests; otherwise the status is 503, with the reason.
+    GET(Nothing) READY => ready, answers::<Readiness>(), local();
+};
 
 fn status(is_good: bool) -> StatusCode {
     if is_good { StatusCode::OK } else { StatusCode::SERVICE_UNAVAILABLE }

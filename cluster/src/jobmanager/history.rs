@@ -1,20 +1,18 @@
 //! The history of the cluster's processes: changes of the leader, and lost TaskManagers.
 
-use super::http::route::{Entry, get};
-use super::state::cluster::Cluster;
-use crate::registry::ClusterState;
+use super::http::{Entry, routes};
+use super::state::Cluster;
+use crate::registry::{ClusterState, LeaderChange};
 use actix_web::HttpResponse;
 use actix_web::web::Data;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use std::net::IpAddr;
 
-pub(super) const ROUTES: &[Entry] = &[get(
-    "/tidegate/v1/history",
-    "Lists the latest leaders, and the TaskManagers that were lost and have not returned",
-    |r| r.to(history),
-)
-.answers::<ClusterHistory>()];
+pub(super) const ROUTES: &[Entry] = routes! {
+    /// Lists the latest leaders, and the TaskManagers that were lost and have not returned.
+    GET(Read) "/tidegate/v1/history" => history, answers::<ClusterHistory>();
+};
 
 /// The history of a cluster's processes.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
@@ -56,22 +54,12 @@ pub struct LostTaskManager {
 }
 
 async fn history(cluster: Data<Cluster>) -> HttpResponse {
-    let history = cluster.replica.read(|state| ClusterHistory {
-        leaders: state
-            .leaders
-            .iter()
-            .map(|change| PastLeader {
-                at: change.at,
-                member: change.member,
-                url: state
-                    .members
-                    .get(&change.member)
-                    .map(|member| cluster.settings.url_of(member))
-                    .unwrap_or_default(),
-                term: change.term,
-            })
-            .collect(),
-        lost: lost_taskmanagers(state),
+    let history = cluster.replica.read(|state| {
+        let leaders = state.leaders.iter().map(|&LeaderChange { at, member, term }| {
+            let url = state.members.get(&member).map(|known| cluster.settings.url_of(known));
+            PastLeader { at, member, url: url.unwrap_or_default(), term }
+        });
+        ClusterHistory { leaders: leaders.collect(), lost: lost_taskmanagers(state) }
     });
     HttpResponse::Ok().json(history)
 }

@@ -4,11 +4,10 @@
 mod families;
 mod regions;
 
-use super::http::route::{Entry, get};
+use super::http::{Entry, routes};
 use super::relay::{MasterAddress, Masters};
 use super::scheduler::Scheduler;
-use super::state::cluster::Cluster;
-use super::state::sessions::Sessions;
+use super::state::{Cluster, Sessions};
 use super::taskmanagers::taskmanager_statuses;
 use crate::actor::{Mailbox, Meters};
 use crate::registry::{ClusterState, JobRecord};
@@ -25,17 +24,14 @@ use tidegate_engine::metrics::{MetricSample, MetricValue, render_prometheus};
 /// The longest wait for the metrics of a job, or for an actor. Prometheus itself waits for 10 s by default.
 const TIMEOUT: Duration = Duration::from_secs(2);
 
-pub(super) const ROUTES: &[Entry] = &[get(
-    "/metrics",
-    "Returns the metrics of this JobManager for Prometheus; the leader adds those of the cluster and its jobs",
-    |r| r.to(metrics),
-)
-.answers_with("text/plain")
-.local()];
+pub(super) const ROUTES: &[Entry] = routes! {
+    /// Returns the metrics of this JobManager for Prometheus; the leader adds those of the cluster and its jobs.
+    GET(Read) "/metrics" => metrics, answers_with("text/plain"), local();
+};
 
 async fn metrics(
     masters: Data<Masters>,
-    scheduler: Data<Mailbox<Scheduler>>,
+    scheduler: Mailbox<Scheduler>,
     meters: Data<Meters>,
 ) -> HttpResponse {
     let Masters { cluster, monitor, .. } = &**masters;
@@ -48,7 +44,7 @@ async fn metrics(
     if leadership.leads {
         samples.extend(lags_of_members(cluster));
         samples.extend(cluster.replica.read(failed_jobs));
-        jobs = running_jobs(cluster);
+        jobs = cluster.replica.read(running_jobs);
 
         // The metrics must show an actor that hangs or has a full mailbox, so they don't fail with it.
         let scheduler = scheduler.reserved();
@@ -219,17 +215,11 @@ struct RunningJob {
     master: Option<MasterAddress>,
 }
 
-fn running_jobs(cluster: &Cluster) -> Vec<RunningJob> {
-    cluster.replica.read(|state| {
-        state
-            .jobs
-            .iter()
-            .filter(|(_, job)| job.end.is_none())
-            .map(|(id, job)| RunningJob {
-                id: id.clone(),
-                name: job.spec.name.clone(),
-                master: MasterAddress::of(state, id),
-            })
-            .collect()
-    })
+fn running_jobs(state: &ClusterState) -> Vec<RunningJob> {
+    let jobs = state.open_jobs().map(|(id, job)| RunningJob {
+        id: id.clone(),
+        name: job.spec.name.clone(),
+        master: MasterAddress::of(state, id),
+    });
+    jobs.collect()
 }

@@ -1,8 +1,7 @@
 //! The description of all routes in the format of OpenAPI, for readers and for client generators.
 
 use super::flink::shape_of;
-use super::http::permission::Permission;
-use super::http::route::{Answers, Content, Entry};
+use super::http::{Answers, Content, Entry, Permission};
 use schemars::SchemaGenerator;
 use schemars::generate::SchemaSettings;
 use serde_json::{Map, Value, json};
@@ -66,7 +65,7 @@ fn operation(entry: &Entry, names: &[&str], path: &str, group: &str, types: &mut
         |name| json!({ "name": name, "in": "path", "required": true, "schema": string.clone() }),
     );
     let mut described = json!({
-        "summary": entry.about,
+        "summary": entry.summary(),
         "tags": [group],
         "parameters": parameters.collect::<Vec<_>>(),
         "responses": {

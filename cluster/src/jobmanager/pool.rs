@@ -8,12 +8,9 @@ mod reconciler;
 pub(super) use actor::{GetProblems, Pool};
 pub(super) use draining::Drainer;
 
-use super::http::failure::{Answer, Failure};
-use super::http::permission::Permission::Manage;
-use super::http::route::{Entry, get, post};
-use super::scheduler::Scheduler;
-use super::state::cluster::Cluster;
-use super::state::sessions::Sessions;
+use super::http::{Answer, Entry, Failure, routes};
+use super::jobs::orders::Orders;
+use super::state::{Cluster, Sessions};
 use super::taskmanagers::taskmanager_statuses;
 use crate::actor::Mailbox;
 use crate::registry::{ClusterState, Command, Refused};
@@ -28,22 +25,12 @@ use tidegate_engine::clock::Clock;
 /// The longest wait of a new leader for the reports of TaskManagers.
 const REPORT_TIMEOUT: Duration = Duration::from_secs(3);
 
-pub(super) const ROUTES: &[Entry] = &[
-    post(
-        Manage,
-        "/tidegate/v1/taskmanagers/count",
-        "Changes the number of TaskManagers; the cluster starts and stops its own ones",
-        |r| r.to(resize),
-    )
-    .takes::<u32>()
-    .answers::<PoolSize>(),
-    get(
-        "/tidegate/v1/taskmanagers/problems",
-        "Lists the reasons why desired TaskManagers are missing",
-        |r| r.to(problems),
-    )
-    .answers::<Vec<PoolProblem>>(),
-];
+pub(super) const ROUTES: &[Entry] = routes! {
+    /// Changes the number of TaskManagers; the cluster starts and stops its own ones.
+    POST(Manage) "/tidegate/v1/taskmanagers/count" => resize, takes::<u32>(), answers::<PoolSize>();
+    /// Lists the reasons why desired TaskManagers are missing.
+    GET(Read) "/tidegate/v1/taskmanagers/problems" => problems, answers::<Vec<PoolProblem>>();
+};
 
 /// The number of TaskManagers after a change.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
@@ -65,15 +52,12 @@ pub(super) struct PoolProblem {
     pub is_lasting: bool,
 }
 
-async fn problems(pool: Data<Mailbox<Pool>>) -> Answer {
+async fn problems(pool: Mailbox<Pool>) -> Answer {
     Ok(HttpResponse::Ok().json(pool.ask(GetProblems).await?))
 }
 
-async fn resize(
-    count: Json<u32>,
-    cluster: Data<Cluster>,
-    scheduler: Data<Mailbox<Scheduler>>,
-) -> Answer {
+async fn resize(count: Json<u32>, orders: Data<Orders>) -> Answer {
+    let Orders { cluster, scheduler } = &**orders;
     let Some(settings) = &cluster.settings.orchestrator else {
         let reason = "this cluster can't start TaskManagers; set taskmanager.orchestrator for its JobManagers";
         return Err(Failure::Invalid(reason.to_owned()));
@@ -82,7 +66,7 @@ async fn resize(
     // A new leader would count too few TaskManagers, and treat busy ones as idle.
     let is_complete = |all: &_| cluster.replica.read(|state| has_all_reports(state, all));
     let sessions = scheduler.wait_for_sessions(REPORT_TIMEOUT, is_complete).await?;
-    let statuses = taskmanager_statuses(&cluster, &sessions);
+    let statuses = taskmanager_statuses(cluster, &sessions);
     let others =
         statuses.iter().filter(|status| status.instance.is_empty() && status.slots > 0).count()
             as u32;
@@ -113,8 +97,8 @@ async fn resize(
         let command = Command::Resize {
             last_instance: pool.last_instance,
             add: own.saturating_sub(present),
-            drain: plan::least_used(&pool, &used_slots(&cluster, &sessions), surplus),
-            at: now(),
+            drain: plan::least_used(&pool, &used_slots(cluster, &sessions), surplus),
+            at: Clock::System.now().0,
         };
         match cluster.replica.propose(command).await? {
             // The leader has replaced an instance meanwhile.
@@ -138,8 +122,4 @@ fn used_slots(cluster: &Cluster, sessions: &Sessions) -> BTreeMap<String, u32> {
         .into_iter()
         .map(|status| (status.instance, status.slots - status.free))
         .collect()
-}
-
-fn now() -> i64 {
-    Clock::System.now().0
 }

@@ -9,7 +9,7 @@ mod tests;
 pub(super) use signs::Signs;
 
 use super::http::certificates::endpoint_clients;
-use super::state::cluster::Cluster;
+use super::state::Cluster;
 use crate::actor::{Busy, Mailbox, News, Round, Rounds, messages, start_rounds};
 use crate::regions::{Contacts, Copier, Copies, RegionView};
 use crate::registry::Command;
@@ -96,7 +96,7 @@ messages!(RegionMonitor {
     Note => note,
     GetSigns => signs -> Signs,
     Pass => note_pass,
-    Exchange => exchange -> (Vec<CopyOrder>, Vec<String>),
+    Exchange => exchange(context) -> (Vec<CopyOrder>, Vec<String>),
     Inspect => inspect,
 });
 
@@ -135,7 +135,7 @@ impl RegionMonitor {
         })
     }
 
-    fn note(&mut self, note: Note, _: &mut Context<Self>) {
+    fn note(&mut self, note: Note) {
         let now = Instant::now();
         match note {
             Note::Reported(region) => {
@@ -164,11 +164,11 @@ impl RegionMonitor {
         }
     }
 
-    fn signs(&mut self, _: GetSigns, _: &mut Context<Self>) -> Signs {
+    fn signs(&mut self, _: GetSigns) -> Signs {
         self.signs.clone()
     }
 
-    fn note_pass(&mut self, pass: Pass, _: &mut Context<Self>) {
+    fn note_pass(&mut self, pass: Pass) {
         self.signs.leader_heard = Some(Instant::now());
         self.cluster.replica.read(|state| self.signs.heard.retain(|id, _| !state.has_left(*id)));
 
@@ -186,7 +186,7 @@ impl RegionMonitor {
         Exchange { taskmanager, region, reports }: Exchange,
         context: &mut Context<Self>,
     ) -> (Vec<CopyOrder>, Vec<String>) {
-        self.note(Note::Reported(region.clone()), context);
+        self.note(Note::Reported(region.clone()));
 
         let cluster = self.cluster.clone();
         let exchanged = self.with_lead(|view, lead| {
@@ -213,7 +213,7 @@ impl RegionMonitor {
         (orders, programs)
     }
 
-    fn inspect(&mut self, Inspect(read): Inspect, _: &mut Context<Self>) {
+    fn inspect(&mut self, Inspect(read): Inspect) {
         self.with_lead(|view, lead| read(view, lead));
     }
 }

@@ -3,12 +3,10 @@
 pub(super) mod copies;
 pub(super) mod registration;
 
-use super::http::failure::{Answer, Failure};
-use super::http::permission::Permission::Manage;
-use super::http::route::{Entry, get, post, put};
+use super::http::{Answer, Entry, Failure, routes};
 use super::region_monitor::{Lead, RegionMonitor};
 use super::scheduler::log_decision;
-use super::state::cluster::Cluster;
+use super::state::Cluster;
 use crate::actor::Mailbox;
 use crate::raft::Unconfirmed;
 use crate::regions::{NO_REGIONS, RegionView, StatusDetails, Switch, status_without_regions};
@@ -28,36 +26,16 @@ const POLL_INTERVAL: Duration = Duration::from_millis(20);
 /// The regions that a cluster may have.
 const MAX_REGIONS: usize = 100;
 
-pub(super) const ROUTES: &[Entry] = &[
-    get(
-        "/tidegate/v1/regions",
-        "Lists the regions, and the copies of all jobs",
-        |r| r.to(status),
-    )
-    .answers::<RegionsStatus>(),
-    put(
-        Manage,
-        "/tidegate/v1/regions/{region}",
-        "Sets the endpoint of a region; an unknown region is added",
-        |r| r.to(register),
-    )
-    .idempotent()
-    .takes::<RegionEndpoint>(),
-    post(
-        Manage,
-        "/tidegate/v1/regions/{region}/failover",
-        "Makes a region the active one, and moves the jobs there; otherwise the status is 409, with the reason",
-        |r| r.to(failover),
-    )
-    .answers::<bool>(),
-    post(
-        Manage,
-        "/tidegate/v1/regions/{region}/fail-back",
-        "Moves the jobs back to a region that has answered for long enough; otherwise the status is 409, with the reason",
-        |r| r.to(fail_back),
-    )
-    .answers::<bool>(),
-];
+pub(super) const ROUTES: &[Entry] = routes! {
+    /// Lists the regions, and the copies of all jobs.
+    GET(Read) "/tidegate/v1/regions" => status, answers::<RegionsStatus>();
+    /// Sets the endpoint of a region; an unknown region is added.
+    PUT(Manage) "/tidegate/v1/regions/{region}" => register, idempotent(), takes::<RegionEndpoint>();
+    /// Makes a region the active one, and moves the jobs there; otherwise the status is 409, with the reason.
+    POST(Manage) "/tidegate/v1/regions/{region}/failover" => failover, answers::<bool>();
+    /// Moves the jobs back to a region that has answered for long enough; otherwise the status is 409, with the reason.
+    POST(Manage) "/tidegate/v1/regions/{region}/fail-back" => fail_back, answers::<bool>();
+};
 
 /// Returns the status in the view of this leader.
 pub(super) fn status_of(view: &RegionView<'_>, lead: &Lead) -> RegionsStatus {
@@ -92,7 +70,7 @@ async fn read_with_reports<R: Send + 'static>(
     }
 }
 
-async fn status(cluster: Data<Cluster>, monitor: Data<Mailbox<RegionMonitor>>) -> Answer {
+async fn status(cluster: Data<Cluster>, monitor: Mailbox<RegionMonitor>) -> Answer {
     if cluster.settings.regions.is_none() {
         return Ok(HttpResponse::Ok().json(status_without_regions()));
     }
@@ -195,7 +173,7 @@ async fn switch(
 async fn failover(
     region: Path<String>,
     cluster: Data<Cluster>,
-    monitor: Data<Mailbox<RegionMonitor>>,
+    monitor: Mailbox<RegionMonitor>,
 ) -> Answer {
     switch(&cluster, &monitor, Switch::Failover, region.into_inner()).await
 }
@@ -203,7 +181,7 @@ async fn failover(
 async fn fail_back(
     region: Path<String>,
     cluster: Data<Cluster>,
-    monitor: Data<Mailbox<RegionMonitor>>,
+    monitor: Mailbox<RegionMonitor>,
 ) -> Answer {
     switch(&cluster, &monitor, Switch::FailBack, region.into_inner()).await
 }

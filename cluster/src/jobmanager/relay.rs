@@ -2,18 +2,16 @@
 //! requests to another region go to one of its JobManagers, which relays them.
 
 use super::forward::relay;
-use super::http::failure::{Answer, Failure};
-use super::http::permission::Permission::{self, Internal};
-use super::http::route::{Entry, get_as, post};
+use super::http::{Answer, Entry, Failure, routes};
 use super::region_monitor::{GetSigns, RegionMonitor};
-use super::state::cluster::Cluster;
-use super::state::report_cache::Reports;
+use super::state::{Cluster, Reports};
 use crate::actor::Mailbox;
 use crate::registry::ClusterState;
 use crate::root_cause::root_cause;
 use actix_web::HttpRequest;
 use actix_web::http::Method;
 use actix_web::web::{Bytes, Data};
+use reqwest::{Client, Response};
 use std::cmp::Reverse;
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -24,36 +22,16 @@ const PREFIX: &str = "/tidegate/v1/internal/relay/";
 const PATH: &str = "/tidegate/v1/internal/relay/{job}/{path:.*}";
 
 // All are local: the leader may be far away.
-pub(super) const ROUTES: &[Entry] = &[
-    get_as(
-        Permission::JobManager,
-        PATH,
-        "Relays a request from another region to the master of a job",
-        |r| r.to(relay_request),
-    )
-    .local(),
-    post(
-        Permission::JobManager,
-        PATH,
-        "Relays a request with a body from another region to the master of a job",
-        |r| r.to(relay_request),
-    )
-    .local(),
-    get_as(
-        Internal,
-        "/tidegate/v1/internal/masters/{job}/checkpoints/{id:[0-9]+}",
-        "Returns the metadata of a checkpoint, for its copy in another region",
-        |r| r.to(relay_checkpoint),
-    )
-    .local(),
-    post(
-        Internal,
-        "/tidegate/v1/internal/masters/{job}/checkpoints/{id:[0-9]+}/files",
-        "Returns files of a checkpoint, for its copy in another region",
-        |r| r.to(relay_checkpoint),
-    )
-    .local(),
-];
+pub(super) const ROUTES: &[Entry] = routes! {
+    /// Relays a request from another region to the master of a job.
+    GET(JobManager) PATH => relay_request, local();
+    /// Relays a request with a body from another region to the master of a job.
+    POST(JobManager) PATH => relay_request, local();
+    /// Returns the metadata of a checkpoint, for its copy in another region.
+    GET(Internal) "/tidegate/v1/internal/masters/{job}/checkpoints/{id:[0-9]+}" => relay_checkpoint, local();
+    /// Returns files of a checkpoint, for its copy in another region.
+    POST(Internal) "/tidegate/v1/internal/masters/{job}/checkpoints/{id:[0-9]+}/files" => relay_checkpoint, local();
+};
 
 /// The way to the masters of all jobs.
 pub(super) struct Masters {
@@ -87,11 +65,7 @@ impl MasterAddress {
     }
 
     /// Sends a request about the job. `path` follows the job's id.
-    pub async fn request_job(
-        &self,
-        masters: &Masters,
-        path: &str,
-    ) -> reqwest::Result<reqwest::Response> {
+    pub async fn request_job(&self, masters: &Masters, path: &str) -> reqwest::Result<Response> {
         let path = format!("/tidegate/v1/jobs/{}{path}", self.job);
         self.request(masters, &path, None).await
     }
@@ -102,7 +76,7 @@ impl MasterAddress {
         masters: &Masters,
         path: &str,
         body: Option<Bytes>,
-    ) -> reqwest::Result<reqwest::Response> {
+    ) -> reqwest::Result<Response> {
         let cluster = &masters.cluster;
         let mut relays = self.relays(masters).await.into_iter().peekable();
         while let Some(relay) = relays.next() {
@@ -121,7 +95,7 @@ impl MasterAddress {
         cluster: &Cluster,
         path: &str,
         body: Option<Bytes>,
-    ) -> reqwest::Result<reqwest::Response> {
+    ) -> reqwest::Result<Response> {
         let scheme = if cluster.settings.has_certificates() { "https" } else { "http" };
         let url = format!("{scheme}://{}{path}", self.address);
         send(cluster, &cluster.clients.masters, url, body).await
@@ -154,10 +128,10 @@ impl MasterAddress {
 
 async fn send(
     cluster: &Cluster,
-    client: &reqwest::Client,
+    client: &Client,
     url: String,
     body: Option<Bytes>,
-) -> reqwest::Result<reqwest::Response> {
+) -> reqwest::Result<Response> {
     let request = match body {
         Some(body) => client.post(url).body(body),
         None => client.get(url),
@@ -180,7 +154,7 @@ fn read_request(
     Ok((master, (request.method() == Method::POST).then_some(body)))
 }
 
-fn answer_of(master: &MasterAddress, answer: reqwest::Result<reqwest::Response>) -> Answer {
+fn answer_of(master: &MasterAddress, answer: reqwest::Result<Response>) -> Answer {
     answer.map(relay).map_err(|error| {
         let job = &master.job;
         let cause = root_cause(&error);

@@ -1,18 +1,14 @@
 //! The reports of the cluster's processes. Each reports its actual state, and the answer has the desired one.
 
 use super::http::certificates::may_come_from;
-use super::http::failure::{Answer, Failure};
-use super::http::permission::Permission::{self, Internal};
-use super::http::route::{Entry, post};
+use super::http::{Answer, Entry, Failure, routes};
 use super::jobs::handovers;
 use super::members::membership::{Membership, Supports};
 use super::members::peers;
 use super::region_monitor::{Exchange, Note, RegionMonitor};
 use super::regions::copies;
 use super::scheduler::{MasterHeartbeat, Scheduler, TaskManagerHeartbeat, log_decision};
-use super::state::cluster::Cluster;
-use super::state::process_key::worker_key;
-use super::state::sessions::{Heartbeat, Sessions};
+use super::state::{Cluster, Heartbeat, Sessions, worker_key};
 use crate::actor::Mailbox;
 use crate::raft::WireMessage;
 use crate::registry::{ClusterState, Command, Handover, JobRecord, Refused, WorkerSite};
@@ -28,45 +24,24 @@ use tidegate_engine::checkpoint::{CheckpointId, codec};
 use tidegate_engine::clock::Clock;
 use tokio::time::Instant;
 
-pub(super) const ROUTES: &[Entry] = &[
-    post(
-        Permission::JobManager,
-        peers::PATH,
-        "Receives Raft messages, which replicate the record",
-        |r| r.to(raft),
-    )
-    .local(),
-    post(
-        Internal,
-        "/tidegate/v1/internal/masters/{job}",
-        "Receives the report of a job's master",
-        |r| r.to(master),
-    ),
-    post(
-        Internal,
-        "/tidegate/v1/internal/masters/{job}/checkpoints",
-        "Records a complete checkpoint",
-        |r| r.to(checkpoint),
-    ),
-    post(
-        Internal,
-        "/tidegate/v1/internal/taskmanagers/{id}",
-        "Receives the report of a TaskManager",
-        |r| r.to(taskmanager),
-    ),
-];
-
-fn now() -> i64 {
-    Clock::System.now().0
-}
+pub(super) const ROUTES: &[Entry] = routes! {
+    /// Receives Raft messages, which replicate the record.
+    POST(JobManager) peers::PATH => raft, local();
+    /// Receives the report of a job's master.
+    POST(Internal) "/tidegate/v1/internal/masters/{job}" => master;
+    /// Records a complete checkpoint.
+    POST(Internal) "/tidegate/v1/internal/masters/{job}/checkpoints" => checkpoint;
+    /// Receives the report of a TaskManager.
+    POST(Internal) "/tidegate/v1/internal/taskmanagers/{id}" => taskmanager;
+};
 
 /// Receives Raft messages of another JobManager.
 async fn raft(
     request: HttpRequest,
     body: Bytes,
     cluster: Data<Cluster>,
-    membership: Data<Mailbox<Membership>>,
-    monitor: Data<Mailbox<RegionMonitor>>,
+    membership: Mailbox<Membership>,
+    monitor: Mailbox<RegionMonitor>,
 ) -> Answer {
     let messages: Vec<WireMessage> = codec::decode(&body)
         .map_err(|error| Failure::Invalid(format!("could not decode Raft messages: {error}")))?;
@@ -114,8 +89,8 @@ async fn taskmanager(
     id: Path<String>,
     report: Json<TaskManagerReport>,
     cluster: Data<Cluster>,
-    scheduler: Data<Mailbox<Scheduler>>,
-    monitor: Data<Mailbox<RegionMonitor>>,
+    scheduler: Mailbox<Scheduler>,
+    monitor: Mailbox<RegionMonitor>,
 ) -> Answer {
     let seen = Instant::now();
     let (id, report) = (id.into_inner(), report.into_inner());
@@ -140,7 +115,7 @@ async fn checkpoint(
     job: Path<String>,
     notice: Json<CheckpointNotice>,
     cluster: Data<Cluster>,
-    monitor: Data<Mailbox<RegionMonitor>>,
+    monitor: Mailbox<RegionMonitor>,
 ) -> Answer {
     let monitor = cluster.settings.regions.is_some().then(|| monitor.reserved());
     let job = job.into_inner();
@@ -180,8 +155,8 @@ async fn master(
     job: Path<String>,
     report: Json<MasterReport>,
     cluster: Data<Cluster>,
-    scheduler: Data<Mailbox<Scheduler>>,
-    monitor: Data<Mailbox<RegionMonitor>>,
+    scheduler: Mailbox<Scheduler>,
+    monitor: Mailbox<RegionMonitor>,
 ) -> Answer {
     let scheduler = scheduler.reserved();
     let mut report = report.into_inner();
@@ -243,7 +218,7 @@ async fn hear_master(
 
     if let Some(end) = report.end.take() {
         let (job, end) = (job.to_owned(), Box::new(end));
-        let command = Command::End { job, run: report.run, end, at: now() };
+        let command = Command::End { job, run: report.run, end, at: Clock::System.now().0 };
         log_decision(&command);
         return cluster.change(command).await;
     }
@@ -354,7 +329,7 @@ async fn record_news(
         call: report.call.clone(),
         answers: report.answers.clone(),
         restart,
-        at: now(),
+        at: Clock::System.now().0,
     };
     cluster.change(command).await
 }

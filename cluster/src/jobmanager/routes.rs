@@ -1,36 +1,31 @@
 //! All routes in one table. The server, the permission checks and the description of the API use it, so they have the same
 //! routes.
 
-use super::http::audit::Audit;
-use super::http::guard::Guard;
-use super::http::permission::{ANONYMOUS, Permission, Refusal};
-use super::http::route::{Content, Entry, FORWARDED, get};
+use super::http::{
+    ANONYMOUS, Audit, Content, Entry, FORWARDED, Guard, Permission, Refusal, part, routes,
+};
 use super::jobs::{self, job_info, logs, rescale, upgrade};
 use super::members::admission::JOIN_PATH;
 use super::programs::{self, program_keeper};
-use super::state::cluster::Cluster;
+use super::state::Cluster;
 use super::{
     flink, forward, health, history, members, metrics, openapi, pool, regions, relay, reports,
     scaling, taskmanagers, tokens,
 };
 use actix_web::body::BoxBody;
-use actix_web::dev::{ServiceRequest, ServiceResponse};
+use actix_web::dev::{HttpServiceFactory, ServiceRequest, ServiceResponse};
 use actix_web::http::{Method, StatusCode};
 use actix_web::middleware::{Next, from_fn};
-use actix_web::web::{Bytes, Data, ServiceConfig};
-use actix_web::{
-    Error, HttpMessage, HttpRequest, HttpResponse, Resource, ResponseError, guard, web,
-};
+use actix_web::web::{Bytes, ServiceConfig};
+use actix_web::{Error, HttpMessage, HttpRequest, HttpResponse, ResponseError, guard, web};
 use serde_json::{Map, Value};
 use tidegate_actors::http::end_stream_of_head;
 
 /// The route that describes all others, so it is part of the table itself.
-const DESCRIPTION: &[Entry] =
-    &[get("/tidegate/v1/openapi.json", "Describes all routes, in the form of OpenAPI 3.1", |r| {
-        r.to(describe)
-    })
-    .answers::<Map<String, Value>>()
-    .local()];
+const DESCRIPTION: &[Entry] = routes! {
+    /// Describes all routes, in the form of OpenAPI 3.1.
+    GET(Read) "/tidegate/v1/openapi.json" => describe, answers::<Map<String, Value>>(), local();
+};
 
 async fn describe() -> HttpResponse {
     HttpResponse::Ok().json(openapi::describe(ours(), flink()))
@@ -87,18 +82,7 @@ pub(super) fn configure(config: &mut ServiceConfig) {
 }
 
 /// Returns the resource of a route. It includes the permission check, so no request can reach the handler without it.
-fn resource(
-    entry: &'static Entry,
-    path: String,
-) -> Resource<
-    impl actix_web::dev::ServiceFactory<
-        ServiceRequest,
-        Config = (),
-        Response = ServiceResponse<BoxBody>,
-        Error = Error,
-        InitError = (),
-    >,
-> {
+fn resource(entry: &'static Entry, path: String) -> impl HttpServiceFactory {
     // Several routes share a path, so the method chooses the resource.
     let method = (entry.method)();
     let fits = move |request: &guard::GuardContext<'_>| {
@@ -117,21 +101,17 @@ async fn unknown(request: HttpRequest) -> HttpResponse {
     HttpResponse::NotFound().json(serde_json::json!({ "errors": [reason] }))
 }
 
-fn part<T: 'static>(request: &ServiceRequest) -> Data<T> {
-    request.app_data::<Data<T>>().cloned().expect("every server of a JobManager has its parts")
-}
-
 /// Answers a request: checks its permission, forwards it if another JobManager leads, and writes changes to the audit log.
 async fn answer(
     entry: &'static Entry,
     mut request: ServiceRequest,
     next: Next<BoxBody>,
 ) -> Result<ServiceResponse<BoxBody>, Error> {
-    let cluster = part::<Cluster>(&request);
-    let audit = part::<Audit>(&request);
+    let cluster = part::<Cluster>(request.request());
+    let audit = part::<Audit>(request.request());
+    let guard = part::<Guard>(request.request());
 
-    let admitted =
-        part::<Guard>(&request).admit(&request, entry.needs, |hash| tokens::find(&cluster, hash));
+    let admitted = guard.admit(&request, entry.needs, |hash| tokens::find(&cluster, hash));
     // Only JobManagers forward requests. From any other caller, this header is forged.
     if !matches!(&admitted, Ok(caller) if caller.may >= Permission::JobManager) {
         request.headers_mut().remove(FORWARDED);
@@ -183,7 +163,7 @@ async fn answer(
         None => {
             // `read_body` has emptied the request.
             if let Some(content) = content {
-                request.set_payload(forward::payload_of(content));
+                request.set_payload(content.into());
             }
             next.call(request).await?
         }

@@ -10,12 +10,11 @@ pub(super) use status::ROUTES;
 
 use super::jobs::rescale::Rescaler;
 use super::pool::Pool;
-use super::state::cluster::Cluster;
-use super::state::sessions::Sessions;
+use super::state::{Cluster, Sessions};
 use crate::actor::{Mailbox, News, Round, Rounds, messages, start_rounds};
 use crate::autoscaler::{PoolChange, Trends, Verdict, decide_scaling};
 use crate::registry::{ClusterState, Command};
-use actix::{ActorFutureExt, Context, WrapFuture};
+use actix::{ActorFutureExt, WrapFuture};
 use change::carry_out;
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -76,7 +75,7 @@ impl Autoscaler {
         Autoscaler { rescaler, pool, lead: None, verdicts: HashMap::new() }
     }
 
-    fn verdicts(&mut self, _: GetVerdicts, _: &mut Context<Self>) -> HashMap<String, Verdict> {
+    fn verdicts(&mut self, _: GetVerdicts) -> HashMap<String, Verdict> {
         self.verdicts.clone()
     }
 
@@ -141,7 +140,7 @@ impl Rounds for Autoscaler {
             return Self::pause(Some(wait));
         }
 
-        let scheduler = self.rescaler.scheduler.clone();
+        let scheduler = self.rescaler.orders.scheduler.clone();
         let sessions = async move { scheduler.sessions().await }.into_actor(self);
         let checked = sessions.then(|sessions, autoscaler, _| {
             let work = sessions.map(|sessions| autoscaler.check(&mut lead, &sessions));

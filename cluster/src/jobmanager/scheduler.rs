@@ -19,7 +19,7 @@ pub(super) use masters::has_live_master;
 pub(super) use orders::{environment, runs_on};
 pub(super) use timelines::TimelinePoint;
 
-use super::state::sessions::{Alive, Sessions};
+use super::state::{Alive, Sessions};
 use crate::registry::{ClusterState, Command, JobRecord, TaskManagerRecord, WorkerSite};
 use std::collections::{BTreeMap, HashMap, HashSet};
 use tidegate_actors::journal::JobStatus;
@@ -276,13 +276,7 @@ impl<'a> View<'a> {
                 }
                 // A worker can't be split between TaskManagers, so another run distributes all slots anew.
                 None if job.spec.checkpoints && all_free >= needed => {
-                    commands.push(Command::Rescale {
-                        job: id.to_owned(),
-                        run: job.run,
-                        parallelism: job.spec.parallelism.clone(),
-                        slots: job.spec.slots,
-                        subtasks: job.spec.subtasks,
-                    });
+                    commands.push(Command::rescale(id, job.run, &job.spec));
                     return;
                 }
                 None => {
@@ -301,8 +295,7 @@ impl<'a> View<'a> {
 /// Returns the jobs that have not ended, in the order in which they get free slots: those that ran before, and then those that
 /// were submitted first.
 fn running_jobs(state: &ClusterState) -> Vec<(&String, &JobRecord)> {
-    let mut running: Vec<(&String, &JobRecord)> = state.jobs.iter().collect();
-    running.retain(|(_, job)| job.end.is_none());
+    let mut running: Vec<_> = state.open_jobs().collect();
     running.sort_by_key(|(_, job)| (job.run == 0, !job.is_replaced, job.submitted));
     running
 }

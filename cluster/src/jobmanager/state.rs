@@ -1,8 +1,15 @@
 //! The data that one JobManager holds besides the replicated cluster state.
 
-pub(crate) mod cluster;
-pub(crate) mod log_store;
-pub(crate) mod process_key;
-pub(crate) mod program_store;
-pub(crate) mod report_cache;
-pub(crate) mod sessions;
+mod cluster;
+mod log_store;
+mod process_key;
+mod program_store;
+mod report_cache;
+mod sessions;
+
+pub(crate) use cluster::Cluster;
+pub(crate) use log_store::LogStore;
+pub(crate) use process_key::{master_key, worker_key};
+pub(crate) use program_store::{ArtifactError, MAX_PROGRAM_BYTES, ProgramStore};
+pub(crate) use report_cache::{CachedReport, Reports};
+pub(crate) use sessions::{Alive, Heartbeat, MasterSupport, Sessions};

@@ -1,9 +1,8 @@
 //! The TaskManagers with their free slots.
 
-use super::http::route::{Entry, get};
+use super::http::{Entry, routes};
 use super::scheduler::has_live_master;
-use super::state::cluster::Cluster;
-use super::state::sessions::Sessions;
+use super::state::{Cluster, Sessions};
 use actix_web::HttpResponse;
 use actix_web::web::Data;
 use schemars::JsonSchema;
@@ -12,9 +11,10 @@ use std::collections::HashMap;
 use std::net::IpAddr;
 use tidegate_actors::memory_use::MemoryParts;
 
-pub(super) const ROUTES: &[Entry] =
-    &[get("/tidegate/v1/taskmanagers", "Lists the TaskManagers", |r| r.to(taskmanagers))
-        .answers::<Vec<TaskManagerStatus>>()];
+pub(super) const ROUTES: &[Entry] = routes! {
+    /// Lists the TaskManagers.
+    GET(Read) "/tidegate/v1/taskmanagers" => taskmanagers, answers::<Vec<TaskManagerStatus>>();
+};
 
 /// The status of a TaskManager, from its last report.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
@@ -61,9 +61,8 @@ pub(super) fn taskmanager_statuses(
     let mut used = HashMap::<String, u32>::new();
     cluster.replica.read(|state| {
         // A job without a master uses no slots.
-        let running = state.jobs.iter().filter(|(id, job)| {
-            job.end.is_none() && job.run > 0 && has_live_master(sessions, id, job)
-        });
+        let running =
+            state.open_jobs().filter(|(id, job)| job.run > 0 && has_live_master(sessions, id, job));
         for site in
             running.flat_map(|(_, job)| job.workers.iter().chain(job.handovers.next_workers()))
         {

@@ -3,8 +3,7 @@
 use super::actors::{Actors, Parts};
 use super::http::certificates::Clients;
 use super::scheduler::TaskManagerHeartbeat;
-use super::state::cluster::Cluster;
-use super::state::sessions::Heartbeat;
+use super::state::{Cluster, Heartbeat};
 use super::{AvailabilitySettings, JobManagerError, JobManagerSettings};
 use crate::LogRetention;
 use crate::actor::mailbox;

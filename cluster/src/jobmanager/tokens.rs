@@ -1,10 +1,7 @@
 //! The tokens of users and programs. The cluster state only has their hashes.
 
-use super::http::failure::{Answer, Failure};
-use super::http::guard::hash_of;
-use super::http::permission::Permission::Manage;
-use super::http::route::{Entry, delete, get_as, post};
-use super::state::cluster::Cluster;
+use super::http::{Answer, Entry, Failure, hash_of, routes};
+use super::state::Cluster;
 use crate::registry::{Command, Role, Token};
 use actix_web::HttpResponse;
 use actix_web::web::{Data, Json, Path};
@@ -16,19 +13,14 @@ use tidegate_engine::clock::Clock;
 /// The longest name of a token.
 const MAX_NAME_BYTES: usize = 100;
 
-pub(super) const ROUTES: &[Entry] = &[
-    get_as(Manage, "/tidegate/v1/tokens", "Lists the tokens", |r| r.to(list))
-        .answers::<Vec<TokenEntry>>(),
-    post(
-        Manage,
-        "/tidegate/v1/tokens",
-        "Creates a token with a name and a role: read, submit or admin. It is shown this once",
-        |r| r.to(create),
-    )
-    .takes::<TokenEntry>()
-    .answers::<String>(),
-    delete(Manage, "/tidegate/v1/tokens/{name}", "Removes a token", |r| r.to(remove)),
-];
+pub(super) const ROUTES: &[Entry] = routes! {
+    /// Lists the tokens.
+    GET(Manage) "/tidegate/v1/tokens" => list, answers::<Vec<TokenEntry>>();
+    /// Creates a token with a name and a role: read, submit or admin. It is shown this once.
+    POST(Manage) "/tidegate/v1/tokens" => create, takes::<TokenEntry>(), answers::<String>();
+    /// Removes a token.
+    DELETE(Manage) "/tidegate/v1/tokens/{name}" => remove;
+};
 
 /// A token without its secret.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
@@ -51,17 +43,9 @@ pub(super) fn find(cluster: &Cluster, hash: &str) -> Option<(String, Role)> {
 }
 
 async fn list(cluster: Data<Cluster>) -> HttpResponse {
-    let entries: Vec<TokenEntry> = cluster.replica.read(|state| {
-        state
-            .tokens
-            .iter()
-            .map(|(name, token)| TokenEntry {
-                name: name.clone(),
-                role: token.role,
-                created: token.created,
-            })
-            .collect()
-    });
+    let tokens = cluster.replica.read(|state| state.tokens.clone());
+    let entry = |(name, Token { role, created, .. })| TokenEntry { name, role, created };
+    let entries: Vec<TokenEntry> = tokens.into_iter().map(entry).collect();
     HttpResponse::Ok().json(entries)
 }
 

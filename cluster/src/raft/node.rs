@@ -14,7 +14,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
-use tokio::sync::{oneshot, watch};
+use tokio::sync::oneshot::{self, Sender};
+use tokio::sync::watch;
 
 /// The longest wait for a quorum to confirm a change or a read.
 const PROPOSAL_TIMEOUT: Duration = Duration::from_secs(5);
@@ -90,8 +91,8 @@ pub(crate) type Applied = Result<(), Refused>;
 /// A message to the actor of a member.
 pub(crate) enum Input {
     Message(Box<WireMessage>),
-    Propose(Vec<u8>, oneshot::Sender<Applied>),
-    Confirm(oneshot::Sender<()>),
+    Propose(Vec<u8>, Sender<Applied>),
+    Confirm(Sender<()>),
     Unreachable(u64),
     SnapshotSent(u64, bool),
     Transfer(u64),
@@ -250,28 +251,23 @@ impl Replica {
     /// Proposes a change, and waits until it is applied. A quorum has stored it then. The inner result is that of the
     /// cluster state.
     pub async fn propose(&self, command: Command) -> Result<Applied, Unconfirmed> {
-        let (reply, applied) = oneshot::channel();
         let encoded = serde_json::to_vec(&command).map_err(|_| Unconfirmed::NotLeader)?;
-        self.inputs.tell(Input::Propose(encoded, reply))?;
-
-        match tokio::time::timeout(PROPOSAL_TIMEOUT, applied).await {
-            Ok(Ok(applied)) => Ok(applied),
-            Ok(Err(_)) => Err(Unconfirmed::NotLeader),
-            Err(_) => Err(Unconfirmed::NoMajority),
-        }
+        self.ask(|reply| Input::Propose(encoded, reply)).await
     }
 
     /// Makes the next read linearizable: waits until a quorum has confirmed this leader, and all changes that were committed
     /// before this call are applied. Fails on a follower.
     pub async fn confirm(&self) -> Result<(), Unconfirmed> {
-        let (reply, confirmed) = oneshot::channel();
-        self.inputs.tell(Input::Confirm(reply))?;
+        self.ask(Input::Confirm).await
+    }
 
-        match tokio::time::timeout(PROPOSAL_TIMEOUT, confirmed).await {
-            Ok(Ok(())) => Ok(()),
-            Ok(Err(_)) => Err(Unconfirmed::NotLeader),
-            Err(_) => Err(Unconfirmed::NoMajority),
-        }
+    /// Sends an input, and waits for its answer. The member drops the sender of that if it doesn't lead.
+    async fn ask<T>(&self, input: impl FnOnce(Sender<T>) -> Input) -> Result<T, Unconfirmed> {
+        let (reply, answer) = oneshot::channel();
+        self.inputs.tell(input(reply))?;
+
+        let answer = tokio::time::timeout(PROPOSAL_TIMEOUT, answer).await;
+        answer.map_err(|_| Unconfirmed::NoMajority)?.map_err(|_| Unconfirmed::NotLeader)
     }
 
     /// Handles a message from another member.

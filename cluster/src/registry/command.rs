@@ -346,6 +346,14 @@ pub enum Command {
     },
 }
 
+impl Command {
+    /// Returns the command that replaces a run by one with the size of `spec`.
+    pub(crate) fn rescale(job: &str, run: u64, spec: &JobSpec) -> Self {
+        let JobSpec { parallelism, slots, subtasks, .. } = spec.clone();
+        Command::Rescale { job: job.to_owned(), run, parallelism, slots, subtasks }
+    }
+}
+
 /// The reasons for which the cluster state rejects a command.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
 pub enum Refused {

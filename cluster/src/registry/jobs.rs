@@ -13,6 +13,11 @@ pub(super) const MAX_ENDED_JOBS: usize = 1000;
 const MAX_ENDED_WITH_METRICS: usize = 20;
 
 impl ClusterState {
+    /// Returns the jobs that have not ended, with their ids.
+    pub(crate) fn open_jobs(&self) -> impl Iterator<Item = (&String, &JobRecord)> {
+        self.jobs.iter().filter(|(_, job)| job.end.is_none())
+    }
+
     pub(super) fn submit_job(&mut self, job: String, spec: JobSpec, at: i64) {
         if let Entry::Vacant(entry) = self.jobs.entry(job.clone()) {
             entry.insert(JobRecord::new(spec, at));

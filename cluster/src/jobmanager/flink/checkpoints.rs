@@ -1,12 +1,11 @@
 //! The routes for statistics of checkpoints.
 
-use super::view::{JobView, view};
+use super::view::JobView;
 use super::{Answer, FlinkError, ok};
-use crate::jobmanager::http::route::{self, get};
-use crate::jobmanager::relay::Masters;
+use crate::jobmanager::http::{self, routes};
 use crate::registry::arguments::restore_location;
 use actix_web::HttpResponse;
-use actix_web::web::{Data, Path};
+use actix_web::web::Path;
 use serde::Serialize;
 use serde_json::{Map, Value, json};
 use std::time::Duration;
@@ -18,20 +17,16 @@ use tidegate_engine::checkpoint::{CheckpointHistory, CheckpointId, CheckpointMod
 use tidegate_engine::graph::PlanVertex;
 use tidegate_engine::state::StateBackend;
 
-pub(super) const ROUTES: &[route::Entry] = &[
-    get("/jobs/{id}/checkpoints", "Counts and lists the checkpoints of a job", |r| {
-        r.to(checkpoints)
-    }),
-    get("/jobs/{id}/checkpoints/config", "Returns the settings of the checkpoints of a job", |r| {
-        r.to(settings)
-    }),
-    get("/jobs/{id}/checkpoints/details/{checkpoint}", "Describes a checkpoint", |r| r.to(details)),
-    get(
-        "/jobs/{id}/checkpoints/details/{checkpoint}/subtasks/{vertex}",
-        "Describes the part of a vertex in a checkpoint",
-        |r| r.to(subtasks),
-    ),
-];
+pub(super) const ROUTES: &[http::Entry] = routes! {
+    /// Counts and lists the checkpoints of a job.
+    GET(Read) "/jobs/{id}/checkpoints" => checkpoints;
+    /// Returns the settings of the checkpoints of a job.
+    GET(Read) "/jobs/{id}/checkpoints/config" => settings;
+    /// Describes a checkpoint.
+    GET(Read) "/jobs/{id}/checkpoints/details/{checkpoint}" => details;
+    /// Describes the part of a vertex in a checkpoint.
+    GET(Read) "/jobs/{id}/checkpoints/details/{checkpoint}/subtasks/{vertex}" => subtasks;
+};
 
 /// Returns the distribution of a metric. Without values, the quantiles are `NaN`, as Flink's clients expect.
 fn spread(mut values: Vec<i64>) -> Value {
@@ -141,8 +136,7 @@ struct Checkpoints<'a> {
     history: Vec<Entry<'a>>,
 }
 
-async fn checkpoints(id: Path<String>, masters: Data<Masters>) -> Answer {
-    let view = view(&masters, &id).await?;
+async fn checkpoints(view: JobView) -> Answer {
     let none = CheckpointHistory::default();
     let shown = view.report.as_ref().map_or(&none, |report| &report.checkpoints);
     let completed = || {
@@ -192,14 +186,13 @@ async fn checkpoints(id: Path<String>, masters: Data<Masters>) -> Answer {
     Ok(HttpResponse::Ok().json(answer))
 }
 
-async fn settings(id: Path<String>, masters: Data<Masters>) -> Answer {
-    let view = view(&masters, &id).await?;
+async fn settings(view: JobView) -> Answer {
     let Some(report) = &view.report else {
-        return Err(FlinkError::missing(format!("job {} does not run yet", *id)));
+        return Err(FlinkError::missing(format!("job {} does not run yet", view.id)));
     };
     let description = &report.description;
     let Some(settings) = &description.settings.checkpoints else {
-        let text = format!("Checkpointing is not enabled for this job ({}).", *id);
+        let text = format!("Checkpointing is not enabled for this job ({}).", view.id);
         return Err(FlinkError::missing(text));
     };
 
@@ -281,8 +274,7 @@ fn task(view: &JobView, checkpoint: &CheckpointFigures, vertex: &PlanVertex) -> 
     })
 }
 
-async fn details(path: Path<(String, u64)>, masters: Data<Masters>) -> Answer {
-    let view = view(&masters, &path.0).await?;
+async fn details(path: Path<(String, u64)>, view: JobView) -> Answer {
     let checkpoint = find(&view, path.1)?;
 
     let tasks = view
@@ -294,8 +286,7 @@ async fn details(path: Path<(String, u64)>, masters: Data<Masters>) -> Answer {
     Ok(HttpResponse::Ok().json(answer))
 }
 
-async fn subtasks(path: Path<(String, u64, String)>, masters: Data<Masters>) -> Answer {
-    let view = view(&masters, &path.0).await?;
+async fn subtasks(path: Path<(String, u64, String)>, view: JobView) -> Answer {
     let checkpoint = find(&view, path.1)?;
     let vertex = view.vertex(&path.2)?;
     let (acks, has_file) = acknowledged(&view, checkpoint, vertex);

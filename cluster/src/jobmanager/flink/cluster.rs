@@ -4,42 +4,38 @@ use super::metrics::{self, Choice};
 use super::query::Options;
 use super::view::{jobs_in, now, slots};
 use super::{Answer, FlinkError, VERSION, ok};
-use crate::jobmanager::http::route::{Entry, get};
-use crate::jobmanager::state::cluster::Cluster;
-use crate::jobmanager::state::sessions::Sessions;
+use crate::jobmanager::http::{Entry, routes};
+use crate::jobmanager::state::{Cluster, Sessions};
 use crate::jobmanager::taskmanagers::{TaskManagerStatus, taskmanager_statuses};
+use crate::registry::JobRecord;
 use actix_web::web::{Data, Path};
 use serde_json::{Value, json};
 use tidegate_actors::memory_use::MemoryParts;
 use tidegate_actors::memory_use::{cpu_time, resident_bytes, total_memory};
 use tidegate_actors::remote::SEGMENT_BYTES;
 
-pub(super) const ROUTES: &[Entry] = &[
-    get("/config", "Returns the settings of the dashboard", |r| r.to(config_info)),
-    get("/overview", "Counts TaskManagers, slots and jobs", |r| r.to(overview)),
-    get("/datasets", "Lists cached datasets: there are none", |r| r.to(datasets)),
-    get("/jobmanager/config", "Lists the settings of the JobManager", |r| r.to(jobmanager_config)),
-    get("/jobmanager/environment", "Describes the process of the JobManager", |r| {
-        r.to(environment)
-    }),
-    get(
-        "/jobmanager/metrics",
-        "Lists the metrics of the JobManager, or returns those of get",
-        |r| r.to(jobmanager_metrics),
-    ),
-    get("/taskmanagers", "Lists the TaskManagers", |r| r.to(taskmanagers)),
-    get(
-        "/taskmanagers/metrics",
-        "Lists the metrics of all TaskManagers, or returns those of get",
-        |r| r.to(all_metrics),
-    ),
-    get("/taskmanagers/{id}", "Describes a TaskManager", |r| r.to(taskmanager)),
-    get(
-        "/taskmanagers/{id}/metrics",
-        "Lists the metrics of a TaskManager, or returns those of get",
-        |r| r.to(own_metrics),
-    ),
-];
+pub(super) const ROUTES: &[Entry] = routes! {
+    /// Returns the settings of the dashboard.
+    GET(Read) "/config" => config_info;
+    /// Counts TaskManagers, slots and jobs.
+    GET(Read) "/overview" => overview;
+    /// Lists cached datasets: there are none.
+    GET(Read) "/datasets" => datasets;
+    /// Lists the settings of the JobManager.
+    GET(Read) "/jobmanager/config" => jobmanager_config;
+    /// Describes the process of the JobManager.
+    GET(Read) "/jobmanager/environment" => environment;
+    /// Lists the metrics of the JobManager, or returns those of get.
+    GET(Read) "/jobmanager/metrics" => jobmanager_metrics;
+    /// Lists the TaskManagers.
+    GET(Read) "/taskmanagers" => taskmanagers;
+    /// Lists the metrics of all TaskManagers, or returns those of get.
+    GET(Read) "/taskmanagers/metrics" => all_metrics;
+    /// Describes a TaskManager.
+    GET(Read) "/taskmanagers/{id}" => taskmanager;
+    /// Lists the metrics of a TaskManager, or returns those of get.
+    GET(Read) "/taskmanagers/{id}/metrics" => own_metrics;
+};
 
 async fn config_info() -> Answer {
     ok(json!({
@@ -229,14 +225,9 @@ fn resources(slots: u32, status: &TaskManagerStatus) -> Value {
 }
 
 fn describe(status: &TaskManagerStatus, cluster: &Cluster) -> Value {
-    let assigned = cluster.replica.read(|cluster_state| {
-        cluster_state
-            .jobs
-            .values()
-            .filter(|job| job.end.is_none())
-            .filter(|job| job.workers.iter().any(|site| site.taskmanager == status.id))
-            .map(|job| job.spec.subtasks)
-            .sum::<u32>()
+    let runs_here = |job: &&JobRecord| job.workers.iter().any(|site| site.taskmanager == status.id);
+    let assigned: u32 = cluster.replica.read(|state| {
+        state.open_jobs().map(|(_, job)| job).filter(runs_here).map(|job| job.spec.subtasks).sum()
     });
 
     json!({
@@ -284,9 +275,7 @@ async fn taskmanager(id: Path<String>, cluster: Data<Cluster>, sessions: Session
 
     let slots = cluster.replica.read(|cluster_state| {
         cluster_state
-            .jobs
-            .iter()
-            .filter(|(_, job)| job.end.is_none())
+            .open_jobs()
             .flat_map(|(id, job)| job.workers.iter().map(move |site| (id, job, site)))
             .filter(|(_, _, site)| site.taskmanager == status.id)
             .flat_map(|(id, job, site)| {

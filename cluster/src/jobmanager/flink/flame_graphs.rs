@@ -1,17 +1,18 @@
 //! Flame graphs for Flink's dashboard. Sampling takes some seconds, so clients repeat the request until a graph is ready.
 
 use super::query::Options;
-use super::view::{JobView, now, view};
+use super::view::{JobView, Vertex, now};
 use super::{Answer, FlinkError, ok};
-use crate::jobmanager::http::route::{Entry, get};
+use crate::jobmanager::http::{Entry, routes};
 use crate::jobmanager::jobs::masters::query_master;
 use crate::jobmanager::relay::{MasterAddress, Masters};
-use actix_web::web::{Data, Path};
+use actix_web::web::Data;
 use serde::Deserialize;
 use serde_json::{Value, json};
 use std::collections::HashMap;
 use std::time::{Duration, Instant};
 use tidegate_actors::flame_graph::FlameGraph;
+use tidegate_actors::flink_metrics::flink_vertex_id;
 use tidegate_engine::graph::PlanVertex;
 use tidegate_engine::sync::Mutex;
 
@@ -26,11 +27,10 @@ const JOB_ENDED: i64 = -1;
 const FEATURE_DISABLED: i64 = -2;
 const NOT_READY: i64 = -3;
 
-pub(super) const ROUTES: &[Entry] = &[get(
-    "/jobs/{id}/vertices/{vertex}/flamegraph",
-    "Returns the functions in which the busiest subtask of a vertex spends its time, or the subtask subtaskindex",
-    |r| r.to(flame_graph),
-)];
+pub(super) const ROUTES: &[Entry] = routes! {
+    /// Returns the functions in which the busiest subtask of a vertex spends its time, or the subtask subtaskindex.
+    GET(Read) "/jobs/{id}/vertices/{vertex}/flamegraph" => flame_graph;
+};
 
 /// The latest flame graphs of subtasks, which all threads of the server share.
 #[derive(Default)]
@@ -79,16 +79,15 @@ fn busiest(view: &JobView, vertex: &PlanVertex) -> u32 {
 }
 
 async fn flame_graph(
-    path: Path<(String, String)>,
     Options(choice): Options<Choice>,
+    Vertex(view, vertex): Vertex,
     masters: Data<Masters>,
     graphs: Data<FlameGraphs>,
 ) -> Answer {
-    let view = view(&masters, &path.0).await?;
-    let vertex = view.vertex(&path.1)?;
-    let subtask = choice.subtask.unwrap_or_else(|| busiest(&view, vertex));
+    let subtask = choice.subtask.unwrap_or_else(|| busiest(&view, &vertex));
     if subtask >= vertex.parallelism {
-        return Err(FlinkError::missing(format!("vertex {} has no subtask {subtask}", path.1)));
+        let id = flink_vertex_id(&vertex);
+        return Err(FlinkError::missing(format!("vertex {id} has no subtask {subtask}")));
     }
 
     let Some(master) = masters.cluster.replica.read(|state| MasterAddress::of(state, &view.id))
@@ -100,7 +99,7 @@ async fn flame_graph(
         return ok(without_graph(FEATURE_DISABLED));
     }
 
-    let key = (path.0.clone(), subtask);
+    let key = (view.id, subtask);
     let (latest, must_sample) = graphs.latest(&key);
     if must_sample {
         actix_web::rt::spawn(async move {

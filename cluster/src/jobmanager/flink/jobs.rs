@@ -8,9 +8,9 @@ use super::view::{
     JobView, Overview, counts, duration, job_state, now, record, task_state, timestamps, view,
 };
 use super::{Answer, ok};
-use crate::jobmanager::http::route::{Entry, get};
+use crate::jobmanager::http::{Entry, routes};
 use crate::jobmanager::relay::Masters;
-use crate::jobmanager::state::cluster::Cluster;
+use crate::jobmanager::state::Cluster;
 use crate::registry::{ClusterState, JobRecord};
 use actix_web::HttpResponse;
 use actix_web::web::{Data, Path};
@@ -21,50 +21,46 @@ use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use tidegate_actors::flink_metrics::flink_vertex_id;
 use tidegate_actors::journal::EventKind;
-use tidegate_engine::channel::EdgeKind;
 use tidegate_engine::graph::PlanVertex;
 
-pub(super) const ROUTES: &[Entry] = &[
-    get("/jobs", "Lists the ids and statuses of all jobs", |r| r.to(jobs)),
-    get("/jobs/overview", "Lists all jobs", |r| r.to(jobs_overview)),
-    get("/jobs/metrics", "Lists the metrics of all jobs, or returns those of get", |r| {
-        r.to(all_metrics)
-    }),
-    get("/applications/overview", "Lists all jobs as applications", |r| r.to(applications)),
-    get("/applications/{id}", "Describes a job as an application", |r| r.to(application)),
-    get("/applications/{id}/exceptions", "Returns the failures of an application", |r| {
-        r.to(application_exceptions)
-    }),
-    get("/jobs/{id}", "Describes a job", |r| r.to(details)),
-    get("/jobs/{id}/status", "Returns the status of a job", |r| r.to(status)),
-    get("/jobs/{id}/plan", "Returns the graph of a job", |r| r.to(plan)),
-    get("/jobs/{id}/config", "Returns the settings of a job", |r| r.to(config_of)),
-    get("/jobs/{id}/exceptions", "Returns the failures of a job", |r| r.to(exceptions)),
-    get("/jobs/{id}/accumulators", "Lists the accumulators of a job: there are none", |r| {
-        r.to(accumulators)
-    }),
-    get("/jobs/{id}/execution-result", "Returns the result of a job after its end", |r| {
-        r.to(result)
-    }),
-    get("/jobs/{id}/metrics", "Lists the metrics of a job, or returns those of get", |r| {
-        r.to(job_metrics)
-    }),
-    get("/jobs/{id}/jobmanager/config", "Lists the settings of the JobManager", |r| {
-        r.to(jobmanager_config)
-    }),
-    get("/jobs/{id}/jobmanager/environment", "Describes the process of the JobManager", |r| {
-        r.to(environment)
-    }),
-];
+pub(super) const ROUTES: &[Entry] = routes! {
+    /// Lists the ids and statuses of all jobs.
+    GET(Read) "/jobs" => jobs;
+    /// Lists all jobs.
+    GET(Read) "/jobs/overview" => jobs_overview;
+    /// Lists the metrics of all jobs, or returns those of get.
+    GET(Read) "/jobs/metrics" => all_metrics;
+    /// Lists all jobs as applications.
+    GET(Read) "/applications/overview" => applications;
+    /// Describes a job as an application.
+    GET(Read) "/applications/{id}" => application;
+    /// Returns the failures of an application.
+    GET(Read) "/applications/{id}/exceptions" => application_exceptions;
+    /// Describes a job.
+    GET(Read) "/jobs/{id}" => details;
+    /// Returns the status of a job.
+    GET(Read) "/jobs/{id}/status" => status;
+    /// Returns the graph of a job.
+    GET(Read) "/jobs/{id}/plan" => plan;
+    /// Returns the settings of a job.
+    GET(Read) "/jobs/{id}/config" => config_of;
+    /// Returns the failures of a job.
+    GET(Read) "/jobs/{id}/exceptions" => exceptions;
+    /// Lists the accumulators of a job: there are none.
+    GET(Read) "/jobs/{id}/accumulators" => accumulators;
+    /// Returns the result of a job after its end.
+    GET(Read) "/jobs/{id}/execution-result" => result;
+    /// Lists the metrics of a job, or returns those of get.
+    GET(Read) "/jobs/{id}/metrics" => job_metrics;
+    /// Lists the settings of the JobManager.
+    GET(Read) "/jobs/{id}/jobmanager/config" => jobmanager_config;
+    /// Describes the process of the JobManager.
+    GET(Read) "/jobs/{id}/jobmanager/environment" => environment;
+};
 
 async fn jobs(cluster: Data<Cluster>) -> Answer {
-    let jobs: Vec<Value> = cluster.replica.read(|cluster_state| {
-        cluster_state
-            .jobs
-            .iter()
-            .map(|(id, job)| json!({ "id": id, "status": job_state(job) }))
-            .collect()
-    });
+    let entry = |(id, job): (&String, &JobRecord)| json!({ "id": id, "status": job_state(job) });
+    let jobs: Vec<Value> = cluster.replica.read(|state| state.jobs.iter().map(entry).collect());
     ok(json!({ "jobs": jobs }))
 }
 
@@ -141,8 +137,7 @@ async fn application(id: Path<String>, cluster: Data<Cluster>) -> Answer {
     }))
 }
 
-async fn details(id: Path<String>, masters: Data<Masters>) -> Answer {
-    let view = view(&masters, &id).await?;
+async fn details(view: JobView) -> Answer {
     let record = &view.record;
     let vertices: Vec<Value> = view.vertices().iter().map(|v| vertex_entry(&view, v)).collect();
     let max_parallelism = view.vertices().iter().map(|v| v.max_parallelism).max();
@@ -172,15 +167,6 @@ async fn status(id: Path<String>, cluster: Data<Cluster>) -> Answer {
     ok(json!({ "status": job_state(&record(&cluster, &id)?) }))
 }
 
-fn strategy(kind: EdgeKind) -> String {
-    match kind {
-        EdgeKind::Forward => "FORWARD".to_owned(),
-        EdgeKind::Hash => "HASH".to_owned(),
-        EdgeKind::Broadcast => "BROADCAST".to_owned(),
-        other => other.to_string().to_uppercase(),
-    }
-}
-
 fn plan_of(view: &JobView) -> Value {
     plan_nodes(&view.id, &view.record.spec.name, view.vertices())
 }
@@ -208,7 +194,7 @@ pub(super) fn plan_nodes(id: &str, name: &str, vertices: &[PlanVertex]) -> Value
                     "id": flink_vertex_id(from),
                     "num": number,
                     "exchange": "pipelined_bounded",
-                    "ship_strategy": strategy(input.kind),
+                    "ship_strategy": input.kind.to_string().to_uppercase(),
                 }))
             })
             .collect();
@@ -226,12 +212,11 @@ pub(super) fn plan_nodes(id: &str, name: &str, vertices: &[PlanVertex]) -> Value
     })
 }
 
-async fn plan(id: Path<String>, masters: Data<Masters>) -> Answer {
-    ok(json!({ "plan": plan_of(&view(&masters, &id).await?) }))
+async fn plan(view: JobView) -> Answer {
+    ok(json!({ "plan": plan_of(&view) }))
 }
 
-async fn config_of(id: Path<String>, masters: Data<Masters>) -> Answer {
-    let view = view(&masters, &id).await?;
+async fn config_of(view: JobView) -> Answer {
     let description = view.report.as_ref().map(|report| &report.description);
     let recovery = description.and_then(|description| description.recovery.as_ref());
     let restart = match recovery {
@@ -310,12 +295,7 @@ fn failures(view: &JobView) -> Vec<Value> {
     failures
 }
 
-async fn exceptions(
-    id: Path<String>,
-    Options(limit): Options<Limit>,
-    masters: Data<Masters>,
-) -> Answer {
-    let view = view(&masters, &id).await?;
+async fn exceptions(Options(limit): Options<Limit>, view: JobView) -> Answer {
     let mut entries = failures(&view);
     let limit = limit.exceptions.unwrap_or(20);
     let truncated = entries.len() > limit;
@@ -323,8 +303,7 @@ async fn exceptions(
     ok(json!({ "exceptionHistory": { "entries": entries, "truncated": truncated } }))
 }
 
-async fn application_exceptions(id: Path<String>, masters: Data<Masters>) -> Answer {
-    let view = view(&masters, &id).await?;
+async fn application_exceptions(view: JobView) -> Answer {
     ok(json!({ "exceptionHistory": { "entries": failures(&view) } }))
 }
 
@@ -397,12 +376,8 @@ fn values(view: &JobView) -> Vec<(String, String)> {
     values.map(|(id, value)| (id.to_owned(), value)).to_vec()
 }
 
-async fn job_metrics(
-    id: Path<String>,
-    Options(choice): Options<Choice>,
-    masters: Data<Masters>,
-) -> Answer {
-    ok(metrics::list_texts(&choice, &values(&view(&masters, &id).await?)))
+async fn job_metrics(Options(choice): Options<Choice>, view: JobView) -> Answer {
+    ok(metrics::list_texts(&choice, &values(&view)))
 }
 
 async fn all_metrics(Options(choice): Options<Choice>, masters: Data<Masters>) -> Answer {
@@ -412,12 +387,7 @@ async fn all_metrics(Options(choice): Options<Choice>, masters: Data<Masters>) -
         Some(chosen) => {
             chosen.into_iter().filter(|id| cluster_state.jobs.contains_key(id)).collect()
         }
-        None => cluster_state
-            .jobs
-            .iter()
-            .filter(|(_, job)| job.end.is_none())
-            .map(|(id, _)| id.clone())
-            .collect(),
+        None => cluster_state.open_jobs().map(|(id, _)| id.clone()).collect(),
     });
 
     // Request all reports together: each master that does not answer costs some seconds.

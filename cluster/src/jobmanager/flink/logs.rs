@@ -2,58 +2,38 @@
 
 use super::cluster::find;
 use super::{Answer, FlinkError, ok};
-use crate::jobmanager::http::route::{Entry, get};
-use crate::jobmanager::jobs::logs::{Logs, process_log};
-use crate::jobmanager::state::cluster::Cluster;
-use crate::jobmanager::state::sessions::Sessions;
+use crate::jobmanager::http::{Entry, routes};
+use crate::jobmanager::jobs::logs::{Logs, process_log, text_response};
+use crate::jobmanager::state::{Cluster, Sessions};
 use crate::log_file::{own_file, read_own_end};
 use crate::taskmanager::MAX_SHOWN_LOG_BYTES;
-use actix_web::HttpResponse;
 use actix_web::web::{Data, Path};
 use serde_json::{Value, json};
 use std::fs;
 use std::time::SystemTime;
 
-pub(super) const ROUTES: &[Entry] = &[
-    get("/jobmanager/logs", "Lists the logs of the JobManager", |r| r.to(own_logs)),
-    get("/jobmanager/logs/{name}", "Returns the end of the JobManager's log", |r| r.to(own_log))
-        .answers_with("text/plain"),
-    get("/jobmanager/log", "Returns the end of the JobManager's log", |r| r.to(own_log))
-        .answers_with("text/plain"),
-    get(
-        "/jobmanager/stdout",
-        "Returns the end of the JobManager's log, which has its output too",
-        |r| r.to(own_log),
-    )
-    .answers_with("text/plain"),
-    get("/jobmanager/thread-dump", "Lists the threads of the JobManager", |r| r.to(threads)),
-    get("/taskmanagers/{id}/logs", "Lists the logs of the processes of a TaskManager", |r| {
-        r.to(logs)
-    }),
-    get("/taskmanagers/{id}/logs/{name:.*}", "Returns the end of a log", |r| r.to(log))
-        .answers_with("text/plain"),
-    get(
-        "/taskmanagers/{id}/log",
-        "Returns the end of the log of a TaskManager, and of those of its processes",
-        |r| r.to(all_logs),
-    )
-    .answers_with("text/plain"),
-    get(
-        "/taskmanagers/{id}/stdout",
-        "Returns the same as log, as each process has one log for all that it prints",
-        |r| r.to(all_logs),
-    )
-    .answers_with("text/plain"),
-    get(
-        "/taskmanagers/{id}/thread-dump",
-        "Lists the processes of a TaskManager, which run the subtasks",
-        |r| r.to(processes),
-    ),
-];
-
-fn text(text: String) -> Answer {
-    Ok(HttpResponse::Ok().content_type("text/plain; charset=utf-8").body(text))
-}
+pub(super) const ROUTES: &[Entry] = routes! {
+    /// Lists the logs of the JobManager.
+    GET(Read) "/jobmanager/logs" => own_logs;
+    /// Returns the end of the JobManager's log.
+    GET(Read) "/jobmanager/logs/{name}" => own_log, answers_with("text/plain");
+    /// Returns the end of the JobManager's log.
+    GET(Read) "/jobmanager/log" => own_log, answers_with("text/plain");
+    /// Returns the end of the JobManager's log, which has its output too.
+    GET(Read) "/jobmanager/stdout" => own_log, answers_with("text/plain");
+    /// Lists the threads of the JobManager.
+    GET(Read) "/jobmanager/thread-dump" => threads;
+    /// Lists the logs of the processes of a TaskManager.
+    GET(Read) "/taskmanagers/{id}/logs" => logs;
+    /// Returns the end of a log.
+    GET(Read) "/taskmanagers/{id}/logs/{name:.*}" => log, answers_with("text/plain");
+    /// Returns the end of the log of a TaskManager, and of those of its processes.
+    GET(Read) "/taskmanagers/{id}/log" => all_logs, answers_with("text/plain");
+    /// Returns the same as log, as each process has one log for all that it prints.
+    GET(Read) "/taskmanagers/{id}/stdout" => all_logs, answers_with("text/plain");
+    /// Lists the processes of a TaskManager, which run the subtasks.
+    GET(Read) "/taskmanagers/{id}/thread-dump" => processes;
+};
 
 async fn own_logs() -> Answer {
     let entry = own_file().and_then(|file| {
@@ -68,7 +48,7 @@ async fn own_logs() -> Answer {
 }
 
 async fn own_log() -> Answer {
-    text(read_own_end(MAX_SHOWN_LOG_BYTES))
+    Ok(text_response(read_own_end(MAX_SHOWN_LOG_BYTES)))
 }
 
 /// Lists the threads of this JobManager with their state.
@@ -119,7 +99,7 @@ async fn log(path: Path<(String, String)>, logs: Data<Logs>, sessions: Sessions)
     if !processes.iter().any(|process| process.key == name) {
         return Err(FlinkError::missing(format!("TaskManager {id} has no log {name}")));
     }
-    text(process_log(&logs, &name).await)
+    Ok(text_response(process_log(&logs, &name).await))
 }
 
 async fn all_logs(id: Path<String>, logs: Data<Logs>, sessions: Sessions) -> Answer {
@@ -130,5 +110,5 @@ async fn all_logs(id: Path<String>, logs: Data<Logs>, sessions: Sessions) -> Ans
         let log = process_log(&logs, &process.key).await;
         all.push_str(&format!("\n==> {} <==\n{log}", process.key));
     }
-    text(all)
+    Ok(text_response(all))
 }

@@ -1,26 +1,21 @@
 //! Orders to jobs. Long operations return an id, with which clients request the outcome.
 
 use super::query::Options;
-use super::view::{job_state, record, view};
+use super::view::{JobView, job_state, record, view};
 use super::{Answer, FlinkError, body, local_path, ok};
-use crate::actor::Mailbox;
-use crate::jobmanager::http::permission::Permission::Change;
-use crate::jobmanager::http::route::{Entry, get, get_as, patch, post, put};
+use crate::jobmanager::http::{Entry, routes};
 use crate::jobmanager::jobs::masters::plan_vertices;
-use crate::jobmanager::jobs::orders::{give_order, is_id};
+use crate::jobmanager::jobs::orders::{Orders, check_id, give_order};
 use crate::jobmanager::jobs::rescale::{RescaleOptions, Rescaler, rescale};
-use crate::jobmanager::relay::Masters;
-use crate::jobmanager::scheduler::Scheduler;
-use crate::jobmanager::state::cluster::Cluster;
+use crate::jobmanager::state::Cluster;
 use crate::registry::OrderRecord;
-use actix_web::http::Method;
+use actix_web::http::{Method, StatusCode};
 use actix_web::web::{Bytes, Data, Json, Path};
 use actix_web::{HttpRequest, HttpResponse, web};
 use schemars::JsonSchema;
 use serde::Deserialize;
 use serde_json::{Value, json};
-use std::collections::BTreeMap;
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 use std::path::Path as FilePath;
 use tidegate_actors::checkpoint_storage::{is_checkpoint, of_checkpoint};
 use tidegate_actors::cluster_client::OrderAction;
@@ -30,49 +25,38 @@ use tidegate_engine::checkpoint::storage::read_metadata;
 use tidegate_engine::checkpoint::{BarrierKind, retention};
 use tidegate_engine::sync::Mutex;
 
-pub(super) const ROUTES: &[Entry] = &[
-    patch(Change, "/jobs/{id}", "Cancels a job", |r| r.to(cancel)),
-    get_as(Change, "/jobs/{id}/yarn-cancel", "Cancels a job, for links", |r| r.to(cancel_by_link)),
-    post(Change, "/jobs/{id}/savepoints", "Takes a savepoint", |r| r.to(savepoint))
-        .takes::<SavepointRequest>(),
-    get("/jobs/{id}/savepoints/{order}", "Returns the outcome of a savepoint", |r| {
-        r.to(savepoint_status)
-    }),
-    post(Change, "/jobs/{id}/stop", "Ends a job with a savepoint", |r| r.to(stop))
-        .takes::<StopRequest>(),
-    post(Change, "/jobs/{id}/checkpoints", "Takes a checkpoint", |r| r.to(checkpoint))
-        .takes::<CheckpointRequest>(),
+pub(super) const ROUTES: &[Entry] = routes! {
+    /// Cancels a job.
+    PATCH(Change) "/jobs/{id}" => cancel;
+    /// Cancels a job, for links.
+    GET(Change) "/jobs/{id}/yarn-cancel" => cancel_by_link;
+    /// Takes a savepoint.
+    POST(Change) "/jobs/{id}/savepoints" => savepoint, takes::<SavepointRequest>();
+    /// Returns the outcome of a savepoint.
+    GET(Read) "/jobs/{id}/savepoints/{order}" => savepoint_status;
+    /// Ends a job with a savepoint.
+    POST(Change) "/jobs/{id}/stop" => stop, takes::<StopRequest>();
+    /// Takes a checkpoint.
+    POST(Change) "/jobs/{id}/checkpoints" => checkpoint, takes::<CheckpointRequest>();
     // Statistics of checkpoints have similar paths, but no id of 32 digits.
-    get(
-        "/jobs/{id}/checkpoints/{order:[0-9a-fA-F]{32}}",
-        "Returns the outcome of a checkpoint",
-        |r| r.to(checkpoint_status),
-    ),
-    post(Change, "/savepoint-disposal", "Deletes a savepoint", |r| r.to(dispose))
-        .takes::<Disposal>(),
-    get("/savepoint-disposal/{order}", "Returns the outcome of a deletion", |r| {
-        r.to(disposal_status)
-    }),
-    get("/jobs/{id}/resource-requirements", "Returns the parallelism of all vertices", |r| {
-        r.to(requirements)
-    }),
-    put(Change, "/jobs/{id}/resource-requirements", "Gives vertices another parallelism", |r| {
-        r.to(require)
-    })
-    .takes::<BTreeMap<String, Requirement>>(),
-];
+    /// Returns the outcome of a checkpoint.
+    GET(Read) "/jobs/{id}/checkpoints/{order:[0-9a-fA-F]{32}}" => checkpoint_status;
+    /// Deletes a savepoint.
+    POST(Change) "/savepoint-disposal" => dispose, takes::<Disposal>();
+    /// Returns the outcome of a deletion.
+    GET(Read) "/savepoint-disposal/{order}" => disposal_status;
+    /// Returns the parallelism of all vertices.
+    GET(Read) "/jobs/{id}/resource-requirements" => requirements;
+    /// Gives vertices another parallelism.
+    PUT(Change) "/jobs/{id}/resource-requirements" => require, takes::<BTreeMap<String, Requirement>>();
+};
 
 #[derive(Deserialize)]
 struct Mode {
     mode: Option<String>,
 }
 
-async fn cancel(
-    id: Path<String>,
-    Options(mode): Options<Mode>,
-    cluster: Data<Cluster>,
-    scheduler: Data<Mailbox<Scheduler>>,
-) -> Answer {
+async fn cancel(id: Path<String>, Options(mode): Options<Mode>, orders: Data<Orders>) -> Answer {
     match mode.mode.as_deref() {
         None | Some("cancel") => {}
         Some(other) => {
@@ -81,7 +65,7 @@ async fn cancel(
         }
     }
 
-    let job = record(&cluster, &id).map_err(|error| match error.status.as_u16() {
+    let job = record(&orders.cluster, &id).map_err(|error| match error.status.as_u16() {
         404 => FlinkError::missing("Job could not be found."),
         _ => error,
     })?;
@@ -92,25 +76,20 @@ async fn cancel(
             return Err(FlinkError::conflict(format!("{reason} {state}.")));
         }
         _ => {
-            give_order(&cluster, &scheduler, &id, None, OrderAction::Cancel).await?;
+            give_order(&orders, &id, None, OrderAction::Cancel).await?;
         }
     }
     Ok(HttpResponse::Accepted().json(json!({})))
 }
 
 /// Cancels a job for clients that only send GET, such as Flink's dashboard.
-async fn cancel_by_link(
-    request: HttpRequest,
-    id: Path<String>,
-    cluster: Data<Cluster>,
-    scheduler: Data<Mailbox<Scheduler>>,
-) -> Answer {
+async fn cancel_by_link(request: HttpRequest, id: Path<String>, orders: Data<Orders>) -> Answer {
     // Programs that check links send HEAD, which must not change anything.
     if request.method() == Method::HEAD {
-        record(&cluster, &id)?;
+        record(&orders.cluster, &id)?;
         return ok(json!({}));
     }
-    cancel(id, Options(Mode { mode: None }), cluster, scheduler).await
+    cancel(id, Options(Mode { mode: None }), orders).await
 }
 
 #[derive(Deserialize, JsonSchema)]
@@ -139,24 +118,13 @@ struct CheckpointRequest {
     order: Option<String>,
 }
 
-async fn begin(
-    cluster: &Cluster,
-    scheduler: &Mailbox<Scheduler>,
-    id: &str,
-    order: Option<String>,
-    action: OrderAction,
-) -> Answer {
-    record(cluster, id)?;
-    let order = give_order(cluster, scheduler, id, order, action).await?;
+async fn begin(orders: &Orders, id: &str, order: Option<String>, action: OrderAction) -> Answer {
+    record(&orders.cluster, id)?;
+    let order = give_order(orders, id, order, action).await?;
     Ok(HttpResponse::Accepted().json(json!({ "request-id": order })))
 }
 
-async fn savepoint(
-    id: Path<String>,
-    bytes: Bytes,
-    cluster: Data<Cluster>,
-    scheduler: Data<Mailbox<Scheduler>>,
-) -> Answer {
+async fn savepoint(id: Path<String>, bytes: Bytes, orders: Data<Orders>) -> Answer {
     let request: SavepointRequest = body(&bytes)?;
     let folder = request.folder.map(local_path);
     let action = if request.cancel.unwrap_or(false) {
@@ -164,38 +132,27 @@ async fn savepoint(
     } else {
         OrderAction::Savepoint { folder }
     };
-    begin(&cluster, &scheduler, &id, request.order, action).await
+    begin(&orders, &id, request.order, action).await
 }
 
-async fn stop(
-    id: Path<String>,
-    bytes: Bytes,
-    cluster: Data<Cluster>,
-    scheduler: Data<Mailbox<Scheduler>>,
-) -> Answer {
+async fn stop(id: Path<String>, bytes: Bytes, orders: Data<Orders>) -> Answer {
     let request: StopRequest = body(&bytes)?;
     let action = OrderAction::Stop {
         folder: request.folder.map(local_path),
         drain: request.drain.unwrap_or(false),
     };
-    begin(&cluster, &scheduler, &id, request.order, action).await
+    begin(&orders, &id, request.order, action).await
 }
 
-async fn checkpoint(
-    id: Path<String>,
-    bytes: Bytes,
-    cluster: Data<Cluster>,
-    scheduler: Data<Mailbox<Scheduler>>,
-) -> Answer {
+async fn checkpoint(id: Path<String>, bytes: Bytes, orders: Data<Orders>) -> Answer {
     let request: CheckpointRequest = body(&bytes)?;
     // With another id, the path of the outcome would be that of a statistic.
-    if let Some(order) = request.order.as_ref().filter(|order| !is_id(order)) {
-        let text = format!("invalid triggerId '{order}': expected 32 hexadecimal digits");
-        return Err(FlinkError::bad(text));
+    if let Some(order) = &request.order {
+        check_id("triggerId", order)?;
     }
 
     let order = request.order.map(|order| order.to_lowercase());
-    begin(&cluster, &scheduler, &id, order, OrderAction::Checkpoint).await
+    begin(&orders, &id, order, OrderAction::Checkpoint).await
 }
 
 /// Returns an order, and `true` if its job has ended.
@@ -213,10 +170,7 @@ fn find(cluster: &Cluster, id: &str, order: &str) -> Result<(OrderRecord, bool),
 /// Returns the outcome of an order. A failure becomes an HTTP error, because in a successful answer Flink's clients expect a
 /// serialized Java exception.
 fn outcome(order: OrderRecord, has_ended: bool, success: impl FnOnce(String) -> Value) -> Answer {
-    let failed = |reason: String| FlinkError {
-        status: actix_web::http::StatusCode::INTERNAL_SERVER_ERROR,
-        text: reason,
-    };
+    let failed = |text| FlinkError { status: StatusCode::INTERNAL_SERVER_ERROR, text };
     match order.answer {
         Some(Ok(text)) => {
             ok(json!({ "status": { "id": "COMPLETED" }, "operation": success(text) }))
@@ -307,8 +261,7 @@ struct Bounds {
     upper: u32,
 }
 
-async fn requirements(id: Path<String>, masters: Data<Masters>) -> Answer {
-    let view = view(&masters, &id).await?;
+async fn requirements(view: JobView) -> Answer {
     let vertices = view.vertices().iter().map(|vertex| {
         let bounds = json!({ "lowerBound": 1, "upperBound": vertex.parallelism });
         (flink_vertex_id(vertex), json!({ "parallelism": bounds }))

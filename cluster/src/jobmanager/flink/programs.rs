@@ -4,16 +4,14 @@ use super::configuration::JobConfiguration;
 use super::query::Options;
 use super::view::now;
 use super::{Answer, FlinkError, body, local_path, ok};
-use crate::jobmanager::http::permission::Permission::{self, Manage, Start};
-use crate::jobmanager::http::route::{Entry, IGNORED_SETTINGS, delete, get, get_as, post};
+use crate::jobmanager::http::{Entry, IGNORED_SETTINGS, Permission, routes};
 use crate::jobmanager::jobs::logs::Logs;
-use crate::jobmanager::jobs::orders::is_id;
+use crate::jobmanager::jobs::orders::check_id;
 use crate::jobmanager::jobs::plans::plan_of;
 use crate::jobmanager::jobs::scripts::check_script;
 use crate::jobmanager::jobs::start::add_job;
 use crate::jobmanager::programs::routes::{check_accepts_programs, share};
-use crate::jobmanager::state::cluster::Cluster;
-use crate::jobmanager::state::program_store::{ArtifactError, ProgramStore};
+use crate::jobmanager::state::{ArtifactError, Cluster, ProgramStore};
 use crate::registry::{Command, Origin, Program};
 use actix_multipart::Multipart;
 use actix_web::http::header::HeaderValue;
@@ -30,35 +28,24 @@ use tidegate_actors::runner::random_id;
 /// The longest list of ignored settings in the header of an answer.
 const MAX_HEADER_BYTES: usize = 2000;
 
-pub(super) const ROUTES: &[Entry] = &[
-    get("/jars", "Lists the stored programs", |r| r.to(list)),
-    post(Manage, "/jars/upload", "Stores a program, from the field jarfile of a form", |r| {
-        r.to(upload)
-    })
-    .takes_program(),
-    delete(Manage, "/jars/{id}", "Removes a stored program", |r| r.to(delete_program)),
-    post(Start, "/jars/{id}/plan", "Returns the graph of a stored program", |r| r.to(plan))
-        .takes::<StartOptions>(),
-    get_as(Start, "/jars/{id}/plan", "Returns the graph of a stored program", |r| r.to(plan)),
-    post(Start, "/jars/{id}/run", "Starts a stored program as a job", |r| r.to(run))
-        .takes::<StartOptions>(),
-];
+pub(super) const ROUTES: &[Entry] = routes! {
+    /// Lists the stored programs.
+    GET(Read) "/jars" => list;
+    /// Stores a program, from the field jarfile of a form.
+    POST(Manage) "/jars/upload" => upload, takes_program();
+    /// Removes a stored program.
+    DELETE(Manage) "/jars/{id}" => delete_program;
+    /// Returns the graph of a stored program.
+    POST(Start) "/jars/{id}/plan" => plan, takes::<StartOptions>();
+    /// Returns the graph of a stored program.
+    GET(Start) "/jars/{id}/plan" => plan;
+    /// Starts a stored program as a job.
+    POST(Start) "/jars/{id}/run" => run, takes::<StartOptions>();
+};
 
 async fn list(cluster: Data<Cluster>) -> Answer {
-    let files: Vec<Value> = cluster.replica.read(|state| {
-        state
-            .programs
-            .iter()
-            .map(|(id, program)| {
-                json!({
-                    "id": id,
-                    "name": program.name,
-                    "uploaded": program.uploaded,
-                    "entry": [],
-                })
-            })
-            .collect()
-    });
+    let entry = |(id, Program { name, uploaded, .. }): (&String, &Program)| json!({ "id": id, "name": name, "uploaded": uploaded, "entry": [] });
+    let files: Value = cluster.replica.read(|state| state.programs.iter().map(entry).collect());
     ok(json!({ "address": cluster.settings.url, "files": files }))
 }
 
@@ -198,9 +185,8 @@ impl StartRequest {
             JobConfiguration::new(options.configuration.take().unwrap_or_default())?;
 
         let job = options.job.take();
-        if let Some(id) = job.as_ref().filter(|id| !is_id(id)) {
-            let text = format!("invalid jobId '{id}': expected 32 hexadecimal digits");
-            return Err(FlinkError::bad(text));
+        if let Some(id) = &job {
+            check_id("jobId", id)?;
         }
 
         Ok(StartRequest {

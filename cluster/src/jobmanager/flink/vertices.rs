@@ -2,12 +2,11 @@
 
 use super::metrics::{self, Choice};
 use super::query::{Options, read_ranges};
-use super::view::{JobView, counts, duration, now, task_state, vertex_name, view};
+use super::view::{JobView, Vertex, counts, duration, now, task_state, vertex_name};
 use super::{Answer, FlinkError, ok};
-use crate::jobmanager::http::route::{Entry, get};
-use crate::jobmanager::relay::Masters;
-use crate::jobmanager::state::sessions::Sessions;
-use actix_web::web::{Data, Path};
+use crate::jobmanager::http::{Entry, routes};
+use crate::jobmanager::state::Sessions;
+use actix_web::web::Path;
 use serde_json::{Map, Value, json};
 use std::collections::BTreeMap;
 use tidegate_actors::figures::SubtaskFigures;
@@ -18,64 +17,32 @@ use tidegate_engine::time::Timestamp;
 /// Levels of back pressure with the share of blocked time above which they apply.
 const PRESSURE_LEVELS: [(f64, &str); 2] = [(0.5, "high"), (0.1, "low")];
 
-pub(super) const ROUTES: &[Entry] = &[
-    get(
-        "/jobs/{id}/vertices/{vertex}/accumulators",
-        "Lists the accumulators of a vertex: there are none",
-        |r| r.to(accumulators),
-    ),
-    get(
-        "/jobs/{id}/vertices/{vertex}/backpressure",
-        "Returns the back pressure of the subtasks of a vertex",
-        |r| r.to(pressure),
-    ),
-    get(
-        "/jobs/{id}/vertices/{vertex}/metrics",
-        "Lists the metrics of the subtasks of a vertex, or returns those of get",
-        |r| r.to(vertex_metrics),
-    ),
-    get(
-        "/jobs/{id}/vertices/{vertex}/watermarks",
-        "Returns the watermarks of the subtasks of a vertex",
-        |r| r.to(watermarks),
-    ),
-    get(
-        "/jobs/{id}/vertices/{vertex}/subtasktimes",
-        "Returns the times of the statuses of the subtasks of a vertex",
-        |r| r.to(times),
-    ),
-    get(
-        "/jobs/{id}/vertices/{vertex}/taskmanagers",
-        "Returns the subtasks of a vertex by TaskManager",
-        |r| r.to(taskmanagers),
-    ),
-    get(
-        "/jobs/{id}/vertices/{vertex}/subtasks/accumulators",
-        "Lists the accumulators of subtasks: there are none",
-        |r| r.to(subtask_accumulators),
-    ),
-    get(
-        "/jobs/{id}/vertices/{vertex}/subtasks/metrics",
-        "Lists the metrics of subtasks, or returns those of get for all together",
-        |r| r.to(all_metrics),
-    ),
-    get(
-        "/jobs/{id}/vertices/{vertex}/subtasks/{subtask}",
-        "Describes the latest attempt of a subtask",
-        |r| r.to(subtask),
-    ),
-    get(
-        "/jobs/{id}/vertices/{vertex}/subtasks/{subtask}/attempts/{attempt}",
-        "Describes an attempt of a subtask",
-        |r| r.to(attempt),
-    ),
-    get(
-        "/jobs/{id}/vertices/{vertex}/subtasks/{subtask}/metrics",
-        "Lists the metrics of a subtask, or returns those of get",
-        |r| r.to(subtask_metrics),
-    ),
-    get("/jobs/{id}/vertices/{vertex}", "Describes a vertex and its subtasks", |r| r.to(details)),
-];
+pub(super) const ROUTES: &[Entry] = routes! {
+    /// Lists the accumulators of a vertex: there are none.
+    GET(Read) "/jobs/{id}/vertices/{vertex}/accumulators" => accumulators;
+    /// Returns the back pressure of the subtasks of a vertex.
+    GET(Read) "/jobs/{id}/vertices/{vertex}/backpressure" => pressure;
+    /// Lists the metrics of the subtasks of a vertex, or returns those of get.
+    GET(Read) "/jobs/{id}/vertices/{vertex}/metrics" => vertex_metrics;
+    /// Returns the watermarks of the subtasks of a vertex.
+    GET(Read) "/jobs/{id}/vertices/{vertex}/watermarks" => watermarks;
+    /// Returns the times of the statuses of the subtasks of a vertex.
+    GET(Read) "/jobs/{id}/vertices/{vertex}/subtasktimes" => times;
+    /// Returns the subtasks of a vertex by TaskManager.
+    GET(Read) "/jobs/{id}/vertices/{vertex}/taskmanagers" => taskmanagers;
+    /// Lists the accumulators of subtasks: there are none.
+    GET(Read) "/jobs/{id}/vertices/{vertex}/subtasks/accumulators" => subtask_accumulators;
+    /// Lists the metrics of subtasks, or returns those of get for all together.
+    GET(Read) "/jobs/{id}/vertices/{vertex}/subtasks/metrics" => all_metrics;
+    /// Describes the latest attempt of a subtask.
+    GET(Read) "/jobs/{id}/vertices/{vertex}/subtasks/{subtask}" => subtask;
+    /// Describes an attempt of a subtask.
+    GET(Read) "/jobs/{id}/vertices/{vertex}/subtasks/{subtask}/attempts/{attempt}" => attempt;
+    /// Lists the metrics of a subtask, or returns those of get.
+    GET(Read) "/jobs/{id}/vertices/{vertex}/subtasks/{subtask}/metrics" => subtask_metrics;
+    /// Describes a vertex and its subtasks.
+    GET(Read) "/jobs/{id}/vertices/{vertex}" => details;
+};
 
 /// Returns the amounts that subtasks have read and written. The size of a record is that in memory, because few are encoded.
 fn io_metrics(view: &JobView, subtasks: &[&SubtaskFigures]) -> Value {
@@ -181,18 +148,16 @@ fn entry(view: &JobView, sessions: &Sessions, subtask: &SubtaskFigures) -> Value
     })
 }
 
-type VertexPath = Path<(String, String)>;
-type SubtaskPath = Path<(String, String, u32)>;
+/// The job, the vertex and the number of a subtask.
+type SubtaskId = (String, String, u32);
 
-async fn details(path: VertexPath, masters: Data<Masters>, sessions: Sessions) -> Answer {
-    let view = view(&masters, &path.0).await?;
-    let vertex = view.vertex(&path.1)?;
-    let subtasks = view.subtasks(vertex);
+async fn details(Vertex(view, vertex): Vertex, sessions: Sessions) -> Answer {
+    let subtasks = view.subtasks(&vertex);
     let entries: Vec<Value> = subtasks.iter().map(|s| entry(&view, &sessions, s)).collect();
 
     ok(json!({
-        "id": path.1,
-        "name": vertex_name(vertex),
+        "id": flink_vertex_id(&vertex),
+        "name": vertex_name(&vertex),
         "parallelism": vertex.parallelism,
         "maxParallelism": vertex.max_parallelism,
         "now": now(),
@@ -201,31 +166,28 @@ async fn details(path: VertexPath, masters: Data<Masters>, sessions: Sessions) -
     }))
 }
 
-fn find<'a>(
-    view: &'a JobView,
-    vertex: &str,
-    number: u32,
-) -> Result<&'a SubtaskFigures, FlinkError> {
+/// Returns the subtask in a path.
+fn find<'a>(view: &'a JobView, path: &SubtaskId) -> Result<&'a SubtaskFigures, FlinkError> {
+    let (_, vertex, subtask) = path;
     view.subtasks(view.vertex(vertex)?)
         .into_iter()
-        .find(|subtask| subtask.subtask == number)
+        .find(|known| known.subtask == *subtask)
         .ok_or_else(|| FlinkError::missing(format!("Invalid subtask index for vertex {vertex}")))
 }
 
-async fn subtask(path: SubtaskPath, masters: Data<Masters>, sessions: Sessions) -> Answer {
-    let view = view(&masters, &path.0).await?;
-    ok(entry(&view, &sessions, find(&view, &path.1, path.2)?))
+async fn subtask(path: Path<SubtaskId>, view: JobView, sessions: Sessions) -> Answer {
+    ok(entry(&view, &sessions, find(&view, &path)?))
 }
 
 async fn attempt(
     path: Path<(String, String, u32, u32)>,
-    masters: Data<Masters>,
+    view: JobView,
     sessions: Sessions,
 ) -> Answer {
-    let view = view(&masters, &path.0).await?;
-    let entry = entry(&view, &sessions, find(&view, &path.1, path.2)?);
-    if entry["attempt"] != path.3 {
-        let text = format!("attempt {} not found: only the latest one is kept", path.3);
+    let (job, vertex, subtask, attempt) = path.into_inner();
+    let entry = entry(&view, &sessions, find(&view, &(job, vertex, subtask))?);
+    if entry["attempt"] != attempt {
+        let text = format!("attempt {attempt} not found: only the latest one is kept");
         return Err(FlinkError::missing(text));
     }
     ok(entry)
@@ -235,9 +197,8 @@ fn level(ratio: f64) -> &'static str {
     PRESSURE_LEVELS.iter().find(|(from, _)| ratio > *from).map_or("ok", |(_, name)| *name)
 }
 
-async fn pressure(path: VertexPath, masters: Data<Masters>) -> Answer {
-    let view = view(&masters, &path.0).await?;
-    let subtasks = view.subtasks(view.vertex(&path.1)?);
+async fn pressure(Vertex(view, vertex): Vertex) -> Answer {
+    let subtasks = view.subtasks(&vertex);
 
     let worst = subtasks.iter().map(|subtask| subtask.blocked).fold(0.0, f64::max);
     let subtasks = subtasks.iter().map(|subtask| {
@@ -262,19 +223,11 @@ async fn pressure(path: VertexPath, masters: Data<Masters>) -> Answer {
     }))
 }
 
-async fn accumulators(path: VertexPath, masters: Data<Masters>) -> Answer {
-    view(&masters, &path.0).await?.vertex(&path.1)?;
-    ok(json!({ "id": path.1, "user-accumulators": [] }))
+async fn accumulators(Vertex(_, vertex): Vertex) -> Answer {
+    ok(json!({ "id": flink_vertex_id(&vertex), "user-accumulators": [] }))
 }
 
-async fn subtask_accumulators(
-    path: VertexPath,
-    masters: Data<Masters>,
-    sessions: Sessions,
-) -> Answer {
-    let view = view(&masters, &path.0).await?;
-    let vertex = view.vertex(&path.1)?;
-
+async fn subtask_accumulators(Vertex(view, vertex): Vertex, sessions: Sessions) -> Answer {
     let subtasks = (0..vertex.parallelism).map(|subtask| {
         json!({
             "subtask": subtask,
@@ -284,7 +237,7 @@ async fn subtask_accumulators(
         })
     });
     ok(json!({
-        "id": path.1,
+        "id": flink_vertex_id(&vertex),
         "parallelism": vertex.parallelism,
         "subtasks": subtasks.collect::<Vec<_>>(),
     }))
@@ -310,16 +263,10 @@ fn values(vertex: &PlanVertex, subtask: &SubtaskFigures) -> Vec<(String, f64)> {
     values
 }
 
-async fn vertex_metrics(
-    path: VertexPath,
-    Options(choice): Options<Choice>,
-    masters: Data<Masters>,
-) -> Answer {
-    let view = view(&masters, &path.0).await?;
-    let vertex = view.vertex(&path.1)?;
-    let subtasks = view.subtasks(vertex);
+async fn vertex_metrics(Options(choice): Options<Choice>, Vertex(view, vertex): Vertex) -> Answer {
+    let subtasks = view.subtasks(&vertex);
     let all = subtasks.iter().flat_map(|subtask| {
-        values(vertex, subtask)
+        values(&vertex, subtask)
             .into_iter()
             .map(|(id, value)| (format!("{}.{id}", subtask.subtask), value))
     });
@@ -327,23 +274,14 @@ async fn vertex_metrics(
 }
 
 async fn subtask_metrics(
-    path: SubtaskPath,
+    path: Path<SubtaskId>,
     Options(choice): Options<Choice>,
-    masters: Data<Masters>,
+    Vertex(view, vertex): Vertex,
 ) -> Answer {
-    let view = view(&masters, &path.0).await?;
-    let vertex = view.vertex(&path.1)?;
-    ok(metrics::list(&choice, &values(vertex, find(&view, &path.1, path.2)?)))
+    ok(metrics::list(&choice, &values(&vertex, find(&view, &path)?)))
 }
 
-async fn all_metrics(
-    path: VertexPath,
-    Options(choice): Options<Choice>,
-    masters: Data<Masters>,
-) -> Answer {
-    let view = view(&masters, &path.0).await?;
-    let vertex = view.vertex(&path.1)?;
-
+async fn all_metrics(Options(choice): Options<Choice>, Vertex(view, vertex): Vertex) -> Answer {
     let chosen =
         choice.subtasks.as_deref().map(|text| read_ranges("subtasks", text)).transpose()?;
     let is_chosen = |number: u32| {
@@ -351,17 +289,16 @@ async fn all_metrics(
     };
 
     let all: Vec<_> = view
-        .subtasks(vertex)
+        .subtasks(&vertex)
         .into_iter()
         .filter(|subtask| is_chosen(subtask.subtask))
-        .map(|subtask| values(vertex, subtask))
+        .map(|subtask| values(&vertex, subtask))
         .collect();
     ok(metrics::aggregate(&choice, &all)?)
 }
 
-async fn watermarks(path: VertexPath, masters: Data<Masters>) -> Answer {
-    let view = view(&masters, &path.0).await?;
-    let subtasks = view.subtasks(view.vertex(&path.1)?);
+async fn watermarks(Vertex(view, vertex): Vertex) -> Answer {
+    let subtasks = view.subtasks(&vertex);
     let known = subtasks.iter().filter_map(|subtask| {
         let at = subtask.watermark.filter(|at| *at != Timestamp::MAX.0)?;
         let id = format!("{}.currentInputWatermark", subtask.subtask);
@@ -370,9 +307,7 @@ async fn watermarks(path: VertexPath, masters: Data<Masters>) -> Answer {
     ok(known.collect())
 }
 
-async fn times(path: VertexPath, masters: Data<Masters>, sessions: Sessions) -> Answer {
-    let view = view(&masters, &path.0).await?;
-    let vertex = view.vertex(&path.1)?;
+async fn times(Vertex(view, vertex): Vertex, sessions: Sessions) -> Answer {
     let record = &view.record;
 
     let mut timestamps: Map<String, Value> =
@@ -393,19 +328,16 @@ async fn times(path: VertexPath, masters: Data<Masters>, sessions: Sessions) -> 
         })
     });
     ok(json!({
-        "id": path.1,
-        "name": vertex_name(vertex),
+        "id": flink_vertex_id(&vertex),
+        "name": vertex_name(&vertex),
         "now": now(),
         "subtasks": subtasks.collect::<Vec<_>>(),
     }))
 }
 
-async fn taskmanagers(path: VertexPath, masters: Data<Masters>, sessions: Sessions) -> Answer {
-    let view = view(&masters, &path.0).await?;
-    let vertex = view.vertex(&path.1)?;
-
+async fn taskmanagers(Vertex(view, vertex): Vertex, sessions: Sessions) -> Answer {
     let mut sites: BTreeMap<(String, String), Vec<&SubtaskFigures>> = BTreeMap::new();
-    for subtask in view.subtasks(vertex) {
+    for subtask in view.subtasks(&vertex) {
         let site = view.site(&sessions, subtask.subtask);
         sites.entry(site).or_default().push(subtask);
     }
@@ -426,8 +358,8 @@ async fn taskmanagers(path: VertexPath, masters: Data<Masters>, sessions: Sessio
         })
     });
     ok(json!({
-        "id": path.1,
-        "name": vertex_name(vertex),
+        "id": flink_vertex_id(&vertex),
+        "name": vertex_name(&vertex),
         "now": now(),
         "taskmanagers": taskmanagers.collect::<Vec<_>>(),
     }))

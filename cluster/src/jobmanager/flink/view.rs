@@ -1,13 +1,15 @@
 //! A job with Flink's names and statuses, from the cluster state and the report of its master.
 
 use super::FlinkError;
+use crate::jobmanager::http::part;
 use crate::jobmanager::jobs::masters::latest_report;
 use crate::jobmanager::jobs::orders::is_id;
 use crate::jobmanager::relay::Masters;
-use crate::jobmanager::state::cluster::Cluster;
-use crate::jobmanager::state::sessions::Sessions;
+use crate::jobmanager::state::{Cluster, Sessions};
 use crate::jobmanager::taskmanagers::taskmanager_statuses;
 use crate::registry::{ClusterState, JobRecord};
+use actix_web::{FromRequest, HttpRequest, dev::Payload};
+use futures_util::future::{FutureExt, LocalBoxFuture};
 use serde::ser::SerializeMap;
 use serde::{Serialize, Serializer};
 use serde_json::{Value, json};
@@ -95,6 +97,34 @@ pub(super) async fn view(masters: &Masters, id: &str) -> Result<JobView, FlinkEr
         None => (None, Arc::default()),
     };
     Ok(JobView { id: id.to_owned(), record, report, subtasks })
+}
+
+/// A handler takes the job in its path as an argument.
+impl FromRequest for JobView {
+    type Error = FlinkError;
+    type Future = LocalBoxFuture<'static, Result<Self, FlinkError>>;
+
+    fn from_request(request: &HttpRequest, _: &mut Payload) -> Self::Future {
+        let (masters, id) = (part::<Masters>(request), request.match_info().query("id").to_owned());
+        Box::pin(async move { view(&masters, &id).await })
+    }
+}
+
+/// The job and the vertex in the path of a request.
+pub(super) struct Vertex(pub JobView, pub PlanVertex);
+
+impl FromRequest for Vertex {
+    type Error = FlinkError;
+    type Future = LocalBoxFuture<'static, Result<Self, FlinkError>>;
+
+    fn from_request(request: &HttpRequest, _: &mut Payload) -> Self::Future {
+        let id = request.match_info().query("vertex").to_owned();
+        Box::pin(JobView::extract(request).map(move |view| {
+            let view = view?;
+            let vertex = view.vertex(&id)?.clone();
+            Ok(Vertex(view, vertex))
+        }))
+    }
 }
 
 pub(super) fn now() -> i64 {

@@ -1,11 +1,16 @@
 //! The description of a route: its path, permission, handler, and the types of its request and answer.
 
 use super::permission::{Permission, Refusal};
+use crate::actor::Mailbox;
+use actix::Actor;
 use actix_web::body::BoxBody;
 use actix_web::http::Method;
 use actix_web::http::header::{self, HeaderValue};
-use actix_web::{HttpResponse, Route};
+use actix_web::web::Data;
+use actix_web::{FromRequest, HttpRequest, HttpResponse, Route, dev::Payload};
 use schemars::{JsonSchema, Schema, SchemaGenerator};
+use std::convert::Infallible;
+use std::future::{Ready, ready};
 
 /// The header of requests that another JobManager has forwarded. They aren't forwarded again.
 pub(crate) const FORWARDED: &str = "x-tidegate-forwarded";
@@ -44,8 +49,7 @@ pub(crate) struct Entry {
     pub method: fn() -> Method,
     pub path: &'static str,
     pub needs: Permission,
-    /// The summary in the description of the API.
-    pub about: &'static str,
+    about: &'static str,
     /// `true` if each JobManager answers itself. Requests to all other routes are forwarded to the leader.
     pub is_local: bool,
     is_idempotent: bool,
@@ -58,7 +62,7 @@ pub(crate) struct Entry {
 }
 
 impl Entry {
-    const fn new(
+    pub const fn new(
         method: fn() -> Method,
         path: &'static str,
         needs: Permission,
@@ -87,6 +91,11 @@ impl Entry {
     /// Allows to repeat a request whose answer was lost with the leader.
     pub const fn idempotent(self) -> Self {
         Entry { is_idempotent: true, ..self }
+    }
+
+    /// Returns the summary for the description of the API.
+    pub fn summary(&self) -> &'static str {
+        self.about.trim_start().trim_end_matches('.')
     }
 
     /// Returns `true` if requests change nothing.
@@ -134,57 +143,38 @@ impl Entry {
     }
 }
 
-/// Creates a route that reads something.
-pub(crate) const fn get(path: &'static str, about: &'static str, to: fn(Route) -> Route) -> Entry {
-    Entry::new(|| Method::GET, path, Permission::Read, about, to)
+/// Returns a part of this JobManager, for code that runs before the handler.
+pub(crate) fn part<T: 'static>(request: &HttpRequest) -> Data<T> {
+    request.app_data::<Data<T>>().cloned().expect("every server of a JobManager has its parts")
 }
 
-/// Creates a route that reads something, and needs another permission than that.
-pub(crate) const fn get_as(
-    needs: Permission,
-    path: &'static str,
-    about: &'static str,
-    to: fn(Route) -> Route,
-) -> Entry {
-    Entry::new(|| Method::GET, path, needs, about, to)
+/// A handler takes the address of an actor as an argument.
+impl<A: Actor> FromRequest for Mailbox<A> {
+    type Error = Infallible;
+    type Future = Ready<Result<Self, Infallible>>;
+
+    fn from_request(request: &HttpRequest, _: &mut Payload) -> Self::Future {
+        ready(Ok(Mailbox::clone(&part::<Self>(request))))
+    }
 }
 
-/// Creates a route that changes something.
-pub(crate) const fn post(
-    needs: Permission,
-    path: &'static str,
-    about: &'static str,
-    to: fn(Route) -> Route,
-) -> Entry {
-    Entry::new(|| Method::POST, path, needs, about, to)
+/// Declares a table of routes. Each has its method, the permission that it needs, its path, its handler, and calls of the
+/// methods of [`Entry`]. Its comment is its summary in the description of the API.
+macro_rules! routes {
+    ($(
+        $(#[doc = $about:literal])+
+        $method:ident($needs:ident) $path:expr => $handler:ident $(, $option:ident $(::<$kind:ty>)? ($($value:expr)?))*;
+    )*) => {
+        &[$(
+            $crate::jobmanager::http::Entry::new(
+                || actix_web::http::Method::$method,
+                $path,
+                $crate::jobmanager::http::Permission::$needs,
+                concat!($($about),+),
+                |route| route.to($handler),
+            )
+            $(.$option $(::<$kind>)? ($($value)?))*
+        ),*]
+    };
 }
-
-/// Creates a route that replaces something.
-pub(crate) const fn put(
-    needs: Permission,
-    path: &'static str,
-    about: &'static str,
-    to: fn(Route) -> Route,
-) -> Entry {
-    Entry::new(|| Method::PUT, path, needs, about, to)
-}
-
-/// Creates a route that changes a part of something.
-pub(crate) const fn patch(
-    needs: Permission,
-    path: &'static str,
-    about: &'static str,
-    to: fn(Route) -> Route,
-) -> Entry {
-    Entry::new(|| Method::PATCH, path, needs, about, to)
-}
-
-/// Creates a route that removes something.
-pub(crate) const fn delete(
-    needs: Permission,
-    path: &'static str,
-    about: &'static str,
-    to: fn(Route) -> Route,
-) -> Entry {
-    Entry::new(|| Method::DELETE, path, needs, about, to)
-}
+pub(crate) use routes;

@@ -1,12 +1,10 @@
 //! Starts the handover of a job to another program or parallelism, and records the steps that its masters report.
 
-use super::orders::is_id;
-use crate::actor::{Busy, Mailbox};
-use crate::jobmanager::http::failure::Failure;
-use crate::jobmanager::scheduler::{Scheduler, log_decision};
-use crate::jobmanager::state::cluster::Cluster;
-use crate::jobmanager::state::process_key::master_key;
-use crate::jobmanager::state::sessions::{MasterSupport, Sessions};
+use super::orders::Orders;
+use crate::actor::Busy;
+use crate::jobmanager::http::Failure;
+use crate::jobmanager::scheduler::log_decision;
+use crate::jobmanager::state::{Cluster, MasterSupport, Sessions, master_key};
 use crate::jobmanager::taskmanagers::{TaskManagerStatus, taskmanager_statuses};
 use crate::registry::{ClusterState, Command, Handover, HandoverChange, JobRecord, NextRun};
 use std::time::Duration;
@@ -19,14 +17,6 @@ const HEARTBEAT_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The longest reason for an abort that the cluster state keeps. A check may have many findings.
 const MAX_REASON_BYTES: usize = 16 << 10;
-
-/// Rejects an invalid id of a handover.
-pub(crate) fn check_id(id: &str) -> Result<(), Failure> {
-    if is_id(id) {
-        return Ok(());
-    }
-    Err(Failure::Invalid(format!("invalid handover id '{id}': expected 32 hexadecimal digits")))
-}
 
 /// Returns the TaskManagers on which a job can run: those of its region that are not leaving.
 pub(crate) fn taskmanagers_of(
@@ -49,8 +39,7 @@ pub(crate) fn taskmanagers_of(
 
 /// Returns the reason why a job can't be handed over to `spec` now.
 pub(crate) async fn find_obstacle(
-    cluster: &Cluster,
-    scheduler: &Mailbox<Scheduler>,
+    Orders { cluster, scheduler }: &Orders,
     id: &str,
     record: &JobRecord,
     spec: &JobSpec,

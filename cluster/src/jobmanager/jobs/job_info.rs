@@ -1,17 +1,12 @@
 //! The program, the settings and the savepoints of a job, and its start after it has ended.
 
-use super::orders::find;
-use super::routes::{JobSummary, check_id};
+use super::orders::{Orders, check_id, find};
+use super::routes::JobSummary;
 use super::secrets::{HIDDEN, hide_in_arguments, hide_in_text, is_secret};
 use super::start::add_job;
-use crate::actor::Mailbox;
-use crate::jobmanager::http::failure::Answer;
-use crate::jobmanager::http::permission::Permission::{self, Change};
-use crate::jobmanager::http::route::{Entry, get, post};
-use crate::jobmanager::scheduler::{GetTimeline, Scheduler, TimelinePoint};
-use crate::jobmanager::state::cluster::Cluster;
-use crate::jobmanager::state::program_store::ProgramStore;
-use crate::jobmanager::state::sessions::Sessions;
+use crate::jobmanager::http::{Answer, Entry, Permission, routes};
+use crate::jobmanager::scheduler::{GetTimeline, TimelinePoint};
+use crate::jobmanager::state::{Cluster, ProgramStore, Sessions};
 use crate::registry::Origin;
 use actix_web::HttpResponse;
 use actix_web::web::{Data, Path, Query, ReqData};
@@ -22,27 +17,14 @@ use tidegate_actors::cluster_client::{JobSpec, SETTINGS_VARIABLE};
 use tidegate_actors::journal::JobRestart;
 use tidegate_actors::runner::random_id;
 
-pub(crate) const ROUTES: &[Entry] = &[
-    get(
-        "/tidegate/v1/jobs/{job}/info",
-        "Returns the program, arguments and configuration of a job, its savepoints and its restarts",
-        |r| r.to(info),
-    )
-    .answers::<JobInfo>(),
-    get(
-        "/tidegate/v1/jobs/{job}/timeline",
-        "Returns the pace of a job's last ten minutes over all runs, with its rescales, upgrades and restarts",
-        |r| r.to(timeline),
-    )
-    .answers::<Vec<TimelinePoint>>(),
-    post(
-        Change,
-        "/tidegate/v1/jobs/{job}/resume",
-        "Submits a job that has ended again, from its newest checkpoint or savepoint; returns the id of the new job",
-        |r| r.to(resume),
-    )
-    .answers::<String>(),
-];
+pub(crate) const ROUTES: &[Entry] = routes! {
+    /// Returns the program, arguments and configuration of a job, its savepoints and its restarts.
+    GET(Read) "/tidegate/v1/jobs/{job}/info" => info, answers::<JobInfo>();
+    /// Returns the pace of a job's last ten minutes over all runs, with its rescales, upgrades and restarts.
+    GET(Read) "/tidegate/v1/jobs/{job}/timeline" => timeline, answers::<Vec<TimelinePoint>>();
+    /// Submits a job that has ended again, from its newest checkpoint or savepoint; returns the id of the new job.
+    POST(Change) "/tidegate/v1/jobs/{job}/resume" => resume, answers::<String>();
+};
 
 /// The program and the settings of a job, and its history. Secrets are hidden.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
@@ -83,13 +65,9 @@ async fn info(job: Path<String>, cluster: Data<Cluster>, sessions: Sessions) -> 
     }))
 }
 
-async fn timeline(
-    job: Path<String>,
-    cluster: Data<Cluster>,
-    scheduler: Data<Mailbox<Scheduler>>,
-) -> Answer {
-    let (id, _) = find(&cluster, &job)?;
-    Ok(HttpResponse::Ok().json(scheduler.ask(GetTimeline(id)).await?))
+async fn timeline(job: Path<String>, orders: Data<Orders>) -> Answer {
+    let (id, _) = find(&orders.cluster, &job)?;
+    Ok(HttpResponse::Ok().json(orders.scheduler.ask(GetTimeline(id)).await?))
 }
 
 /// Returns the configuration of the user who submitted a job.
@@ -117,7 +95,7 @@ async fn resume(
 ) -> Answer {
     let (id, record) = find(&cluster, &job)?;
     let new_id = new.into_inner().id.unwrap_or_else(random_id);
-    check_id(&new_id)?;
+    check_id("job id", &new_id)?;
 
     add_job(&cluster, &programs, *caller, &new_id, record.spec, Origin::Job(&id)).await?;
     Ok(HttpResponse::Ok().json(new_id))

@@ -1,14 +1,10 @@
 //! The logs of jobs, TaskManagers and JobManagers: from running processes, and otherwise what the JobManagers have stored.
 
-use super::orders::find;
+use super::orders::{MIN_ID_CHARS, find};
 use crate::actor::Mailbox;
-use crate::jobmanager::http::failure::{Answer, Failure};
-use crate::jobmanager::http::permission::Permission::{self, Internal};
-use crate::jobmanager::http::route::{Entry, get, get_as, post};
+use crate::jobmanager::http::{Answer, Entry, Failure, routes};
 use crate::jobmanager::scheduler::{FetchLog, Scheduler};
-use crate::jobmanager::state::cluster::Cluster;
-use crate::jobmanager::state::log_store::LogStore;
-use crate::jobmanager::state::sessions::Sessions;
+use crate::jobmanager::state::{Cluster, LogStore, Sessions};
 use crate::log_retention::CHECK_INTERVAL;
 use crate::log_sender::{self, LogPiece, LogSender, LogSource, SEND_INTERVAL};
 use crate::registry::JobRecord;
@@ -31,31 +27,16 @@ const LOG_TIMEOUT: Duration = Duration::from_secs(3);
 /// The longest wait for the logs that another JobManager has stored.
 const STORED_TIMEOUT: Duration = Duration::from_secs(2);
 
-pub(crate) const ROUTES: &[Entry] = &[
-    get(
-        "/tidegate/v1/jobs/{job}/logs",
-        "Returns the ends of the logs of all processes of a job, also after its end",
-        |r| r.to(logs_of_job),
-    )
-    .answers_with("text/plain"),
-    get(
-        "/tidegate/v1/logs/{name}",
-        "Returns the end of the log of a JobManager, by its number, or of a TaskManager, by its id",
-        |r| r.to(log_of_process),
-    )
-    .answers_with("text/plain"),
-    post(Internal, log_sender::PATH, "Stores new lines of logs", |r| r.to(store))
-        .takes::<Vec<LogPiece>>()
-        .local(),
-    get_as(
-        Permission::JobManager,
-        "/tidegate/v1/internal/logs/{name:.*}",
-        "Returns the logs with this name that this JobManager has stored",
-        |r| r.to(stored),
-    )
-    .answers::<Vec<(String, String)>>()
-    .local(),
-];
+pub(crate) const ROUTES: &[Entry] = routes! {
+    /// Returns the ends of the logs of all processes of a job, also after its end.
+    GET(Read) "/tidegate/v1/jobs/{job}/logs" => logs_of_job, answers_with("text/plain");
+    /// Returns the end of the log of a JobManager, by its number, or of a TaskManager, by its id.
+    GET(Read) "/tidegate/v1/logs/{name}" => log_of_process, answers_with("text/plain");
+    /// Stores new lines of logs.
+    POST(Internal) log_sender::PATH => store, takes::<Vec<LogPiece>>(), local();
+    /// Returns the logs with this name that this JobManager has stored.
+    GET(JobManager) "/tidegate/v1/internal/logs/{name:.*}" => stored, answers::<Vec<(String, String)>>(), local();
+};
 
 /// The way to the logs of all processes.
 pub(crate) struct Logs {
@@ -86,8 +67,7 @@ async fn stored_logs(Logs { cluster, store, .. }: &Logs, name: &str) -> Vec<(Str
         return own;
     }
 
-    let others = cluster.urls().into_iter().filter(|url| *url != cluster.settings.url);
-    let urls = others.map(|url| format!("{url}/tidegate/v1/internal/logs/{name}"));
+    let urls = cluster.other_urls().map(|url| format!("{url}/tidegate/v1/internal/logs/{name}"));
     let requests = urls.map(|url| cluster.fetch::<Vec<_>>(url, STORED_TIMEOUT));
     join_all(requests).await.into_iter().flatten().max_by_key(Vec::len).unwrap_or_default()
 }
@@ -106,7 +86,7 @@ pub(crate) async fn process_log(logs: &Logs, key: &str) -> String {
     }
 }
 
-fn text_response(text: String) -> HttpResponse {
+pub(crate) fn text_response(text: String) -> HttpResponse {
     HttpResponse::Ok().content_type("text/plain; charset=utf-8").body(text)
 }
 
@@ -163,9 +143,6 @@ async fn log_of_process(name: Path<String>, logs: Data<Logs>, sessions: Sessions
         ))),
     }
 }
-
-/// The fewest characters of a shortened TaskManager id.
-const MIN_ID_CHARS: usize = 4;
 
 /// Returns the name under which the log of a JobManager is stored.
 fn jobmanager_log(member: u64) -> String {

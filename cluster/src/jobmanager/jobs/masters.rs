@@ -3,9 +3,9 @@
 use super::logs::Logs;
 use super::orders::find;
 use super::plans::plan_of;
-use crate::jobmanager::http::failure::Failure;
+use crate::jobmanager::http::Failure;
 use crate::jobmanager::relay::{MasterAddress, Masters};
-use crate::jobmanager::state::report_cache::CachedReport;
+use crate::jobmanager::state::CachedReport;
 use crate::registry::JobRecord;
 use std::collections::BTreeMap;
 use std::sync::Arc;

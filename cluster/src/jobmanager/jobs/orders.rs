@@ -1,25 +1,39 @@
 //! Finds jobs, and gives them orders.
 
 use crate::actor::Mailbox;
-use crate::jobmanager::http::failure::Failure;
+use crate::jobmanager::http::Failure;
 use crate::jobmanager::scheduler::{Scheduler, has_live_master};
-use crate::jobmanager::state::cluster::Cluster;
-use crate::registry::ClusterState;
-use crate::registry::{Command, JobRecord};
+use crate::jobmanager::state::Cluster;
+use crate::registry::{ClusterState, Command, JobRecord};
+use std::sync::Arc;
 use tidegate_actors::checkpoint_storage::Location;
 use tidegate_actors::cluster_client::{JobOrder, OrderAction};
 use tidegate_actors::runner::random_id;
 use tidegate_engine::clock::Clock;
 
-/// The fewest characters of a shortened job id.
-const MIN_ID_CHARS: usize = 4;
+/// The fewest characters of a shortened id, of a job or a TaskManager.
+pub(super) const MIN_ID_CHARS: usize = 4;
 
 /// The longest id of an order.
 const MAX_ORDER_ID_BYTES: usize = 64;
 
+/// The way to give orders to jobs. The scheduler knows whether a job has a master that can carry them out.
+pub(crate) struct Orders {
+    pub cluster: Arc<Cluster>,
+    pub scheduler: Mailbox<Scheduler>,
+}
+
 /// Returns `true` for 32 hexadecimal digits.
 pub(crate) fn is_id(text: &str) -> bool {
     text.len() == 32 && text.bytes().all(|byte| byte.is_ascii_hexdigit())
+}
+
+/// Rejects an invalid id of a new job or handover. That of a job is used in file names.
+pub(crate) fn check_id(name: &str, id: &str) -> Result<(), Failure> {
+    if is_id(id) {
+        return Ok(());
+    }
+    Err(Failure::Invalid(format!("invalid {name} '{id}': expected 32 hexadecimal digits")))
 }
 
 /// Returns a job by its id, or by the first characters of it or its name if no other job has them.
@@ -80,8 +94,7 @@ fn find_by_name(state: &ClusterState, name: &str) -> Option<Result<(String, JobR
 ///
 /// Only a master can carry out orders, except for `Cancel`: the scheduler cancels jobs that wait without one.
 pub(crate) async fn give_order(
-    cluster: &Cluster,
-    scheduler: &Mailbox<Scheduler>,
+    Orders { cluster, scheduler }: &Orders,
     job: &str,
     id: Option<String>,
     mut action: OrderAction,

@@ -1,7 +1,7 @@
 //! Gets the plan of a program. JobManagers run no user code, so a TaskManager runs the program for it.
 
 use super::logs::{Logs, process_log};
-use crate::jobmanager::http::failure::Failure;
+use crate::jobmanager::http::Failure;
 use crate::jobmanager::scheduler::{RunErrand, environment};
 use std::time::Duration;
 use tidegate_actors::cluster_client::{JobSpec, ProcessOrder};

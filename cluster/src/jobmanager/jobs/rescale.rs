@@ -3,14 +3,11 @@
 use super::handovers::{self, find_obstacle, taskmanagers_of};
 use super::logs::Logs;
 use super::masters::plan_vertices;
-use super::orders::{find, give_order};
-use crate::actor::Mailbox;
-use crate::jobmanager::http::failure::{Answer, Failure};
-use crate::jobmanager::http::permission::Permission::Change;
-use crate::jobmanager::http::route::{Entry, post};
+use super::orders::{Orders, check_id, find, give_order};
+use crate::jobmanager::http::{Answer, Entry, Failure, routes};
 use crate::jobmanager::relay::Masters;
-use crate::jobmanager::scheduler::{Scheduler, has_live_master};
-use crate::jobmanager::state::cluster::Cluster;
+use crate::jobmanager::scheduler::has_live_master;
+use crate::jobmanager::state::Cluster;
 use crate::registry::{Command, HandoverChange, JobRecord, Refused, WorkerSite};
 use actix_web::HttpResponse;
 use actix_web::web::{Data, Json, Path, Query};
@@ -24,18 +21,16 @@ use tidegate_actors::journal::JobStatus;
 use tidegate_actors::runner::random_id;
 use tidegate_engine::graph::PlanVertex;
 
-pub(crate) const ROUTES: &[Entry] = &[post(
-    Change,
-    "/tidegate/v1/jobs/{job}/parallelism",
-    "Changes the parallelism of a job. The option in-place=true restarts it; with handover=ID, the answer doesn't wait for the handover",
-    |r| r.to(set_parallelism),
-)
-.takes::<u32>()];
+pub(crate) const ROUTES: &[Entry] = routes! {
+    /// Changes the parallelism of a job. The option in-place=true restarts it; with handover=ID, the answer doesn't wait for the
+    /// handover.
+    POST(Change) "/tidegate/v1/jobs/{job}/parallelism" => set_parallelism, takes::<u32>();
+};
 
 /// All that it takes to rescale a job: its plan comes from its master, or from the log of a process that prints it.
 pub(crate) struct Rescaler {
     pub cluster: Arc<Cluster>,
-    pub scheduler: Mailbox<Scheduler>,
+    pub orders: Orders,
     pub masters: Arc<Masters>,
     pub logs: Arc<Logs>,
 }
@@ -57,7 +52,7 @@ async fn set_parallelism(
     rescaler: Data<Rescaler>,
 ) -> Answer {
     if let Some(handover) = &options.handover {
-        handovers::check_id(handover)?;
+        check_id("handover id", handover)?;
     }
     let (id, record) = find(&rescaler.cluster, &job)?;
     // A repeated request finds the handover that it has started.
@@ -188,10 +183,10 @@ async fn hand_over(
     spec: &JobSpec,
     id: Option<String>,
 ) -> Result<HandoverOutcome, Failure> {
-    let Rescaler { cluster, scheduler, .. } = rescaler;
+    let Rescaler { cluster, orders, .. } = rescaler;
     // A rescale keeps the program, so it needs no trial.
     let options = HandoverOptions { trial: Some(false), ..HandoverOptions::default() };
-    if let Some(obstacle) = find_obstacle(cluster, scheduler, job, record, spec, options).await? {
+    if let Some(obstacle) = find_obstacle(orders, job, record, spec, options).await? {
         return Ok(HandoverOutcome::NotPossible(obstacle));
     }
 
@@ -215,11 +210,11 @@ async fn hand_over(
 
 /// Restarts a job with the parallelism of `spec`.
 async fn restart_with(rescaler: &Rescaler, id: &str, spec: JobSpec) -> Result<(), Failure> {
-    let Rescaler { cluster, scheduler, .. } = rescaler;
+    let Rescaler { cluster, orders, .. } = rescaler;
     let (id, record) = find(cluster, id)?;
     let slots = spec.slots;
 
-    let sessions = scheduler.sessions().await?;
+    let sessions = orders.scheduler.sessions().await?;
     let taskmanagers = taskmanagers_of(cluster, &sessions, &record);
     let free: u32 = taskmanagers.iter().map(|taskmanager| taskmanager.free).sum();
     // The job returns its current slots before it resumes.
@@ -245,14 +240,7 @@ async fn restart_with(rescaler: &Rescaler, id: &str, spec: JobSpec) -> Result<()
     }
 
     tracing::debug!(job = id, run = record.run, slots, "rescaling a job");
-    let command = Command::Rescale {
-        job: id,
-        run: record.run,
-        parallelism: spec.parallelism,
-        slots,
-        subtasks: spec.subtasks,
-    };
-    cluster.change(command).await
+    cluster.change(Command::rescale(&id, record.run, &spec)).await
 }
 
 /// Starts another run of a job from a fresh checkpoint. The scheduler places it anew.
@@ -260,20 +248,13 @@ pub(crate) async fn restart_elsewhere(rescaler: &Rescaler, id: &str) -> Result<(
     let cluster = &rescaler.cluster;
     take_checkpoint(rescaler, id).await?;
     let (id, record) = find(cluster, id)?;
-    let command = Command::Rescale {
-        job: id,
-        run: record.run,
-        parallelism: record.spec.parallelism,
-        slots: record.spec.slots,
-        subtasks: record.spec.subtasks,
-    };
-    cluster.change(command).await
+    cluster.change(Command::rescale(&id, record.run, &record.spec)).await
 }
 
 /// Takes a checkpoint, so that no work is repeated after the restart.
 async fn take_checkpoint(rescaler: &Rescaler, id: &str) -> Result<(), Failure> {
-    let Rescaler { cluster, scheduler, .. } = rescaler;
-    let order = give_order(cluster, scheduler, id, None, OrderAction::Checkpoint).await?;
+    let Rescaler { cluster, orders, .. } = rescaler;
+    let order = give_order(orders, id, None, OrderAction::Checkpoint).await?;
     let taken = wait_for(cluster, id, |record| {
         let asked = record.orders.iter().find(|known| known.order.id == order);
         let ended = record.end.as_ref().map(|_| Err("the job has ended".to_owned()));

@@ -1,19 +1,14 @@
 //! The routes of jobs. Requests for details are forwarded to the job's master.
 
 use super::masters::start_response;
-use super::orders::{find, give_order, is_id};
+use super::orders::{Orders, check_id, find, give_order};
 use super::start::add_job;
 use crate::actor::Mailbox;
 use crate::jobmanager::forward::relay;
-use crate::jobmanager::http::failure::{Answer, Failure};
-use crate::jobmanager::http::permission::Permission::{self, Change, Start};
-use crate::jobmanager::http::route::{Entry, get, post};
+use crate::jobmanager::http::{Answer, Entry, Failure, Permission, routes};
 use crate::jobmanager::relay::{MasterAddress, Masters};
 use crate::jobmanager::scheduler::Scheduler;
-use crate::jobmanager::state::cluster::Cluster;
-use crate::jobmanager::state::process_key::master_key;
-use crate::jobmanager::state::program_store::ProgramStore;
-use crate::jobmanager::state::sessions::Sessions;
+use crate::jobmanager::state::{Cluster, ProgramStore, Sessions, master_key};
 use crate::registry::{JobRecord, Origin};
 use actix_web::http::header;
 use actix_web::web::{Bytes, Data, Json, Path, Query, ReqData};
@@ -45,127 +40,50 @@ const RESPONSE_TIMEOUT: Duration = Duration::from_secs(10);
 /// The longest wait for a flame graph: up to 30 s of samples, and as long for the names of functions.
 const FLAME_GRAPH_TIMEOUT: Duration = Duration::from_secs(65);
 
-pub(crate) const ROUTES: &[Entry] = &[
-    get("/tidegate/v1/jobs", "Lists the jobs", |r| r.to(jobs)).answers::<Vec<JobSummary>>(),
-    get(
-        "/tidegate/v1/live",
-        "Sends the list of jobs whenever it changes, as server-sent events",
-        |r| r.to(live),
-    )
-    .answers_with("text/event-stream"),
-    post(
-        Start,
-        "/tidegate/v1/jobs/{job}/submit",
-        "Starts a stored program as a job with this id, and with by-name=true from the state of the latest job with its name, unless without-state=true; a repeated request has no second effect",
-        |r| r.to(submit),
-    )
-    .idempotent()
-    .takes::<JobSpec>(),
-    get(
-        "/tidegate/v1/jobs/{job}/end",
-        "Returns the end of a job; null while it runs",
-        |r| r.to(end),
-    )
-    .answers::<Option<JobEnd>>(),
-    get(
-        "/tidegate/v1/jobs/{job}/summary",
-        "Returns the entry of a job in the list",
-        |r| r.to(summary),
-    )
-    .answers::<JobSummary>(),
-    post(
-        Change,
-        "/tidegate/v1/jobs/{job}/orders",
-        "Orders a job to take a checkpoint or savepoint, to stop or to cancel; a repeated request with the same id has no second effect",
-        |r| r.to(order),
-    )
-    .takes::<OrderAction>()
-    .answers::<String>(),
-    get(
-        "/tidegate/v1/jobs/{job}/orders/{order}",
-        "Returns the answer to an order; null until it has one",
-        |r| r.to(answer),
-    )
-    .answers::<Option<Result<String, String>>>(),
-    get(
-        "/tidegate/v1/jobs/{job}",
-        "Describes the graph and the settings of a job",
-        |r| r.to(forward_to_master),
-    )
-    .answers::<JobDescription>(),
-    get(
-        "/tidegate/v1/jobs/{job}/live",
-        "Sends the metrics of each second, as server-sent events",
-        |r| r.to(forward_to_master),
-    )
-    .answers_with("text/event-stream"),
-    get(
-        "/tidegate/v1/jobs/{job}/figures",
-        "Returns the latest metrics, and the bottleneck of the job",
-        |r| r.to(forward_to_master),
-    )
-    .answers::<JobFigures>(),
-    get(
-        "/tidegate/v1/jobs/{job}/history",
-        "Returns the metrics of the last ten minutes",
-        |r| r.to(forward_to_master),
-    )
-    .answers::<Vec<JobFigures>>(),
-    get(
-        "/tidegate/v1/jobs/{job}/subtasks",
-        "Returns subtasks, chosen by vertex, filter, sort and limit",
-        |r| r.to(forward_to_master),
-    )
-    .answers::<ChosenSubtasks<'static>>(),
-    get(
-        "/tidegate/v1/jobs/{job}/subtasks/{subtask}/flame-graph",
-        "Returns the functions in which the thread of some subtasks spends the next seconds",
-        |r| r.to(forward_to_master),
-    )
-    .answers::<FlameGraph>(),
-    get(
-        "/tidegate/v1/jobs/{job}/events",
-        "Returns the events after the number in the option after",
-        |r| r.to(forward_to_master),
-    )
-    .answers::<Vec<JobEvent>>(),
-    get(
-        "/tidegate/v1/jobs/{job}/checkpoints",
-        "Returns the latest checkpoints with the times of each subtask",
-        |r| r.to(forward_to_master),
-    )
-    .answers::<CheckpointHistory>(),
-    get(
-        "/tidegate/v1/jobs/{job}/report",
-        "Returns all of this at once",
-        |r| r.to(forward_to_master),
-    )
-    .answers::<JobReport>(),
-    get(
-        "/tidegate/v1/jobs/{job}/observe",
-        "Returns the raw counters of all subtasks",
-        |r| r.to(forward_to_master),
-    )
-    .answers::<Observation>(),
-    get(
-        "/tidegate/v1/jobs/{job}/edges/{edge}/records",
-        "Returns records that pass an edge, if the job allows it",
-        |r| r.to(forward_to_master),
-    )
-    .answers::<RecordSample>(),
-    get(
-        "/tidegate/v1/jobs/{job}/state",
-        "Lists the states with their types, if the job allows it",
-        |r| r.to(forward_state_query),
-    )
-    .answers::<Vec<StateDescription>>(),
-    get(
-        "/tidegate/v1/jobs/{job}/state/{uid}/{name}",
-        "Returns the entries of a `key` in a state, or any `limit` entries, if the job allows it",
-        |r| r.to(forward_state_query),
-    )
-    .answers::<StateEntries>(),
-];
+pub(crate) const ROUTES: &[Entry] = routes! {
+    /// Lists the jobs.
+    GET(Read) "/tidegate/v1/jobs" => jobs, answers::<Vec<JobSummary>>();
+    /// Sends the list of jobs whenever it changes, as server-sent events.
+    GET(Read) "/tidegate/v1/live" => live, answers_with("text/event-stream");
+    /// Starts a stored program as a job with this id, and with by-name=true from the state of the latest job with its name,
+    /// unless without-state=true; a repeated request has no second effect.
+    POST(Start) "/tidegate/v1/jobs/{job}/submit" => submit, idempotent(), takes::<JobSpec>();
+    /// Returns the end of a job; null while it runs.
+    GET(Read) "/tidegate/v1/jobs/{job}/end" => end, answers::<Option<JobEnd>>();
+    /// Returns the entry of a job in the list.
+    GET(Read) "/tidegate/v1/jobs/{job}/summary" => summary, answers::<JobSummary>();
+    /// Orders a job to take a checkpoint or savepoint, to stop or to cancel; a repeated request with the same id has no second
+    /// effect.
+    POST(Change) "/tidegate/v1/jobs/{job}/orders" => order, takes::<OrderAction>(), answers::<String>();
+    /// Returns the answer to an order; null until it has one.
+    GET(Read) "/tidegate/v1/jobs/{job}/orders/{order}" => answer, answers::<Option<Result<String, String>>>();
+    /// Describes the graph and the settings of a job.
+    GET(Read) "/tidegate/v1/jobs/{job}" => forward_to_master, answers::<JobDescription>();
+    /// Sends the metrics of each second, as server-sent events.
+    GET(Read) "/tidegate/v1/jobs/{job}/live" => forward_to_master, answers_with("text/event-stream");
+    /// Returns the latest metrics, and the bottleneck of the job.
+    GET(Read) "/tidegate/v1/jobs/{job}/figures" => forward_to_master, answers::<JobFigures>();
+    /// Returns the metrics of the last ten minutes.
+    GET(Read) "/tidegate/v1/jobs/{job}/history" => forward_to_master, answers::<Vec<JobFigures>>();
+    /// Returns subtasks, chosen by vertex, filter, sort and limit.
+    GET(Read) "/tidegate/v1/jobs/{job}/subtasks" => forward_to_master, answers::<ChosenSubtasks<'static>>();
+    /// Returns the functions in which the thread of some subtasks spends the next seconds.
+    GET(Read) "/tidegate/v1/jobs/{job}/subtasks/{subtask}/flame-graph" => forward_to_master, answers::<FlameGraph>();
+    /// Returns the events after the number in the option after.
+    GET(Read) "/tidegate/v1/jobs/{job}/events" => forward_to_master, answers::<Vec<JobEvent>>();
+    /// Returns the latest checkpoints with the times of each subtask.
+    GET(Read) "/tidegate/v1/jobs/{job}/checkpoints" => forward_to_master, answers::<CheckpointHistory>();
+    /// Returns all of this at once.
+    GET(Read) "/tidegate/v1/jobs/{job}/report" => forward_to_master, answers::<JobReport>();
+    /// Returns the raw counters of all subtasks.
+    GET(Read) "/tidegate/v1/jobs/{job}/observe" => forward_to_master, answers::<Observation>();
+    /// Returns records that pass an edge, if the job allows it.
+    GET(Read) "/tidegate/v1/jobs/{job}/edges/{edge}/records" => forward_to_master, answers::<RecordSample>();
+    /// Lists the states with their types, if the job allows it.
+    GET(Read) "/tidegate/v1/jobs/{job}/state" => forward_state_query, answers::<Vec<StateDescription>>();
+    /// Returns the entries of a `key` in a state, or any `limit` entries, if the job allows it.
+    GET(Read) "/tidegate/v1/jobs/{job}/state/{uid}/{name}" => forward_state_query, answers::<StateEntries>();
+};
 
 /// A job in the list of jobs.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
@@ -244,7 +162,7 @@ async fn jobs(cluster: Data<Cluster>, sessions: Sessions) -> HttpResponse {
 }
 
 /// Sends the list of jobs immediately, and again after each change.
-async fn live(cluster: Data<Cluster>, scheduler: Data<Mailbox<Scheduler>>) -> HttpResponse {
+async fn live(cluster: Data<Cluster>, scheduler: Mailbox<Scheduler>) -> HttpResponse {
     let events =
         stream::unfold((cluster, scheduler, None), |(cluster, scheduler, sent)| async move {
             let mut quiet = Duration::ZERO;
@@ -273,15 +191,6 @@ async fn live(cluster: Data<Cluster>, scheduler: Data<Mailbox<Scheduler>>) -> Ht
         .streaming(events)
 }
 
-/// Rejects an invalid id of a new job, because it is used in file names.
-pub(crate) fn check_id(job: &str) -> Result<(), Failure> {
-    if is_id(job) {
-        return Ok(());
-    }
-    let reason = format!("invalid job id '{job}': expected 32 hexadecimal digits");
-    Err(Failure::Invalid(reason))
-}
-
 /// Rejects variables that load code. Users who may start stored programs must not be able to run other code.
 pub(crate) fn check_environment(spec: &JobSpec) -> Result<(), Failure> {
     let loads_code = |name: &str| name.starts_with("LD_") || name == "GCONV_PATH";
@@ -308,7 +217,7 @@ async fn submit(
     cluster: Data<Cluster>,
     programs: Data<ProgramStore>,
 ) -> Answer {
-    check_id(&job)?;
+    check_id("job id", &job)?;
     check_environment(&spec)?;
 
     let origin = match (options.by_name, options.without_state) {
@@ -344,11 +253,9 @@ async fn order(
     job: Path<String>,
     order: Query<OrderId>,
     action: Json<OrderAction>,
-    cluster: Data<Cluster>,
-    scheduler: Data<Mailbox<Scheduler>>,
+    orders: Data<Orders>,
 ) -> Answer {
-    let id = order.into_inner().id;
-    let id = give_order(&cluster, &scheduler, &job, id, action.into_inner()).await?;
+    let id = give_order(&orders, &job, order.into_inner().id, action.into_inner()).await?;
     Ok(HttpResponse::Ok().json(id))
 }
 

@@ -1,10 +1,8 @@
 //! Decides who may start SQL. A script is code: it reads and writes the files of its TaskManagers, and so their tokens.
 
-use crate::jobmanager::http::failure::Failure;
-use crate::jobmanager::http::permission::Permission;
+use crate::jobmanager::http::{Failure, Permission};
 use crate::jobmanager::programs::routes::fetch_if_missing;
-use crate::jobmanager::state::cluster::Cluster;
-use crate::jobmanager::state::program_store::ProgramStore;
+use crate::jobmanager::state::{Cluster, ProgramStore};
 use crate::registry::JobRecord;
 use crate::registry::arguments::{restore_locations, without_restore};
 use tidegate_actors::cluster_client::{JOB_REGION_VARIABLE, JobSpec};

@@ -1,11 +1,9 @@
 //! Adds a job to the cluster state, with the state of the job that it continues.
 
 use super::scripts::check_script;
-use crate::jobmanager::http::failure::Failure;
-use crate::jobmanager::http::permission::Permission;
+use crate::jobmanager::http::{Failure, Permission};
 use crate::jobmanager::regions::check_region;
-use crate::jobmanager::state::cluster::Cluster;
-use crate::jobmanager::state::program_store::ProgramStore;
+use crate::jobmanager::state::{Cluster, ProgramStore};
 use crate::registry::arguments::{restore_location, without_restore};
 use crate::registry::{ClusterState, Command, Origin, Refused};
 use tidegate_actors::cluster_client::{JOB_REGION_VARIABLE, JobSpec};

@@ -1,17 +1,12 @@
 //! The routes that hand a job over to another program, and show the progress of a handover.
 
-use super::handovers::{check_id, find_obstacle, prepare};
-use super::orders::find;
+use super::handovers::{find_obstacle, prepare};
+use super::orders::{Orders, check_id, find};
 use super::routes::check_environment;
 use super::scripts::check_script;
 use super::start::is_same_submission;
-use crate::actor::Mailbox;
-use crate::jobmanager::http::failure::{Answer, Failure};
-use crate::jobmanager::http::permission::Permission::{self, Start};
-use crate::jobmanager::http::route::{Entry, get, post};
-use crate::jobmanager::scheduler::Scheduler;
-use crate::jobmanager::state::cluster::Cluster;
-use crate::jobmanager::state::program_store::ProgramStore;
+use crate::jobmanager::http::{Answer, Entry, Failure, Permission, routes};
+use crate::jobmanager::state::{Cluster, ProgramStore};
 use crate::registry::arguments::allowing_non_restored_state;
 use actix_web::HttpResponse;
 use actix_web::web::{Data, Json, Path, Query, ReqData};
@@ -20,18 +15,12 @@ use tidegate_actors::cluster_client::{HandoverStatus, UpgradeRequest};
 
 const PATH: &str = "/tidegate/v1/jobs/{job}/handovers/{handover}";
 
-pub(crate) const ROUTES: &[Entry] = &[
-    post(
-        Start,
-        PATH,
-        "Hands a job over to a stored program; a repeated request with the same id has no second effect",
-        |r| r.to(upgrade),
-    )
-    .idempotent()
-    .takes::<UpgradeRequest>(),
-    get(PATH, "Returns the step or the result of a rescale or upgrade; null if it is unknown", |r| r.to(status))
-        .answers::<Option<HandoverStatus>>(),
-];
+pub(crate) const ROUTES: &[Entry] = routes! {
+    /// Hands a job over to a stored program; a repeated request with the same id has no second effect.
+    POST(Start) PATH => upgrade, idempotent(), takes::<UpgradeRequest>();
+    /// Returns the step or the result of a rescale or upgrade; null if it is unknown.
+    GET(Read) PATH => status, answers::<Option<HandoverStatus>>();
+};
 
 async fn status(path: Path<(String, String)>, cluster: Data<Cluster>) -> Answer {
     let (_, record) = find(&cluster, &path.0)?;
@@ -50,12 +39,12 @@ async fn upgrade(
     request: Json<UpgradeRequest>,
     caller: ReqData<Permission>,
     cluster: Data<Cluster>,
-    scheduler: Data<Mailbox<Scheduler>>,
+    orders: Data<Orders>,
     programs: Data<ProgramStore>,
 ) -> Answer {
     let (job, handover) = path.into_inner();
     let UpgradeRequest { spec, options } = request.into_inner();
-    check_id(&handover)?;
+    check_id("handover id", &handover)?;
     let (id, record) = find(&cluster, &job)?;
     // A repeated request finds the handover that it has started.
     if record.handovers.status(&handover).is_some() {
@@ -82,10 +71,7 @@ async fn upgrade(
         spec = record.spec.clone();
     }
     let changes = spec != record.spec || options.check;
-    if changes
-        && let Some(reason) =
-            find_obstacle(&cluster, &scheduler, &id, &record, &spec, options).await?
-    {
+    if changes && let Some(reason) = find_obstacle(&orders, &id, &record, &spec, options).await? {
         return Err(refuse(&reason));
     }
 

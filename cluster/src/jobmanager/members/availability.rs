@@ -6,7 +6,7 @@
 use super::member_status::{MemberStatus, leader_rank, statuses};
 use crate::actor::{Mailbox, Round, Rounds, start_rounds};
 use crate::jobmanager::region_monitor::{Note, RegionMonitor};
-use crate::jobmanager::state::cluster::Cluster;
+use crate::jobmanager::state::Cluster;
 use crate::regions::RegionSettings;
 use actix::{ActorFutureExt, WrapFuture};
 use std::collections::HashMap;

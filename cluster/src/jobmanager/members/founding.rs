@@ -9,6 +9,8 @@ use crate::jobmanager::settings::{JobManagerError, JobManagerSettings};
 use crate::raft::Birth;
 use crate::registry::{ClusterState, Member};
 use actix_web::http::Uri;
+use reqwest::{Client, RequestBuilder};
+use serde::de::DeserializeOwned;
 use std::collections::BTreeMap;
 use std::net::{IpAddr, TcpListener};
 use std::time::{Duration, Instant};
@@ -26,7 +28,7 @@ const NOTICE_DELAY: Duration = Duration::from_secs(5);
 pub(crate) async fn birth(
     settings: &JobManagerSettings,
     listener: &TcpListener,
-    client: &reqwest::Client,
+    client: &Client,
 ) -> Result<(Birth, BTreeMap<u64, Member>), JobManagerError> {
     check_url(settings)?;
 
@@ -66,7 +68,7 @@ fn check_url(settings: &JobManagerSettings) -> Result<(), JobManagerError> {
 
 async fn decide(
     settings: &JobManagerSettings,
-    client: &reqwest::Client,
+    client: &Client,
 ) -> Result<(Birth, BTreeMap<u64, Member>), JobManagerError> {
     let me = Member { url: settings.url.clone(), region: settings.region.clone() };
     let others: Vec<&String> =
@@ -81,11 +83,12 @@ async fn decide(
         let mut silent = Vec::new();
         let mut has_cluster = false;
         for other in &others {
-            match request_founding(other, settings, client).await {
+            let request = client.get(format!("{other}{FOUNDING_PATH}")).timeout(REQUEST_TIMEOUT);
+            match ask(request, &settings.token).await {
                 Some(Founding::New) => {}
                 Some(Founding::Member) => {
                     has_cluster = true;
-                    if let Some(admission) = join(other, &me, settings, client).await {
+                    if let Some(admission) = join(other, &me, &settings.token, client).await {
                         let id = admission.id;
                         tracing::info!("joining the cluster of {other} as JobManager {id}");
                         let first = ClusterState::default();
@@ -123,40 +126,20 @@ async fn decide(
     }
 }
 
-/// Requests whether another JobManager has a cluster state. Returns `None` if it does not answer.
-async fn request_founding(
-    other: &str,
-    settings: &JobManagerSettings,
-    client: &reqwest::Client,
-) -> Option<Founding> {
-    let answer = client
-        .get(format!("{other}{FOUNDING_PATH}"))
-        .timeout(REQUEST_TIMEOUT)
-        .bearer_auth(&settings.token)
-        .send()
-        .await
-        .ok()?;
-    let text = answer.error_for_status().ok()?.text().await.ok()?;
-    serde_json::from_str(&text).ok()
+/// Sends a request to another JobManager. Returns `None` if it does not answer, or refuses.
+async fn ask<T: DeserializeOwned>(request: RequestBuilder, token: &str) -> Option<T> {
+    let answer = request.bearer_auth(token).send().await.ok()?;
+    let body = answer.error_for_status().ok()?.bytes().await.ok()?;
+    serde_json::from_slice(&body).ok()
 }
 
-async fn join(
-    other: &str,
-    me: &Member,
-    settings: &JobManagerSettings,
-    client: &reqwest::Client,
-) -> Option<Admission> {
-    let answer = client
+async fn join(other: &str, me: &Member, token: &str, client: &Client) -> Option<Admission> {
+    let request = client
         .post(format!("{other}{JOIN_PATH}"))
-        .bearer_auth(&settings.token)
         .timeout(5 * REQUEST_TIMEOUT)
         .header("content-type", "application/json")
-        .body(serde_json::to_vec(me).ok()?)
-        .send()
-        .await
-        .ok()?;
-    let text = answer.error_for_status().ok()?.text().await.ok()?;
-    serde_json::from_str(&text).ok()
+        .body(serde_json::to_vec(me).ok()?);
+    ask(request, token).await
 }
 
 #[cfg(test)]

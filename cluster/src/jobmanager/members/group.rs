@@ -1,41 +1,21 @@
 //! The Raft group with the insides of each member. Any JobManager answers, because an operator needs this most when none leads.
 
-use super::member_status::{MemberStatus, OWN_PATH, REQUEST_TIMEOUT, own_status};
+use super::member_status::{Insides, MemberStatus, OWN_PATH, insides_of, own_status};
 use crate::actor::{ActorFigures, Meters};
-use crate::jobmanager::http::route::{Entry, get};
-use crate::jobmanager::state::cluster::Cluster;
+use crate::jobmanager::http::{Entry, routes};
+use crate::jobmanager::state::Cluster;
 use actix_web::HttpResponse;
 use actix_web::web::Data;
 use futures_util::future::join_all;
 use schemars::JsonSchema;
-use serde::{Deserialize, Serialize};
-use std::collections::BTreeMap;
+use serde::Serialize;
 
-pub(crate) const ROUTES: &[Entry] = &[
-    get(OWN_PATH, "Describes the JobManager that answers, with its actors", |r| r.to(own))
-        .answers::<Insides>()
-        .local(),
-    get(
-        "/tidegate/v1/group",
-        "Lists the JobManagers with their roles, lags and actors, also while none leads",
-        |r| r.to(group),
-    )
-    .answers::<Vec<GroupMember>>()
-    .local(),
-];
-
-/// The description that a JobManager gives of itself.
-#[derive(Default, Serialize, Deserialize, JsonSchema)]
-struct Insides {
-    #[serde(flatten)]
-    status: MemberStatus,
-    /// Its actors.
-    #[serde(default)]
-    actors: Vec<ActorFigures>,
-    /// On the leader, the changes that each JobManager has not confirmed yet, by its number.
-    #[serde(default)]
-    lags: BTreeMap<u64, u64>,
-}
+pub(crate) const ROUTES: &[Entry] = routes! {
+    /// Describes the JobManager that answers, with its actors.
+    GET(Read) OWN_PATH => own, answers::<Insides>(), local();
+    /// Lists the JobManagers with their roles, lags and actors, also while none leads.
+    GET(Read) "/tidegate/v1/group" => group, answers::<Vec<GroupMember>>(), local();
+};
 
 /// A JobManager as a member of the Raft group.
 #[derive(Serialize, JsonSchema)]
@@ -75,25 +55,13 @@ fn own_insides(cluster: &Cluster, meters: &Meters) -> Insides {
     Insides { status: own_status(cluster), actors: meters.figures(), lags: cluster.replica.lags() }
 }
 
-/// Asks a member for its description. Without an answer, the result has only the reason.
-async fn insides_of(cluster: &Cluster, meters: &Meters, id: u64) -> Insides {
-    if id == cluster.replica.id() {
-        return own_insides(cluster, meters);
-    }
-
-    let url = format!("{}{OWN_PATH}", cluster.url(id).unwrap_or_default());
-    let reason = match cluster.fetch::<Insides>(url, REQUEST_TIMEOUT).await {
-        Ok(insides) if insides.status.id == id => return insides,
-        Ok(other) => format!("JobManager {} answers at its address", other.status.id),
-        Err(reason) => reason,
-    };
-    let status = MemberStatus { obstacle: Some(reason), ..MemberStatus::default() };
-    Insides { status, ..Insides::default() }
-}
-
 async fn group(cluster: Data<Cluster>, meters: Data<Meters>) -> HttpResponse {
     let members = cluster.replica.read(|state| state.members.clone());
-    let answers = join_all(members.keys().map(|id| insides_of(&cluster, &meters, *id))).await;
+    let ask = async |id: &u64| {
+        let is_me = *id == cluster.replica.id();
+        if is_me { own_insides(&cluster, &meters) } else { insides_of(&cluster, *id).await }
+    };
+    let answers = join_all(members.keys().map(ask)).await;
     let voters = cluster.replica.group().voters;
 
     // A leader that is cut off takes a moment to notice that it has been replaced.

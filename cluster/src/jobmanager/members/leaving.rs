@@ -5,8 +5,8 @@
 
 use super::member_status::{MemberStatus, statuses, transfer_leadership};
 use crate::jobmanager::forward;
-use crate::jobmanager::http::failure::{Answer, Failure};
-use crate::jobmanager::state::cluster::Cluster;
+use crate::jobmanager::http::{Answer, Failure};
+use crate::jobmanager::state::Cluster;
 use crate::raft::{Group, MemberChange, Unconfirmed};
 use crate::registry::Command;
 use std::time::{Duration, Instant};
@@ -119,7 +119,7 @@ pub(super) async fn leave_as_leader(cluster: &Cluster) -> Answer {
 /// Returns `true` if another JobManager no longer lists this one. A removed member receives no messages, so it has to ask.
 pub(super) async fn was_removed(cluster: &Cluster) -> bool {
     let me = cluster.replica.id();
-    for url in cluster.urls().iter().filter(|url| **url != cluster.settings.url) {
+    for url in cluster.other_urls() {
         let url = format!("{url}/tidegate/v1/members");
         if let Ok(members) = cluster.fetch::<Vec<MemberStatus>>(url, REQUEST_TIMEOUT).await {
             return members.iter().all(|member| member.id != me);

@@ -1,17 +1,21 @@
 //! The status of each JobManager, and the transfer of leadership to a healthy one.
 
+use crate::actor::ActorFigures;
 use crate::jobmanager::health;
-use crate::jobmanager::state::cluster::Cluster;
+use crate::jobmanager::state::Cluster;
 use crate::regions::RegionSettings;
+use crate::registry::Member;
+use futures_util::future::join_all;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 /// The path at which a JobManager describes itself.
 pub(super) const OWN_PATH: &str = "/tidegate/v1/members/self";
 
 /// The longest wait for the status of another JobManager.
-pub(super) const REQUEST_TIMEOUT: Duration = Duration::from_millis(500);
+const REQUEST_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// The longest delay of an exit by the transfer of the leadership, and the time between two checks of it.
 const RESIGNATION_TIMEOUT: Duration = Duration::from_millis(1500);
@@ -67,6 +71,19 @@ impl MemberStatus {
     }
 }
 
+/// The description that a JobManager gives of itself.
+#[derive(Default, Serialize, Deserialize, JsonSchema)]
+pub(super) struct Insides {
+    #[serde(flatten)]
+    pub status: MemberStatus,
+    /// Its actors.
+    #[serde(default)]
+    pub actors: Vec<ActorFigures>,
+    /// On the leader, the changes that each JobManager has not confirmed yet, by its number.
+    #[serde(default)]
+    pub lags: BTreeMap<u64, u64>,
+}
+
 /// Returns the status of this JobManager.
 pub(crate) fn own_status(cluster: &Cluster) -> MemberStatus {
     let leadership = cluster.replica.leadership();
@@ -101,29 +118,33 @@ fn certificate_warning(cluster: &Cluster) -> Option<String> {
     Some(format!("{problem}; `tidegate cluster init --renew` creates new certificates"))
 }
 
+/// Asks another member for its description. Without an answer, the result has only the reason.
+pub(super) async fn insides_of(cluster: &Cluster, id: u64) -> Insides {
+    let url = format!("{}{OWN_PATH}", cluster.url(id).unwrap_or_default());
+    let reason = match cluster.fetch::<Insides>(url, REQUEST_TIMEOUT).await {
+        Ok(insides) if insides.status.id == id => return insides,
+        // After the loss of a disk, a JobManager with a new number may answer at the same address.
+        Ok(other) => format!("JobManager {} answers at its address", other.status.id),
+        Err(reason) => reason,
+    };
+    let status = MemberStatus { obstacle: Some(reason), ..MemberStatus::default() };
+    Insides { status, ..Insides::default() }
+}
+
 /// Requests the status of all JobManagers. Only the leader calls this, because it knows the voters.
 pub(crate) async fn statuses(cluster: &Cluster) -> Vec<MemberStatus> {
-    let known = cluster.replica.read(|state| state.members.clone());
-    let mut found = Vec::new();
-    let group = cluster.replica.group();
-    for (id, member) in known {
+    let members = cluster.replica.read(|state| state.members.clone());
+    let voters = cluster.replica.group().voters;
+    let ask = async |(id, member): (u64, Member)| {
         if id == cluster.replica.id() {
-            found.push(own_status(cluster));
-            continue;
+            return own_status(cluster);
         }
-
+        let status = insides_of(cluster, id).await.status;
         let url = cluster.settings.url_of(&member);
-        let answer = cluster.fetch::<MemberStatus>(format!("{url}{OWN_PATH}"), REQUEST_TIMEOUT);
-        let status = match answer.await {
-            // After the loss of a disk, a JobManager with a new number may answer at the same address.
-            Ok(status) if status.id != id => MemberStatus::default(),
-            Ok(status) => status,
-            Err(reason) => MemberStatus { obstacle: Some(reason), ..MemberStatus::default() },
-        };
-        let votes = group.voters.contains(&id);
-        found.push(MemberStatus { id, url, region: member.region, leader: false, votes, ..status });
-    }
-    found
+        let votes = voters.contains(&id);
+        MemberStatus { id, url, region: member.region, leader: false, votes, ..status }
+    };
+    join_all(members.into_iter().map(ask)).await
 }
 
 /// The rank of a JobManager as a leader, the lowest first: those of the active region, and among them primaries.

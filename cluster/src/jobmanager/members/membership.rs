@@ -3,12 +3,12 @@
 use super::leaving::{Removal, remove, was_removed};
 use super::member_status::transfer_leadership;
 use crate::actor::{Busy, Mailbox, News, Round, Rounds, messages, start_rounds};
-use crate::jobmanager::http::failure::Failure;
-use crate::jobmanager::state::cluster::Cluster;
+use crate::jobmanager::http::Failure;
+use crate::jobmanager::state::Cluster;
 use crate::raft::{Group, MemberChange, Unconfirmed};
 use crate::registry::{ClusterState, Command, Member};
 use crate::version;
-use actix::{ActorFutureExt, Context, WrapFuture};
+use actix::{ActorFutureExt, WrapFuture};
 use futures_util::future::select;
 use std::collections::{BTreeMap, HashMap, VecDeque};
 use std::pin::pin;
@@ -78,13 +78,13 @@ impl Membership {
         Membership { cluster, removed, asked, versions, removals }
     }
 
-    fn note_version(&mut self, Supports { member, version }: Supports, _: &mut Context<Self>) {
+    fn note_version(&mut self, Supports { member, version }: Supports) {
         if self.versions.insert(member, version) != Some(version) {
             self.asked.notify_one();
         }
     }
 
-    fn queue_removal(&mut self, removal: Remove, _: &mut Context<Self>) {
+    fn queue_removal(&mut self, removal: Remove) {
         if self.removals.len() >= MAX_REMOVALS {
             let _ = removal.1.send(Err(Busy::of::<Self>().into()));
             return;

@@ -6,7 +6,7 @@ mod tests;
 use crate::actor::{
     Busy, Ended, Mailbox, Meters, News, Round, Rounds, mailbox, messages, start_rounds,
 };
-use crate::jobmanager::state::cluster::Cluster;
+use crate::jobmanager::state::Cluster;
 use crate::raft::WireMessage;
 use crate::version;
 use actix::{Actor, ActorFutureExt, AsyncContext, Context, WrapFuture};
@@ -53,11 +53,11 @@ struct Peer {
 pub(crate) struct Route(WireMessage);
 
 messages!(Peers {
-    Route => route,
+    Route => route(context),
 });
 
 messages!(Peer {
-    WireMessage => enqueue,
+    WireMessage => enqueue(context),
 });
 
 impl Mailbox<Peers> {

@@ -6,36 +6,24 @@ use super::member_status::{MemberStatus, statuses};
 use super::membership::Membership;
 use crate::actor::Mailbox;
 use crate::jobmanager::http::certificates::may_come_from;
-use crate::jobmanager::http::failure::{Answer, Failure};
-use crate::jobmanager::http::permission::Permission::{self, Manage};
-use crate::jobmanager::http::route::{Entry, delete, get, get_as, post};
-use crate::jobmanager::state::cluster::Cluster;
+use crate::jobmanager::http::{Answer, Entry, Failure, routes};
+use crate::jobmanager::state::Cluster;
 use crate::registry::{Command, Member};
 use actix_web::web::{Data, Json, Path};
 use actix_web::{HttpRequest, HttpResponse};
 
-pub(crate) const ROUTES: &[Entry] = &[
-    get_as(
-        Permission::JobManager,
-        FOUNDING_PATH,
-        "Returns whether this JobManager has a record",
-        |r| r.to(has_cluster_state),
-    )
-    .local(),
-    post(Permission::JobManager, JOIN_PATH, "Adds a JobManager to the cluster", |r| r.to(join)),
-    get("/tidegate/v1/members", "Lists the JobManagers", |r| r.to(members))
-        .answers::<Vec<MemberStatus>>(),
-    delete(Manage, "/tidegate/v1/members/{id}", "Removes a JobManager from the cluster", |r| {
-        r.to(leave)
-    })
-    .idempotent(),
-    post(
-        Manage,
-        "/tidegate/v1/members/{id}/lead",
-        "Transfers the leadership to a JobManager",
-        |r| r.to(lead),
-    ),
-];
+pub(crate) const ROUTES: &[Entry] = routes! {
+    /// Returns whether this JobManager has a record.
+    GET(JobManager) FOUNDING_PATH => has_cluster_state, local();
+    /// Adds a JobManager to the cluster.
+    POST(JobManager) JOIN_PATH => join;
+    /// Lists the JobManagers.
+    GET(Read) "/tidegate/v1/members" => members, answers::<Vec<MemberStatus>>();
+    /// Removes a JobManager from the cluster.
+    DELETE(Manage) "/tidegate/v1/members/{id}" => leave, idempotent();
+    /// Transfers the leadership to a JobManager.
+    POST(Manage) "/tidegate/v1/members/{id}/lead" => lead;
+};
 
 async fn has_cluster_state() -> HttpResponse {
     HttpResponse::Ok().json(Founding::Member)
@@ -68,11 +56,7 @@ async fn join(member: Json<Member>, cluster: Data<Cluster>) -> Answer {
     Ok(HttpResponse::Ok().json(Admission { id, members }))
 }
 
-async fn leave(
-    id: Path<u64>,
-    cluster: Data<Cluster>,
-    membership: Data<Mailbox<Membership>>,
-) -> Answer {
+async fn leave(id: Path<u64>, cluster: Data<Cluster>, membership: Mailbox<Membership>) -> Answer {
     match membership.remove(*id).await? {
         Removal::Done => Ok(HttpResponse::Ok().finish()),
         Removal::NeedsSuccessor => leave_as_leader(&cluster).await,

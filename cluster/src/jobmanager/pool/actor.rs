@@ -7,10 +7,10 @@ use super::PoolProblem;
 use super::reconciler::Reconciler;
 use crate::actor::{Mailbox, News, Round, Rounds, messages, start_rounds};
 use crate::jobmanager::scheduler::Scheduler;
-use crate::jobmanager::state::cluster::Cluster;
+use crate::jobmanager::state::Cluster;
 use crate::orchestrator::{Orchestrator, OrchestratorSettings};
 use crate::registry::TaskManagerPool;
-use actix::{ActorFutureExt, Context, WrapFuture};
+use actix::{ActorFutureExt, WrapFuture};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::Instant;
@@ -56,7 +56,7 @@ impl Pool {
         Pool { cluster, reconciler, compared: None, problems: Vec::new() }
     }
 
-    fn problems(&mut self, _: GetProblems, _: &mut Context<Self>) -> Vec<PoolProblem> {
+    fn problems(&mut self, _: GetProblems) -> Vec<PoolProblem> {
         let mut problems = self.problems.clone();
         self.cluster
             .replica

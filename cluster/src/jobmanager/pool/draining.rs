@@ -3,8 +3,7 @@
 use crate::actor::{News, Round, Rounds, start_rounds};
 use crate::jobmanager::jobs::rescale::{Rescaler, restart_elsewhere};
 use crate::jobmanager::scheduler::runs_on;
-use crate::jobmanager::state::cluster::Cluster;
-use crate::jobmanager::state::sessions::Sessions;
+use crate::jobmanager::state::{Cluster, Sessions};
 use crate::jobmanager::taskmanagers::taskmanager_statuses;
 use actix::{ActorFutureExt, AsyncContext, Context, WrapFuture};
 use std::collections::HashSet;
@@ -58,7 +57,7 @@ impl Rounds for Drainer {
             return Self::pause(None);
         }
 
-        let scheduler = self.rescaler.scheduler.clone();
+        let scheduler = self.rescaler.orders.scheduler.clone();
         let sessions = async move { scheduler.sessions().await }.into_actor(self);
         Box::pin(sessions.map(|sessions, drainer, context| {
             let jobs = sessions.map(|all| find_movable_jobs(&drainer.rescaler.cluster, &all));

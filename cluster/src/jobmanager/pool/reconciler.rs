@@ -1,12 +1,11 @@
 //! Creates and deletes TaskManagers. A new leader needs only the cluster state to continue that.
 
 use super::plan::{MAX_ATTEMPTS, Step, View};
-use super::{PoolProblem, now, used_slots};
+use super::{PoolProblem, used_slots};
 use crate::actor::Mailbox;
 use crate::jobmanager::members::member_status::statuses;
 use crate::jobmanager::scheduler::{Scheduler, runs_on};
-use crate::jobmanager::state::cluster::Cluster;
-use crate::jobmanager::state::sessions::Sessions;
+use crate::jobmanager::state::{Cluster, Sessions};
 use crate::orchestrator::{
     InstancePhase, InstanceSpec, InstanceStatus, Orchestrator, OrchestratorError,
     OrchestratorSettings,
@@ -15,6 +14,7 @@ use crate::registry::{Command, Eviction, JobAttempt, TaskManagerPool, TaskManage
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
+use tidegate_engine::clock::Clock;
 use tokio::time::Instant;
 
 /// The delay after the platform has rejected a TaskManager, for example because of a quota.
@@ -149,7 +149,7 @@ impl Reconciler {
             actual: actual.into_iter().map(|status| (status.name.clone(), status)).collect(),
             failures: memory.failures.clone(),
             template_hash: None,
-            now: now(),
+            now: Clock::System.now().0,
             pool,
             reporting,
             lost,
@@ -199,7 +199,8 @@ impl Reconciler {
             Step::Drain(names) => (0, names.clone()),
         };
 
-        let resize = Command::Resize { last_instance: *last_instance, add, drain, at: now() };
+        let at = Clock::System.now().0;
+        let resize = Command::Resize { last_instance: *last_instance, add, drain, at };
         if self.cluster.change(resize).await.is_ok() {
             *last_instance += u64::from(add);
         }
@@ -242,7 +243,7 @@ impl Reconciler {
         let eviction = failed.filter(|status| status.is_evicted).map(|status| Eviction {
             message: status.message.clone(),
             attempts,
-            at: now(),
+            at: Clock::System.now().0,
         });
         let _ = self.cluster.change(Command::Dismiss { instance: name.to_owned(), eviction }).await;
     }

@@ -2,10 +2,8 @@
 
 use super::routes::fetch_if_missing;
 use crate::actor::{Round, Rounds, start_rounds};
-use crate::jobmanager::http::permission::Permission::Internal;
-use crate::jobmanager::http::route::{Entry, get_as};
-use crate::jobmanager::state::cluster::Cluster;
-use crate::jobmanager::state::program_store::ProgramStore;
+use crate::jobmanager::http::{Entry, routes};
+use crate::jobmanager::state::{Cluster, ProgramStore};
 use crate::program_files;
 use crate::registry::{ClusterState, JobRecord};
 use actix::WrapFuture;
@@ -21,13 +19,10 @@ const CHECK_INTERVAL: Duration = Duration::from_secs(2);
 /// The longest wait for the leader's list of needed programs.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(2);
 
-pub(crate) const ROUTES: &[Entry] = &[get_as(
-    Internal,
-    program_files::PATH,
-    "Lists the programs that jobs need, also those that have ended and may be resumed",
-    |r| r.to(needed),
-)
-.answers::<BTreeSet<String>>()];
+pub(crate) const ROUTES: &[Entry] = routes! {
+    /// Lists the programs that jobs need, also those that have ended and may be resumed.
+    GET(Internal) program_files::PATH => needed, answers::<BTreeSet<String>>();
+};
 
 async fn needed(cluster: Data<Cluster>) -> HttpResponse {
     HttpResponse::Ok().json(cluster.replica.read(needed_programs))
@@ -63,8 +58,7 @@ impl Rounds for ProgramKeeper {
 /// disk.
 async fn fetch_missing(cluster: &Cluster, programs: &ProgramStore) {
     let named: BTreeSet<String> = cluster.replica.read(|state| {
-        let of_jobs =
-            state.jobs.values().filter(|job| job.end.is_none()).flat_map(JobRecord::artifacts);
+        let of_jobs = state.open_jobs().flat_map(|(_, job)| job.artifacts());
         let stored = state.programs.values().map(|program| &program.artifact);
         of_jobs.chain(stored).cloned().collect()
     });

@@ -1,21 +1,18 @@
 //! The routes of programs, and their copies at other JobManagers.
 
 use crate::jobmanager::forward::relay;
-use crate::jobmanager::http::permission::Permission::{self, Internal, Manage, Start};
-use crate::jobmanager::http::route::{Entry, get_as, put};
-use crate::jobmanager::state::cluster::Cluster;
-use crate::jobmanager::state::program_store::{ArtifactError, MAX_PROGRAM_BYTES, ProgramStore};
+use crate::jobmanager::http::{Entry, routes};
+use crate::jobmanager::state::{ArtifactError, Cluster, MAX_PROGRAM_BYTES, ProgramStore};
 use crate::program_files;
 use actix_web::HttpResponse;
 use actix_web::dev::ServiceRequest;
 use actix_web::http::header;
-use actix_web::web::{Bytes, Data, Path, Payload};
+use actix_web::web::{Data, Path, Payload};
+use futures_util::TryStreamExt;
 use futures_util::future::join_all;
-use futures_util::{TryStreamExt, stream};
 use reqwest::{Body, Method};
-use std::io;
 use std::time::Duration;
-use tokio::io::AsyncReadExt;
+use tokio_util::io::ReaderStream;
 
 /// The size of the pieces in which a program is sent.
 const CHUNK_BYTES: usize = 256 << 10;
@@ -26,38 +23,20 @@ const COPY_TIMEOUT: Duration = Duration::from_secs(10);
 /// The longest wait for a JobManager to answer whether it has a program.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(2);
 
-pub(crate) const ROUTES: &[Entry] = &[
-    get_as(
-        Start,
-        "/tidegate/v1/artifacts/{hash}",
-        "Returns whether the program with this SHA-256 is stored",
-        |r| r.to(is_known),
-    )
-    .answers::<bool>()
-    .local(),
-    put(Manage, "/tidegate/v1/artifacts/{hash}", "Stores a program under its SHA-256", |r| {
-        r.to(store)
-    })
-    .local()
-    .takes_program(),
-    put(
-        Permission::JobManager,
-        "/tidegate/v1/internal/artifacts/{hash}",
-        "Stores the copy of a program",
-        |r| r.to(store_copy),
-    )
-    .local()
-    .takes_program(),
-    get_as(Internal, "/tidegate/v1/internal/artifacts/{hash}", "Sends a program", |r| {
-        r.to(content)
-    })
-    .local(),
-];
+type Answer = Result<HttpResponse, ArtifactError>;
 
-async fn is_known(
-    hash: Path<String>,
-    programs: Data<ProgramStore>,
-) -> Result<HttpResponse, ArtifactError> {
+pub(crate) const ROUTES: &[Entry] = routes! {
+    /// Returns whether the program with this SHA-256 is stored.
+    GET(Start) "/tidegate/v1/artifacts/{hash}" => is_known, answers::<bool>(), local();
+    /// Stores a program under its SHA-256.
+    PUT(Manage) "/tidegate/v1/artifacts/{hash}" => store, local(), takes_program();
+    /// Stores the copy of a program.
+    PUT(JobManager) "/tidegate/v1/internal/artifacts/{hash}" => store_copy, local(), takes_program();
+    /// Sends a program.
+    GET(Internal) "/tidegate/v1/internal/artifacts/{hash}" => content, local();
+};
+
+async fn is_known(hash: Path<String>, programs: Data<ProgramStore>) -> Answer {
     let path = programs.path(&hash)?;
     // The client submits a job with the program if it is known.
     let is_known = path.is_file() && program_files::keep(&path).is_ok();
@@ -69,7 +48,7 @@ async fn store(
     payload: Payload,
     cluster: Data<Cluster>,
     programs: Data<ProgramStore>,
-) -> Result<HttpResponse, ArtifactError> {
+) -> Answer {
     if !programs.path(&hash)?.is_file() {
         check_accepts_programs(&cluster)?;
         let payload = payload.map_err(|error| error.to_string());
@@ -102,11 +81,7 @@ pub(crate) fn check_accepts_programs(cluster: &Cluster) -> Result<(), ArtifactEr
 }
 
 /// Stores the copy of a program that another JobManager has received.
-async fn store_copy(
-    hash: Path<String>,
-    payload: Payload,
-    programs: Data<ProgramStore>,
-) -> Result<HttpResponse, ArtifactError> {
+async fn store_copy(hash: Path<String>, payload: Payload, programs: Data<ProgramStore>) -> Answer {
     let payload = payload.map_err(|error| error.to_string());
     programs.store(Some(&hash), payload).await?;
     Ok(HttpResponse::Ok().finish())
@@ -115,22 +90,12 @@ async fn store_copy(
 /// Copies a program to the other JobManagers, so that it survives the loss of this one.
 pub(crate) async fn share(cluster: Data<Cluster>, programs: Data<ProgramStore>, hash: String) {
     let copies = actix_rt::spawn(async move {
-        let others = others(&cluster);
+        let others: Vec<_> = cluster.other_urls().collect();
         join_all(others.iter().map(|url| copy_to(&cluster, &programs, url, &hash))).await;
     });
 
     // The copies continue in the background. A JobManager that hangs must not delay the job.
     let _ = tokio::time::timeout(COPY_TIMEOUT, copies).await;
-}
-
-/// Returns the URLs of the other JobManagers.
-fn others(cluster: &Cluster) -> Vec<String> {
-    let members = cluster.replica.read(|state| state.members.clone());
-    members
-        .iter()
-        .filter(|(id, _)| **id != cluster.replica.id())
-        .map(|(_, member)| cluster.settings.url_of(member))
-        .collect()
 }
 
 /// Returns `true` if a JobManager has a program, and `None` if it does not answer.
@@ -151,8 +116,8 @@ async fn copy_to(cluster: &Cluster, programs: &ProgramStore, jobmanager: &str, h
 
     if let Ok(file) = tokio::fs::File::open(&path).await {
         let url = format!("{jobmanager}/tidegate/v1/internal/artifacts/{hash}");
-        let request = cluster.request(Method::PUT, url).body(Body::wrap_stream(chunks(file)));
-        if let Err(error) = request.send().await {
+        let body = Body::wrap_stream(ReaderStream::with_capacity(file, CHUNK_BYTES));
+        if let Err(error) = cluster.request(Method::PUT, url).body(body).send().await {
             tracing::warn!("could not copy a program to {jobmanager}: {error}");
         }
     }
@@ -171,7 +136,7 @@ pub(crate) async fn fetch_if_missing(cluster: &Cluster, programs: &ProgramStore,
 
 /// Requests a program from the other JobManagers, until one sends it.
 async fn fetch_from_others(cluster: &Cluster, hash: &str) -> Option<reqwest::Response> {
-    for jobmanager in others(cluster) {
+    for jobmanager in cluster.other_urls() {
         if has_program(cluster, &jobmanager, hash).await == Some(true) {
             let url = format!("{jobmanager}/tidegate/v1/internal/artifacts/{hash}");
             let answer = cluster.request(Method::GET, url).send().await;
@@ -188,27 +153,13 @@ async fn content(
     hash: Path<String>,
     cluster: Data<Cluster>,
     programs: Data<ProgramStore>,
-) -> Result<HttpResponse, ArtifactError> {
+) -> Answer {
     let path = programs.path(&hash)?;
     if let Ok(file) = tokio::fs::File::open(&path).await {
-        return Ok(HttpResponse::Ok().streaming(chunks(file)));
+        return Ok(HttpResponse::Ok().streaming(ReaderStream::with_capacity(file, CHUNK_BYTES)));
     }
     Ok(match fetch_from_others(&cluster, &hash).await {
         Some(answer) => relay(answer),
         None => HttpResponse::NotFound().body(format!("no JobManager has the program {}\n", *hash)),
-    })
-}
-
-fn chunks(file: tokio::fs::File) -> impl stream::Stream<Item = io::Result<Bytes>> {
-    stream::unfold(file, |mut file| async move {
-        let mut chunk = vec![0; CHUNK_BYTES];
-        match file.read(&mut chunk).await {
-            Ok(0) => None,
-            Ok(length) => {
-                chunk.truncate(length);
-                Some((Ok(Bytes::from(chunk)), file))
-            }
-            Err(error) => Some((Err(error), file)),
-        }
     })
 }

@@ -1,9 +1,9 @@
 //! The part of masters' reports that concerns regions: the checkpoints of jobs that may move.
 
 use crate::actor::{Busy, Mailbox};
-use crate::jobmanager::http::failure::Failure;
+use crate::jobmanager::http::Failure;
 use crate::jobmanager::region_monitor::{Note, RegionMonitor};
-use crate::jobmanager::state::cluster::Cluster;
+use crate::jobmanager::state::Cluster;
 use crate::registry::{Command, JobRecord};
 use std::time::{Duration, Instant};
 use tidegate_actors::cluster_client::{JobTraits, MasterReport, storage_in};
@@ -16,7 +16,7 @@ const HOLD_TIMEOUT: Duration = Duration::from_secs(3);
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 /// Records the properties of a job, if they are news on a cluster with regions.
-pub(in crate::jobmanager) async fn describe_job(
+pub(crate) async fn describe_job(
     cluster: &Cluster,
     job: &str,
     run: u64,
@@ -39,7 +39,7 @@ pub(in crate::jobmanager) async fn describe_job(
 }
 
 /// Waits while a new checkpoint of a job is held back for a move. Returns `true` if it still is.
-pub(in crate::jobmanager) async fn stays_held(
+pub(crate) async fn stays_held(
     monitor: &Mailbox<RegionMonitor>,
     job: &str,
     id: u64,
@@ -63,7 +63,7 @@ pub(in crate::jobmanager) async fn stays_held(
 }
 
 /// Returns the arrival of a job, if this report says that it runs in its new region. `record` is from before the report.
-pub(in crate::jobmanager) fn arrival(record: &JobRecord, report: &MasterReport) -> Option<Note> {
+pub(crate) fn arrival(record: &JobRecord, report: &MasterReport) -> Option<Note> {
     let change = record.placement.last_move.as_ref()?;
     let is_start = record.status == JobStatus::Initializing && report.status == JobStatus::Running;
     let has_arrived = is_start && report.run == change.run && report.attempt == 1;
@@ -72,7 +72,7 @@ pub(in crate::jobmanager) fn arrival(record: &JobRecord, report: &MasterReport) 
 
 /// Returns the checkpoints that a job's master must keep. If all regions have the same location, they may share the storage,
 /// and then its checkpoints are the copies.
-pub(in crate::jobmanager) fn shared_checkpoints(record: &JobRecord) -> Vec<u64> {
+pub(crate) fn shared_checkpoints(record: &JobRecord) -> Vec<u64> {
     let placement = &record.placement;
     let is_shared = placement.storage().is_some_and(|storage| storage_in(storage, "") == storage);
     if !is_shared {

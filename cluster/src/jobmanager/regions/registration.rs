@@ -1,7 +1,7 @@
 //! Registers the endpoint of this JobManager's region.
 
 use super::set_endpoint;
-use crate::jobmanager::state::cluster::Cluster;
+use crate::jobmanager::state::Cluster;
 use crate::root_cause::root_cause;
 use std::sync::Arc;
 use std::time::Duration;

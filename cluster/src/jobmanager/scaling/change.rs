@@ -2,7 +2,7 @@
 
 use super::record;
 use crate::actor::Mailbox;
-use crate::jobmanager::http::failure::Failure;
+use crate::jobmanager::http::Failure;
 use crate::jobmanager::jobs::handovers::taskmanagers_of;
 use crate::jobmanager::jobs::orders::find;
 use crate::jobmanager::jobs::rescale::{RescaleOptions, Rescaler, rescale_job};
@@ -63,7 +63,7 @@ async fn rescale(
             return Ok(Rescaled::Unchanged);
         }
 
-        let sessions = rescaler.scheduler.sessions().await?;
+        let sessions = rescaler.orders.scheduler.sessions().await?;
         let taskmanagers = taskmanagers_of(cluster, &sessions, &record);
         let free: u32 = taskmanagers.iter().map(|taskmanager| taskmanager.free).sum();
         let is_rejected = pool.ask(GetProblems).await?.iter().any(|problem| problem.is_lasting);

@@ -3,36 +3,29 @@
 use super::{Autoscaler, GetVerdicts};
 use crate::actor::Mailbox;
 use crate::autoscaler::Verdict;
-use crate::jobmanager::http::failure::Answer;
-use crate::jobmanager::http::route::{Entry, get};
-use crate::jobmanager::state::cluster::Cluster;
-use crate::jobmanager::state::process_key::master_key;
-use crate::jobmanager::state::sessions::Sessions;
+use crate::jobmanager::http::{Answer, Entry, routes};
+use crate::jobmanager::state::{Cluster, Sessions, master_key};
 use crate::registry::{ClusterState, JobRecord};
 use actix_web::HttpResponse;
 use actix_web::web::Data;
 use tidegate_actors::cluster_client::{JobScaling, ScalingStatus};
 
-pub(in crate::jobmanager) const ROUTES: &[Entry] = &[get(
-    "/tidegate/v1/scaling",
-    "Returns the load of each job, and the latest decisions of the autoscaler",
-    |r| r.to(status),
-)
-.answers::<ScalingStatus>()];
+pub(in crate::jobmanager) const ROUTES: &[Entry] = routes! {
+    /// Returns the load of each job, and the latest decisions of the autoscaler.
+    GET(Read) "/tidegate/v1/scaling" => status, answers::<ScalingStatus>();
+};
 
 async fn status(
     cluster: Data<Cluster>,
     sessions: Sessions,
-    autoscaler: Data<Mailbox<Autoscaler>>,
+    autoscaler: Mailbox<Autoscaler>,
 ) -> Answer {
     let verdicts = autoscaler.ask(GetVerdicts).await?;
     let status = cluster.replica.read(|state| ScalingStatus {
         text: describe_pool(&cluster, state),
         decisions: state.decisions.clone(),
         jobs: state
-            .jobs
-            .iter()
-            .filter(|(_, job)| job.end.is_none())
+            .open_jobs()
             .map(|(id, job)| describe_job(&cluster, &sessions, id, job, verdicts.get(id)))
             .collect(),
     });

@@ -2,9 +2,7 @@
 
 use super::Change;
 use crate::autoscaler::{AutoscalerSettings, ClusterView, InstanceView, JobView, PoolView};
-use crate::jobmanager::state::cluster::Cluster;
-use crate::jobmanager::state::process_key::master_key;
-use crate::jobmanager::state::sessions::{MasterSupport, Sessions};
+use crate::jobmanager::state::{Cluster, MasterSupport, Sessions, master_key};
 use crate::jobmanager::taskmanagers::{TaskManagerStatus, taskmanager_statuses};
 use crate::registry::{ClusterState, JobRecord, TaskManagerPool};
 use std::cmp::Reverse;
@@ -74,10 +72,6 @@ impl Moment<'_> {
         regions.map_or("", |regions| regions.of_taskmanager(reported)).to_owned()
     }
 
-    fn jobs(&self) -> impl Iterator<Item = (&String, &JobRecord)> {
-        self.cluster_state.jobs.iter().filter(|(_, job)| job.end.is_none())
-    }
-
     fn view(&self, cpu: &HashMap<&str, f64>) -> ClusterView {
         let mut pool = self.pool(cpu);
         // In a dry run, the pool doesn't grow: a job that turns the dry run off can only use existing TaskManagers.
@@ -99,7 +93,7 @@ impl Moment<'_> {
         }
 
         let mut room = capacity.clone();
-        for (id, job) in self.jobs() {
+        for (id, job) in self.cluster_state.open_jobs() {
             let region = self.region_of_job(job);
             let slots = self.demand_of(id, job);
             let pool = pool.as_mut().filter(|pool| pool.region == region);
@@ -117,7 +111,7 @@ impl Moment<'_> {
             room.entry(region).and_modify(|room| *room = room.saturating_sub(slots));
         }
 
-        let jobs = self.jobs().map(|(id, job)| self.job(id, job)).collect();
+        let jobs = self.cluster_state.open_jobs().map(|(id, job)| self.job(id, job)).collect();
         ClusterView { jobs, room, pool }
     }
 
@@ -178,7 +172,10 @@ impl Moment<'_> {
         InstanceView {
             name,
             used_slots: status.slots - status.free,
-            is_movable: self.jobs().all(|(_, job)| job.spec.checkpoints || !runs_here(job)),
+            is_movable: self
+                .cluster_state
+                .open_jobs()
+                .all(|(_, job)| job.spec.checkpoints || !runs_here(job)),
             cpu: cpu.get(status.id.as_str()).copied().unwrap_or(0.0),
             memory: shares.into_iter().fold(0.0, f64::max),
         }

@@ -11,15 +11,12 @@ use super::orders::{must_exit, orders_for};
 use super::regions::RegionScheduler;
 use super::timelines::{TimelinePoint, Timelines};
 use crate::actor::{Busy, Mailbox, News, Round, Rounds, messages, start_rounds};
-use crate::jobmanager::http::failure::Failure;
+use crate::jobmanager::http::{Failure, part};
 use crate::jobmanager::region_monitor::{GetSigns, RegionMonitor, Signs};
-use crate::jobmanager::state::cluster::Cluster;
-use crate::jobmanager::state::process_key::master_key;
-use crate::jobmanager::state::sessions::{Heartbeat, Sessions};
+use crate::jobmanager::state::{Cluster, Heartbeat, Sessions, master_key};
 use crate::raft::{Leadership, Replica, Unconfirmed};
 use crate::registry::Command;
-use actix::{ActorFutureExt, Context, WrapFuture};
-use actix_web::web::Data;
+use actix::{ActorFutureExt, WrapFuture};
 use actix_web::{FromRequest, HttpRequest, dev::Payload};
 use futures_util::future::{LocalBoxFuture, join_all};
 use std::collections::VecDeque;
@@ -117,8 +114,7 @@ impl FromRequest for Sessions {
     type Future = LocalBoxFuture<'static, Result<Self, Failure>>;
 
     fn from_request(request: &HttpRequest, _: &mut Payload) -> Self::Future {
-        let scheduler = request.app_data::<Data<Mailbox<Scheduler>>>().cloned();
-        let scheduler = scheduler.expect("every server of a JobManager knows its scheduler");
+        let scheduler = part::<Mailbox<Scheduler>>(request);
         Box::pin(async move { Ok(scheduler.sessions().await?) })
     }
 }
@@ -139,17 +135,14 @@ impl Scheduler {
         }
     }
 
-    fn hear_taskmanager(
-        &mut self,
-        TaskManagerHeartbeat { id, mut report, seen }: TaskManagerHeartbeat,
-        _: &mut Context<Self>,
-    ) -> Option<TaskManagerOrders> {
+    fn hear_taskmanager(&mut self, heard: TaskManagerHeartbeat) -> Option<TaskManagerOrders> {
         // Read the term first: an outdated cluster state must not be sent with the term of a newer leader.
         let Leadership { term, leads, .. } = self.cluster.replica.leadership();
         if !leads {
             return None;
         }
 
+        let TaskManagerHeartbeat { id, mut report, seen } = heard;
         let settings = &self.cluster.settings;
         let logs = self.errands.exchange_logs(&id, &mut report);
         let errands = self.errands.exchange_processes(&id, &report);
@@ -173,7 +166,7 @@ impl Scheduler {
         Some(orders)
     }
 
-    fn hear_master(&mut self, heard: MasterHeartbeat, _: &mut Context<Self>) {
+    fn hear_master(&mut self, heard: MasterHeartbeat) {
         let MasterHeartbeat { job, run, heartbeat, pace } = heard;
         self.sessions.record_heartbeat(master_key(&job, run), heartbeat);
 
@@ -185,34 +178,26 @@ impl Scheduler {
         });
     }
 
-    fn sessions(&mut self, _: GetSessions, _: &mut Context<Self>) -> Sessions {
+    fn sessions(&mut self, _: GetSessions) -> Sessions {
         self.sessions.advance_to(Instant::now());
         self.sessions.clone()
     }
 
-    fn timeline(&mut self, job: GetTimeline, _: &mut Context<Self>) -> VecDeque<TimelinePoint> {
+    fn timeline(&mut self, job: GetTimeline) -> VecDeque<TimelinePoint> {
         self.timelines.of(&job.0)
     }
 
-    fn fetch_log(
-        &mut self,
-        FetchLog(key): FetchLog,
-        _: &mut Context<Self>,
-    ) -> Option<oneshot::Receiver<String>> {
+    fn fetch_log(&mut self, FetchLog(key): FetchLog) -> Option<oneshot::Receiver<String>> {
         self.sessions.advance_to(Instant::now());
         let alive = self.sessions.alive();
         let is_known = alive.iter().any(|(id, (_, report))| has_log(id, report, &key));
         is_known.then(|| self.errands.request_log(key))
     }
 
-    fn run_errand(
-        &mut self,
-        RunErrand(order): RunErrand,
-        _: &mut Context<Self>,
-    ) -> Option<watch::Receiver<Option<ProcessEnd>>> {
+    fn run_errand(&mut self, errand: RunErrand) -> Option<watch::Receiver<Option<ProcessEnd>>> {
         self.sessions.advance_to(Instant::now());
         let taskmanager = self.sessions.alive().into_keys().min()?.clone();
-        Some(self.errands.order_process(taskmanager, order))
+        Some(self.errands.order_process(taskmanager, errand.0))
     }
 
     /// Returns the commands of one pass; `None` if this JobManager no longer leads.

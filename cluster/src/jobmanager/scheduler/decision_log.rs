@@ -126,7 +126,7 @@ impl DecisionLog {
         }
 
         let mut logged = HashMap::new();
-        for (id, job) in state.jobs.iter().filter(|(_, job)| job.end.is_none() && job.run > 0) {
+        for (id, job) in state.open_jobs().filter(|(_, job)| job.run > 0) {
             let run = job.run;
             let attempt = job.attempt;
             let loss = view.find_loss(id, job);

@@ -2,7 +2,7 @@
 
 use super::masters::{Loss, MIN_START_TIMEOUT};
 use super::{View, place_workers};
-use crate::jobmanager::state::process_key::master_key;
+use crate::jobmanager::state::master_key;
 use crate::registry::{Command, Handover, HandoverChange, JobRecord, NextRun};
 use std::collections::BTreeMap;
 use tidegate_actors::journal::shortened;

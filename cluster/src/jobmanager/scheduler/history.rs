@@ -1,6 +1,6 @@
 //! Keeps the history in the cluster state: the leaders, the TaskManagers, and the jobs that have ended.
 
-use crate::jobmanager::state::sessions::Alive;
+use crate::jobmanager::state::Alive;
 use crate::registry::{ClusterState, Command};
 use std::time::Duration;
 

@@ -1,8 +1,7 @@
 //! Failover: detects masters that were killed, crashed, frozen, or lost with their machine, and decides what follows.
 
 use super::{View, wait};
-use crate::jobmanager::state::process_key::{master_key, worker_key};
-use crate::jobmanager::state::sessions::Sessions;
+use crate::jobmanager::state::{Sessions, master_key, worker_key};
 use crate::registry::{Command, JobRecord};
 use std::fmt;
 use std::net::IpAddr;
@@ -24,11 +23,7 @@ const MAX_START_TIMEOUT: Duration = Duration::from_secs(3600);
 const TIMEOUTS_WITHOUT_CHECKPOINTS: u32 = 10;
 
 /// Returns `true` if a master of the job is alive, as far as this JobManager knows.
-pub(in crate::jobmanager) fn has_live_master(
-    sessions: &Sessions,
-    id: &str,
-    job: &JobRecord,
-) -> bool {
+pub(crate) fn has_live_master(sessions: &Sessions, id: &str, job: &JobRecord) -> bool {
     let key = master_key(id, job.run);
     let site = job.master.as_ref();
     let may_live =

@@ -1,7 +1,7 @@
 //! The desired state of TaskManagers: the processes that each one must run, according to the cluster state.
 
 use crate::jobmanager::settings::JobManagerSettings;
-use crate::jobmanager::state::process_key::{master_key, worker_key};
+use crate::jobmanager::state::{master_key, worker_key};
 use crate::registry::{ClusterState, JobRecord, WorkerSite};
 use std::time::Duration;
 use tidegate_actors::cluster_client::{

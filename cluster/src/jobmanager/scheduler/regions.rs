@@ -206,7 +206,7 @@ impl<'a> Round<'a> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::jobmanager::state::sessions::Sessions;
+    use crate::jobmanager::state::Sessions;
     use crate::regions::tests::Leader;
     use std::time::Duration;
     use tidegate_actors::cluster_client::{JOB_REGION_VARIABLE, JobSpec};

@@ -4,7 +4,7 @@ use super::actor::propose_all;
 use super::decision_log::DecisionLog;
 use super::*;
 use crate::captured_log::capture;
-use crate::jobmanager::state::process_key::master_key;
+use crate::jobmanager::state::master_key;
 use crate::jobmanager::tests as fixture;
 use crate::raft::{Birth, RaftSettings, Replica, WireMessage};
 use crate::registry::Member;

@@ -1,7 +1,7 @@
 //! The way of a JobManager to the cluster state and to the other processes.
 
+use crate::jobmanager::http::Failure;
 use crate::jobmanager::http::certificates::Clients;
-use crate::jobmanager::http::failure::Failure;
 use crate::jobmanager::settings::JobManagerSettings;
 use crate::raft::Replica;
 use crate::registry::{ClusterState, Command, Member};
@@ -67,6 +67,11 @@ impl Cluster {
         });
         urls.sort_by_key(|url| *url != self.settings.url);
         urls
+    }
+
+    /// Returns the URLs of the other members.
+    pub fn other_urls(&self) -> impl Iterator<Item = String> {
+        self.urls().into_iter().filter(|url| *url != self.settings.url)
     }
 
     /// Returns the URLs of all members, in the order in which the processes of a region try them: their own region first,

@@ -20,7 +20,7 @@ pub(crate) struct RaftMember {
 }
 
 messages!(RaftMember {
-    Input => take_input,
+    Input => take_input(context),
 });
 
 impl RaftMember {

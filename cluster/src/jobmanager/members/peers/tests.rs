@@ -12,18 +12,23 @@ async fn receive(listener: &TcpListener) -> (TcpStream, Vec<WireMessage>) {
     (stream, codec::decode(&body).unwrap())
 }
 
+/// Starts the actor for a cluster whose other member is at `listener`. The other actors end, so only the test sends messages.
+fn start(listener: &TcpListener, removed: Arc<Notify>, meters: Arc<Meters>) -> Mailbox<Peers> {
+    let mut setup = Setup::new();
+    setup.others.push(member_at(listener));
+    let cluster = setup.start().parts.cluster;
+
+    let (peers, inbox) = mailbox();
+    actix_rt::spawn(inbox.run(Peers::new(cluster, removed, meters)));
+    peers
+}
+
 #[test]
 fn a_slow_member_gets_one_bounded_request_at_a_time_and_may_say_that_this_one_was_removed() {
     with_clock(async {
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
-        let mut setup = Setup::new();
-        setup.others.push(member_at(&listener));
-        let cluster = setup.start().parts.cluster;
-
-        // The other actors have ended, so only this test sends messages.
         let removed = Arc::new(Notify::new());
-        let (peers, inbox) = mailbox();
-        actix_rt::spawn(inbox.run(Peers::new(cluster, removed.clone(), Arc::default())));
+        let peers = start(&listener, removed.clone(), Arc::default());
         let message = WireMessage::from(raft::eraftpb::Message { to: 2, ..Default::default() });
 
         peers.send(message.clone()).unwrap();
@@ -57,13 +62,13 @@ messages!(Peers {
 });
 
 impl Peer {
-    fn panic(&mut self, _: Panic, _: &mut Context<Self>) {
+    fn panic(&mut self, _: Panic) {
         panic!("a test wants this");
     }
 }
 
 impl Peers {
-    fn break_peer(&mut self, Break(member): Break, _: &mut Context<Self>) {
+    fn break_peer(&mut self, Break(member): Break) {
         self.peers[&member].tell(Panic).unwrap();
     }
 }
@@ -72,12 +77,8 @@ impl Peers {
 fn a_peer_that_panics_is_replaced() {
     with_clock(async {
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
-        let mut setup = Setup::new();
-        setup.others.push(member_at(&listener));
         let meters = Arc::<Meters>::default();
-        let (peers, inbox) = mailbox();
-        let actor = Peers::new(setup.start().parts.cluster, Arc::default(), meters.clone());
-        actix_rt::spawn(inbox.run(actor));
+        let peers = start(&listener, Arc::default(), meters.clone());
         let names = || meters.figures().into_iter().map(|actor| actor.name).collect::<Vec<_>>();
 
         let message = WireMessage::from(raft::eraftpb::Message { to: 2, ..Default::default() });

@@ -32,7 +32,7 @@ fn a_full_mailbox_gives_a_client_503_and_still_takes_heartbeats() {
     with_clock(async {
         let leader = Setup::new().lead().await;
         let scheduler = leader.parts.scheduler.clone();
-        let request = TestRequest::default().app_data(Data::new(scheduler.clone()));
+        let request = TestRequest::default().app_data(actix_web::web::Data::new(scheduler.clone()));
         let request = request.to_http_request();
 
         (0..CAPACITY).for_each(|_| scheduler.tell(GetSessions).unwrap());
