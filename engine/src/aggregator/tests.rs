@@ -54,7 +54,7 @@ fn totals_count_a_repeated_record_also_as_parts_of_other_aggregators() {
     let value = |v: &i64| *v;
     let is_odd = |v: &i64| v % 2 != 0;
 
-    assert!(counts(Count) && counts(sum(value)) && counts(avg(value)));
+    assert!(counts(Count) && counts(sum(value)) && counts(avg_int(value)));
     assert!(counts(count_if(is_odd)) && counts(top(3, value)));
     assert!(counts((max(value), filtered(is_odd, sum(value)))));
     assert!(!counts((max(value), filtered(is_odd, min(value)), distinct(value))));
