@@ -3,7 +3,7 @@
 use super::layout::{SHARDS, shard_number};
 use super::resources::SharedResources;
 use rocksdb::{
-    BlockBasedIndexType, BlockBasedOptions, DBCompactionStyle, DBCompressionType, Options,
+    BlockBasedIndexType, BlockBasedOptions, DBCompactionStyle, DBCompressionType, LogLevel, Options,
 };
 use std::sync::Arc;
 
@@ -39,6 +39,8 @@ const PARTITION_SIZE: usize = 16 << 10;
 const FILTERED_BLOCK_SIZE: usize = 4 << 10;
 /// Size at which RocksDB starts a new manifest: each checkpoint contains a copy of it.
 const MANIFEST_SIZE: usize = 256 << 10;
+/// Size at which RocksDB starts a new file for its own log. The previous one stays.
+const LOG_SIZE: usize = 512 << 10;
 /// Background threads of RocksDB for all databases together.
 const BACKGROUND_JOBS: i32 = 2;
 /// Bytes that a compaction reads ahead in each of its files, of which it may have hundreds.
@@ -123,7 +125,11 @@ impl SharedResources {
         options.set_avoid_unnecessary_blocking_io(true);
         options.set_max_manifest_file_size(MANIFEST_SIZE);
         options.set_memtable_whole_key_filtering(true);
-        options.set_keep_log_file_num(1);
+
+        // Each checkpoint would add some kilobytes of news to RocksDB's own log.
+        options.set_log_level(LogLevel::Warn);
+        options.set_max_log_file_size(LOG_SIZE);
+        options.set_keep_log_file_num(2);
 
         let mut blocks = BlockBasedOptions::default();
         let largest = if is_filtered { FILTERED_BLOCK_SIZE } else { usize::MAX };

@@ -247,6 +247,35 @@ fn jobs_with_the_same_settings_share_one_memory_budget() {
     assert_eq!(other.memory().used(), 0);
 }
 
+/// Returns the size of RocksDB's own logs below a folder.
+fn log_bytes(folder: &std::path::Path) -> u64 {
+    let entries = std::fs::read_dir(folder).into_iter().flatten().flatten();
+    let sizes = entries.map(|entry| match entry.metadata() {
+        Ok(file) if entry.file_name().to_string_lossy().starts_with("LOG") => file.len(),
+        _ => log_bytes(&entry.path()),
+    });
+    sizes.sum()
+}
+
+#[test]
+fn checkpoints_add_hardly_anything_to_the_log_of_rocksdb() {
+    let folder = temporary();
+    let state = coordinator(folder.path(), 60_000);
+    let storage = MemoryStorage::default();
+    let ((mut table, _spill), mut model) = (spilled(&state), Model::new());
+    let mut traffic = Traffic(7);
+    let mut log_after = |checkpoints: std::ops::Range<u64>| {
+        for id in checkpoints {
+            (0..20).for_each(|_| traffic.change(&mut table, &mut model, 100));
+            save(&mut table, id, 1, &storage, |_| {});
+        }
+        log_bytes(folder.path())
+    };
+
+    let (young, old) = (log_after(1..6), log_after(6..56));
+    assert!(old < young + 50_000, "{young} bytes have become {old}");
+}
+
 #[test]
 fn a_damaged_or_missing_file_is_named_and_the_failed_restore_leaves_nothing_behind() {
     let folder = temporary();
