@@ -44,6 +44,7 @@ pub mod restart;
 mod restore;
 pub mod retention;
 pub mod schema;
+mod sections;
 mod settings;
 pub mod snapshot;
 pub mod stopped;
@@ -72,7 +73,9 @@ pub use incremental::{
     UploadedFiles,
 };
 pub use keyed::{CheckpointedState, EncodedEntries, Entries, KeyedSection, Named, OpenBacking};
-pub use load::{CheckpointSelector, Loaded, latest, load, load_by_key_group, load_index, newest};
+pub use load::{
+    CheckpointSelector, Loaded, latest, latest_with, load, load_by_key_group, load_index, newest,
+};
 pub use lookup::{FoundEntries, Wanted};
 pub use metadata::{CheckpointMetadata, FileRef, SubtaskFile};
 pub(crate) use parameters::Millis;

@@ -8,20 +8,24 @@ mod publication;
 mod reading;
 mod upload;
 
-use futures_util::TryStreamExt;
+use futures_util::{StreamExt, TryStreamExt, stream};
 use object_store::path::Path as ObjectPath;
 use object_store::{Error as StoreError, ObjectStore, ObjectStoreExt};
 use publication::Publications;
-use std::fmt;
-use std::future::Future;
+use std::future::{Future, ready};
 use std::path::Path;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
+use std::{fmt, iter, thread};
 use tidegate_engine::checkpoint::storage::{Make, Stored, has_content, join};
 use tidegate_engine::checkpoint::{CheckpointError, CheckpointStorage};
 use tidegate_engine::time::Timestamp;
 use tidegate_object_storage::{Hints, block_on, start_runtime, status};
 use tokio::runtime::Runtime;
 use upload::Upload;
+
+/// The files of a checkpoint that a process reads at a time. A request waits for some 30 ms, and hardly uses a core.
+const MAX_CONCURRENT_REQUESTS: usize = 32;
 
 /// A failpoint whose `return(text)` becomes an error of the store, as if a request failed or its answer was lost.
 macro_rules! may_fail {
@@ -286,18 +290,8 @@ impl CheckpointStorage for ObjectStorage {
 
     fn read_range(&self, path: &str, offset: u64, length: u64) -> Result<Vec<u8>, CheckpointError> {
         let object = self.object(path)?;
-        // Stores reject a range that starts at the end of the object.
-        let head = self.wait("read the size of", path, self.shared.store.head(&object))?;
-        let end = offset.saturating_add(length).min(head.size);
-        if offset >= end {
-            return Ok(Vec::new());
-        }
-
-        let range = async {
-            let found = self.get(&object, Some(offset..end)).await?;
-            self.receive(&object, found).await
-        };
-        self.wait("read", path, range)
+        let range = offset..offset.saturating_add(length);
+        self.wait("read", path, self.get_range(&object, range))
     }
 
     fn list(&self, folder: &str) -> Result<Vec<Stored>, CheckpointError> {
@@ -327,6 +321,36 @@ impl CheckpointStorage for ObjectStorage {
             Err(CheckpointError::Missing { .. }) => Ok(()),
             deleted => deleted,
         }
+    }
+
+    fn delete_all(&self, paths: &[&str]) -> Result<(), CheckpointError> {
+        let Some(first) = paths.first() else {
+            return Ok(());
+        };
+        let objects = paths.iter().map(|path| self.object(path)).collect::<Result<Vec<_>, _>>()?;
+
+        may_fail!("object_store::before_delete", self, "delete", first);
+        let answers = self.shared.store.delete_stream(stream::iter(objects).map(Ok).boxed());
+        let mut errors = answers.filter_map(|answer| {
+            ready(answer.err().filter(|error| !matches!(error, StoreError::NotFound { .. })))
+        });
+        self.wait("delete", first, async { errors.next().await.map_or(Ok(()), Err) })?;
+        may_fail!("object_store::after_delete", self, "delete", first);
+        Ok(())
+    }
+
+    fn run_requests(&self, count: usize, work: &(dyn Fn(usize) + Sync)) {
+        let next = AtomicUsize::new(0);
+        let take = || Some(next.fetch_add(1, Relaxed)).filter(|number| *number < count);
+        let run = || iter::from_fn(take).for_each(work);
+
+        thread::scope(|scope| {
+            for _ in 1..count.min(MAX_CONCURRENT_REQUESTS) {
+                // Without a further thread, the others have more to do.
+                drop(thread::Builder::new().name("tidegate-store".into()).spawn_scoped(scope, run));
+            }
+            run();
+        });
     }
 }
 

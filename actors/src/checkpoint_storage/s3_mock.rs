@@ -42,6 +42,8 @@ struct State {
     objects: BTreeMap<String, Vec<u8>>,
     rules: Vec<Rule>,
     requests: Vec<String>,
+    /// The bytes of each object that were sent to clients.
+    sent: BTreeMap<String, usize>,
     authorization: String,
 }
 
@@ -140,6 +142,11 @@ impl MockS3 {
         lock(&self.state).objects.keys().cloned().collect()
     }
 
+    /// Returns the bytes of an object that clients have received so far.
+    pub fn sent_bytes(&self, path: &str) -> usize {
+        lock(&self.state).sent.get(path).copied().unwrap_or(0)
+    }
+
     /// Returns the number of requests of this method for objects whose path ends with `path`.
     pub fn count(&self, method: &str, path: &str) -> usize {
         let state = lock(&self.state);
@@ -199,6 +206,8 @@ fn serve(mut connection: TcpStream, state: &Mutex<State>) -> std::io::Result<()>
         "HEAD" => &[],
         _ => response.body.as_slice(),
     };
+    *lock(state).sent.entry(request.path).or_default() += body.len();
+
     match reaction {
         Some(Reaction::BreakOff) => connection.write_all(&body[..length / 2]),
         Some(Reaction::Slow(pause)) => {
@@ -286,12 +295,15 @@ fn execute(
             let range = request.headers.get("range").and_then(|range| {
                 let (start, end) = range.strip_prefix("bytes=")?.split_once('-')?;
                 let end: usize = end.parse().ok()?;
-                Some((start.parse().ok()?, end.min(length - 1)))
+                Some((start.parse().ok()?, end.min(length.saturating_sub(1))))
             });
 
             let etag = "ETag: \"same\"\r\nLast-Modified: Fri, 01 Jan 2100 00:00:00 GMT\r\n";
             match range {
                 None => answer(200, etag.to_owned(), object.clone()),
+                Some((start, _)) if start >= length => {
+                    answer(416, String::new(), b"<Error><Code>InvalidRange</Code></Error>".to_vec())
+                }
                 Some((start, end)) => answer(
                     206,
                     format!("{etag}Content-Range: bytes {start}-{end}/{length}\r\n"),

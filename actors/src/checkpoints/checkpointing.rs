@@ -9,7 +9,7 @@ mod tests;
 
 pub(crate) use export::CheckpointExport;
 pub(crate) use publication::{Published, TakenOver};
-pub(crate) use recovery::{FirstAttempt, RestoreOptions, Restored, restore_job};
+pub(crate) use recovery::{FirstAttempt, Readers, RestoreOptions, Restored, restore_job};
 
 pub use crate::checkpoint_storage::CheckpointLocation;
 
@@ -103,8 +103,10 @@ pub struct Checkpointing {
     pub ledger: Option<Arc<dyn CheckpointLedger>>,
     ledger_progress: Arc<LedgerProgress>,
     registry: Arc<dyn CheckpointRegistry>,
-    /// Held during publications and deletions: no file may be deleted while a new checkpoint that uses it is published.
+    /// Held while checkpoints are published or forgotten: no file may be given up while a new checkpoint that uses it is published.
     registry_lock: Arc<Mutex<()>>,
+    /// Held during a deletion, so that the last one of a job waits for an earlier one.
+    deletion_lock: Arc<Mutex<()>>,
     /// `true` if the job takes no checkpoints.
     only_restores: bool,
     /// `true` if an earlier run of the job may have taken checkpoints, from which this one resumes.
@@ -124,6 +126,7 @@ impl Checkpointing {
         Checkpointing {
             registry: Arc::new(StorageRegistry::new(storage.clone())),
             registry_lock: Arc::default(),
+            deletion_lock: Arc::default(),
             retention: Retention::default(),
             discard_after: DiscardAfter::default(),
             ledger: None,
@@ -244,15 +247,14 @@ impl Checkpointing {
         let now = Clock::System.now();
 
         failpoint!("checkpointing::before_retire");
-        let _lock = self.registry_lock.lock();
-        let held = self.holds.held();
-        match retention::delete_subsumed_except(
-            &*self.storage,
-            &*self.registry,
-            &retention,
-            now,
-            &held,
-        ) {
+        let _deleting = self.deletion_lock.lock();
+        let forgotten = {
+            let _lock = self.registry_lock.lock();
+            let held = self.holds.held();
+            retention::forget_subsumed(&*self.storage, &*self.registry, &retention, now, &held)
+        };
+
+        match forgotten.and_then(|forgotten| forgotten.delete(&*self.storage)) {
             Ok(gone) if !gone.checkpoints.is_empty() => tracing::debug!(
                 checkpoints = gone.checkpoints.len(),
                 bytes = gone.bytes(),

@@ -104,6 +104,8 @@ pub(crate) struct RestoredFrom {
     pub allow_non_restored_state: bool,
     /// The time to which event time is set back.
     pub rewind: Option<Timestamp>,
+    /// The checkpoint to suggest if this one is damaged.
+    pub older: Option<String>,
 }
 
 /// An [`Order`] that can be encoded: storages are given by their location.

@@ -151,7 +151,7 @@ fn written_by(writer: &str) -> String {
     }
 }
 
-fn older(others: &[String]) -> String {
+pub(super) fn older(others: &[String]) -> String {
     match others.first() {
         None => "No older one was found".to_owned(),
         Some(next) => format!(

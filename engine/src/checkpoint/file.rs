@@ -52,9 +52,9 @@ pub(super) fn read_trailer(
         |section: &str, reason: String| Err(CheckpointError::damaged(&location, section, reason));
 
     // One byte after the end shows if the file has grown.
-    let beyond = storage.read_range(path, length, 1)?;
-    let last = storage.read_range(path, length.saturating_sub(TRAILER as u64), TRAILER as u64)?;
-    if !beyond.is_empty() || last.len() != TRAILER {
+    let last =
+        storage.read_range(path, length.saturating_sub(TRAILER as u64), TRAILER as u64 + 1)?;
+    if last.len() != TRAILER {
         return damaged("the whole file", format!("it had {length} bytes when it was written"));
     }
     if last[24..] != END {
@@ -78,6 +78,12 @@ pub(super) fn read_trailer(
     Ok(Trailer { index, bytes, checksum: Checksum(read_u64(&last[16..24])) })
 }
 
+/// Returns `true` for the first bytes of a file in a format that this version reads.
+pub(super) fn is_known_header(header: &[u8]) -> bool {
+    let format = header.strip_prefix(&MAGIC).and_then(|format| format.try_into().ok());
+    format.is_some_and(|format| (WITHOUT_SHARED..=FORMAT).contains(&u32::from_le_bytes(format)))
+}
+
 /// Decodes the section of a state that is not divided into key groups.
 pub(super) fn read_other(
     location: &str,
@@ -85,7 +91,7 @@ pub(super) fn read_other(
     data: &DataIndex,
 ) -> Result<StateData, CheckpointError> {
     match data {
-        // `read_large` leaves key groups in the storage and never asks for them here.
+        // `read_index` leaves key groups in the storage and never asks for them here.
         DataIndex::Groups(_) => Ok(StateData::Groups(Vec::new())),
         DataIndex::Elements { count, .. } => {
             split_elements(bytes, *count).map(StateData::Elements).ok_or_else(|| {

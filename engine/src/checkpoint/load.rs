@@ -1,4 +1,4 @@
-//! Reads stored checkpoints for a job to resume from. Every byte is verified.
+//! Reads stored checkpoints for a job to resume from. Every byte that is read is verified.
 
 use super::barrier::{BarrierKind, CheckpointId};
 use super::error::CheckpointError;
@@ -13,7 +13,8 @@ use super::storage::{
 };
 use super::stream;
 use std::fmt;
-use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+use std::sync::{Arc, OnceLock};
 
 /// Selects a checkpoint of a storage.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -51,16 +52,16 @@ pub fn load(
     load_with(storage, which, read_snapshot)
 }
 
-/// Reads a checkpoint without its keyed state. Subtasks read and verify the key groups that they own when they open, so
-/// a process reads no more than it needs.
+/// Reads a checkpoint without its keyed state, and verifies all other bytes. Subtasks read and verify the key groups that they
+/// own when they open, which is before any record flows.
 pub fn load_by_key_group(
     storage: &dyn CheckpointStorage,
     which: CheckpointSelector<'_>,
 ) -> Result<Loaded, CheckpointError> {
-    load_with(storage, which, stream::read_large)
+    load_with(storage, which, stream::read_without_keys)
 }
 
-/// Reads a checkpoint like [`load_by_key_group`], but verifies only what is read.
+/// Reads a checkpoint like [`load_by_key_group`], but reads nothing only to verify it.
 pub fn load_index(
     storage: &dyn CheckpointStorage,
     which: CheckpointSelector<'_>,
@@ -82,13 +83,16 @@ fn load_with(
     };
     let metadata = read_metadata(storage, &folder)?;
 
-    let mut operators = Vec::new();
-    for subtask in &metadata.subtasks {
+    let images = read_each(storage, &metadata.subtasks, |subtask| {
         let mut image = read(storage, &folder, subtask)?;
         if let Some(base) = &metadata.base {
             base.complete(storage, subtask, &mut image)?;
         }
+        Ok(image)
+    })?;
 
+    let mut operators = Vec::new();
+    for mut image in images {
         // Paths of files start at the storage in a checkpoint, and at its folder in a savepoint.
         if metadata.kind != BarrierKind::Checkpoint {
             for state in image.operators.iter_mut().flat_map(|operator| &mut operator.states) {
@@ -106,6 +110,25 @@ fn load_with(
     job.base = metadata.base.as_ref().map(|base| base.id);
     job.parameters.clone_from(&metadata.parameters);
     Ok(Loaded { metadata, job, folder, other_storage: None })
+}
+
+/// Reads the files of all subtasks, several at a time if the storage wants that. After an error, it begins no further ones.
+fn read_each(
+    storage: &dyn CheckpointStorage,
+    subtasks: &[SubtaskFile],
+    read: impl Fn(&SubtaskFile) -> Result<TaskStateSnapshot, CheckpointError> + Sync,
+) -> Result<Vec<TaskStateSnapshot>, CheckpointError> {
+    let results: Vec<OnceLock<_>> = subtasks.iter().map(|_| OnceLock::new()).collect();
+    let has_failed = AtomicBool::new(false);
+    storage.run_requests(subtasks.len(), &|number| {
+        if !has_failed.load(Relaxed) {
+            let result = results[number].get_or_init(|| read(&subtasks[number]));
+            has_failed.fetch_or(result.is_err(), Relaxed);
+        }
+    });
+
+    // A file has no result only if another one has an error.
+    results.into_iter().filter_map(OnceLock::into_inner).collect()
 }
 
 /// The checkpoint or savepoint that a job resumes from.
@@ -146,6 +169,18 @@ fn list_checkpoints(storage: &dyn CheckpointStorage) -> Result<Vec<CheckpointId>
 /// Loads the checkpoint that a job resumes from. Fails if it is damaged: only a person may choose
 /// an older one.
 pub fn latest(storage: &dyn CheckpointStorage) -> Result<Loaded, CheckpointError> {
+    latest_with(storage, &load)
+}
+
+/// A way to read a checkpoint, such as [`load`].
+pub type Load<'a> =
+    dyn Fn(&dyn CheckpointStorage, CheckpointSelector<'_>) -> Result<Loaded, CheckpointError> + 'a;
+
+/// Loads the same checkpoint as [`latest`], in the given way.
+pub fn latest_with(
+    storage: &dyn CheckpointStorage,
+    load: &Load<'_>,
+) -> Result<Loaded, CheckpointError> {
     let Some(newest) = newest(storage)? else {
         return Err(CheckpointError::NoCheckpoint { location: storage.location("") });
     };
@@ -157,25 +192,33 @@ pub fn latest(storage: &dyn CheckpointStorage) -> Result<Loaded, CheckpointError
             location = storage.location(&checkpoint_folder(id));
             load(storage, CheckpointSelector::Id(id))
         }
-        Newest::Stopped(id) => stopped_at(storage, id, &mut location),
+        Newest::Stopped(id) => stopped_at(storage, id, load, &mut location),
     };
 
-    let others = list_checkpoints(storage)?.into_iter().rev().filter(|id| *id < newest.id());
-    loaded.map_err(|cause| CheckpointError::NewestUnusable {
-        what: match newest {
-            Newest::Checkpoint(_) => "checkpoint",
-            Newest::Stopped(_) => "savepoint, with which the job was stopped",
-        },
-        newest: newest.id(),
-        folder: location,
-        cause: Box::new(cause),
-        others: others.map(|id| storage.location(&checkpoint_folder(id))).collect(),
-    })
+    let older = list_checkpoints(storage)?.into_iter().rev().filter(|id| *id < newest.id());
+    let others: Vec<String> = older.map(|id| storage.location(&checkpoint_folder(id))).collect();
+    match loaded {
+        Ok(loaded) => {
+            let job = loaded.job.with_older(others.into_iter().next());
+            Ok(Loaded { job, ..loaded })
+        }
+        Err(cause) => Err(CheckpointError::NewestUnusable {
+            what: match newest {
+                Newest::Checkpoint(_) => "checkpoint",
+                Newest::Stopped(_) => "savepoint, with which the job was stopped",
+            },
+            newest: newest.id(),
+            folder: location,
+            cause: Box::new(cause),
+            others,
+        }),
+    }
 }
 
 fn stopped_at(
     storage: &dyn CheckpointStorage,
     id: CheckpointId,
+    load: &Load<'_>,
     location: &mut String,
 ) -> Result<Loaded, CheckpointError> {
     *location = storage.location(&stopped::path(id));
@@ -243,189 +286,4 @@ pub fn verify_bytes(
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::checkpoint::prefix_storage::PrefixStorage;
-    use crate::checkpoint::restore::RestoredGroup;
-    use crate::checkpoint::snapshot::{
-        KeyGroupSnapshot, OperatorSnapshot, StateKind, StateSnapshot,
-    };
-    use crate::checkpoint::writer::write_snapshot_to;
-    use crate::checkpoint::{Barrier, Timing, publish, publish_to, write_image};
-    use crate::testing::MemoryStorage;
-    use crate::time::Timestamp;
-
-    fn image(id: u64, subtask: u32) -> TaskStateSnapshot {
-        let splits = StateSnapshot {
-            name: "splits".to_owned(),
-            kind: StateKind::List,
-            key_type: String::new(),
-            value_type: "u8".to_owned(),
-            data: StateData::Elements(vec![vec![subtask as u8]]),
-        };
-        TaskStateSnapshot {
-            barrier: Barrier::checkpoint(id),
-            task: 0,
-            subtask,
-            operators: vec![OperatorSnapshot {
-                uid: "source".to_owned(),
-                name: "source".to_owned(),
-                max_parallelism: 128,
-                parallelism: 2,
-                watermark: Timestamp(1),
-                states: vec![splits],
-            }],
-            timing: Timing::default(),
-            positions: Vec::new(),
-        }
-    }
-
-    /// Takes a checkpoint of two subtasks and returns the paths of their files.
-    fn take_checkpoint(storage: &MemoryStorage, id: u64) -> Vec<String> {
-        let id = CheckpointId(id);
-        let mut metadata = CheckpointMetadata::new(id, BarrierKind::Checkpoint, "job");
-        for subtask in [1, 0] {
-            let file = write_image(storage, id, &image(id.0, subtask)).expect("writes");
-            metadata.subtasks.push(file);
-        }
-        publish(storage, &metadata).expect("publishes");
-        let files = metadata.subtasks.iter();
-        files.map(|s| join(&checkpoint_folder(id), &s.file.path)).collect()
-    }
-
-    #[test]
-    fn the_newest_complete_checkpoint_is_loaded() {
-        let storage = MemoryStorage::default();
-        for id in [9, 10] {
-            take_checkpoint(&storage, id);
-        }
-        let id = CheckpointId(11);
-        write_image(&storage, id, &image(11, 0)).expect("writes, and is never published");
-        let loaded = latest(&storage).expect("loads");
-        assert_eq!(loaded.job.id, CheckpointId(10));
-        assert_eq!(loaded.job.all_elements("source", "splits"), [[0], [1]], "by subtask");
-        assert_eq!(
-            load(&storage, CheckpointSelector::Id(CheckpointId(9))).expect("loads").metadata.id,
-            CheckpointId(9)
-        );
-    }
-
-    #[test]
-    fn a_damaged_newest_checkpoint_is_an_error_that_names_the_file_and_an_older_one() {
-        let storage = MemoryStorage::default();
-        take_checkpoint(&storage, 1);
-        take_checkpoint(&storage, 2);
-        let files = take_checkpoint(&storage, 3);
-        storage.damage(&files[1], |bytes| bytes[30] ^= 4);
-        let error = latest(&storage).expect_err("damaged").to_string();
-        assert!(error.contains("the newest checkpoint, 3"), "{error}");
-        assert!(error.contains(&files[1]), "{error}");
-        assert!(error.contains("--restore memory:chk-2"), "{error}");
-    }
-
-    #[test]
-    fn errors_name_missing_truncated_and_longer_files() {
-        for (change, word) in [(0, "missing"), (1, "had"), (2, "more than")] {
-            let storage = MemoryStorage::default();
-            let files = take_checkpoint(&storage, 3);
-            match change {
-                0 => storage.delete(&files[0]).expect("deletes"),
-                1 => storage.damage(&files[0], |bytes| bytes.truncate(50)),
-                _ => storage.damage(&files[0], |bytes| bytes.push(0)),
-            }
-            let error = latest(&storage).expect_err("damaged").to_string();
-            assert!(error.contains(&files[0]) && error.contains(word), "{error}");
-        }
-    }
-
-    #[test]
-    fn swapped_files_are_detected() {
-        let storage = MemoryStorage::default();
-        let files = take_checkpoint(&storage, 3);
-        let other = storage.read(&files[1], u64::MAX).expect("reads");
-        storage.damage(&files[0], |bytes| *bytes = other);
-        let error = latest(&storage).expect_err("mixed up").to_string();
-        assert!(error.contains("files were mixed up"), "{error}");
-        let metadata = storage.read("chk-3/_metadata", u64::MAX).expect("reads");
-        storage.publish("chk-4/_metadata", &metadata).expect("writes");
-        let error = latest(&storage).expect_err("mixed up").to_string();
-        assert!(error.contains("it is that of checkpoint 3"), "{error}");
-    }
-
-    /// Publishes a savepoint without subtasks. A stop savepoint is recorded too.
-    fn savepoint(storage: &MemoryStorage, id: u64, kind: BarrierKind, folder: &str) {
-        let metadata = CheckpointMetadata::new(CheckpointId(id), kind, "job");
-        publish_to(storage, folder, &metadata).expect("publishes");
-        if kind == BarrierKind::Stop {
-            let stopped = Stopped::new(storage, CheckpointId(id), (storage, folder));
-            stopped.record(storage).expect("writes");
-        }
-    }
-
-    #[test]
-    fn a_job_resumes_from_its_newest_checkpoint_or_stop_savepoint() {
-        let storage = MemoryStorage::default();
-        take_checkpoint(&storage, 3);
-        savepoint(&storage, 4, BarrierKind::Savepoint, "savepoint-4-ab");
-        let found = |storage| latest(storage).expect("loads").metadata;
-        assert_eq!(found(&storage).id, CheckpointId(3));
-        storage.damage("savepoint-4-ab/_metadata", |bytes| bytes.truncate(3));
-        assert_eq!(found(&storage).id, CheckpointId(3), "other savepoints don't count");
-        savepoint(&storage, 5, BarrierKind::Stop, "mine");
-        assert_eq!(found(&storage).kind, BarrierKind::Stop);
-        take_checkpoint(&storage, 6);
-        assert_eq!(found(&storage).id, CheckpointId(6), "the job was resumed");
-    }
-
-    #[test]
-    fn a_lost_savepoint_that_ended_the_job_is_an_error() {
-        let storage = MemoryStorage::default();
-        take_checkpoint(&storage, 3);
-        savepoint(&storage, 5, BarrierKind::Stop, "mine");
-        storage.delete("mine/_metadata").expect("deletes");
-        let error = latest(&storage).expect_err("gone").to_string();
-        for words in
-            ["with which the job was stopped, 5", "mine/_metadata", "--restore memory:chk-3"]
-        {
-            assert!(error.contains(words), "{error}");
-        }
-        storage.damage("stopped-5", |bytes| bytes[30] ^= 1);
-        let error = latest(&storage).expect_err("damaged").to_string();
-        assert!(error.contains("memory:stopped-5 is damaged"), "{error}");
-    }
-
-    #[test]
-    fn keyed_state_that_stays_in_a_savepoint_is_found_from_its_folder() {
-        let storage = MemoryStorage::default();
-        let mut image = image(4, 0);
-        image.barrier.kind = BarrierKind::Savepoint;
-        let state = &mut image.operators[0].states[0];
-        state.kind = StateKind::Keyed;
-        state.data = StateData::Groups(vec![KeyGroupSnapshot {
-            group: 3,
-            entries: 1,
-            bytes: vec![7, 8].into(),
-        }]);
-        let mut metadata = CheckpointMetadata::new(CheckpointId(4), BarrierKind::Savepoint, "job");
-        let file = write_snapshot_to(&storage, "savepoint-4", &image).expect("writes");
-        metadata.subtasks.push(file);
-        publish_to(&storage, "savepoint-4", &metadata).expect("publishes");
-        let from = CheckpointSelector::Folder("savepoint-4");
-        let loaded = load_by_key_group(&storage, from).expect("loads");
-        let restored = loaded.job.operator("source", 0, 1, 128).expect("it fits");
-        let mut restored = restored.expect("it was saved");
-        let types = ("", "u8");
-        let groups = restored.groups("splits", types).expect("it is keyed");
-        let RestoredGroup::Stored(stored) = groups[0] else {
-            panic!("it stays in the file");
-        };
-        let folder = PrefixStorage::new(Arc::new(storage), "savepoint-4");
-        assert_eq!(stored.read(&folder).expect("reads"), [7, 8]);
-    }
-
-    #[test]
-    fn a_storage_without_checkpoints_is_an_error() {
-        let error = latest(&MemoryStorage::default()).expect_err("empty");
-        assert!(error.to_string().contains("no complete checkpoint"));
-    }
-}
+mod tests;

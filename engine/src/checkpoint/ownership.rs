@@ -170,12 +170,9 @@ fn each_group<'a>(
     conversion: Option<&Conversion>,
     visit: &mut dyn FnMut(&mut Entries<'_>) -> Result,
 ) -> Result {
-    for group in groups {
-        let bytes = from.read(*group)?;
-        visit_entries(from, &bytes, conversion, visit)
-            .map_err(|error| from.in_state(name, error))?;
-    }
-    Ok(())
+    from.read_groups(groups, &mut |bytes| {
+        visit_entries(from, bytes, conversion, visit).map_err(|error| from.in_state(name, error))
+    })
 }
 
 fn visit_entries(

@@ -20,7 +20,6 @@ use super::snapshot::{IN_FLIGHT, OperatorSnapshot, StateData, StateKind, StateSn
 use crate::error::{Error, ErrorKind, Result};
 use crate::hash::KeyShare;
 use crate::time::Timestamp;
-use std::borrow::Cow;
 use std::collections::{BTreeMap, HashMap};
 
 /// A checkpoint or savepoint that a job resumes from.
@@ -44,6 +43,8 @@ pub struct RestoredJob {
     pub(super) parameters: Option<BTreeMap<String, SavedParameters>>,
     /// The time to which this restore sets event time back.
     rewind: Option<Timestamp>,
+    /// The location of the checkpoint before this one, if this is the job's newest.
+    older: Option<String>,
 }
 
 impl RestoredJob {
@@ -85,6 +86,17 @@ impl RestoredJob {
     pub fn with_files(mut self, origin: FilesOrigin) -> Self {
         self.origin = Some(origin);
         self
+    }
+
+    /// Sets the checkpoint that a subtask suggests if it finds its key groups damaged.
+    pub fn with_older(mut self, location: Option<String>) -> Self {
+        self.older = location;
+        self
+    }
+
+    /// Returns the location of the checkpoint before this one, if this is the job's newest.
+    pub fn older(&self) -> Option<&str> {
+        self.older.as_deref()
     }
 
     /// Allows state that no operator asks for. By default it is an error.
@@ -183,6 +195,7 @@ impl RestoredJob {
             requested: Vec::new(),
             allows_non_restored: self.allows_non_restored,
             origin: self.origin.as_ref(),
+            older: self.older.as_slice(),
             has_loaded_entries: false,
             base: self.base,
             rewind: self.rewind,
@@ -210,6 +223,8 @@ pub struct RestoredOperator<'a> {
     requested: Vec<String>,
     allows_non_restored: bool,
     origin: Option<&'a FilesOrigin>,
+    /// The checkpoint to suggest after damage, if there is one.
+    older: &'a [String],
     /// `true` if the operator has loaded keyed state that was not saved in files.
     pub(super) has_loaded_entries: bool,
     base: Option<CheckpointId>,
@@ -271,20 +286,6 @@ impl<'a> RestoredOperator<'a> {
         self.warn_of_unknown_fields(name, types);
         self.has_loaded_entries |= !groups.is_empty();
         Ok(groups)
-    }
-
-    /// Returns the entries of a key group.
-    pub(crate) fn read(&self, group: RestoredGroup<'a>) -> Result<Cow<'a, [u8]>> {
-        match (group, self.origin) {
-            (RestoredGroup::Here(image), _) => Ok(image.bytes.joined()),
-            (RestoredGroup::Stored(stored), Some(origin)) => {
-                let bytes = stored.read(&*origin.storage).map_err(Error::user)?;
-                Ok(Cow::Owned(bytes))
-            }
-            (RestoredGroup::Stored(_), None) => {
-                Err(Error::internal("restored state without its storage"))
-            }
-        }
     }
 
     /// Returns the files of a keyed state that may hold entries of this subtask.

@@ -235,11 +235,32 @@ pub fn delete_subsumed_except(
     now: Timestamp,
     held: &[CheckpointId],
 ) -> Result<DeletedFiles, CheckpointError> {
+    forget_subsumed(storage, registry, retention, now, held)?.delete(storage)
+}
+
+/// The files of checkpoints that the registry has forgotten. No new checkpoint can name them any more, see [`lost_files`],
+/// so publications need not wait for their deletion.
+#[derive(Debug, Default)]
+#[must_use = "the files stay until they are orphans"]
+pub struct Forgotten {
+    deleted: DeletedFiles,
+    /// The oldest checkpoint that remains; `None` if none was forgotten.
+    oldest_kept: Option<CheckpointId>,
+}
+
+/// Removes the subsumed checkpoints from the registry, except the `held` ones. No checkpoint may be published meanwhile.
+pub fn forget_subsumed(
+    storage: &dyn CheckpointStorage,
+    registry: &dyn CheckpointRegistry,
+    retention: &Retention,
+    now: Timestamp,
+    held: &[CheckpointId],
+) -> Result<Forgotten, CheckpointError> {
     let recorded = registry.recorded()?;
     let mut old = subsumed(&recorded, retention, now);
     old.retain(|checkpoint| !held.contains(&checkpoint.id));
     if old.is_empty() {
-        return Ok(DeletedFiles::default());
+        return Ok(Forgotten::default());
     }
 
     let is_old = |checkpoint: &&Recorded| old.iter().any(|old| old.folder == checkpoint.folder);
@@ -262,22 +283,29 @@ pub fn delete_subsumed_except(
         registry.forget(checkpoint)?;
         deleted.checkpoints.push(checkpoint.id);
     }
-    for file in &deleted.files {
-        storage.delete(&file.path)?;
-    }
 
-    // The job never resumes from a stop savepoint that is older than all remaining checkpoints.
     let kept = recorded
         .iter()
         .filter(|checkpoint| !is_old(checkpoint) && checkpoint.kind == BarrierKind::Checkpoint);
-    if let Some(oldest) = kept.map(|checkpoint| checkpoint.id).min() {
-        for id in stopped::recorded(storage)? {
-            if id < oldest {
-                storage.delete(&stopped::path(id))?;
+    Ok(Forgotten { deleted, oldest_kept: kept.map(|checkpoint| checkpoint.id).min() })
+}
+
+impl Forgotten {
+    /// Deletes the files.
+    pub fn delete(self, storage: &dyn CheckpointStorage) -> Result<DeletedFiles, CheckpointError> {
+        let paths: Vec<&str> = self.deleted.files.iter().map(|file| file.path.as_str()).collect();
+        storage.delete_all(&paths)?;
+
+        // The job never resumes from a stop savepoint that is older than all remaining checkpoints.
+        if let Some(oldest) = self.oldest_kept {
+            for id in stopped::recorded(storage)? {
+                if id < oldest {
+                    storage.delete(&stopped::path(id))?;
+                }
             }
         }
+        Ok(self.deleted)
     }
-    Ok(deleted)
 }
 
 /// Deletes the files that subtasks have written for an aborted checkpoint, and no others. Its folder

@@ -115,6 +115,16 @@ pub trait CheckpointStorage: Send + Sync {
     /// Deletes a file, and its folder if that is empty then. Does nothing if there is no such file.
     fn delete(&self, path: &str) -> Result<(), CheckpointError>;
 
+    /// Deletes files like [`CheckpointStorage::delete`], in any order and with as few requests as possible.
+    fn delete_all(&self, paths: &[&str]) -> Result<(), CheckpointError> {
+        paths.iter().try_for_each(|path| self.delete(path))
+    }
+
+    /// Calls `work` with each number below `count`. A storage whose requests mostly wait makes several calls at a time.
+    fn run_requests(&self, count: usize, work: &(dyn Fn(usize) + Sync)) {
+        (0..count).for_each(work);
+    }
+
     /// Returns a unique name: 128 random bits.
     fn fresh_name(&self) -> String {
         format!("{:016x}{:016x}", random(), random())

@@ -10,6 +10,7 @@ use super::file::{self, Trailer};
 use super::index::{DataIndex, GroupIndex, Section};
 use super::keyed::KeyedSection;
 use super::metadata::SubtaskFile;
+use super::sections::SectionReader;
 use super::snapshot::{KeyGroupSnapshot, StateData, TaskStateSnapshot};
 use super::storage::{CheckpointStorage, join};
 use crate::error::{Error, Result};
@@ -102,7 +103,7 @@ impl StoredGroups {
 /// A section of a stored file, with entries of one key group.
 #[derive(Clone, Copy, Debug)]
 pub struct StoredGroup<'a> {
-    path: &'a str,
+    pub(super) path: &'a str,
     /// The position and the key group of the section.
     pub index: &'a GroupIndex,
 }
@@ -110,25 +111,9 @@ pub struct StoredGroup<'a> {
 impl StoredGroup<'_> {
     /// Reads and verifies the entries.
     pub fn read(&self, storage: &dyn CheckpointStorage) -> Result<Vec<u8>, CheckpointError> {
-        read_section(storage, self.path, &self.index.section)
+        let sections = [self.index.section];
+        Ok(SectionReader::new(storage, self.path, &sections).next()?.unwrap_or_default().to_vec())
     }
-}
-
-fn read_section(
-    storage: &dyn CheckpointStorage,
-    path: &str,
-    section: &Section,
-) -> Result<Vec<u8>, CheckpointError> {
-    let bytes = storage.read_range(path, section.offset, section.length)?;
-    let found = Checksum::of(&bytes);
-    if bytes.len() as u64 == section.length && found == section.checksum {
-        return Ok(bytes);
-    }
-
-    let what = format!("{} bytes from {} on", section.length, section.offset);
-    let reason =
-        format!("their checksum is {found} and was {} when they were written", section.checksum);
-    Err(CheckpointError::damaged(&storage.location(path), &what, reason))
 }
 
 /// Reads a large file of a subtask. Verifies every byte, but leaves keyed state in the storage.
@@ -138,36 +123,64 @@ pub fn read_large(
     subtask: &SubtaskFile,
 ) -> Result<TaskStateSnapshot, CheckpointError> {
     let path = join(folder, &subtask.file.path);
-    let location = storage.location(&path);
-    let length = subtask.file.length;
-    let Trailer { index, bytes: tail, checksum } = file::read_trailer(storage, &path, length)?;
-    if checksum != subtask.file.checksum || index != subtask.index {
-        let reason = "it is intact and not the one that the metadata names: files were mixed up";
-        return Err(CheckpointError::damaged(&location, "the whole file", reason));
-    }
+    let (header, tail) = read_frame(storage, &path, subtask)?;
 
-    // The checksum covers the whole file, but only one section at a time is in memory.
+    // The checksum covers the whole file, but only some sections at a time are in memory.
     let mut hash = Checksum::begin();
-    let header = storage.read_range(&path, 0, file::HEADER as u64)?;
     hash.update(&header);
-    let mut end = file::HEADER as u64;
-    for section in index.sections() {
-        // Bytes between two sections would not be verified.
-        if section.offset != end {
-            let reason = "the index puts a section where it can't be";
-            return Err(CheckpointError::damaged(&location, "the index", reason));
-        }
-        hash.update(&read_section(storage, &path, &section)?);
-        end += section.length;
+    let sections = subtask.index.sections();
+    let mut reader = SectionReader::new(storage, &path, &sections);
+    while let Some(bytes) = reader.next()? {
+        hash.update(bytes);
     }
-
     hash.update(&tail[..tail.len() - file::END_BYTES]);
-    if end + tail.len() as u64 != length || Checksum::end(&hash) != checksum {
+    if Checksum::end(&hash) != subtask.file.checksum {
         let reason = "its parts are not those that were written";
-        return Err(CheckpointError::damaged(&location, "the whole file", reason));
+        return Err(CheckpointError::damaged(&storage.location(&path), "the whole file", reason));
     }
 
     read_index(storage, folder, subtask)
+}
+
+/// Reads the file of a subtask without its keyed state, and verifies all other bytes.
+pub(super) fn read_without_keys(
+    storage: &dyn CheckpointStorage,
+    folder: &str,
+    subtask: &SubtaskFile,
+) -> Result<TaskStateSnapshot, CheckpointError> {
+    read_frame(storage, &join(folder, &subtask.file.path), subtask)?;
+    read_index(storage, folder, subtask)
+}
+
+/// Returns the bytes before and after the sections of a file. Fails unless they are those that the metadata describes.
+fn read_frame(
+    storage: &dyn CheckpointStorage,
+    path: &str,
+    subtask: &SubtaskFile,
+) -> Result<(Vec<u8>, Vec<u8>), CheckpointError> {
+    let location = storage.location(path);
+    let damaged = |part: &str, reason: &str| Err(CheckpointError::damaged(&location, part, reason));
+
+    let length = subtask.file.length;
+    let Trailer { index, bytes: tail, checksum } = file::read_trailer(storage, path, length)?;
+    if checksum != subtask.file.checksum || index != subtask.index {
+        let reason = "it is intact and not the one that the metadata names: files were mixed up";
+        return damaged("the whole file", reason);
+    }
+
+    // Bytes between two sections would not be verified.
+    let end = index.sections().iter().try_fold(file::HEADER as u64, |end, section| {
+        end.checked_add(section.length).filter(|_| section.offset == end)
+    });
+    if end != length.checked_sub(tail.len() as u64) {
+        return damaged("the index", "the index puts a section where it can't be");
+    }
+
+    let header = storage.read_range(path, 0, file::HEADER as u64)?;
+    if !file::is_known_header(&header) {
+        return damaged("the beginning", "it is not that of a file of state");
+    }
+    Ok((header, tail))
 }
 
 /// Reads the file of a subtask without its keyed state, and trusts the index in the metadata. Each section is verified when it
@@ -180,19 +193,17 @@ pub fn read_index(
     let path = join(folder, &subtask.file.path);
     let location = storage.location(&path);
 
+    let states = subtask.index.operators.iter().flat_map(|operator| &operator.states);
+    let others = states.filter(|state| !matches!(state.data, DataIndex::Groups(_)));
+    let sections: Vec<Section> = others.flat_map(|state| state.data.sections()).collect();
+    let mut reader = SectionReader::new(storage, &path, &sections);
+
     subtask.index.clone().into_image(|_, state| match &state.data {
         DataIndex::Groups(groups) => {
             Ok(StateData::Stored(StoredGroups { path: path.clone(), groups: groups.clone() }))
         }
-        other => {
-            let section = other.sections().first().copied().unwrap_or(Section {
-                offset: 0,
-                length: 0,
-                checksum: Checksum::of(&[]),
-            });
-            let bytes = read_section(storage, &path, &section)?;
-            file::read_other(&location, &bytes, other)
-        }
+        // Each of these has one section.
+        other => file::read_other(&location, reader.next()?.unwrap_or_default(), other),
     })
 }
 

@@ -5,6 +5,7 @@ mod attempt_log;
 mod chaos;
 mod claims;
 mod failpoints;
+mod growth;
 mod larger_than_memory;
 mod pipelined_regions;
 mod restarts;

@@ -38,6 +38,53 @@ fn a_file_may_take_longer_than_any_timeout() {
 }
 
 #[test]
+fn a_range_takes_one_request_and_may_reach_beyond_the_end() {
+    let server = MockS3::start();
+    let storage = open(&server, &[("AWS_READ_TIMEOUT", "60s")]);
+    storage.write("chk-1/a", &[b"tide"]).expect("writes");
+    assert_eq!(storage.read_range("chk-1/a", 1, 9).expect("reads"), b"ide");
+    assert_eq!((server.count("GET", "chk-1/a"), server.count("HEAD", "chk-1/a")), (1, 0));
+    assert_eq!(server.sent_bytes("job/chk-1/a"), 3);
+
+    assert_eq!(storage.read_range("chk-1/a", 4, 9).expect("reads"), b"");
+    let error = storage.read_range("chk-1/b", 0, 9).expect_err("missing");
+    assert!(matches!(error, CheckpointError::Missing { .. }), "{error}");
+}
+
+#[test]
+fn files_are_deleted_together_and_a_refusal_is_an_error() {
+    let server = MockS3::start();
+    let storage = open(&server, &[("AWS_READ_TIMEOUT", "60s")]);
+    for path in ["chk-1/a", "chk-1/b", "chk-2/a"] {
+        storage.write(path, &[b"tide"]).expect("writes");
+    }
+    storage.delete_all(&["chk-1/a", "chk-1/b", "chk-1/gone"]).expect("deletes");
+    assert_eq!(server.paths(), ["job/chk-2/a"]);
+    assert_eq!(server.count("POST", ""), 1);
+
+    server.react("POST", "", 1, Reaction::Status(403, "AccessDenied"));
+    let error = storage.delete_all(&["chk-2/a"]).expect_err("refused").to_string();
+    assert!(error.contains("chk-2/a") && error.contains("AccessDenied"), "{error}");
+}
+
+#[test]
+fn several_requests_wait_at_the_same_time() {
+    let storage = open(&MockS3::start(), &[]);
+    let together = std::sync::Barrier::new(4);
+    let done = std::sync::Mutex::new(Vec::new());
+    storage.run_requests(100, &|number| {
+        if number < 4 {
+            together.wait();
+        }
+        done.lock().unwrap().push(number);
+    });
+
+    let mut done = done.into_inner().unwrap();
+    done.sort_unstable();
+    assert_eq!(done, (0..100).collect::<Vec<_>>());
+}
+
+#[test]
 fn a_response_that_breaks_off_is_resumed() {
     let server = MockS3::start();
     let storage = open(&server, &[]);

@@ -3,7 +3,7 @@
 use super::ObjectStorage;
 use futures_util::StreamExt;
 use object_store::path::Path as ObjectPath;
-use object_store::{Error as StoreError, GetOptions, GetRange, GetResult, Result};
+use object_store::{Error as StoreError, GetOptions, GetRange, GetResult, ObjectStoreExt, Result};
 use std::ops::Range;
 use std::time::Duration;
 
@@ -32,6 +32,27 @@ impl ObjectStorage {
             }
             tokio::time::sleep(RETRY_DELAY).await;
         }
+    }
+
+    /// Returns a range of an object, or the part of it that exists.
+    pub(super) async fn get_range(
+        &self,
+        object: &ObjectPath,
+        range: Range<u64>,
+    ) -> Result<Vec<u8>> {
+        let options = GetOptions { range: Some(range.clone().into()), ..GetOptions::default() };
+        let found = match self.shared.store.get_opts(object, options).await {
+            // Stores reject a range that is empty or starts at the end of the object, each with an error of its own.
+            Err(StoreError::Generic { .. }) => {
+                let end = range.end.min(self.shared.store.head(object).await?.size);
+                if range.start >= end {
+                    return Ok(Vec::new());
+                }
+                self.get(object, Some(range.start..end)).await?
+            }
+            found => found?,
+        };
+        self.receive(object, found).await
     }
 
     /// Receives the content of a response. If the connection is lost, requests the rest again, without a limit as long as each

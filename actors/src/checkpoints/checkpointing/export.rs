@@ -79,7 +79,7 @@ impl CheckpointExport {
         failpoint!("export::before_metadata");
         let Checkpointing { storage, holds, .. } = &self.checkpointing;
         {
-            // A deletion that has started doesn't see this hold, so it must end before the read.
+            // A deletion that has started doesn't see this hold, so it must have removed the metadata before the read.
             let _lock = self.checkpointing.registry_lock.lock();
             holds.hold(id);
         }

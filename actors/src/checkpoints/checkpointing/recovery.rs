@@ -50,15 +50,42 @@ pub(crate) struct RestoreOptions {
     pub rewind: Option<Timestamp>,
 }
 
+/// The processes whose subtasks read a checkpoint.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Readers {
+    ThisProcess,
+    Workers,
+}
+
+impl Readers {
+    /// Loads a checkpoint for an attempt. Keyed state stays in the storage, from which each subtask reads its share.
+    fn load(
+        self,
+        storage: &dyn CheckpointStorage,
+        which: CheckpointSelector<'_>,
+    ) -> Result<Loaded, CheckpointError> {
+        let loaded = checkpoint::load_by_key_group(storage, which)?;
+        // After another program, each subtask looks for its keys in all groups. Those of this process can share one copy.
+        if self == Readers::ThisProcess && !is_of_this_program(&loaded.metadata) {
+            return checkpoint::load(storage, which);
+        }
+        Ok(loaded)
+    }
+}
+
+/// Returns `true` if exactly this program has taken a checkpoint. Without a build ID, that is unknown.
+fn is_of_this_program(metadata: &CheckpointMetadata) -> bool {
+    let program = metadata.program.as_deref();
+    program.is_some() && program == program::identifier()
+}
+
 /// Prepares a loaded checkpoint of `storage` for the subtasks.
 pub(crate) fn restore_job(
     loaded: Loaded,
     storage: Arc<dyn CheckpointStorage>,
     options: RestoreOptions,
 ) -> RestoredJob {
-    let program = loaded.metadata.program.as_deref();
-    // Without a build ID, it is unknown if two programs are equal.
-    let is_same_program = program.is_some() && program == program::identifier();
+    let is_same_program = is_of_this_program(&loaded.metadata);
     let job = loaded
         .job
         .allow_non_restored_state(options.allow_non_restored_state)
@@ -92,7 +119,11 @@ impl Checkpointing {
     }
 
     /// Restores the state of the first attempt; `None` if it starts without state.
-    pub(crate) fn restore_first(&self, job: &Job) -> Result<Option<Restored>, Error> {
+    pub(crate) fn restore_first(
+        &self,
+        job: &Job,
+        readers: Readers,
+    ) -> Result<Option<Restored>, Error> {
         let mut restore = &self.restore;
         if self.takes_checkpoints() {
             let newest =
@@ -112,7 +143,7 @@ impl Checkpointing {
 
         let (loaded, storage) = match restore {
             Restore::Nothing => return Ok(None),
-            Restore::Latest => match self.newest()? {
+            Restore::Latest => match self.newest(readers)? {
                 Some(loaded) => (loaded, &self.storage),
                 None => {
                     let location = self.storage.location("");
@@ -125,7 +156,7 @@ impl Checkpointing {
             },
             Restore::From(target) => {
                 let selector = CheckpointSelector::Folder(&target.folder);
-                let loaded = checkpoint::load(&*target.storage, selector).map_err(Error::user)?;
+                let loaded = readers.load(&*target.storage, selector).map_err(Error::user)?;
                 (loaded, &target.storage)
             }
         };
@@ -183,10 +214,14 @@ impl Checkpointing {
 
     /// Restores the state of a later attempt: the newest checkpoint that this process took, or else the state of the
     /// first attempt.
-    pub(crate) fn restore_again(&self, first: &FirstAttempt) -> Result<Option<Restored>, Error> {
+    pub(crate) fn restore_again(
+        &self,
+        first: &FirstAttempt,
+        readers: Readers,
+    ) -> Result<Option<Restored>, Error> {
         let newest = checkpoint::newest(&*self.storage).map_err(Error::user)?;
         if newest.is_some_and(|newest| newest.id() >= first.next_id)
-            && let Some(loaded) = self.newest()?
+            && let Some(loaded) = self.newest(readers)?
         {
             let id = loaded.metadata.id;
             let restored = self.prepare(loaded, &self.storage);
@@ -202,8 +237,8 @@ impl Checkpointing {
         let Some(CheckpointLocation { storage, folder }) = &first.restored else {
             return Ok(None);
         };
-        let loaded = checkpoint::load(&**storage, CheckpointSelector::Folder(folder))
-            .map_err(Error::user)?;
+        let loaded =
+            readers.load(&**storage, CheckpointSelector::Folder(folder)).map_err(Error::user)?;
         Ok(Some(self.prepare(loaded, storage)))
     }
 
@@ -246,6 +281,7 @@ impl Checkpointing {
             is_own: options.is_own,
             allow_non_restored_state: options.allow_non_restored_state,
             rewind: options.rewind,
+            older: loaded.job.older().map(str::to_owned),
         };
         let location =
             CheckpointLocation { storage: storage.clone(), folder: loaded.folder.clone() };
@@ -257,9 +293,10 @@ impl Checkpointing {
     }
 
     /// Loads the newest complete checkpoint; `None` if there is none.
-    pub(crate) fn newest(&self) -> Result<Option<Loaded>, Error> {
+    pub(crate) fn newest(&self, readers: Readers) -> Result<Option<Loaded>, Error> {
         failpoint!("checkpointing::before_load");
-        let latest = checkpoint::latest(&*self.storage);
+        let latest =
+            checkpoint::latest_with(&*self.storage, &|storage, which| readers.load(storage, which));
         failpoint!("checkpointing::after_load");
         match latest {
             Ok(loaded) => Ok(Some(loaded)),

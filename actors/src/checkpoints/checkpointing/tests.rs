@@ -48,7 +48,7 @@ fn job(answers: &[Recording]) -> (Checkpointing, Arc<Answers>, FirstAttempt) {
 }
 
 fn restored_id(checkpointing: &Checkpointing, first: &FirstAttempt) -> Result<u64, Error> {
-    let restored = checkpointing.restore_again(first)?;
+    let restored = checkpointing.restore_again(first, Readers::Workers)?;
     Ok(restored.expect("there is a checkpoint").job.id.0)
 }
 
@@ -162,7 +162,7 @@ mod in_a_store {
         stop.kind = BarrierKind::Stop;
         let outcome = publish_until_known(&checkpointing, &target, &stop);
         assert_eq!(outcome, Outcome::Published);
-        let newest = checkpointing.newest().expect("loads").expect("there is one");
+        let newest = checkpointing.newest(Readers::Workers).expect("loads").expect("there is one");
         assert_eq!(newest.metadata.id, CheckpointId(3));
     }
 
@@ -174,7 +174,8 @@ mod in_a_store {
         server.react("PUT", "chk-2/_metadata", 1, late);
         publish(&*checkpointing.storage, &metadata(2)).expect_err("no answer");
         // This process dies. The next one starts from checkpoint 1, and its sinks delete what checkpoint 2 covers.
-        let newest = || checkpointing.newest().expect("loads").expect("there is one");
+        let newest =
+            || checkpointing.newest(Readers::Workers).expect("loads").expect("there is one");
         FencingToken::acquire(checkpointing.storage.clone()).expect("a token");
         assert_eq!(newest().metadata.id, CheckpointId(1));
         while server.object("job/chk-2/_metadata").is_none() {

@@ -129,10 +129,11 @@ impl Attempts<'_> {
         let region = region.to_vec();
         let checkpointing = checkpointing.clone();
         let ownership = ownership.clone();
+        let readers = self.readers();
         // Code of sources and sinks runs here, which may block or panic.
         blocking(move || {
             ownership.token.verify()?;
-            let restored = checkpointing.restore_again(&ownership.first)?;
+            let restored = checkpointing.restore_again(&ownership.first, readers)?;
             let begun = job.recover_tasks(&region, restored.as_ref().map(|r| &*r.job))?;
             Ok(InitialState { restored, begun })
         })

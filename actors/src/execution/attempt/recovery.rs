@@ -1,7 +1,7 @@
 //! The first two phases of an attempt: reads the checkpoint from which it starts, and lets sources and sinks recover.
 
 use super::Attempts;
-use crate::checkpoints::checkpointing::{Checkpointing, FirstAttempt, Restored};
+use crate::checkpoints::checkpointing::{Checkpointing, FirstAttempt, Readers, Restored};
 use crate::checkpoints::fencing::FencingToken;
 use crate::remote::AttemptPlan;
 use crate::system::blocking::blocking;
@@ -60,6 +60,10 @@ pub(super) struct Ownership {
 }
 
 impl Attempts<'_> {
+    pub(super) fn readers(&self) -> Readers {
+        if self.workers.is_some() { Readers::Workers } else { Readers::ThisProcess }
+    }
+
     /// Restores the state of an attempt, and has the sinks commit the output that it covers. `ownership` comes from the first
     /// attempt; `None` if this is the one.
     pub(super) async fn recover(&self, ownership: Option<Ownership>) -> Result<Recovered> {
@@ -72,12 +76,14 @@ impl Attempts<'_> {
         let checkpoints = self.checkpointing().map(|(c, s)| (c.clone(), s.retained));
         let restores = self.settings.checkpointing.clone();
         let is_first = ownership.is_none();
+        let readers = self.readers();
 
         // Code of sources and sinks runs here, which may block or panic.
         blocking(move || {
             let (restored, checkpoints) = match (checkpoints, &restores) {
                 (Some((checkpointing, retained)), _) => {
-                    let (restored, setup) = read_checkpoint(&checkpointing, &job, ownership)?;
+                    let (restored, setup) =
+                        read_checkpoint(&checkpointing, &job, ownership, readers)?;
                     // One sweep for each process is enough, as most orphans come from earlier processes that died.
                     if is_first {
                         tokio::task::spawn_blocking(move || checkpointing.sweep(retained));
@@ -85,7 +91,7 @@ impl Attempts<'_> {
                     (restored, Some(setup))
                 }
                 // Without checkpoints the job needs no token, so the job that wrote them can continue.
-                (None, Some(checkpointing)) => (checkpointing.restore_first(&job)?, None),
+                (None, Some(checkpointing)) => (checkpointing.restore_first(&job, readers)?, None),
                 (None, None) => (None, None),
             };
 
@@ -106,6 +112,7 @@ fn read_checkpoint(
     checkpointing: &Checkpointing,
     job: &Job,
     ownership: Option<Ownership>,
+    readers: Readers,
 ) -> Result<(Option<Restored>, CheckpointSetup)> {
     // Older processes must be fenced before the newest checkpoint is read.
     let token = match &ownership {
@@ -124,8 +131,8 @@ fn read_checkpoint(
 
     let (next_id, retained) = checkpointing.numbers()?;
     let restored = match &ownership {
-        None => checkpointing.restore_first(job)?,
-        Some(ownership) => checkpointing.restore_again(&ownership.first)?,
+        None => checkpointing.restore_first(job, readers)?,
+        Some(ownership) => checkpointing.restore_again(&ownership.first, readers)?,
     };
 
     // Sinks name their files by this number, so it must also exceed that of a savepoint in another folder.

@@ -13,7 +13,7 @@ use crate::subtask::{Shared, SubtaskActor};
 use crate::system::blocking::blocking;
 use actix::prelude::*;
 use std::sync::Arc;
-use tidegate_engine::checkpoint::{CheckpointSelector, Rehearsal, RestoredJob, load_by_key_group};
+use tidegate_engine::checkpoint::{CheckpointSelector, Rehearsal, RestoredJob, load_index};
 use tidegate_engine::error::{Error, Result};
 use tidegate_engine::flow::StageControl;
 use tidegate_engine::graph::TaskId;
@@ -58,7 +58,7 @@ impl Worker {
         self.state.start(&backend)?;
         self.memory.borrow_mut().state = self.state.coordinator().map(|s| s.memory().clone());
 
-        // Peers come first: they wait only for seconds, and a large checkpoint takes longer to verify.
+        // Peers come first: they wait only for seconds, and a large checkpoint takes longer to read.
         let peers = self.connect_to_peers(&order, peers).await?;
         let restored = self.restore(order.restored.clone(), order.rehearsal).await?;
 
@@ -238,7 +238,9 @@ impl Worker {
 
         blocking(move || {
             let folder = CheckpointSelector::Folder(&from.folder);
-            let mut loaded = load_by_key_group(&*storage, folder).map_err(Error::user)?;
+            // The master has verified the rest of the files.
+            let mut loaded = load_index(&*storage, folder).map_err(Error::user)?;
+            loaded.job = loaded.job.with_older(from.older);
             if rehearsal.is_some() {
                 loaded.job = loaded.job.without_in_flight_records();
             }

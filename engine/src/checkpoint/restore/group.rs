@@ -1,21 +1,83 @@
-//! A key group of restored state.
+//! The key groups of restored state.
 
+use super::RestoredOperator;
+use crate::checkpoint::error::{CheckpointError, older};
+use crate::checkpoint::progress;
+use crate::checkpoint::sections::SectionReader;
 use crate::checkpoint::snapshot::KeyGroupSnapshot;
 use crate::checkpoint::stream::StoredGroup;
+use crate::error::{Error, Result};
 
-/// The entries of a key group, in memory or in a file. [`super::RestoredOperator::read`] returns their bytes.
+/// The entries of a key group, in memory or in a file. [`RestoredOperator::read_groups`] has their bytes.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum RestoredGroup<'a> {
     Here(&'a KeyGroupSnapshot),
     Stored(StoredGroup<'a>),
 }
 
-impl RestoredGroup<'_> {
+impl<'a> RestoredGroup<'a> {
+    fn stored(&self) -> Option<StoredGroup<'a>> {
+        match self {
+            RestoredGroup::Here(_) => None,
+            RestoredGroup::Stored(stored) => Some(*stored),
+        }
+    }
+
     /// Returns the number of entries. It is limited by the bytes, so that a wrong index can't exhaust the memory.
     pub fn entries(&self) -> u64 {
         match self {
             RestoredGroup::Here(image) => image.entries.min(image.bytes.len() as u64),
             RestoredGroup::Stored(stored) => stored.index.entries.min(stored.index.section.length),
+        }
+    }
+}
+
+impl RestoredOperator<'_> {
+    /// Calls `visit` with the entries of each key group, in their order.
+    pub(crate) fn read_groups(
+        &self,
+        groups: &[RestoredGroup<'_>],
+        visit: &mut dyn FnMut(&[u8]) -> Result,
+    ) -> Result {
+        let is_same_file = |one: &RestoredGroup<'_>, next: &RestoredGroup<'_>| {
+            one.stored().zip(next.stored()).is_some_and(|(one, next)| one.path == next.path)
+        };
+
+        for together in groups.chunk_by(is_same_file) {
+            match together[0] {
+                RestoredGroup::Here(image) => visit(&image.bytes.joined())?,
+                RestoredGroup::Stored(first) => self.read_stored(first.path, together, visit)?,
+            }
+        }
+        Ok(())
+    }
+
+    /// Reads key groups that are all in the file at `path`.
+    fn read_stored(
+        &self,
+        path: &str,
+        groups: &[RestoredGroup<'_>],
+        visit: &mut dyn FnMut(&[u8]) -> Result,
+    ) -> Result {
+        let origin =
+            self.origin.ok_or_else(|| Error::internal("restored state without its storage"))?;
+        let stored = groups.iter().filter_map(RestoredGroup::stored);
+        let sections: Vec<_> = stored.map(|group| group.index.section).collect();
+
+        let mut reader = SectionReader::new(&*origin.storage, path, &sections);
+        while let Some(bytes) = reader.next().map_err(|error| self.unreadable(error))? {
+            progress::step_done();
+            visit(bytes)?;
+        }
+        Ok(())
+    }
+
+    fn unreadable(&self, error: CheckpointError) -> Error {
+        match error {
+            CheckpointError::Damaged { .. } if !self.older.is_empty() => {
+                Error::user(format_args!("{error}. {}", older(self.older)))
+            }
+            error => Error::user(error),
         }
     }
 }

@@ -71,9 +71,13 @@ proptest! {
             prop_assert_eq!(mine.watermark(), Timestamp(0));
             prop_assert_eq!(mine.rescaled_from(), (old != new).then_some(old));
             let keyed = mine.groups("keyed", ("u64", "u64")).expect("of these types");
-            for group in keyed {
-                let bytes = mine.read(group).expect("is here");
-                let group = u32::from_le_bytes(*bytes.first_chunk().expect("its number"));
+            let mut numbers = Vec::new();
+            let read = mine.read_groups(&keyed, &mut |bytes| {
+                numbers.push(u32::from_le_bytes(*bytes.first_chunk().expect("its number")));
+                Ok(())
+            });
+            read.expect("they are here");
+            for group in numbers {
                 prop_assert_eq!(owner_of_group(group, max, new), me);
                 groups.push(group);
             }

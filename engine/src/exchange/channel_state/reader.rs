@@ -47,10 +47,10 @@ impl<T: Record> ChannelStateReader<T> {
             match self.descriptor.dealing {
                 Repartition::ByKeyGroup => {
                     let mut owned = BTreeMap::new();
-                    for group in share.groups(state, ("", &value_type))? {
-                        let bytes = share.read(group)?;
-                        self.take_owned(&bytes, share.share(), hash_of, &mut owned)?;
-                    }
+                    let groups = share.groups(state, ("", &value_type))?;
+                    share.read_groups(&groups, &mut |bytes| {
+                        self.take_owned(bytes, share.share(), hash_of, &mut owned)
+                    })?;
                     self.chunks.extend(owned.into_values());
                 }
                 Repartition::RoundRobin => {
