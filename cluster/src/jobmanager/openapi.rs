@@ -149,6 +149,16 @@ mod tests {
         assert!(described["paths"]["/tidegate/v1/members"]["get"].is_object());
     }
 
+    /// Generated clients have a type for each schema. Of two with the same name, the later one gets a number.
+    #[test]
+    fn no_schema_takes_the_name_of_a_released_one() {
+        let described = describe(ours(), flink());
+        let names = described["components"]["schemas"].as_object().into_iter().flatten();
+        let numbered: Vec<_> =
+            names.map(|(name, _)| name).filter(|name| name.ends_with('2')).collect();
+        assert_eq!(numbered, ["SubtaskFigures2"]);
+    }
+
     #[test]
     fn each_route_that_shows_something_says_what() {
         let described = describe(ours(), flink());

@@ -77,7 +77,7 @@
       Find
       <input type="search" value={filter} placeholder="name, id, status or note" oninput={(e) => select({ filter: e.target.value, page: null })} />
     </label>
-    <span class="soft" role="status">{found.length === all.length ? '' : `${found.length} of `}{all.length} jobs</span>
+    <span class="soft" role="status">{found.length === all.length ? '' : `${found.length} of `}{all.length} {all.length === 1 ? 'job' : 'jobs'}</span>
   </div>
   <div class="scroll">
     <table class="cards">

@@ -13,6 +13,7 @@ use futures_util::future::{FutureExt, LocalBoxFuture};
 use serde::ser::SerializeMap;
 use serde::{Serialize, Serializer};
 use serde_json::{Value, json};
+use std::collections::HashMap;
 use std::sync::Arc;
 use tidegate_actors::cluster_client::JobReport;
 use tidegate_actors::figures::SubtaskFigures;
@@ -99,13 +100,19 @@ pub(super) async fn view(masters: &Masters, id: &str) -> Result<JobView, FlinkEr
     Ok(JobView { id: id.to_owned(), record, report, subtasks })
 }
 
+/// Returns a part of a request's path by its name, decoded.
+fn segment(request: &HttpRequest, name: &str) -> String {
+    let segments = request.match_info().load::<HashMap<String, String>>();
+    segments.ok().and_then(|mut all| all.remove(name)).unwrap_or_default()
+}
+
 /// A handler takes the job in its path as an argument.
 impl FromRequest for JobView {
     type Error = FlinkError;
     type Future = LocalBoxFuture<'static, Result<Self, FlinkError>>;
 
     fn from_request(request: &HttpRequest, _: &mut Payload) -> Self::Future {
-        let (masters, id) = (part::<Masters>(request), request.match_info().query("id").to_owned());
+        let (masters, id) = (part::<Masters>(request), segment(request, "id"));
         Box::pin(async move { view(&masters, &id).await })
     }
 }
@@ -118,7 +125,7 @@ impl FromRequest for Vertex {
     type Future = LocalBoxFuture<'static, Result<Self, FlinkError>>;
 
     fn from_request(request: &HttpRequest, _: &mut Payload) -> Self::Future {
-        let id = request.match_info().query("vertex").to_owned();
+        let id = segment(request, "vertex");
         Box::pin(JobView::extract(request).map(move |view| {
             let view = view?;
             let vertex = view.vertex(&id)?.clone();

@@ -26,7 +26,7 @@ struct GroupMember {
     url: String,
     /// Its region.
     region: String,
-    role: Role,
+    role: MemberRole,
     /// The latest term that it knows; `None` if it is silent.
     term: Option<u64>,
     /// The changes that it has not confirmed to the leader yet; `None` without a leader, or with one of an older version.
@@ -40,7 +40,7 @@ struct GroupMember {
 /// The role of a member. A learner doesn't vote, and a silent one has not answered.
 #[derive(Serialize, JsonSchema)]
 #[serde(rename_all = "lowercase")]
-enum Role {
+enum MemberRole {
     Leader,
     Follower,
     Learner,
@@ -72,10 +72,10 @@ async fn group(cluster: Data<Cluster>, meters: Data<Meters>) -> HttpResponse {
     let group = members.into_iter().zip(answers).map(|((id, member), insides)| {
         let MemberStatus { alive, term, obstacle, .. } = insides.status;
         let role = match (alive, voters.contains(&id)) {
-            (false, _) => Role::Silent,
-            _ if id == leader => Role::Leader,
-            (true, true) => Role::Follower,
-            (true, false) => Role::Learner,
+            (false, _) => MemberRole::Silent,
+            _ if id == leader => MemberRole::Leader,
+            (true, true) => MemberRole::Follower,
+            (true, false) => MemberRole::Learner,
         };
         let (term, lag) = (alive.then_some(term), lags.get(&id).copied());
         let (url, region) = (cluster.settings.url_of(&member), member.region);
