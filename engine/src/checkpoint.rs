@@ -74,7 +74,8 @@ pub use incremental::{
 };
 pub use keyed::{CheckpointedState, EncodedEntries, Entries, KeyedSection, Named, OpenBacking};
 pub use load::{
-    CheckpointSelector, Loaded, latest, latest_with, load, load_by_key_group, load_index, newest,
+    CheckpointSelector, Loaded, latest, latest_with, load, load_by_key_group, load_index,
+    load_verified, newest,
 };
 pub use lookup::{FoundEntries, Wanted};
 pub use metadata::{CheckpointMetadata, FileRef, SubtaskFile};

@@ -45,6 +45,8 @@ struct State {
     /// The bytes of each object that were sent to clients.
     sent: BTreeMap<String, usize>,
     authorization: String,
+    /// The date of all objects in lists, if a test has set one.
+    date: Option<String>,
 }
 
 /// A running server.
@@ -132,6 +134,11 @@ impl MockS3 {
         lock(&self.state).rules.push(Rule { method, path: path.to_owned(), times, reaction });
     }
 
+    /// Gives all objects this date in lists. By default it is in the far future, so that none is ever old enough to be deleted.
+    pub fn set_date(&self, date: &str) {
+        lock(&self.state).date = Some(date.to_owned());
+    }
+
     /// Returns an object.
     pub fn object(&self, path: &str) -> Option<Vec<u8>> {
         lock(&self.state).objects.get(path).cloned()
@@ -186,12 +193,8 @@ fn serve(mut connection: TcpStream, state: &Mutex<State>) -> std::io::Result<()>
             headers: String::new(),
             body: format!("<Error><Code>{code}</Code></Error>").into_bytes(),
         },
-        Some(Reaction::Empty) => execute(&request, &mut BTreeMap::new(), false),
-        _ => execute(
-            &request,
-            &mut lock(state).objects,
-            matches!(reaction, Some(Reaction::Overwrite)),
-        ),
+        Some(Reaction::Empty) => execute(&request, &mut State::default(), false),
+        _ => execute(&request, &mut lock(state), matches!(reaction, Some(Reaction::Overwrite))),
     };
 
     let status = response.status;
@@ -267,11 +270,8 @@ fn decode(text: &str) -> String {
     String::from_utf8_lossy(&bytes).into_owned()
 }
 
-fn execute(
-    request: &Request,
-    objects: &mut BTreeMap<String, Vec<u8>>,
-    overwrites: bool,
-) -> Response {
+fn execute(request: &Request, state: &mut State, overwrites: bool) -> Response {
+    let State { objects, date, .. } = state;
     let answer = |status, headers: String, body: Vec<u8>| Response { status, headers, body };
     let found = objects.get(&request.path);
     let must_be_new = request.headers.contains_key("if-none-match")
@@ -285,7 +285,9 @@ fn execute(
             objects.remove(&request.path);
             answer(204, String::new(), Vec::new())
         }
-        "GET" if request.path.is_empty() => answer(200, String::new(), list(request, objects)),
+        "GET" if request.path.is_empty() => {
+            answer(200, String::new(), list(request, objects, date.as_deref()))
+        }
         "GET" | "HEAD" => {
             let Some(object) = found else {
                 return answer(404, String::new(), b"<Error/>".to_vec());
@@ -345,8 +347,8 @@ fn metadata(path: &str) -> &'static str {
     }
 }
 
-/// Lists objects. Their dates are in the far future, so that no object counts as an orphan.
-fn list(request: &Request, objects: &BTreeMap<String, Vec<u8>>) -> Vec<u8> {
+fn list(request: &Request, objects: &BTreeMap<String, Vec<u8>>, date: Option<&str>) -> Vec<u8> {
+    let date = date.unwrap_or("2100-01-01T00:00:00Z");
     let prefix = request.query.split('&').find_map(|parameter| parameter.strip_prefix("prefix="));
     let prefix = decode(prefix.unwrap_or_default());
 
@@ -355,7 +357,7 @@ fn list(request: &Request, objects: &BTreeMap<String, Vec<u8>>) -> Vec<u8> {
         let length = object.len();
         write!(
             text,
-            "<Contents><Key>{path}</Key><Size>{length}</Size><LastModified>2100-01-01T00:00:00Z</LastModified></Contents>"
+            "<Contents><Key>{path}</Key><Size>{length}</Size><LastModified>{date}</LastModified></Contents>"
         )
         .expect("text can grow");
     }

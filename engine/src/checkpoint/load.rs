@@ -25,6 +25,16 @@ pub enum CheckpointSelector<'a> {
     Folder(&'a str),
 }
 
+impl CheckpointSelector<'_> {
+    /// Returns the folder of the checkpoint.
+    pub fn folder(self) -> String {
+        match self {
+            CheckpointSelector::Id(id) => checkpoint_folder(id),
+            CheckpointSelector::Folder(folder) => folder.to_owned(),
+        }
+    }
+}
+
 /// A checkpoint that was read and verified.
 pub struct Loaded {
     /// The metadata of the checkpoint.
@@ -52,8 +62,16 @@ pub fn load(
     load_with(storage, which, read_snapshot)
 }
 
-/// Reads a checkpoint without its keyed state, and verifies all other bytes. Subtasks read and verify the key groups that they
-/// own when they open, which is before any record flows.
+/// Verifies every byte of the subtasks' files like [`load`], but leaves all keyed state in the storage.
+pub fn load_verified(
+    storage: &dyn CheckpointStorage,
+    which: CheckpointSelector<'_>,
+) -> Result<Loaded, CheckpointError> {
+    load_with(storage, which, stream::read_large)
+}
+
+/// Reads a checkpoint without its keyed state, and verifies the other parts of its files. Subtasks read and verify the key
+/// groups that they own when they open, which is before any record flows.
 pub fn load_by_key_group(
     storage: &dyn CheckpointStorage,
     which: CheckpointSelector<'_>,
@@ -77,10 +95,7 @@ fn load_with(
     which: CheckpointSelector<'_>,
     read: ReadSnapshot,
 ) -> Result<Loaded, CheckpointError> {
-    let folder = match which {
-        CheckpointSelector::Id(id) => checkpoint_folder(id),
-        CheckpointSelector::Folder(folder) => folder.to_owned(),
-    };
+    let folder = which.folder();
     let metadata = read_metadata(storage, &folder)?;
 
     let images = read_each(storage, &metadata.subtasks, |subtask| {

@@ -24,6 +24,9 @@ pub(crate) const ENTRIES: usize = if cfg!(test) { 5 } else { 4096 };
 /// The size in bytes up to which a file is read as a whole.
 pub const READ_WHOLE: u64 = 32 << 20;
 
+/// The bytes of a file that are in memory while it is verified. A bucket has 32 files verified at a time.
+const VERIFIED_BYTES: u64 = if cfg!(test) { 100 } else { 512 << 10 };
+
 /// Iterates over entries in the order of their key groups.
 pub trait EntryStream: Send {
     /// Adds about `budget` entries. Returns `true` if there are no more.
@@ -125,16 +128,20 @@ pub fn read_large(
     let path = join(folder, &subtask.file.path);
     let (header, tail) = read_frame(storage, &path, subtask)?;
 
-    // The checksum covers the whole file, but only some sections at a time are in memory.
     let mut hash = Checksum::begin();
     hash.update(&header);
-    let sections = subtask.index.sections();
-    let mut reader = SectionReader::new(storage, &path, &sections);
-    while let Some(bytes) = reader.next()? {
-        hash.update(bytes);
+    let end = subtask.file.length - tail.len() as u64;
+    for offset in (file::HEADER as u64..end).step_by(VERIFIED_BYTES as usize) {
+        hash.update(&storage.read_range(&path, offset, VERIFIED_BYTES.min(end - offset))?);
     }
     hash.update(&tail[..tail.len() - file::END_BYTES]);
+
     if Checksum::end(&hash) != subtask.file.checksum {
+        // The error of a section names the place of the damage.
+        let sections = subtask.index.sections();
+        let mut reader = SectionReader::new(storage, &path, &sections);
+        while reader.next()?.is_some() {}
+
         let reason = "its parts are not those that were written";
         return Err(CheckpointError::damaged(&storage.location(&path), "the whole file", reason));
     }
@@ -142,7 +149,7 @@ pub fn read_large(
     read_index(storage, folder, subtask)
 }
 
-/// Reads the file of a subtask without its keyed state, and verifies all other bytes.
+/// Reads the file of a subtask without its keyed state, and verifies its other parts.
 pub(super) fn read_without_keys(
     storage: &dyn CheckpointStorage,
     folder: &str,
@@ -172,7 +179,7 @@ fn read_frame(
     let end = index.sections().iter().try_fold(file::HEADER as u64, |end, section| {
         end.checked_add(section.length).filter(|_| section.offset == end)
     });
-    if end != length.checked_sub(tail.len() as u64) {
+    if end.is_none() || end != length.checked_sub(tail.len() as u64) {
         return damaged("the index", "the index puts a section where it can't be");
     }
 

@@ -4,6 +4,7 @@ use integration_tests::processes::{Running, example};
 use integration_tests::s3_mock::{BUCKET, MockS3};
 use integration_tests::until;
 use std::process::{Command, Stdio};
+use tidegate::operator::Clock;
 
 /// The size of the subtasks' files once the job has seen most of its keys.
 const FULL_STATE_BYTES: usize = 500_000;
@@ -23,12 +24,11 @@ fn sizes() -> Vec<Size> {
 }
 
 /// Starts a job that counts 100,000 keys, from its newest checkpoint.
-fn start(bucket: &MockS3, size: Size, retained: &str) -> Running {
+fn start(bucket: &MockS3, size: Size) -> Running {
     let mut job = Command::new(example("counts"));
     job.envs(bucket.environment()).stdout(Stdio::null());
     job.args(["--checkpoint-dir", &format!("s3://{BUCKET}/state"), "--restore", "latest"]);
     job.args(["--checkpoint-interval", "200"]);
-    job.env("TIDEGATE__EXECUTION__CHECKPOINTING__NUM_RETAINED", retained);
     job.args(["--source-rate", &(60_000 / size.parallelism).to_string()]);
     job.args(["--parallelism", &size.parallelism.to_string()]);
     job.args(["--workers", &size.workers.to_string()]);
@@ -56,15 +56,16 @@ fn files_of(bucket: &MockS3, checkpoint: u64) -> (Vec<String>, usize) {
 #[test]
 fn a_restore_reads_the_state_once_with_any_number_of_workers() {
     for size in sizes() {
+        // With the dates of this bucket, no checkpoint is deleted.
         let bucket = MockS3::start();
-        let first = start(&bucket, size, "1000");
+        let first = start(&bucket, size);
         let is_full = || files_of(&bucket, newest(&bucket)).1 >= FULL_STATE_BYTES;
         until("a checkpoint has most keys", is_full);
         drop(first);
 
         // A request of the first run may still complete one more checkpoint, so the second run says which one it reads.
         let last = newest(&bucket) + 1;
-        let _second = start(&bucket, size, "1000");
+        let _second = start(&bucket, size);
         until("the job has resumed", || newest(&bucket) > last);
         let was_read = |checkpoint: &u64| {
             files_of(&bucket, *checkpoint).0.iter().any(|path| bucket.sent_bytes(path) > 0)
@@ -88,7 +89,8 @@ fn a_restore_reads_the_state_once_with_any_number_of_workers() {
 fn an_old_checkpoint_is_deleted_with_a_few_requests_at_any_parallelism() {
     for size in sizes() {
         let bucket = MockS3::start();
-        let _job = start(&bucket, size, "1");
+        bucket.set_date(&Clock::System.now().to_string());
+        let _job = start(&bucket, size);
         until("a checkpoint is complete", || newest(&bucket) > 0);
         let fifth = newest(&bucket) + 4;
         until("five are deleted", || {

@@ -26,8 +26,8 @@ fn files(folder: &Path) -> Vec<PathBuf> {
     all
 }
 
-fn refused(run: &Run, folder: &Path) -> String {
-    let job = start(run, folder, &Ledger::default()).expect("starts");
+fn refused(run: &Run, folder: &Path, ledger: &Ledger) -> String {
+    let job = start(run, folder, ledger).expect("starts");
     job.wait().expect_err("refused").to_string()
 }
 
@@ -43,15 +43,20 @@ fn whatever_file_is_damaged_the_job_refuses_and_names_it() {
         let good = fs::read(file).expect("reads");
         let mut flipped = good.clone();
         flipped[good.len() / 2] ^= 0x10;
+        // In a file with keyed state, that has most of the first bytes.
+        let mut early = good.clone();
+        early[good.len() / 8] ^= 0x10;
         let cut = &good[..good.len() - 7];
-        for damage in [Some(&flipped[..]), Some(cut), Some(&[][..]), None] {
+        for damage in [Some(&flipped[..]), Some(&early[..]), Some(cut), Some(&[][..]), None] {
             match damage {
                 Some(bytes) => fs::write(file, bytes).expect("writes"),
                 None => fs::remove_file(file).expect("removes"),
             }
             let name = file.file_name().expect("a name").to_str().expect("text");
-            let error = refused(&run, other.path());
+            let untouched = Ledger::default();
+            let error = refused(&run, other.path(), &untouched);
             assert!(error.contains(name), "{name}: {error}");
+            assert!(!untouched.was_recovered(), "a sink has acted on a damaged savepoint: {error}");
             fs::write(file, &good).expect("writes");
         }
     }
@@ -84,7 +89,7 @@ fn a_damaged_latest_is_refused_and_an_older_one_taken_only_by_name() {
     bytes[20] ^= 1;
     fs::write(file, bytes).expect("writes");
     let latest = Run { restore: Restore::Latest, ..Run::default() };
-    let error = refused(&latest, folder.path());
+    let error = refused(&latest, folder.path(), &Ledger::default());
     let name = |path: &Path| path.display().to_string();
     for words in [name(file), name(&older), "--restore".to_owned()] {
         assert!(error.contains(&words), "{words}: {error}");

@@ -15,6 +15,7 @@ pub struct Ledger {
     all: Arc<Mutex<BTreeMap<String, Vec<String>>>>,
     /// `true` if the next commit that ends a job fails.
     fails: Arc<AtomicBool>,
+    was_recovered: Arc<AtomicBool>,
 }
 
 impl Ledger {
@@ -27,6 +28,11 @@ impl Ledger {
         let mut lines: Vec<String> = self.edit(|all| all.values().flatten().cloned().collect());
         lines.sort_unstable();
         lines
+    }
+
+    /// Returns `true` once a sink has recovered, which commits some output and discards the rest.
+    pub fn was_recovered(&self) -> bool {
+        self.was_recovered.load(SeqCst)
     }
 
     /// Makes the next commit fail that ends a job.
@@ -71,6 +77,7 @@ impl Sink<String> for Page {
     type Writer = PageWriter;
 
     fn recover(&self, committables: Option<Vec<Vec<u8>>>) -> Result {
+        self.ledger.was_recovered.store(true, SeqCst);
         let mut all = committables.into_iter().flatten();
         all.try_for_each(|committable| self.ledger.commit(&committable))
     }

@@ -59,7 +59,9 @@ fn files_are_deleted_together_and_a_refusal_is_an_error() {
         storage.write(path, &[b"tide"]).expect("writes");
     }
     storage.delete_all(&["chk-1/a", "chk-1/b", "chk-1/gone"]).expect("deletes");
-    assert_eq!(server.paths(), ["job/chk-2/a"]);
+    server.set_date("1970-01-01T00:00:01Z");
+    let left = storage.list("").expect("lists");
+    assert_eq!((left.len(), left[0].path.as_str(), left[0].modified.0), (1, "chk-2/a", 1000));
     assert_eq!(server.count("POST", ""), 1);
 
     server.react("POST", "", 1, Reaction::Status(403, "AccessDenied"));

@@ -9,8 +9,8 @@ use crate::system::program;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use tidegate_engine::channel::EdgeId;
-use tidegate_engine::checkpoint::load::Newest;
-use tidegate_engine::checkpoint::storage::checkpoint_folder;
+use tidegate_engine::checkpoint::load::{Load, Newest, load_by_key_group, load_verified};
+use tidegate_engine::checkpoint::storage::{checkpoint_folder, read_metadata};
 use tidegate_engine::checkpoint::{
     self as checkpoint, BarrierKind, CheckpointError, CheckpointId, CheckpointMetadata,
     CheckpointSelector, CheckpointStorage, FilesOrigin, Loaded, PrefixStorage, RestoredJob,
@@ -58,18 +58,20 @@ pub(crate) enum Readers {
 }
 
 impl Readers {
-    /// Loads a checkpoint for an attempt. Keyed state stays in the storage, from which each subtask reads its share.
+    /// Loads a checkpoint for an attempt. With `load`, keyed state stays in the storage, from which each subtask reads its share.
     fn load(
         self,
         storage: &dyn CheckpointStorage,
         which: CheckpointSelector<'_>,
+        load: &Load<'_>,
     ) -> Result<Loaded, CheckpointError> {
-        let loaded = checkpoint::load_by_key_group(storage, which)?;
         // After another program, each subtask looks for its keys in all groups. Those of this process can share one copy.
-        if self == Readers::ThisProcess && !is_of_this_program(&loaded.metadata) {
+        if self == Readers::ThisProcess
+            && !is_of_this_program(&read_metadata(storage, &which.folder())?)
+        {
             return checkpoint::load(storage, which);
         }
-        Ok(loaded)
+        load(storage, which)
     }
 }
 
@@ -156,7 +158,11 @@ impl Checkpointing {
             },
             Restore::From(target) => {
                 let selector = CheckpointSelector::Folder(&target.folder);
-                let loaded = readers.load(&*target.storage, selector).map_err(Error::user)?;
+                // Sinks discard all output after this checkpoint before a subtask opens. If it turned out to be damaged only
+                // then, a later checkpoint would have lost its output.
+                let loaded = readers
+                    .load(&*target.storage, selector, &load_verified)
+                    .map_err(Error::user)?;
                 (loaded, &target.storage)
             }
         };
@@ -237,8 +243,9 @@ impl Checkpointing {
         let Some(CheckpointLocation { storage, folder }) = &first.restored else {
             return Ok(None);
         };
-        let loaded =
-            readers.load(&**storage, CheckpointSelector::Folder(folder)).map_err(Error::user)?;
+        let loaded = readers
+            .load(&**storage, CheckpointSelector::Folder(folder), &load_by_key_group)
+            .map_err(Error::user)?;
         Ok(Some(self.prepare(loaded, storage)))
     }
 
@@ -295,8 +302,9 @@ impl Checkpointing {
     /// Loads the newest complete checkpoint; `None` if there is none.
     pub(crate) fn newest(&self, readers: Readers) -> Result<Option<Loaded>, Error> {
         failpoint!("checkpointing::before_load");
-        let latest =
-            checkpoint::latest_with(&*self.storage, &|storage, which| readers.load(storage, which));
+        let latest = checkpoint::latest_with(&*self.storage, &|storage, which| {
+            readers.load(storage, which, &load_by_key_group)
+        });
         failpoint!("checkpointing::after_load");
         match latest {
             Ok(loaded) => Ok(Some(loaded)),
