@@ -11,9 +11,8 @@ use crate::registry::{ClusterState, JobRecord};
 use actix_web::{FromRequest, HttpRequest, dev::Payload};
 use futures_util::future::{FutureExt, LocalBoxFuture};
 use serde::ser::SerializeMap;
-use serde::{Serialize, Serializer};
+use serde::{Deserialize, Serialize, Serializer};
 use serde_json::{Value, json};
-use std::collections::HashMap;
 use std::sync::Arc;
 use tidegate_actors::cluster_client::JobReport;
 use tidegate_actors::figures::SubtaskFigures;
@@ -100,10 +99,12 @@ pub(super) async fn view(masters: &Masters, id: &str) -> Result<JobView, FlinkEr
     Ok(JobView { id: id.to_owned(), record, report, subtasks })
 }
 
-/// Returns a part of a request's path by its name, decoded.
-fn segment(request: &HttpRequest, name: &str) -> String {
-    let segments = request.match_info().load::<HashMap<String, String>>();
-    segments.ok().and_then(|mut all| all.remove(name)).unwrap_or_default()
+/// The ids in the path of a request, decoded.
+#[derive(Default, Deserialize)]
+#[serde(default)]
+struct Ids {
+    id: String,
+    vertex: String,
 }
 
 /// A handler takes the job in its path as an argument.
@@ -112,7 +113,8 @@ impl FromRequest for JobView {
     type Future = LocalBoxFuture<'static, Result<Self, FlinkError>>;
 
     fn from_request(request: &HttpRequest, _: &mut Payload) -> Self::Future {
-        let (masters, id) = (part::<Masters>(request), segment(request, "id"));
+        let masters = part::<Masters>(request);
+        let Ids { id, .. } = request.match_info().load().unwrap_or_default();
         Box::pin(async move { view(&masters, &id).await })
     }
 }
@@ -125,7 +127,7 @@ impl FromRequest for Vertex {
     type Future = LocalBoxFuture<'static, Result<Self, FlinkError>>;
 
     fn from_request(request: &HttpRequest, _: &mut Payload) -> Self::Future {
-        let id = segment(request, "vertex");
+        let Ids { vertex: id, .. } = request.match_info().load().unwrap_or_default();
         Box::pin(JobView::extract(request).map(move |view| {
             let view = view?;
             let vertex = view.vertex(&id)?.clone();
