@@ -15,6 +15,8 @@ use crate::registry::{ClusterState, Command, Handover, JobRecord, Refused, Worke
 use crate::version;
 use actix_web::web::{Bytes, Data, Json, Path};
 use actix_web::{HttpRequest, HttpResponse};
+use std::sync::OnceLock;
+use std::time::Duration;
 use tidegate_actors::cluster_client::{
     CheckpointNotice, MasterOrders, MasterReport, OrderAction, ScalingOrder, TaskManagerReport,
 };
@@ -22,7 +24,12 @@ use tidegate_actors::ledger::Recording;
 use tidegate_actors::remote::WorkerEnd;
 use tidegate_engine::checkpoint::{CheckpointId, codec};
 use tidegate_engine::clock::Clock;
-use tokio::time::Instant;
+use tokio::time::{Instant, sleep_until};
+
+/// The TaskManagers from which their heartbeats go to the scheduler in groups, and the time between two groups. Waking its thread
+/// for each single one would cost more than the work on it.
+const MIN_GROUPED_TASKMANAGERS: usize = 16;
+const GROUP_INTERVAL: Duration = Duration::from_millis(20);
 
 pub(super) const ROUTES: &[Entry] = routes! {
     /// Receives Raft messages, which replicate the record.
@@ -100,6 +107,9 @@ async fn taskmanager(
         reports: report.copies.clone(),
     });
 
+    if cluster.replica.read(|state| state.taskmanagers.len()) >= MIN_GROUPED_TASKMANAGERS {
+        sleep_until(next_group(seen)).await;
+    }
     let heartbeat = TaskManagerHeartbeat { id, report, seen };
     let Some(mut orders) = scheduler.reserved().ask(heartbeat).await? else {
         return Ok(HttpResponse::ServiceUnavailable().body("another JobManager leads now\n"));
@@ -108,6 +118,14 @@ async fn taskmanager(
         (orders.copies, orders.programs) = monitor.reserved().ask(exchange).await?;
     }
     Ok(HttpResponse::Ok().json(orders))
+}
+
+/// Returns the time of the group for a heartbeat that has arrived at `seen`.
+fn next_group(seen: Instant) -> Instant {
+    static FIRST: OnceLock<Instant> = OnceLock::new();
+    let first = *FIRST.get_or_init(|| seen);
+    let since_last = (seen - first).as_nanos() % GROUP_INTERVAL.as_nanos();
+    seen + GROUP_INTERVAL - Duration::from_nanos(since_last as u64)
 }
 
 /// Records a checkpoint as complete, or answers why it doesn't count.
@@ -360,4 +378,16 @@ fn unreachable_workers(state: &ClusterState, workers: &[WorkerSite]) -> Vec<u32>
         .zip(workers)
         .filter_map(|(worker, site)| is_lost(&site.taskmanager).then_some(worker))
         .collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn heartbeats_of_one_interval_wait_for_its_end() {
+        let start = next_group(Instant::now());
+        let after = |ms| next_group(start + Duration::from_millis(ms)) - start;
+        assert_eq!([1, 19, 21].map(after), [1, 1, 2].map(|groups| groups * GROUP_INTERVAL));
+    }
 }
