@@ -80,6 +80,8 @@ pub struct Topic {
 fn producer(servers: &str, codec: &str) -> ThreadedProducer<DefaultProducerContext> {
     let mut config = ClientConfig::new();
     config.set("bootstrap.servers", servers).set("linger.ms", "1").set("compression.type", codec);
+    // A new topic may refuse the first request, and its retry must not be overtaken.
+    config.set("max.in.flight", "1");
     config.create().expect("these settings are sound")
 }
 

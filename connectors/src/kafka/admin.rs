@@ -95,8 +95,27 @@ impl KafkaAdmin {
     /// # Ok(()) }
     /// ```
     pub fn create(&self, topic: &str, partitions: i32, settings: &[(&str, &str)]) -> Result<bool> {
+        self.create_with_replicas(topic, partitions, None, settings)
+    }
+
+    /// Returns the number of replicas of a topic's first partition; `None` if there is no such topic.
+    pub(crate) fn replicas(&self, topic: &str) -> Result<Option<i32>> {
+        let metadata = self.fetch_metadata(topic)?;
+        let found = metadata.topics().iter().find(|found| found.name() == topic);
+        let partition = found.and_then(|found| found.partitions().first());
+        Ok(partition.map(|partition| partition.replicas().len() as i32))
+    }
+
+    pub(crate) fn create_with_replicas(
+        &self,
+        topic: &str,
+        partitions: i32,
+        replicas: Option<i32>,
+        settings: &[(&str, &str)],
+    ) -> Result<bool> {
         // -1 lets the brokers choose the number of replicas.
-        let mut new = NewTopic::new(topic, partitions, TopicReplication::Fixed(-1));
+        let mut new =
+            NewTopic::new(topic, partitions, TopicReplication::Fixed(replicas.unwrap_or(-1)));
         for (name, value) in settings {
             new = new.set(name, value);
         }

@@ -23,6 +23,7 @@ mod serializer;
 mod settings;
 mod spill;
 mod staged;
+mod summary;
 mod takeover;
 #[cfg(test)]
 mod tests;
@@ -185,7 +186,7 @@ impl<T: 'static> KafkaSink<T> {
 
         let id = format!("{}-{}", self.settings.prefix, context.uid());
         let progress = self.settings.progress_topic(&id);
-        topic::progress_topic(&admin, &progress)?;
+        topic::progress_topic(&admin, &progress, &self.settings.topic)?;
         partitions(&progress)?;
 
         let owner = Owner(random());

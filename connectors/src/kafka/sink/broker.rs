@@ -146,6 +146,23 @@ impl Broker for KafkaBroker {
         }
     }
 
+    fn fence_all(&self, slots: &[u32]) -> Vec<Result<KafkaInstance, CommitError>> {
+        thread::scope(|scope| {
+            let start =
+                |slot: u32| thread::Builder::new().spawn_scoped(scope, move || self.fence(slot));
+            let threads: Vec<_> = slots.iter().map(|slot| (*slot, start(*slot))).collect();
+            threads
+                .into_iter()
+                .map(|(slot, thread)| match thread {
+                    Ok(thread) => {
+                        thread.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic))
+                    }
+                    Err(_) => self.fence(slot),
+                })
+                .collect()
+        })
+    }
+
     fn read_visible(&self) -> Result<(BTreeSet<u32>, Markers), CommitError> {
         self.track_outage(self.progress.read_visible())
     }

@@ -3,11 +3,12 @@
 //! finished.
 
 use super::protocol::{CommitError, Marker, Markers};
+use super::summary::{SEARCHED_OFFSETS, SUMMARY_DISTANCE, Summary};
 use crate::kafka::client_errors::ClientErrors;
 use rdkafka::config::ClientConfig;
 use rdkafka::consumer::{BaseConsumer, Consumer};
 use rdkafka::error::KafkaError;
-use rdkafka::message::Message;
+use rdkafka::message::{BorrowedMessage, Message};
 use rdkafka::topic_partition_list::{Offset, TopicPartitionList};
 use rdkafka::types::RDKafkaErrorCode;
 use std::collections::BTreeSet;
@@ -15,9 +16,10 @@ use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
 use std::thread;
 use std::time::{Duration, Instant};
 use tidegate_engine::error::{Error, Result};
+use tidegate_engine::hash::random;
 use tidegate_engine::sync::Mutex;
 
-/// Timeout for one read. Open transactions of other slots end sooner.
+/// Timeout for the next record of a read. Open transactions of other slots end sooner.
 const READ_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Timeout for one request to a broker.
@@ -34,6 +36,9 @@ pub(super) struct Progress {
     topic: String,
     /// Prefix of the keys, before the slot.
     id: String,
+    summary_key: String,
+    /// The settings that all clients share.
+    config: ClientConfig,
     reading: Mutex<Reading>,
 }
 
@@ -42,9 +47,23 @@ struct Reading {
     committed: BaseConsumer<ClientErrors>,
     /// Reads all records, and sees the topic's true end.
     everything: BaseConsumer<ClientErrors>,
-    /// The next offset to read.
-    next: i64,
-    markers: Markers,
+    known: Known,
+}
+
+/// The part of the topic that was read. It outlasts an error, so that the next try continues.
+#[derive(Default)]
+struct Known {
+    read: Summary,
+    /// The offset at which this process writes a summary, unless it finds one of another process before.
+    summary_due: i64,
+}
+
+impl Known {
+    fn postpone_summary(&mut self) {
+        // At random, so that all workers don't write one at the same time.
+        let spread = (random() % SUMMARY_DISTANCE as u64) as i64;
+        self.summary_due = self.read.next + SUMMARY_DISTANCE + spread;
+    }
 }
 
 /// Returns `true` for connection errors, after which librdkafka connects again. It also does so if a broker has refused
@@ -85,13 +104,21 @@ impl Progress {
             })
         };
 
+        let mut known = Known::default();
+        known.postpone_summary();
         let reading = Reading {
             committed: consumer("read_committed")?,
             everything: consumer("read_uncommitted")?,
-            next: 0,
-            markers: Markers::new(),
+            known,
         };
-        Ok(Progress { topic, id, reading: Mutex::new(reading) })
+        let summary_key = Summary::key(&id);
+        Ok(Progress {
+            topic,
+            id,
+            summary_key,
+            config: config.clone(),
+            reading: Mutex::new(reading),
+        })
     }
 
     /// Returns the key of a slot's marker, which is also its transactional id.
@@ -106,27 +133,26 @@ impl Progress {
     /// Returns all slots and the markers that are committed now, without waiting for open transactions.
     pub(super) fn read_visible(&self) -> Result<(BTreeSet<u32>, Markers), CommitError> {
         let mut reading = self.reading.lock();
-        let Reading { committed, everything, next, markers } = &mut *reading;
+        let Reading { committed, everything, known } = &mut *reading;
+        let offsets = self.end(everything)?;
+        self.update(committed, offsets, known)?;
 
-        let mut slots = BTreeSet::new();
-        let from = self.end(everything)?.0;
         // Uncommitted records count too: a slot with an open first transaction must also be fenced.
-        self.read(everything, from, |_, slot, _| {
-            slots.insert(slot);
+        let mut slots: BTreeSet<u32> = known.read.markers.keys().copied().collect();
+        self.read(everything, offsets.0.max(known.read.next), |record| {
+            slots.extend(self.slot(record.key()));
             Ok(())
         })?;
-
-        self.update(committed, from, next, markers)?;
-        Ok((slots, markers.clone()))
+        Ok((slots, known.read.markers.clone()))
     }
 
     /// Returns the markers of all transactions before the present end. Returns an error if the job ends meanwhile.
     pub(super) fn markers(&self, closing: &AtomicBool) -> Result<Markers, CommitError> {
         let mut reading = self.reading.lock();
-        let Reading { committed, everything, next, markers } = &mut *reading;
+        let Reading { committed, everything, known } = &mut *reading;
         let (first, end) = self.end(everything)?;
-        if end < *next {
-            return Err(self.topic_deleted(end, *next).into());
+        if end < known.read.next {
+            return Err(self.topic_deleted(end, known.read.next).into());
         }
 
         // The end for committed reads stays before an open transaction, so wait until it reaches the true end.
@@ -141,9 +167,8 @@ impl Progress {
             thread::park_timeout(POLL_INTERVAL);
         }
 
-        let from = first.max(*next);
-        self.update(committed, from, next, markers)?;
-        Ok(markers.clone())
+        self.update(committed, (first, end), known)?;
+        Ok(known.read.markers.clone())
     }
 
     /// Returns the first offset of the topic, and the end that this consumer sees.
@@ -153,25 +178,67 @@ impl Progress {
             .map_err(|error| self.unreadable(consumer, &error))
     }
 
+    /// Reads the committed records that are new. The topic's offsets lie between `first` and `end`.
     fn update(
         &self,
         consumer: &BaseConsumer<ClientErrors>,
-        from: i64,
-        next: &mut i64,
-        markers: &mut Markers,
+        (first, end): (i64, i64),
+        known: &mut Known,
     ) -> Result<(), CommitError> {
-        self.read(consumer, from, |offset, slot, marker| {
-            match marker {
-                Some(bytes) => {
-                    let marker =
-                        Marker::decode(bytes).map_err(|why| self.invalid_marker(offset, &why))?;
-                    markers.insert(slot, marker);
-                }
-                None => drop(markers.remove(&slot)),
+        if end - first.max(known.read.next) > SEARCHED_OFFSETS {
+            self.skip_to_summary(consumer, end - SEARCHED_OFFSETS, known)?;
+        }
+
+        self.read(consumer, first.max(known.read.next), |record| self.apply(record, known))?;
+
+        if known.read.next >= known.summary_due {
+            known.read.write(&self.config, &self.topic, &self.summary_key);
+            known.postpone_summary();
+        }
+        Ok(())
+    }
+
+    /// Continues at the newest summary from offset `from` on, if there is one.
+    fn skip_to_summary(
+        &self,
+        consumer: &BaseConsumer<ClientErrors>,
+        from: i64,
+        known: &mut Known,
+    ) -> Result<(), CommitError> {
+        self.read(consumer, from, |record| {
+            if let Some(summary) =
+                self.summary_in(record).filter(|found| found.next > known.read.next)
+            {
+                known.read = summary;
             }
-            *next = offset + 1;
             Ok(())
         })
+    }
+
+    fn summary_in(&self, record: &BorrowedMessage<'_>) -> Option<Summary> {
+        let payload =
+            record.payload().filter(|_| record.key() == Some(self.summary_key.as_bytes()))?;
+        Summary::decode(payload, record.offset())
+    }
+
+    fn apply(&self, record: &BorrowedMessage<'_>, known: &mut Known) -> Result {
+        let offset = record.offset();
+        let markers = &mut known.read.markers;
+        match (self.slot(record.key()), record.payload()) {
+            (Some(slot), Some(bytes)) => {
+                let marker =
+                    Marker::decode(bytes).map_err(|why| self.invalid_marker(offset, &why))?;
+                markers.insert(slot, marker);
+            }
+            (Some(slot), None) => drop(markers.remove(&slot)),
+            (None, _) => {}
+        }
+
+        known.read.next = offset + 1;
+        if self.summary_in(record).is_some() {
+            known.postpone_summary();
+        }
+        Ok(())
     }
 
     /// Reads from `from` to the end that the topic has now, or to a later one.
@@ -179,7 +246,7 @@ impl Progress {
         &self,
         consumer: &BaseConsumer<ClientErrors>,
         from: i64,
-        mut each: impl FnMut(i64, u32, Option<&[u8]>) -> Result,
+        mut each: impl FnMut(&BorrowedMessage<'_>) -> Result,
     ) -> Result<(), CommitError> {
         let mut assignment = TopicPartitionList::new();
         assignment
@@ -196,11 +263,11 @@ impl Progress {
     fn read_assigned(
         &self,
         consumer: &BaseConsumer<ClientErrors>,
-        each: &mut impl FnMut(i64, u32, Option<&[u8]>) -> Result,
+        each: &mut impl FnMut(&BorrowedMessage<'_>) -> Result,
     ) -> Result<(), CommitError> {
-        let began = Instant::now();
+        let mut answered = Instant::now();
         let mut last_error = None;
-        while began.elapsed() < READ_TIMEOUT {
+        while answered.elapsed() < READ_TIMEOUT {
             match consumer.poll(Duration::from_millis(200)) {
                 None => {}
                 Some(Err(KafkaError::PartitionEOF(_))) => {
@@ -216,9 +283,8 @@ impl Progress {
                 Some(Err(error)) if is_temporary(&error) => last_error = Some(error),
                 Some(Err(error)) => return Err(self.unreadable(consumer, &error)),
                 Some(Ok(message)) => {
-                    if let Some(slot) = self.slot(message.key()) {
-                        each(message.offset(), slot, message.payload())?;
-                    }
+                    each(&message)?;
+                    answered = Instant::now();
                 }
             }
         }

@@ -103,6 +103,11 @@ pub(crate) trait Broker {
     /// and the outcome of their transactions is final.
     fn fence(&self, slot: u32) -> Result<Self::Instance, CommitError>;
 
+    /// Fences several slots, at the same time if that is faster. Returns the result of each.
+    fn fence_all(&self, slots: &[u32]) -> Vec<Result<Self::Instance, CommitError>> {
+        slots.iter().map(|slot| self.fence(*slot)).collect()
+    }
+
     /// Returns all slots that ever existed, and the markers that are visible now. Open transactions may still
     /// change them.
     fn read_visible(&self) -> Result<(BTreeSet<u32>, Markers), CommitError>;

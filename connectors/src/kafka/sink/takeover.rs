@@ -8,8 +8,12 @@
 use super::committable::{Committable, Owner, Segments};
 use super::committer::{reach_failpoint, taken_over};
 use super::protocol::{Broker, CommitError, Instance, Marker, Markers};
+use std::cell::Cell;
 use std::collections::BTreeMap;
 use tidegate_engine::error::{Error, Result};
+
+/// The slots that are fenced at a time. Each mostly waits for its connections.
+const FENCED_AT_ONCE: usize = 16;
 
 /// Takes the sink's output over from earlier attempts.
 pub(crate) struct Takeover {
@@ -56,10 +60,7 @@ impl Takeover {
         slots.extend(0..self.parallelism);
 
         // A fence ends the open transaction of its slot, so the markers that are read next show the outcome.
-        let mut fenced = BTreeMap::new();
-        for slot in slots {
-            fenced.insert(slot, self.retried(broker, || broker.fence(slot))?);
-        }
+        let fenced = self.fence(broker, &slots.into_iter().collect::<Vec<_>>())?;
         self.reach("takeover_fenced")?;
 
         let before = self.retried(broker, || broker.markers())?;
@@ -76,6 +77,19 @@ impl Takeover {
             self.reach("between_takeovers")?;
         }
         Ok(())
+    }
+
+    /// Fences these slots, and returns their new instances.
+    fn fence<B: Broker>(&self, broker: &B, slots: &[u32]) -> Result<BTreeMap<u32, B::Instance>> {
+        let mut fenced = BTreeMap::new();
+        for slots in slots.chunks(FENCED_AT_ONCE) {
+            for (slot, first_try) in slots.iter().zip(broker.fence_all(slots)) {
+                let first_try = Cell::new(Some(first_try));
+                let fence = || first_try.take().unwrap_or_else(|| broker.fence(*slot));
+                fenced.insert(*slot, self.retried(broker, fence)?);
+            }
+        }
+        Ok(fenced)
     }
 
     /// Repeats a step until it succeeds. The step must be idempotent.

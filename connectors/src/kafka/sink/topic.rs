@@ -24,6 +24,9 @@ const ERROR_POLL_TIMEOUT: Duration = Duration::from_millis(10);
 /// Delay between two attempts.
 const RETRY_DELAY: Duration = Duration::from_millis(100);
 
+/// The size of the progress topic's segments: 16 MiB. Kafka never compacts the newest one, whose default size is 1 GiB.
+const SEGMENT_BYTES: &str = "16777216";
+
 /// Returns the number of partitions of a topic.
 pub(super) fn partitions(
     client: &BaseProducer<Delivery>,
@@ -114,11 +117,26 @@ pub(super) fn max_message_bytes(admin: &KafkaAdmin, topic: &str) -> Option<usize
     limit?.parse().ok()
 }
 
+/// Creates the progress topic like the `output` topic, which may be empty. Returns `false` if it exists.
+fn create_progress_topic(admin: &KafkaAdmin, topic: &str, output: &str) -> Result<bool> {
+    let compact = ("cleanup.policy", "compact");
+    // The markers must survive whatever the output survives.
+    let replicas = if output.is_empty() { None } else { admin.replicas(output)? };
+    // A single one may be below the brokers' min.insync.replicas, and their default is never less.
+    let replicas = replicas.filter(|replicas| *replicas > 1);
+
+    admin.create_with_replicas(topic, 1, replicas, &[compact, ("segment.bytes", SEGMENT_BYTES)]).or_else(|error| {
+        // Hosted clusters have their own rules for both.
+        tracing::debug!(topic, %error, "creates the progress topic with the defaults of the brokers");
+        admin.create(topic, 1, &[compact])
+    })
+}
+
 /// Creates the compacted topic for the progress if it doesn't exist. An existing one must not delete old records.
-pub(super) fn progress_topic(admin: &KafkaAdmin, topic: &str) -> Result {
+pub(super) fn progress_topic(admin: &KafkaAdmin, topic: &str, output: &str) -> Result {
     // Brokers refuse clients without the right to create topics, even if the topic exists. So look for it first.
     let exists = admin.partitions(topic)?.is_some();
-    if !exists && admin.create(topic, 1, &[("cleanup.policy", "compact")])? {
+    if !exists && create_progress_topic(admin, topic, output)? {
         return Ok(());
     }
 

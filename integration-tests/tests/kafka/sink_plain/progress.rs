@@ -83,3 +83,51 @@ fn checkpoints_without_output_commit_nothing_and_disturb_nothing() {
     let expected: Vec<_> = (0..8).map(|n: u64| n.to_string()).collect();
     assert_eq!(values, expected);
 }
+
+#[test]
+fn a_start_reads_an_old_progress_topic_only_from_its_newest_summary() {
+    let Some(broker) = broker() else { return };
+    let topic = Topic::new(broker, "aged", 1);
+    let run = || {
+        let folder = tempfile::tempdir().expect("a folder");
+        numbers(&topic, 0, 1.0, folder.path()).0.wait()
+    };
+    run().expect("it creates the progress topic");
+
+    let progress = Topic::existing(broker, &format!("{}-progress", topic.name));
+
+    // Slot 7 is that of a wider run long ago, and only a summary tells of it.
+    let key = |suffix: &str| format!("{}-out-{suffix}", topic.name);
+    let marker = r#"{"checkpoint":0,"owner":"00000000000000aa"}"#;
+    let append = |suffix: &str, value: &str| {
+        progress.append(0, Some(&key(suffix)), Some(value.as_bytes()), 0)
+    };
+    let grow = || {
+        (0..30_000).for_each(|_| append("0", marker));
+        progress.flush();
+    };
+    let last_value = |suffix: &str| {
+        let records = topics::read_all(&progress.name);
+        let last =
+            records.into_iter().rfind(|record| record.key.as_deref() == Some(&key(suffix)))?;
+        String::from_utf8(last.bytes).ok()
+    };
+
+    append("7", marker);
+    grow();
+    run().expect("it reads the whole topic once");
+    let summary = last_value("summary").expect("it has written one");
+    assert!(summary.contains(r#""7":{"#), "{summary}");
+
+    // A reader that started at the beginning would fail.
+    append("0", "poison");
+    grow();
+    append(
+        "summary",
+        &format!(r#"{{"next":{},"markers":{{"0":{marker},"9":{marker}}}}}"#, progress.end(0)),
+    );
+    progress.flush();
+    run().expect("it reads only the end");
+    let taken_over = last_value("9").expect("it has a marker");
+    assert!(taken_over.contains(r#""heir_of":["00000000000000aa"]"#), "{taken_over}");
+}
