@@ -34,6 +34,9 @@ const VERIFIED_BYTES: u64 = 4 << 20;
 /// The time after which a file is verified again. A failing disk changes it without a trace.
 const VERIFICATION_INTERVAL: Duration = Duration::from_secs(3600);
 
+/// The time that one copy may spend on that. Its checkpoint is deleted if the copy asks for nothing for a minute.
+const MAX_VERIFICATION_TIME: Duration = Duration::from_secs(10);
+
 /// The longest time for which a copy that was slower than its rate may be faster.
 const MAX_BURST_TIME: Duration = Duration::from_millis(100);
 
@@ -166,6 +169,7 @@ impl CheckpointCopy<'_> {
     ) -> Result<Vec<&'f ExpectedFile>, CopyError> {
         let stored = self.list()?;
         let mut missing = Vec::new();
+        let mut due = Vec::new();
         for file in files {
             let found = stored.get(&file.path);
             let Some((_, changed)) = found.filter(|(length, _)| *length == file.length) else {
@@ -174,10 +178,18 @@ impl CheckpointCopy<'_> {
             };
 
             let known = self.verified.0.lock().get(&file.path).copied();
-            if known
-                .is_some_and(|(then, at)| then == *changed && at.elapsed() < VERIFICATION_INTERVAL)
-            {
-                continue;
+            let checked = known.filter(|(then, _)| then == changed).map(|(_, at)| at);
+            if checked.is_none_or(|at| at.elapsed() >= VERIFICATION_INTERVAL) {
+                due.push((checked, file, changed));
+            }
+        }
+
+        // Files without any check can't wait. The others take turns over many copies, if they are large.
+        due.sort_by_key(|(checked, ..)| *checked);
+        let began = Instant::now();
+        for (checked, file, changed) in due {
+            if checked.is_some() && began.elapsed() > MAX_VERIFICATION_TIME {
+                break;
             }
 
             if self.is_intact(file)? {

@@ -22,7 +22,8 @@ const LEADER_TIMEOUT: Duration = Duration::from_secs(3);
 /// The time between two checks for a leader.
 const POLL_INTERVAL: Duration = Duration::from_millis(10);
 
-/// The longest time in which a client may send the body of a request.
+/// The longest time in which a client may send the body of a request. A process of the cluster has it for each piece: a
+/// snapshot grows with the cluster state.
 const BODY_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The size limits of a body, from users and from processes of the cluster.
@@ -44,23 +45,27 @@ pub(super) async fn read_body(
     let max_bytes = if is_internal { MAX_INTERNAL_BODY_BYTES } else { MAX_BODY_BYTES };
 
     let mut payload = request.take_payload();
-    let read = async {
-        let mut content = Vec::new();
-        while let Some(piece) = payload.next().await {
-            let piece =
-                piece.map_err(|error| Refusal::new(StatusCode::BAD_REQUEST, format!("{error}")))?;
-            if content.len() + piece.len() > max_bytes {
-                let reason = format!("the body of this request may have {max_bytes} bytes at most");
-                return Err(Refusal::new(StatusCode::PAYLOAD_TOO_LARGE, reason));
-            }
-            content.extend_from_slice(&piece);
-        }
-        Ok(Bytes::from(content))
-    };
+    let mut deadline = tokio::time::Instant::now() + BODY_TIMEOUT;
+    let too_slow =
+        |_| Refusal::new(StatusCode::REQUEST_TIMEOUT, "the body of the request arrived too slowly");
 
-    tokio::time::timeout(BODY_TIMEOUT, read).await.unwrap_or_else(|_| {
-        Err(Refusal::new(StatusCode::REQUEST_TIMEOUT, "the body of the request arrived too slowly"))
-    })
+    let mut content = Vec::new();
+    while let Some(piece) =
+        tokio::time::timeout_at(deadline, payload.next()).await.map_err(too_slow)?
+    {
+        let piece =
+            piece.map_err(|error| Refusal::new(StatusCode::BAD_REQUEST, format!("{error}")))?;
+        if content.len() + piece.len() > max_bytes {
+            let reason = format!("the body of this request may have {max_bytes} bytes at most");
+            return Err(Refusal::new(StatusCode::PAYLOAD_TOO_LARGE, reason));
+        }
+        content.extend_from_slice(&piece);
+
+        if needs >= Permission::Internal {
+            deadline = tokio::time::Instant::now() + BODY_TIMEOUT;
+        }
+    }
+    Ok(Bytes::from(content))
 }
 
 /// Returns the permission of a request's first sender, for handlers whose rule depends on the content.

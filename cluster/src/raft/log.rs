@@ -22,6 +22,11 @@ const COMPACTED_KEY: &[u8] = b"cut";
 const MEMBER_KEY: &[u8] = b"member";
 const ENTRY_PREFIX: u8 = b'e';
 
+/// The size of RocksDB's write buffer. Most entries are deleted soon, and would fill a larger one for days.
+const WRITE_BUFFER_BYTES: usize = 4 << 20;
+/// The size at which RocksDB starts a new file for its own messages.
+const MAX_DIAGNOSTIC_BYTES: usize = 512 << 10;
+
 /// The reasons why the Raft log can't be read or written. The member must end then, because it can't store what it confirms to
 /// others.
 #[derive(Debug, thiserror::Error)]
@@ -104,6 +109,10 @@ impl Log {
         // By default, RocksDB silently drops everything after damaged bytes. This member would lose entries that it has
         // confirmed to others.
         options.set_wal_recovery_mode(DBRecoveryMode::TolerateCorruptedTailRecords);
+        options.set_write_buffer_size(WRITE_BUFFER_BYTES);
+        // By default, its messages grow for ever, and each start adds a file.
+        options.set_max_log_file_size(MAX_DIAGNOSTIC_BYTES);
+        options.set_keep_log_file_num(2);
         let database = DB::open(&options, folder)?;
 
         match database.get(SNAPSHOT_KEY)? {

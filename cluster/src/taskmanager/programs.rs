@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 use tidegate_actors::cluster_client::{JobManagers, artifact_hash};
 use tidegate_actors::pause::pause;
 
-/// The longest time for which a download is retried.
+/// The longest time for which a download is retried after its first failure.
 const FETCH_TIMEOUT: Duration = Duration::from_secs(30);
 /// The time between two attempts of a download.
 const FETCH_RETRY_DELAY: Duration = Duration::from_millis(500);
@@ -58,10 +58,10 @@ impl Programs {
 
 fn fetch(managers: &JobManagers, artifact: &str, path: &Path) -> Result<(), String> {
     let content = format!("/tidegate/v1/internal/artifacts/{artifact}");
-    let began = Instant::now();
+    let mut first_failure = None;
     while let Err(error) = managers.fetch_file(&content, path) {
         // The JobManager may have stopped, and another one may not have a copy yet.
-        if began.elapsed() > FETCH_TIMEOUT {
+        if first_failure.get_or_insert_with(Instant::now).elapsed() > FETCH_TIMEOUT {
             return Err(error.to_string());
         }
         tracing::warn!("{error}; retrying");

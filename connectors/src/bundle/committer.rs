@@ -131,6 +131,10 @@ fn publish_inherited(
     Ok(())
 }
 
+/// The most time of a failed step that counts as an outage: that of one request with its retries. A longer step had answers,
+/// like the scan of a large table.
+const MAX_SILENCE_OF_STEP: Duration = Duration::from_secs(60);
+
 /// The services of the thread for its target.
 pub(crate) struct Progress {
     outage: Outage,
@@ -147,7 +151,8 @@ impl Progress {
             let began = Instant::now();
             match step() {
                 Err(error) if error.kind() == ErrorKind::External => {
-                    self.outage.unanswered(began.elapsed(), &format!(": {error}"))
+                    let silence = began.elapsed().min(MAX_SILENCE_OF_STEP);
+                    self.outage.unanswered(silence, &format!(": {error}"))
                 }
                 result => {
                     self.outage.answered();

@@ -77,15 +77,17 @@ impl Listing {
 
     /// Returns the files that have appeared since the last call.
     pub fn find_new(&mut self) -> Result<Vec<Split>> {
-        let began = Instant::now();
+        let mut answered = Instant::now();
         let mut found = Vec::new();
         let listed = self.inputs.clone().each_file(true, &mut |split| {
+            // The listing of a million objects takes minutes, which are no outage.
+            answered = Instant::now();
             if self.claim(name_hash(&split.path)) {
                 found.push(split);
             }
         });
 
-        self.failing_since = listed.is_err().then(|| self.failing_since.unwrap_or(began));
+        self.failing_since = listed.is_err().then(|| self.failing_since.unwrap_or(answered));
         let silence = self.failing_since.map_or(Duration::ZERO, |since| since.elapsed());
         self.silence.set(silence.as_secs_f64());
 
