@@ -60,6 +60,8 @@ pub enum Message {
         from: u32,
         /// Number of records that may be sent in addition to earlier credit.
         records: u32,
+        /// The channel's window from now on. More credit is certain to come while the producer has at most half of it.
+        window: u32,
         /// Emptied batches for reuse.
         buffers: Vec<AnyBatch>,
     },

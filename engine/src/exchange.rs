@@ -15,6 +15,7 @@ mod gate;
 mod gate_head;
 mod grammar;
 mod outputs;
+mod pace;
 mod partitioner;
 mod receiver;
 mod with_broadcast;
@@ -59,7 +60,8 @@ const REMOTE_BATCH_FACTOR: u32 = 8;
 // JobManagers keep the settings of jobs that older versions ran.
 #[serde(default)]
 pub struct ChannelSettings {
-    /// Records that a consumer grants a channel at first and when it is pressed.
+    /// Records that a consumer grants a channel when it is pressed. A slow consumer grants fewer, as does one that starts
+    /// with many channels.
     pub initial_credits: u32,
     /// Records that it grants at most, while it drains faster than it is filled.
     pub max_credits: u32,
@@ -109,15 +111,35 @@ impl ChannelSettings {
     /// few, so that in-flight data grows with the number of subtasks and not with its square. A batch is at most a
     /// quarter of a channel's credits: smaller ones would cost more messages, larger ones more turns without room.
     pub fn shared_by(self, channels: u32) -> Self {
-        // In 64 bits, because an unbounded channel has `u32::MAX` credits.
-        let all = u64::from(self.max_credits) * u64::from(CHANNELS_UNSHARED);
-        let max = (all / u64::from(channels.max(CHANNELS_UNSHARED))) as u32;
-        // Every channel begins with its initial credits, so a lower maximum would have no effect.
-        let max = max.max(self.initial_credits);
+        // Between processes, the many credits of each channel would add up to minutes of work for a consumer that slows down.
+        let initial = self.initial_credits.min(constants::DEFAULT_CHANNEL_CREDITS);
+        let initial = initial.max(share(self.initial_credits, channels));
+        let max = share(self.max_credits, channels).max(initial);
 
         let batch = self.batch_records.min(max / 4).max(1);
-        ChannelSettings { max_credits: max, batch_records: batch, ..self }
+        ChannelSettings { initial_credits: initial, max_credits: max, batch_records: batch, ..self }
     }
+
+    /// Returns the credits with which one of a consumer's `channels` starts. Nothing is known of the consumer's speed yet.
+    pub fn first_credits(self, channels: u32) -> u32 {
+        if !self.is_paced() {
+            return self.initial_credits;
+        }
+        let first = share(constants::DEFAULT_CHANNEL_CREDITS, channels).max(pace::MIN_WINDOW);
+        first.min(self.initial_credits)
+    }
+
+    /// Returns `true` if the consumer's speed limits the credits. An unbounded channel has no limit at all.
+    fn is_paced(self) -> bool {
+        self.max_credits < u32::MAX
+    }
+}
+
+/// Returns the part of one channel if `channels` share the `credits` of a few.
+fn share(credits: u32, channels: u32) -> u32 {
+    // In 64 bits, because an unbounded channel has `u32::MAX` credits.
+    let all = u64::from(credits) * u64::from(CHANNELS_UNSHARED);
+    (all / u64::from(channels.max(CHANNELS_UNSHARED))) as u32
 }
 
 #[cfg(test)]

@@ -139,6 +139,8 @@ pub enum Delivery<'a> {
         from: u32,
         /// Number of records that may be sent in addition.
         records: u32,
+        /// The channel's window from now on.
+        window: u32,
         /// Emptied batches for reuse.
         buffers: &'a mut Vec<AnyBatch>,
     },

@@ -140,8 +140,9 @@ impl Subtask {
                 self.overtake(barrier)?;
                 self.arrived_ahead(edge, from, barrier)?;
             }
-            Message::Credit { from, records, mut buffers } => {
-                let mut delivery = Delivery::Credit { from, records, buffers: &mut buffers };
+            Message::Credit { from, records, window, mut buffers } => {
+                let mut delivery =
+                    Delivery::Credit { from, records, window, buffers: &mut buffers };
                 self.head.deliver(edge, &mut delivery)?;
             }
         }

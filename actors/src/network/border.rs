@@ -103,7 +103,9 @@ impl Border {
                 Message::Batch { from, batch: Box::new(batch), barrier }
             }
             Content::Barrier(barrier) => Message::Barrier { from, barrier: barrier.into() },
-            Content::Credit(records) => Message::Credit { from, records, buffers: Vec::new() },
+            Content::Credit { records, window } => {
+                Message::Credit { from, records, window, buffers: Vec::new() }
+            }
             Content::Release { segments, window } => {
                 let size = window.min(self.network.channel_segments());
                 if let Some(window) = self.windows.get_mut(&(edge, from)) {
@@ -149,7 +151,9 @@ fn encode(
             (from, content, Some(frame), Some(batch))
         }
         // The other process fills its own batches, so it needs no empty ones.
-        Message::Credit { from, records, .. } => (from, Content::Credit(records), None, None),
+        Message::Credit { from, records, window, .. } => {
+            (from, Content::Credit { records, window }, None, None)
+        }
         Message::Barrier { from, barrier } => (from, Content::Barrier(barrier.into()), None, None),
     };
     Ok(Encoded { from, content, records, rest })

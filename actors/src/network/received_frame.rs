@@ -33,8 +33,8 @@ pub(crate) enum Content {
     Batch { bytes: u32, releases: u32 },
     /// A barrier that overtakes batches.
     Barrier(WireBarrier),
-    /// Credit for more records.
-    Credit(u32),
+    /// Credit for more records, and the channel's window.
+    Credit { records: u32, window: u32 },
     /// Segments that are free again, and the number that the consumer's worker has for each channel.
     Release { segments: u32, window: u32 },
 }

@@ -39,9 +39,11 @@ impl<T: Record, P: StreamPartitioner<T>> EdgeOut<T, P> {
         let settings = settings.shared_by(producers);
         // A subtask beyond the producers' parallelism has no channels, but still reports its barriers.
         let targets = (0..consumers).filter(|_| me < producers);
-        let outputs = Outputs::new(edge, me, targets, consumers, settings).with_state_writer(
-            descriptor.map(|descriptor| ChannelStateWriter::new(descriptor, SENT)),
-        );
+        let outputs = Outputs::new(edge, me, targets, consumers, settings)
+            .among(producers)
+            .with_state_writer(
+                descriptor.map(|descriptor| ChannelStateWriter::new(descriptor, SENT)),
+            );
 
         EdgeOut { edge, active: me < producers, partition, outputs, sent, participant }
     }
@@ -119,9 +121,9 @@ impl<T: Record, P: StreamPartitioner<T>> Stage for EdgeOut<T, P> {
 
     fn deliver(&mut self, edge: EdgeId, delivery: &mut Delivery<'_>) -> Result<bool> {
         if edge == self.edge
-            && let Delivery::Credit { from, records, buffers } = delivery
+            && let Delivery::Credit { from, records, window, buffers } = delivery
         {
-            self.outputs.credit(*from, *records, buffers);
+            self.outputs.credit(*from, *records, *window, buffers);
             return Ok(true);
         }
         Ok(false)

@@ -115,7 +115,7 @@ impl<T: Record, P: StreamPartitioner<T>, D> Exchange<T, P, D> {
 
         let own_target = if consumes { me } else { NO_CONSUMER };
         let targets = (0..consumers).filter(|to| produces && *to != own_target);
-        let mut outputs = Outputs::new(edge, me, targets, consumers, settings);
+        let mut outputs = Outputs::new(edge, me, targets, consumers, settings).among(producers);
         // With a single consumer all records are local, so there is no branch to mispredict.
         let buffers_local = P::BUFFERS_LOCAL && consumers > 1 && produces && consumes;
         if buffers_local {
@@ -431,8 +431,8 @@ where
             return self.down.deliver(edge, delivery);
         }
 
-        if let Delivery::Credit { from, records, buffers } = delivery {
-            self.outputs.credit(*from, *records, buffers);
+        if let Delivery::Credit { from, records, window, buffers } = delivery {
+            self.outputs.credit(*from, *records, *window, buffers);
         } else {
             self.take_delivery(edge, 0, delivery)?;
         }

@@ -2,6 +2,7 @@
 
 use super::aligner::BarrierAligner;
 use super::grammar::Grammar;
+use super::pace::Pace;
 use super::{ChannelSettings, KEPT_BUFFERS};
 use crate::channel::{AnyBatch, Batch, EdgeId, Message, Signal};
 use crate::checkpoint::{Barrier, CheckpointId, CheckpointMode, Participant};
@@ -28,6 +29,16 @@ struct Input {
     emptied: Vec<AnyBatch>,
     /// Credits that the next turn returns.
     credits_to_return: u32,
+    /// The size of the window as the producer knows it.
+    announced: u32,
+}
+
+impl Input {
+    fn new(settings: ChannelSettings, producers: u32) -> Self {
+        let window = CreditWindow::new(settings.initial_credits, settings.max_credits)
+            .starting_with(settings.first_credits(producers));
+        Input { announced: window.window(), window, emptied: Vec::new(), credits_to_return: 0 }
+    }
 }
 
 /// The receiving ends of the channels from all `producers` subtasks of one or more edges.
@@ -36,6 +47,7 @@ struct Input {
 pub struct Gate {
     frontier: WatermarkFrontier,
     aligner: BarrierAligner,
+    pace: Pace,
     /// Notified of the time that barrier alignment took.
     participant: Participant,
     clock: Clock,
@@ -69,21 +81,18 @@ impl Gate {
         let mut edge_inputs = Vec::new();
         for &(edge, producers, settings) in edges {
             let inputs = (0..producers)
-                .map(|from| {
-                    (Some(from) != local).then(|| Input {
-                        window: CreditWindow::new(settings.initial_credits, settings.max_credits),
-                        emptied: Vec::new(),
-                        credits_to_return: 0,
-                    })
-                })
+                .map(|from| (Some(from) != local).then(|| Input::new(settings, producers)))
                 .collect();
             edge_inputs.push(EdgeInputs { edge, base, inputs, settings });
             base += producers as usize;
         }
 
+        let inputs = edge_inputs.iter().flat_map(|edge| &edge.inputs);
+        let first_credits = inputs.map(|input| input.as_ref().map_or(0, |input| input.announced));
         Gate {
             frontier: WatermarkFrontier::new(base),
             aligner: BarrierAligner::new(base, mode),
+            pace: Pace::new(first_credits),
             participant: Participant::default(),
             clock: Clock::System,
             aligns_since: None,
@@ -205,7 +214,15 @@ impl Gate {
         // Only the number of batches is known, so each one counts as full.
         let queued = queued * entry.settings.batch_records as usize;
         if let Some(input) = entry.inputs[from as usize].as_mut() {
+            let channel = entry.base + from as usize;
             input.window.on_processed(cost);
+            // A batch with nothing but a watermark is no work, and must not make its channel count.
+            if records > 0 {
+                self.pace.count(channel, cost);
+            }
+            if entry.settings.is_paced() {
+                input.window.limit_to(self.pace.window_limit(channel));
+            }
             if let Some(credits) = input.window.take_return(starved, queued) {
                 input.credits_to_return += credits;
             }
@@ -225,13 +242,18 @@ impl Gate {
 
     /// Sends the credits that are due, and the emptied buffers.
     pub fn turn(&mut self, me: u32, turn: &mut Turn<'_>) {
+        self.pace.advance(turn.monotonic);
         for entry in &mut self.edges {
             for (from, input) in entry.inputs.iter_mut().enumerate() {
                 let Some(input) = input else { continue };
-                if input.credits_to_return > 0 {
+                // A producer that believes in a larger window would wait for credit that never comes.
+                let window = input.window.window();
+                if input.credits_to_return > 0 || window != input.announced {
+                    input.announced = window;
                     let message = Message::Credit {
                         from: me,
                         records: std::mem::take(&mut input.credits_to_return),
+                        window,
                         buffers: std::mem::take(&mut input.emptied),
                     };
                     turn.outbox.send(entry.edge, from as u32, message);

@@ -3,7 +3,8 @@
 //! A batch leaves when it is full, when its oldest record has waited for the flush interval, or when the input ends.
 //! Watermarks wait for the next batch, but no longer than the interval. Each record needs a credit. While full batches
 //! wait for credit there is no room, and the chain reads no further input. Records that the current turn still emits
-//! are kept, never dropped. With many channels a few batches may wait, so a burst for one key does not stop the others.
+//! are kept, never dropped. With many channels a few batches may wait, so a burst for one key does not stop the others. But
+//! no more waits for one channel than its window, which a slow consumer keeps small.
 //!
 //! A channel to another process also needs network memory. Without it, batches wait as they do without credit.
 //!
@@ -22,7 +23,7 @@ use crate::error::Result;
 use crate::observe::{Obstacle, Sampling};
 use crate::stage::Turn;
 use crate::time::Timestamp;
-use channel::{Channel, OpenBatch, Spare, always_granted, cost, full_batch};
+use channel::{Channel, FlushIntervals, OpenBatch, Spare, cost, full_batch};
 use std::collections::VecDeque;
 
 /// For each channel but one, a batch divided by this number may wait for credit while the chain reads on.
@@ -92,7 +93,9 @@ impl<T: Record> Outputs<T> {
         let full = if std::mem::needs_drop::<T>() {
             1
         } else {
-            (full_batch(settings, settings.initial_credits) / cost as usize).max(1)
+            (full_batch(settings, settings.initial_credits, settings.initial_credits)
+                / cost as usize)
+                .max(1)
         };
 
         for to in to {
@@ -100,7 +103,8 @@ impl<T: Record> Outputs<T> {
             channels.push(Channel {
                 to,
                 sealed: VecDeque::new(),
-                credit: settings.initial_credits,
+                credit: settings.initial_credits.into(),
+                window: settings.initial_credits,
                 cost,
                 starved: false,
                 watermark: None,
@@ -132,6 +136,18 @@ impl<T: Record> Outputs<T> {
             unaligned: false,
             after_end: false,
         }
+    }
+
+    /// Makes the channels start with the credits that a consumer with this many `producers` grants.
+    pub(super) fn among(mut self, producers: u32) -> Self {
+        let first = self.settings.first_credits(producers);
+        for channel in &mut self.channels {
+            channel.credit = first.into();
+            channel.window = first;
+            let open = &mut self.open[channel.to as usize];
+            open.full = open.full.min(channel.full_batch(self.settings));
+        }
+        self
     }
 
     /// Sets the writer of the records that barriers overtake.
@@ -220,7 +236,7 @@ impl<T: Record> Outputs<T> {
     /// Sends all batches that are full or due and have credit. Adds some of their records to the sample, if one was
     /// requested.
     pub fn turn(&mut self, turn: &mut Turn<'_>, sampling: &Sampling) -> Result {
-        let interval = self.settings.flush_interval_ms as i64;
+        let intervals = FlushIntervals::new(self.settings, self.channels.len());
         let had_room = self.room();
 
         for index in 0..self.channels.len() {
@@ -233,7 +249,7 @@ impl<T: Record> Outputs<T> {
 
             let open = &mut self.open[channel.to as usize];
             let waited = !channel.sealed.is_empty();
-            channel.seal_if_due(open, interval, turn, &mut self.spare);
+            channel.seal_if_due(open, intervals, turn, &mut self.spare);
             if channel.sealed.is_empty() {
                 continue;
             }
@@ -265,10 +281,10 @@ impl<T: Record> Outputs<T> {
             if !outbox.can_send(self.edge, channel.to) {
                 break;
             }
-            if batch.credits() > channel.credit {
+            if batch.credits() > channel.spendable() {
                 channel.starved = true;
-                // Below this limit, more credit is certain to come. Otherwise the batch might wait forever, so it is split.
-                if channel.credit < always_granted(self.settings) {
+                // Otherwise the batch might wait forever, so it is split.
+                if channel.expects_credit() {
                     break;
                 }
                 channel.split();
@@ -282,8 +298,7 @@ impl<T: Record> Outputs<T> {
                 channel.leaves(&batch.records, self.unaligned, &mut self.writer)?;
             }
 
-            // This can't underflow: a batch that costs more was split or still waits.
-            channel.credit -= batch.credits();
+            channel.credit -= i64::from(batch.credits());
             self.records_sent += batch.records.len() as u64;
             batch.starved = std::mem::take(&mut channel.starved);
             let barrier = batch.barrier();
@@ -308,15 +323,16 @@ impl<T: Record> Outputs<T> {
         Ok(())
     }
 
-    /// Adds `records` of credit from consumer subtask `from`, and recycles the emptied buffers.
-    pub fn credit(&mut self, from: u32, records: u32, buffers: &mut Vec<AnyBatch>) {
+    /// Adds `records` of credit from consumer subtask `from`, notes its `window`, and recycles the emptied buffers.
+    pub fn credit(&mut self, from: u32, records: u32, window: u32, buffers: &mut Vec<AnyBatch>) {
         let Some(channel) = self.index.get(from as usize).copied().filter(|i| *i != NO_CHANNEL)
         else {
             return;
         };
 
         let channel = &mut self.channels[channel as usize];
-        channel.credit += records;
+        channel.credit += i64::from(records);
+        channel.window = window;
         self.open[from as usize].full = channel.full_batch(self.settings);
 
         for buffer in buffers.drain(..) {
@@ -343,9 +359,15 @@ impl<T: Record> Outputs<T> {
 
     /// Returns `true` while few records wait for credit. With a single channel, none may wait.
     pub fn room(&self) -> bool {
-        // A batch that costs no credit counts too: with a single channel, none may wait.
-        let sealed = self.channels.iter().flat_map(|channel| &channel.sealed);
-        sealed.map(|batch| batch.credits().max(1) as usize).sum::<usize>() <= self.allowance
+        let mut all = 0;
+        for channel in self.channels.iter().filter(|channel| !channel.sealed.is_empty()) {
+            let waiting = channel.waiting();
+            all += waiting;
+            if waiting > channel.window as usize || all > self.allowance {
+                return false;
+            }
+        }
+        true
     }
 
     /// Returns the channel that has waited for credit with the most records, unless there is room.
@@ -392,7 +414,7 @@ impl<T: Record> Outputs<T> {
 
     /// Returns the remaining credit of all channels, in records.
     pub fn credits(&self) -> u64 {
-        self.channels.iter().map(|channel| u64::from(channel.credit)).sum()
+        self.channels.iter().map(|channel| u64::from(channel.spendable())).sum()
     }
 
     /// Returns the number of records that are buffered or wait for credit.

@@ -29,6 +29,10 @@
 pub struct CreditWindow {
     initial: u32,
     max: u32,
+    /// The window that the channel would have without a limit.
+    wanted: u32,
+    /// The limit for the next decision.
+    limit: u32,
     window: u32,
     /// Granted minus processed; below zero while the sender has overdrawn.
     balance: i64,
@@ -48,12 +52,26 @@ impl CreditWindow {
         Self {
             initial,
             max: max.max(initial),
+            wanted: initial,
+            limit: u32::MAX,
             window: initial,
             balance: i64::from(initial),
             processed: 0,
             starved: false,
             longest_queue: 0,
         }
+    }
+
+    /// Makes the ledger begin with fewer credits than `initial`. The first return makes up for that, as far as its limit allows.
+    pub fn starting_with(mut self, credits: u32) -> Self {
+        self.window = credits.clamp(1, self.initial);
+        self.balance = i64::from(self.window);
+        self
+    }
+
+    /// Limits the window from the next return on, even below `initial`.
+    pub fn limit_to(&mut self, limit: u32) {
+        self.limit = limit.max(1);
     }
 
     /// Registers that `records` of this channel have been processed.
@@ -76,13 +94,15 @@ impl CreditWindow {
             return None;
         }
 
-        let half = usize::try_from(self.window / 2).unwrap_or(usize::MAX);
+        let half = usize::try_from(self.wanted / 2).unwrap_or(usize::MAX);
         // While records wait here, more credit would only make the queue longer.
         if self.starved && queue_len == 0 {
-            self.window = self.window.saturating_mul(2).min(self.max);
+            // If the limit has starved the sender, a higher one comes first.
+            self.wanted = self.window.saturating_mul(2).clamp(self.wanted, self.max);
         } else if self.longest_queue > half {
-            self.window = (self.window / 2).max(self.initial);
+            self.wanted = (self.wanted / 2).max(self.initial);
         }
+        self.window = self.wanted.min(self.limit);
 
         self.processed = 0;
         self.starved = false;

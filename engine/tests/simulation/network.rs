@@ -431,7 +431,8 @@ impl Network {
     }
 
     fn account(&mut self, edge: u32, from: u32, to: u32) -> &mut Account {
-        let initial = u64::from(self.job.settings.channels.initial_credits);
+        let producers = self.job.parallelism(self.job.ends(EdgeId(edge)).0);
+        let initial = u64::from(self.job.settings.channels.first_credits(producers));
         self.accounts.entry((edge, from, to)).or_insert_with(|| Account {
             granted: initial,
             issued: initial,

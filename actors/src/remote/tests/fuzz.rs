@@ -70,7 +70,7 @@ fn data_frames(job: &Arc<Job>) -> Vec<Vec<u8>> {
     let (from, batch, records, buffers) = (0, Box::new(batch), 500, Vec::new());
     let messages = [
         Message::Batch { from, batch, barrier: Some(barrier) },
-        Message::Credit { from, records, buffers },
+        Message::Credit { from, records, window: 1_000, buffers },
         Message::Barrier { from, barrier },
     ];
     let frame = |message| {

@@ -63,7 +63,7 @@ impl PeerReader {
         let (producers, consumers) = self.job.tasks_of(header.edge);
         let task = match header.content {
             Content::Batch { .. } | Content::Barrier(_) => consumers,
-            Content::Credit(_) | Content::Release { .. } => producers,
+            Content::Credit { .. } | Content::Release { .. } => producers,
         };
         // The frame was in flight when its pipelined region restarted.
         if self.attempts.borrow().get(task.0 as usize) != Some(&header.attempt) {

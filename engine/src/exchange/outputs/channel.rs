@@ -19,7 +19,10 @@ pub struct Channel<T> {
     pub to: u32,
     /// Sealed batches that wait for credit, oldest first.
     pub sealed: VecDeque<Box<Batch<T>>>,
-    pub credit: u32,
+    /// Below zero after a single record that cost more than the window allows.
+    pub credit: i64,
+    /// The window that the consumer has announced.
+    pub window: u32,
     /// The credits that each record of the latest full batch cost.
     pub cost: u32,
     pub starved: bool,
@@ -41,6 +44,28 @@ pub struct Channel<T> {
     pub overtaking: Option<Barrier>,
 }
 
+/// The channels of a sender up to which each may get a watermark in each flush interval. More channels share that budget.
+const PROMPT_CHANNELS: i64 = 4;
+
+/// The milliseconds up to which that delays a watermark.
+const MAX_SIGNAL_INTERVAL_MS: i64 = 200;
+
+/// The milliseconds for which the content of a batch may wait.
+#[derive(Clone, Copy)]
+pub struct FlushIntervals {
+    records: i64,
+    /// For a batch without records. With one on each channel, their number would grow with the square of the parallelism.
+    signals: i64,
+}
+
+impl FlushIntervals {
+    pub fn new(settings: ChannelSettings, channels: usize) -> Self {
+        let records = i64::try_from(settings.flush_interval_ms).unwrap_or(i64::MAX);
+        let shared = records.saturating_mul(channels as i64) / PROMPT_CHANNELS;
+        FlushIntervals { records, signals: shared.min(MAX_SIGNAL_INTERVAL_MS).max(records) }
+    }
+}
+
 /// Emptied buffers, boxed as they travel.
 #[allow(
     clippy::vec_box,
@@ -49,39 +74,54 @@ pub struct Channel<T> {
 pub type Spare<T> = Vec<Box<Batch<T>>>;
 
 /// Returns the size of a full batch: a quarter of the credit, so that several batches can be in flight. It is never
-/// less than half of the initial credit.
-pub fn full_batch(settings: ChannelSettings, credit: u32) -> usize {
-    let least = (settings.initial_credits / 2).clamp(1, settings.batch_records.max(1));
-    (credit / 4).clamp(least, settings.batch_records.max(least)) as usize
+/// less than half of the initial credit, or of a smaller window.
+pub fn full_batch(settings: ChannelSettings, credit: u32, window: u32) -> usize {
+    let least = (settings.initial_credits.min(window) / 2).clamp(1, settings.batch_records.max(1));
+    (credit.min(window) / 4).clamp(least, settings.batch_records.max(least)) as usize
 }
 
 /// Returns the least credit of a sender after the consumer has processed everything: the consumer holds back less than
-/// half of the smallest window. A larger batch, filled when there was more credit, may have to be split.
-pub fn always_granted(settings: ChannelSettings) -> u32 {
-    settings.initial_credits.max(1) / 2 + 1
+/// half of the window. A larger batch, filled when there was more credit, may have to be split.
+fn always_granted(window: u32) -> u32 {
+    window / 2 + 1
 }
 
-/// Returns the credits that a record of this many bytes costs. One that costs more than is always granted would never leave.
+/// Returns the credits that a record of this many bytes costs. The largest ones leave one by one.
 pub fn cost(settings: ChannelSettings, bytes: usize) -> u32 {
     let cost = bytes.div_ceil(settings.credit_bytes.max(1) as usize).max(1);
-    u32::try_from(cost).unwrap_or(u32::MAX).min(always_granted(settings))
+    u32::try_from(cost).unwrap_or(u32::MAX).min(always_granted(settings.initial_credits))
 }
 
 impl<T> Channel<T> {
     /// Returns the number of records that make a batch full.
     pub fn full_batch(&self, settings: ChannelSettings) -> usize {
-        (full_batch(settings, self.credit) / self.cost as usize).max(1)
+        (full_batch(settings, self.spendable(), self.window) / self.cost as usize).max(1)
+    }
+
+    /// Returns the credit that is left.
+    pub fn spendable(&self) -> u32 {
+        u32::try_from(self.credit.max(0)).unwrap_or(u32::MAX)
+    }
+
+    /// Returns `true` if more credit is certain to come.
+    pub fn expects_credit(&self) -> bool {
+        self.spendable() < always_granted(self.window)
+    }
+
+    /// Returns the credits of the batches that wait. One that costs none counts too: with a single channel, none may wait.
+    pub fn waiting(&self) -> usize {
+        self.sealed.iter().map(|batch| batch.credits().max(1) as usize).sum()
     }
 
     pub fn holds_something(&self, open: &OpenBatch<T>) -> bool {
         !open.records.is_empty() || self.watermark.is_some() || self.idle || self.last_watermark
     }
 
-    /// Seals a partly filled batch once its oldest item has waited for `interval` milliseconds.
+    /// Seals a partly filled batch once its oldest item has waited for its interval.
     pub fn seal_if_due(
         &mut self,
         open: &mut OpenBatch<T>,
-        interval: i64,
+        intervals: FlushIntervals,
         turn: &mut Turn<'_>,
         spare: &mut Spare<T>,
     ) {
@@ -90,9 +130,8 @@ impl<T> Channel<T> {
             return;
         }
 
-        if self.due == Timestamp::MAX {
-            self.due = Timestamp(turn.monotonic.0.saturating_add(interval));
-        }
+        let interval = if open.records.is_empty() { intervals.signals } else { intervals.records };
+        self.due = self.due.min(Timestamp(turn.monotonic.0.saturating_add(interval)));
         if self.due <= turn.monotonic {
             self.seal(open, None, 0, spare);
         } else {
@@ -100,14 +139,15 @@ impl<T> Channel<T> {
         }
     }
 
-    /// Splits the oldest sealed batch, so that the credit covers the first half.
+    /// Splits the oldest sealed batch, so that the credit covers the first half, or that has a single record.
     #[cold]
     pub fn split(&mut self) {
-        let Some(whole) = self.sealed.front_mut() else {
+        let credit = self.spendable();
+        let Some(whole) = self.sealed.front_mut().filter(|whole| whole.records.len() > 1) else {
             return;
         };
 
-        let covered = (self.credit / whole.cost).max(1) as usize;
+        let covered = (credit / whole.cost).max(1) as usize;
         let cost = whole.cost;
         let rest = whole.records.split_off(covered);
         let records = std::mem::replace(&mut whole.records, rest);
@@ -120,7 +160,7 @@ impl<T> Channel<T> {
 
     /// Takes back the part of a batch that did not fit into its frame, and its credits.
     pub fn put_back(&mut self, rest: Box<Batch<T>>, precedes_barrier: bool, is_overtaken: bool) {
-        self.credit += rest.credits();
+        self.credit += i64::from(rest.credits());
         self.sealed.push_front(rest);
         self.before += usize::from(precedes_barrier);
         // The whole batch was written to the checkpoint before it left.

@@ -234,7 +234,8 @@ mod tests {
         }
 
         fn credit(&mut self, records: u32) {
-            self.outputs.credit(1, records, &mut Vec::new());
+            let window = self.outputs.channels[0].window;
+            self.outputs.credit(1, records, window, &mut Vec::new());
         }
 
         /// Returns the records in the snapshot, once it is complete.
@@ -287,9 +288,10 @@ mod tests {
     #[test]
     fn a_split_batch_is_persisted_completely() {
         let mut sender = Sender::with_batches(1, 4);
-        sender.credit(14);
+        sender.outputs.credit(1, 14, 16, &mut Vec::new());
         // Batches of four, filled while more was granted than is left.
         sender.push(0..8);
+        sender.outputs.channels[0].window = 4;
         sender.outputs.channels[0].credit = 3;
         sender.barrier(AlignmentType::Unaligned);
         assert_eq!(sender.turn(), [Left::Barrier(1), records(0..3)]);

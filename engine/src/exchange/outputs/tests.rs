@@ -45,7 +45,7 @@ fn room_gained_within_a_turn_asks_for_another_turn() {
     push(&mut outputs, 14);
     assert_eq!(turn(&mut outputs), (vec![4, 4], false, Timestamp::MAX));
     assert!(!outputs.room(), "the third batch waits for credit");
-    outputs.credit(1, 4, &mut Vec::new());
+    outputs.credit(1, 4, 8, &mut Vec::new());
     assert_eq!(turn(&mut outputs), (vec![4], true, Timestamp::MAX));
     assert!(outputs.room());
     let flushes = Timestamp(10);
@@ -60,15 +60,15 @@ fn a_burst_for_one_channel_leaves_room_for_the_others() {
         flush_interval_ms: 10,
         ..ChannelSettings::default()
     };
-    // Batches of half of the first grant; of three channels besides one, twelve records may wait.
+    // Batches of half of the first grant. Twelve records may wait for all channels, and a window of eight for one.
     let mut outputs = Outputs::new(EdgeId(0), 0, 1..5, 5, settings);
     push(&mut outputs, 12);
     assert_eq!(turn(&mut outputs).0, [4, 4]);
-    push(&mut outputs, 8);
-    assert!(outputs.room(), "twelve wait");
+    push(&mut outputs, 4);
+    assert!(outputs.room(), "eight wait");
     push(&mut outputs, 4);
     assert!(!outputs.room());
-    outputs.credit(1, 4, &mut Vec::new());
+    outputs.credit(1, 4, 8, &mut Vec::new());
     assert_eq!(turn(&mut outputs), (vec![4], true, Timestamp::MAX));
     assert!(outputs.room(), "and who waited for that is asked again");
     assert_eq!(turn(&mut outputs), (vec![], false, Timestamp::MAX));
@@ -88,7 +88,7 @@ fn watermarks_wait_for_credit_and_only_the_newest_is_sent() {
     let waiting = outputs.channels[0].sealed.len();
     assert_eq!((waiting, outputs.channels[0].watermark), (1, Some(Timestamp(99))));
     outputs.signal(Signal::Barrier(Barrier::checkpoint(1)));
-    outputs.credit(1, 1, &mut Vec::new());
+    outputs.credit(1, 1, 2, &mut Vec::new());
     assert_eq!(turn(&mut outputs).0, [0, 0], "a barrier needs no credit");
 }
 
@@ -151,17 +151,17 @@ fn the_batch_size_grows_with_the_credit_within_bounds() {
         batch_records,
         ..ChannelSettings::default()
     };
-    let full = |credit| full_batch(settings(1_000, 1_024), credit);
+    let full = |credit| full_batch(settings(1_000, 1_024), credit, 16_384);
     // Half of the first grant; from there on a quarter of what there is; a full batch at most.
     let sizes = [0, 1_000, 2_000, 2_400, 4_096, 16_384].map(full);
     assert_eq!(sizes, [500, 500, 500, 600, 1_024, 1_024]);
-    assert_eq!(full_batch(settings(1_000, 16), 9_999), 16, "no more than is wished");
-    assert_eq!(full_batch(settings(1, 1_024), 1), 1, "and never none");
+    assert_eq!(full_batch(settings(1_000, 16), 9_999, 9_999), 16, "no more than is wished");
+    assert_eq!(full_batch(settings(1, 1_024), 1, 1), 1, "and never none");
 
     let mut outputs = Outputs::new(EdgeId(0), 0, 1..2, 2, settings(8, 16));
     push(&mut outputs, 8);
     assert_eq!(turn(&mut outputs).0, [4, 4]);
-    outputs.credit(1, 48, &mut Vec::new());
+    outputs.credit(1, 48, 48, &mut Vec::new());
     push(&mut outputs, 11);
     assert!(turn(&mut outputs).0.is_empty(), "twelve are a quarter of 48");
     push(&mut outputs, 1);
@@ -193,4 +193,33 @@ fn credits_bound_the_bytes_of_large_records() {
     outputs.turn(&mut turn, &Sampling::default()).expect("encodes nothing");
     assert!((1 << 20..9 << 20).contains(&sent.0), "{} bytes", sent.0);
     assert!(!outputs.room(), "the others wait");
+}
+
+#[test]
+fn a_record_that_costs_more_than_a_small_window_overdraws_it() {
+    let settings = ChannelSettings { credit_bytes: 1, ..ChannelSettings::default() };
+    let mut outputs = Outputs::new(EdgeId(0), 0, 1..2, 2, settings).among(1_000);
+    outputs.channels[0].cost = 100;
+    outputs.open[1].full = 1;
+    push(&mut outputs, 3);
+    assert_eq!(turn(&mut outputs).0, [1], "sixteen credits are all that it would ever get");
+
+    outputs.credit(1, 90, 16, &mut Vec::new());
+    assert_eq!(turn(&mut outputs).0, [0; 0], "the debt comes first");
+    outputs.credit(1, 10, 16, &mut Vec::new());
+    assert_eq!(turn(&mut outputs).0, [1]);
+}
+
+#[test]
+fn watermarks_without_records_wait_longer_the_more_channels_there_are() {
+    let due = |channels: u32, records: u32| {
+        let settings = ChannelSettings::default();
+        let mut outputs = Outputs::new(EdgeId(0), 0, 1..=channels, channels + 1, settings);
+        outputs.signal(Signal::Watermark(Timestamp(5)));
+        turn(&mut outputs);
+        push(&mut outputs, records);
+        turn(&mut outputs).2.0
+    };
+    assert_eq!([1, 4, 32, 1_000].map(|channels| due(channels, 0)), [10, 10, 80, 200]);
+    assert_eq!(due(1_000, 1), 10, "a record doesn't wait with them");
 }
