@@ -154,9 +154,16 @@ impl MemoryLimits {
         };
 
         let third = self.budget.state / 3;
-        let tables = chosen.unwrap_or((rocksdb.table_memory / self.workers).min(2 * third));
-        rocksdb.table_memory = tables.max(MIN_TABLE_BYTES);
-        rocksdb.cache_size = (rocksdb.cache_size / self.workers).min(third).max(MIN_CACHE_BYTES);
+        let cache = if rocksdb.cache_size != RocksDbSettings::default().cache_size {
+            (rocksdb.cache_size / self.workers).min(third)
+        } else if chosen.is_some() {
+            // A larger cache would come on top of the memory that the user has chosen.
+            rocksdb.cache_size.min(third)
+        } else {
+            third
+        };
+        rocksdb.table_memory = chosen.unwrap_or(2 * third).max(MIN_TABLE_BYTES);
+        rocksdb.cache_size = cache.max(MIN_CACHE_BYTES);
         state
     }
 
@@ -234,9 +241,10 @@ mod tests {
     }
 
     #[test]
-    fn workers_with_much_memory_divide_the_default_sizes() {
-        let limits = limits(10_000, 4);
-        assert_eq!(sizes(&limits, &auto(None, 512 * MIB)), [4_000, 128, 64]);
+    fn a_worker_with_much_memory_uses_its_budget_for_state() {
+        let limits = limits(8_000, 4);
+        assert_eq!(sizes(&limits, &auto(None, 512 * MIB)), [3_200, 2_133, 1_066]);
+        assert_eq!(sizes(&limits, &auto(None, 800 * MIB)), [3_200, 200, 256]);
         assert_eq!(limits.user_bytes(DEFAULT_MAX_MEMORY) as u64, 256 * MIB);
     }
 

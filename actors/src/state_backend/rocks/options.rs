@@ -41,8 +41,10 @@ const FILTERED_BLOCK_SIZE: usize = 4 << 10;
 const MANIFEST_SIZE: usize = 256 << 10;
 /// Size at which RocksDB starts a new file for its own log. The previous one stays.
 const LOG_SIZE: usize = 512 << 10;
-/// Background threads of RocksDB for all databases together.
-const BACKGROUND_JOBS: i32 = 2;
+/// The fewest background threads of RocksDB for all databases together.
+const MIN_BACKGROUND_JOBS: u64 = 2;
+/// The memory of the tables for which there is one such thread, up to one for each core.
+const TABLE_BYTES_PER_JOB: u64 = 256 << 20;
 /// Bytes that a compaction reads ahead in each of its files, of which it may have hundreds.
 const COMPACTION_READ_BYTES: usize = 256 << 10;
 /// Closes a database without writing its buffers to files, which are deleted next. The crate has no setter for it.
@@ -97,6 +99,12 @@ impl SharedResources {
         clones.max(1) as u64
     }
 
+    fn background_jobs(&self) -> i32 {
+        let cores = std::thread::available_parallelism().map_or(1, |cores| cores.get() as u64);
+        let jobs = self.settings.table_memory / TABLE_BYTES_PER_JOB;
+        jobs.min(cores).max(MIN_BACKGROUND_JOBS) as i32
+    }
+
     fn options(&self, write_buffer: u64, compaction_trigger: i32, is_filtered: bool) -> Options {
         let mut options =
             Options::default().get_options_from_string(NO_FLUSH_AT_SHUTDOWN).unwrap_or_default();
@@ -112,7 +120,7 @@ impl SharedResources {
         options.set_level_zero_slowdown_writes_trigger(unstalled + SLOWDOWN_BEYOND);
         options.set_level_zero_stop_writes_trigger(unstalled + STOP_BEYOND);
 
-        options.set_max_background_jobs(BACKGROUND_JOBS);
+        options.set_max_background_jobs(self.background_jobs());
         options.set_compaction_readahead_size(COMPACTION_READ_BYTES);
         // Universal compaction rewrites an entry two or three times in all, leveled compaction ten times per level.
         // The next checkpoint must upload everything that was rewritten.
